@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,14 +25,18 @@ nodelet rollout undo has a manifest to restore. The agent need not be running.`,
 		Args: noArgs,
 	}
 	addDirFlags(cmd)
+	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		readOnly := manifestFlags{dryRun: true}
 		return readOnly.withDir(cmd, func(dir *manifests.Dir) error {
+			all := slices.DeleteFunc(dir.Applications(), func(app manifests.Application) bool {
+				return filter.Namespace != "" && !slices.Contains(app.Namespaces, filter.Namespace)
+			})
 			if out.structured() {
-				return out.print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": dir.Applications()})
+				return out.print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": all})
 			}
-			return printApplications(cmd, dir.Applications())
+			return printApplications(cmd, all)
 		})
 	}
 	return cmd

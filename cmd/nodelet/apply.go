@@ -147,7 +147,7 @@ func (f *applyFlags) addRun(cmd *cobra.Command) {
 		if err := f.withPlan(cmd, f.commit); err != nil {
 			return err
 		}
-		warnIfUnread(cmd)
+		f.warnIfUnread(cmd, nil)
 		return nil
 	}
 }
@@ -155,8 +155,9 @@ func (f *applyFlags) addRun(cmd *cobra.Command) {
 // unreadTimeout keeps a stuck agent from delaying apply.
 const unreadTimeout = time.Second
 
-// warnIfUnread warns if the running agent has another manifest directory, as it has when it runs as the kubelet.
-func warnIfUnread(cmd *cobra.Command) {
+// warnIfUnread warns if a change has no effect yet, because the agent is not running or reads another manifest
+// directory, as it does when it runs as the kubelet.
+func (f *manifestFlags) warnIfUnread(cmd *cobra.Command, _ []string) {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return
@@ -165,6 +166,9 @@ func warnIfUnread(cmd *cobra.Command) {
 	defer cancel()
 	var list agentapi.RolloutList
 	err = newClient(l.Config.RunDirectory).get(ctx, "/rollouts?sync=false", &list)
+	if errors.Is(err, errNotRunning) && !f.dryRun {
+		printWarnings(cmd, []string{"the agent is not running, so changes take effect when it starts; run systemctl start nodelet"})
+	}
 	if err == nil && list.Pending == "" && !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
 		printWarnings(cmd, []string{fmt.Sprintf("the running agent reads manifests from %q, not from %s; see --static-pod-path",
 			list.ManifestDir, l.Config.StaticPodPath)})

@@ -64,7 +64,10 @@ const checkConfig = "config"
 
 // configFailures returns a failed result for each configuration error.
 func configFailures(err error) []preflight.Result {
-	const fix = "fix this and run the check again; checks that need the configuration were skipped"
+	fix := "fix this and run the check again; checks that need the configuration were skipped"
+	if needsSudo(err, os.Geteuid()) {
+		fix = "run with sudo"
+	}
 	errs, ok := errors.AsType[config.Errors](err)
 	if !ok {
 		return []preflight.Result{{Name: checkConfig, Status: preflight.Fail, Message: err.Error(), Fix: fix}}

@@ -16,7 +16,6 @@ import (
 )
 
 func claimsCommand() *cobra.Command {
-	var namespace string
 	cmd := &cobra.Command{
 		Use:     "claims",
 		Aliases: []string{"claim", "pvc"},
@@ -28,14 +27,14 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 		Args: noArgs,
 	}
 	addRunDir(cmd)
-	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "show only this namespace")
+	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var list agentapi.ClaimList
 		if err := clientFor(cmd).get(cmd.Context(), "/claims", &list); err != nil {
 			return err
 		}
-		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return namespace != "" && c.Namespace != namespace })
+		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return filter.excludes(c.Namespace) })
 		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
@@ -84,7 +83,8 @@ func claimsDeleteCommand() *cobra.Command {
 PersistentVolume is only unbound: the files of the volume are never erased.`,
 		Example: `  sudo nodelet claims delete data-db-2
   sudo nodelet claims delete shop/uploads --yes`,
-		Args: cobra.ArbitraryArgs,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: completeClaims,
 	}
 	addRunDir(cmd)
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the claims")

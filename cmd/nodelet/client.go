@@ -153,6 +153,8 @@ func (c *client) openLog(ctx context.Context, path string) (io.ReadCloser, error
 	return body, err
 }
 
+var errNotRunning = errors.New("the agent is not running")
+
 // connectionError adds advice and an exit code to a connection error.
 func (c *client) connectionError(err error) error {
 	switch {
@@ -161,11 +163,11 @@ func (c *client) connectionError(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return &exitError{
 			exitUnavailable,
-			fmt.Errorf("the agent is not running: no socket at %s; start it with systemctl start nodelet, or nodelet run", c.socket),
+			fmt.Errorf("%w: no socket at %s; start it with systemctl start nodelet, or nodelet run", errNotRunning, c.socket),
 		}
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &exitError{exitUnavailable, fmt.Errorf("the agent is not running: connection refused at %s; start it with "+
-			"systemctl start nodelet, or nodelet run; to see why it stopped, run journalctl -u nodelet -n 20", c.socket)}
+		return &exitError{exitUnavailable, fmt.Errorf("%w: connection refused at %s; start it with "+
+			"systemctl start nodelet, or nodelet run; to see why it stopped, run journalctl -u nodelet -n 20", errNotRunning, c.socket)}
 	case errors.Is(err, context.Canceled):
 		return err
 	}

@@ -4,18 +4,17 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // completionTimeout is how long a shell waits for the agent.
@@ -31,79 +30,131 @@ func disableFileCompletion(cmd *cobra.Command) {
 	}
 }
 
-// completeTarget completes a pod, a workload or a Service as the first argument.
-func completeTarget(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
+// complete completes a TARGET.
+func (f *targetFlags) complete(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if !targetIncomplete(args) {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	var objects []types.NamespacedName
-	for _, p := range knownPods(cmd) {
-		objects = append(append(objects, pod.KeyOf(&p)), ownerNames(&p)...)
-	}
-	ctx, cancel := completionContext()
-	defer cancel()
-	var services agentapi.ServiceList
-	if clientFor(cmd).get(ctx, "/services", &services) == nil {
-		for _, s := range services.Items {
-			objects = append(objects, types.NamespacedName{Namespace: s.Namespace, Name: "service/" + s.Name})
-		}
-	}
-	return inNamespace(cmd, objects), cobra.ShellCompDirectiveNoFileComp
+	objects := slices.DeleteFunc(knownObjects(cmd), func(o target.Query) bool { return o.Kind == apis.KindSidecarSet && !f.SidecarSets })
+	return f.Complete(objects, args, prefix), cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeWorkload completes the workloads that have pods.
-func completeWorkload(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	var objects []types.NamespacedName
-	for _, p := range knownPods(cmd) {
-		objects = append(objects, ownerNames(&p)...)
-	}
-	return inNamespace(cmd, objects), cobra.ShellCompDirectiveNoFileComp
+// targetIncomplete reports whether the next argument is still part of the target.
+func targetIncomplete(args []string) bool {
+	return target.Len(append(slices.Clip(args), "")) > len(args)
 }
 
-// completeTop also completes the kinds that top takes before a name.
-func completeTop(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 && apis.KindCalled(args[0]) == apis.KindPod {
-		return completeTarget(cmd, args[1:], prefix)
+// completeWithContainer completes a TARGET and then one of its containers.
+func (f *targetFlags) completeWithContainer(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if !targetIncomplete(args) && len(args) == target.Len(args) {
+		return completeContainer(cmd, args, prefix)
 	}
-	names, directive := completeTarget(cmd, args, prefix)
+	return f.complete(cmd, args, prefix)
+}
+
+// completeWithKinds also completes the kinds that top takes without a name.
+func (f *topFlags) completeWithKinds(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	names, directive := f.complete(cmd, args, prefix)
 	if len(args) == 0 {
 		names = append(names, "pod", "node")
 	}
 	return names, directive
 }
 
-// ownerNames returns the workloads of a pod, each with KIND/NAME as its name.
-func ownerNames(p *corev1.Pod) (names []types.NamespacedName) {
-	for _, owner := range target.Owners(p) {
-		names = append(names, types.NamespacedName{Namespace: p.Namespace, Name: strings.ToLower(owner.Kind) + "/" + owner.Name})
-	}
-	return names
+func completeRollouts(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	objects := slices.DeleteFunc(knownObjects(cmd), func(o target.Query) bool { return !hasRollout(o.Kind) })
+	return namespaceOption(cmd).Complete(objects, args, prefix), cobra.ShellCompDirectiveNoFileComp
 }
 
-// inNamespace returns the arguments that name objects, given the command's --namespace.
-func inNamespace(cmd *cobra.Command, objects []types.NamespacedName) (names []string) {
-	namespace := cmd.Flag("namespace").Value.String()
-	for _, o := range objects {
-		switch {
-		case o.Namespace == cmp.Or(namespace, metav1.NamespaceDefault):
-			names = append(names, o.Name)
-		case namespace == "":
-			names = append(names, o.String())
+// completeOne completes the only argument of a command that lists one kind.
+func completeOne(kind string) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			names = namespaceOption(cmd).Complete(knownObjects(cmd), []string{kind}, prefix)
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func completeClaims(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	const kind = apis.KindPersistentVolumeClaim
+	var list agentapi.ClaimList
+	tryGet(cmd, "/claims?size=false", &list)
+	var objects []target.Query
+	for _, c := range list.Items {
+		objects = append(objects, target.Query{Kind: kind, Namespace: c.Namespace, Name: c.Name})
+	}
+	return namespaceOption(cmd).Complete(objects, []string{kind}, ""), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeDeletable completes the objects in the manifest directory, and the agent's pods.
+func completeDeletable(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	o := namespaceOption(cmd)
+	o.Dir = tryOpenDir(cmd)
+	if len(args) > 0 && o.KindFor(args[0]) != "" { // KIND NAME... takes no namespace in a name
+		o.Namespace = cmp.Or(o.Namespace, metav1.NamespaceDefault)
+	}
+	objects := slices.DeleteFunc(knownObjects(cmd), func(q target.Query) bool { return !q.IsPod() })
+	o.Dir.EachObject(func(kind, namespace, name string) {
+		objects = append(objects, target.Query{Kind: kind, Namespace: namespace, Name: printable.Line(name)})
+	})
+	return o.Complete(objects, args, prefix), cobra.ShellCompDirectiveNoFileComp
+}
+
+func completeApplications(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	if len(args) == 0 {
+		for _, app := range tryOpenDir(cmd).Applications() {
+			names = append(names, printable.Line(app.Name))
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeTargetAndContainer completes a target and then one of its containers.
-func completeTargetAndContainer(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 {
-		return completeTarget(cmd, args, prefix)
+func namespaceOption(cmd *cobra.Command) target.Options {
+	return target.Options{Namespace: cmd.Flag("namespace").Value.String()}
+}
+
+// tryOpenDir returns the manifest directory, or an empty one if it is unreadable.
+func tryOpenDir(cmd *cobra.Command) *manifests.Dir {
+	if l, err := loadConfig(cmd); err == nil {
+		if dir, err := manifests.Open(l.Config.StaticPodPath); err == nil {
+			return dir
+		}
 	}
-	if len(args) > 1 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+	return new(manifests.Dir)
+}
+
+// tryGet queries the agent and ignores errors, which a completion cannot show.
+func tryGet(cmd *cobra.Command, path string, into any) {
+	ctx, cancel := completionContext()
+	defer cancel()
+	_ = clientFor(cmd).get(ctx, path, into)
+}
+
+// knownObjects returns the agent's pods, workloads, SidecarSets and Services.
+func knownObjects(cmd *cobra.Command) (objects []target.Query) {
+	add := func(kind, namespace, name string) {
+		objects = append(objects, target.Query{Kind: kind, Namespace: namespace, Name: name})
 	}
-	return completeContainer(cmd, args, prefix)
+	for _, p := range knownPods(cmd) {
+		add(apis.KindPod, p.Namespace, p.Name)
+		for _, owner := range target.Owners(&p) { // a cluster's workloads have no rollout here
+			add(owner.Kind, owner.Namespace, owner.Name)
+		}
+	}
+	var rollouts agentapi.RolloutList
+	tryGet(cmd, "/rollouts?sync=false", &rollouts)
+	for _, r := range rollouts.Items {
+		if hasRollout(r.Kind) {
+			add(r.Kind, r.Namespace, printable.Line(r.Name))
+		}
+	}
+	var services agentapi.ServiceList
+	tryGet(cmd, "/services", &services)
+	for _, s := range services.Items {
+		add(apis.KindService, s.Namespace, s.Name)
+	}
+	return objects
 }
 
 // completeContainer completes the containers of the pods that are already selected.
@@ -135,10 +186,9 @@ func completeNamespace(cmd *cobra.Command, _ []string, _ string) ([]string, cobr
 
 // knownPods returns the agent's pods, or nil if it is unreachable.
 func knownPods(cmd *cobra.Command) []corev1.Pod {
-	ctx, cancel := completionContext()
-	defer cancel()
-	pods, _ := clientFor(cmd).pods(ctx)
-	return pods
+	var list corev1.PodList
+	tryGet(cmd, "/pods", &list)
+	return list.Items
 }
 
 // completionContext limits a request, because a completion has no context of its own.

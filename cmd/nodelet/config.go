@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -47,6 +49,12 @@ func configSources(cmd *cobra.Command) config.Sources {
 
 func loadSources(s config.Sources) (config.Loaded, error) {
 	l, err := config.Load(s)
+	errs, _ := errors.AsType[config.Errors](err)
+	for _, e := range errs {
+		if needsSudo(e, os.Geteuid()) { // the configuration may well be valid, so this is not exitConfig
+			return l, fmt.Errorf("cannot read %s: %w", e.Origin.Name, fs.ErrPermission)
+		}
+	}
 	if err != nil {
 		return l, &exitError{exitConfig, err}
 	}

@@ -8,16 +8,19 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 const (
@@ -102,12 +105,17 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 	d := debugContainer{agent: clientFor(cmd), pod: p, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
 	spec := corev1.EphemeralContainer{TargetContainerName: f.target, EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 		Name: d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
-		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: debugProfiles()[f.profile],
+		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: f.securityContext(p),
 	}}
 	for _, name := range slices.Sorted(maps.Keys(f.env)) {
 		spec.Env = append(spec.Env, corev1.EnvVar{Name: name, Value: f.env[name]})
 	}
 	ctx, key := cmd.Context(), pod.KeyOf(p)
+	var events corev1.EventList
+	if err := d.agent.get(ctx, d.failureEventsPath(), &events); err != nil {
+		return err
+	}
+	d.eventsSince = events.ResourceVersion
 	// A pod that waits for admission has no UID, and the agent explains that.
 	path := "/debugContainers/" + url.PathEscape(cmp.Or(string(p.UID), "none"))
 	if err := d.agent.postJSON(ctx, "debug pod "+key.String(), path, spec, &struct{}{}); err != nil {
@@ -119,6 +127,8 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 	switch {
 	case err != nil:
 		return err
+	case state.Terminated != nil && state.Terminated.Reason == "StartError":
+		return &exitError{int(state.Terminated.ExitCode), fmt.Errorf("container %s cannot start: %s", d.name, state.Terminated.Message)}
 	case !f.attach:
 		f.note(cmd, fmt.Sprintf("to see its output: nodelet logs %s -c %s", key, d.name))
 		return nil
@@ -128,11 +138,36 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 	return d.attach(ctx, session, state.Running != nil)
 }
 
+// nobodyUID is the user of a debug container that must not run as root, if the pod suggests no other.
+const nobodyUID = 65534
+
+// securityContext returns the profile's security context. Most debugging images default to root, so under runAsNonRoot
+// it adds the user and group of the target container, which also give access to that container's /proc entries.
+func (f *debugFlags) securityContext(p *corev1.Pod) *corev1.SecurityContext {
+	profile := debugProfiles()[f.profile]
+	sc, podSC := ptr.Deref(profile, corev1.SecurityContext{}), ptr.Deref(p.Spec.SecurityContext, corev1.PodSecurityContext{})
+	if !ptr.Deref(cmp.Or(sc.RunAsNonRoot, podSC.RunAsNonRoot), false) || ptr.Deref(podSC.RunAsUser, 0) != 0 {
+		return profile
+	}
+	name, _, _ := target.Container(p, f.target) // an unknown default container falls back to nobodyUID
+	if user := target.StatusOf(p, name).User; user != nil && user.Linux != nil {
+		sc.RunAsUser, sc.RunAsGroup = &user.Linux.UID, &user.Linux.GID
+	} else if c, _ := pod.Find(&p.Spec, name); c != nil && c.SecurityContext != nil {
+		sc.RunAsUser, sc.RunAsGroup = c.SecurityContext.RunAsUser, c.SecurityContext.RunAsGroup
+	}
+	if ptr.Deref(sc.RunAsUser, 0) == 0 {
+		sc.RunAsUser, sc.RunAsGroup = new(int64(nobodyUID)), nil
+	}
+	return &sc
+}
+
 // debugContainer is a container that the agent has added to a pod.
 type debugContainer struct {
 	agent *client
 	pod   *corev1.Pod // the latest version
 	name  string
+	// eventsSince excludes the failures of earlier containers with the same name.
+	eventsSince string
 }
 
 // attach connects the session to the container and returns the container's exit code as an error.
@@ -181,13 +216,30 @@ func (d *debugContainer) await(
 			return false, fmt.Errorf("pod %s was replaced", key)
 		}
 		d.pod, state = p, target.StatusOf(p, d.name).State
-		if w := state.Waiting; w != nil && !slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, w.Reason) {
-			return false, fmt.Errorf("container %s cannot start: %s", d.name, withDetail(w.Reason, w.Message))
+		if reached(state) {
+			return true, nil
 		}
-		return reached(state), nil
+		return false, d.startFailure(ctx)
 	})
 	if errors.Is(err, errTimeout) {
 		err = fmt.Errorf("timed out waiting for container %s to %s; see nodelet status %s", d.name, verb, key)
 	}
 	return state, err
+}
+
+// startFailure returns an error if the agent has removed the container because it could not start.
+func (d *debugContainer) startFailure(ctx context.Context) error {
+	var events corev1.EventList
+	err := d.agent.get(ctx, d.failureEventsPath(), &events)
+	for i := range events.Items {
+		if _, cause, found := strings.Cut(events.Items[i].Message, podmanager.DebugFailurePrefix(d.name)); found {
+			return fmt.Errorf("container %s was removed because it cannot start: %s", d.name, cause)
+		}
+	}
+	return err
+}
+
+func (d *debugContainer) failureEventsPath() string {
+	selector := "reason=" + podmanager.ReasonDebugContainerFailed + ",involvedObject.uid=" + string(d.pod.UID)
+	return "/events?" + url.Values{"fieldSelector": {selector}, "resourceVersion": {d.eventsSince}}.Encode()
 }

@@ -30,6 +30,8 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 	}
 	f.add(cmd)
 	f.addDryRun(cmd)
+	cmd.ValidArgsFunction = completeDeletable
+	cmd.PostRun = f.warnIfUnread
 	addSelector(cmd, &selector)
 	cmd.Flags().Lookup("name").Usage = "delete the application that was applied with --name `APP`"
 	cmd.Flags().BoolVar(&selection.IgnoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")

@@ -41,7 +41,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 		Example: `  nodelet events
   nodelet events deploy/web --watch
   nodelet events shop/web --type Warning -o json`,
-		Args: atMost(1),
+		Args: targetArgs(0),
 	}
 	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "stream new events until interrupted")
 	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")

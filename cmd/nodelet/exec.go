@@ -4,12 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/util/exec"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -29,11 +35,50 @@ func (f *sessionFlags) add(cmd *cobra.Command, containerUsage string) {
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only the container's output")
 	f.connectFlags.add(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if before, _ := splitAtDash(cmd, args); len(before) > 1 {
-			return usageError(cmd, "put -- before the command: %s %s -- %s", cmd.CommandPath(), before[0], before[1])
+		if before, _ := splitAtDash(cmd, args); len(before) > target.Len(before) {
+			return usageError(cmd, "unexpected argument %q: put the command last, after --", before[target.Len(before)])
 		}
 		return nil
 	}
+}
+
+// checkMissingDash detects an exec or debug line that lacks "--", and shows the corrected line. It runs before flag
+// parsing, which would misread the flags of the container's command.
+func checkMissingDash(cmd *cobra.Command, args []string) error {
+	if !strings.Contains(cmd.Use, "-- COMMAND") || slices.Contains(args, "--") {
+		return nil
+	}
+	words, seen := make([]string, len(args)), map[string]bool{}
+	for i, arg := range args {
+		words[i] = shellQuote(arg)
+	}
+	for i := range args {
+		err := cmd.Flags().ParseAll(args[:i+1], func(f *pflag.Flag, _ string) error {
+			seen[f.Name] = true
+			return nil
+		})
+		positional := cmd.Flags().Args()
+		startsCommand := len(positional) > target.Len(positional) || seen["selector"] && len(positional) > 0
+		if err != nil || !startsCommand {
+			continue
+		}
+		if cmd.Flag("image") != nil && !seen["image"] { // the corrected line would lack a required flag
+			return usageError(cmd, "put --image and the other flags first, then -- and the command")
+		}
+		line := strings.Join(slices.Insert(words, i, "--"), " ")
+		return &exitError{exitUsage, fmt.Errorf("put -- before the command: %s %s", cmd.CommandPath(), line)}
+	}
+	return nil
+}
+
+// missingProgramError replaces the runtime's lengthy error for a program that the image lacks.
+func missingProgramError(p *corev1.Pod, container, program string) error {
+	advice := "bring your own tools"
+	if slices.Contains([]string{"bash", "zsh", "ash", "fish"}, path.Base(program)) {
+		advice = "try sh, or " + advice
+	}
+	return fmt.Errorf("%q is not in container %s; %s: nodelet debug -it %s/%s --image busybox --target %[2]s",
+		program, container, advice, p.Namespace, p.Name)
 }
 
 // splitAtDash separates a command's own arguments from those after "--".
@@ -106,7 +151,7 @@ For an image without a shell, use nodelet debug.`,
 		f.note(cmd, note)
 		err = f.session(cmd).Exec(cmd.Context(), p, container, command)
 		if stream.IsMissingProgram(err) {
-			err = fmt.Errorf("%w; to bring your own tools: nodelet debug -it %s/%s --image busybox --target %s", err, p.Namespace, p.Name, container)
+			err = missingProgramError(p, container, command[0])
 		}
 		return sessionError(cmd.Context(), err)
 	}
@@ -120,8 +165,8 @@ func portForwardCommand() *cobra.Command {
 		Use:   "port-forward TARGET [LOCAL:]REMOTE...",
 		Short: "Forward local ports to a pod",
 		Long: `Forward local TCP ports to a pod until interrupted. REMOTE is a number or a name; for a Service,
-it is a port of that Service. Of several pods, a ready one is chosen. The command fails when a
-connection cannot reach that pod, for example because the pod was replaced.`,
+it is a port of that Service. Of several pods, a ready one is chosen. A failed connection does not
+affect the others. The command fails at the first connection after the pod is stopped or replaced.`,
 		Example: `  nodelet port-forward web 8080:80
   nodelet port-forward svc/db 5432
   nodelet port-forward deploy/web :http    # any free local port`,
@@ -130,26 +175,45 @@ connection cannot reach that pod, for example because the pod was replaced.`,
 	cmd.Flags().StringSliceVar(&forwarder.Addresses, "address", []string{"localhost"}, "IP addresses to listen on, or localhost")
 	f.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		names := min(1, len(args))
+		names, ports := f.split(cmd, args)
 		if f.Selector != "" {
-			names = 0
+			names, ports = nil, args
 		}
-		if len(args) == names {
+		if len(ports) == 0 {
 			return usageError(cmd, "a pod and a port are required, as in nodelet port-forward POD 8080:80")
 		}
-		for _, text := range args[names:] {
+		for _, text := range ports {
 			port, err := stream.ParsePort(text)
 			if err != nil {
 				return usageError(cmd, "%v", err)
 			}
 			forwarder.Ports = append(forwarder.Ports, port)
 		}
-		t, p, err := f.pick(cmd, args[:names])
+		t, p, err := f.pick(cmd, names)
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
 		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = clientFor(cmd).transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
-		return forwarder.Run(cmd.Context(), p, t.Service)
+		err = forwarder.Run(cmd.Context(), p, t.Service)
+		if errors.Is(err, stream.ErrSandboxGone) {
+			return clientFor(cmd).explainLostPod(cmd.Context(), p)
+		}
+		return err
 	}
 	return cmd
+}
+
+// explainLostPod returns an error that says why the sandbox of a pod is gone.
+func (c *client) explainLostPod(ctx context.Context, old *corev1.Pod) error {
+	switch current, err := c.pod(ctx, pod.KeyOf(old)); {
+	case selectsNothing(err), err == nil && current.DeletionTimestamp != nil:
+		return fmt.Errorf("pod %s was deleted", old.Name)
+	case err != nil:
+		return err
+	case current.UID != old.UID:
+		return fmt.Errorf("pod %s was replaced; run the command again", old.Name)
+	case isStopped(current):
+		return fmt.Errorf("pod %s is no longer running; see nodelet status %s", old.Name, pod.KeyOf(old))
+	}
+	return fmt.Errorf("pod %s was restarted; run the command again", old.Name)
 }

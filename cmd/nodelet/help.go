@@ -4,19 +4,27 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
+// allPodsAdvice is the command annotation that names the alternative to --all.
+const allPodsAdvice = "all-pods-advice"
+
 // flagError turns a flag parsing error into a usage error, and suggests a similar flag for an unknown one.
 func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
 		return unknownError(cmd, "command", args[0]) // the real mistake is the unknown subcommand
 	}
-	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok && missing.GetSpecifiedShortnames() == "" {
-		if near := nearestFlag(cmd, missing.GetSpecifiedName()); near != "" {
+	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		name, advice := missing.GetSpecifiedName(), cmd.Annotations[allPodsAdvice]
+		if advice != "" && slices.Contains([]string{"all", "all-namespaces", "a", "A"}, name) {
+			return &exitError{exitUsage, fmt.Errorf("%w; %s", err, advice)}
+		}
+		if near := nearestFlag(cmd, name); near != "" && missing.GetSpecifiedShortnames() == "" {
 			err = fmt.Errorf("%w (did you mean --%s?)", err, near)
 		}
 	}
@@ -32,7 +40,7 @@ func nearestFlag(cmd *cobra.Command, given string) string {
 			names.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
 		}
 	})
-	for distance := range 3 {
+	for distance := range min(3, max(1, len(given)/2)) { // any short name is three edits from --help
 		names.SuggestionsMinimumDistance = distance + 1
 		if near := names.SuggestionsFor(given); len(near) > 0 {
 			return near[0]

@@ -23,11 +23,11 @@ func TestPrintImages(t *testing.T) {
 	}
 	var out bytes.Buffer
 	require.NoError(t, printImages(&out, withPrepulls(list, nil), false))
-	require.Equal(t, `IMAGE             TAG      IMAGE ID       SIZE     PINNED   USED BY
-r.io:5000/a/web   1        0123456789ab   12.3MB   yes      shop/db, shop/web and 1 more
-r.io:5000/a/web   2        0123456789ab   12.3MB   yes      shop/db, shop/web and 1 more
-r.io/b            <none>   0123456789ab   999B     no       <none>
-<none>            <none>   0123456789ab   1.5GB    no       <none>
+	require.Equal(t, `IMAGE             TAG      IMAGE ID       SIZE       PINNED   USED BY
+r.io:5000/a/web   1        0123456789ab   11.8 MiB   yes      shop/db, shop/web and 1 more
+r.io:5000/a/web   2        0123456789ab   11.8 MiB   yes      shop/db, shop/web and 1 more
+r.io/b            <none>   0123456789ab   999 B      no       <none>
+<none>            <none>   0123456789ab   1.4 GiB    no       <none>
 `, out.String())
 	out.Reset()
 	require.NoError(t, printImages(&out, withPrepulls(list[:1], nil), true))
@@ -42,10 +42,10 @@ r.io/b            <none>   0123456789ab   999B     no       <none>
 		{Image: "app:2", State: "pulling"},
 		{Image: "r.io/b@sha256:e", State: "failed", Message: "it is withdrawn"},
 	}), false))
-	require.Equal(t, `IMAGE             TAG      IMAGE ID       SIZE     PINNED   USED BY                        PREPULLED
-r.io:5000/a/web   1        0123456789ab   12.3MB   yes      shop/db, shop/web and 1 more   yes
-r.io:5000/a/web   2        0123456789ab   12.3MB   yes      shop/db, shop/web and 1 more   yes
-r.io/b            <none>   0123456789ab   999B     no       <none>                         failed
+	require.Equal(t, `IMAGE             TAG      IMAGE ID       SIZE       PINNED   USED BY                        PREPULLED
+r.io:5000/a/web   1        0123456789ab   11.8 MiB   yes      shop/db, shop/web and 1 more   yes
+r.io:5000/a/web   2        0123456789ab   11.8 MiB   yes      shop/db, shop/web and 1 more   yes
+r.io/b            <none>   0123456789ab   999 B      no       <none>                         failed
 
 not prepulled: r.io/b@sha256:e: it is withdrawn
 not prepulled: app:1: cannot pull image "app:1"; retrying in 40s

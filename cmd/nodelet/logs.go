@@ -40,7 +40,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
   nodelet logs shop/web -c app -f --tail 20
   nodelet logs deploy/web -f
   nodelet logs -l app=web --all-containers --since 10m`,
-		Args: atMost(2),
+		Args: targetArgs(1),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.printer.Container, "container", "c", "", "container name, if the pod has several")
@@ -56,13 +56,17 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	flags.IntVar(&f.printer.MaxRequests, "max-log-requests", 100, "maximum number of logs to follow at once")
 	f.SidecarSets = true
 	f.add(cmd)
-	cmd.ValidArgsFunction = completeTargetAndContainer
+	cmd.ValidArgsFunction = f.completeWithContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		q, err := f.query(cmd, args[:min(1, len(args))])
+		names, rest := f.split(cmd, args)
+		if err := atMost(1)(cmd, rest); err != nil {
+			return err
+		}
+		q, err := f.query(cmd, names)
 		if err != nil {
 			return err
 		}
-		if err = f.takeContainer(args); err == nil {
+		if err = f.takeContainer(rest); err == nil {
 			f.printer.Query, err = f.parameters()
 		}
 		if err != nil {
@@ -77,14 +81,14 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	return cmd
 }
 
-// takeContainer accepts the container as the second argument, and checks for mutually exclusive flags.
+// takeContainer accepts the container as an argument after the target, and checks for mutually exclusive flags.
 func (f *logFlags) takeContainer(args []string) error {
 	p := &f.printer
-	if len(args) == 2 {
+	if len(args) > 0 {
 		if p.Container != "" {
-			return fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[1], p.Container)
+			return fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[0], p.Container)
 		}
-		p.Container = args[1]
+		p.Container = args[0]
 	}
 	switch {
 	case p.AllContainers && p.Container != "":

@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -38,12 +40,23 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", err)
+	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", withSudoHint(err, os.Geteuid()))
 	code := exitFailure
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code = e.code
 	}
 	os.Exit(code)
+}
+
+// needsSudo reports whether err is a permission error that root would not get.
+func needsSudo(err error, uid int) bool { return uid != 0 && errors.Is(err, fs.ErrPermission) }
+
+// withSudoHint adds advice to the permission error of any command, unless the error has its own.
+func withSudoHint(err error, uid int) error {
+	if needsSudo(err, uid) && !strings.Contains(err.Error(), "with sudo") {
+		return fmt.Errorf("%w; run with sudo", err)
+	}
+	return err
 }
 
 // interruptGrace is how long a command may take to return after SIGINT or SIGTERM.
@@ -57,6 +70,9 @@ func execute(ctx context.Context, args []string) error {
 	top := root()
 	top.SetArgs(args)
 	if cmd, rest, err := top.Find(args); err == nil {
+		if err := checkMissingDash(cmd, rest); err != nil {
+			return err
+		}
 		if err := checkRepeatedFlags(cmd, rest); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -93,17 +94,29 @@ func aligned(rows []string) string {
 	return text.String()
 }
 
-// printFitted writes a table. On a terminal it truncates rows that would wrap, as systemctl does,
-// and names the command that shows the full text.
+// printFitted writes a table. If a row is too wide for the terminal, its last cell moves to a line of its own. Lines that
+// would still wrap are truncated, and a hint names the command that shows the full text.
 func printFitted(w io.Writer, rows []string, command string) error {
 	width, hint := widthOf(w), ""
-	lines := strings.Split(aligned(rows), "\n")
-	for i, line := range lines {
-		if runes := []rune(line); width > 0 && len(runes) > width {
-			lines[i], hint = string(runes[:width-1])+"…", "For the full text, run: "+command+"\n"
+	tooWide := func(line string) bool { return width > 0 && utf8.RuneCountInString(line) > width }
+	var lines []string
+	for i, line := range strings.Split(aligned(rows), "\n")[:len(rows)] {
+		if !tooWide(line) {
+			lines = append(lines, line)
+			continue
+		}
+		last := rows[i][strings.LastIndexByte(rows[i], '\t')+1:]
+		lines = append(lines, strings.TrimRight(strings.TrimSuffix(line, last), " "))
+		if last != "" && last != "-" {
+			lines = append(lines, "    "+last)
 		}
 	}
-	_, err := io.WriteString(w, strings.Join(lines, "\n")+hint)
+	for i, line := range lines {
+		if tooWide(line) {
+			lines[i], hint = string([]rune(line)[:width-1])+"…", "For the full text, run: "+command+"\n"
+		}
+	}
+	_, err := io.WriteString(w, strings.Join(lines, "\n")+"\n"+hint)
 	return err
 }
 

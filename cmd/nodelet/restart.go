@@ -38,6 +38,7 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 	cmd.Flags().StringSliceVarP(&containers, "container", "c", nil, "containers to restart, in order")
 	f.SidecarSets = true
 	f.add(cmd, "do not wait for the containers to become ready")
+	cmd.Annotations = map[string]string{allPodsAdvice: "to restart all pods, run nodelet drain and then nodelet undrain"}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := f.query(cmd, args)
 		if err != nil {

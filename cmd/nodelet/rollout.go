@@ -22,6 +22,12 @@ To pause or resume a rollout, apply a changed manifest. To restart the pods, use
 		RunE:    runGroup,
 	}
 	cmd.AddCommand(rolloutStatusCommand(), rolloutUndoCommand())
+	addRedirects(cmd, map[string]string{
+		"restart": "use nodelet restart KIND/NAME",
+		"pause":   "set spec.paused in the Deployment's manifest and use nodelet apply -f FILE",
+		"resume":  "remove spec.paused from the Deployment's manifest and use nodelet apply -f FILE",
+		"history": "nodelet applications shows which applications have a previous manifest for nodelet rollout undo",
+	})
 	return cmd
 }
 
@@ -37,7 +43,7 @@ expires, print the reason and the last log lines of the failing container, and e
 		Example: `  nodelet rollout status deployment/web
   nodelet rollout status statefulset db -n shop --timeout 5m
   nodelet rollout status sidecarset/mesh --watch=false`,
-		ValidArgsFunction: completeWorkload,
+		ValidArgsFunction: completeRollouts,
 	}
 	addRunDir(cmd)
 	flags := cmd.Flags()

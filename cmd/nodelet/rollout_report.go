@@ -84,7 +84,8 @@ func (e diagnostics) String() string {
 
 // failure explains why the rollout has not succeeded.
 func (r *watchedRollout) failure(outcome string) error {
-	text := fmt.Sprintf("%s %s: %s", r.ref, outcome, printable.Line(withDetail(r.state.Reason, r.state.Message)))
+	cause := strings.TrimPrefix(withDetail(r.state.Reason, r.state.Message), "Failed: ") // outcome says that already
+	text := fmt.Sprintf("%s %s: %s", r.ref, outcome, printable.Line(cause))
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
 	}
@@ -98,6 +99,8 @@ func progressLine(s agentapi.Rollout) string {
 		return "is held: " + line
 	case s.Reason == apps.ReasonAvailable:
 		return withDetail("successfully rolled out", s.Message)
+	case s.Message == "" && s.Pod.LastExit != "":
+		return "is not ready: container " + s.Pod.Container + " has exited"
 	case s.Pod.Status != "":
 		return line + " (" + s.Pod.Status + ")"
 	}

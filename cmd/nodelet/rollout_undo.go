@@ -21,11 +21,13 @@ See nodelet help applying.`,
 			case named && len(args) == 0:
 				return nil
 			case named || len(args) != 1 || strings.Contains(args[0], "/"):
-				return usageError(cmd, "undo restores a whole application: specify one name from nodelet applications")
+				return usageError(cmd, "undo restores a whole application: specify one name from nodelet applications; "+
+					"to revert a single workload, apply its previous manifest")
 			}
 			return cmd.Flags().Set("name", args[0])
 		},
 	}
+	cmd.ValidArgsFunction = completeApplications
 	addDirFlags(cmd)
 	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
 	f.addChecks(cmd)

@@ -44,7 +44,7 @@ func root() *cobra.Command {
 	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand(),
 		kubeconfigCommand())
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
-	cmd.AddCommand(redirects()...)
+	addRedirects(cmd, rootRedirects())
 	cmd.SetHelpCommandGroupID("Other Commands")
 	disableFileCompletion(cmd)
 	return cmd
@@ -80,24 +80,37 @@ func atMost(n int) cobra.PositionalArgs {
 	}
 }
 
-// redirects returns hidden commands for the verbs of kubectl and docker that nodelet lacks. Each names its equivalent.
-func redirects() (commands []*cobra.Command) {
+// rootRedirects maps the verbs of kubectl and docker that nodelet lacks to their equivalents.
+func rootRedirects() map[string]string {
 	const kubectl = "nodelet kubeconfig gives kubectl access"
-	for name, instead := range map[string]string{
+	const edit = "change the manifest and use nodelet apply -f FILE"
+	return map[string]string{
+		"create":   "write a manifest and use nodelet apply -f FILE",
+		"expose":   "write a Service manifest and use nodelet apply -f FILE",
+		"undo":     "apply the previous manifest, or use nodelet rollout undo APP",
+		"edit":     edit,
+		"patch":    edit,
+		"replace":  edit,
+		"label":    edit,
+		"annotate": edit,
 		"get":      "use nodelet status [TARGET] [-o yaml], or nodelet services, claims or events; for other kinds, " + kubectl,
 		"ps":       "use nodelet status for pods, nodelet status POD for containers, or nodelet top for their usage",
 		"describe": "use nodelet status TARGET and nodelet events TARGET, or kubectl describe; " + kubectl,
 		"scale":    "change spec.replicas in the manifest and use nodelet apply -f FILE",
 		"cp":       "use nodelet exec POD -- cat FILE > COPY, or kubectl cp; " + kubectl,
 		"rm":       "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE",
-	} {
-		answer := fmt.Errorf("there is no command %q: %s", name, instead)
-		commands = append(commands, &cobra.Command{
-			Use: name, Long: answer.Error(), Hidden: true, DisableFlagParsing: true,
-			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, answer} },
+	}
+}
+
+// addRedirects adds hidden commands that fail with advice on what to use instead.
+func addRedirects(parent *cobra.Command, advice map[string]string) {
+	for name, instead := range advice {
+		err := fmt.Errorf("there is no command %q: %s", strings.TrimPrefix(parent.Name()+" "+name, "nodelet "), instead)
+		parent.AddCommand(&cobra.Command{
+			Use: name, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
+			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, err} },
 		})
 	}
-	return commands
 }
 
 func unknownError(cmd *cobra.Command, what, given string) error {

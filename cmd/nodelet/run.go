@@ -68,7 +68,7 @@ func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(ro
 		klog.InfoS("Ignoring part of the configuration", "reason", notice)
 	}
 	if os.Geteuid() != 0 {
-		return errors.New("cannot run pods: nodelet run needs root")
+		return errors.New("cannot run pods: nodelet run needs root; run with sudo")
 	}
 	if prepare != nil {
 		if err := prepare(c.RootDirectory); err != nil {

@@ -24,17 +24,20 @@ func servicesCommand() *cobra.Command {
 		Example: `  nodelet services
   nodelet services redis
   nodelet services -o yaml`,
-		Args: atMost(1),
+		Args:              atMost(1),
+		ValidArgsFunction: completeOne(apis.KindService),
 	}
 	addRunDir(cmd)
+	filter := addNamespaceFilter(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list agentapi.ServiceList
 		if err := clientFor(cmd).get(cmd.Context(), "/services", &list); err != nil {
 			return err
 		}
+		list.Items = slices.DeleteFunc(list.Items, func(s agentapi.ServiceState) bool { return filter.excludes(s.Namespace) })
 		if len(args) > 0 {
-			q, _ := target.Parse(args, target.Options{}) // for svc/NAME; anything invalid matches no Service
+			q, _ := target.Parse(args, target.Options{Namespace: filter.Namespace}) // for svc/NAME; anything invalid matches no Service
 			list.Items = slices.DeleteFunc(list.Items, func(s agentapi.ServiceState) bool {
 				return !slices.Contains([]string{s.Name, s.Namespace + "/" + s.Name}, args[0]) &&
 					(q.Kind != apis.KindService || q.Key() != types.NamespacedName{Namespace: s.Namespace, Name: s.Name})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
@@ -25,14 +26,20 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 		Example: `  nodelet sidecarsets
   nodelet sidecarsets mesh
   nodelet sidecarsets mesh -o yaml`,
-		Args: atMost(1),
+		Args:              atMost(1),
+		ValidArgsFunction: completeOne(apis.KindSidecarSet),
 	}
 	addRunDir(cmd)
+	filter := addNamespaceFilter(cmd)
+	cmd.Flag("namespace").Usage = "list only the pods of this namespace"
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var sets []agentapi.SidecarSetState
 		if err := clientFor(cmd).get(cmd.Context(), "/sidecarsets", &sets); err != nil {
 			return err
+		}
+		for i := range sets {
+			sets[i].Pods = slices.DeleteFunc(sets[i].Pods, func(p agentapi.SidecarPodState) bool { return filter.excludes(p.Namespace) })
 		}
 		w := cmd.OutOrStdout()
 		if len(args) == 0 {

@@ -46,7 +46,7 @@ func statusCommand() *cobra.Command {
   nodelet status deployment/web -w
   nodelet status -l app=web -o wide
   nodelet status -o json | jq '.pods[].status.phase'`,
-		Args: atMost(1),
+		Args: targetArgs(0),
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep printing changes until interrupted")
 	out := addOutput(cmd, outputWide)
@@ -320,7 +320,8 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 // printConfig reports a rejected reload, and changes that require a restart.
 func printConfig(w io.Writer, st agentapi.Status) {
 	if st.ConfigProblem != "" {
-		fmt.Fprintf(w, "config   reload failed; using the last valid configuration\n         ! %s\n", strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
+		fmt.Fprintf(w, "config   reload failed; using the last valid configuration\n         ! %s\n",
+			strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
 	}
 	if len(st.NeedsRestart) > 0 {
 		fmt.Fprintf(w, "config   restart the agent to apply: %s\n", strings.Join(st.NeedsRestart, ", "))

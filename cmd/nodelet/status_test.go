@@ -79,7 +79,7 @@ func statusPods(now time.Time) []corev1.Pod {
 	crash := owned("crash", 5*time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", RestartCount: 5, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{
 			Reason: "CrashLoopBackOff", Message: "back-off 2m40s restarting failed container=main pod=crash_shop(u); restarts at 2026-04-01T12:00:25Z",
-		}}},
+		}}, LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}},
 	}})
 	job := owned("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}}},
@@ -177,7 +177,7 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for reported, width := range map[uint16]int{0: 80, 100: 100} {
-				require.Regexp(t, fmt.Sprintf(`(WHY|ERROR)\n.{%d}…\nFor the full text, run: nodelet .*\n$`, width-1), onTerminal(t, reported, write))
+				require.Regexp(t, fmt.Sprintf(`(WHY|ERROR)\n.*\S\n    a.{%d}…\nFor the full text, run: nodelet .*\n$`, width-6), onTerminal(t, reported, write))
 			}
 			var piped bytes.Buffer
 			require.NoError(t, write(&piped))

@@ -27,7 +27,7 @@ type changeFlags struct {
 }
 
 func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
-	cmd.Args, cmd.PreRun = atMost(1), warnIfDiskFull
+	cmd.Args, cmd.PreRun = targetArgs(0), warnIfDiskFull
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, noWait)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload")
 	f.targetFlags.add(cmd)
@@ -74,6 +74,7 @@ For a workload, a Service or a selector, this stops the pods that exist now.`,
   nodelet stop deploy/web -n shop --grace-period 5`,
 	}
 	f.add(cmd, "do not wait for the pod to stop")
+	cmd.Annotations = map[string]string{allPodsAdvice: "to stop all pods, run nodelet drain"}
 	cmd.Flags().Int64Var(&grace, "grace-period", -1, "grace period in seconds; the pod's own if not given")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query := url.Values{}
@@ -101,6 +102,7 @@ func startCommand() *cobra.Command {
 		},
 	}
 	f.add(cmd, "do not wait for the pod to become ready")
+	cmd.Annotations = map[string]string{allPodsAdvice: "to start all pods after a drain, run nodelet undrain"}
 	return cmd
 }
 

@@ -22,7 +22,7 @@ import (
 // targetHelp is appended to the help of every command that takes a TARGET.
 const targetHelp = `
 
-TARGET is POD or KIND/NAME, such as deploy/web, job/migrate or svc/db, optionally after NAMESPACE/.
+TARGET is [NAMESPACE/]POD, [NAMESPACE/]KIND/NAME or KIND NAME, such as deploy/web or svc db.
 -l selects pods by label instead. See nodelet help pods.`
 
 // targetFlags are the flags that select pods, together with a command's first argument.
@@ -45,7 +45,7 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 	if cmd.Long += targetHelp; f.SidecarSets {
 		cmd.Long += " TARGET may also be sidecarset/NAME."
 	}
-	cmd.ValidArgsFunction = completeTarget
+	cmd.ValidArgsFunction = f.complete
 	completeFlags(cmd)
 }
 
@@ -59,10 +59,33 @@ func addSelector(cmd *cobra.Command, selector *string) {
 	cmd.Flags().StringVarP(selector, "selector", "l", "", "select pods by label, such as app=web,tier!=db")
 }
 
-// query parses the flags and at most one argument.
+// targetArgs accepts a target and up to extra further arguments.
+func targetArgs(extra int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error { return atMost(target.Len(args)+extra)(cmd, args) }
+}
+
+// split separates the target from the arguments after it. A pod that is named like a kind takes precedence, so that
+// "logs job main" can mean the container main of the pod job.
+func (f *targetFlags) split(cmd *cobra.Command, args []string) (names, rest []string) {
+	n := target.Len(args)
+	if n == 2 && f.podExists(cmd, args[0]) {
+		n = 1
+	}
+	return args[:n], args[n:]
+}
+
+func (f *targetFlags) podExists(cmd *cobra.Command, name string) bool {
+	_, err := clientFor(cmd).pod(cmd.Context(), target.Query{Namespace: f.Namespace, Name: name}.Key())
+	return err == nil
+}
+
+// query parses the flags and the arguments that name the target.
 func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, error) {
 	if cmd.Flags().Changed("selector") && f.Selector == "" { // an unset shell variable must not select everything
 		return target.Query{}, usageError(cmd, "--selector is empty")
+	}
+	if len(args) == 1 && f.KindFor(args[0]) == apis.KindPod && !f.podExists(cmd, args[0]) { // as in "status pods -A"
+		args = nil
 	}
 	q, err := target.Parse(args, f.Options)
 	switch {
@@ -181,4 +204,25 @@ func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target,
 		err = fmt.Errorf("no pod of %s is running yet; see nodelet status %s/%s", t.Query, best.Namespace, best.Name)
 	}
 	return t, best, err
+}
+
+// namespaceFilter is -n and -A for commands that list objects other than pods.
+type namespaceFilter struct{ target.Options }
+
+func addNamespaceFilter(cmd *cobra.Command) *namespaceFilter {
+	f := &namespaceFilter{}
+	cmd.Flags().StringVarP(&f.Namespace, "namespace", "n", "", "show only this namespace")
+	cmd.Flags().BoolVarP(&f.AllNamespaces, "all-namespaces", "A", false, "list all namespaces, as without -n")
+	completeFlags(cmd)
+	cmd.Args = cobra.MatchAll(cmd.Args, func(cmd *cobra.Command, _ []string) error {
+		if _, err := target.Parse(nil, f.Options); err != nil {
+			return usageError(cmd, "%v", err)
+		}
+		return nil
+	})
+	return f
+}
+
+func (f *namespaceFilter) excludes(namespace string) bool {
+	return f.Namespace != "" && f.Namespace != namespace
 }

@@ -43,7 +43,7 @@ Memory is the working set. The node's percentages refer to its capacity.`,
 	mustComplete(cmd, "sort-by", cobra.FixedCompletions([]string{top.ByCPU, top.ByMemory}, cobra.ShellCompDirectiveNoFileComp))
 	f.out = addOutput(cmd)
 	f.addForList(cmd)
-	cmd.ValidArgsFunction = completeTop
+	cmd.ValidArgsFunction = f.completeWithKinds
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if f.sortBy != "" && f.sortBy != top.ByCPU && f.sortBy != top.ByMemory {
 			return usageError(cmd, "--sort-by %q is neither cpu nor memory", f.sortBy)
@@ -70,7 +70,7 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 		q.Name = strings.Join(args[1:], "")
 	case q.Kind == apis.KindPod:
 		q, err = f.query(cmd, args[1:])
-	case len(args) > 1:
+	case len(args) > target.Len(args):
 		err = unknownError(cmd, "argument", args[1])
 	default:
 		q, err = f.query(cmd, args)

@@ -103,7 +103,8 @@ func podRollout(key types.NamespacedName, p podmanager.PodProgress, pods []corev
 	case p.Phase == corev1.PodSucceeded:
 		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: apps.ReasonCompleted}
 	case p.Phase == corev1.PodFailed:
-		return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(key))}
+		failed := blockingPod(pods, named(key))
+		return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: "Failed", Message: cmp.Or(failed.Why, failed.Status), Pod: failed}
 	case p.Stopped:
 		return agentapi.Rollout{Phase: apps.RolloutHeld, Reason: podmanager.ReasonStopped}
 	case p.Ready:

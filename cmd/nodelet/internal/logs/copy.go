@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"syscall"
 )
 
 // log is the log of one container.
@@ -26,7 +27,7 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	if _, err := io.Copy(w, body); err != nil {
-		return errors.Join(fmt.Errorf("the log ended before its end: %w", err), body.Close())
+		return errors.Join(copyError(err), body.Close())
 	}
 	return body.Close()
 }
@@ -59,9 +60,17 @@ func (l log) copyLines(ctx context.Context, w io.Writer) error {
 			return body.Close()
 		case errors.Is(err, bufio.ErrBufferFull):
 		case err != nil:
-			return errors.Join(fmt.Errorf("the log ended before its end: %w", err), body.Close())
+			return errors.Join(copyError(err), body.Close())
 		}
 	}
+}
+
+// copyError explains an incomplete log. The agent also aborts the response if it cannot read the log file.
+func copyError(err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
+		return errors.New("lost the connection: the agent has stopped, or cannot read the log")
+	}
+	return fmt.Errorf("the log is incomplete: %w", err)
 }
 
 // lineWriter serializes writes, so that the lines of concurrent logs do not interleave.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/portforward"
 	"k8s.io/client-go/transport/spdy"
 	"k8s.io/klog/v2"
+	"k8s.io/streaming/pkg/httpstream"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/network/services"
@@ -84,7 +86,11 @@ type Forwarder struct {
 	Stdout, Stderr io.Writer
 }
 
-// Run forwards until ctx ends or a connection fails in the pod. If svc is set, the remote ports are those of that Service.
+// ErrSandboxGone means that the pod's sandbox was stopped or removed, so that no further connection can succeed.
+var ErrSandboxGone = errors.New("the pod sandbox is gone")
+
+// Run forwards until ctx is canceled or the pod becomes unreachable. A failure of one connection is only a warning. If
+// svc is set, the remote ports are those of that Service.
 func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service) error {
 	specs := make([]string, len(f.Ports))
 	for i, p := range f.Ports {
@@ -101,6 +107,15 @@ func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service
 	if err != nil {
 		return err
 	}
+	var sandboxGone atomic.Bool
+	u.onForwardError = func(conn httpstream.Connection, port, message string) {
+		if cause := connectionFailure(message); cause != "" {
+			fmt.Fprintf(f.Stderr, "Warning: a connection to port %s of pod %s failed: %s\n", port, pod.Name, cause)
+			return
+		}
+		sandboxGone.Store(true)
+		_ = conn.Close() // makes ForwardPorts return
+	}
 	dialer := spdy.NewDialerForStreaming(spdy.NewUpgraderForStreaming(u), &http.Client{Transport: u}, http.MethodPost,
 		endpoint(agentapi.StreamPortForward, pod, "", nil))
 	quiet := klog.NewContext(ctx, klog.Logger{}) // the error that ends the forwarding is returned below
@@ -112,10 +127,46 @@ func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service
 	if !errors.Is(err, portforward.ErrLostConnectionToPod) {
 		return err
 	}
-	if why := u.report.Load(); why != nil {
-		return fmt.Errorf("%w %s: %s", err, pod.Name, *why)
+	if sandboxGone.Load() {
+		return ErrSandboxGone
 	}
 	return fmt.Errorf("%w %s: the agent or the container runtime has stopped", err, pod.Name)
+}
+
+// connectionFailure returns the cause of a runtime's forwarding error, or "" if the whole sandbox is gone. Runtimes
+// report both only as text.
+func connectionFailure(message string) string {
+	for _, errno := range []syscall.Errno{syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE, syscall.ETIMEDOUT} {
+		if strings.Contains(message, errno.Error()) {
+			return errno.Error()
+		}
+	}
+	if strings.Contains(message, "sandbox") {
+		return ""
+	}
+	return message
+}
+
+// divertedStream is an error stream that looks empty to client-go, which would close all forwarded connections as soon
+// as one of them reports an error.
+type divertedStream struct {
+	httpstream.Stream
+
+	handle func(message string)
+}
+
+// Read implements io.Reader.
+func (s divertedStream) Read([]byte) (int, error) {
+	message := make([]byte, messageMax)
+	for {
+		n, err := s.Stream.Read(message)
+		if n > 0 {
+			s.handle(string(message[:n]))
+		}
+		if err != nil {
+			return 0, io.EOF
+		}
+	}
 }
 
 // checkFree fails if a port is in use. client-go would continue with the remaining ports and addresses, so that clients

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -52,7 +53,8 @@ func TestPortsResolveAsWithKubectl(t *testing.T) {
 }
 
 // containerd can report a failure and reset the data stream before it has acknowledged that stream.
-func TestForwardEndsAfterAnEarlyReset(t *testing.T) {
+func TestForwardEndsOnlyWithTheSandbox(t *testing.T) {
+	failures := make(chan string, 1)
 	runtime := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(httpstream.HeaderProtocolVersion, portforward.PortForwardProtocolV1Name)
 		reports := make(chan httpstream.Stream, 1)
@@ -61,7 +63,9 @@ func TestForwardEndsAfterAnEarlyReset(t *testing.T) {
 				reports <- s
 				return nil
 			}
-			fmt.Fprint(<-reports, "no such sandbox")
+			report := <-reports
+			fmt.Fprint(report, <-failures)
+			_ = report.Close()
 			return io.EOF // any error resets the stream
 		})
 		<-conn.CloseChan()
@@ -74,8 +78,9 @@ func TestForwardEndsAfterAnEarlyReset(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	printed, stdout := io.Pipe()
+	warnings, stderr := io.Pipe()
 	anyPort := Port{Local: new(uint16), Remote: intstr.FromInt32(80)}
-	f := Forwarder{Agent: agent, Addresses: []string{"127.0.0.1"}, Ports: []Port{anyPort}, Stdout: stdout}
+	f := Forwarder{Agent: agent, Addresses: []string{"127.0.0.1"}, Ports: []Port{anyPort}, Stdout: stdout, Stderr: stderr}
 	ended := make(chan error, 1)
 	go func() {
 		ended <- f.Run(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, nil)
@@ -86,8 +91,18 @@ func TestForwardEndsAfterAnEarlyReset(t *testing.T) {
 	_, err := fmt.Fscanf(printed, "Forwarding from %s", &address)
 	require.NoError(t, err)
 	go func() { _, _ = io.Copy(io.Discard, printed) }()
-	client, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	require.NoError(t, err)
-	defer func() { _ = client.Close() }()
-	require.EqualError(t, <-ended, "lost connection to pod web: no such sandbox")
+	connect := func(failure string) {
+		failures <- failure
+		client, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = client.Close() })
+	}
+	for _, cause := range []string{"connection reset by peer", "connection refused"} {
+		connect("error forwarding port 80 to pod 0123: " + cause)
+		line, err := bufio.NewReader(warnings).ReadString('\n')
+		require.NoError(t, err)
+		require.Equal(t, "Warning: a connection to port 80 of pod web failed: "+cause+"\n", line)
+	}
+	connect("failed to find sandbox")
+	require.ErrorIs(t, <-ended, ErrSandboxGone)
 }

@@ -28,9 +28,6 @@ const pingPeriod = 5 * time.Second
 // messageMax limits an error message of the agent or the runtime.
 const messageMax = 4096
 
-// reportWait limits the wait for the reason of a rejected stream.
-const reportWait = 5 * time.Second
-
 // upgrader is a SPDY round tripper for one connection. It keeps what client-go discards or buries in its own errors.
 type upgrader struct {
 	*spdy.SpdyRoundTripper
@@ -39,14 +36,14 @@ type upgrader struct {
 	// outputs counts the open output streams. outputEnded is closed with the last one.
 	outputs     atomic.Int32
 	outputEnded chan struct{}
-	// report is the text of an error stream. For exec and attach it is the final status, also after success.
+	// report is the final status of exec or attach, which the runtime sends on the error stream even after success.
 	report atomic.Pointer[string]
-	// reported is closed with the first text of a report.
-	reported chan struct{}
+	// onForwardError, if set, receives the error streams of port forwarding in place of client-go.
+	onForwardError func(conn httpstream.Connection, port, message string)
 }
 
 func newUpgrader(agent *http.Transport) (u *upgrader, err error) {
-	u = &upgrader{outputEnded: make(chan struct{}), reported: make(chan struct{})}
+	u = &upgrader{outputEnded: make(chan struct{})}
 	dial := func(ctx context.Context, network, address string) (_ net.Conn, err error) {
 		u.socket, err = agent.DialContext(ctx, network, address)
 		return u.socket, err
@@ -80,13 +77,13 @@ type connection struct {
 func (c connection) CreateStream(headers http.Header) (httpstream.Stream, error) {
 	s, err := c.Connection.CreateStream(headers)
 	if err != nil {
-		if headers.Get(corev1.StreamType) == corev1.StreamTypeData {
-			c.closeIfReported()
-		}
 		return nil, err
 	}
 	switch headers.Get(corev1.StreamType) {
 	case corev1.StreamTypeError:
+		if handle, port := c.upgrader.onForwardError, headers.Get(corev1.PortHeader); handle != nil {
+			return divertedStream{s, func(message string) { handle(c, port, message) }}, nil
+		}
 		return &errorStream{Stream: s, upgrader: c.upgrader}, nil
 	case corev1.StreamTypeStdout, corev1.StreamTypeStderr:
 		c.upgrader.outputs.Add(1) // client-go creates all streams before it reads any
@@ -97,16 +94,6 @@ func (c connection) CreateStream(headers http.Header) (httpstream.Stream, error)
 		})}, nil
 	}
 	return s, nil
-}
-
-// closeIfReported ends a forwarding that has failed in the pod. The runtime can reset the data stream before it has
-// acknowledged it. client-go then ignores the report and keeps listening.
-func (c connection) closeIfReported() {
-	select {
-	case <-c.upgrader.reported:
-		_ = c.Close() // the report is the error that matters
-	case <-time.After(reportWait):
-	}
 }
 
 type errorStream struct {
@@ -121,9 +108,7 @@ func (s *errorStream) Read(p []byte) (int, error) {
 	n, err := s.Stream.Read(p)
 	if n > 0 && len(s.text) < messageMax {
 		s.text += string(p[:n])
-		if s.upgrader.report.Swap(new(s.text)) == nil {
-			close(s.upgrader.reported)
-		}
+		s.upgrader.report.Store(new(s.text))
 	}
 	return n, err
 }

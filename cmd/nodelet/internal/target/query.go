@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -47,7 +48,15 @@ type Query struct {
 	sidecarSets bool // see Options
 }
 
-// Parse reads [NAMESPACE/]POD or [NAMESPACE/]KIND/NAME, or selects a list of pods if there is no argument.
+// Len returns how many leading arguments name the target: two for KIND NAME, and otherwise at most one.
+func Len(args []string) int {
+	if len(args) > 1 && (Options{}).KindFor(args[0]) != "" {
+		return 2
+	}
+	return min(len(args), 1)
+}
+
+// Parse reads [NAMESPACE/]POD, [NAMESPACE/]KIND/NAME or KIND [NAMESPACE/]NAME, or selects a list of pods if there is no argument.
 func Parse(args []string, o Options) (q Query, err error) {
 	q.Namespace = o.Namespace
 	switch {
@@ -57,6 +66,11 @@ func Parse(args []string, o Options) (q Query, err error) {
 		return q, fmt.Errorf("the name %q and --all-namespaces cannot be combined", args[0])
 	case len(args) > 0 && o.Selector != "":
 		return q, fmt.Errorf("the name %q and --selector cannot be combined", args[0])
+	case Len(args) == 2:
+		namespace, name := path.Split(args[1])
+		q, err = parseName(namespace+args[0]+"/"+name, o)
+		q.asPod = types.NamespacedName{} // a separate kind cannot be a namespace
+		return q, err
 	case len(args) > 0:
 		return parseName(args[0], o)
 	case o.Selector != "":

@@ -87,6 +87,8 @@ func (t *Target) selectFrom(in Inventory) error {
 		if len(t.Pods)+len(t.Workloads) > 0 {
 			return nil
 		}
+	case t.Kind == apis.KindSidecarSet:
+		return notFound("%s does not own its pods: specify a pod, a workload or a Service; see nodelet status %[1]s", t.Query)
 	case !t.CanHavePods():
 		return notFound("%s has no pods: specify a pod, a workload or a Service", t.Query)
 	case in.Service != nil:

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+)
+
+func TestSudoHint(t *testing.T) {
+	denied := fmt.Errorf("cannot lock: %w", syscall.EACCES)
+	require.EqualError(t, withSudoHint(withSudoHint(denied, 1000), 1000), "cannot lock: permission denied; run with sudo")
+	require.Equal(t, denied, withSudoHint(denied, 0))
+	require.Equal(t, io.EOF, withSudoHint(io.EOF, 1000))
+}
+
+func TestDebugUserSatisfiesRunAsNonRoot(t *testing.T) {
+	p := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{
+		{Name: "app", SecurityContext: &corev1.SecurityContext{RunAsUser: new(int64(1000))}}, {Name: "other"},
+	}}}
+	user := func(profile, target string) *int64 {
+		return (&debugFlags{profile: profile, target: target}).securityContext(p).RunAsUser
+	}
+	require.Nil(t, user("general", "app"))
+	require.EqualValues(t, nobodyUID, *user("restricted", "other"))
+	p.Spec.SecurityContext = &corev1.PodSecurityContext{RunAsNonRoot: new(true)}
+	require.EqualValues(t, 1000, *user("baseline", ""))
+	p.Spec.SecurityContext.RunAsUser = new(int64(7))
+	require.Nil(t, user("general", "other"), "the pod's user applies")
+}
