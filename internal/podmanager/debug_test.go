@@ -76,7 +76,7 @@ func TestDebugContainerIsRefused(t *testing.T) {
 		"kubectl debug -n default web": func(c *instance, _ *AddDebugContainer) { fromCluster(c.pod) },
 		"has been replaced":            func(_ *instance, e *AddDebugContainer) { e.UID = "old" },
 		"terminating":                  func(c *instance, _ *AddDebugContainer) { c.deleting = true },
-		"has terminated":                    func(c *instance, _ *AddDebugContainer) { reportFailed(c) },
+		"has terminated":               func(c *instance, _ *AddDebugContainer) { reportFailed(c) },
 		"already used":                 func(_ *instance, e *AddDebugContainer) { e.Container.Name = "main" },
 		"targetContainerName":          func(_ *instance, e *AddDebugContainer) { e.Container.TargetContainerName = "none" },
 		"resources: Forbidden":         func(_ *instance, e *AddDebugContainer) { e.Container.Resources.Limits = cpus("1") },
