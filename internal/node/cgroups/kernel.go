@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// mountPoint is where the hierarchies are.
+// mountPoint is the root of the cgroup file systems.
 const mountPoint = "/sys/fs/cgroup"
 
 // kernelCPUPeriod is the CPU period of a new cgroup, in microseconds.
@@ -31,7 +31,7 @@ type kernel interface {
 	exists(n Name, d Driver) bool
 	// claim locks a cgroup until the process exits or holder is closed. It returns errClaimed if it is already locked.
 	claim(n Name, d Driver) (holder io.Closer, err error)
-	// below lists the directories in a group.
+	// below lists a cgroup's children.
 	below(n Name, d Driver) ([]string, error)
 	// pids lists the processes in a group and below it.
 	pids(n Name, d Driver) ([]int, error)
@@ -85,7 +85,7 @@ func hierarchies() []string {
 
 func (l *linux) machine() Machine { return l.known }
 
-// config describes a group to the library.
+// config returns the opencontainers/cgroups configuration of a cgroup.
 func config(n Name, d Driver, r *cgroups.Resources) *cgroups.Cgroup {
 	c := &cgroups.Cgroup{Resources: r, Systemd: d == Systemd}
 	if d != Systemd {

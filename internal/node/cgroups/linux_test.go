@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ownRoot is the root of a test, in all hierarchies of the machine.
+// ownRoot returns a private root cgroup for a test.
 func ownRoot(t *testing.T, l *linux) string {
 	t.Helper()
 	root := fmt.Sprintf("/nodelet_test_%d", os.Getpid())
@@ -108,7 +108,7 @@ func TestKernel(t *testing.T) {
 	gone := make(chan error, 1)
 	go func() { gone <- stuck.Wait() }()
 
-	// The next agent knows one of the two.
+	// After a restart, only one of the two pods is known.
 	next := newManager(o, l)
 	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errClaimed, "the first still runs")
 	after.release()

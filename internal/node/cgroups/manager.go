@@ -22,7 +22,7 @@ const Reason = "FailedCreatePodContainer"
 
 // Options configure a Manager.
 type Options struct {
-	// Root is the path of the group that all pods are in, such as /nodelet.
+	// Root is the parent cgroup of all pods, such as /nodelet.
 	Root string
 	// KeepRoot leaves an empty root in place at Close: the administrator may have created it.
 	KeepRoot bool
@@ -34,7 +34,7 @@ type Options struct {
 	Without  func(why error)
 	// Driver returns the runtime's cgroup driver. It is retried until it succeeds.
 	Driver func(ctx context.Context) (Driver, error)
-	// PodPidsLimit bounds the processes of each pod; none when it is not positive.
+	// PodPidsLimit is each pod's PID limit. Zero or less means unlimited.
 	PodPidsLimit int64
 	// CPU configures CFS quota enforcement.
 	CPU convert.CPUPolicy
@@ -53,7 +53,7 @@ type Manager struct {
 	qosLock  chan struct{}
 	observer atomic.Pointer[Observer]
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
+	mu      sync.Mutex // guards the fields below
 	holder  io.Closer  // lock on the root cgroup
 	driver  Driver     // empty until initialized
 	off     error      // why cgroups are unavailable

@@ -15,7 +15,7 @@ import (
 // Driver is a cgroup driver.
 type Driver string
 
-// The drivers.
+// Cgroup drivers.
 const (
 	Cgroupfs Driver = "cgroupfs"
 	Systemd  Driver = "systemd"
@@ -34,7 +34,7 @@ const sliceSuffix = ".slice"
 // Name is the path components of a cgroup.
 type Name []string
 
-// RootName reads a path such as /nodelet.
+// RootName parses a path such as /nodelet.
 func RootName(root string) Name {
 	return Name(strings.FieldsFunc(root, func(r rune) bool { return r == '/' }))
 }
@@ -65,7 +65,7 @@ func (n Name) Path(d Driver) string {
 	return at
 }
 
-// unit returns the name of the slice.
+// unit returns the name of the systemd slice.
 func (n Name) unit() string {
 	parts := make([]string, len(n))
 	for i, part := range n {
@@ -80,7 +80,7 @@ func escape(part string) string { return strings.ReplaceAll(part, "-", "_") }
 // last returns the name of the group's directory.
 func (n Name) last(d Driver) string { return path.Base(n.Path(d)) }
 
-// PodName returns the group of a pod.
+// PodName returns a pod's cgroup.
 func PodName(root Name, p *corev1.Pod) Name {
 	return classNames(root)[qos.GetPodQOS(p)].Below(podPrefix + string(p.UID))
 }
@@ -94,7 +94,7 @@ func podNames(root Name, uid types.UID) []Name {
 	return names
 }
 
-// classNames returns the group of each class.
+// classNames returns the cgroup of each QoS class.
 func classNames(root Name) map[corev1.PodQOSClass]Name {
 	return map[corev1.PodQOSClass]Name{
 		corev1.PodQOSGuaranteed: root,
@@ -103,7 +103,7 @@ func classNames(root Name) map[corev1.PodQOSClass]Name {
 	}
 }
 
-// isPod reports whether a directory below the group of a class is a pod's.
+// isPod reports whether a child of a QoS cgroup is a pod cgroup.
 func isPod(class Name, dir string, d Driver) bool {
 	if d == Systemd {
 		return strings.HasPrefix(dir, strings.TrimSuffix(class.unit(), sliceSuffix)+"-"+podPrefix) && strings.HasSuffix(dir, sliceSuffix)

@@ -94,7 +94,7 @@ func TestSlicesOverTheBus(t *testing.T) {
 	}
 	require.Equal(t, []string{"-.slice"}, calls[0].Properties["Wants"])
 
-	// The next agent finds them.
+	// They are found after a restart.
 	m.Close()
 	next := newManager(o, l)
 	require.NoError(t, next.Set(t.Context(), p, sizesOf(p)))
@@ -138,7 +138,7 @@ func TestSystemdErrors(t *testing.T) {
 	b.EndJobs("")
 	require.NoError(t, m.Ensure(t.Context(), p), "it is tried again")
 
-	// A bus that went away and came back is used again, once the loss has been noticed.
+	// The manager reconnects after losing the bus.
 	b.Drop()
 	require.Eventually(t, func() bool {
 		err := m.Set(t.Context(), p, sizesOf(p))

@@ -19,7 +19,7 @@ type Usage struct {
 	Processes                   int64
 }
 
-// UsageOfAll measures all pods together. known is false while there are no groups.
+// UsageOfAll returns the total usage of all pods. known is false without pod cgroups.
 func (m *Manager) UsageOfAll(ctx context.Context) (u Usage, known bool, err error) {
 	return measure(ctx, m, m.root, m.kernel.usage)
 }
@@ -91,6 +91,6 @@ func (f usageFiles) read() (Usage, error) {
 	if limit > none {
 		limit = 0
 	}
-	working := max(0, used-int64(idle)) //nolint:gosec // it is a part of what is used
+	working := max(0, used-int64(idle)) //nolint:gosec // at most used
 	return Usage{WorkingSetBytes: working, LimitBytes: limit, Processes: count}, nil
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestUsageFiles: the same from the files of both versions.
+// TestUsageFiles checks that cgroup v1 and v2 yield the same usage.
 func TestUsageFiles(t *testing.T) {
 	cgroups.TestMode = true // the files need not be the kernel's
 	defer func() { cgroups.TestMode = false }()

@@ -16,16 +16,15 @@ import (
 
 // Values are the limits of a cgroup. Zero means unlimited unless noted.
 type Values struct {
-	Shares      int64 // of CPU time, as in cpu.shares; zero leaves them as they are
-	QuotaMicros int64 // of CPU time in each period
-	// PeriodMicros is the time that the quota is for; zero means 100 ms.
+	Shares      int64 // cpu.shares; zero leaves them unchanged
+	QuotaMicros int64 // CFS quota
+	// PeriodMicros is the CFS period. Zero means 100 ms.
 	PeriodMicros int64
 	MemoryBytes  int64
 	// These are memory.min, memory.low and memory.high. They are ignored if unsupported.
 	MinBytes, LowBytes, HighBytes int64
 	Pids                          int64
-	// Hugepages are bytes by the size of a page, such as 2MB. A size that is not
-	// listed is not limited.
+	// Hugepages are the limits in bytes by page size, such as 2MB. Other sizes are unlimited.
 	Hugepages map[string]int64
 }
 
@@ -78,7 +77,7 @@ func hugepages(p *corev1.Pod, sizes []string) map[string]int64 {
 
 // requested is the total requests that determine the QoS cgroups' settings.
 type requested struct {
-	milliCPU int64 // of the burstable ones
+	milliCPU int64 // requested by Burstable pods
 	// memory.min of Guaranteed pods and memory.low of Burstable pods, in bytes.
 	min, low int64
 }
@@ -93,7 +92,7 @@ func requestedBy(p *corev1.Pod, policy convert.MemoryPolicy) requested {
 	return r
 }
 
-// swap returns the sum after one part of it has changed.
+// swap returns the total with one pod's requests replaced.
 func (r requested) swap(before, after requested) requested {
 	return requested{
 		milliCPU: r.milliCPU - before.milliCPU + after.milliCPU,
@@ -102,7 +101,7 @@ func (r requested) swap(before, after requested) requested {
 	}
 }
 
-// burstable returns the values of the class of burstable pods.
+// burstable returns the values of the Burstable QoS cgroup.
 func (r requested) burstable() Values {
 	return Values{Shares: convert.Shares(r.milliCPU), LowBytes: r.low}
 }

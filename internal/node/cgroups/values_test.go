@@ -100,7 +100,7 @@ func TestPodValues(t *testing.T) {
 	}
 }
 
-// TestCPUPolicy: the pod as a whole follows the policy for its containers.
+// TestCPUPolicy checks that the CPU policy also applies to the pod cgroup.
 func TestCPUPolicy(t *testing.T) {
 	p := &corev1.Pod{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "a", Resources: requirements("1", "2", "", "")}}}}
 	for _, tt := range []struct {
@@ -164,7 +164,7 @@ func TestMemoryOfPods(t *testing.T) {
 	}
 }
 
-// TestRecordedTree: what is written to the files of a machine with cgroup v2.
+// TestRecordedTree checks the files written on cgroup v2.
 func TestRecordedTree(t *testing.T) {
 	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })

@@ -129,7 +129,7 @@ func (t Threshold) mark(old Mark, r Reading, now pod.Timestamp) Mark {
 		return old
 	}
 	m := Mark{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
-		t.Signal, t.Signal.text(r.Available), t.Signal.text(r.Capacity), t.Signal.text(goal))}
+		t.Signal, t.Signal.format(r.Available), t.Signal.format(r.Capacity), t.Signal.format(goal))}
 	if old.On {
 		m.Since = old.Since
 	}

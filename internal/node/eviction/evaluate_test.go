@@ -57,7 +57,7 @@ func signals(v eviction.Verdict) []eviction.Signal {
 	return out
 }
 
-// TestHard: a hard threshold counts at once; the condition outlasts it.
+// TestHard checks that a hard threshold applies at once, and that its condition lasts for the transition period.
 func TestHard(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}}}
 	v := w.memory(0, 100*mi)
@@ -104,7 +104,7 @@ func TestSoft(t *testing.T) {
 	require.Empty(t, w.memory(0, gi-1).Met)
 	require.Equal(t, []corev1.NodeConditionType{corev1.NodeMemoryPressure}, conditions(w.last))
 	require.Empty(t, w.memory(59*time.Second, gi-1).Met)
-	w.memory(60*time.Second, gi) // once over, it starts again
+	w.memory(60*time.Second, gi) // recovery resets the grace period
 	require.Empty(t, w.memory(61*time.Second, gi-1).Met)
 	require.Empty(t, w.memory(120*time.Second, gi-1).Met)
 	v := w.memory(121*time.Second, gi-1)
@@ -165,7 +165,7 @@ func TestRemembered(t *testing.T) {
 	require.Empty(t, v.Pressures)
 }
 
-// TestForgotten: a threshold that is not configured any more ends its condition.
+// TestForgotten checks that removing a threshold clears its condition.
 func TestForgotten(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)

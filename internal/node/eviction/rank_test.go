@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ofPriority is a pod with one container that asks for memory and disk.
+// ofPriority returns a pod with a priority, and memory and disk requests.
 func ofPriority(name string, priority int32, memory, disk string) *corev1.Pod {
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}, Spec: corev1.PodSpec{Priority: &priority, Containers: []corev1.Container{{Name: "c"}}}}
 	requests := corev1.ResourceList{}

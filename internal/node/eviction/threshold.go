@@ -7,13 +7,14 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // Signal is an eviction signal.
 type Signal string
 
-// The signals of the node. AllocatableMemory is the memory that all pods together may
-// use; the threshold of Memory counts for it too.
+// Node eviction signals. AllocatableMemory covers all pods together, and uses Memory's threshold.
 const (
 	Memory            Signal = "memory.available"
 	AllocatableMemory Signal = "allocatableMemory.available"
@@ -70,7 +71,15 @@ func (s Signal) Resource() string {
 	return string(corev1.ResourceEphemeralStorage)
 }
 
-// text formats a quantity in the signal's unit.
+// format formats a value for people.
+func (s Signal) format(n int64) string {
+	if r := s.Resource(); r == "inodes" || r == "pids" {
+		return s.text(n)
+	}
+	return printable.Bytes(n)
+}
+
+// text formats a value as a Quantity, as in the kubelet's eviction message.
 func (s Signal) text(n int64) string {
 	if r := s.Resource(); r == "inodes" || r == "pids" {
 		return resource.NewQuantity(n, resource.DecimalSI).String()
@@ -78,13 +87,13 @@ func (s Signal) text(n int64) string {
 	return resource.NewQuantity(n, resource.BinarySI).String()
 }
 
-// Amount is a part of a capacity: Percent of it when that is above zero, else Quantity.
+// Amount is Percent of a capacity if that is positive, and otherwise Quantity.
 type Amount struct {
 	Quantity int64
 	Percent  float64
 }
 
-// of returns the amount of a capacity.
+// of resolves the amount for a capacity.
 func (a Amount) of(capacity int64) int64 {
 	const all = 100
 	if a.Percent > 0 {

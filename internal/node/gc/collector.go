@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// Period is the time between two rounds.
+// Period is the interval of container garbage collection.
 const Period = time.Minute
 
 // Runtime is the subset of the runtime client that the collector uses.
@@ -25,7 +25,7 @@ type Runtime interface {
 	RemoveSandbox(ctx context.Context, id string) error
 }
 
-// Collector removes garbage in rounds. It holds nothing between them.
+// Collector removes dead containers, sandboxes and their logs. It is stateless.
 type Collector struct {
 	Runtime Runtime
 	// Worked reports whether a pod has a worker.
@@ -42,7 +42,7 @@ type Collector struct {
 	Failed func(error)
 }
 
-// Run works until ctx ends.
+// Run collects periodically until ctx is done.
 func (c *Collector) Run(ctx context.Context) error {
 	ticker := time.NewTicker(Period)
 	defer ticker.Stop()
@@ -74,7 +74,7 @@ func (c *Collector) periodicRound(ctx context.Context) error {
 	return errors.Join(c.removeLogs(pods, nil), removeDeadLinks(c.LinksDir, c.PodLogsDir))
 }
 
-// Round removes what is garbage now. One failure does not hold up the rest.
+// Round runs one collection, and continues after failures.
 func (c *Collector) Round(ctx context.Context) error {
 	pods, err := c.Runtime.ListPods(ctx)
 	if err != nil {
@@ -106,7 +106,7 @@ func removeDeadLinks(dir, logs string) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("cannot look for dead links: %w", err)
+		return fmt.Errorf("cannot list the log symlinks: %w", err)
 	}
 	var failed []error
 	for _, e := range entries {

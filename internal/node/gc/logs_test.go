@@ -44,7 +44,7 @@ func TestLogsGoWithTheirContainers(t *testing.T) {
 	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": o}, fail: "a1"}
 	c := Collector{Runtime: rt, Worked: all, PodLogsDir: logs}
 	require.ErrorContains(t, c.Round(t.Context()), "cannot remove a1")
-	require.NoFileExists(t, filepath.Join(logs, "shop_web_u/a/0.log"), "somebody removed that container before")
+	require.NoFileExists(t, filepath.Join(logs, "shop_web_u/a/0.log"), "its container was already removed")
 	require.FileExists(t, filepath.Join(logs, "shop_web_u/a/1.log"), "the container is still there")
 
 	rt.fail = ""

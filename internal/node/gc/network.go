@@ -23,13 +23,12 @@ import (
 // host-local reserves their addresses.
 const CNIDir = "/var/lib/cni"
 
-// What is below CNIDir: a file NETWORK-SANDBOX-INTERFACE for each interface in results, and
-// a directory for each network in networks, with a file for each address.
+// The layout of CNIDir: results/NETWORK-SANDBOX-INTERFACE and networks/NETWORK/ADDRESS.
 const (
 	cniResults  = "results"
 	cniNetworks = "networks"
 	cniLock     = "lock" // of a network's addresses
-	ownerSize   = 256    // bytes to read of the file of an address, which begins with its sandbox
+	ownerSize   = 256    // enough for the sandbox ID in an address file
 	lockTries   = 100    // for the two seconds that a plugin may hold it
 	lockPause   = 20 * time.Millisecond
 )
@@ -68,7 +67,7 @@ func NetworkStateOf(pods map[types.UID]pod.Observation, foreign, networks []stri
 func (n NetworkState) Clear() (removed, empty int, err error) {
 	files, err := n.files()
 	if err != nil {
-		return 0, 0, fmt.Errorf("cannot look for networks of an earlier boot: %w", err)
+		return 0, 0, fmt.Errorf("cannot list the CNI state of an earlier boot: %w", err)
 	}
 	ours := map[string]bool{}
 	for _, name := range n.Networks {
@@ -158,7 +157,7 @@ func readNetworkFile(path string) (f networkFile, ok bool, err error) {
 		return f, true, nil
 	}
 	if _, err := netip.ParseAddr(name); err != nil {
-		return f, false, nil //nolint:nilerr // the lock, or which address was the last
+		return f, false, nil //nolint:nilerr // the lock file or last_reserved_ip
 	}
 	f.network, f.address = filepath.Base(dir), true
 	file, err := os.Open(path)
@@ -196,7 +195,7 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// lockNetwork takes the lock under which host-local gives out the addresses of a network.
+// lockNetwork takes host-local's allocation lock for a network.
 func lockNetwork(dir string) (unlock func(), err error) {
 	file, err := os.OpenFile(filepath.Join(dir, cniLock), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {

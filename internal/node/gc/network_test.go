@@ -37,7 +37,7 @@ func TestNetworkState(t *testing.T) {
 		"networks/bridge/10.88.0.3":          {old, "", true},
 		"networks/bridge/10.88.0.4":          {old, "unknown\r\neth0", true},
 		"networks/bridge/10.88.0.5":          {old, "live\r\neth0", false},
-		"networks/bridge/10.88.0.6":          {recent, "", false}, // is being given out
+		"networks/bridge/10.88.0.6":          {recent, "", false}, // being allocated
 		"networks/bridge/fd00::2":            {old, "dead\neth0", false},
 		"networks/bridge/last_reserved_ip.0": {old, "10.88.0.6", false},
 		"networks/bridge/lock":               {old, "", false},

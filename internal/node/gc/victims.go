@@ -11,10 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// keepDead is how many dead instances of each container stay.
+// keepDead is the number of dead instances kept per container.
 const keepDead = 1
 
-// Choice is what to remove, by ID, in order.
+// Choice lists the IDs to remove, in order.
 type Choice struct {
 	Containers []string
 	Sandboxes  []string

@@ -30,8 +30,7 @@ type removedGroups struct{ err error }
 
 func (g *removedGroups) Remove(context.Context, types.UID) error { return g.err }
 
-// TestTearDownAfterProcesses: INV-15. Processes that do not die keep the volumes that they
-// may write to.
+// TestTearDownAfterProcesses checks INV-15: volumes are kept while the pod has unkillable processes.
 func TestTearDownAfterProcesses(t *testing.T) {
 	groups := &removedGroups{errors.New("processes in it do not die")}
 	v := volumes.New(volumes.Options{Root: t.TempDir()})

@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Manager knows where the logs of pods are. It is safe for concurrent use.
+// Manager locates and removes pod logs. It is safe for concurrent use.
 type Manager struct {
 	// NodeName is part of the names of mirror pods. It must be set before first use.
 	NodeName string
@@ -97,7 +97,7 @@ func containerNames(spec *corev1.PodSpec) []string {
 // TerminationMessage returns a container's termination message file or, with FallbackToLogsOnError, its log tail.
 func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	message := m.volumes.TerminationMessage(p.UID, c.Name, c.Attempt)
-	// An instance that never ran has no log, and its runtime says why it did not.
+	// An instance that never ran has no log, and the runtime provides its message.
 	if message != "" || !c.LogTells || c.ExitCode == 0 || c.StartedAt.IsZero() {
 		return message
 	}
@@ -109,7 +109,7 @@ func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	return pod.LastBytes(text, pod.MessageLogBytes)
 }
 
-// Remove removes the logs of a pod of which nothing is left, now or at the next RetryRemovals.
+// Remove removes a deleted pod's logs. After a failure, RetryRemovals tries again.
 func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	dirs, err := m.podDirs(uid, key)
 	for _, dir := range dirs {
@@ -128,7 +128,7 @@ func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	m.pendingRemoval[uid] = key
 }
 
-// RetryRemovals removes what could not be removed before.
+// RetryRemovals retries failed removals.
 func (m *Manager) RetryRemovals() {
 	m.mu.Lock()
 	left := maps.Clone(m.pendingRemoval)

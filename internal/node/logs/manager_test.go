@@ -70,7 +70,7 @@ func TestTerminationMessages(t *testing.T) {
 	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "and not the log")
 }
 
-// TestLeftLogs: logs that cannot be removed when their pod is gone go later.
+// TestLeftLogs checks that a failed removal is retried.
 func TestLeftLogs(t *testing.T) {
 	m := New(t.TempDir(), cache.New(), nil, true)
 	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")

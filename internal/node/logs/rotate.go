@@ -22,7 +22,7 @@ import (
 // has just exited.
 const failuresToReport = 2
 
-// Rotator rotates the logs of the containers that run.
+// Rotator rotates the logs of running containers.
 type Rotator struct {
 	logs   *Manager
 	config *config.Current
@@ -42,19 +42,18 @@ type logState struct {
 	failures int
 }
 
-// runningLog is the log of a container that runs.
 type runningLog struct {
 	pod       *corev1.Pod
 	container *pod.Container
 	path      string
 }
 
-// NewRotator returns a Rotator. reopen has the runtime open the log of a container anew.
+// NewRotator returns a Rotator. reopen calls ReopenContainerLog.
 func (m *Manager) NewRotator(c *config.Current, e *events.Log, reopen func(ctx context.Context, containerID string) error) *Rotator {
 	return &Rotator{logs: m, config: c, events: e, reopen: reopen, known: map[string]logState{}}
 }
 
-// Run works until ctx ends.
+// Run rotates logs until ctx is done.
 func (r *Rotator) Run(ctx context.Context) error {
 	changed := r.config.Notify(make(chan struct{}, 1))
 	for {

@@ -41,7 +41,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	}
 	followRestarts := q.Options.Follow && q.Restarts
 	if !followRestarts && !slices.Contains(logs, attempt) && instanceExited(r, q.Container, attempt) {
-		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
+		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
 		return l.send(ctx, logfile.NewOutput(w, flush, outputOptions(&q.Options, time.Now())), q, attempt, l.file(index, attempt))

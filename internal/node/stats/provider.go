@@ -55,7 +55,7 @@ type Options struct {
 	Volumes ClaimPaths
 }
 
-// Provider measures. Its methods are safe for concurrent use.
+// Provider collects node and pod stats. It is safe for concurrent use.
 type Provider struct {
 	Options
 	proc  procfs.FS
@@ -71,7 +71,7 @@ type measurement struct {
 	at      time.Time
 	summary *statsapi.Summary
 	extra   Counters
-	err     error // why something is missing
+	err     error // why the result is partial
 	// counters are cumulative CPU times, keyed by container ID, pod UID, system container name, or "" for the node.
 	counters map[string]counter
 }

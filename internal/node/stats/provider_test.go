@@ -28,12 +28,12 @@ var (
 	_ stats.Gauge   = (*stats.Machine)(nil)
 )
 
-// machine has one pod that runs, whose container uses half a processor, and one that has ended.
+// machine has a running pod that uses half a CPU, and a terminated pod.
 type machine struct {
 	began    time.Time
-	asked    int // for what containers use
+	asked    int // calls for container stats
 	failure  error
-	measured []string // pods whose files were looked at
+	measured []string // pods whose disk usage was measured
 	slow     time.Duration
 }
 

@@ -196,5 +196,5 @@ func startOf(p *corev1.Pod, name string) metav1.Time {
 	return metav1.Time{}
 }
 
-// size returns a number that is not negative, as the types of statistics have it.
+// size converts to the stats API's type, clamping at zero.
 func size(n int64) *uint64 { return new(uint64(max(0, n))) }

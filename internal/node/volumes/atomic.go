@@ -20,7 +20,7 @@ const (
 	ownPrefix   = ".."
 )
 
-// Modes of the directories of a content volume.
+// Directory modes of projected volumes.
 const (
 	contentDirMode = 0o755
 	contentTimeFmt = "2006_01_02_15_04_05.000000000"
@@ -39,7 +39,7 @@ type disk interface {
 	RemoveTree(ctx context.Context, name string) error
 }
 
-// rootDisk is a disk below a directory.
+// rootDisk implements disk on an os.Root.
 type rootDisk struct {
 	fs.ReadLinkFS
 	*os.Root
@@ -67,12 +67,12 @@ func (d rootDisk) RemoveTree(ctx context.Context, name string) error {
 // (INV-16). The next write recovers from an interruption at any step.
 type writer struct {
 	disk disk
-	// group owns everything, if it is not nil.
+	// group is the fsGroup, or nil.
 	group *int64
 	now   func() time.Time
 }
 
-// write returns whether it had to change anything that readers see.
+// write reports whether the visible content changed.
 func (w writer) write(ctx context.Context, want payload) (changed bool, err error) {
 	current, err := w.current()
 	if err != nil {
@@ -97,7 +97,7 @@ func (w writer) write(ctx context.Context, want payload) (changed bool, err erro
 	return changed, w.clean(ctx, current, want)
 }
 
-// current returns the directory that the content is in, "" when there is none.
+// current returns the target of ..data, or "".
 func (w writer) current() (string, error) {
 	target, err := w.disk.ReadLink(dataLink)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -144,7 +144,7 @@ func (w writer) owned(info fs.FileInfo, f file) bool {
 	return user == f.user && (w.group == nil || group == *w.group)
 }
 
-// fileMode returns the mode of a file: the group of the pod may read it.
+// fileMode returns a file's mode, made readable for the fsGroup.
 func (w writer) fileMode(f file) fs.FileMode {
 	if w.group != nil {
 		return f.mode | 0o440
@@ -196,7 +196,7 @@ func (w writer) parents(dir, name string, made map[string]bool) error {
 	return w.mkdir(filepath.Join(dir, name))
 }
 
-// mkdir makes a directory with its mode, whatever the umask is, and its group.
+// mkdir creates a directory with its mode and group, regardless of the umask.
 func (w writer) mkdir(name string) error {
 	if err := w.disk.Mkdir(name, 0o700); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// errCrash stands for the end of the agent between two steps.
+// errCrash simulates a crash between two steps.
 var errCrash = errors.New("crash")
 
 // crashingDisk half-completes one step and fails all later ones. A reader checks the volume after each step.
@@ -29,7 +29,7 @@ type crashingDisk struct {
 func (d *crashingDisk) step(whole, half func() error) error {
 	if d.left == 0 {
 		if half != nil {
-			_ = half() // how far it came is of no interest
+			_ = half()
 		}
 		d.after()
 		d.left = -2
@@ -95,8 +95,7 @@ func render(want payload, group *int64) string {
 	return b.String()
 }
 
-// read opens, by the names that programs use, all files that one of the payloads
-// has, and describes those that can be opened.
+// read describes the files of the payloads that can be opened by their visible names.
 func read(t require.TestingT, dir string, all ...payload) string {
 	var b strings.Builder
 	names := payload{}
@@ -150,7 +149,7 @@ func TestWriterIsAtomic(t *testing.T) {
 			group = new(int64(4242))
 		}
 		clock := time.Unix(0, 0)
-		// The clock of a machine may stand still, and go back.
+		// The clock may stall or go backwards.
 		tick := func() time.Time { return clock.Add(time.Duration(rapid.IntRange(0, 3).Draw(t, "time"))) }
 		before, after := payload{}, payloads().Draw(t, "before")
 		for n := range rapid.IntRange(1, 5).Draw(t, "updates") {
@@ -189,7 +188,7 @@ func TestWriterIsAtomic(t *testing.T) {
 	})
 }
 
-// requireTidy fails if more is in a volume than its names, the link and the content.
+// requireTidy fails if a volume has leftover files.
 func requireTidy(t require.TestingT, dir string, want payload) {
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)

@@ -118,7 +118,7 @@ func (s *ClaimStore) Sweep(ctx context.Context) error {
 	}
 	for _, e := range entries {
 		if err = errors.Join(err, removeTree(ctx, filepath.Join(dir, e.Name()))); ctx.Err() != nil {
-			return nil //nolint:nilerr // the time is over
+			return nil //nolint:nilerr // timed out
 		}
 	}
 	if err != nil {

@@ -142,7 +142,7 @@ func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume cla
 			return c.Volume, ""
 		}
 	}
-	return volume, "PersistentVolumeClaim " + key.String() + " is not there; the pod starts when it is"
+	return volume, "PersistentVolumeClaim " + key.String() + " not found; the pod starts once it exists"
 }
 
 // checkVolume checks the path of a PersistentVolume as the kubelet does.

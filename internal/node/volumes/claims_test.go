@@ -26,7 +26,7 @@ func TestClaims(t *testing.T) {
 	require.Empty(t, left)
 	err = m.SetUp(t.Context(), p)
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
-	require.ErrorContains(t, err, `cannot set up volume "v": PersistentVolumeClaim n/data is not there; the pod starts when it is`)
+	require.ErrorContains(t, err, `cannot set up volume "v": PersistentVolumeClaim n/data not found; the pod starts once it exists`)
 	require.NoDirExists(t, m.Claims.dir(key))
 
 	declare(m.Claims, dataClaim())

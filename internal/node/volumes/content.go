@@ -125,7 +125,7 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 			continue // the content that the previous agent wrote is still valid
 		}
 		if kept {
-			err = fmt.Errorf("%w; the volume keeps what it has", err)
+			err = fmt.Errorf("%w; the volume keeps its current content", err)
 		}
 		errs = append(errs, err)
 	}

@@ -84,10 +84,10 @@ x/y/z "1" -r-------- 9:0`},
 		{name: "secret", volume: `secret: {secretName: login, defaultMode: 0444}`, want: `
 password "x" -r--r--r-- 0:0
 user "bob" -r--r--r-- 0:0`},
-		{name: "missing object", volume: `configMap: {name: gone}`, class: pod.ClassMissing, fails: "ConfigMap n/gone is not there"},
-		{name: "missing secret", volume: `secret: {secretName: gone}`, class: pod.ClassMissing, fails: "Secret n/gone is not there"},
+		{name: "missing object", volume: `configMap: {name: gone}`, class: pod.ClassMissing, fails: "ConfigMap n/gone not found"},
+		{name: "missing secret", volume: `secret: {secretName: gone}`, class: pod.ClassMissing, fails: "Secret n/gone not found"},
 		{name: "missing object that is optional", volume: `configMap: {name: gone, optional: true, items: [{key: a, path: b}]}`},
-		{name: "missing key", volume: `secret: {secretName: login, items: [{key: token, path: t}]}`, class: pod.ClassMissing, fails: "key token of Secret n/login is not there"},
+		{name: "missing key", volume: `secret: {secretName: login, items: [{key: token, path: t}]}`, class: pod.ClassMissing, fails: "key token of Secret n/login not found"},
 		{name: "missing key that is optional", volume: `secret: {secretName: login, optional: true, items: [{key: token, path: t}, {key: user, path: u}]}`, want: `u "bob" -rw-r--r-- 0:0`},
 		{name: "downward", volume: `
 downwardAPI:
@@ -165,7 +165,7 @@ func TestContent(t *testing.T) {
 
 	err := m.SetUp(t.Context(), p)
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
-	require.ErrorContains(t, err, `cannot set up volume "proj": ConfigMap n/late is not there; the pod starts when it is`)
+	require.ErrorContains(t, err, `cannot set up volume "proj": ConfigMap n/late not found; the pod starts once it exists`)
 	objects.configMaps["n/late"] = &corev1.ConfigMap{Data: map[string]string{"k": "v"}}
 	require.NoError(t, m.SetUp(t.Context(), p))
 	for _, dir := range []string{"kubernetes.io~configmap/cm", "kubernetes.io~secret/sec", "kubernetes.io~downward-api/down", "kubernetes.io~projected/proj"} {
@@ -208,7 +208,7 @@ func TestContent(t *testing.T) {
 	delete(objects.secrets, "n/login")
 	p.Labels = map[string]string{"app": "shop"}
 	err = m.Refresh(t.Context(), p)
-	require.ErrorContains(t, err, `ConfigMap n/late is not there; the volume keeps what it has`)
+	require.ErrorContains(t, err, `ConfigMap n/late is not there; the volume keeps its current content`)
 	require.ErrorContains(t, err, `Secret n/login is not there`)
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
 	require.Equal(t, "2", text("kubernetes.io~configmap/cm/a"))
@@ -224,8 +224,8 @@ func TestContent(t *testing.T) {
 	require.NoDirExists(t, m.PodDir(uid))
 }
 
-// TestOptionalSubPaths: a container starts without an optional object or key, of which it
-// mounts a part, also when it had one before.
+// TestOptionalSubPaths checks that a container starts when the optional object or key of a subPath is missing or was
+// removed.
 func TestOptionalSubPaths(t *testing.T) {
 	optional := new(true)
 	name := corev1.LocalObjectReference{Name: "late"}

@@ -139,7 +139,7 @@ func TestSubPathOfSecrets(t *testing.T) {
 	}
 }
 
-// A directory that becomes a link after it was mounted leads nowhere else.
+// Replacing a mounted subPath with a symlink does not redirect the mount.
 func TestSubPathSwappedLater(t *testing.T) {
 	m := newManager(t)
 	p, dir := subPod(t, m, "a")
@@ -152,8 +152,7 @@ func TestSubPathSwappedLater(t *testing.T) {
 	require.FileExists(t, "/etc/passwd")
 }
 
-// TestForeignMount: INV-15. What someone mounted inside a volume survives, and so does the
-// pod's directory until it is unmounted.
+// TestForeignMount checks INV-15: a foreign mount inside a volume is preserved, with the pod's directory.
 func TestForeignMount(t *testing.T) {
 	for _, medium := range []corev1.StorageMedium{corev1.StorageMediumDefault, corev1.StorageMediumMemory} {
 		m := newManager(t)
@@ -181,8 +180,7 @@ func TestForeignMount(t *testing.T) {
 	}
 }
 
-// Removing stops at a mount even when the mount table was read before it came,
-// and although a bind mount of the same file system has the same device.
+// Removal stops at a bind mount of the same file system, even one created after the mount table was read.
 func TestRemoveStopsAtMounts(t *testing.T) {
 	m := newManager(t)
 	p, dir := subPod(t, m)

@@ -157,7 +157,7 @@ func mountHugePages(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	return nil
 }
 
-// KeepsFromSwap reports whether the kernel can keep volumes in memory out of the swap.
+// KeepsFromSwap reports whether tmpfs supports the noswap option.
 func KeepsFromSwap() bool {
 	fd, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {

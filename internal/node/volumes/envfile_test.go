@@ -72,7 +72,7 @@ func TestUsage(t *testing.T) {
 	outside := filepath.Join(t.TempDir(), "outside")
 	data := make([]byte, 1<<20)
 	for i := range data {
-		data[i] = byte(i*7919 + i>>8) // no file system shortens this
+		data[i] = byte(i*7919 + i>>8) // incompressible
 	}
 	require.NoError(t, os.WriteFile(outside, data, 0o600))
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "d"), 0o700))

@@ -34,7 +34,7 @@ func ownerOf(info fs.FileInfo) (user, group int64) {
 	return int64(st.Uid), int64(st.Gid)
 }
 
-// Bits that the group of a pod needs.
+// The mode bits that fsGroup adds.
 const (
 	groupFileBits = 0o660
 	groupDirBits  = 0o770

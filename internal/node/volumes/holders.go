@@ -13,8 +13,7 @@ import (
 // maxHolders is how many processes a message names.
 const maxHolders = 3
 
-// holders names the processes of the machine that keep a mount point busy, such as
-// "process 4711 (tail)"; empty when there are none that can be seen.
+// holders describes the host processes that keep a mount point busy, such as "process 4711 (tail)", or returns "".
 func holders(point string) string {
 	inside := func(link string) bool {
 		target, err := os.Readlink(link)
@@ -29,7 +28,7 @@ func holders(point string) string {
 		if len(found) == maxHolders {
 			break
 		}
-		links, _ := filepath.Glob(dir + "/fd/*") // none of a process that has ended
+		links, _ := filepath.Glob(dir + "/fd/*") // the process may have exited
 		if slices.ContainsFunc(append(links, dir+"/cwd", dir+"/root", dir+"/exe"), inside) {
 			name, _ := readlimit.File(dir+"/comm", readlimit.CommandLineBytes)
 			found = append(found, fmt.Sprintf("process %s (%s)", filepath.Base(dir), strings.TrimSpace(string(name))))

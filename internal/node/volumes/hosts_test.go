@@ -10,8 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestUpdateHosts: the file stays the same one, since containers have it mounted, and so do the lines
-// that they added, up to a limit.
+// TestUpdateHosts checks that the file keeps its inode and, up to a limit, the lines that containers added.
 func TestUpdateHosts(t *testing.T) {
 	m := New(Options{Root: t.TempDir()})
 	uid := types.UID("u")

@@ -18,7 +18,7 @@ func (f *payloadBuilder) issued(s *corev1.VolumeProjection) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, pod.IssuedName(f.pod, s)))
 	switch {
 	case !ok && s.ServiceAccountToken != nil:
-		return f.fail(pod.ClassMissing, "the token of service account %s/%s is not there: %w",
+		return f.fail(pod.ClassMissing, "the token of service account %s/%s is unavailable: %w",
 			f.pod.Namespace, f.pod.Spec.ServiceAccountName, errUndelivered)
 	case !ok:
 		return f.fail(pod.ClassMissing, "its certificates are not there: %w", errUndelivered)

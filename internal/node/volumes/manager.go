@@ -107,7 +107,7 @@ func (m *Manager) Leftovers() ([]types.UID, error) {
 	return slices.Compact(uids), nil
 }
 
-// checkUID keeps a UID from naming anything but one directory below pods.
+// checkUID prevents path traversal through a UID.
 func checkUID(uid types.UID) error {
 	if uid == "" || uid == "." || !filepath.IsLocal(string(uid)) || filepath.Base(string(uid)) != string(uid) {
 		return pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot use %q as the UID of a pod", uid)

@@ -33,10 +33,8 @@ type Request struct {
 
 const hostsPath = "/etc/hosts"
 
-// Mounts makes the mounts of one container instance ready and returns them:
-// volume mounts and devices in the order of the spec, then the hosts file and the file for
-// the termination message, unless the container mounts something else
-// there.
+// Mounts prepares and returns the mounts of a container instance: volume mounts and devices in spec order, then the
+// hosts file and the termination message file, unless the spec mounts over them.
 func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 	if err := checkUID(r.Pod.UID); err != nil {
 		return nil, err
@@ -174,7 +172,7 @@ func replaceFile(path string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// messagesKept is how many message files of earlier instances stay.
+// messagesKept is the number of old termination message files that are kept.
 const messagesKept = 5
 
 // TerminationMessagePath returns the host path of an instance's termination message file.

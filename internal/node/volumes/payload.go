@@ -29,7 +29,7 @@ type file struct {
 	user int64
 }
 
-// payload is what a volume is to contain, by path.
+// payload is the desired content of a volume, by path.
 type payload map[string]file
 
 // names returns the paths in order.
@@ -46,7 +46,7 @@ func (c payload) visible() []string {
 	return slices.Compact(out)
 }
 
-// Bounds of names on Linux.
+// Linux's limits on file names.
 const (
 	pathMax = 4096
 	nameMax = 255
@@ -92,7 +92,7 @@ func isOptional(v *corev1.Volume) bool {
 	return false
 }
 
-// payload returns what a volume is to contain now.
+// payload returns a volume's desired content.
 func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
 	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, out: payload{}}
 	var err error
@@ -182,10 +182,10 @@ func (f *payloadBuilder) missing(kind, name string, optional *bool) error {
 	if optional != nil && *optional {
 		return nil
 	}
-	return f.fail(pod.ClassMissing, "%s %s/%s is not there", kind, f.pod.Namespace, name)
+	return f.fail(pod.ClassMissing, "%s %s/%s not found", kind, f.pod.Namespace, name)
 }
 
-// keys adds the keys that are asked for, or all of an object.
+// keys adds the listed items of an object, or all its keys.
 func (f *payloadBuilder) keys(kind, name string, data map[string][]byte, items []corev1.KeyToPath, optional *bool) error {
 	if len(items) == 0 {
 		for key, value := range data {
@@ -200,13 +200,13 @@ func (f *payloadBuilder) keys(kind, name string, data map[string][]byte, items [
 			f.put(item.Path, value, item.Mode, item.User)
 		case optional != nil && *optional:
 		default:
-			return f.fail(pod.ClassMissing, "key %s of %s %s/%s is not there", item.Key, kind, f.pod.Namespace, name)
+			return f.fail(pod.ClassMissing, "key %s of %s %s/%s not found", item.Key, kind, f.pod.Namespace, name)
 		}
 	}
 	return nil
 }
 
-// downward adds fields of the pod itself.
+// downward adds downward API files.
 func (f *payloadBuilder) downward(items []corev1.DownwardAPIVolumeFile) error {
 	for _, item := range items {
 		var value string
@@ -227,7 +227,7 @@ func (f *payloadBuilder) downward(items []corev1.DownwardAPIVolumeFile) error {
 	return nil
 }
 
-// projected adds all that the sources give.
+// projected adds the files of all sources.
 func (f *payloadBuilder) projected(sources []corev1.VolumeProjection) error {
 	for i := range sources {
 		var err error

@@ -41,7 +41,7 @@ type mountOf struct {
 	major, minor uint32
 }
 
-// remover removes what it walks through, as long as that is on one mount.
+// remover removes a tree without crossing mount points.
 type remover struct {
 	walker
 
@@ -113,7 +113,7 @@ func (r *remover) unlink(dir *os.File, name string) (isDir bool, err error) {
 		return false, nil
 	case errors.Is(err, unix.EISDIR):
 		return true, nil
-	case errors.Is(err, unix.EPERM): // some file systems say that of a directory
+	case errors.Is(err, unix.EPERM): // some file systems return this for a directory
 		var st unix.Stat_t
 		if unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW) == nil && st.Mode&unix.S_IFMT == unix.S_IFDIR {
 			return true, nil

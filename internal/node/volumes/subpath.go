@@ -87,13 +87,12 @@ func openPath(root *os.Root, path string) (*os.File, error) {
 			return nil, &os.PathError{Op: "open", Path: path, Err: errors.New("it is a link that leads out of the volume")}
 		}
 		dir, _ := filepath.Split(path)
-		path = dir + target // not joined: what .. means depends on links
+		path = dir + target // not cleaned, because .. depends on symlinks
 	}
 	return nil, &os.PathError{Op: "open", Path: path, Err: unix.ELOOP}
 }
 
-// mountNothing makes an empty directory in the place of an optional object or key that is
-// not there.
+// mountNothing creates an empty directory for a missing optional object or key.
 func mountNothing(target string) error {
 	if err := unmountAll(target); err != nil {
 		return err
@@ -123,12 +122,12 @@ func bind(file *os.File, target string) error {
 	return nil
 }
 
-// makeTarget makes an empty directory or file to mount on.
+// makeTarget creates a mount point.
 func makeTarget(target string, dir bool) error {
 	if err := os.MkdirAll(filepath.Dir(target), dirMode); err != nil {
 		return err
 	}
-	// What is there is an empty target of ours; the kind may have changed.
+	// An existing mount point is empty, but may have the wrong type.
 	if err := os.Remove(target); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -96,7 +96,7 @@ func removeUnmounted(ctx context.Context, dir string) error {
 func (m *Manager) unmountOwn(dir string) error {
 	points, err := mountsBelow(dir)
 	errs := []error{err}
-	// The newest mount is the last of the table and lies on top.
+	// Unmount in reverse order, because later mounts cover earlier ones.
 	for _, point := range slices.Backward(points) {
 		if m.isOwn(dir, point) && !coversForeign(m, dir, point, points) {
 			errs = append(errs, unmount(point))
@@ -105,7 +105,7 @@ func (m *Manager) unmountOwn(dir string) error {
 	return errors.Join(errs...)
 }
 
-// isOwn reports whether a mount point is one that this package makes.
+// isOwn reports whether this package created a mount.
 func (m *Manager) isOwn(dir, point string) bool {
 	rel, err := filepath.Rel(dir, point)
 	if err != nil {
@@ -124,8 +124,7 @@ func coversForeign(m *Manager, dir, point string, points []string) bool {
 	})
 }
 
-// mountsBelow returns the mount points at and below a directory in the order
-// of the kernel's table. The kernel knows no links, so they are resolved.
+// mountsBelow returns the mount points in a directory tree, in mountinfo order. Symlinks in dir are resolved first.
 func mountsBelow(dir string) ([]string, error) {
 	resolved, err := filepath.EvalSymlinks(dir)
 	if err != nil {
@@ -154,7 +153,7 @@ func isMounted(path string) (bool, error) {
 	return slices.Contains(points, path), err
 }
 
-// unmountAll unmounts everything that is mounted on a path; none is fine.
+// unmountAll removes all mounts stacked on a path, if any.
 func unmountAll(path string) error {
 	for {
 		err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW)

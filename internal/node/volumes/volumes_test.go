@@ -87,7 +87,7 @@ func TestEmptyDir(t *testing.T) {
 	require.Equal(t, fs.ModeDir|0o750, modeOf(t, filepath.Dir(dir)))
 	require.Equal(t, fs.ModeDir|0o750, modeOf(t, m.PodDir(uid)))
 
-	// A container may tighten its volume; setting up again leaves that alone.
+	// SetUp keeps a mode that a container has changed.
 	require.NoError(t, os.Chmod(dir, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "x"), nil, 0o600))
 	require.NoError(t, m.SetUp(t.Context(), p))
@@ -104,7 +104,7 @@ func TestEmptyDir(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// The group of the pod owns a new emptyDir, whatever mode it is to have.
+// The fsGroup owns a new emptyDir, regardless of its mode.
 func TestEmptyDirOwner(t *testing.T) {
 	m := newManager(t)
 	narrow := emptyDirVolume("narrow")
@@ -327,8 +327,7 @@ func TestCancelled(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 
-// TestImageMount: an image is mounted by the runtime, to be read, and takes
-// no place among the volumes of the pod.
+// TestImageMount checks that an image volume is a read-only runtime mount without a volume directory.
 func TestImageMount(t *testing.T) {
 	m := New(Options{Root: t.TempDir()})
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "shop", UID: "u"}, Spec: corev1.PodSpec{

@@ -34,7 +34,7 @@ type frame struct {
 
 type inode struct{ device, number uint64 }
 
-// walk goes through an open directory and all below it.
+// walk traverses the tree of an open directory.
 func (w *walker) walk(ctx context.Context, top *os.File) error {
 	if err := w.begin(top); err != nil {
 		return err
@@ -74,7 +74,7 @@ func (w *walker) descend(ctx context.Context, below []string) (err error) {
 	return errors.Join(err, w.setCurrent(w.top))
 }
 
-// path returns the path of a file in the directory that it is in.
+// path returns the path of an entry in the current directory.
 func (w *walker) path(name string) string {
 	var parts []string
 	for _, p := range w.stack {
@@ -152,12 +152,12 @@ func (w *walker) setCurrent(dir *os.File) error {
 	return old.Close()
 }
 
-// openTop opens the directory that a tree begins with.
+// openTop opens the root of a tree.
 func openTop(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 }
 
-// openDir opens a directory in an open one. It follows no link.
+// openDir opens a subdirectory without following symlinks.
 func openDir(in *os.File, name string) (*os.File, inode, error) {
 	fd, err := unix.Openat(int(in.Fd()), name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {

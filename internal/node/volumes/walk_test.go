@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// nest makes directories below each other in a directory, and a file in the last.
+// nest creates nested directories with a file in the innermost.
 func nest(t *testing.T, dir string, levels int) {
 	t.Helper()
 	at, err := openTop(dir)
@@ -41,7 +41,7 @@ func openFiles(t *testing.T) int {
 
 // Deep nesting costs linear time and few file descriptors.
 func TestDeep(t *testing.T) {
-	const levels = 4000 // the path of the last is twice as long as the kernel takes
+	const levels = 4000 // twice PATH_MAX
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
@@ -53,7 +53,7 @@ func TestDeep(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, levels+2, u.Inodes)
 	applyFSGroup(t, dir, 77, nil)
-	require.Less(t, time.Since(began), 5*time.Second) // it takes half a minute by paths
+	require.Less(t, time.Since(began), 5*time.Second) // path-based removal takes half a minute
 	var files unix.Rlimit
 	require.NoError(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &files))
 	few := files

@@ -9,10 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A pod that collects logs can write to these directories, and the agent is root. So no link
-// is followed below the directory of all logs: neither one in the place of the pod's or the
-// container's directory, nor one in the place of a file. Each file is reached by way of the
-// open directory that it is in.
+// A log collector pod can write to these directories, and the agent runs as root. No symlink below the log root is
+// therefore followed: each file is opened relative to its open directory.
 
 // openDir opens the directory of the logs of a container.
 func openDir(dir string) (*os.File, error) {

@@ -35,7 +35,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		require.EqualError(t, err, "cannot rotate the log "+c.path+": it is not a regular file")
 		require.NoError(t, os.Remove(c.path))
 		require.NoError(t, unix.Mkfifo(c.path, 0o600))
-		require.ErrorContains(t, shows(c.path), "it is not a regular file", "and nobody waits for it")
+		require.ErrorContains(t, shows(c.path), "it is not a regular file", "and does not block")
 		unharmed(t)
 	})
 	t.Run("the temporary file of a rotation", func(t *testing.T) {

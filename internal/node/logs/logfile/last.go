@@ -8,7 +8,7 @@ func Last(path string, lines int64, limit int) (string, error) {
 	return string(keep.bytes()), err
 }
 
-// lastBytes keeps the end of what is written to it.
+// lastBytes keeps the tail of its input.
 type lastBytes struct {
 	limit int
 	held  []byte // only the last limit bytes are used

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The last lines, and of them the last bytes, whatever the log consists of.
+// The line limit applies first, and then the byte limit.
 func TestLast(t *testing.T) {
 	end := func(text string, n int) string { return text[max(len(text)-n, 0):] }
 	for _, rotations := range []int{0, 1, 3} {

@@ -26,7 +26,7 @@ type line struct {
 
 // parse decodes a CRI log line. A malformed one, as after a power failure, is returned verbatim without a timestamp.
 func parse(raw []byte) line {
-	raw = bytes.TrimLeft(raw, "\x00") // of blocks that never reached the disk
+	raw = bytes.TrimLeft(raw, "\x00") // left by a power failure
 	stamp, rest, ok := bytes.Cut(raw, []byte{' '})
 	stream, rest, ok2 := bytes.Cut(rest, []byte{' '})
 	tags, content, ok3 := bytes.Cut(rest, []byte{' '})
@@ -53,16 +53,16 @@ func (l *line) time() (time.Time, bool) {
 	return t, err == nil
 }
 
-// splitter cuts what is read from one segment into lines. The zero value is ready.
+// splitter splits a segment into lines. The zero value is ready for use.
 type splitter struct {
 	held []byte // an incomplete line
 	// midLine means that part of an oversized line was emitted; long holds its header.
 	midLine bool
 	long    line
-	buffer  []byte // of copy
+	buffer  []byte
 }
 
-// feed cuts data into lines, which are valid during the call only.
+// feed passes each complete line to a callback, which must not retain it.
 func (s *splitter) feed(data []byte, each func(line) error) error {
 	for len(data) > 0 {
 		end := bytes.IndexByte(data, '\n')

@@ -21,18 +21,16 @@ const (
 	stampLayout   = "20060102-150405"
 )
 
-// Path returns the file that the runtime writes the log of an instance to. dir
-// holds the logs of all instances of one container.
+// Path returns the log file of a container instance in the container's log directory.
 func Path(dir string, attempt uint32) string {
 	return filepath.Join(dir, strconv.FormatUint(uint64(attempt), 10)+currentSuffix)
 }
 
-// Attempts returns the numbers of the instances of which any log is left, in
-// order. A directory that does not exist has none.
+// Attempts returns the sorted attempt numbers that have a log. A missing directory has none.
 func Attempts(dir string) ([]uint32, error) {
 	names, err := list(dir)
 	if err != nil {
-		return nil, fmt.Errorf("cannot look for logs: %w", err)
+		return nil, fmt.Errorf("cannot list logs: %w", err)
 	}
 	var out []uint32
 	for _, name := range names {
@@ -65,7 +63,7 @@ func Remove(dir string, attempt uint32) error {
 	return errors.Join(failed...)
 }
 
-// segment is one file of a log.
+// segment is the current or a rotated file of a log.
 type segment struct {
 	path string
 	// stamp is the rotation time and sort key. It is empty for the current file.
@@ -99,7 +97,7 @@ func segments(path string) ([]segment, error) {
 	return out, nil
 }
 
-// parseRotated takes the name of a rotated segment apart.
+// parseRotated parses the name of a rotated segment.
 func parseRotated(base, name string) (stamp string, compressed, ok bool) {
 	rest, ok := strings.CutPrefix(name, base+".")
 	if !ok {

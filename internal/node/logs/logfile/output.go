@@ -13,13 +13,13 @@ const stampOut = "2006-01-02T15:04:05.000000000Z07:00"
 
 // Options filter and format log output.
 type Options struct {
-	// Since leaves out what is older.
+	// Since omits older lines.
 	Since time.Time
 	// Stream is Stdout or Stderr; empty is both.
 	Stream string
 	// Timestamps puts the time in front of each line.
 	Timestamps bool
-	// LimitBytes is how much is written at most; negative means all.
+	// LimitBytes limits the output. Negative means unlimited.
 	LimitBytes int64
 }
 

@@ -154,7 +154,7 @@ func TestUnfinishedLine(t *testing.T) {
 	require.Equal(t, "b\n", c.read(1, Options{Stream: Stderr}))
 	require.Equal(t, "a\ncd", c.read(2, Options{Stream: Stdout}))
 
-	// The line goes on after a rotation, and is one.
+	// A line that spans a rotation is joined.
 	for i := range 2 { // the second one compresses what the first one rotated away
 		r := c.rotator(at(i))
 		r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
@@ -181,7 +181,7 @@ func TestNothingLeft(t *testing.T) {
 	require.ErrorIs(t, Read(NewOutput(new(strings.Builder), nil, Options{LimitBytes: -1}), Path(t.TempDir(), 0), -1), fs.ErrNotExist)
 }
 
-// lockedText collects what is followed.
+// lockedText collects a follower's output.
 type lockedText struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
@@ -199,7 +199,7 @@ func (l *lockedText) String() string {
 	return l.text.String()
 }
 
-// followed starts a follower, and returns what it shows and how to end it.
+// followed starts a follower, and returns its output and a stop function.
 func followed(t *testing.T, c *container, tail int64) (shown *lockedText, end func()) {
 	t.Helper()
 	shown = &lockedText{}
@@ -222,8 +222,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	require.Eventually(t, holds, 20*time.Second, 2*time.Millisecond, what)
 }
 
-// TestFollowAcrossRotations: INV-27. A reader that follows shows each line once,
-// in order, while the log is rotated and compressed as fast as that goes.
+// TestFollowAcrossRotations checks INV-27: a follower gets each line once and in order, despite rapid rotation.
 func TestFollowAcrossRotations(t *testing.T) {
 	c := newContainer(t)
 	shown, end := followed(t, c, -1)
@@ -263,8 +262,7 @@ func TestFollowSlowly(t *testing.T) {
 	require.Equal(t, lines(0, 51), b.String())
 }
 
-// TestFollowSlowlyFromTheStart: the same where the segment was still empty when it was
-// opened, as each is right after a rotation.
+// TestFollowSlowlyFromTheStart covers a segment that was empty when it was opened.
 func TestFollowSlowlyFromTheStart(t *testing.T) {
 	c := newContainer(t)
 	r := &reader{path: c.path}
@@ -286,8 +284,7 @@ func TestFollowSlowlyFromTheStart(t *testing.T) {
 	require.Equal(t, lines(0, 41), b.String())
 }
 
-// TestFollowTooSlowly: what was removed before it was read is lost to the reader,
-// and nothing is shown twice.
+// TestFollowTooSlowly checks that a slow follower skips removed segments and repeats no line.
 func TestFollowTooSlowly(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
@@ -307,8 +304,7 @@ func TestFollowTooSlowly(t *testing.T) {
 	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "the open segment and the remaining ones")
 }
 
-// TestLateLines: the runtime goes on writing to the old file for a moment after
-// the new one is there.
+// TestLateLines covers writes to the old file just after a rotation.
 func TestLateLines(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
@@ -331,7 +327,7 @@ func TestFollow(t *testing.T) {
 		c := newContainer(t)
 		c.write(10)
 		shown, end := followed(t, c, 0)
-		// It has begun once it shows what comes later.
+		// Wait until the follower is running.
 		eventually(t, "a line", func() bool { c.write(1); return shown.String() != "" })
 		end()
 		require.True(t, strings.HasSuffix(lines(10, c.next), shown.String()), shown.String())

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Bounds of the changeover from one segment to the next.
+// Limits for following a rotation.
 const (
 	// A rotated segment is polled for writers every settlePoll, for up to settleTime. The runtime creates the new file
 	// before flushing the old one, and a line may span both.
@@ -22,7 +22,7 @@ const (
 	settleTime = 5 * time.Second
 	// lingerTime is how long the old segment is still read after that, in case the runtime is slower.
 	lingerTime = 5 * time.Second
-	// openTries is how often to look for a segment that was renamed in between.
+	// openTries limits the retries for a segment that is renamed concurrently.
 	openTries = 20
 )
 
@@ -30,8 +30,8 @@ const (
 // belongs to one goroutine.
 type reader struct {
 	path    string         // of the current file
-	current *segmentReader // nil before the first segment is there
-	old     *segmentReader // a segment that is read to its end, which may still grow
+	current *segmentReader // nil until the first segment exists
+	old     *segmentReader // the previous segment, which may still grow
 	// oldUntil is when old is closed. settled is when the reader first reached EOF with a next segment available.
 	oldUntil time.Time
 	settled  time.Time
@@ -45,7 +45,7 @@ type segmentReader struct {
 	// seg is the segment's last known name.
 	seg    segment
 	offset int64 // of what was read, in a plain segment
-	skip   int64 // how many lines are left out first
+	skip   int64 // lines to skip
 	split  splitter
 	// stream is the stream whose lines are skipped, empty for both.
 	stream string
@@ -178,8 +178,7 @@ func (r *reader) dropOld(out *Output) error {
 	return err
 }
 
-// move goes on to the next segment, if there is one and the present one is read
-// to its end.
+// move advances to the next segment, once the current one is at EOF.
 func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
 	renamed, err := r.locate()
 	if err != nil || !renamed {
@@ -228,7 +227,7 @@ func (r *reader) locate() (renamed bool, err error) {
 				return !s.current(), nil
 			}
 		}
-		// It may have been empty when it was opened, so how it begins is read now.
+		// Read the head now, because the file may have been empty when it was opened.
 		first, err := readHead(t.file)
 		if err != nil {
 			return false, fmt.Errorf("cannot read the log %s: %w", t.seg.path, err)
@@ -276,7 +275,7 @@ func (r *reader) next(after string) (*segmentReader, error) {
 		}
 		s, ok := following(all, after)
 		if !ok {
-			return nil, nil //nolint:nilnil // none is a result
+			return nil, nil //nolint:nilnil // no such segment
 		}
 		t, err := openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {

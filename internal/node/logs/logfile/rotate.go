@@ -14,11 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Policy says when a log is rotated and what is kept of it.
+// Policy holds the rotation limits.
 type Policy struct {
 	// MaxBytes is the size above which the current file is rotated.
 	MaxBytes int64
-	// MaxFiles is how many files stay, the current one included; 2 at least.
+	// MaxFiles includes the current file, and is at least 2.
 	MaxFiles int
 }
 
@@ -70,9 +70,8 @@ func (r *Rotator) recreate(ctx context.Context, path string) error {
 	return r.done("brought back")
 }
 
-// rotate gives the current file another name and makes the runtime begin a new
-// one. Until it does, it writes to the renamed file, so nothing is lost in
-// between (INV-27).
+// rotate renames the current file and has the runtime reopen the log. Until then it writes to the renamed file, so
+// nothing is lost (INV-27).
 func (r *Rotator) rotate(ctx context.Context, path string) error {
 	all, err := segments(path)
 	if err != nil {
@@ -131,7 +130,7 @@ func (r *Rotator) Tidy(ctx context.Context, path string) error {
 		}
 		f, err := open(s.path)
 		if err != nil {
-			continue // the next time will do
+			continue // retried at the next rotation
 		}
 		writing, _ := readlimit.BeingWritten(f)
 		if err := f.Close(); err != nil || writing {
@@ -144,8 +143,7 @@ func (r *Rotator) Tidy(ctx context.Context, path string) error {
 	return nil
 }
 
-// removeUnfinished removes what a crash left: half a compression, and a segment
-// whose compressed form is complete.
+// removeUnfinished cleans up after a crash: it removes partial archives, and originals whose archive is complete.
 func removeUnfinished(path string) error {
 	dir, base := filepath.Split(path)
 	names, err := list(dir)
@@ -160,7 +158,7 @@ func removeUnfinished(path string) error {
 		case unfinished(base, name):
 			failed = append(failed, remove(file))
 		case rotated && !compressed:
-			// The compressed form is whole: it got its name last.
+			// The archive is complete, because it is renamed last.
 			if _, err := lstat(file + gzipSuffix); err == nil {
 				failed = append(failed, remove(file))
 			}
@@ -179,7 +177,7 @@ func (r *Rotator) done(step string) error {
 	return r.afterStep(step)
 }
 
-// withoutCurrent leaves the current file out, which is the last one if it is there.
+// withoutCurrent returns only the rotated segments.
 func withoutCurrent(all []segment) []segment {
 	if len(all) > 0 && all[len(all)-1].current() {
 		return all[:len(all)-1]

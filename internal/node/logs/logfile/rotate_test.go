@@ -153,7 +153,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 			t.Log("crashed after: ", hit)
 			c.write(3)
 			whole()
-			for i := range 4 { // the next agent: first it tidies up, then it goes on
+			for i := range 4 { // after a restart, it cleans up and then rotates
 				r := c.rotator(at(30 + i))
 				r.Policy.MaxFiles = 10
 				require.NoError(t, r.Tidy(t.Context(), c.path))

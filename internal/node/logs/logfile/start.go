@@ -24,11 +24,11 @@ func (r *reader) seek(tail int64, o Options) error {
 // seekTail scans segments backward until it has enough lines. At most one extra segment is read.
 func (r *reader) seekTail(tail int64, stream string) error {
 	wanted := tail
-	before := "" // the stamp of the segment looked at last
+	before := "" // stamp of the last segment visited
 	for {
 		t, err := r.previous(before)
 		if err != nil || t == nil {
-			return err // the log begins where we are
+			return err // this is the oldest segment
 		}
 		if r.current != nil {
 			_ = r.current.file.Close()
@@ -86,7 +86,7 @@ func (r *reader) previous(before string) (*segmentReader, error) {
 		}
 		s, found := r.choose(all, before)
 		if !found {
-			return nil, nil //nolint:nilnil // none is a result
+			return nil, nil //nolint:nilnil // no such segment
 		}
 		t, err := openSegment(s)
 		if !errors.Is(err, fs.ErrNotExist) {

@@ -8,7 +8,7 @@ import (
 	"os"
 )
 
-// tailBlock is how much is read at a time, from the end to the beginning.
+// tailBlock is the block size for reading backwards.
 const tailBlock = 64 << 10
 
 // headBytes is enough for a line's timestamp, stream and tag.
@@ -30,8 +30,8 @@ func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, f
 		return endOfLines(f, size)
 	}
 	block := make([]byte, tailBlock)
-	var after []byte // the beginning of what comes after the block
-	end := int64(-1) // where the line that is being looked at ends
+	var after []byte // the start of the following block
+	end := int64(-1) // end of the current line
 	for at := size; at > 0; {
 		length := min(at, tailBlock)
 		at -= length
@@ -84,8 +84,8 @@ func endOfLines(f io.ReaderAt, size int64) (offset, found int64, err error) {
 	return 0, 0, nil
 }
 
-// countLines returns how many lines a compressed segment has: it can be read only
-// from its beginning. An unfinished one at its end counts when no line comes after it.
+// countLines counts the lines of a compressed segment, which cannot be read backwards. A partial last line counts only
+// in the newest segment.
 func countLines(r io.Reader, stream string, newest bool) (lines int64, err error) {
 	var s splitter
 	unfinished := false
@@ -125,7 +125,7 @@ func (s *splitter) copy(r io.Reader, each func(line) error) error {
 	}
 }
 
-// sameFile reports whether a name leads to a file that is open.
+// sameFile reports whether a path still refers to an open file.
 func sameFile(path string, open os.FileInfo) bool {
 	info, err := lstat(path)
 	return err == nil && os.SameFile(info, open)

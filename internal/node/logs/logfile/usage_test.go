@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 )
 
-// TestUsage: a log is measured with all its segments, and others are not.
+// TestUsage checks that all segments of one log are counted, and no other log.
 func TestUsage(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"3.log", "3.log.20260101-000000.gz", "3.log.20260101-000001", "3.log.20260101-000001.gz.tmp", "2.log", "33.log", "3.log.x"} {
