@@ -44,7 +44,7 @@ type agent struct {
 	pendingReports int // scheduled calls of HandleReports
 	listed         bool
 	pulls          pulls
-	probes         map[probeKey]*probeActor
+	probes         map[probeKey]*probeWorker
 	collections    int // rounds of the garbage collector
 
 	// The latest outputs, for the checks.
@@ -80,7 +80,7 @@ func (w *world) startAgent() {
 	w.gen++
 	a := &agent{
 		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
-		probes:       map[probeKey]*probeActor{},
+		probes:       map[probeKey]*probeWorker{},
 		descriptions: map[types.UID]pod.Description{},
 	}
 	w.agent = a
@@ -89,27 +89,27 @@ func (w *world) startAgent() {
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.gen)
 	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()}
-	room := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
+	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
-		room[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
+		allocatable[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
 		w.updates.node.agentStarts(a, &settings)
 	}
 	w.cluster.agentStarts(a, &settings)
-	rt := modelRuntime{a.scheduler, a, w.machine, w.truth}
+	rt := modelRuntime{a.scheduler, a, w.node, w.oracle}
 	a.manager, a.podWorkers = podmanager.New(settings), openWorkers(a, rt)
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
-	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: room, MaxPods: 1000}})
+	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
 	w.commands.agentStarts()
 	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sets))
 	w.after(w.between(time.Millisecond, time.Second), a.deliver)
 	a.after(w.between(time.Millisecond, time.Second), a.takeInventory)
-	w.after(gcPeriod, a.collect)
+	w.after(gcPeriod, a.collectGarbage)
 	a.after(resyncPeriod, a.resync)
 }
 
-// killAgent is kill -9.
+// killAgent simulates SIGKILL.
 func (w *world) killAgent() {
 	if w.agent == nil {
 		return
@@ -117,11 +117,11 @@ func (w *world) killAgent() {
 	w.logf("agent %d is killed", w.gen)
 	w.agent.scheduler.kill()
 	w.agent = nil
-	w.gen++ // whatever still runs for the old one is void
-	w.machine.forsake()
-	w.machine.dropAsked()
+	w.gen++ // invalidates the old process's pending callbacks
+	w.node.abandonCalls()
+	w.node.abortProbes()
 	w.disk.crash()
-	w.truth.agentDied()
+	w.oracle.agentDied()
 }
 
 func (a *agent) alive() bool { return a.w.agent == a }
@@ -135,14 +135,14 @@ func (a *agent) after(d time.Duration, f func()) {
 	})
 }
 
-// deliver is the source: the newest manifests, whole.
+// deliver models the file source: it sends the complete set of current manifests.
 func (a *agent) deliver() {
 	if !a.alive() {
 		return
 	}
 	set := objects.Set{Source: objects.FileName, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
-	for _, key := range sortedByKey(a.w.user.wanted) {
-		set.Pods = append(set.Pods, a.w.user.wanted[key].pod)
+	for _, key := range sortedByKey(a.w.user.desired) {
+		set.Pods = append(set.Pods, a.w.user.desired[key].pod)
 	}
 	a.w.commands.deliver(&set)
 	changed := append(a.w.storage.deliver(&set), a.w.updates.deliver(&set)...)
@@ -152,11 +152,11 @@ func (a *agent) deliver() {
 	}
 	for _, uid := range sortedKeys(a.workers) {
 		k := a.workers[uid]
-		if grace, asked := a.w.user.graces[pod.KeyOf(k.pod())]; asked && k.deleting {
+		if grace, asked := a.w.user.gracePeriods[pod.KeyOf(k.pod())]; asked && k.deleting {
 			a.podWorkers.Dispatch(uid, podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &grace}})
 		}
-		if a.w.sets.changed(k) {
-			a.podWorkers.Dispatch(uid, podworkers.Update{Pod: k.wanted})
+		if a.w.injector.changed(k) {
+			a.podWorkers.Dispatch(uid, podworkers.Update{Pod: k.desired})
 		}
 	}
 }
@@ -171,9 +171,9 @@ func (a *agent) iterate(handle func()) {
 	untilKilled(handle)
 	a.timer++
 	timer := a.timer
-	a.after(a.manager.WakeAt().Until(a.w.stamp())+time.Millisecond, func() {
+	a.after(a.manager.WakeAt().Until(a.w.timestamp())+time.Millisecond, func() {
 		if timer == a.timer {
-			a.w.woken()
+			a.w.countWakeup()
 			a.handle(podmanager.Tick{DiskErr: a.w.disk.check()})
 			if u := a.w.updates; u != nil {
 				u.checks.ticked(a)
@@ -199,19 +199,19 @@ func (a *agent) pollChannels() {
 }
 
 func (a *agent) takeInventory() {
-	if a.w.machine.down {
+	if a.w.node.down {
 		a.after(time.Second, a.takeInventory)
 		return
 	}
 	a.listed = true
-	a.handle(podmanager.Listed{Pods: a.w.machine.list(a.w.steady())})
+	a.handle(podmanager.Listed{Pods: a.w.node.list(a.w.monotonic())})
 }
 
-// uninjectable reports whether no pod can be made of what is wanted under a name and of its
-// SidecarSets: it has no worker, or that of the version before.
-func (a *agent) uninjectable(key types.NamespacedName) bool {
+// injectionFailed reports whether sidecar injection failed for a pod, which then has no worker or runs its previous
+// version.
+func (a *agent) injectionFailed(key types.NamespacedName) bool {
 	const reason = "InjectionFailed"
-	k := a.current(key)
+	k := a.activeWorker(key)
 	if k == nil {
 		return a.pending[key] == reason
 	}
@@ -220,8 +220,8 @@ func (a *agent) uninjectable(key types.NamespacedName) bool {
 	})
 }
 
-// current returns the worker of the pod that is to run under a name, nil when there is none.
-func (a *agent) current(key types.NamespacedName) *worker {
+// activeWorker returns the worker of the non-deleted pod with the given name, or nil.
+func (a *agent) activeWorker(key types.NamespacedName) *worker {
 	for _, uid := range sortedKeys(a.workers) {
 		if k := a.workers[uid]; pod.KeyOf(k.pod()) == key && !k.deleting {
 			return k
@@ -230,8 +230,8 @@ func (a *agent) current(key types.NamespacedName) *worker {
 	return nil
 }
 
-// currents are those of all names, in their order.
-func (a *agent) currents() (out []*worker) {
+// activeWorkers returns the workers of all non-deleted pods, sorted by UID.
+func (a *agent) activeWorkers() (out []*worker) {
 	for _, uid := range sortedKeys(a.workers) {
 		if k := a.workers[uid]; !k.deleting {
 			out = append(out, k)
@@ -240,18 +240,18 @@ func (a *agent) currents() (out []*worker) {
 	return out
 }
 
-// collect removes garbage by the rules of package gc.
-func (a *agent) collect() {
+// collectGarbage removes garbage by the rules of package gc.
+func (a *agent) collectGarbage() {
 	if !a.alive() {
 		return
 	}
-	a.w.after(gcPeriod, a.collect)
-	if a.w.machine.down {
+	a.w.after(gcPeriod, a.collectGarbage)
+	if a.w.node.down {
 		return
 	}
-	pods := a.w.machine.list(a.w.steady())
+	pods := a.w.node.list(a.w.monotonic())
 	var ended func(types.UID) bool
-	if a.collections++; a.collections%2 == 0 { // the disk is full: pods that ended lose all their containers
+	if a.collections++; a.collections%2 == 0 { // disk pressure: terminated pods lose all their containers
 		ended = func(uid types.UID) bool {
 			st := a.workers[uid].rec().Status
 			return st != nil && (st.Phase == corev1.PodSucceeded || st.Phase == corev1.PodFailed)
@@ -259,10 +259,10 @@ func (a *agent) collect() {
 	}
 	victims := gc.Victims(pods, func(uid types.UID) bool { return a.workers[uid] != nil }, ended)
 	for _, id := range victims.Containers {
-		a.w.machine.removeContainer(&scope{}, "", id, func(error) {})
+		a.w.node.removeContainer(&scope{}, "", id, func(error) {})
 	}
 	for _, id := range victims.Sandboxes {
-		a.w.machine.removeSandbox(&scope{}, "", id, func(error) {})
+		a.w.node.removeSandbox(&scope{}, "", id, func(error) {})
 	}
 }
 

@@ -10,10 +10,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the machine.
+// This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the node.
 
-// badDay applies a version that never becomes ready. While its rollout is stuck, the other pods become unready.
-func (u *workloads) badDay() {
+// applyBadVersion applies a version that never becomes ready. While its rollout is stuck, the other pods become unready.
+func (u *workloads) applyBadVersion() {
 	u.web.Spec.Template.Spec.Containers[0].Image = []string{"crash-", "sick-"}[u.rng.IntN(2)] + strconv.Itoa(u.edits)
 	reboot := u.rng.IntN(2) == 0
 	u.w.after(time.Duration(u.rng.Int64N(int64(time.Minute))), func() {
@@ -23,21 +23,21 @@ func (u *workloads) badDay() {
 			u.w.chaos.reboot()
 		default:
 			u.w.logf("the pods of web fail their probes")
-			for _, c := range u.w.machine.containers {
+			for _, c := range u.w.node.containers {
 				if strings.HasPrefix(c.key.Name, "web-") {
-					c.sick = u.w.now + 25*time.Second
+					c.unhealthyUntil = u.w.now + 25*time.Second
 				}
 			}
 		}
 	})
 }
 
-// noteGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes.
-func (u *workloads) noteGoodPods(s *apps.Status) {
-	maps.DeleteFunc(u.spoiled, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
+// recordGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes.
+func (u *workloads) recordGoodPods(s *apps.Status) {
+	maps.DeleteFunc(u.runsBadVersion, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
 	if s.Reason == apps.ReasonAvailable && !u.w.disk.full {
 		for i := range s.Replicas {
-			u.spoiled["web-"+strconv.Itoa(i)] = false
+			u.runsBadVersion["web-"+strconv.Itoa(i)] = false
 		}
 	}
 }
@@ -49,34 +49,34 @@ func (u *workloads) agentStarts() {
 	}
 	for _, in := range u.w.disk.all() {
 		name := in.Pod.Name
-		runsBad := func(c *container) bool { return c.alive && c.key.Name == name && hopeless(c.Image) }
-		if u.spoiled[name] && in.Record.Stop == nil && !hopeless(programOf(&in.Pod.Spec)) && !slices.ContainsFunc(u.w.machine.containers, runsBad) {
-			u.spoiled[name] = false
+		runsBad := func(c *container) bool { return c.alive && c.key.Name == name && neverReady(c.Image) }
+		if u.runsBadVersion[name] && in.Record.Stop == nil && !neverReady(imageOf(&in.Pod.Spec)) && !slices.ContainsFunc(u.w.node.containers, runsBad) {
+			u.runsBadVersion[name] = false
 		}
 	}
 }
 
 // checkSpread counts the good pods that bad versions have replaced.
 func (u *workloads) checkSpread(c *container) {
-	bad := hopeless(c.spec.Image)
+	bad := neverReady(c.spec.Image)
 	if c.key.Name == "web-surge" {
 		u.goodSurge = !bad
 	}
-	before, wasGood := u.spoiled[c.key.Name]
-	if !wasGood || c.intruder || before == bad {
+	before, wasGood := u.runsBadVersion[c.key.Name]
+	if !wasGood || c.foreign || before == bad {
 		return
 	}
-	u.spoiled[c.key.Name] = bad
+	u.runsBadVersion[c.key.Name] = bad
 	allowed := u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue()
 	if u.goodSurge || u.web.Spec.Template.Spec.HostNetwork {
 		allowed = max(allowed, 1)
 	}
-	for _, spoiled := range u.spoiled {
-		if spoiled {
+	for _, runsBadVersion := range u.runsBadVersion {
+		if runsBadVersion {
 			allowed--
 		}
 	}
 	if bad && allowed < 0 {
-		u.w.violate("INV-32", "%s has spread to %s: %v", c.spec.Image, c.key.Name, u.spoiled)
+		u.w.violate("INV-32", "%s has spread to %s: %v", c.spec.Image, c.key.Name, u.runsBadVersion)
 	}
 }

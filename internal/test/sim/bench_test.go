@@ -4,8 +4,7 @@ import (
 	"testing"
 )
 
-// BenchmarkSimulator tells how fast histories are played. A step is one event
-// with the check of all invariants after it.
+// BenchmarkSimulator measures steps per second. A step is one event and the invariant checks that follow it.
 func BenchmarkSimulator(b *testing.B) {
 	steps, seed := 0, firstSeed
 	for b.Loop() {

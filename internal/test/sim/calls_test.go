@@ -8,14 +8,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// How long the client of the runtime waits for an answer.
+// Timeouts of the runtime client.
 const (
 	callTimeout    = 2 * time.Minute
 	sandboxTimeout = 4 * time.Minute
 	inspectTimeout = 15 * time.Second
 )
 
-// scope is what a context is to real code: cancelling it ends the calls in it.
+// scope models a context: canceling it aborts its calls.
 type scope struct {
 	cancelled bool
 	calls     []*call
@@ -27,63 +27,63 @@ func (s *scope) cancel(class pod.Class) {
 	}
 	s.cancelled = true
 	for _, c := range s.calls {
-		c.giveUp(class)
+		c.abort(class)
 	}
 }
 
 // call is one request to the runtime.
 type call struct {
-	m     *machine
-	what  string
+	m     *nodeModel
+	op    string
 	uid   types.UID
 	reply func(error)
-	// replied says that the caller has its answer or is gone.
+	// replied is set once the caller has received the response or has died.
 	replied bool
-	gaveUp  bool // nobody waits for the answer
-	// dropped says that the request will have no effect any more.
+	aborted bool // the caller has stopped waiting
+	// dropped is set once the request can have no further effect.
 	dropped bool
-	landed  bool
-	// release gives back what the request reserved when it is dropped.
-	release func()
-	lose    bool // the answer gets lost
+	applied bool
+	// release frees the reservations of a dropped request.
+	release      func()
+	loseResponse bool // the response is replaced by an error
 }
 
-// request is what a call wants of the runtime.
+// request describes a runtime operation.
 type request struct {
-	what    string
+	op      string
 	uid     types.UID
 	timeout time.Duration
-	// arrive checks and reserves at once; it may be nil.
+	// arrive validates the request and reserves names on arrival. It may be nil.
 	arrive func() (release func(), err error)
-	// takes is how long the runtime works before the effect.
-	takes time.Duration
-	// effect happens at one moment; it answers through finish, now or later.
+	// latency is the delay between the arrival and the effect.
+	latency time.Duration
+	// effect applies the operation atomically, and responds through finish, immediately or later.
 	effect func(c *call, finish func(error))
 	reply  func(error)
 }
 
-// issue sends a request. Exactly one answer comes back, unless the agent dies.
-func (m *machine) issue(s *scope, r request) {
+// issue sends a request. It gets exactly one response, unless the agent dies.
+func (m *nodeModel) issue(s *scope, r request) {
 	w := m.w
-	c := &call{m: m, what: r.what, uid: r.uid, release: func() {}}
+	c := &call{m: m, op: r.op, uid: r.uid, release: func() {}}
 	c.reply = func(err error) {
 		if err != nil {
-			w.logf("  %s: %v", r.what, err)
+			w.logf("  %s: %v", r.op, err)
 		}
 		r.reply(err)
 	}
 	if s.cancelled {
-		w.after(0, func() { c.answer(callError(pod.ClassCancelled, r.what)) })
+		w.after(0, func() { c.respond(callError(pod.ClassCancelled, r.op)) })
 		m.calls = append(m.calls, c)
 		return
 	}
 	s.calls = append(s.calls, c)
 	m.calls = append(m.calls, c)
 	w.after(w.between(0, 2*time.Millisecond), func() { c.arrived(r) })
-	w.after(r.timeout, func() { c.giveUp(pod.ClassDeadline) })
+	w.after(r.timeout, func() { c.abort(pod.ClassDeadline) })
 }
 
-// arrived decides what becomes of a request.
+// arrived chooses a fault for a request, and schedules its effect.
 func (c *call) arrived(r request) {
 	m, w := c.m, c.m.w
 	if c.dropped {
@@ -91,62 +91,62 @@ func (c *call) arrived(r request) {
 	}
 	if m.down {
 		c.dropped = true
-		c.answer(callError(pod.ClassUnavailable, c.what))
+		c.respond(callError(pod.ClassUnavailable, c.op))
 		return
 	}
 	fault := w.chaos.fault()
 	if fault != faultNone {
-		w.logf("  fault on %s: %v", c.what, fault)
-		w.truth.faulted(c.uid, callTimeout)
+		w.logf("  fault on %s: %v", c.op, fault)
+		w.oracle.recordFault(c.uid, callTimeout)
 	}
 	if fault == faultBefore {
 		c.dropped = true
 		class := pick(w, []pod.Class{pod.ClassUnknown, pod.ClassUnavailable, pod.ClassDeadline})
-		w.after(w.between(0, 3*time.Second), func() { c.answer(callError(class, c.what)) })
+		w.after(w.between(0, 3*time.Second), func() { c.respond(callError(class, c.op)) })
 		return
 	}
 	if r.arrive != nil {
 		release, err := r.arrive()
 		if err != nil {
 			c.dropped = true
-			c.answer(err)
+			c.respond(err)
 			return
 		}
 		c.release = release
 	}
-	takes := r.takes
+	latency := r.latency
 	switch fault {
 	case faultLost:
-		c.lose = true
+		c.loseResponse = true
 	case faultLate:
 		w.after(w.between(0, 5*time.Second), func() {
-			c.answer(callError(pick(w, []pod.Class{pod.ClassDeadline, pod.ClassUnavailable}), c.what))
+			c.respond(callError(pick(w, []pod.Class{pod.ClassDeadline, pod.ClassUnavailable}), c.op))
 		})
-		takes = w.between(time.Second, 90*time.Second)
+		latency = w.between(time.Second, 90*time.Second)
 	case faultHang:
 		if w.chance(0.5) {
-			return // nothing happens until the caller gives up
+			return // hangs until the caller times out
 		}
-		takes = w.between(time.Minute, 3*time.Minute)
+		latency = w.between(time.Minute, 3*time.Minute)
 	default:
 	}
-	w.after(takes, func() { c.land(r) })
+	w.after(latency, func() { c.apply(r) })
 }
 
-func (c *call) land(r request) {
+func (c *call) apply(r request) {
 	if c.dropped {
 		return
 	}
-	c.landed = true
+	c.applied = true
 	r.effect(c, func(err error) {
-		if c.lose {
-			err = callError(pick(c.m.w, []pod.Class{pod.ClassDeadline, pod.ClassUnavailable, pod.ClassUnknown}), c.what)
+		if c.loseResponse {
+			err = callError(pick(c.m.w, []pod.Class{pod.ClassDeadline, pod.ClassUnavailable, pod.ClassUnknown}), c.op)
 		}
-		c.m.w.after(c.m.w.between(0, time.Millisecond), func() { c.answer(err) })
+		c.m.w.after(c.m.w.between(0, time.Millisecond), func() { c.respond(err) })
 	})
 }
 
-func (c *call) answer(err error) {
+func (c *call) respond(err error) {
 	if c.replied {
 		return
 	}
@@ -154,44 +154,43 @@ func (c *call) answer(err error) {
 	c.reply(err)
 }
 
-// giveUp is the caller's side of an end of waiting. The runtime may notice, and
-// drop the request, or go on with it.
-func (c *call) giveUp(class pod.Class) {
+// abort fails the call on the client side. The runtime may drop the request or still complete it.
+func (c *call) abort(class pod.Class) {
 	if c.replied {
 		return
 	}
-	c.gaveUp = true
-	c.dropMaybe()
-	c.m.w.after(0, func() { c.answer(callError(class, c.what)) })
+	c.aborted = true
+	c.maybeDrop()
+	c.m.w.after(0, func() { c.respond(callError(class, c.op)) })
 }
 
-func (c *call) dropMaybe() {
-	if !c.landed && !c.dropped && c.m.w.chance(0.5) {
+func (c *call) maybeDrop() {
+	if !c.applied && !c.dropped && c.m.w.chance(0.5) {
 		c.dropped = true
 		c.release()
-	} else if c.landed && c.m.w.chance(0.5) {
-		c.dropped = true // a wait in the runtime ends here
+	} else if c.applied && c.m.w.chance(0.5) {
+		c.dropped = true // the runtime stops waiting too
 	}
 }
 
-// forsake ends all calls without an answer: their caller is dead.
-func (m *machine) forsake() {
+// abandonCalls abandons all calls without a response, because the agent has died.
+func (m *nodeModel) abandonCalls() {
 	for _, c := range m.calls {
 		if !c.replied {
 			c.replied = true
-			c.dropMaybe()
+			c.maybeDrop()
 		}
 	}
 	m.calls = nil
 }
 
-// interrupt fails all calls in flight: the runtime went away.
-func (m *machine) interrupt() {
+// failCalls fails all calls in flight, because the runtime became unavailable.
+func (m *nodeModel) failCalls() {
 	calls := m.calls
 	m.calls = nil
 	for _, c := range calls {
 		if !c.replied {
-			c.giveUp(pod.ClassUnavailable)
+			c.abort(pod.ClassUnavailable)
 		}
 	}
 }

@@ -15,24 +15,24 @@ type fault uint8
 
 const (
 	faultNone   fault = iota
-	faultBefore       // an error, and no effect
-	faultLost         // the effect, and an error
-	faultLate         // an error, and the effect later
-	faultHang         // no answer until the caller gives up
+	faultBefore       // fails without effect
+	faultLost         // takes effect, but returns an error
+	faultLate         // returns an error, and takes effect later
+	faultHang         // hangs until the caller times out
 )
 
 func (f fault) String() string {
-	return [...]string{"none", "error before the effect", "effect, answer lost", "effect late", "hangs"}[f]
+	return [...]string{"none", "error before the effect", "response lost", "delayed effect", "hangs"}[f]
 }
 
-// chaos is everything that goes wrong. While it is off nothing does.
+// chaos injects random faults while it is on.
 type chaos struct {
-	w         *world
-	on        bool
-	callRate  float64       // faults per call
-	eventRate float64       // lost events
-	startRate float64       // programs that cannot be executed
-	every     time.Duration // mean time between misfortunes
+	w            *world
+	on           bool
+	callRate     float64       // faults per call
+	eventRate    float64       // lost events
+	startRate    float64       // programs that cannot be executed
+	meanInterval time.Duration // mean time between disruptions
 }
 
 func (c *chaos) fault() fault {
@@ -53,77 +53,77 @@ func (c *chaos) eventDelay() time.Duration {
 	return c.w.between(0, 20*time.Millisecond)
 }
 
-// start draws how hard this history is.
+// start chooses the history's fault rates and begins to inject faults.
 func (c *chaos) start() {
 	w := c.w
 	c.on = true
 	c.callRate = pick(w, []float64{0, 0, 0.03, 0.1, 0.25})
 	c.eventRate = pick(w, []float64{0, 0.1, 0.5, 1})
 	c.startRate = pick(w, []float64{0, 0.05})
-	c.every = pick(w, []time.Duration{10 * time.Second, 40 * time.Second, 2 * time.Minute})
+	c.meanInterval = pick(w, []time.Duration{10 * time.Second, 40 * time.Second, 2 * time.Minute})
 	c.next()
 }
 
 func (c *chaos) next() {
-	c.w.after(c.w.between(time.Millisecond, 2*c.every), func() {
+	c.w.after(c.w.between(time.Millisecond, 2*c.meanInterval), func() {
 		if !c.on {
 			return
 		}
-		c.strike()
+		c.injectRandom()
 		c.next()
 	})
 }
 
-// stop ends all misfortune.
+// stop ends fault injection, and repairs the node and the manifests.
 func (c *chaos) stop() {
 	w := c.w
 	c.on = false
-	w.logf("the last fault is over")
-	w.machine.down = false
+	w.logf("fault injection has stopped")
+	w.node.down = false
 	w.disk.full = false
-	for _, x := range w.machine.containers {
-		x.sick, x.hungry = 0, 0
+	for _, x := range w.node.containers {
+		x.unhealthyUntil, x.highMemoryUntil = 0, 0
 	}
 	w.startAgent()
 	w.user.heal()
 	w.rollouts.heal()
 	w.workloads.heal()
-	w.truth.faultedAll(5 * time.Minute)
+	w.oracle.recordNodeFault(5 * time.Minute)
 }
 
-// strike does one thing to somebody.
-func (c *chaos) strike() {
+// injectRandom injects one fault or user action, chosen by weight.
+func (c *chaos) injectRandom() {
 	w := c.w
-	type blow struct {
+	type disruption struct {
 		weight int
 		do     func()
 	}
-	blows := []blow{
-		{4, c.killSomebody},
+	disruptions := []disruption{
+		{4, c.killRandomContainer},
 		{2, c.loseSandbox},
-		{2, c.stick},
+		{2, c.makeUnkillable},
 		{2, c.prune},
 		{4, c.crash},
 		{2, c.reboot},
 		{4, c.stepClock},
-		{2, c.intrude},
+		{2, c.createForeign},
 		{2, c.outage},
 		{1, c.fillDisk},
 		{6, c.edit},
 		{3, c.remove},
 		{3, c.add},
-		{2, c.blur},
-		{1, c.loseImage},
-		{2, c.gorge},
+		{2, c.failProbes},
+		{1, c.removeImages},
+		{2, c.raiseMemoryUsage},
 		{1, c.retry},
 		{2, c.restart},
 	}
 	total := 0
-	for _, b := range blows {
+	for _, b := range disruptions {
 		total += b.weight
 	}
 	n := w.rng.IntN(total)
-	for _, b := range blows {
+	for _, b := range disruptions {
 		if n -= b.weight; n < 0 {
 			b.do()
 			return
@@ -131,71 +131,70 @@ func (c *chaos) strike() {
 	}
 }
 
-func (c *chaos) aliveOnes() []*container {
-	return slices.DeleteFunc(slices.Clone(c.w.machine.containers), func(x *container) bool { return !x.alive })
+func (c *chaos) runningContainers() []*container {
+	return slices.DeleteFunc(slices.Clone(c.w.node.containers), func(x *container) bool { return !x.alive })
 }
 
-func (c *chaos) killSomebody() {
-	list := c.aliveOnes()
+func (c *chaos) killRandomContainer() {
+	list := c.runningContainers()
 	if len(list) == 0 {
 		return
 	}
 	x := pick(c.w, list)
 	reason := pick(c.w, []string{"", "OOMKilled"})
-	c.w.logf("somebody kills %s (%s)", x.ID, reason)
-	c.w.machine.end(x, 137, reason)
+	c.w.logf("%s is killed externally (%s)", x.ID, reason)
+	c.w.node.exit(x, 137, reason)
 }
 
-// loseSandbox kills the process that holds a sandbox; its containers may live.
+// loseSandbox kills a sandbox's pause process. Its containers may survive.
 func (c *chaos) loseSandbox() {
-	m := c.w.machine
+	m := c.w.node
 	if len(m.sandboxes) == 0 {
 		return
 	}
-	box := pick(c.w, m.sandboxes)
-	c.w.logf("sandbox %s dies", box.ID)
-	c.w.truth.faulted(box.UID, 0)
+	sb := pick(c.w, m.sandboxes)
+	c.w.logf("sandbox %s dies", sb.ID)
+	c.w.oracle.recordFault(sb.UID, 0)
 	if c.w.chance(0.6) {
-		for _, x := range m.of(box.ID) {
-			m.end(x, 137, "")
+		for _, x := range m.containersIn(sb.ID) {
+			m.exit(x, 137, "")
 		}
 	}
-	m.lose(box)
+	m.markNotReady(sb)
 }
 
-// stick makes a process that not even SIGKILL ends for a while.
-func (c *chaos) stick() {
-	list := c.aliveOnes()
+// makeUnkillable makes a process survive SIGKILL for a while, as in uninterruptible sleep.
+func (c *chaos) makeUnkillable() {
+	list := c.runningContainers()
 	if len(list) == 0 {
 		return
 	}
 	x := pick(c.w, list)
-	x.stuck = c.w.now + c.w.between(0, 3*time.Minute)
-	c.w.truth.faulted(x.uid, 4*time.Minute)
-	c.w.logf("%s cannot be killed until %v", x.ID, x.stuck)
+	x.unkillableUntil = c.w.now + c.w.between(0, 3*time.Minute)
+	c.w.oracle.recordFault(x.uid, 4*time.Minute)
+	c.w.logf("%s cannot be killed until %v", x.ID, x.unkillableUntil)
 }
 
-// intrude makes a second instance of something: another program that talks to
-// the same runtime did it.
-func (c *chaos) intrude() {
-	w, m := c.w, c.w.machine
+// createForeign simulates another runtime client that creates a duplicate sandbox or container.
+func (c *chaos) createForeign() {
+	w, m := c.w, c.w.node
 	if len(m.sandboxes) == 0 || m.down {
 		return
 	}
-	box := pick(w, m.sandboxes)
+	sb := pick(w, m.sandboxes)
 	if w.chance(0.4) {
-		m.intrudeSandbox(box)
-	} else if p := w.truth.of(box.UID).pod; box.Ready && p != nil && len(p.Spec.Containers) > 0 {
-		m.intrudeContainer(box, &p.Spec.Containers[w.rng.IntN(len(p.Spec.Containers))], p)
+		m.createForeignSandbox(sb)
+	} else if p := w.oracle.pod(sb.UID).pod; sb.Ready && p != nil && len(p.Spec.Containers) > 0 {
+		m.startForeignContainer(sb, &p.Spec.Containers[w.rng.IntN(len(p.Spec.Containers))], p)
 	}
 }
 
-// prune removes dead containers that nobody asked to be removed.
+// prune removes exited containers without the agent's knowledge.
 func (c *chaos) prune() {
-	for _, x := range slices.Clone(c.w.machine.containers) {
+	for _, x := range slices.Clone(c.w.node.containers) {
 		if x.State == pod.StateExited && c.w.chance(0.5) {
-			c.w.logf("somebody removes %s", x.ID)
-			_ = c.w.machine.drop(x) // it is dead
+			c.w.logf("%s is removed externally", x.ID)
+			_ = c.w.node.drop(x) // it has exited
 		}
 	}
 }
@@ -206,13 +205,13 @@ func (c *chaos) crash() { c.crashLosingState(0.1) }
 func (c *chaos) crashLosingState(p float64) {
 	w := c.w
 	w.killAgent()
-	w.truth.faultedAll(2 * time.Minute)
+	w.oracle.recordNodeFault(2 * time.Minute)
 	if w.chance(p) {
 		w.logf("the state file is lost")
 		w.disk.lose()
 		w.rollouts.stateLost()
 		w.workloads.stateLost()
-		w.truth.stateLost()
+		w.oracle.stateLost()
 	}
 	// Hashes of another version match every spec, so histories that expect updates leave this out.
 	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
@@ -221,13 +220,13 @@ func (c *chaos) crashLosingState(p float64) {
 	w.after(w.between(0, 20*time.Second), w.startAgent)
 }
 
-// upgrade makes what runs the work of another version, with other hashes.
+// upgrade relabels all containers as if another agent version, with another hash format, had created them.
 func (c *chaos) upgrade() {
 	c.w.logf("another version of the agent is installed")
-	for _, x := range c.w.machine.containers {
+	for _, x := range c.w.node.containers {
 		x.Hash = "v0-" + x.ID
 		if c.w.chance(0.3) {
-			x.Made = "" // one that did not write it down
+			x.Made = "" // a version that did not record the initial resources
 		}
 	}
 }
@@ -235,15 +234,15 @@ func (c *chaos) upgrade() {
 func (c *chaos) reboot() {
 	w := c.w
 	w.killAgent()
-	w.logf("the machine reboots")
-	w.truth.faultedAll(2 * time.Minute)
-	w.machine.reboot(w.chance(0.5))
+	w.logf("the node reboots")
+	w.oracle.recordNodeFault(2 * time.Minute)
+	w.node.reboot(w.chance(0.5))
 	w.boots++
 	w.booted = w.now
 	if w.chance(0.4) {
-		c.stepClock() // a machine whose clock forgot the time
+		c.stepClock() // a node without a real-time clock
 	}
-	w.truth.rebooted()
+	w.oracle.rebooted()
 	w.after(w.between(time.Second, 20*time.Second), w.startAgent)
 }
 
@@ -251,30 +250,30 @@ func (c *chaos) stepClock() {
 	w := c.w
 	most := pick(w, []time.Duration{30 * time.Second, 10 * time.Minute, 3 * time.Hour})
 	by := w.between(0, 2*most) - most
-	w.stepped += by
+	w.clockOffset += by
 	w.jumps = append(w.jumps, w.now)
 	w.logf("the wall clock steps by %v", by)
 }
 
-// outage takes the runtime away. Some states may be unknown afterwards.
+// outage makes the runtime unavailable for a while. Some container states may be unknown afterwards.
 func (c *chaos) outage() {
 	w := c.w
-	if w.machine.down {
+	if w.node.down {
 		return
 	}
-	w.logf("the runtime goes away")
-	w.machine.down = true
-	w.machine.interrupt()
+	w.logf("the runtime becomes unavailable")
+	w.node.down = true
+	w.node.failCalls()
 	lasts := w.between(100*time.Millisecond, time.Minute)
-	w.truth.faultedAll(lasts + time.Minute)
+	w.oracle.recordNodeFault(lasts + time.Minute)
 	w.after(lasts, func() {
-		w.logf("the runtime is back")
-		w.machine.down = false
-		for _, x := range w.machine.containers {
+		w.logf("the runtime is available again")
+		w.node.down = false
+		for _, x := range w.node.containers {
 			if x.State == pod.StateRunning && c.on && w.chance(0.1) {
 				w.logf("the state of %s is unknown", x.ID)
 				x.State = pod.StateUnknown
-				w.truth.faulted(x.uid, time.Minute)
+				w.oracle.recordFault(x.uid, time.Minute)
 			}
 		}
 	})
@@ -286,22 +285,21 @@ func (c *chaos) fillDisk() {
 	w.logf("the disk is full")
 	w.after(w.between(time.Second, 2*time.Minute), func() {
 		w.disk.full = false
-		w.logf("the disk has room again")
+		w.logf("the disk has free space again")
 	})
-	w.truth.faultedAll(3 * time.Minute)
+	w.oracle.recordNodeFault(3 * time.Minute)
 }
 
 func (c *chaos) edit() {
-	if keys := sortedByKey(c.w.user.wanted); len(keys) > 0 {
+	if keys := sortedByKey(c.w.user.desired); len(keys) > 0 {
 		c.w.user.edit(pick(c.w, keys))
 	}
 }
 
-// remove deletes a pod, at times with a grace, and at times with a shorter one
-// soon after.
+// remove deletes a pod. It sometimes overrides the grace period, and sometimes shortens it soon afterwards.
 func (c *chaos) remove() {
 	w := c.w
-	keys := sortedByKey(w.user.wanted)
+	keys := sortedByKey(w.user.desired)
 	if len(keys) == 0 {
 		return
 	}
@@ -314,7 +312,7 @@ func (c *chaos) remove() {
 	}
 	if w.chance(0.5) {
 		w.after(w.between(0, 10*time.Second), func() {
-			if w.user.wanted[key] == nil {
+			if w.user.desired[key] == nil {
 				grace := w.rng.Int64N(4)
 				w.user.remove(key, &grace)
 			}
@@ -326,50 +324,50 @@ var podNames = []string{"alpha", "beta", "gamma"}
 
 func (c *chaos) add() {
 	name := pick(c.w, c.w.rollouts.names())
-	if c.w.user.wanted[types.NamespacedName{Namespace: "default", Name: name}] == nil {
-		c.w.user.want(c.w.rollouts.tame(c.w.user.invent(name)))
+	if c.w.user.desired[types.NamespacedName{Namespace: "default", Name: name}] == nil {
+		c.w.user.apply(c.w.rollouts.makeLongRunning(c.w.user.randomPod(name)))
 	}
 }
 
-// blur makes a container look sick to its probes for a while.
-func (c *chaos) blur() {
-	for _, x := range c.aliveOnes() {
+// failProbes makes a container fail its probes for a while.
+func (c *chaos) failProbes() {
+	for _, x := range c.runningContainers() {
 		if pod.HasProbes(x.spec) && c.w.chance(0.5) {
-			x.sick = c.w.now + c.w.between(0, 40*time.Second)
-			c.w.logf("%s is sick until %v", x.ID, x.sick)
+			x.unhealthyUntil = c.w.now + c.w.between(0, 40*time.Second)
+			c.w.logf("%s fails its probes until %v", x.ID, x.unhealthyUntil)
 			return
 		}
 	}
 }
 
-func (c *chaos) loseImage() {
+func (c *chaos) removeImages() {
 	w := c.w
 	w.logf("all images are removed")
-	w.machine.present = map[string]bool{}
+	w.node.present = map[string]bool{}
 }
 
-// retry tells a pod that what it waits for may have come.
+// retry makes a worker retry its blocked operations.
 func (c *chaos) retry() {
-	if k := c.someWorker(); k != nil {
+	if k := c.randomWorker(); k != nil {
 		k.a.podWorkers.Dispatch(k.uid, podworkers.Update{Retry: true})
 	}
 }
 
-// restart asks for a restart in place, past the manifest.
+// restart requests an in-place restart without editing the manifest.
 func (c *chaos) restart() {
-	if k := c.someWorker(); k != nil {
+	if k := c.randomWorker(); k != nil {
 		c.w.user.tokens++
 		req := pod.RestartRequest{Token: fmt.Sprintf("asked%d", c.w.user.tokens)}
 		if list := k.pod().Spec.Containers; len(list) > 0 && c.w.chance(0.5) {
 			req.Containers = []string{pick(c.w, list).Name}
 		}
-		c.w.logf("user asks for a restart of %s: %v", k.uid, req)
+		c.w.logf("user requests a restart of %s: %v", k.uid, req)
 		k.a.podWorkers.Dispatch(k.uid, podworkers.Update{Restart: &req})
 	}
 }
 
-// someWorker returns one of the workers, nil when there is none.
-func (c *chaos) someWorker() *worker {
+// randomWorker returns a random worker, or nil.
+func (c *chaos) randomWorker() *worker {
 	if c.w.agent == nil || len(c.w.agent.workers) == 0 {
 		return nil
 	}

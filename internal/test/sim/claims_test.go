@@ -46,11 +46,11 @@ type storage struct {
 	root    string
 	manager *volumes.Manager
 
-	absent map[string]bool // manifests that are moved away, by object name
-	class  string          // of the volumes
-	file   string          // that holds the manifests
-	gone   bool
-	data   map[string]string // the directory that has the data of each claim
+	absent  map[string]bool // removed manifests, by object name
+	class   string          // storage class of the volumes
+	file    string          // name of the manifest file
+	removed bool
+	data    map[string]string // data directory, by claim
 }
 
 func (s *storage) must(err error) {
@@ -77,7 +77,7 @@ func (s *storage) start() {
 		} else {
 			clear(s.absent)
 		}
-		s.w.user.tell()
+		s.w.user.notifyAgent()
 	})
 }
 
@@ -116,8 +116,8 @@ func (s *storage) deleteByCommand(name string) {
 		return
 	}
 	s.w.logf("claim %s is deleted", name)
-	for _, x := range s.w.machine.containers {
-		if x.alive && !x.intruder && x.key.Name == "uses-"+name {
+	for _, x := range s.w.node.containers {
+		if x.alive && !x.foreign && x.key.Name == "uses-"+name {
 			s.w.violate("INV-31", "claim %s is deleted while %s uses it", name, x.ID)
 		}
 	}
@@ -135,20 +135,20 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 	}
 	meta := func(name string) (metav1.ObjectMeta, bool) {
 		marks := map[string]string{pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: s.file}
-		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.gone && !s.absent[name]
+		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.removed && !s.absent[name]
 	}
 	for _, name := range volumeNames {
-		if m, there := meta(name); there {
+		if m, exists := meta(name); exists {
 			v := &corev1.PersistentVolume{ObjectMeta: m, Spec: corev1.PersistentVolumeSpec{StorageClassName: s.class}}
 			v.Spec.HostPath = &corev1.HostPathVolumeSource{Path: filepath.Join(s.root, name), Type: new(corev1.HostPathDirectoryOrCreate)}
 			set.Objects = append(set.Objects, v)
 		}
 	}
 	for _, name := range claimNames {
-		if m, there := meta(name); there {
+		if m, exists := meta(name); exists {
 			set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: m})
 		}
-		if m, there := meta("uses-" + name); there {
+		if m, exists := meta("uses-" + name); exists {
 			set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: m, Spec: corev1.PodSpec{
 				TerminationGracePeriodSeconds: new(int64(30)),
 				Containers:                    []corev1.Container{{Name: "main", Image: "good-1", Args: []string{"forever~20s"}, VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}}},
@@ -205,7 +205,7 @@ func (s *storage) check() {
 }
 
 func (s *storage) owns(key types.NamespacedName) bool {
-	return s != nil && !s.gone && strings.HasPrefix(key.Name, "uses-")
+	return s != nil && !s.removed && strings.HasPrefix(key.Name, "uses-")
 }
 
 // finish checks that every pod runs on its claim, and removes all manifests.
@@ -214,12 +214,12 @@ func (s *storage) finish() {
 		return
 	}
 	for _, name := range claimNames {
-		k := s.w.agent.current(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
-		if k == nil || s.setUp(context.Background(), k.pod()) != nil { // an intruder's container may run without a set-up
+		k := s.w.agent.activeWorker(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
+		if k == nil || s.setUp(context.Background(), k.pod()) != nil { // a foreign container may run without volume setup
 			s.w.violate("INV-31", "claim %s cannot be used although its manifests are back", name)
 		}
-		s.w.goal(k)
+		s.w.checkPodConverged(k)
 	}
-	s.gone = true
-	s.w.user.tell()
+	s.removed = true
+	s.w.user.notifyAgent()
 }

@@ -38,7 +38,7 @@ func (c *cluster) report(p *corev1.Pod, st *corev1.PodStatus) {
 	if object == nil || st == nil {
 		return
 	}
-	for _, x := range c.w.machine.containers {
+	for _, x := range c.w.node.containers {
 		if x.uid != p.UID && slices.ContainsFunc(st.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.ContainerID == x.statusID() }) {
 			c.w.violate("INV-24", "the status of %s shows container %s of %s", p.UID, x.ID, x.uid)
 		}
@@ -58,14 +58,14 @@ func (c *cluster) confirmDeletion(p *corev1.Pod) {
 		c.w.violate("INV-24", "the deletion of %s is confirmed but was not requested", p.UID)
 		return
 	}
-	for _, x := range c.w.truth.alive(p.UID) {
+	for _, x := range c.w.oracle.alive(p.UID) {
 		c.w.violate("INV-2", "the deletion of %s is confirmed while %s runs", p.UID, x.ID)
 	}
 	object.confirmed = true
 }
 
-// begins checks that a pod does not start if it must be rejected, or after the API server has its terminal phase.
-func (c *cluster) begins(x *container) {
+// onStart checks that a pod does not start if it must be rejected, or after the API server has its terminal phase.
+func (c *cluster) onStart(x *container) {
 	if p := c.byUID[x.uid]; p != nil && (p.oversized || p.Status.Phase != "") {
 		c.w.violate("INV-2", "%s starts with oversized=%t and phase %q", p.UID, p.oversized, p.Status.Phase)
 	}
@@ -73,17 +73,17 @@ func (c *cluster) begins(x *container) {
 
 // mismatch compares the running containers with the API server and the local manifests.
 func (c *cluster) mismatch() string {
-	for _, x := range c.w.chaos.aliveOnes() {
+	for _, x := range c.w.chaos.runningContainers() {
 		if p := c.byUID[x.uid]; p != nil && c.pods[p.Name] != p {
 			return fmt.Sprintf("%s runs although it was removed", p.UID)
 		}
 	}
 	for _, name := range clusterNames {
-		if declared := c.w.user.wanted[defaultKey(name)] != nil; declared != (c.w.runningLocal(name, "main") != nil) {
+		if declared := c.w.user.desired[defaultKey(name)] != nil; declared != (c.w.runningLocal(name, "main") != nil) {
 			return fmt.Sprintf("local pod %s has declared=%t and running=%t", name, declared, !declared)
 		}
 		if p := c.pods[name]; p != nil {
-			if text := p.mismatch(c.w.truth.alive(p.UID)); text != "" {
+			if text := p.mismatch(c.w.oracle.alive(p.UID)); text != "" {
 				return fmt.Sprintf("%s %s", p.UID, text)
 			}
 		}
@@ -100,7 +100,7 @@ func (p *apiPod) mismatch(running []*container) string {
 		if succeeded := p.Status.Phase == corev1.PodSucceeded && p.completes; len(running) > 0 || !failed && !succeeded {
 			return fmt.Sprintf("should have terminated, and has phase %q", p.Status.Phase)
 		}
-	case len(running) != 1 || running[0].Image != programOf(&p.Spec):
+	case len(running) != 1 || running[0].Image != imageOf(&p.Spec):
 		return "does not run its image"
 	case !p.readyFollowsGate():
 		return "has a Ready condition that ignores its readiness gate"

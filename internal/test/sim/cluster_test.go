@@ -55,7 +55,7 @@ func (c *cluster) play() {
 	w := c.w
 	w.startAgent()
 	steps := []func(){
-		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killSomebody, w.chaos.loseSandbox,
+		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killRandomContainer, w.chaos.loseSandbox,
 		c.evict, c.evict, func() { c.setUnavailable(!c.unavailable) },
 	}
 	for _, step := range []func(string){c.replace, c.replace, c.replace, c.delete, c.delete, c.toggleGate, c.setImage, c.toggleLocal} {
@@ -85,7 +85,7 @@ func (c *cluster) converge() {
 
 // restartOffline checks that pods keep running, or return after a reboot, without the API server (INV-6).
 func (c *cluster) restartOffline() {
-	w, before := c.w, c.w.chaos.aliveOnes()
+	w, before := c.w, c.w.chaos.runningContainers()
 	c.setUnavailable(true)
 	reboots := w.chance(0.4)
 	if reboots {
@@ -95,7 +95,7 @@ func (c *cluster) restartOffline() {
 	}
 	w.converge(func() string {
 		for _, old := range before {
-			if len(w.truth.alive(old.uid)) == 0 {
+			if len(w.oracle.alive(old.uid)) == 0 {
 				return fmt.Sprintf("%s does not run without the API server", old.uid)
 			}
 		}
@@ -205,8 +205,8 @@ func (c *cluster) setImage(name string) {
 }
 
 func (c *cluster) toggleLocal(name string) {
-	if u := c.w.user; u.wanted[defaultKey(name)] == nil {
-		u.want(plainPod(name))
+	if u := c.w.user; u.desired[defaultKey(name)] == nil {
+		u.apply(plainPod(name))
 	} else {
 		u.remove(defaultKey(name), nil)
 	}

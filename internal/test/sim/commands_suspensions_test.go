@@ -38,7 +38,7 @@ func (s *suspensions) suspended(name string) bool {
 }
 
 func (s *suspensions) mismatch() string {
-	for _, name := range residents {
+	for _, name := range permanentPods {
 		if runs := s.w.runningLocal(name, "main") != nil; runs == s.suspended(name) {
 			return fmt.Sprintf("%s has running=%t and suspended=%t", name, runs, runs)
 		}
@@ -57,9 +57,9 @@ func (s *suspensions) isEvicted(name string) bool {
 // episode mixes commands with faults, and then lifts all suspensions. The pods must keep their UIDs.
 func (s *suspensions) episode() {
 	w, c := s.w, s.w.chaos
-	before := c.aliveOnes()
-	stop := func() { s.toggleStop(pick(w, residents)) }
-	steps := []func(){c.crashKeepingState, c.outage, c.killSomebody, c.loseSandbox, c.fillDisk, s.reboot}
+	before := c.runningContainers()
+	stop := func() { s.toggleStop(pick(w, permanentPods)) }
+	steps := []func(){c.crashKeepingState, c.outage, c.killRandomContainer, c.loseSandbox, c.fillDisk, s.reboot}
 	for _, command := range []func(){stop, stop, s.toggleDrain, s.toggleShutdown, s.evict, s.evict, s.emptyVolumes, s.restore} {
 		steps = append(steps, func() {
 			if w.agent != nil {
@@ -72,21 +72,21 @@ func (s *suspensions) episode() {
 		w.interleave(3+w.rng.IntN(8), steps...)
 		w.converge(s.mismatch)
 		s.emptyVolumes()
-		for _, name := range residents {
+		for _, name := range permanentPods {
 			s.down[name] = s.suspended(name)
 		}
 	}
 	s.resumeAll()
 	for _, old := range before {
 		if now := w.runningLocal(old.key.Name, old.Name); now.uid != old.uid {
-			w.violate("pause", "%s resumed as %s", old.uid, now.uid)
+			w.violate("suspension", "%s resumed as %s", old.uid, now.uid)
 		}
 	}
 }
 
 func (s *suspensions) resumeAll() {
 	clear(s.down)
-	for _, name := range residents {
+	for _, name := range permanentPods {
 		if s.stopped[name] {
 			s.toggleStop(name)
 		}
@@ -115,25 +115,25 @@ func (s *suspensions) forgetResumed() {
 // orderedShutdown checks that a drain or shutdown without faults stops the critical pod last, and reports its end.
 func (s *suspensions) orderedShutdown() {
 	w := s.w
-	critical, all := w.runningLocal("critical", "main"), w.chaos.aliveOnes()
+	critical, all := w.runningLocal("critical", "main"), w.chaos.runningContainers()
 	s.released = false
 	pick(w, []func(){s.toggleDrain, s.toggleShutdown})()
 	w.converge(s.mismatch)
 	for _, c := range all {
-		if c != critical && c.run.ended > critical.run.ended-critical.step.dies {
-			w.violate("pause", "the critical pod was signalled while %s of %s ran", c.Name, c.key.Name)
+		if c != critical && c.run.exitedAt > critical.run.exitedAt-critical.step.stopDelay {
+			w.violate("suspension", "the critical pod was signalled while %s of %s ran", c.Name, c.key.Name)
 		}
 	}
 	if !s.released {
-		w.violate("pause", "all pods have stopped, and the agent has not reported it")
+		w.violate("suspension", "all pods have stopped, and the agent has not reported it")
 	}
 	s.resumeAll()
 }
 
-// begins checks that a suspended pod stays down, also across restarts of the agent.
-func (s *suspensions) begins(c *container) {
+// onStart checks that a suspended pod stays down, also across restarts of the agent.
+func (s *suspensions) onStart(c *container) {
 	if s.down[c.key.Name] {
-		s.w.violate("pause", "%s of %s starts while the pod is suspended", c.Name, c.key.Name)
+		s.w.violate("suspension", "%s of %s starts while the pod is suspended", c.Name, c.key.Name)
 	}
 }
 
@@ -191,7 +191,7 @@ func (s *suspensions) restore() {
 func (s *suspensions) emptyVolumes() {
 	w := s.w
 	for _, p := range w.agent.manager.Holding(diskSignal) {
-		if running := len(w.truth.alive(p.UID)); running > 0 || s.emptied[p.Name] {
+		if running := len(w.oracle.alive(p.UID)); running > 0 || s.emptied[p.Name] {
 			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.emptied[p.Name])
 		}
 		why, _ := w.agent.manager.Eviction(pod.KeyOf(p))

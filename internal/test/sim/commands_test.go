@@ -33,8 +33,8 @@ func TestCommands(t *testing.T) {
 
 func withCommands(w *world, _ uint64) { w.commands = &commands{w: w, suspensions: newSuspensions(w)} }
 
-// residents are the pods that TestCommands declares throughout.
-var residents = []string{"critical", "plain", "web-0", "web-1"}
+// permanentPods are the pods that TestCommands declares throughout.
+var permanentPods = []string{"critical", "plain", "web-0", "web-1"}
 
 // commands is the operator of TestCommands.
 type commands struct {
@@ -42,15 +42,15 @@ type commands struct {
 	suspensions *suspensions
 	devices     podmanager.DevicesChanged
 
-	jobDeclared, claimBound, claimMounted, gone bool
+	jobDeclared, claimBound, claimMounted, removed bool
 }
 
 func (c *commands) play() {
 	w := c.w
 	critical := plainPod("critical")
 	critical.Spec.PriorityClassName = "system-node-critical"
-	w.user.want(critical)
-	w.user.want(plainPod("plain"))
+	w.user.apply(critical)
+	w.user.apply(plainPod("plain"))
 	w.startAgent()
 	w.converge(c.suspensions.mismatch)
 	steps := []func(){
@@ -60,7 +60,7 @@ func (c *commands) play() {
 	for _, i := range w.rng.Perm(len(steps)) {
 		steps[i]()
 	}
-	c.gone = true
+	c.removed = true
 	w.removeAll()
 }
 
@@ -84,7 +84,7 @@ func (c *commands) agentStarts() {
 
 // deliver adds a Deployment, its SidecarSet and the Job to a set.
 func (c *commands) deliver(set *objects.Set) {
-	if c == nil || c.gone {
+	if c == nil || c.removed {
 		return
 	}
 	web := &appsv1.Deployment{ObjectMeta: fileMeta("web")}
@@ -108,14 +108,14 @@ func (c *commands) disturb() { c.w.interleave(3, c.w.chaos.crashKeepingState, fu
 
 // expectRestarts sends an event, and checks that the matching containers start once more and no others do.
 func (c *commands) expectRestarts(e podmanager.Event, inPlace bool, matches func(*container) bool) {
-	w, before := c.w, c.w.chaos.aliveOnes()
+	w, before := c.w, c.w.chaos.runningContainers()
 	w.send(e)
-	w.run(w.now + diskPatience) // these commands do not wait for the disk
+	w.run(w.now + commitDelay) // these commands do not wait for the disk
 	c.disturb()
 	w.converge(func() string {
 		for _, old := range before {
 			now := w.runningLocal(old.key.Name, old.Name)
-			runs := w.truth.of(old.uid).runsOf(old.Name)
+			runs := w.oracle.pod(old.uid).runsOf(old.Name)
 			switch {
 			case !matches(old):
 				if now != old {
@@ -138,7 +138,7 @@ func (c *commands) expectRestarts(e podmanager.Event, inPlace bool, matches func
 
 func (c *commands) restartWorkload() {
 	e := podmanager.RestartWorkload{Key: apps.Key{Kind: "Deployment", NamespacedName: defaultKey("web")}, Token: "workload"}
-	c.expectRestarts(e, true, func(x *container) bool { return pod.FromWorkload(c.w.truth.of(x.uid).pod) })
+	c.expectRestarts(e, true, func(x *container) bool { return pod.FromWorkload(c.w.oracle.pod(x.uid).pod) })
 }
 
 func (c *commands) restartSidecarSet() {
@@ -156,18 +156,18 @@ func (c *commands) deletePod() {
 	c.expectRestarts(podmanager.DeletePod{Key: key}, false, func(x *container) bool { return x.key == key })
 }
 
-// debug checks that a debug container runs once and to its end, although no manifest declares it.
+// debug checks that a debug container runs to completion once, although no manifest declares it.
 func (c *commands) debug() {
 	w := c.w
-	e := podmanager.AddDebugContainer{UID: w.runningLocal(pick(w, residents), "main").uid}
+	e := podmanager.AddDebugContainer{UID: w.runningLocal(pick(w, permanentPods), "main").uid}
 	e.Container.Name, e.Container.Image, e.Container.Args = "debugger", "good-debugger", []string{"60s:0"}
 	if err := e.Check(w.agent.manager); err != nil {
 		w.violate("command", "the debug container is refused: %v", err)
 	}
 	c.expectRestarts(e, true, func(*container) bool { return false })
 	w.converge(func() string {
-		p := w.truth.of(e.UID)
-		if runs := p.runsOf("debugger"); len(runs) == 1 && runs[0].itself || len(runs) == 0 && p.unstarted["debugger"] {
+		p := w.oracle.pod(e.UID)
+		if runs := p.runsOf("debugger"); len(runs) == 1 && runs[0].selfExited || len(runs) == 0 && p.startFailed["debugger"] {
 			return ""
 		}
 		return "the debug container has not completed exactly once"
@@ -189,13 +189,13 @@ func (c *commands) applyAndRemoveJob(totalRuns int) {
 	w := c.w
 	for _, c.jobDeclared = range []bool{true, false} {
 		w.logf("the Job is declared: %t", c.jobDeclared)
-		w.user.tell()
+		w.user.notifyAgent()
 		c.disturb()
 		w.converge(func() string {
 			runs := 0
-			for _, uid := range w.truth.order {
-				for _, r := range w.truth.of(uid).runs {
-					if r.c.Image == "good-job" && r.itself {
+			for _, uid := range w.oracle.order {
+				for _, r := range w.oracle.pod(uid).runs {
+					if r.c.Image == "good-job" && r.selfExited {
 						runs++
 					}
 				}
@@ -205,7 +205,7 @@ func (c *commands) applyAndRemoveJob(totalRuns int) {
 			}
 			// A Job that is removed before its pod has terminated is not recorded as finished.
 			for _, k := range w.agent.workers {
-				if c.jobDeclared && strings.HasPrefix(k.wanted.Name, "job-") && !k.finished && k.record.Phase < pod.PhaseTerminated {
+				if c.jobDeclared && strings.HasPrefix(k.desired.Name, "job-") && !k.finished && k.record.Phase < pod.PhaseTerminated {
 					return "the Job's pod has not terminated"
 				}
 			}
@@ -258,8 +258,8 @@ func (c *commands) expectUnblocked(p *corev1.Pod, unblock func()) {
 		}
 		return ""
 	}
-	w.machine.present[programOf(&p.Spec)] = true
-	w.user.want(p)
+	w.node.present[imageOf(&p.Spec)] = true
+	w.user.apply(p)
 	w.run(w.now + w.between(0, 2*time.Minute))
 	w.chaos.crashKeepingState()
 	w.converge(absent)

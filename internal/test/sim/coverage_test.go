@@ -24,7 +24,7 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 		failure, w := history(number, with)
 		require.Empty(t, failure)
 		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sent[event] })
-		for _, p := range w.truth.pods {
+		for _, p := range w.oracle.pods {
 			clusterPodRan = clusterPodRan || len(p.runs) > 0 && pod.FromCluster(p.pod)
 		}
 	}

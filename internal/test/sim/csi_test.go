@@ -24,7 +24,7 @@ func withCSI(w *world, _ uint64) {
 }
 
 const (
-	csiPatience    = 15 * time.Second
+	csiWaitTimeout = 15 * time.Second
 	csiCallTimeout = 2 * time.Minute
 )
 
@@ -35,7 +35,7 @@ type csiNode struct {
 	republishes bool
 	records     map[string][]byte // on disk, by handle
 
-	// These die with the agent.
+	// In-memory state, lost when the agent dies.
 	volumes    map[string]*csiVolume
 	registered bool
 }
@@ -44,7 +44,7 @@ type csiVolume struct {
 	lifecycle.Volume
 
 	busy  bool
-	timer int // older timers are void
+	timer int // identifies the current timer
 }
 
 // later runs f unless the agent has died by then.
@@ -65,13 +65,13 @@ func (n *csiNode) agentStarts() {
 	n.volumes, n.registered = map[string]*csiVolume{}, false
 	for _, handle := range sortedKeys(n.records) {
 		n.volumes[handle] = &csiVolume{Volume: n.stored(handle)}
-		n.volumes[handle].Booted(n.w.stamp().BootID)
+		n.volumes[handle].Booted(n.w.timestamp().BootID)
 	}
 	n.later(n.w.between(0, 10*time.Second), func() {
 		n.registered = true
 		for _, handle := range sortedKeys(n.volumes) {
 			n.volumes[handle].Retry()
-			n.serve(n.volumes[handle])
+			n.reconcile(n.volumes[handle])
 		}
 	})
 	n.sweep()
@@ -94,7 +94,7 @@ func (n *csiNode) store(v *csiVolume) (err error) {
 	return err
 }
 
-// sweep is the housekeeping, and the controller that attaches what the node reports in use and detaches the rest.
+// sweep models housekeeping and the attach/detach controller, which attaches exactly the volumes reported in use.
 func (n *csiNode) sweep() {
 	n.later(5*time.Second, func() {
 		for _, handle := range csiHandles {
@@ -105,11 +105,11 @@ func (n *csiNode) sweep() {
 			}
 			for _, u := range slices.Clone(v.Uses) {
 				a := n.w.agent
-				if n.tornDown(u.Pod) || a.listed && !a.manager.Knows(u.Pod) && len(n.w.machine.sandboxesOf(u.Pod)) == 0 {
+				if n.tornDown(u.Pod) || a.listed && !a.manager.Knows(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
 					v.Release(u)
 				}
 			}
-			n.serve(v)
+			n.reconcile(v)
 		}
 		n.sweep()
 	})
@@ -120,8 +120,8 @@ func (n *csiNode) tornDown(uid types.UID) bool {
 	return k != nil && k.rec().TornDown
 }
 
-// goals checks that pods which have ended, but are not deleted, hold no volume.
-func (n *csiNode) goals() {
+// checkConverged checks that terminated pods hold no volume, even before they are deleted.
+func (n *csiNode) checkConverged() {
 	if n == nil {
 		return
 	}
@@ -152,7 +152,7 @@ func (n *csiNode) tearDown(s *scope, uid types.UID, done func(error)) {
 		v.Release(u)
 	}
 	n.await(s, v, u, lifecycle.Absent, func(err error) {
-		if err == nil && n.driver.owed[string(uid)] != "" {
+		if err == nil && n.driver.needsCleanup[string(uid)] != "" {
 			n.w.violate("INV-33", "%s is torn down, but its volume is published", uid)
 		}
 		done(err)
@@ -162,7 +162,7 @@ func (n *csiNode) tearDown(s *scope, uid types.UID, done func(error)) {
 func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
 	v, u := n.use(uid)
 	if handle := handleOf(uid); v == nil {
-		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.stamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
+		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.timestamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
 		n.volumes[handle] = v
 	}
 	if u == nil {
@@ -182,36 +182,36 @@ func (n *csiNode) await(s *scope, v *csiVolume, u *lifecycle.Use, goal lifecycle
 		done(nil)
 		return
 	}
-	deadline := n.w.now + csiPatience
+	deadline := n.w.now + csiWaitTimeout
 	var poll func()
 	poll = func() {
 		switch {
 		case !u.Pending() && u.Target.State == goal:
 			done(nil)
 		case !u.Pending() || s.cancelled || n.w.now >= deadline:
-			n.w.truth.faulted(u.Pod, time.Minute)
+			n.w.oracle.recordFault(u.Pod, time.Minute)
 			done(errors.Join(errors.New("the volume is not ready"), u.Err))
 		default:
 			n.later(100*time.Millisecond, poll)
 		}
 	}
-	n.serve(v)
+	n.reconcile(v)
 	poll()
 }
 
-// serve starts the next step of a volume. The agent can die between any two of its parts.
-func (n *csiNode) serve(v *csiVolume) {
+// reconcile starts a volume's next operation. The agent can die between any two stages of it.
+func (n *csiNode) reconcile(v *csiVolume) {
 	if v.busy || n.volumes[v.Handle] != v {
 		return
 	}
 	driver := lifecycle.Capabilities{Registered: n.registered, Stage: n.registered && n.driver.stages}
-	s, wake := v.Next(n.w.steady(), driver)
+	s, wake := v.Next(n.w.monotonic(), driver)
 	if v.timer++; s.Op == lifecycle.None {
 		if mine := v.timer; !wake.IsZero() {
-			n.later(wake.Sub(n.w.steady()), func() {
+			n.later(wake.Sub(n.w.monotonic()), func() {
 				if mine == v.timer {
-					n.w.woken()
-					n.serve(v)
+					n.w.countWakeup()
+					n.reconcile(v)
 				}
 			})
 		}
@@ -220,7 +220,7 @@ func (n *csiNode) serve(v *csiVolume) {
 	v.busy = true
 	next := func() {
 		v.busy = false
-		n.serve(v)
+		n.reconcile(v)
 	}
 	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent ||
 		s.Op == lifecycle.Publish && s.Use.Target.State == lifecycle.Absent
@@ -228,15 +228,15 @@ func (n *csiNode) serve(v *csiVolume) {
 		if first && errors.Is(err, errFinal) {
 			v.Withdraw(s)
 		}
-		v.End(n.w.steady(), s, n.driver.mounts, err)
-		n.soon(func() {
+		v.End(n.w.monotonic(), s, n.driver.mounts, err)
+		n.afterCrashPoint(func() {
 			if err == nil || errors.Is(err, errFinal) {
 				_ = n.store(v) // the stored state stays uncertain
 			}
 			next()
 		})
 	}
-	n.soon(func() {
+	n.afterCrashPoint(func() {
 		switch undoes := s.Op == lifecycle.Unpublish || s.Use == nil; {
 		case !driver.Registered && s.Op != lifecycle.Forget:
 			end(errors.New("the driver is not registered"))
@@ -250,13 +250,13 @@ func (n *csiNode) serve(v *csiVolume) {
 		case n.store(v) != nil:
 			end(errors.New("the record cannot be written"))
 		default:
-			n.soon(func() { n.call(v, s, end) })
+			n.afterCrashPoint(func() { n.call(v, s, end) })
 		}
 	})
 }
 
-// soon runs f after a moment, in which the agent is sometimes killed.
-func (n *csiNode) soon(f func()) {
+// afterCrashPoint runs f after a moment, in which the agent is sometimes killed.
+func (n *csiNode) afterCrashPoint(f func()) {
 	n.later(n.w.between(0, 30*time.Millisecond), func() {
 		if n.w.chaos.on && n.w.chance(n.w.chaos.callRate/10) {
 			pick(n.w, []func(){n.w.chaos.crash, n.w.chaos.crash, n.w.chaos.reboot})()
@@ -271,35 +271,35 @@ func (n *csiNode) call(v *csiVolume, s lifecycle.Step, end func(error)) {
 	if s.Op != lifecycle.Stage && s.Use != nil {
 		path = s.Use.Target.Path
 	}
-	answer := func(err error) {
+	respond := func(err error) {
 		if !answered && gen == n.w.gen {
 			answered = true
 			end(err)
 		}
 	}
-	n.later(csiCallTimeout, func() { answer(errors.New("timeout")) })
-	n.driver.call(s.Op, v.Handle, path, answer)
+	n.later(csiCallTimeout, func() { respond(errors.New("timeout")) })
+	n.driver.call(s.Op, v.Handle, path, respond)
 }
 
 // checkRecords runs whenever the driver's state or a record may have changed.
 func (n *csiNode) checkRecords() {
-	for _, path := range sortedKeys(n.driver.owed) {
-		v := n.stored(n.driver.owed[path])
+	for _, path := range sortedKeys(n.driver.needsCleanup) {
+		v := n.stored(n.driver.needsCleanup[path])
 		covers := func(m lifecycle.Mount) bool { return m.Path == path && m.State != lifecycle.Absent }
 		if !covers(v.Staging) && !slices.ContainsFunc(v.Uses, func(u *lifecycle.Use) bool { return covers(u.Target) }) {
-			n.w.violate("INV-33", "the driver has set up %s, but no record says so", path)
+			n.w.violate("INV-33", "the driver has set up %s, but it has no record", path)
 		}
 	}
 }
 
-func (n *csiNode) creatingContainer(k *worker) {
+func (n *csiNode) checkCreateContainer(k *worker) {
 	if n != nil && !n.driver.live[string(k.uid)] {
 		n.w.violate("INV-34", "a container of %s is created without its volume", k.uid)
 	}
 }
 
-func (n *csiNode) nothingLeft() {
-	if n != nil && len(n.driver.owed)+len(n.records)+len(n.volumes) > 0 {
-		n.w.violate("INV-33", "left in the driver: %v; records: %v", n.driver.owed, sortedKeys(n.records))
+func (n *csiNode) checkNoLeaks() {
+	if n != nil && len(n.driver.needsCleanup)+len(n.records)+len(n.volumes) > 0 {
+		n.w.violate("INV-33", "left in the driver: %v; records: %v", n.driver.needsCleanup, sortedKeys(n.records))
 	}
 }

@@ -93,16 +93,16 @@ func (d *directed) await(invariant, expected string, timeout time.Duration, cond
 	}
 }
 
-func (d *directed) apply()          { d.user.want(d.manifest.DeepCopy()) }
-func (d *directed) worker() *worker { return d.agent.current(pod.KeyOf(d.manifest)) }
+func (d *directed) apply()          { d.user.apply(d.manifest.DeepCopy()) }
+func (d *directed) worker() *worker { return d.agent.activeWorker(pod.KeyOf(d.manifest)) }
 
 func (d *directed) awaitRunning(name string) *container {
 	i := -1
 	d.await("INV-22", name+" runs", 15*time.Second, func() bool {
-		i = slices.IndexFunc(d.machine.containers, func(c *container) bool { return c.Name == name && c.alive })
+		i = slices.IndexFunc(d.node.containers, func(c *container) bool { return c.Name == name && c.alive })
 		return i >= 0
 	})
-	return d.machine.containers[i]
+	return d.node.containers[i]
 }
 
 // start applies the manifest, and waits until a container runs and the agent is idle.
@@ -136,7 +136,7 @@ func (d *directed) dropEvents() {
 func (d *directed) exitEvent() {
 	c := d.start("first")
 	d.relist()
-	d.machine.end(c, 1, "")
+	d.node.exit(c, 1, "")
 	d.awaitExitObserved(c, time.Second)
 }
 
@@ -145,7 +145,7 @@ func (d *directed) lostExitEvent() {
 	c := d.start("first")
 	d.dropEvents()
 	clear(d.sent)
-	d.machine.end(c, 1, "")
+	d.node.exit(c, 1, "")
 	d.awaitExitObserved(c, relistPeriod)
 	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sent["Observed"] })
 }
@@ -158,8 +158,8 @@ func (d *directed) unlistedContainer() {
 		{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "good-a"}},
 	}
 	c := d.start("debug")
-	d.machine.end(c, 1, "")
-	_ = d.machine.drop(c) // it has exited
+	d.node.exit(c, 1, "")
+	_ = d.node.drop(c) // it has exited
 	d.awaitExitObserved(c, relistPeriod)
 }
 
@@ -167,23 +167,23 @@ func (d *directed) unlistedContainer() {
 func (d *directed) unlistedPod() {
 	d.dropEvents()
 	c := d.start("first")
-	d.machine.removeSandbox(&scope{}, c.uid, c.SandboxID, func(error) {})
+	d.node.removeSandbox(&scope{}, c.uid, c.SandboxID, func(error) {})
 	d.awaitExitObserved(c, relistPeriod)
 }
 
 // The only change of an orphan is discarded, as when it arrives while the pod's worker exits.
 func (d *directed) missedOrphan() {
 	d.manifest.UID = "orphan"
-	d.machine.createSandbox(&scope{}, d.manifest, "", 0, func(error) {})
+	d.node.createSandbox(&scope{}, d.manifest, "", 0, func(error) {})
 	d.await("INV-22", "the PLEG reports the orphan", relistPeriod, func() bool { return len(d.agent.pleg.Changes().Take()) > 0 })
-	d.await("INV-22", "the orphan is removed", 2*relistPeriod, func() bool { return len(d.machine.sandboxes) == 0 })
+	d.await("INV-22", "the orphan is removed", 2*relistPeriod, func() bool { return len(d.node.sandboxes) == 0 })
 }
 
 // The second restart follows a back-off of 10 seconds, and must not wait for the periodic resync.
 func (d *directed) crashLoop() {
 	c := d.start("first")
 	for range 2 {
-		d.machine.end(c, 1, "")
+		d.node.exit(c, 1, "")
 		c = d.awaitRunning("first")
 		d.sleep(time.Second)
 	}
@@ -196,7 +196,7 @@ func (d *directed) imageSwap() {
 		d.apply()
 		d.sleep(time.Minute)
 		k := d.worker()
-		kept := d.disk.kept[string(k.uid)]
+		kept := d.disk.durable[string(k.uid)]
 		if kept.specs == nil || kept.decode().Pod.Spec.Containers[0].Image != image {
 			d.violate("INV-42", "the spec of %s with image %s is not on disk", k.uid, image)
 		}
@@ -235,8 +235,8 @@ func (d *directed) stopDuringStart() {
 func (d *directed) lateStatus() {
 	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyNever
 	c := d.start("first")
-	late := d.machine.snapshot(c.uid)
-	d.machine.end(c, 0, "")
+	late := d.node.snapshot(c.uid)
+	d.node.exit(c, 0, "")
 	d.sleep(5 * time.Second)
 	d.agent.podWorkers.Dispatch(c.uid, podworkers.Update{Status: &late})
 	d.sleep(10 * time.Millisecond)
@@ -251,7 +251,7 @@ func (d *directed) failedInspection() {
 	d.apply()
 	c := d.awaitRunning("first")
 	plannedAt := d.worker().input.Now
-	d.machine.down = true
+	d.node.down = true
 	d.sleep(5 * time.Second)
 	if plannedAt.Before(d.worker().input.Now) {
 		d.violate("INV-13", "%s is planned from a status that predates its last batch", c.uid)
@@ -268,17 +268,17 @@ func (d *directed) graceChanges() {
 	}
 	d.await("INV-5", c.ID+" is killed", terminationBound, func() bool { return !c.alive })
 	d.sleep(time.Minute)
-	d.nothingLeft()
+	d.checkNoLeaks()
 }
 
 // Another client of the runtime starts a second instance of a container.
 func (d *directed) duplicateContainer() {
 	d.manifest.Spec.Containers[0].Args = []string{"forever"}
 	c := d.start("first")
-	for !d.truth.of(c.uid).intruded { // the random attempt number may be taken
-		d.machine.intrudeContainer(d.machine.sandbox(c.SandboxID), c.spec, d.worker().pod())
+	for !d.oracle.pod(c.uid).hasForeign { // the random attempt number may be taken
+		d.node.startForeignContainer(d.node.sandbox(c.SandboxID), c.spec, d.worker().pod())
 	}
-	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.truth.alive(c.uid)) == len(d.manifest.Spec.Containers) })
+	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.oracle.alive(c.uid)) == len(d.manifest.Spec.Containers) })
 }
 
 // A sidecar is in back-off when the last init container completes. It must still start first and stop last.
@@ -292,31 +292,31 @@ func (d *directed) sidecarOrder() {
 	d.awaitRunning("first")
 	d.user.remove(pod.KeyOf(d.manifest), nil)
 	d.sleep(time.Minute)
-	d.nothingLeft()
+	d.checkNoLeaks()
 }
 
 // An injected pod starts only when its spec is on disk, and a hot upgrade stores its revision and slot version.
 func (d *directed) sidecarSetState() {
 	r := newRollouts(d.world, firstSeed)
-	mesh := &wish{name: "mesh", label: "app", notes: map[string]string{}, containers: []wished{
+	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: []desiredSidecar{
 		{Container: corev1.Container{Name: "mesh", Image: "good-1", Args: []string{"forever"}, ReadinessProbe: r.probe()}, hot: true},
 	}}
-	d.rollouts, r.wishes = r, []*wish{mesh}
+	d.rollouts, r.sets = r, []*desiredSet{mesh}
 	r.labels[pod.KeyOf(d.manifest)] = map[string]string{"app": "yes"}
-	r.tell(mesh)
+	r.apply(mesh)
 	d.sleep(time.Minute)
 
 	d.disk.full = true
 	d.apply()
 	d.sleep(time.Minute)
-	if slices.ContainsFunc(d.machine.containers, func(c *container) bool { return c.alive }) {
+	if slices.ContainsFunc(d.node.containers, func(c *container) bool { return c.alive }) {
 		d.violate("INV-42", "an injected pod starts before its spec is on disk")
 	}
 	d.disk.full = false
 	d.sleep(time.Minute)
 
 	mesh.containers[0].Image = "good-2"
-	r.tell(mesh)
+	r.apply(mesh)
 	d.sleep(time.Minute)
 	if saved := executor.Recover(d.disk, nil, nil).SidecarSets; len(saved.Revisions) == 0 || saved.SlotVersion == 0 {
 		d.violate("INV-42", "a hot upgrade stored %d revisions and slot version %d", len(saved.Revisions), saved.SlotVersion)
@@ -375,6 +375,6 @@ func (d *directed) shutdown() {
 	defer cancel()
 	d.agent.scheduler.Go(func() { d.agent.podWorkers.Stop(ctx) })
 	d.await("INV-42", "the interrupted hook is on disk", 10*time.Second, func() bool {
-		return d.disk.keptRecord(c.uid).Containers[c.Name].Replacing == c.ID
+		return d.disk.durableRecord(c.uid).Containers[c.Name].Replacing == c.ID
 	})
 }

@@ -17,58 +17,58 @@ import (
 
 var errDiskFull = errors.New("cannot write: no space left on device")
 
-// How long the store lets writes gather that nobody waits for, and when it tries again.
+// The store's batching delay for asynchronous writes, and its retry interval.
 const (
-	diskPatience = 3 * time.Second
-	storeRetry   = 5 * time.Second
+	commitDelay = 3 * time.Second
+	storeRetry  = 5 * time.Second
 )
 
-// disk is the durable store: instances as JSON, so whatever is cache is lost with the
-// agent. What it was given lately a crash takes back.
+// disk models the state file. Instances are stored as JSON, so unserialized fields are lost with the agent. A crash
+// also loses uncommitted writes.
 type disk struct {
-	w         *world
-	full      bool
-	failing   bool                         // the newest commit failed
-	instances map[string]stored            // as the agent has them
-	kept      map[string]stored            // as they are on the disk
-	notes     map[string]map[string][]byte // by kind and key; committed at once
-	sets      []*kruise.SidecarSet
-	lately    []committed // what the next commit brings to the disk
-	due       bool
-	syncs     int // commits that are under way
+	w               *world
+	full            bool
+	failing         bool                         // the last commit failed
+	instances       map[string]storedInstance    // including uncommitted writes
+	durable         map[string]storedInstance    // committed writes only
+	notes           map[string]map[string][]byte // by kind and key; committed at once
+	sets            []*kruise.SidecarSet
+	commitHooks     []commitHook // run by the next commit
+	commitScheduled bool
+	syncs           int // commits in flight
 }
 
-// committed is told when something is on the disk. It is of a record where uid is set.
-type committed struct {
-	uid  types.UID
-	tell func()
+// commitHook is a callback for a write that has become durable. uid is set if the write is a pod record.
+type commitHook struct {
+	uid types.UID
+	run func()
 }
 
-// stored is one instance: its specs and its record, written apart.
-type stored struct{ specs, record []byte }
+// storedInstance is a serialized instance. Its specs and its record are written separately.
+type storedInstance struct{ specs, record []byte }
 
-// put stores a whole instance. What it has of SidecarSets is on the disk at once.
+// put stores a whole instance. One with injected sidecars is committed immediately.
 func (d *disk) put(in pod.Instance) {
 	rec := in.Record
 	d.putSpecs(in, encode(rec))
-	d.lately = append(d.lately, committed{in.Pod.UID, func() { d.w.truth.durable(in.Pod.UID, rec) }})
+	d.commitHooks = append(d.commitHooks, commitHook{in.Pod.UID, func() { d.w.oracle.onCommit(in.Pod.UID, rec) }})
 }
 
 // putPod replaces the specs of an instance.
 func (d *disk) putPod(in pod.Instance) {
-	if old, ok := d.instances[string(in.Pod.UID)]; ok { // else it is on its way
+	if old, ok := d.instances[string(in.Pod.UID)]; ok { // otherwise it has not been added yet
 		d.putSpecs(in, old.record)
 	}
 }
 
 func (d *disk) putSpecs(in pod.Instance, record []byte) {
 	in.Record = pod.Record{}
-	d.instances[string(in.Pod.UID)] = stored{specs: encode(in), record: record}
-	d.lately = append(d.lately, committed{tell: func() { d.w.rollouts.committed(in) }})
+	d.instances[string(in.Pod.UID)] = storedInstance{specs: encode(in), record: record}
+	d.commitHooks = append(d.commitHooks, commitHook{run: func() { d.w.rollouts.onCommit(in) }})
 	if len(in.Sidecars) > 0 {
 		_ = d.commit()
 	}
-	d.soon(diskPatience)
+	d.scheduleCommit(commitDelay)
 }
 
 // putRecord stores the record of an instance, unless it is stored already.
@@ -77,35 +77,35 @@ func (d *disk) putRecord(uid types.UID, rec pod.Record) {
 	if bytes.Equal(text, d.instances[string(uid)].record) {
 		return
 	}
-	d.instances[string(uid)] = stored{specs: d.instances[string(uid)].specs, record: text}
-	d.lately = append(d.lately, committed{uid, func() { d.w.truth.durable(uid, rec) }})
-	d.soon(diskPatience)
+	d.instances[string(uid)] = storedInstance{specs: d.instances[string(uid)].specs, record: text}
+	d.commitHooks = append(d.commitHooks, commitHook{uid, func() { d.w.oracle.onCommit(uid, rec) }})
+	d.scheduleCommit(commitDelay)
 }
 
 func (d *disk) remove(uid types.UID) {
 	delete(d.instances, string(uid))
-	d.lately = slices.DeleteFunc(d.lately, func(c committed) bool { return c.uid == uid })
-	d.soon(diskPatience)
+	d.commitHooks = slices.DeleteFunc(d.commitHooks, func(c commitHook) bool { return c.uid == uid })
+	d.scheduleCommit(commitDelay)
 }
 
-// soon commits after a while.
-func (d *disk) soon(after time.Duration) {
-	if d.due {
+// scheduleCommit schedules a commit, unless one is pending.
+func (d *disk) scheduleCommit(after time.Duration) {
+	if d.commitScheduled {
 		return
 	}
-	d.due = true
+	d.commitScheduled = true
 	gen := d.w.gen
 	d.w.after(after, func() {
 		if gen != d.w.gen {
 			return
 		}
-		if d.due = false; d.commit() != nil {
-			d.soon(storeRetry)
+		if d.commitScheduled = false; d.commit() != nil {
+			d.scheduleCommit(storeRetry)
 		}
 	})
 }
 
-// sync commits at once, which takes its time.
+// sync commits after a short I/O latency.
 func (d *disk) sync(done func(error)) {
 	gen := d.w.gen
 	d.syncs++
@@ -121,15 +121,15 @@ func (d *disk) commit() error {
 	if d.failing = d.full; d.full {
 		return errDiskFull
 	}
-	d.kept = maps.Clone(d.instances)
-	for _, c := range d.lately {
-		c.tell()
+	d.durable = maps.Clone(d.instances)
+	for _, c := range d.commitHooks {
+		c.run()
 	}
-	d.lately = nil
+	d.commitHooks = nil
 	return nil
 }
 
-// check returns why the disk takes nothing, nil when it does.
+// check returns an error if the disk is not writable.
 func (d *disk) check() error {
 	if d.full || d.failing {
 		return errDiskFull
@@ -137,31 +137,30 @@ func (d *disk) check() error {
 	return nil
 }
 
-// crash takes back what is not on the disk. A commit that is under way when the agent dies
-// may or may not have come to its end.
+// crash discards uncommitted writes. A commit in flight may or may not complete.
 func (d *disk) crash() {
 	if d.syncs > 0 && d.w.chance(0.5) {
 		_ = d.commit()
 	}
 	for _, uid := range sortedKeys(d.instances) {
-		if _, kept := d.kept[uid]; !kept {
-			d.w.truth.lost(d.w.truth.of(types.UID(uid)))
+		if _, kept := d.durable[uid]; !kept {
+			d.w.oracle.recordLost(d.w.oracle.pod(types.UID(uid)))
 			d.w.rollouts.lost(types.UID(uid))
 		}
 	}
-	for _, uid := range sortedKeys(d.kept) {
-		now, there := d.instances[uid]
-		if (!there || now.decode().Record.Stop != nil) && d.kept[uid].decode().Record.Stop == nil {
-			d.w.truth.of(types.UID(uid)).back = true
+	for _, uid := range sortedKeys(d.durable) {
+		now, exists := d.instances[uid]
+		if (!exists || now.decode().Record.Stop != nil) && d.durable[uid].decode().Record.Stop == nil {
+			d.w.oracle.pod(types.UID(uid)).stopLost = true
 		}
 	}
-	d.instances = maps.Clone(d.kept)
-	d.lately, d.due, d.syncs = nil, false, 0
+	d.instances = maps.Clone(d.durable)
+	d.commitHooks, d.commitScheduled, d.syncs = nil, false, 0
 }
 
-// lose loses the file.
+// lose deletes the state file.
 func (d *disk) lose() {
-	d.instances, d.kept, d.notes, d.sets = map[string]stored{}, map[string]stored{}, map[string]map[string][]byte{}, nil
+	d.instances, d.durable, d.notes, d.sets = map[string]storedInstance{}, map[string]storedInstance{}, map[string]map[string][]byte{}, nil
 }
 
 // SaveNotes implements executor.NoteStore.
@@ -177,7 +176,7 @@ func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) erro
 		delete(d.notes[kind], key)
 	}
 	if kind == executor.NoteRevision {
-		d.w.rollouts.dies()
+		d.w.rollouts.maybeKillAgent()
 	}
 	return nil
 }
@@ -192,9 +191,9 @@ func (d *disk) PutMeta(key string, value []byte) error {
 	return d.SaveNotes("meta", map[string][]byte{key: value}, nil)
 }
 
-// keptRecord returns the record that survives a crash.
-func (d *disk) keptRecord(uid types.UID) (rec pod.Record) {
-	if text := d.kept[string(uid)].record; text != nil {
+// durableRecord returns the record that survives a crash.
+func (d *disk) durableRecord(uid types.UID) (rec pod.Record) {
+	if text := d.durable[string(uid)].record; text != nil {
 		if err := json.Unmarshal(text, &rec); err != nil {
 			panic(err)
 		}
@@ -225,7 +224,7 @@ func encode(v any) []byte {
 	return text
 }
 
-func (s stored) decode() pod.Instance {
+func (s storedInstance) decode() pod.Instance {
 	var in pod.Instance
 	if err := json.Unmarshal(s.specs, &in); err != nil {
 		panic(err)

@@ -4,10 +4,10 @@
 // The model injects faults: runtime calls fail, hang or take effect late; events are lost; containers exit or ignore
 // signals; the disk fills up; the state file is lost; the agent is killed; the host reboots; the wall clock steps.
 //
-// The type truth records what really ran. Checks compare it with internal/INVARIANTS.md throughout a history. After the
+// The oracle records what really ran. Checks compare it with internal/INVARIANTS.md throughout a history. After the
 // last fault every pod must converge within a bound, and after the last deletion nothing may remain.
 //
-// Each test is one kind of history:
+// A history is the simulation of one seed. Each test runs one kind:
 //
 //   - TestSimulator: random pods that are edited, resized and deleted, and log rotation.
 //   - TestInjections, TestRollouts: injected containers, and SidecarSet rollouts.

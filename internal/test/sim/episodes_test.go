@@ -43,7 +43,7 @@ func (w *world) converge(mismatch func() string) {
 	deadline := w.now + recoveryBound
 	for since := w.now; w.now-since < stablePeriod; {
 		w.run(w.now + time.Second)
-		if w.agent == nil || w.machine.down || w.disk.full {
+		if w.agent == nil || w.node.down || w.disk.full {
 			since = w.now
 		} else if text := mismatch(); text != "" {
 			if since = w.now; since > deadline {
@@ -55,13 +55,13 @@ func (w *world) converge(mismatch func() string) {
 
 // runningLocal returns a running container of a local pod, or nil.
 func (w *world) runningLocal(podName, name string) *container {
-	i := slices.IndexFunc(w.machine.containers, func(c *container) bool {
-		return c.alive && c.key.Name == podName && c.Name == name && !pod.FromCluster(w.truth.of(c.uid).pod)
+	i := slices.IndexFunc(w.node.containers, func(c *container) bool {
+		return c.alive && c.key.Name == podName && c.Name == name && !pod.FromCluster(w.oracle.pod(c.uid).pod)
 	})
 	if i < 0 {
 		return nil
 	}
-	return w.machine.containers[i]
+	return w.node.containers[i]
 }
 
 // send passes an event to the running agent.
@@ -81,7 +81,7 @@ func (w *world) evictAny() *corev1.Pod {
 		return nil
 	}
 	p := pick(w, w.agent.manager.Evictable())
-	why := podmanager.Eviction{UID: p.UID, Signal: diskSignal, At: w.stamp(), Message: "the disk is low", GraceSeconds: 1}
+	why := podmanager.Eviction{UID: p.UID, Signal: diskSignal, At: w.timestamp(), Message: "the disk is low", GraceSeconds: 1}
 	if !w.putNote(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
 		return nil
 	}
@@ -93,7 +93,7 @@ const diskSignal eviction.Signal = "nodefs.available"
 
 // restoreNext resumes an evicted pod as package pressure does, and returns its name or "".
 func (w *world) restoreNext() string {
-	key, _, _, found := w.agent.manager.NextRestored(w.stamp(), time.Second)
+	key, _, _, found := w.agent.manager.NextRestored(w.timestamp(), time.Second)
 	if !found || w.disk.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
 		return ""
 	}

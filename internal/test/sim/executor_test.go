@@ -23,7 +23,7 @@ type executorPorts struct {
 func newExecutor(a *agent) *executor.Executor {
 	p := executorPorts{a, a.w}
 	return &executor.Executor{
-		Manager: countingManager{a.manager, a.w, &podmanager.Status{}}, Workers: a.podWorkers, Now: a.w.stamp, Clock: a.w.steady,
+		Manager: countingManager{a.manager, a.w, &podmanager.Status{}}, Workers: a.podWorkers, Now: a.w.timestamp, Clock: a.w.monotonic,
 		PodStore: podStore(p), Notes: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
 	}
 }
@@ -69,7 +69,7 @@ func (s podStore) PutSpecs(in pod.Instance) error {
 		u.checks.decided(in.UID(), in.Pod)
 	}
 	s.w.disk.putPod(in)
-	s.w.rollouts.steps(in)
+	s.w.rollouts.onSpecStored(in)
 	return nil
 }
 
@@ -78,13 +78,13 @@ func (s podStore) Delete(uid types.UID) error {
 	return nil
 }
 
-func (p executorPorts) PullImages(needed map[string]pod.ImageNeed) { p.a.pullAhead(needed) }
+func (p executorPorts) PullImages(needed map[string]pod.ImageNeed) { p.a.prepull(needed) }
 
 func (p executorPorts) PutPending(pending *corev1.Pod, why pod.Wait) {
 	p.a.pending[pod.KeyOf(pending)] = why.Reason
 	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)
 	if u := p.w.updates; u != nil {
-		u.checks.pending(pending, why)
+		u.checks.checkSuccessorFits(pending, why)
 	}
 }
 
@@ -92,9 +92,9 @@ func (p executorPorts) Describe(uid types.UID, d pod.Description) { p.a.descript
 
 func (p executorPorts) Publish(s podmanager.Status) {
 	p.a.sets = s.SidecarSets
-	p.w.workloads.shown(s.Workloads)
+	p.w.workloads.onStatus(s.Workloads)
 	if u := p.w.updates; u != nil {
-		u.checks.shown(s.Workloads)
+		u.checks.onStatus(s.Workloads)
 	}
 }
 

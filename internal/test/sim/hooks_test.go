@@ -10,79 +10,75 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// runHook runs a hook whose command is a step: how long it takes and the code
-// that it ends with.
-func (m *machine) runHook(s *scope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
-	c := &call{m: m, what: kind.String() + " of " + id, uid: uid, release: func() {}, reply: reply}
+// runHook runs a lifecycle hook, whose command gives its duration and exit code. See parseStep.
+func (m *nodeModel) runHook(s *scope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
+	c := &call{m: m, op: kind.String() + " of " + id, uid: uid, release: func() {}, reply: reply}
 	s.calls, m.calls = append(s.calls, c), append(m.calls, c)
 	inst := m.container(id)
 	if inst == nil || !inst.alive {
-		m.w.after(0, func() { c.answer(callError(pod.ClassNotFound, c.what)) })
+		m.w.after(0, func() { c.respond(callError(pod.ClassNotFound, c.op)) })
 		return
 	}
 	if m.down {
-		m.w.after(0, func() { c.answer(callError(pod.ClassUnavailable, c.what)) })
+		m.w.after(0, func() { c.respond(callError(pod.ClassUnavailable, c.op)) })
 		return
 	}
-	m.w.truth.hookBegins(inst, kind, c)
+	m.w.oracle.checkHookStart(inst, kind, c)
 	step := parseStep(pod.HookOf(inst.spec, kind).Exec.Command[0])
-	life := inst.life
-	var look func()
+	generation := inst.generation
+	var poll func()
 	end := m.w.now + step.after
-	look = func() {
+	poll = func() {
 		switch {
-		case c.replied, c.gaveUp:
-		case inst.life != life:
-			c.answer(callError(pod.ClassUnknown, c.what+": its container ended"))
+		case c.replied, c.aborted:
+		case inst.generation != generation:
+			c.respond(callError(pod.ClassUnknown, c.op+": its container exited"))
 		case step.forever || m.w.now < end:
-			m.w.after(200*time.Millisecond, look)
+			m.w.after(200*time.Millisecond, poll)
 		case step.code != 0:
-			c.answer(callError(pod.ClassUnknown, c.what+": it failed"))
+			c.respond(callError(pod.ClassUnknown, c.op+": it failed"))
 		default:
-			c.answer(nil)
+			c.respond(nil)
 		}
 	}
-	m.w.after(time.Millisecond, look)
+	m.w.after(time.Millisecond, poll)
 }
 
-// hookBegins: a hook of an instance begins once, whatever becomes of the
-// agent.
-func (t *truth) hookBegins(c *container, kind pod.HookKind, running *call) {
+// checkHookStart checks that a hook runs at most once per container instance, even across agent restarts.
+func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) {
 	r := c.run
-	if r.hooks[kind] != nil && !r.unsaved {
+	if r.hooks[kind] != nil && !r.hookUnsaved {
 		t.w.violate("hooks", "the %v hook of %s of %s begins a second time", kind, c.ID, c.uid)
 	}
 	if r.hooks == nil {
 		r.hooks = map[pod.HookKind]*call{}
 	}
 	r.hooks[kind] = running
-	// A disk that takes nothing does not hold up the end of a pod, so nobody will know of this.
-	r.unsaved = r.unsaved || t.w.agent.workers[c.uid].failure != nil
-	r.told = r.told || kind == pod.PreStop
+	// Termination proceeds on a full disk, so the next agent may not know that the hook ran.
+	r.hookUnsaved = r.hookUnsaved || t.w.agent.workers[c.uid].failure != nil
+	r.stopping = r.stopping || kind == pod.PreStop
 }
 
-// hookEnds: INV-26. A preStop hook ends with its grace, whatever the agent does
-// meanwhile.
-func (t *truth) hookEnds(id string, within time.Duration) {
+// checkHookDeadline checks that a preStop hook does not outlive the grace period, even across agent restarts (INV-26).
+func (t *oracle) checkHookDeadline(id string, within time.Duration) {
 	losses := t.losses
 	t.w.after(within+time.Second, func() {
 		if losses != t.losses {
-			return // nobody knows of that grace any more
+			return // the deadline was lost with the state file
 		}
-		if c := t.w.machine.container(id); c != nil && c.run != nil && c.alive && c.run.hookRuns(pod.PreStop) {
-			t.w.violate("INV-26", "the preStop hook of %s of %s runs on after its grace", c.ID, c.uid)
+		if c := t.w.node.container(id); c != nil && c.run != nil && c.alive && c.run.hookRuns(pod.PreStop) {
+			t.w.violate("INV-26", "the preStop hook of %s of %s outlives the grace period", c.ID, c.uid)
 		}
 	})
 }
 
 func (r *run) hookRuns(kind pod.HookKind) bool {
-	return r.hooks[kind] != nil && !r.hooks[kind].replied && !r.hooks[kind].gaveUp
+	return r.hooks[kind] != nil && !r.hooks[kind].replied && !r.hooks[kind].aborted
 }
 
-// afterHook: the stop signal comes after the preStop hook, which runs
-// where there is the time for it.
-func (t *truth) afterHook(k *worker, a plan.Action, c *container) {
-	if c.intruder || pod.HookOf(c.spec, pod.PreStop) == nil {
+// checkPreStopRan checks that the preStop hook precedes the stop signal, if the grace period leaves time for it.
+func (t *oracle) checkPreStopRan(k *worker, a plan.Action, c *container) {
+	if c.foreign || pod.HookOf(c.spec, pod.PreStop) == nil {
 		return
 	}
 	if c.run.hookRuns(pod.PreStop) {
@@ -95,9 +91,8 @@ func (t *truth) afterHook(k *worker, a plan.Action, c *container) {
 	}
 }
 
-// afterPostStart: a container is started when the postStart hooks before it
-// have ended.
-func (t *truth) afterPostStart(k *worker, a plan.Action) {
+// checkPostStartOrder checks that a container starts only after the postStart hooks of earlier containers have returned.
+func (t *oracle) checkPostStartOrder(k *worker, a plan.Action) {
 	order := map[string]int{}
 	visit(&k.input.Pod.Spec, func(c *corev1.Container, _ *string) { order[c.Name] = len(order) + 1 })
 	if kind := pod.KindOf(&k.input.Pod.Spec, a.Container); kind == pod.KindEphemeral || kind == pod.KindInit {

@@ -19,45 +19,45 @@ type probeKey struct {
 	round       int32
 }
 
-// probeActor goes through the motions of a probe of package probes.
-type probeActor struct {
+// probeWorker models a probe worker of package probes.
+type probeWorker struct {
 	a       *agent
 	inbox   probes.Inbox
 	key     probeKey
 	target  pod.ProbeTarget
 	counter probes.Counter
-	verdict pod.ProbeResult
-	results []probes.Result // that counted
-	ended   bool
+	result  pod.ProbeResult
+	results []probes.Result // excludes probes.None
+	stopped bool
 }
 
 // Set implements podworkers.ProbeManager.
 func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox) {
-	wanted := map[probeKey]bool{}
+	desired := map[probeKey]bool{}
 	for _, t := range targets {
 		key := probeKey{p.UID, t.ContainerID, t.Kind, t.Round}
-		wanted[key] = true
+		desired[key] = true
 		if a.probes[key] != nil {
 			continue
 		}
-		one := &probeActor{a: a, inbox: inbox, key: key, target: t, verdict: t.Known}
+		one := &probeWorker{a: a, inbox: inbox, key: key, target: t, result: t.Known}
 		a.probes[key] = one
-		a.w.truth.probing(one)
-		a.w.after(one.first(), one.turn)
+		a.w.oracle.checkProbeStart(one)
+		a.w.after(one.initialDelay(), one.runOnce)
 	}
 	for key, one := range a.probes {
-		if key.uid == p.UID && !wanted[key] {
-			one.ended = true
+		if key.uid == p.UID && !desired[key] {
+			one.stopped = true
 			delete(a.probes, key)
 		}
 	}
 }
 
-func (p *probeActor) period() time.Duration {
+func (p *probeWorker) period() time.Duration {
 	return time.Duration(p.target.Probe().PeriodSeconds) * time.Second
 }
 
-func (p *probeActor) first() time.Duration {
+func (p *probeWorker) initialDelay() time.Duration {
 	delay := max(time.Duration(p.target.Probe().InitialDelaySeconds)*time.Second-p.target.Age, 0)
 	if urgent := p.target.Kind != pod.Liveness && p.target.Known == pod.NoResult; delay == 0 && p.target.Inherited && !urgent {
 		return p.a.w.between(0, p.period())
@@ -65,144 +65,142 @@ func (p *probeActor) first() time.Duration {
 	return delay
 }
 
-func (p *probeActor) alive() bool { return !p.ended && p.a.alive() }
+func (p *probeWorker) alive() bool { return !p.stopped && p.a.alive() }
 
-// turn asks the container once, and comes back a period later.
-func (p *probeActor) turn() {
+// runOnce runs the probe once and schedules the next run.
+func (p *probeWorker) runOnce() {
 	if !p.alive() {
 		return
 	}
 	w, due := p.a.w, p.a.w.now
-	w.machine.ask(p, func(r probes.Result) {
+	w.node.probe(p, func(r probes.Result) {
 		if !p.alive() {
 			return
 		}
-		p.conclude(r)
+		p.recordResult(r)
 		for due += p.period(); due < w.now; due += p.period() {
-			continue // a turn that was missed is not made up for
+			continue // skip missed periods
 		}
-		w.at(due, p.turn)
+		w.at(due, p.runOnce)
 	})
 }
 
-func (p *probeActor) conclude(r probes.Result) {
+func (p *probeWorker) recordResult(r probes.Result) {
 	w := p.a.w
 	if r != probes.None {
 		p.results = append(p.results, r)
 	}
-	counter, verdict := probes.Count(p.counter, r, p.target.Probe(), p.verdict)
+	counter, result := probes.Count(p.counter, r, p.target.Probe(), p.result)
 	p.counter = counter
-	if verdict != p.verdict {
-		p.verdict = verdict
-		w.truth.concluded(p)
-		v := p.target.Results(verdict)
-		for _, r := range w.truth.of(p.key.uid).runs { // the runtime may have removed it during the probe
+	if result != p.result {
+		p.result = result
+		w.oracle.checkThreshold(p)
+		v := p.target.Results(result)
+		for _, r := range w.oracle.pod(p.key.uid).runs { // the runtime may have removed it during the probe
 			if r.c.ID == p.key.containerID {
-				w.truth.judged(r.c, v)
+				w.oracle.onProbeResult(r.c, v)
 			}
 		}
-		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, verdict)
+		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
 		p.inbox.PutProbeResults(v)
 	}
-	if probes.Decided(p.target.Kind, verdict) {
-		p.ended = true // and stays known, so that it is not begun again
+	if probes.Decided(p.target.Kind, result) {
+		p.stopped = true // stays registered, so that Set does not restart it
 	}
 }
 
-// ask is a probe as the container and the runtime live it. A command needs the
-// runtime and may hang until its time is over; then it is ended.
-func (m *machine) ask(p *probeActor, answer func(probes.Result)) {
+// probe executes a probe. An exec probe needs the runtime. Any probe may hang until its timeout.
+func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 	w, id, kind, probe := m.w, p.key.containerID, p.key.kind, p.target.Probe()
 	c := m.container(id)
 	command := probe.Exec != nil
 	if c == nil || (command && (m.down || !c.alive)) {
-		w.after(w.between(0, 5*time.Millisecond), func() { answer(probes.None) })
+		w.after(w.between(0, 5*time.Millisecond), func() { respond(probes.None) })
 		return
 	}
-	if c.asked == nil {
-		c.asked = map[pod.ProbeKind]*probeActor{}
+	if c.activeProbes == nil {
+		c.activeProbes = map[pod.ProbeKind]*probeWorker{}
 	}
-	if other := c.asked[kind]; other != nil && !other.ended {
-		w.violate("INV-26", "the %v probe of %s runs twice at a time", kind, id)
+	if other := c.activeProbes[kind]; other != nil && !other.stopped {
+		w.violate("INV-26", "the %v probe of %s runs twice concurrently", kind, id)
 	}
-	c.asked[kind] = p
-	takes := w.between(time.Millisecond, 300*time.Millisecond)
+	c.activeProbes[kind] = p
+	latency := w.between(time.Millisecond, 300*time.Millisecond)
 	hangs := w.chaos.on && w.chance(0.02)
 	if hangs {
-		takes = time.Duration(probe.TimeoutSeconds) * time.Second
+		latency = time.Duration(probe.TimeoutSeconds) * time.Second
 	}
-	w.after(takes, func() {
-		if c.asked[kind] == p {
-			delete(c.asked, kind)
+	w.after(latency, func() {
+		if c.activeProbes[kind] == p {
+			delete(c.activeProbes, kind)
 		}
 		switch {
 		case command && (m.down || !c.alive):
-			answer(probes.None) // it was cut off
-		case hangs, !c.alive, w.now < c.upAt, w.now < c.sick:
-			answer(probes.Failure)
+			respond(probes.None) // the exec was interrupted
+		case hangs, !c.alive, w.now < c.healthyAt, w.now < c.unhealthyUntil:
+			respond(probes.Failure)
 		default:
-			answer(probes.Success)
+			respond(probes.Success)
 		}
 	})
 }
 
-// dropAsked ends the commands of an agent that is gone, with its connection.
-func (m *machine) dropAsked() {
+// abortProbes aborts the probes in flight when the agent dies.
+func (m *nodeModel) abortProbes() {
 	for _, c := range m.containers {
-		c.asked = nil
+		c.activeProbes = nil
 	}
 }
 
-// startTakes is how long a program needs until it is up.
-func (c *chaos) startTakes() time.Duration {
+// startupDelay returns a random delay before a new process passes its probes.
+func (c *chaos) startupDelay() time.Duration {
 	if c.on && c.w.chance(0.2) {
 		return c.w.between(0, time.Minute)
 	}
 	return c.w.between(0, 2*time.Second)
 }
 
-// probing checks what is probed: INV-10, the start of what has started is not
-// probed again, and nothing is charged to an instance that is not the newest.
-func (t *truth) probing(p *probeActor) {
-	c := t.w.machine.container(p.key.containerID)
-	if c == nil || c.run == nil || p.target.Kind == pod.Handover { // each of its rounds starts afresh
+// checkProbeStart checks a new probe worker: a passed startup probe is not repeated, and the initial result is that of the same
+// container instance (INV-10).
+func (t *oracle) checkProbeStart(p *probeWorker) {
+	c := t.w.node.container(p.key.containerID)
+	if c == nil || c.run == nil || p.target.Kind == pod.Handover { // each handover round starts without a result
 		return
 	}
-	if p.target.Kind == pod.Startup && c.run.judged.Startup == pod.Passed {
-		t.w.violate("INV-10", "the start of %s succeeded and is probed again", c.ID)
+	if p.target.Kind == pod.Startup && c.run.probeResults.Startup == pod.Passed {
+		t.w.violate("INV-10", "the startup probe of %s runs again after it passed", c.ID)
 	}
-	if p.target.Kind != pod.Startup && c.spec.StartupProbe != nil && c.run.judged.Startup != pod.Passed {
+	if p.target.Kind != pod.Startup && c.spec.StartupProbe != nil && c.run.probeResults.Startup != pod.Passed {
 		t.w.violate("probes", "%s is probed for %v and has not started", c.ID, p.target.Kind)
 	}
-	if p.target.Known != c.run.judged.Of(p.target.Kind) {
-		t.w.violate("INV-10", "the %v probe of %s begins with %v, and it was %v", p.target.Kind, c.ID, p.target.Known, c.run.judged.Of(p.target.Kind))
+	if p.target.Known != c.run.probeResults.Of(p.target.Kind) {
+		t.w.violate("INV-10", "the %v probe of %s has initial result %v, want %v", p.target.Kind, c.ID, p.target.Known, c.run.probeResults.Of(p.target.Kind))
 	}
 }
 
-// concluded checks the thresholds with a count of its own.
-func (t *truth) concluded(p *probeActor) {
+// checkThreshold checks a result change against an independent count of the probe's threshold.
+func (t *oracle) checkThreshold(p *probeWorker) {
 	threshold, want := p.target.Probe().SuccessThreshold, probes.Success
-	if p.verdict == pod.Failed {
+	if p.result == pod.Failed {
 		threshold, want = p.target.Probe().FailureThreshold, probes.Failure
 	}
-	row := int32(0)
+	consecutive := int32(0)
 	for _, r := range slices.Backward(p.results) {
 		if r != want {
 			break
 		}
-		row++
+		consecutive++
 	}
-	if row != threshold {
-		t.w.violate("probes", "the %v probe of %s is %v after %d results in a row instead of %d", p.target.Kind, p.key.containerID, p.verdict, row, threshold)
+	if consecutive != threshold {
+		t.w.violate("probes", "the %v probe of %s is %v after %d results in a row instead of %d", p.target.Kind, p.key.containerID, p.result, consecutive, threshold)
 	}
 }
 
-// readiness checks INV-10 on what is shown: a container is ready when its probes
-// said so, of this very instance, and stays so until they say something else,
-// whatever becomes of the agent.
-func (t *truth) readiness(k *worker, p *podTruth, s *corev1.ContainerStatus) {
+// checkReadiness checks that reported readiness matches the probe results of the same container instance, even across agent
+// restarts (INV-10).
+func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStatus) {
 	spec, kind := pod.Find(&p.pod.Spec, s.Name)
-	if p.intruded || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
+	if p.hasForeign || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
 		return
 	}
 	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IdleSlot(next) != pod.IdleSlot(spec) {
@@ -212,24 +210,24 @@ func (t *truth) readiness(k *worker, p *podTruth, s *corev1.ContainerStatus) {
 		if r.c.statusID() != s.ContainerID {
 			continue
 		}
-		if k.failure == nil && s.Ready && r.judged.Readiness != r.judgedOnDisk.Readiness {
-			t.w.violate("INV-10", "%s of %s is shown as ready=%t, and the next agent would not know", r.c.ID, p.uid, s.Ready)
+		if k.failure == nil && s.Ready && r.probeResults.Readiness != r.storedProbeResults.Readiness {
+			t.w.violate("INV-10", "%s of %s is reported as ready=%t before that result is on disk", r.c.ID, p.uid, s.Ready)
 		}
 		h := k.rec().Containers[s.Name].PostStart
 		hooked := pod.HookOf(spec, pod.PostStart) == nil || h.ContainerID != r.c.ID || h.Stage == pod.HookDone
-		started := hooked && (spec.StartupProbe == nil || r.judged.Startup == pod.Passed)
-		ready := started && (spec.ReadinessProbe == nil || r.judged.Readiness == pod.Passed)
+		started := hooked && (spec.StartupProbe == nil || r.probeResults.Startup == pod.Passed)
+		ready := started && (spec.ReadinessProbe == nil || r.probeResults.Readiness == pod.Passed)
 		if pod.HookOf(spec, pod.PostStart) != nil {
-			// The status may have been made before the hook ended.
+			// The status may have been generated before the hook returned.
 			started, ready = started && *s.Started, ready && s.Ready
 		}
 		if *s.Started != started || s.Ready != ready {
-			t.w.violate("INV-10", "%s of %s is shown with started=%t ready=%t, and its probes say %+v", r.c.ID, p.uid, *s.Started, s.Ready, r.judged)
+			t.w.violate("INV-10", "%s of %s is reported with started=%t ready=%t, but its probe results are %+v", r.c.ID, p.uid, *s.Started, s.Ready, r.probeResults)
 		}
 	}
 }
 
-// ready reports whether a container is shown as ready.
+// ready reports whether a container is reported as ready.
 func (w *world) ready(k *worker, name string) bool {
 	for _, list := range [][]corev1.ContainerStatus{k.rec().Status.InitContainerStatuses, k.rec().Status.ContainerStatuses} {
 		for i := range list {

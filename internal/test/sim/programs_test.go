@@ -9,32 +9,30 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// step is what one run of a program does. A container has one step per start,
-// the last one again and again. They are written in the container's args.
+// step scripts one run of a container. A container's args list one step per start, and the last step repeats.
 type step struct {
-	forever bool
-	after   time.Duration
-	code    int32
-	// deaf programs ignore the stop signal.
-	deaf bool
-	// dies is how long it takes to end after the stop signal, and with what.
-	dies     time.Duration
-	diesWith int32
+	forever     bool
+	after       time.Duration
+	code        int32
+	ignoresStop bool
+	// The delay between the stop signal and the exit, and the resulting exit code.
+	stopDelay time.Duration
+	stopCode  int32
 }
 
-// parseStep reads "5s:0" (ends after 5s with 0) and "forever", either with
-// "!" for deaf, "~3s" for the time that it takes to stop and "=7" for the code.
+// parseStep parses "5s:0" (exit after 5s with code 0) or "forever". Optional suffixes set the reaction to the stop
+// signal: "!" ignores it, "~3s" exits after 3s, and "~3s=7" does so with code 7.
 func parseStep(text string) step {
-	s := step{diesWith: 143, dies: 20 * time.Millisecond}
+	s := step{stopCode: 143, stopDelay: 20 * time.Millisecond}
 	head, dies, ok := strings.Cut(text, "~")
 	if ok {
 		dies, code, given := strings.Cut(dies, "=")
-		s.dies = mustDuration(dies)
+		s.stopDelay = mustDuration(dies)
 		if given {
-			s.diesWith = mustCode(code)
+			s.stopCode = mustCode(code)
 		}
 	}
-	head, s.deaf = strings.CutSuffix(head, "!")
+	head, s.ignoresStop = strings.CutSuffix(head, "!")
 	if head == "forever" {
 		s.forever = true
 		return s
@@ -47,7 +45,7 @@ func parseStep(text string) step {
 func mustDuration(text string) time.Duration {
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		panic(fmt.Sprintf("a program of the simulator is wrong: %v", err))
+		panic(fmt.Sprintf("invalid duration in a container script: %v", err))
 	}
 	return d
 }
@@ -55,7 +53,7 @@ func mustDuration(text string) time.Duration {
 func mustCode(text string) int32 {
 	n, err := strconv.ParseInt(text, 10, 32)
 	if err != nil {
-		panic(fmt.Sprintf("a program of the simulator is wrong: %v", err))
+		panic(fmt.Sprintf("invalid exit code in a container script: %v", err))
 	}
 	return int32(n)
 }
@@ -68,23 +66,23 @@ func stepOf(c *corev1.Container, n int) step {
 	return parseStep(c.Args[min(n, len(c.Args)-1)])
 }
 
-// failIfHopeless keeps the program of a hopeless image unready, and lets it crash if the image says so.
-func (w *world) failIfHopeless(c *container) {
-	if hopeless(c.Image) {
-		c.upAt = never
+// failIfBroken keeps a container of a "sick" or "crash" image unready, and crashes the latter.
+func (w *world) failIfBroken(c *container) {
+	if neverReady(c.Image) {
+		c.healthyAt = never
 	}
 	if strings.HasPrefix(c.Image, "crash") {
 		w.exitAfter(c, 4*time.Second)
 	}
 }
 
-// exitAfter lets a program crash, unless it ends earlier.
+// exitAfter crashes a container after d, unless it exits earlier.
 func (w *world) exitAfter(c *container, d time.Duration) {
-	life := c.life
+	generation := c.generation
 	w.after(d, func() {
-		if c.life == life {
-			c.run.itself = true
-			w.machine.end(c, 1, "")
+		if c.generation == generation {
+			c.run.selfExited = true
+			w.node.exit(c, 1, "")
 		}
 	})
 }

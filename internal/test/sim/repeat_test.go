@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A seed is worth something only if it gives the same history each time.
+// Replaying a failure requires that a seed always produces the same history.
 func TestHistoryRepeats(t *testing.T) {
 	t.Parallel()
 	for name, with := range map[string]func(*world, uint64){
@@ -27,15 +27,14 @@ func TestHistoryRepeats(t *testing.T) {
 	}
 }
 
-// The programs of containers are written in their arguments.
 func TestParseStep(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]step{
-		"5s:3":         {after: mustDuration("5s"), code: 3, dies: mustDuration("20ms"), diesWith: 143},
-		"forever":      {forever: true, dies: mustDuration("20ms"), diesWith: 143},
-		"forever!":     {forever: true, deaf: true, dies: mustDuration("20ms"), diesWith: 143},
-		"forever~1s=0": {forever: true, dies: mustDuration("1s")},
-		"2s:0~3s":      {after: mustDuration("2s"), dies: mustDuration("3s"), diesWith: 143},
+		"5s:3":         {after: mustDuration("5s"), code: 3, stopDelay: mustDuration("20ms"), stopCode: 143},
+		"forever":      {forever: true, stopDelay: mustDuration("20ms"), stopCode: 143},
+		"forever!":     {forever: true, ignoresStop: true, stopDelay: mustDuration("20ms"), stopCode: 143},
+		"forever~1s=0": {forever: true, stopDelay: mustDuration("1s")},
+		"2s:0~3s":      {after: mustDuration("2s"), stopDelay: mustDuration("3s"), stopCode: 143},
 	} {
 		require.Equal(t, want, parseStep(text), text)
 	}

@@ -12,16 +12,15 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// sizes gives a container requests and limits, and sometimes a policy that asks
-// for a restart. The class of a pod is not looked at here: who grants resizes is
-// not part of the model.
-func (u *user) sizes(c *corev1.Container, never bool) {
+// addResources sometimes gives a container requests, limits and a resize policy. It ignores the QoS class, because resize
+// admission is not modeled.
+func (u *user) addResources(c *corev1.Container, neverRestarts bool) {
 	w := u.w
 	if w.chance(0.4) {
 		return
 	}
 	u.resize(c)
-	if never || !w.chance(0.4) {
+	if neverRestarts || !w.chance(0.4) {
 		return
 	}
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
@@ -49,8 +48,8 @@ func (u *user) resize(c *corev1.Container) {
 	c.Resources = corev1.ResourceRequirements{Requests: list, Limits: list}
 }
 
-// editSizes changes the sizes of one container that has any.
-func (u *user) editSizes(p *corev1.Pod) {
+// editResources resizes a random container that has limits.
+func (u *user) editResources(p *corev1.Pod) {
 	var list []*corev1.Container
 	visit(&p.Spec, func(c *corev1.Container, _ *string) {
 		if c.Resources.Limits != nil {
@@ -62,98 +61,96 @@ func (u *user) editSizes(p *corev1.Pod) {
 	}
 }
 
-// make gives an instance what its pod says when it is made.
-func (c *container) makeSizes() {
-	c.has = pod.ResourcesOf(&c.spec.Resources)
-	c.Made = c.has.Encode()
-	c.report()
+// initResources applies the spec's resources to a new container.
+func (c *container) initResources() {
+	c.applied = pod.ResourcesOf(&c.spec.Resources)
+	c.Made = c.applied.Encode()
+	c.reportResources()
 }
 
-// report is what the runtime says of an instance, which both releases of
-// containerd do.
-func (c *container) report() {
+// reportResources copies the applied resources to the runtime status, as both containerd releases do.
+func (c *container) reportResources() {
 	c.Resources = &corev1.ResourceRequirements{
-		Requests: corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(c.has.CPURequest, resource.DecimalSI)},
+		Requests: corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(c.applied.CPURequest, resource.DecimalSI)},
 		Limits: corev1.ResourceList{
-			corev1.ResourceCPU:    *resource.NewMilliQuantity(c.has.CPULimit, resource.DecimalSI),
-			corev1.ResourceMemory: *resource.NewQuantity(c.has.MemoryLimit, resource.BinarySI),
+			corev1.ResourceCPU:    *resource.NewMilliQuantity(c.applied.CPULimit, resource.DecimalSI),
+			corev1.ResourceMemory: *resource.NewQuantity(c.applied.MemoryLimit, resource.BinarySI),
 		},
 	}
 }
 
-// resizeContainer changes what a container has. The runtime does that for one
-// container in the order in which it was asked, so one that is late has no effect.
-func (m *machine) resizeContainer(s *scope, a runtime.ResizeRequest, reply func(error)) {
+// resizeContainer updates a container's resources. The runtime applies resizes in request order, so a superseded one
+// has no effect.
+func (m *nodeModel) resizeContainer(s *scope, a runtime.ResizeRequest, reply func(error)) {
 	spec, _ := pod.Find(&a.Pod.Spec, a.Name)
 	m.resizes++
-	turn := m.resizes
+	seq := m.resizes
 	m.issue(s, request{
-		what: "resize container " + a.ID, uid: a.Pod.UID, timeout: callTimeout,
-		takes: m.w.between(time.Millisecond, 100*time.Millisecond),
+		op: "resize container " + a.ID, uid: a.Pod.UID, timeout: callTimeout,
+		latency: m.w.between(time.Millisecond, 100*time.Millisecond),
 		effect: func(_ *call, finish func(error)) {
 			c := m.container(a.ID)
 			if c == nil {
 				finish(callError(pod.ClassNotFound, "resize container "+a.ID))
 				return
 			}
-			if turn < c.resized {
-				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": it is too late"))
+			if seq < c.resizeSeq {
+				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": superseded by a later resize"))
 				return
 			}
-			after := c.has.With(a.Resource, pod.ResourcesOf(&spec.Resources))
-			if m.w.now < c.hungry && c.alive && after.Shrinks(c.has) {
+			after := c.applied.With(a.Resource, pod.ResourcesOf(&spec.Resources))
+			if m.w.now < c.highMemoryUntil && c.alive && after.Shrinks(c.applied) {
 				if !a.Shrinks {
 					m.w.violate("INV-19", "the resize of %s lowers a limit below what is in use", a.ID)
 				}
-				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": it uses more"))
+				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": memory usage exceeds the new limit"))
 				return
 			}
-			c.resized, c.has = turn, after
-			c.report()
-			m.w.logf("  %s has %v", c.ID, c.has)
+			c.resizeSeq, c.applied = seq, after
+			c.reportResources()
+			m.w.logf("  %s has %v", c.ID, c.applied)
 			finish(nil)
 		},
 		reply: reply,
 	})
 }
 
-// resizeSandbox tells the runtime, which keeps no account of it.
-func (m *machine) resizeSandbox(s *scope, uid types.UID, id string, reply func(error)) {
+// resizeSandbox is a runtime call without effect on the model.
+func (m *nodeModel) resizeSandbox(s *scope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
-		what: "resize sandbox " + id, uid: uid, timeout: callTimeout, takes: m.w.between(time.Millisecond, 20*time.Millisecond),
+		op: "resize sandbox " + id, uid: uid, timeout: callTimeout, latency: m.w.between(time.Millisecond, 20*time.Millisecond),
 		effect: func(_ *call, finish func(error)) { finish(nil) },
 		reply:  reply,
 	})
 }
 
-// gorge makes a container use so much memory that its limit cannot shrink for a
-// while.
-func (c *chaos) gorge() {
-	list := c.aliveOnes()
+// raiseMemoryUsage temporarily raises a container's memory usage, so that its limit cannot be lowered.
+func (c *chaos) raiseMemoryUsage() {
+	list := c.runningContainers()
 	if len(list) == 0 {
 		return
 	}
 	x := pick(c.w, list)
-	x.hungry = c.w.now + c.w.between(time.Second, 3*time.Minute)
-	c.w.logf("%s uses much memory until %v", x.ID, x.hungry)
+	x.highMemoryUntil = c.w.now + c.w.between(time.Second, 3*time.Minute)
+	c.w.logf("%s has high memory usage until %v", x.ID, x.highMemoryUntil)
 }
 
-// resizing checks that only what is in the view and runs is resized.
-func (t *truth) resizing(k *worker, a plan.Action) {
-	t.existed(k, a)
+// checkResize checks that a resize applies the allocated resources to a container that was observed running.
+func (t *oracle) checkResize(k *worker, a plan.Action) {
+	t.checkContainerObserved(k, a)
 	if seen, _ := k.input.Observed.ByID(a.ID); seen.State != pod.StateRunning {
-		t.w.violate("resize", "%s: %v, and it does not run", k.uid, a)
+		t.w.violate("resize", "%s: %v, but the container is not running", k.uid, a)
 	}
 	if spec, _ := pod.Find(&k.input.Pod.Spec, a.Container); spec == nil || a.Resources != pod.ResourcesOf(&spec.Resources) {
-		t.w.violate("resize", "%s: %v is not what was granted", k.uid, a)
+		t.w.violate("resize", "%s: %v differs from the allocated resources", k.uid, a)
 	}
 }
 
-// restartsToResize reports whether the policy of a container asks for a restart,
-// given what it was made with and what it has.
+// restartsToResize reports whether the resize policy requires a restart, given the container's initial and current
+// resources.
 func restartsToResize(c *container, spec *corev1.Container, rec pod.ContainerRecord) bool {
 	want := pod.ResourcesOf(&spec.Resources)
-	known := []pod.Resources{c.has}
+	known := []pod.Resources{c.applied}
 	if made, ok := pod.DecodeResources(c.Made); ok {
 		known = append(known, made)
 	}
@@ -170,14 +167,13 @@ func restartsToResize(c *container, spec *corev1.Container, rec pod.ContainerRec
 	return false
 }
 
-// fits checks the end of all resizes: what runs has what its pod says (INV-19).
-// After the record was lost nobody knows what a container was given since it was
-// made, and an edit back to that goes unnoticed.
-func (w *world) fits(k *worker, c *corev1.Container, has *container) {
-	if w.truth.of(k.uid).adopted || has.intruder || w.now < has.hungry+time.Minute {
+// checkResources checks that a running container has its desired resources (INV-19). Adopted pods are exempt: their resizes were
+// lost with the record, so the agent cannot detect a revert to the initial resources.
+func (w *world) checkResources(k *worker, c *corev1.Container, running *container) {
+	if w.oracle.pod(k.uid).adopted || running.foreign || w.now < running.highMemoryUntil+time.Minute {
 		return
 	}
-	if want := pod.ResourcesOf(&c.Resources); has.has != want {
-		w.violate("INV-19", "%s of %s has %v instead of %v: %+v\n%v", has.ID, k.uid, has.has, want, k.rec().Containers[c.Name].Applied, k.newest)
+	if want := pod.ResourcesOf(&c.Resources); running.applied != want {
+		w.violate("INV-19", "%s of %s has %v instead of %v: %+v\n%v", running.ID, k.uid, running.applied, want, k.rec().Containers[c.Name].Applied, k.lastPlan)
 	}
 }

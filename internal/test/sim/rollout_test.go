@@ -18,45 +18,41 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// emptyImage is what the slot of a hot upgrade runs that does not serve.
+// emptyImage is the image of an idle hot upgrade slot.
 const emptyImage = "empty"
 
-// rollouts are SidecarSets whose author edits them at any moment. Their manifests are on
-// the author's disk, as those of pods are. They draw from a source of their own, and only
-// some histories have them, so that the others are what they were.
+// rollouts models a user who edits SidecarSets at random times. The manifests survive all faults. It has its own random
+// source, so that it does not affect histories without SidecarSets.
 type rollouts struct {
 	w      *world
 	rng    *rand.Rand
-	wishes []*wish
+	sets   []*desiredSet
 	labels map[types.NamespacedName]map[string]string
 
-	// What is true, whatever the agent believes: pods, and the manifests as they were
-	// delivered last.
-	pods      map[types.UID]*rolled
-	delivered map[string]*wish
-	healed    bool // all that is left is a good version that every pod can have
+	// The real state of the pods, and the last delivered manifests.
+	pods      map[types.UID]*rolloutPod
+	delivered map[string]*desiredSet
+	healed    bool // every SidecarSet now has a working version and an unrestricted rollout
 }
 
-// wish is a set as its author wants it.
-type wish struct {
+// desiredSet is the desired state of a SidecarSet.
+type desiredSet struct {
 	name, label string
-	gone        bool
-	containers  []wished
+	removed     bool
+	containers  []desiredSidecar
 	strategy    kruise.UpdateStrategy
-	notes       map[string]string
+	annotations map[string]string
 }
 
-// wished is one container of it. Its image says whether it can be pulled, and whether its
-// program ever becomes ready.
-type wished struct {
+// desiredSidecar is a SidecarSet container. Its image name determines whether it can be pulled and becomes ready.
+type desiredSidecar struct {
 	corev1.Container
 
 	hot, native bool
 }
 
-// TestRollouts runs histories in which SidecarSets are injected into pods and brought to
-// other versions while the pods run: edits, failing images, kills and reboots at any
-// moment. After every event the invariants of the slots and the budget of the rollout hold. See TestSimulator.
+// TestRollouts injects and updates SidecarSets in running pods, with random edits, broken images, kills and reboots. It
+// checks the slot invariants and the rollout budget after every event. See TestSimulator.
 func TestRollouts(t *testing.T) {
 	playHistories(t, defaultSeeds, withRollouts)
 }
@@ -64,55 +60,54 @@ func TestRollouts(t *testing.T) {
 func newRollouts(w *world, seed uint64) *rollouts {
 	r := &rollouts{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a history has to be repeatable
-		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolled{}, delivered: map[string]*wish{},
+		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 	}
-	mesh := &wish{name: "mesh", label: "app", notes: map[string]string{}, containers: among(r,
-		[]wished{r.hot("mesh")},
-		[]wished{r.hot("mesh"), r.hot("proxy")},
-		[]wished{r.hot("mesh"), r.cold("stats")},
-		[]wished{r.cold("mesh"), r.cold("stats")},
+	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
+		[]desiredSidecar{r.hot("mesh")},
+		[]desiredSidecar{r.hot("mesh"), r.hot("proxy")},
+		[]desiredSidecar{r.hot("mesh"), r.cold("stats")},
+		[]desiredSidecar{r.cold("mesh"), r.cold("stats")},
 	)}
-	logs := &wish{name: "logs", label: "team", notes: map[string]string{}, containers: among(r,
-		[]wished{r.cold("logs")},
-		[]wished{r.cold("logs"), r.native("seed")},
-		[]wished{r.hot("logs")},
+	logs := &desiredSet{name: "logs", label: "team", annotations: map[string]string{}, containers: oneOf(r,
+		[]desiredSidecar{r.cold("logs")},
+		[]desiredSidecar{r.cold("logs"), r.native("seed")},
+		[]desiredSidecar{r.hot("logs")},
 	)}
-	r.wishes = among(r, []*wish{mesh}, []*wish{mesh}, []*wish{logs}, []*wish{mesh, logs}, []*wish{mesh, logs})
-	for _, s := range r.wishes {
-		r.extend(s)
+	r.sets = oneOf(r, []*desiredSet{mesh}, []*desiredSet{mesh}, []*desiredSet{logs}, []*desiredSet{mesh, logs}, []*desiredSet{mesh, logs})
+	for _, s := range r.sets {
+		r.pickAnnotations(s)
 	}
 	return r
 }
 
-func among[T any](r *rollouts, list ...T) T { return list[r.rng.IntN(len(list))] }
+func oneOf[T any](r *rollouts, list ...T) T { return list[r.rng.IntN(len(list))] }
 
 func (r *rollouts) chance(p float64) bool { return r.rng.Float64() < p }
 
-// hot returns a container that is upgraded hot. It has to have a probe: else it would
-// count as ready before it took over.
-func (r *rollouts) hot(name string) wished {
+// hot returns a hot upgrade container. Without its probe, it would be ready before it took over.
+func (r *rollouts) hot(name string) desiredSidecar {
 	c := r.cold(name)
 	c.hot = true
 	c.ReadinessProbe = r.probe()
 	return c
 }
 
-func (r *rollouts) native(name string) wished {
+func (r *rollouts) native(name string) desiredSidecar {
 	c := r.cold(name)
 	c.native = true
 	c.RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return c
 }
 
-func (r *rollouts) cold(name string) wished {
-	c := wished{Container: corev1.Container{
-		Name: name, Image: "good-1", Args: among(r, []string{"forever"}, []string{"forever~2s=0"}, []string{"forever!"}, []string{"90s:1", "forever"}),
+func (r *rollouts) cold(name string) desiredSidecar {
+	c := desiredSidecar{Container: corev1.Container{
+		Name: name, Image: "good-1", Args: oneOf(r, []string{"forever"}, []string{"forever~2s=0"}, []string{"forever!"}, []string{"90s:1", "forever"}),
 	}}
 	if r.chance(0.3) {
 		c.ReadinessProbe = r.probe()
 	}
 	hook := func(steps ...string) *corev1.LifecycleHandler {
-		return &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{among(r, steps...)}}}
+		return &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{oneOf(r, steps...)}}}
 	}
 	if r.chance(0.3) {
 		c.Lifecycle = &corev1.Lifecycle{PostStart: hook("100ms:0", "2s:0", "10s:0")}
@@ -130,59 +125,58 @@ func (r *rollouts) probe() *corev1.Probe {
 	}
 }
 
-// start lets the author edit until the last fault.
+// start schedules random edits until fault injection stops.
 func (r *rollouts) start() {
 	if r == nil {
 		return
 	}
 	r.w.after(time.Duration(r.rng.Int64N(int64(2*time.Minute))), func() {
 		if r.w.chaos.on {
-			r.edit(among(r, r.wishes...))
+			r.edit(oneOf(r, r.sets...))
 			r.start()
 		}
 	})
 }
 
 // edit changes one set, or the labels of one pod.
-func (r *rollouts) edit(s *wish) {
+func (r *rollouts) edit(s *desiredSet) {
 	switch n := r.rng.IntN(20); {
-	case s.gone && n < 10:
-		s.gone = false
-		r.images(s)
+	case s.removed && n < 10:
+		s.removed = false
+		r.pickImages(s)
 	case n < 11:
-		r.images(s)
+		r.pickImages(s)
 	case n < 15:
-		r.strategy(s)
+		r.pickStrategy(s)
 	case n < 16:
 		c := &s.containers[r.rng.IntN(len(s.containers))]
-		c.Args = among(r, []string{"forever"}, []string{"forever~2s=0"})
+		c.Args = oneOf(r, []string{"forever"}, []string{"forever~2s=0"})
 	case n < 18:
-		r.extend(s)
+		r.pickAnnotations(s)
 	case n < 19:
-		s.gone = true
+		s.removed = true
 	default:
 		r.relabel()
 	}
-	r.tell(s)
+	r.apply(s)
 }
 
-func (r *rollouts) tell(s *wish) {
-	r.w.logf("set %s is wanted: %s", s.name, s)
-	r.w.user.tell()
+func (r *rollouts) apply(s *desiredSet) {
+	r.w.logf("SidecarSet %s is applied: %s", s.name, s)
+	r.w.user.notifyAgent()
 }
 
-// images draws images; often one of an earlier version, which takes back what is on its
-// way.
-func (r *rollouts) images(s *wish) {
+// pickImages picks random images. It often picks an earlier one, which reverts a rollout in progress.
+func (r *rollouts) pickImages(s *desiredSet) {
 	for i := range s.containers {
 		if r.chance(0.7) {
-			s.containers[i].Image = among(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "sick-7")
+			s.containers[i].Image = oneOf(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "sick-7")
 		}
 	}
 }
 
-func (r *rollouts) strategy(s *wish) {
-	s.strategy = among(r,
+func (r *rollouts) pickStrategy(s *desiredSet) {
+	s.strategy = oneOf(r,
 		kruise.UpdateStrategy{}, kruise.UpdateStrategy{},
 		kruise.UpdateStrategy{MaxUnavailable: new(intstr.FromInt32(2))},
 		kruise.UpdateStrategy{MaxUnavailable: new(intstr.FromString("50%"))},
@@ -193,9 +187,9 @@ func (r *rollouts) strategy(s *wish) {
 	)
 }
 
-// extend draws what the set asks for beyond OpenKruise.
-func (r *rollouts) extend(s *wish) {
-	s.notes = map[string]string{}
+// pickAnnotations picks random annotations for nodelet's extensions to OpenKruise.
+func (r *rollouts) pickAnnotations(s *desiredSet) {
+	s.annotations = map[string]string{}
 	for _, n := range []struct{ key, value string }{
 		{kruise.AnnotationUpdateScope, kruise.ScopeContainer},
 		{kruise.AnnotationExistingPods, kruise.PodsInject},
@@ -205,26 +199,26 @@ func (r *rollouts) extend(s *wish) {
 		{kruise.AnnotationDeadline, "120"},
 	} {
 		if r.chance(0.3) {
-			s.notes[n.key] = n.value
+			s.annotations[n.key] = n.value
 		}
 	}
-	if slices.ContainsFunc(s.containers, func(c wished) bool { return c.native }) {
-		s.notes[kruise.AnnotationUpdateScope] = kruise.ScopeContainer
+	if slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return c.native }) {
+		s.annotations[kruise.AnnotationUpdateScope] = kruise.ScopeContainer
 	}
 }
 
-// relabel makes a pod one that sets are for, or no longer.
+// relabel gives a random pod new labels, which may change the SidecarSets that select it.
 func (r *rollouts) relabel() {
-	keys := sortedByKey(r.w.user.wanted)
+	keys := sortedByKey(r.w.user.desired)
 	if len(keys) == 0 {
 		return
 	}
-	key := among(r, keys...)
+	key := oneOf(r, keys...)
 	r.labels[key] = nil
-	r.w.user.want(r.w.user.wanted[key].pod.DeepCopy())
+	r.w.user.apply(r.w.user.desired[key].pod.DeepCopy())
 }
 
-// label gives a pod of the user the labels that sets go by.
+// label adds the labels that the SidecarSets select on.
 func (r *rollouts) label(p *corev1.Pod) {
 	if r == nil {
 		return
@@ -246,7 +240,7 @@ func (r *rollouts) label(p *corev1.Pod) {
 	maps.Copy(p.Labels, r.labels[key])
 }
 
-// names are those of the pods: a budget means something with a few of them.
+// names returns the pod names. Rollouts need more pods to exercise their budgets.
 func (r *rollouts) names() []string {
 	if r == nil {
 		return podNames
@@ -254,8 +248,8 @@ func (r *rollouts) names() []string {
 	return []string{"alpha", "beta", "gamma", "delta", "epsilon"}
 }
 
-// tame makes most pods ones that run for ever: else there is little to upgrade.
-func (r *rollouts) tame(p *corev1.Pod) *corev1.Pod {
+// makeLongRunning makes most pods long-running, so that there is something to upgrade.
+func (r *rollouts) makeLongRunning(p *corev1.Pod) *corev1.Pod {
 	if r == nil || r.chance(0.15) {
 		return p
 	}
@@ -269,20 +263,20 @@ func (r *rollouts) tame(p *corev1.Pod) *corev1.Pod {
 	}
 	for i := range p.Spec.Containers {
 		c := &p.Spec.Containers[i]
-		c.Args, c.RestartPolicy, c.RestartPolicyRules = among(r, []string{"forever"}, []string{"forever~3s"}, []string{"50s:1", "forever"}), nil, nil
+		c.Args, c.RestartPolicy, c.RestartPolicyRules = oneOf(r, []string{"forever"}, []string{"forever~3s"}, []string{"50s:1", "forever"}), nil, nil
 	}
 	visit(&p.Spec, func(c *corev1.Container, _ *string) { c.Lifecycle = nil })
 	return p
 }
 
-// heal makes the sets ones that can come to rest: their images can be pulled and become
-// ready, and in most histories every pod is to have them.
+// heal gives all SidecarSets working images, so that they can converge. In most histories it also resets their
+// strategies, so that every pod is updated.
 func (r *rollouts) heal() {
 	if r == nil {
 		return
 	}
 	r.healed = r.chance(0.75)
-	for _, s := range r.wishes {
+	for _, s := range r.sets {
 		for i := range s.containers {
 			if c := &s.containers[i]; r.healed {
 				c.Image = "good-9"
@@ -291,28 +285,28 @@ func (r *rollouts) heal() {
 			}
 		}
 		if r.healed {
-			s.gone, s.strategy = s.gone && r.chance(0.5), kruise.UpdateStrategy{}
+			s.removed, s.strategy = s.removed && r.chance(0.5), kruise.UpdateStrategy{}
 			if r.chance(0.5) {
 				s.strategy.MaxUnavailable = new(intstr.FromString("100%"))
 			}
 		}
-		r.tell(s)
+		r.apply(s)
 	}
 }
 
-// manifests are the sets as they are to be read.
+// manifests returns the SidecarSets that are not deleted.
 func (r *rollouts) manifests() []*kruise.SidecarSet {
 	var out []*kruise.SidecarSet
-	for _, s := range r.wishes {
-		if !s.gone {
+	for _, s := range r.sets {
+		if !s.removed {
 			out = append(out, s.manifest())
 		}
 	}
 	return out
 }
 
-func (s *wish) manifest() *kruise.SidecarSet {
-	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.notes)}}
+func (s *desiredSet) manifest() *kruise.SidecarSet {
+	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.annotations)}}
 	set.Annotations[pod.SourceAnnotation] = objects.FileName
 	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
 	set.Spec.UpdateStrategy = s.strategy
@@ -330,17 +324,16 @@ func (s *wish) manifest() *kruise.SidecarSet {
 	return kruise.WithDefaults(set)
 }
 
-// clone is the wish as it is now.
-func (s *wish) clone() *wish {
+func (s *desiredSet) clone() *desiredSet {
 	out := *s
-	out.containers, out.notes = slices.Clone(s.containers), maps.Clone(s.notes)
+	out.containers, out.annotations = slices.Clone(s.containers), maps.Clone(s.annotations)
 	return &out
 }
 
-// String is a wish in one line.
-func (s *wish) String() string {
-	if s.gone {
-		return "gone"
+// String returns a one-line summary.
+func (s *desiredSet) String() string {
+	if s.removed {
+		return "deleted"
 	}
 	var b strings.Builder
 	for _, c := range s.containers {
@@ -361,8 +354,8 @@ func (s *wish) String() string {
 		b.WriteString("paused ")
 	}
 	b.WriteString(string(u.Type))
-	for _, key := range sortedKeys(s.notes) {
-		b.WriteString(" " + strings.TrimPrefix(key, "nodelet.dev/") + "=" + s.notes[key])
+	for _, key := range sortedKeys(s.annotations) {
+		b.WriteString(" " + strings.TrimPrefix(key, "nodelet.dev/") + "=" + s.annotations[key])
 	}
 	return b.String()
 }

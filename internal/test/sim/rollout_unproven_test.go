@@ -12,10 +12,10 @@ import (
 
 // provenAfter is how long a pod must be available before an agent has certainly recorded that. It includes the
 // longest min-ready-seconds of a set.
-const provenAfter = stale + 20*time.Second
+const provenAfter = maxStatusAge + 20*time.Second
 
-// versionOf identifies the containers that a pod has of a set.
-func (r *rollouts) versionOf(p *corev1.Pod, s *wish) string {
+// versionOf identifies the version of a SidecarSet's containers in a pod.
+func (r *rollouts) versionOf(p *corev1.Pod, s *desiredSet) string {
 	version := s.name
 	visit(&p.Spec, func(c *corev1.Container, _ *string) {
 		if r.setOf(c.Name) == s {
@@ -26,42 +26,42 @@ func (r *rollouts) versionOf(p *corev1.Pod, s *wish) string {
 }
 
 // recordProven records the sets whose current version has worked in a pod.
-func (r *rollouts) recordProven(p *rolled) {
-	if !p.up || r.w.now-max(p.since, r.w.truth.of(p.uid).trouble) < provenAfter {
+func (r *rollouts) recordProven(p *rolloutPod) {
+	if !p.available || r.w.now-max(p.since, r.w.oracle.pod(p.uid).faultsUntil) < provenAfter {
 		return
 	}
-	for _, s := range r.wishes {
+	for _, s := range r.sets {
 		if known := r.delivered[s.name]; !p.proven[s.name] && known != nil && known.matches(p.specs) &&
-			r.w.now-r.newestOf(p, s) >= provenAfter && r.atRest(p, p.specs, s) {
+			r.w.now-r.lastStart(p, s) >= provenAfter && r.settled(p, p.specs, s) {
 			p.proven[s.name] = true
 		}
 	}
 }
 
 // neverAvailable reports whether no pod can become ready with this version of the set.
-func (s *wish) neverAvailable() bool {
-	return slices.ContainsFunc(s.containers, func(c wished) bool { return hopeless(c.Image) && c.ReadinessProbe != nil })
+func (s *desiredSet) neverAvailable() bool {
+	return slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return neverReady(c.Image) && c.ReadinessProbe != nil })
 }
 
-// checkUnproven checks INV-32 when a pod is moved to the newest version of a set. Unlike the budget in stepped, it
-// also applies to pods that are unready at that moment, such as after a reboot.
-func (r *rollouts) checkUnproven(p *rolled, s *wish) {
+// checkUnproven checks INV-32 when a pod is updated to a SidecarSet's newest version. Unlike checkStrategy, it also
+// applies to pods that are currently unready, such as after a reboot.
+func (r *rollouts) checkUnproven(p *rolloutPod, s *desiredSet) {
 	if !p.proven[s.name] || !s.neverAvailable() {
 		return
 	}
 	matched, replaced := 0, 0
-	for _, k := range r.w.agent.currents() {
-		other, t := r.pods[k.uid], r.w.truth.of(k.uid)
+	for _, k := range r.w.agent.activeWorkers() {
+		other, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
 		if other == nil || !s.matches(other.specs) {
 			continue
 		}
 		matched++
-		if newest, _ := s.has(other.specs); newest && t.stop == nil && t.shown == "" && !other.strange() {
+		if newest, _ := s.appliedTo(other.specs); newest && t.stop == nil && t.terminalPhase == "" && !other.untracked() {
 			replaced++
 		}
 	}
 	if allowed := sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched); replaced > allowed {
-		r.w.violate("INV-32", "%s loses a working version of %s: %d of %d pods have one that was never available, and %d may",
+		r.w.violate("INV-32", "%s loses a working version of %s: %d of %d pods have one that was never available, but the limit is %d",
 			p.uid, s.name, replaced, matched, allowed)
 	}
 }

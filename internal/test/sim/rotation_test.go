@@ -15,44 +15,43 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// How logs are written and looked at. A file takes some 60 lines.
+// Write and rotation settings. A file holds about 60 lines.
 const (
-	logWritten  = 9 * time.Second
-	logLookedAt = 20 * time.Second
-	logMaxBytes = 2000
+	logWritePeriod  = 9 * time.Second
+	logRotatePeriod = 20 * time.Second
+	logMaxBytes     = 2000
 )
 
-// logs are the log files of all containers, real ones, since the rotator works on
-// files: the runtime that writes them is the model. It draws from a source of its
-// own, so that histories with logs and without are the same in everything else.
+// logs models how the runtime writes container logs. The files are real, because the shipped rotator works on them. It
+// has its own random source, so that it does not affect the rest of a history.
 type logs struct {
-	w     *world
-	rng   *rand.Rand
-	dir   string
-	files int // that the policy keeps
-	books map[*container]*book
-	kept  []*book // in the order of creation
+	w           *world
+	rng         *rand.Rand
+	dir         string
+	maxFiles    int // the policy's MaxFiles
+	byContainer map[*container]*containerLog
+	all         []*containerLog // in the order of creation
 }
 
-// book is the log of one instance.
-type book struct {
+// containerLog is the log of one container instance.
+type containerLog struct {
 	c    *container
 	path string
-	// file is what the runtime writes to, whatever its name is now.
+	// file is the runtime's open file, which may have been renamed.
 	file *os.File
 	next int
-	// old is the file before, while the runtime has lines for it in its buffers.
-	old  *os.File
-	late string
-	// turns is how often the runtime was asked to open it anew.
-	turns int
+	// old is the previous file, while the runtime still buffers lines for it.
+	old      *os.File
+	buffered string
+	// reopens counts the reopen requests.
+	reopens int
 }
 
-// killed ends a rotation where it stands, as the end of the agent's process does.
-// The agent of the model goes on: what else its death does has its own blows.
+// killed aborts a rotation as if the agent had died. The simulated agent keeps running, because other faults cover the
+// remaining effects of a crash.
 type killed struct{}
 
-// startLogs gives one history in five its logs.
+// startLogs enables logs in one of five histories.
 func (w *world) startLogs(seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0x1065)) //nolint:gosec // a history has to be repeatable
 	if rng.IntN(5) != 0 {
@@ -62,15 +61,15 @@ func (w *world) startLogs(seed uint64) {
 	if err != nil {
 		panic(err)
 	}
-	w.logs = &logs{w: w, rng: rng, dir: dir, files: 2 + rng.IntN(4), books: map[*container]*book{}}
-	w.logs.every(logWritten, w.logs.writeAll)
-	w.logs.every(logLookedAt, w.logs.lookAtAll)
+	w.logs = &logs{w: w, rng: rng, dir: dir, maxFiles: 2 + rng.IntN(4), byContainer: map[*container]*containerLog{}}
+	w.logs.every(logWritePeriod, w.logs.writeAll)
+	w.logs.every(logRotatePeriod, w.logs.rotateAll)
 }
 
-// close gives back what is outside the model.
+// close closes and removes the log files.
 func (l *logs) close() error {
-	for _, b := range l.kept {
-		b.shut()
+	for _, b := range l.all {
+		b.close()
 	}
 	return os.RemoveAll(l.dir)
 }
@@ -88,33 +87,32 @@ func must(err error) {
 	}
 }
 
-// begins opens the log of an instance that starts. Its directory is its own: who
-// numbers instances after a lost state is not part of the model.
-func (l *logs) begins(c *container) {
+// onStart opens the log of a started container. Each instance gets its own directory, because attempt numbering after a
+// state loss is not modeled.
+func (l *logs) onStart(c *container) {
 	if l == nil {
 		return
 	}
-	b := &book{c: c, path: logfile.Path(filepath.Join(l.dir, c.ID), c.Attempt)}
+	b := &containerLog{c: c, path: logfile.Path(filepath.Join(l.dir, c.ID), c.Attempt)}
 	must(os.Mkdir(filepath.Dir(b.path), 0o750))
 	b.reopen()
-	l.books[c] = b
-	l.kept = append(l.kept, b)
+	l.byContainer[c] = b
+	l.all = append(l.all, b)
 	b.write(l.rng.IntN(10))
 }
 
-// ends closes the log of an instance that ended; it can be read until the
-// instance is removed.
-func (l *logs) ends(c *container) {
-	if l == nil || l.books[c] == nil {
+// onExit closes the log of an exited container. It stays readable until the container is removed.
+func (l *logs) onExit(c *container) {
+	if l == nil || l.byContainer[c] == nil {
 		return
 	}
-	b := l.books[c]
+	b := l.byContainer[c]
 	b.write(l.rng.IntN(10))
-	b.shut()
+	b.close()
 	l.check(b)
 }
 
-func (b *book) shut() {
+func (b *containerLog) close() {
 	b.flush()
 	if b.file != nil {
 		must(b.file.Close())
@@ -122,9 +120,8 @@ func (b *book) shut() {
 	}
 }
 
-// reopen is what the runtime does when it is told to: from now on it writes to
-// what has the name, which it makes if it is not there.
-func (b *book) reopen() {
+// reopen models ReopenContainerLog: it opens the log path, and creates the file if needed.
+func (b *containerLog) reopen() {
 	if b.file != nil {
 		must(b.file.Close())
 	}
@@ -133,14 +130,12 @@ func (b *book) reopen() {
 	b.file = f
 }
 
-// buffer keeps lines that the runtime has for the file that it is about to leave,
-// and empties its buffers some time after it has opened the next one, as containerd
-// does.
-func (l *logs) buffer(b *book) {
+// buffer reopens the log, but flushes some lines to the previous file later, as containerd does.
+func (l *logs) buffer(b *containerLog) {
 	if b.old != nil {
 		return
 	}
-	b.late, b.old, b.file = b.lines(1+l.rng.IntN(9)), b.file, nil
+	b.buffered, b.old, b.file = b.lines(1+l.rng.IntN(9)), b.file, nil
 	b.reopen()
 	l.w.after(time.Duration(1+l.rng.IntN(2000))*time.Millisecond, func() {
 		if b.old != nil {
@@ -150,22 +145,22 @@ func (l *logs) buffer(b *book) {
 	})
 }
 
-func (b *book) flush() {
+func (b *containerLog) flush() {
 	if b.old == nil {
 		return
 	}
-	_, err := b.old.WriteString(b.late)
+	_, err := b.old.WriteString(b.buffered)
 	must(err)
 	must(b.old.Close())
 	b.old = nil
 }
 
-func (b *book) write(lines int) {
+func (b *containerLog) write(lines int) {
 	_, err := b.file.WriteString(b.lines(lines))
 	must(err)
 }
 
-func (b *book) lines(lines int) string {
+func (b *containerLog) lines(lines int) string {
 	var text strings.Builder
 	for range lines {
 		fmt.Fprintf(&text, "2031-05-04T03:02:01Z stdout F %d\n", b.next)
@@ -175,16 +170,16 @@ func (b *book) lines(lines int) string {
 }
 
 func (l *logs) writeAll() {
-	for _, b := range l.kept {
+	for _, b := range l.all {
 		if b.file != nil && b.c.alive {
 			b.write(l.rng.IntN(30))
 		}
 	}
 }
 
-// lookAtAll is the agent's round over the logs of what runs.
-func (l *logs) lookAtAll() {
-	for _, b := range l.kept {
+// rotateAll runs the rotator on the logs of all running containers.
+func (l *logs) rotateAll() {
+	for _, b := range l.all {
 		if l.w.agent == nil || !b.c.alive || b.c.State != pod.StateRunning {
 			continue
 		}
@@ -193,13 +188,13 @@ func (l *logs) lookAtAll() {
 	}
 }
 
-// rotate is one look of the agent at a log, which may be its last.
-func (l *logs) rotate(b *book) {
+// rotate runs the rotator once on a log. A simulated crash may interrupt it.
+func (l *logs) rotate(b *containerLog) {
 	defer func() {
 		switch r := recover(); r.(type) {
 		case nil:
 		case killed:
-			l.w.logf("the rotation of the log of %s is cut off", b.c.ID)
+			l.w.logf("log rotation of %s is interrupted", b.c.ID)
 		default:
 			panic(r)
 		}
@@ -207,8 +202,8 @@ func (l *logs) rotate(b *book) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	r := logfile.Rotator{
-		Policy: logfile.Policy{MaxBytes: logMaxBytes, MaxFiles: l.files}, Now: l.w.wall(),
-		Reopen: func(context.Context) error { return l.asked(b, cancel) },
+		Policy: logfile.Policy{MaxBytes: logMaxBytes, MaxFiles: l.maxFiles}, Now: l.w.wall(),
+		Reopen: func(context.Context) error { return l.handleReopen(b, cancel) },
 	}
 	acted, err := r.Check(ctx, b.path)
 	if err == nil {
@@ -219,13 +214,13 @@ func (l *logs) rotate(b *book) {
 	}
 }
 
-// asked is the request to open a log anew. Lines come before it and after it.
-func (l *logs) asked(b *book, cancel func()) error {
-	b.turns++
+// handleReopen handles a reopen request, with random faults. The container writes lines before and after it.
+func (l *logs) handleReopen(b *containerLog, cancel func()) error {
+	b.reopens++
 	b.write(l.rng.IntN(5))
 	defer func() { b.write(l.rng.IntN(5)) }()
 	unavailable := pod.Errorf(pod.ClassUnavailable, "", "cannot reopen the log of %s", b.c.ID)
-	if l.w.machine.down {
+	if l.w.node.down {
 		return unavailable
 	}
 	if !l.w.chaos.on {
@@ -235,13 +230,13 @@ func (l *logs) asked(b *book, cancel func()) error {
 	switch l.rng.IntN(12) {
 	case 0:
 		return unavailable
-	case 1: // the effect, and an error
+	case 1: // takes effect, but returns an error
 		b.reopen()
 		return unavailable
-	case 2: // an error, and the effect later
+	case 2: // returns an error, and takes effect later
 		l.w.after(time.Duration(1+l.rng.IntN(60))*time.Second, func() {
 			if b.c.alive && b.file != nil {
-				l.w.logf("the log of %s is opened anew, late", b.c.ID)
+				l.w.logf("the log of %s is reopened late", b.c.ID)
 				b.reopen()
 				l.check(b)
 			}
@@ -252,7 +247,7 @@ func (l *logs) asked(b *book, cancel func()) error {
 	case 4:
 		b.reopen()
 		panic(killed{})
-	case 5: // the agent is told to end, and what comes next is cut off
+	case 5: // the agent shuts down, which cancels the rest of the rotation
 		cancel()
 	case 6, 7, 8:
 		l.buffer(b)
@@ -262,9 +257,9 @@ func (l *logs) asked(b *book, cancel func()) error {
 	return nil
 }
 
-// check reads a log as it is now: no number twice, none missing, but for the
-// oldest that the policy gives up (INV-27).
-func (l *logs) check(b *book) {
+// check verifies that no log line is duplicated or missing, except for the oldest ones that the policy discards
+// (INV-27).
+func (l *logs) check(b *containerLog) {
 	if b.old != nil {
 		return // until the runtime's buffers are empty
 	}
@@ -277,39 +272,39 @@ func (l *logs) check(b *book) {
 	first := b.next - len(numbers)
 	for i, n := range numbers {
 		if n != strconv.Itoa(first+i) {
-			l.w.violate("INV-27", "of %d lines the log of %s has %d, with %s in place of %d", b.next, b.c.ID, len(numbers), n, first+i)
+			l.w.violate("INV-27", "after %d written lines, the log of %s has %d, with line %s in place of %d", b.next, b.c.ID, len(numbers), n, first+i)
 		}
 	}
-	if first != 0 && b.turns < l.files {
-		l.w.violate("INV-27", "the log of %s begins at %d, and was rotated %d times at most", b.c.ID, first, b.turns)
+	if first != 0 && b.reopens < l.maxFiles {
+		l.w.violate("INV-27", "the log of %s begins at %d, and was rotated %d times at most", b.c.ID, first, b.reopens)
 	}
 }
 
-// settled checks that after the last fault every log is where it should be.
-func (l *logs) settled() {
+// checkConverged checks that, after the last fault, every running container has a log of bounded size.
+func (l *logs) checkConverged() {
 	if l == nil {
 		return
 	}
-	for _, b := range l.kept {
+	for _, b := range l.all {
 		info, err := os.Stat(b.path)
 		switch {
 		case !b.c.alive, b.c.State != pod.StateRunning:
 		case err != nil:
-			l.w.violate("logs", "the log of %s was not brought back: %v", b.c.ID, err)
+			l.w.violate("logs", "the log of %s was not recreated: %v", b.c.ID, err)
 		case info.Size() > 3*logMaxBytes:
 			l.w.violate("logs", "the log of %s has %d bytes", b.c.ID, info.Size())
 		}
 	}
 }
 
-// removed takes the log of an instance away with it.
+// removed deletes the log of a removed container.
 func (l *logs) removed(c *container) {
-	if l == nil || l.books[c] == nil {
+	if l == nil || l.byContainer[c] == nil {
 		return
 	}
-	b := l.books[c]
-	b.shut()
+	b := l.byContainer[c]
+	b.close()
 	must(os.RemoveAll(filepath.Dir(b.path)))
-	delete(l.books, c)
-	l.kept = slices.DeleteFunc(slices.Clone(l.kept), func(other *book) bool { return other == b })
+	delete(l.byContainer, c)
+	l.all = slices.DeleteFunc(slices.Clone(l.all), func(other *containerLog) bool { return other == b })
 }

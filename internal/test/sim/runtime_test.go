@@ -15,13 +15,13 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// modelRuntime is the machine as the shipped workers and PLEG call it: their runtime, volumes and hooks. Each method
-// checks the invariants of its operation and then blocks on the model.
+// modelRuntime adapts the node model to the runtime, volume and hook interfaces of the shipped workers and PLEG. Each
+// method checks the invariants of its operation and then blocks on the model.
 type modelRuntime struct {
 	*scheduler
 	a *agent
-	m *machine
-	t *truth
+	m *nodeModel
+	t *oracle
 }
 
 // actionCall is a worker's action in flight.
@@ -74,7 +74,7 @@ func (r modelRuntime) ListPods(ctx context.Context) (map[types.UID]pod.Observati
 	var pods map[types.UID]pod.Observation
 	began := r.Now()
 	err := r.await(ctx, func(s *scope, reply func(error)) {
-		r.m.issue(s, request{what: "list pods", timeout: callTimeout, reply: reply, effect: func(_ *call, finish func(error)) {
+		r.m.issue(s, request{op: "list pods", timeout: callTimeout, reply: reply, effect: func(_ *call, finish func(error)) {
 			pods = r.m.list(began)
 			finish(nil)
 		}})
@@ -89,7 +89,7 @@ func (r modelRuntime) WatchEvents(ctx context.Context, handle func(pod.Container
 	r.a.onEvent = handle
 	defer func() { r.a.onEvent = nil }()
 	return r.await(ctx, func(s *scope, reply func(error)) {
-		stream := &call{m: r.m, what: "watch events", release: func() {}, reply: reply}
+		stream := &call{m: r.m, op: "watch events", release: func() {}, reply: reply}
 		s.calls, r.m.calls = append(s.calls, stream), append(r.m.calls, stream)
 	})
 }
@@ -102,27 +102,27 @@ func (r modelRuntime) PullImage(ctx context.Context, req runtime.ImageRequest) (
 }
 
 func (r modelRuntime) CreateSandbox(ctx context.Context, req runtime.SandboxRequest) (string, error) {
-	r.check(ctx, r.t.mayStart, r.t.creatingSandbox)
+	r.check(ctx, r.t.checkMayStart, r.t.checkCreateSandbox)
 	return "", r.await(ctx, func(s *scope, reply func(error)) { r.m.createSandbox(s, req.Pod, req.SpecHash, req.Attempt, reply) })
 }
 
 func (r modelRuntime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, _ pod.Resources) error {
-	r.check(ctx, r.t.intentStored, r.t.sandboxExisted)
+	r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeSandbox(s, p.UID, id, reply) })
 }
 
 func (r modelRuntime) StopSandbox(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.intentStored, r.t.sandboxExisted, r.t.stoppingSandbox)
+	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved, r.t.checkStopSandbox)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopSandbox(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) RemoveSandbox(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.intentStored, r.t.sandboxExisted)
+	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeSandbox(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (string, error) {
-	r.w.csi.creatingContainer(r.check(ctx, r.t.mayStart, r.t.creatingContainer))
+	r.w.csi.checkCreateContainer(r.check(ctx, r.t.checkMayStart, r.t.checkCreateContainer))
 	if u := r.w.updates; u != nil {
 		if err := convert.CheckEnvSources(req.Pod, u.node.held); err != nil {
 			return "", err
@@ -135,42 +135,42 @@ func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.Container
 }
 
 func (r modelRuntime) StartContainer(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.intentStored, r.t.mayStart, r.t.existed, r.t.startingContainer)
+	k := r.check(ctx, r.t.checkIntentStored, r.t.checkMayStart, r.t.checkContainerObserved, r.t.checkStartContainer)
 	defer func() { k.starts = k.starts[1:] }()
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) ResizeContainer(ctx context.Context, req runtime.ResizeRequest) error {
-	r.check(ctx, r.t.intentStored, r.t.resizing)
+	r.check(ctx, r.t.checkIntentStored, r.t.checkResize)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeContainer(s, req, reply) })
 }
 
 func (r modelRuntime) SignalContainer(ctx context.Context, id, _ string, wait time.Duration) error {
-	k := r.check(ctx, r.t.endingContainer)
+	k := r.check(ctx, r.t.checkStopContainer)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, wait, false, reply) })
 }
 
 func (r modelRuntime) StopContainer(ctx context.Context, id string, grace time.Duration) error {
-	k := r.check(ctx, r.t.endingContainer)
+	k := r.check(ctx, r.t.checkStopContainer)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, grace, true, reply) })
 }
 
 func (r modelRuntime) KillContainer(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.endingContainer)
+	k := r.check(ctx, r.t.checkStopContainer)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killContainer(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) KillShim(ctx context.Context, sandboxID, containerID string) error {
-	check := r.t.endingContainer
+	check := r.t.checkStopContainer
 	if containerID == "" {
-		check = r.t.sandboxExisted
+		check = r.t.checkSandboxObserved
 	}
 	k := r.check(ctx, check)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killShim(s, k.uid, cmp.Or(containerID, sandboxID), reply) })
 }
 
 func (r modelRuntime) RemoveContainer(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.endingContainer)
+	k := r.check(ctx, r.t.checkStopContainer)
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeContainer(s, k.uid, id, reply) })
 }
 
@@ -182,7 +182,7 @@ func (r modelRuntime) Run(ctx context.Context, req podworkers.HookRequest) error
 	kind := pod.PostStart
 	if req.Handler != pod.HookOf(req.Container, kind) {
 		kind = pod.PreStop
-		r.t.hookEnds(req.ContainerID, r.current.call.k.rec().Containers[req.Container.Name].PreStop.Until.Until(r.w.stamp())+time.Second)
+		r.t.checkHookDeadline(req.ContainerID, r.current.call.k.rec().Containers[req.Container.Name].PreStop.Until.Until(r.w.timestamp())+time.Second)
 	}
 	return r.await(ctx, func(s *scope, reply func(error)) { r.m.runHook(s, req.Pod.UID, req.ContainerID, kind, reply) })
 }
@@ -203,7 +203,7 @@ func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*scope,
 }
 
 func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
-	r.check(ctx, r.t.intentStored)
+	r.check(ctx, r.t.checkIntentStored)
 	if err := r.volumeCall(ctx, uid, r.w.csi.tearDown); err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func untilKilled(f func()) {
 	f()
 }
 
-func (s *scheduler) Now() time.Time { return s.w.steady() }
+func (s *scheduler) Now() time.Time { return s.w.monotonic() }
 
 func (s *scheduler) Go(f func()) {
 	if len(s.idle) == 0 {
@@ -184,7 +184,7 @@ func (g *signal) Wait(ctx context.Context, timeout time.Duration) (notified bool
 	} else if timeout != sched.Forever {
 		g.s.w.after(timeout, func() {
 			if wait == g.waits && g.waiter != nil && !g.s.killed {
-				g.s.w.woken()
+				g.s.w.countWakeup()
 				g.wake()
 			}
 		})

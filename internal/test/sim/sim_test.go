@@ -12,8 +12,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Seeds that are run when none are asked for: few enough for every test run, and
-// always the same.
+// The default seeds are fixed, and few enough for every test run.
 const (
 	defaultSeeds = 60
 	firstSeed    = 1
@@ -30,8 +29,7 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestSimulator runs histories. On a failure the first line says how to run the
-// same history again.
+// TestSimulator runs random histories. A failure prints the command that replays it.
 func TestSimulator(t *testing.T) {
 	playHistories(t, defaultSeeds, nil)
 }
@@ -62,8 +60,8 @@ func runSeed(t *testing.T, test string, seed uint64, with func(w *world, seed ui
 	}
 }
 
-// history plays one seed from the first pod to the last and says what went
-// wrong, if anything did. with adds to the world what only some histories have.
+// history runs the simulation for one seed, and returns its failure or "". If set, with adds optional models to the
+// world.
 func history(seed uint64, with func(w *world, seed uint64)) (failure string, w *world) {
 	w = newWorld(seed)
 	if with != nil {
@@ -104,28 +102,28 @@ func history(seed uint64, with func(w *world, seed uint64)) (failure string, w *
 	return "", w
 }
 
-func withInjections(w *world, seed uint64) { w.sets = newSets(w, seed) }
+func withInjections(w *world, seed uint64) { w.injector = newInjector(w, seed) }
 
 func withRollouts(w *world, seed uint64) { w.rollouts = newRollouts(w, seed) }
 
-// play is the course of every history: pods and misfortune, then quiet, in which
-// everything has to come right, then the end of all pods.
+// play runs the default history: pods under fault injection, a fault-free period in which they must converge, and the
+// deletion of all pods.
 func (w *world) play() {
 	w.startAgent()
 	for range 1 + w.rng.IntN(2) {
 		w.chaos.add()
 	}
-	w.rollouts.begin()
+	w.rollouts.addPods()
 	w.chaos.start()
-	w.sets.start()
+	w.injector.start()
 	w.rollouts.start()
 	w.workloads.start()
 	w.storage.start()
 	w.run(w.between(3*time.Minute, 25*time.Minute))
 	w.chaos.stop()
-	w.run(w.now + calmBound)
-	w.goals()
-	w.csi.goals()
+	w.run(w.now + convergenceBound)
+	w.checkConverged()
+	w.csi.checkConverged()
 	w.workloads.remove()
 	w.storage.finish()
 	w.removeAll()
@@ -133,10 +131,10 @@ func (w *world) play() {
 
 // removeAll removes the user's pods, and checks that the node ends up empty.
 func (w *world) removeAll() {
-	for _, key := range sortedByKey(w.user.wanted) {
+	for _, key := range sortedByKey(w.user.desired) {
 		w.user.remove(key, nil)
 	}
-	w.run(w.now + endBound)
-	w.nothingLeft()
-	w.csi.nothingLeft()
+	w.run(w.now + cleanupBound)
+	w.checkNoLeaks()
+	w.csi.checkNoLeaks()
 }

@@ -13,32 +13,32 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// updateChecks judges the updates of TestUpdates by what runs on the machine.
+// updateChecks checks the updates of TestUpdates against the running containers.
 type updateChecks struct {
 	*updates
-	// doomed holds the serving containers that the agent has decided to stop, and stopping those that it has signalled.
-	doomed   map[*container]decision
+	// toStop holds the serving containers that the agent has decided to stop, and stopping those that it has signalled.
+	toStop   map[*container]decision
 	stopping map[*container]bool
 	// successors holds the pod for which a serving pod of the same name was stopped, until it is admitted.
 	successors map[string]*corev1.Pod
 	// failed lists, for each image that the agent has seen in a crash loop, the pods that had it by then.
 	failed map[string][]string
-	// frozen says that nothing justifies stopping a container that is older than this moment.
-	frozen moment
+	// Containers that started before this time must not be stopped.
+	protectedBefore moment
 }
 
 // decision holds the circumstances in which the agent decided to stop a container.
 type decision struct {
 	at moment
-	// floor is how many pods must keep serving.
-	floor int
+	// minServing is how many pods must keep serving.
+	minServing int
 	// ready are the containers that were last reported as ready. The agent cannot foresee their failures.
 	ready []*container
 }
 
 func newUpdateChecks(u *updates) *updateChecks {
 	return &updateChecks{
-		updates: u, doomed: map[*container]decision{}, stopping: map[*container]bool{},
+		updates: u, toStop: map[*container]decision{}, stopping: map[*container]bool{},
 		successors: map[string]*corev1.Pod{}, failed: map[string][]string{},
 	}
 }
@@ -51,12 +51,12 @@ func (s *service) budget() int {
 }
 
 func (k *updateChecks) serves(c *container) bool {
-	return c.alive && !fails(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.upAt, c.sick))
+	return c.alive && !fails(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
 }
 
 // pods returns the sorted names of a service's pods that have a matching container.
 func (k *updateChecks) pods(s *service, match func(*container) bool) (names []string) {
-	for _, c := range k.w.machine.containers {
+	for _, c := range k.w.node.containers {
 		if k.serviceOf(c.key.Name) == s && match(c) {
 			names = append(names, c.key.Name)
 		}
@@ -69,38 +69,38 @@ func milliCPU(spec *corev1.PodSpec) int64 {
 	return spec.Containers[0].Resources.Requests.Cpu().MilliValue()
 }
 
-// milliCPUBeside sums the requests of the admitted pods of other names.
-func (k *updateChecks) milliCPUBeside(name string) (sum int64) {
+// milliCPUExcept sums the requests of the admitted pods of other names.
+func (k *updateChecks) milliCPUExcept(name string) (sum int64) {
 	if k.w.agent != nil {
-		for _, worker := range k.w.agent.currents() {
-			if worker.wanted.Name != name {
-				sum += milliCPU(&worker.wanted.Spec)
+		for _, worker := range k.w.agent.activeWorkers() {
+			if worker.desired.Name != name {
+				sum += milliCPU(&worker.desired.Spec)
 			}
 		}
 	}
 	return sum
 }
 
-// pending checks that the successor of a stopped pod has room.
-func (k *updateChecks) pending(p *corev1.Pod, why pod.Wait) {
+// checkSuccessorFits checks that the successor of a stopped pod fits on the node.
+func (k *updateChecks) checkSuccessorFits(p *corev1.Pod, why pod.Wait) {
 	if next := k.successors[p.Name]; next != nil && why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&p.Spec) {
-		k.w.violate("INV-38", "%s was stopped for a successor that has no room: %s", next.Name, why.Message)
+		k.w.violate("INV-38", "%s was stopped for a successor that does not fit: %s", next.Name, why.Message)
 	}
 }
 
-// decided records that a pod changes to next, or is deleted if next is nil. It reports whether that ends its service.
+// decided records that a pod changes to next, or is deleted if next is nil. It reports whether that disrupts a serving pod.
 func (k *updateChecks) decided(uid types.UID, next *corev1.Pod) (disrupts bool) {
-	for _, c := range k.w.truth.alive(uid) {
+	for _, c := range k.w.oracle.alive(uid) {
 		s := k.serviceOf(c.key.Name)
-		if next != nil && programOf(&next.Spec) == c.Image {
-			delete(k.doomed, c)
+		if next != nil && imageOf(&next.Spec) == c.Image {
+			delete(k.toStop, c)
 			continue
 		}
 		ready := k.reportedReady()
-		proven := k.w.now-c.upAt > longUp || s != nil && s.onlyBad
-		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.restored && !k.gone {
-			if _, known := k.doomed[c]; !known {
-				k.doomed[c] = decision{at: k.w.now, floor: s.delivered - s.budget(), ready: ready}
+		proven := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBad
+		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.restored && !k.removed {
+			if _, known := k.toStop[c]; !known {
+				k.toStop[c] = decision{at: k.w.now, minServing: s.delivered - s.budget(), ready: ready}
 			}
 			disrupts = true
 		}
@@ -109,9 +109,9 @@ func (k *updateChecks) decided(uid types.UID, next *corev1.Pod) (disrupts bool) 
 }
 
 func (k *updateChecks) reportedReady() (ready []*container) {
-	for _, worker := range k.w.agent.currents() {
+	for _, worker := range k.w.agent.activeWorkers() {
 		if st := worker.rec().Status; st != nil && len(st.ContainerStatuses) > 0 && st.ContainerStatuses[0].Ready {
-			for _, r := range k.w.truth.of(worker.uid).runs {
+			for _, r := range k.w.oracle.pod(worker.uid).runs {
 				if r.c.statusID() == st.ContainerStatuses[0].ContainerID {
 					ready = append(ready, r.c)
 				}
@@ -121,25 +121,25 @@ func (k *updateChecks) reportedReady() (ready []*container) {
 	return ready
 }
 
-// replaced checks that the successor of a serving pod can start.
-func (k *updateChecks) replaced(key types.NamespacedName) {
+// checkSuccessorCanStart checks that the successor of a serving pod can start.
+func (k *updateChecks) checkSuccessorCanStart(key types.NamespacedName) {
 	next := k.w.agent.manager.Find(key).Desired
 	k.successors[key.Name] = next
 	switch c := &next.Spec.Containers[0]; {
-	case !k.w.machine.present[c.Image]:
+	case !k.w.node.present[c.Image]:
 		k.w.violate("INV-38", "%s is stopped for a successor that lacks image %s", key.Name, c.Image)
 	case c.EnvFrom[0].ConfigMapRef.Name == "missing" || next.Spec.Volumes[0].PersistentVolumeClaim.ClaimName == "missing":
 		k.w.violate("INV-38", "%s is stopped for a successor that lacks its ConfigMap or claim", key.Name)
 	}
 }
 
-// stops checks that availability does not fall below the budget by the agent's doing.
-func (k *updateChecks) stops(c *container) {
-	if c.run.began < k.frozen {
+// onStop checks that a stop by the agent does not take availability below the budget.
+func (k *updateChecks) onStop(c *container) {
+	if c.run.startedAt < k.protectedBefore {
 		k.w.violate("INV-21", "%s of %s is stopped although it runs the declared version", c.ID, c.key.Name)
 	}
-	d, doomed := k.doomed[c]
-	if worker := k.workerOf(c); !doomed || !k.serves(c) || k.node.restored || worker == nil || worker.rec().Suspension != nil {
+	d, toStop := k.toStop[c]
+	if worker := k.workerOf(c); !toStop || !k.serves(c) || k.node.restored || worker == nil || worker.rec().Suspension != nil {
 		return
 	}
 	k.stopping[c] = true
@@ -150,11 +150,11 @@ func (k *updateChecks) stops(c *container) {
 			left = append(left, other.key.Name)
 		}
 	}
-	if s.stateful && c.key.Name == "db-1" && s.fewest == 1 {
+	if s.stateful && c.key.Name == "db-1" && s.minReplicas == 1 {
 		return // it cannot stand in for db-0
 	}
-	if floor := min(d.floor, s.delivered-s.budget()); len(left) < floor {
-		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, floor)
+	if minServing := min(d.minServing, s.delivered-s.budget()); len(left) < minServing {
+		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, minServing)
 	}
 }
 
@@ -165,10 +165,10 @@ func (k *updateChecks) workerOf(c *container) *worker {
 	return k.w.agent.workers[c.uid]
 }
 
-// begins runs the program of a container, and checks that a StatefulSet's pod is the only writer of its original claim.
-func (k *updateChecks) begins(c *container) {
+// onStart runs the program of a container, and checks that a StatefulSet's pod is the only writer of its original claim.
+func (k *updateChecks) onStart(c *container) {
 	w, s := k.w, k.serviceOf(c.key.Name)
-	w.failIfHopeless(c)
+	w.failIfBroken(c)
 	if strings.HasPrefix(c.Image, "late") {
 		w.exitAfter(c, max(s.minReady, 3*time.Second)*2/3)
 	}
@@ -178,7 +178,7 @@ func (k *updateChecks) begins(c *container) {
 	if volume := c.spec.VolumeMounts[0].Name; volume != s.name {
 		w.violate("INV-31", "%s starts without its data, on claim template %s", c.key.Name, volume)
 	}
-	for _, other := range w.machine.containers {
+	for _, other := range w.node.containers {
 		if other != c && other.alive && other.key == c.key {
 			w.violate("INV-4", "%s of %s and %s of %s both write to the claim of %s", c.ID, c.uid, other.ID, other.uid, c.key.Name)
 		}
@@ -188,15 +188,15 @@ func (k *updateChecks) begins(c *container) {
 // ticked records the failures that the pod manager has just had the chance to store.
 func (k *updateChecks) ticked(a *agent) {
 	if sets, _ := a.manager.Delivered(); a.pendingReports == 0 && len(sets) > 0 {
-		for _, worker := range a.currents() {
-			r, image := a.reports[worker.uid], programOf(&worker.wanted.Spec)
+		for _, worker := range a.activeWorkers() {
+			r, image := a.reports[worker.uid], imageOf(&worker.desired.Spec)
 			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
-			if !loops || r.Pod != worker.wanted || !fails(image) || k.failed[image] != nil {
+			if !loops || r.Pod != worker.desired || !fails(image) || k.failed[image] != nil {
 				continue
 			}
-			k.failed[image] = []string{worker.wanted.Name} // even if its next version is already desired
+			k.failed[image] = []string{worker.desired.Name} // even if its next version is already desired
 			for _, p := range sets[0].Pods {
-				if programOf(&p.Spec) == image {
+				if imageOf(&p.Spec) == image {
 					k.failed[image] = append(k.failed[image], p.Name)
 				}
 			}
@@ -209,56 +209,56 @@ func (k *updateChecks) assigned(p *corev1.Pod) {
 	if len(p.Spec.Containers) == 0 || k.node.restored {
 		return
 	}
-	if had := k.failed[programOf(&p.Spec)]; had != nil && !slices.Contains(had, p.Name) {
-		k.w.violate("INV-32", "%s gets %s, which has failed in %v", p.Name, programOf(&p.Spec), had)
+	if had := k.failed[imageOf(&p.Spec)]; had != nil && !slices.Contains(had, p.Name) {
+		k.w.violate("INV-32", "%s gets %s, which has failed in %v", p.Name, imageOf(&p.Spec), had)
 	}
 }
 
-// shown checks that a version that never serves is not reported as rolled out.
-func (k *updateChecks) shown(list []workload.Progress) {
+// onStatus checks that a version that never serves is not reported as rolled out.
+func (k *updateChecks) onStatus(list []workload.Progress) {
 	for _, v := range list {
 		if k.serviceOf(v.Key.Name+"-") == nil {
 			continue
 		}
 		k.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		first := k.w.agent.manager.Find(types.NamespacedName{Namespace: "default", Name: v.Key.Name + "-0"}).Desired
-		if v.Status.Reason == apps.ReasonAvailable && !k.node.restored && fails(programOf(&first.Spec)) {
-			k.w.violate("INV-32", "%s counts as available with %s", v.Key, programOf(&first.Spec))
+		if v.Status.Reason == apps.ReasonAvailable && !k.node.restored && fails(imageOf(&first.Spec)) {
+			k.w.violate("INV-32", "%s counts as available with %s", v.Key, imageOf(&first.Spec))
 		}
 	}
 }
 
-// collected checks that no manifest and no revision that could be restored needs an image.
-func (k *updateChecks) collected(image string) {
+// checkImageUnneeded checks that no manifest and no revision that could be restored needs an image.
+func (k *updateChecks) checkImageUnneeded(image string) {
 	needs := func(s *service) bool { return s.onlyBad && image == s.base.image && !k.node.restored }
 	if image == "good-cron" || image == "good-idle" || slices.ContainsFunc(k.services(), needs) {
 		k.w.violate("INV-40", "image %s is collected although it is needed", image)
 	}
 }
 
-// budgetServes checks that the old version has recovered from all faults while the last edit is still declared.
-func (k *updateChecks) budgetServes() {
+// checkAvailability checks that the old version has recovered from all faults while the last edit is still declared.
+func (k *updateChecks) checkAvailability() {
 	for _, s := range k.services() {
-		floor := s.fewest - s.maxUnavailable // without a surge pod, the rollback is over by now
+		minServing := s.minReplicas - s.maxUnavailable // without a surge pod, the rollback is over by now
 		if !s.startable {
-			floor = s.fewest
+			minServing = s.minReplicas
 		} else if k.neighborMilliCPU > 0 {
-			floor = s.fewest - s.budget() // the neighbor may have taken the room of the failed pod
+			minServing = s.minReplicas - s.budget() // the neighbor may have taken the failed pod's CPU
 		}
-		if names := k.pods(s, k.serves); len(names) < floor && !k.node.restored {
-			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, floor, s.name)
+		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.restored {
+			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, minServing, s.name)
 		}
 	}
 }
 
-func (k *updateChecks) reverted(s *service) {
-	if names := k.pods(s, k.serves); len(names) < s.fewest {
-		k.w.violate("INV-32", "%v after the revert %v serve, and %d of %s must", revertBound, names, s.fewest, s.name)
+func (k *updateChecks) checkReverted(s *service) {
+	if names := k.pods(s, k.serves); len(names) < s.minReplicas {
+		k.w.violate("INV-32", "%v after the revert %v serve, and %d of %s must", revertBound, names, s.minReplicas, s.name)
 	}
 }
 
-// allServe checks that exactly the declared pods run, at the declared version.
-func (k *updateChecks) allServe() {
+// checkAllServing checks that exactly the declared pods run, at the declared version.
+func (k *updateChecks) checkAllServing() {
 	for _, s := range k.services() {
 		alive := k.pods(s, func(c *container) bool { return c.alive })
 		updated := k.pods(s, func(c *container) bool {
@@ -274,10 +274,10 @@ func (k *updateChecks) allServe() {
 	clear(k.successors)
 }
 
-// undisturbed checks that a fault stops no container of an idle node.
-func (k *updateChecks) undisturbed(fault func()) {
-	k.frozen = k.w.now
+// checkUndisturbed checks that a fault stops no container of an idle node.
+func (k *updateChecks) checkUndisturbed(fault func()) {
+	k.protectedBefore = k.w.now
 	fault()
 	k.w.run(k.w.now + recoveryBound)
-	k.frozen = 0
+	k.protectedBefore = 0
 }

@@ -34,9 +34,9 @@ type updateNode struct {
 	objects *checkpoint.Store
 	volumes *volumes.Manager
 
-	backupPods      map[string]stored
+	backupPods      map[string]storedInstance
 	backupWorkloads map[string][]byte
-	// restored says that an old state file was restored in this episode, so the agent may lack the history of revisions.
+	// restored is set if an old state file was restored in this episode, so the agent may lack the history of revisions.
 	restored bool
 }
 
@@ -69,15 +69,15 @@ func (n *updateNode) housekeep(a *agent) {
 			return
 		}
 		n.objects.DropUnused(a.manager.Needed)
-		if key, _, _, found := a.manager.NextRestored(n.w.stamp(), evictionHold); found {
+		if key, _, _, found := a.manager.NextRestored(n.w.timestamp(), evictionHold); found {
 			a.handle(podmanager.Restore{Key: key})
 		}
 		n.housekeep(a)
 	})
 }
 
-// keep stores the objects of a set and binds its claims, as the sync loop does.
-func (n *updateNode) keep(set *objects.Set) (changed []objects.Ref) {
+// storeObjects stores the objects of a set and binds its claims, as the sync loop does.
+func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
 	needed := n.w.agent.manager.NeededWith(*set)
 	accepted, changes := n.objects.Keep(*set, true, func() objects.Needed { return needed })
 	*set, changed = accepted, changes.Objects
@@ -105,14 +105,14 @@ func (u *updates) tearDown(ctx context.Context, uid types.UID) error {
 
 // collectImages removes and returns the images that neither the agent nor a running container needs.
 func (n *updateNode) collectImages() (removed []string) {
-	a, m := n.w.agent, n.w.machine
+	a, m := n.w.agent, n.w.node
 	if a == nil || m.down {
 		return nil
 	}
 	needed := a.manager.Needed()
 	for _, image := range sortedKeys(m.present) {
 		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.Image == image })
-		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.wanted, image) {
+		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.desired, image) {
 			n.w.logf("image %s is collected", image)
 			delete(m.present, image)
 			removed = append(removed, image)
@@ -122,12 +122,12 @@ func (n *updateNode) collectImages() (removed []string) {
 }
 
 func (n *updateNode) loseRegistry() {
-	n.w.machine.offlineUntil = n.w.now + n.w.between(0, 3*time.Minute)
-	n.w.logf("the registry is unreachable until %v", n.w.machine.offlineUntil)
+	n.w.node.offlineUntil = n.w.now + n.w.between(0, 3*time.Minute)
+	n.w.logf("the registry is unreachable until %v", n.w.node.offlineUntil)
 }
 
 func (n *updateNode) evict(p *corev1.Pod, signal eviction.Signal) {
-	why := podmanager.Eviction{UID: p.UID, Signal: signal, At: n.w.stamp(), Message: string(signal), GraceSeconds: 1}
+	why := podmanager.Eviction{UID: p.UID, Signal: signal, At: n.w.timestamp(), Message: string(signal), GraceSeconds: 1}
 	n.w.agent.handle(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})
 }
 
@@ -149,7 +149,7 @@ func (n *updateNode) evictSomePod() {
 // evictFailing evicts some pods of a bad version for exceeding their own limit.
 func (n *updateNode) evictFailing(s *service) {
 	for _, p := range n.w.agent.manager.Evictable() {
-		if n.w.updates.serviceOf(p.Name) == s && fails(programOf(&p.Spec)) && n.w.chance(0.5) {
+		if n.w.updates.serviceOf(p.Name) == s && fails(imageOf(&p.Spec)) && n.w.chance(0.5) {
 			n.evict(p, eviction.EmptyDirLimit)
 		}
 	}
@@ -157,7 +157,7 @@ func (n *updateNode) evictFailing(s *service) {
 
 func (n *updateNode) backUp() {
 	n.w.logf("the state file is backed up")
-	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.kept), maps.Clone(n.w.disk.notes[executor.NoteWorkload])
+	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.notes[executor.NoteWorkload])
 }
 
 // backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
@@ -174,10 +174,10 @@ func (n *updateNode) restoreBackup() {
 	w.chaos.crashLosingState(0)
 	w.logf("an old state file is restored")
 	n.restored = true
-	d.instances, d.kept, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
-	w.truth.stateLost()
-	for _, uid := range sortedKeys(d.kept) {
-		w.truth.durable(types.UID(uid), d.kept[uid].decode().Record)
+	d.instances, d.durable, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	w.oracle.stateLost()
+	for _, uid := range sortedKeys(d.durable) {
+		w.oracle.onCommit(types.UID(uid), d.durable[uid].decode().Record)
 	}
-	w.truth.agentDied()
+	w.oracle.agentDied()
 }

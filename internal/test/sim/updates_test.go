@@ -49,7 +49,7 @@ type version struct {
 }
 
 // fails reports whether the program of an image never serves. A "late" one is ready, but exits before it is proven.
-func fails(image string) bool { return hopeless(image) || strings.HasPrefix(image, "late") }
+func fails(image string) bool { return neverReady(image) || strings.HasPrefix(image, "late") }
 
 // service is a workload of TestUpdates.
 type service struct {
@@ -60,14 +60,14 @@ type service struct {
 
 	replicas int
 	declared version
-	// base is the version that served when the episode began, and onlyBad says that no usable one was declared since.
+	// base is the version that served when the episode began. onlyBad is set if no usable one was declared since.
 	base    version
 	onlyBad bool
-	// startable says that a version was declared since whose pods can start.
+	// startable is set if this episode declared a version whose pods can start.
 	startable bool
-	// fewest is the lowest number of replicas in this episode, and delivered the number that the agent read last.
-	fewest, delivered int
-	surgeSkipped      bool
+	// minReplicas is the lowest number of replicas in this episode, and delivered the number that the agent read last.
+	minReplicas, delivered int
+	surgeSkipped           bool
 }
 
 // updates is the author of the manifests of TestUpdates.
@@ -78,7 +78,7 @@ type updates struct {
 	app, db          *service
 	neighborMilliCPU int64 // 0 for no neighbor
 	edits            int
-	gone             bool
+	removed          bool
 }
 
 func newUpdates(w *world, root string) *updates {
@@ -112,49 +112,49 @@ func (u *updates) serviceOf(podName string) *service {
 func (u *updates) play() {
 	w := u.w
 	defer u.node.close()
-	w.machine.present["good-cron"], w.machine.present["good-idle"] = true, true
+	w.node.present["good-cron"], w.node.present["good-idle"] = true, true
 	w.startAgent()
 	w.run(3 * time.Minute)
 	for range episodes {
 		u.episode()
 	}
-	u.gone = true
-	w.user.tell()
-	w.run(w.now + endBound)
-	w.nothingLeft()
+	u.removed = true
+	w.user.notifyAgent()
+	w.run(w.now + cleanupBound)
+	w.checkNoLeaks()
 }
 
 func (u *updates) episode() {
 	w := u.w
-	u.checks.allServe()
+	u.checks.checkAllServing()
 	u.node.restored = false
 	for _, s := range u.services() {
-		s.base, s.onlyBad, s.fewest, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
+		s.base, s.onlyBad, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
 	}
 	if w.chance(0.5) {
 		u.node.backUp()
 	}
-	u.storm()
+	u.editUnderFaults()
 	w.run(w.now + recoveryBound)
-	u.checks.budgetServes()
+	u.checks.checkAvailability()
 	u.repair()
 	w.run(w.now + recoveryBound)
-	u.checks.allServe()
+	u.checks.checkAllServing()
 	if w.chance(0.3) && !u.node.backupStopsPods() {
-		u.checks.undisturbed(u.node.restoreBackup)
+		u.checks.checkUndisturbed(u.node.restoreBackup)
 	}
 }
 
-// storm interleaves edits and faults.
-func (u *updates) storm() {
+// editUnderFaults interleaves edits and faults.
+func (u *updates) editUnderFaults() {
 	w, c := u.w, u.w.chaos
 	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0, 0, 0.03}), pick(w, []float64{0, 0, 0.5, 1})
-	edits := []func(*service){u.breakVersion, u.breakVersion, u.scale}
+	edits := []func(*service){u.declareBadVersion, u.declareBadVersion, u.scale}
 	if w.chance(0.5) {
-		edits = append(edits, u.improve, u.improve)
+		edits = append(edits, u.declareGoodVersion, u.declareGoodVersion)
 	}
 	faults := []func(){
-		c.outage, c.outage, c.reboot, c.killSomebody, c.blur, c.crashKeepingState,
+		c.outage, c.outage, c.reboot, c.killRandomContainer, c.failProbes, c.crashKeepingState,
 		u.node.evictSomePod, u.node.loseRegistry, u.collectImages, u.changeNeighbor, u.changeNeighbor,
 	}
 	if w.chance(0.2) {
@@ -170,12 +170,12 @@ func (u *updates) storm() {
 		w.run(w.now + w.between(0, pick(w, []time.Duration{8 * time.Second, time.Minute})))
 	}
 	c.on = false
-	w.logf("the storm is over")
+	w.logf("fault injection has stopped")
 }
 
 func (u *updates) apply(s *service) {
 	u.w.logf("%s is declared: %d of %+v, maxUnavailable %d", s.name, s.replicas, s.declared, s.maxUnavailable)
-	u.w.user.tell()
+	u.w.user.notifyAgent()
 }
 
 func (u *updates) unique(prefix string) string {
@@ -204,10 +204,12 @@ func (u *updates) vary(s *service) version {
 	return v
 }
 
-func (u *updates) improve(s *service) { s.declared, s.onlyBad, s.startable = u.vary(s), false, true }
+func (u *updates) declareGoodVersion(s *service) {
+	s.declared, s.onlyBad, s.startable = u.vary(s), false, true
+}
 
-// breakVersion declares a version that cannot start, cannot serve, or must be refused.
-func (u *updates) breakVersion(s *service) {
+// declareBadVersion declares a version that cannot start, cannot serve, or must be refused.
+func (u *updates) declareBadVersion(s *service) {
 	v := u.vary(s)
 	switch n := u.w.rng.IntN(9); {
 	case n == 0:
@@ -230,23 +232,23 @@ func (u *updates) scale(s *service) {
 	if s.replicas = 1 + u.w.rng.IntN(maxReplicas); s.stateful {
 		s.replicas = min(s.replicas, 2)
 	}
-	s.fewest = min(s.fewest, s.replicas)
+	s.minReplicas = min(s.minReplicas, s.replicas)
 }
 
-// changeNeighbor removes the neighbor, or adds one that takes most of the free room.
+// changeNeighbor removes the neighbor, or adds one that takes most of the free CPU.
 func (u *updates) changeNeighbor() {
 	if u.neighborMilliCPU > 0 {
 		u.neighborMilliCPU = 0
 	} else {
-		u.neighborMilliCPU = max(0, nodeMilliCPU-u.checks.milliCPUBeside("neighbor")-pick(u.w, []int64{0, 100, baseMilliCPU}))
+		u.neighborMilliCPU = max(0, nodeMilliCPU-u.checks.milliCPUExcept("neighbor")-pick(u.w, []int64{0, 100, baseMilliCPU}))
 	}
 	u.w.logf("the neighbor requests %dm", u.neighborMilliCPU)
-	u.w.user.tell()
+	u.w.user.notifyAgent()
 }
 
 func (u *updates) collectImages() {
 	for _, image := range u.node.collectImages() {
-		u.checks.collected(image)
+		u.checks.checkImageUnneeded(image)
 	}
 }
 
@@ -257,11 +259,11 @@ func (u *updates) repair() {
 	u.neighborMilliCPU = 0
 	for _, s := range u.services() {
 		if w.chance(0.4) {
-			u.improve(s)
+			u.declareGoodVersion(s)
 			s.declared.image = u.unique("good")
 		} else if s.declared = s.base; s.onlyBad && !u.node.restored {
 			u.node.evictFailing(s)
-			w.after(revertBound, func() { u.checks.reverted(s) })
+			w.after(revertBound, func() { u.checks.checkReverted(s) })
 		}
 		u.apply(s)
 	}
@@ -316,7 +318,7 @@ func (s *service) manifests() (workload apps.Object, data []objects.Object) {
 
 // deliver adds the manifests to a set, and returns the objects that changed.
 func (u *updates) deliver(set *objects.Set) []objects.Ref {
-	if u == nil || u.gone {
+	if u == nil || u.removed {
 		return nil
 	}
 	cron, idle := &batchv1.CronJob{ObjectMeta: fileMeta("cron")}, &appsv1.Deployment{ObjectMeta: fileMeta("idle")}
@@ -334,5 +336,5 @@ func (u *updates) deliver(set *objects.Set) []objects.Ref {
 	if u.neighborMilliCPU > 0 {
 		set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("neighbor"), Spec: plainTemplate("good-neighbor", u.neighborMilliCPU).Spec})
 	}
-	return u.node.keep(set)
+	return u.node.storeObjects(set)
 }

@@ -15,14 +15,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// user is who writes manifests. What is wanted is on a disk of its own, which
-// outlives everything.
+// user models the author of pod manifests. The manifests survive all faults.
 type user struct {
-	w      *world
-	wanted map[types.NamespacedName]*manifest
-	graces map[types.NamespacedName]int64 // asked for with a deletion
-	count  int
-	tokens int // requests for restarts so far
+	w            *world
+	desired      map[types.NamespacedName]*manifest
+	gracePeriods map[types.NamespacedName]int64 // grace period overrides of deletions
+	count        int
+	tokens       int // number of restart requests
 }
 
 type manifest struct {
@@ -36,50 +35,49 @@ func (u *user) newUID() types.UID {
 	return types.UID(fmt.Sprintf("u%d", u.count))
 }
 
-// tell delivers the manifests to the agent, soon.
-func (u *user) tell() {
+// notifyAgent delivers the manifests to the agent after a short delay.
+func (u *user) notifyAgent() {
 	if a := u.w.agent; a != nil {
 		u.w.after(u.w.between(time.Millisecond, 300*time.Millisecond), a.deliver)
 	}
 }
 
-func (u *user) want(p *corev1.Pod) {
+func (u *user) apply(p *corev1.Pod) {
 	key := pod.KeyOf(p)
-	delete(u.graces, key)
+	delete(u.gracePeriods, key)
 	u.w.rollouts.label(p)
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
 	}
 	p.Annotations[pod.SourceAnnotation] = objects.FileName
-	u.wanted[key] = &manifest{pod: p, since: u.w.now}
-	u.w.logf("user wants %s: %s", key, describe(p))
-	u.tell()
+	u.desired[key] = &manifest{pod: p, since: u.w.now}
+	u.w.logf("user applies %s: %s", key, describe(p))
+	u.notifyAgent()
 }
 
 func (u *user) remove(key types.NamespacedName, grace *int64) {
-	delete(u.wanted, key)
-	if u.graces == nil {
-		u.graces = map[types.NamespacedName]int64{}
+	delete(u.desired, key)
+	if u.gracePeriods == nil {
+		u.gracePeriods = map[types.NamespacedName]int64{}
 	}
-	text := "its own grace"
+	text := "its default grace period"
 	if grace != nil {
-		u.graces[key] = *grace
-		text = fmt.Sprintf("%d s of grace", *grace)
+		u.gracePeriods[key] = *grace
+		text = fmt.Sprintf("a grace period of %d s", *grace)
 	}
 	u.w.logf("user removes %s with %s", key, text)
-	u.tell()
+	u.notifyAgent()
 }
 
-// edit changes a pod in place: another image, label, size or an ephemeral
-// container; or in a way that needs another instance.
+// edit makes a random change to a pod. Most changes apply in place; new args replace the pod.
 func (u *user) edit(key types.NamespacedName) {
-	p := u.wanted[key].pod.DeepCopy()
+	p := u.desired[key].pod.DeepCopy()
 	w := u.w
 	switch w.rng.IntN(13) {
 	case 6, 7, 8:
-		u.editSizes(p)
+		u.editResources(p)
 	case 9, 10:
-		u.askRestart(p)
+		u.requestRestart(p)
 	case 11, 12:
 		u.toggleStop(p)
 	case 0:
@@ -101,12 +99,11 @@ func (u *user) edit(key types.NamespacedName) {
 		c := &p.Spec.Containers[0]
 		c.Args = u.program()
 	}
-	u.want(p)
+	u.apply(p)
 }
 
-// askRestart asks for a restart of all containers or of one, which may be one that
-// cannot be restarted.
-func (u *user) askRestart(p *corev1.Pod) {
+// requestRestart requests a restart of all containers or of a random one, which may not be restartable.
+func (u *user) requestRestart(p *corev1.Pod) {
 	u.tokens++
 	names := []string{"*", "*"}
 	visit(&p.Spec, func(c *corev1.Container, _ *string) { names = append(names, c.Name) })
@@ -116,10 +113,10 @@ func (u *user) askRestart(p *corev1.Pod) {
 	p.Annotations[pod.RestartAnnotation] = fmt.Sprintf("t%d %s", u.tokens, pick(u.w, names))
 }
 
-// heal replaces images that cannot be pulled, and starts what is stopped.
+// heal replaces images that cannot be pulled, and resumes stopped pods.
 func (u *user) heal() {
-	for _, key := range sortedByKey(u.wanted) {
-		p := u.wanted[key].pod.DeepCopy()
+	for _, key := range sortedByKey(u.desired) {
+		p := u.desired[key].pod.DeepCopy()
 		changed := pod.Stopped(p)
 		delete(p.Annotations, pod.StoppedAnnotation)
 		visit(&p.Spec, func(_ *corev1.Container, image *string) {
@@ -128,7 +125,7 @@ func (u *user) heal() {
 			}
 		})
 		if changed {
-			u.want(p)
+			u.apply(p)
 		}
 	}
 }
@@ -167,8 +164,8 @@ func (u *user) program() []string {
 	})
 }
 
-// invent makes a random pod.
-func (u *user) invent(name string) *corev1.Pod {
+// randomPod generates a random pod.
+func (u *user) randomPod(name string) *corev1.Pod {
 	w := u.w
 	grace := pick(w, []int64{1, 5, 30})
 	p := &corev1.Pod{
@@ -193,13 +190,13 @@ func (u *user) invent(name string) *corev1.Pod {
 	}
 	for i := range 1 + w.rng.IntN(3) {
 		c := u.normalContainer(i)
-		u.sizes(&c, pod.RestartPolicy(&p.Spec, &c) == corev1.RestartPolicyNever)
+		u.addResources(&c, pod.RestartPolicy(&p.Spec, &c) == corev1.RestartPolicyNever)
 		p.Spec.Containers = append(p.Spec.Containers, c)
 	}
 	return p
 }
 
-func (u *user) initContainer(i int, never bool) corev1.Container {
+func (u *user) initContainer(i int, neverRestarts bool) corev1.Container {
 	w := u.w
 	c := corev1.Container{Name: fmt.Sprintf("init%d", i), Image: u.image()}
 	if !w.chance(0.4) {
@@ -207,7 +204,7 @@ func (u *user) initContainer(i int, never bool) corev1.Container {
 		if c.Args[0] == "forever" && w.chance(0.8) {
 			c.Args = []string{"4s:0"}
 		}
-		u.sizes(&c, true)
+		u.addResources(&c, true)
 		return c
 	}
 	c.Name = fmt.Sprintf("side%d", i)
@@ -216,7 +213,7 @@ func (u *user) initContainer(i int, never bool) corev1.Container {
 	c.Args = pick(w, [][]string{{"forever~1s=0"}, {"30s:1", "forever"}, {"forever!"}, {"forever"}, {"60s:0"}})
 	u.probes(&c)
 	u.hooks(&c)
-	u.sizes(&c, never)
+	u.addResources(&c, neverRestarts)
 	return c
 }
 
@@ -274,7 +271,7 @@ func (u *user) probes(c *corev1.Container) {
 	}
 }
 
-// describe is a pod in one line.
+// describe formats a pod on one line.
 func describe(p *corev1.Pod) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s grace=%d", p.Spec.RestartPolicy, *p.Spec.TerminationGracePeriodSeconds)

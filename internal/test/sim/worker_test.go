@@ -13,26 +13,26 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// worker is what the checks know of a shipped pod worker, from its inputs and its calls.
+// worker tracks a shipped pod worker's inputs and calls for the checks.
 type worker struct {
 	a      *agent
 	uid    types.UID
 	wakeup *signal // of the worker's update queue
-	// wanted is the pod as the manager has it, and received as the worker has it.
-	wanted, received *corev1.Pod
-	record           pod.Record
-	deleting         bool
-	deletedAt        moment
-	finished         bool
+	// The pod as the manager sent it, and as the worker last received it.
+	desired, received *corev1.Pod
+	record            pod.Record
+	deleting          bool
+	deletedAt         moment
+	finished          bool
 
 	busy       int           // batches and pulls in flight
-	starts     []plan.Action // of the batch in flight, in the planned order, that have not returned
+	starts     []plan.Action // the current batch's unfinished starts, in planned order
 	diskFailed bool          // a flush has failed since the last plan that began with a working disk
 	failure    error         // of the last flush
 
-	// input and newest belong to the last plan that had a fresh status.
-	input  plan.Input
-	newest plan.Plan
+	// The input and output of the last plan that had a fresh status.
+	input    plan.Input
+	lastPlan plan.Plan
 }
 
 func (k *worker) pod() *corev1.Pod { return k.received }
@@ -46,8 +46,8 @@ func (k *worker) beginWork() (done func()) {
 	return func() { k.busy-- }
 }
 
-// observedWorkers wraps the shipped workers. It passes their inputs and outputs to the checks, and adds what a history
-// changes past the pod manager: injected containers and shorter grace periods.
+// observedWorkers wraps the shipped workers. It passes their inputs and outputs to the checks, and applies the changes
+// that bypass the pod manager: injected containers and shorter grace periods.
 type observedWorkers struct {
 	*podworkers.Workers
 	a *agent
@@ -60,7 +60,7 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 	o.Workers, err = podworkers.Open(context.Background(), podworkers.Config{
 		Settings: podworkers.Settings{Plan: o.plan, HostIPs: []string{"192.0.2.7"}},
 		Runtime:  workerRuntime{rt}, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o,
-		Scheduler: a.scheduler, Now: a.w.stamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
+		Scheduler: a.scheduler, Now: a.w.timestamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
 	})
 	if err != nil {
 		panic(err)
@@ -69,15 +69,15 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 }
 
 func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Record, observed pod.Observation) {
-	k := &worker{a: o.a, uid: p.UID, wanted: p, received: o.w.sets.effective(p, rec.Stop != nil), record: rec, deleting: rec.Deletion() != nil}
+	k := &worker{a: o.a, uid: p.UID, desired: p, received: o.w.injector.effective(p, rec.Stop != nil), record: rec, deleting: rec.Deletion() != nil}
 	o.a.workers[p.UID] = k
 	if o.a.added == p.UID && len(observed.Sandboxes)+len(observed.Containers) > 0 { // it runs without a record
-		o.w.truth.lost(o.w.truth.of(p.UID))
+		o.w.oracle.recordLost(o.w.oracle.pod(p.UID))
 	}
 	if u := o.w.updates; u != nil {
 		delete(u.checks.successors, p.Name)
 	}
-	o.w.truth.worker(k)
+	o.w.oracle.onWorkerStart(k)
 	o.a.scheduler.signals = nil
 	o.Workers.StartWorker(k.received, specHash, rec, observed)
 	k.wakeup = o.a.scheduler.signals[0]
@@ -86,7 +86,7 @@ func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Re
 func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 	k := o.a.workers[uid]
 	if u.Pod != nil {
-		k.wanted, u.Pod = u.Pod, o.w.sets.effective(u.Pod, k.rec().Stop != nil)
+		k.desired, u.Pod = u.Pod, o.w.injector.effective(u.Pod, k.rec().Stop != nil)
 	}
 	if u.Stop != nil {
 		o.stopping(k, u.Stop)
@@ -95,10 +95,10 @@ func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 		k.wakeup.onWake = append(k.wakeup.onWake, func() {
 			k.received = cmp.Or(u.Pod, k.received)
 			if u.Stop != nil {
-				o.w.truth.stopAsked(k, *u.Stop)
+				o.w.oracle.onStopRequest(k, *u.Stop)
 			}
 			if u.Suspend != nil || u.Resume {
-				o.w.truth.pauseAsked(k, !u.Resume)
+				o.w.oracle.onSuspendRequest(k, !u.Resume)
 			}
 		})
 	}
@@ -107,12 +107,12 @@ func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 
 func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
 	if u := o.w.updates; u != nil && u.checks.decided(k.uid, nil) && req.Reason == "Replaced" {
-		u.checks.replaced(pod.KeyOf(k.pod()))
+		u.checks.checkSuccessorCanStart(pod.KeyOf(k.pod()))
 	}
 	if req.Delete && !k.deleting {
 		k.deleting, k.deletedAt = true, o.w.now
 	}
-	if grace, asked := o.w.user.graces[pod.KeyOf(k.pod())]; asked {
+	if grace, asked := o.w.user.gracePeriods[pod.KeyOf(k.pod())]; asked {
 		req.GraceSeconds = &grace
 	}
 }
@@ -128,12 +128,12 @@ func (o *observedWorkers) plan(in plan.Input) plan.Plan {
 	k, next := o.a.workers[in.Pod.UID], plan.Compute(in)
 	if !next.InspectFirst {
 		if !in.Observed.TakenAt.Equal(k.input.Observed.TakenAt) {
-			o.w.logf("%s: sees %s", k.uid, sight(o.w, in.Observed))
+			o.w.logf("%s: sees %s", k.uid, formatObservation(o.w, in.Observed))
 		}
-		k.input, k.newest, k.diskFailed = in, next, k.failure != nil
+		k.input, k.lastPlan, k.diskFailed = in, next, k.failure != nil
 	}
 	k.record = in.Record
-	o.w.truth.computed(k, in, next)
+	o.w.oracle.checkPlan(k, in, next)
 	k.record = next.Record
 	return next
 }
@@ -165,7 +165,7 @@ func (o *observedWorkers) Sync(uid types.UID) error {
 func (o *observedWorkers) Publish(r podworkers.Report) {
 	k := o.a.workers[r.Pod.UID]
 	k.record, o.a.reports[k.uid] = r.Record, r
-	o.w.truth.published(k, r.Status)
+	o.w.oracle.checkPodStatus(k, r.Status)
 	o.w.cluster.report(r.Pod, r.Status)
 }
 
@@ -175,5 +175,5 @@ func (o *observedWorkers) Finished(p *corev1.Pod) {
 	k := o.a.workers[p.UID]
 	k.finished = true
 	o.w.logf("%s is finished", k.uid)
-	o.w.truth.finished(k)
+	o.w.oracle.checkFinished(k)
 }

@@ -23,42 +23,38 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// longUp is for how long a container has to be up before its pod surely counts as available to the
-// agent, whose news of it may be late.
-const longUp = 90 * time.Second
+// availableAfter is the uptime after which the agent certainly considers a pod available, even with a stale status.
+const availableAfter = 90 * time.Second
 
-// workloads are a Deployment, a Job and a CronJob whose author edits them at any moment. They draw
-// from a source of their own, and only some histories have them, so that the others are what they
-// were.
+// workloads models a user who edits a Deployment, a Job and a CronJob at random times. It has its own random source, so
+// that it does not affect other histories.
 type workloads struct {
 	w   *world
 	rng *rand.Rand
 
-	web     *appsv1.Deployment
-	fill    *batchv1.Job
-	nightly *batchv1.CronJob
-	gone    bool
-	known   string // the image of the Job as the agent knows it
+	web      *appsv1.Deployment
+	fillJob  *batchv1.Job
+	nightly  *batchv1.CronJob
+	removed  bool
+	jobImage string // the Job's last delivered image
 
-	// down are the pods of the Deployment that an update took down and that are not back, by name.
+	// down holds the names of the Deployment's pods that an update stopped and that have not restarted.
 	down map[string]bool
-	// spoiled has the pods that were once available, and says whether a bad version started in them last.
-	spoiled map[string]bool
-	// goodSurge says that the surge pod last started a good version, so it can stand in for another pod.
+	// runsBadVersion has an entry for each pod that was once available: true if it last started a bad version.
+	runsBadVersion map[string]bool
+	// goodSurge is set if the surge pod last started a good version, so it can stand in for another pod.
 	goodSurge bool
-	// rolledBack says that the status of the Deployment shows a rollback.
+	// rolledBack is set if the Deployment's status reports a rollback.
 	rolledBack bool
-	// complete are the Jobs whose end is in the state file, by the program of their pods.
+	// complete holds the Jobs whose completion is in the state file, by image.
 	complete map[string]bool
-	// lost is when the state file was lost last. The pods that run then come to the newest version as
-	// they are adopted.
-	lost  moment
-	edits int
+	// stateLostAt is when the state file was last lost. Running pods are then updated to the newest version on adoption.
+	stateLostAt moment
+	edits       int
 }
 
-// TestWorkloads runs histories in which a Deployment is rolled out and Jobs run, with edits, kills and
-// reboots at any moment. An update never takes down more pods than may be unavailable, and a
-// Job that is complete never runs again. See TestSimulator.
+// TestWorkloads rolls out a Deployment and runs Jobs, with random edits, kills and reboots. An update never exceeds
+// maxUnavailable, and a completed Job never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
 	playHistories(t, defaultSeeds/2, withWorkloads)
 }
@@ -68,7 +64,7 @@ func withWorkloads(w *world, seed uint64) { w.workloads = newWorkloads(w, seed) 
 func newWorkloads(w *world, seed uint64) *workloads {
 	u := &workloads{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a history has to be repeatable
-		down: map[string]bool{}, spoiled: map[string]bool{}, complete: map[string]bool{},
+		down: map[string]bool{}, runsBadVersion: map[string]bool{}, complete: map[string]bool{},
 	}
 	unavailable := intstr.FromInt32(u.rng.Int32N(3))
 	u.web = &appsv1.Deployment{ObjectMeta: fileMeta("web"), Spec: appsv1.DeploymentSpec{
@@ -80,11 +76,11 @@ func newWorkloads(w *world, seed uint64) *workloads {
 	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
 	}
-	u.fill = &batchv1.Job{ObjectMeta: fileMeta("fill")}
+	u.fillJob = &batchv1.Job{ObjectMeta: fileMeta("fill")}
 	u.nightly = &batchv1.CronJob{ObjectMeta: fileMeta("nightly"), Spec: batchv1.CronJobSpec{
 		Schedule: "*/7 * * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, JobTemplate: batchv1.JobTemplateSpec{Spec: u.job("nightly")},
 	}}
-	u.fill.Spec = u.job("fill-0")
+	u.fillJob.Spec = u.job("fill-0")
 	return u
 }
 
@@ -94,7 +90,7 @@ func (u *workloads) template(image string, program ...string) corev1.PodTemplate
 	}}
 }
 
-// job returns a Job whose pods may fail first. Its image names it.
+// job returns a Job whose pods may fail first. Its image identifies it.
 func (u *workloads) job(name string) batchv1.JobSpec {
 	program := [][]string{{"5s:0"}, {"40s:0"}, {"2s:1", "3s:0"}}[u.rng.IntN(3)]
 	t := u.template("good-"+name, program...)
@@ -102,7 +98,7 @@ func (u *workloads) job(name string) batchv1.JobSpec {
 	return batchv1.JobSpec{Template: t, Completions: new(1 + u.rng.Int32N(3)), Parallelism: new(1 + u.rng.Int32N(2)), BackoffLimit: new(int32(2))}
 }
 
-// start lets the author edit until the last fault.
+// start schedules random edits until fault injection stops.
 func (u *workloads) start() {
 	if u == nil {
 		return
@@ -117,11 +113,11 @@ func (u *workloads) start() {
 
 func (u *workloads) edit() {
 	u.edits++
-	u.web, u.fill = u.web.DeepCopy(), u.fill.DeepCopy()
+	u.web, u.fillJob = u.web.DeepCopy(), u.fillJob.DeepCopy()
 	c := &u.web.Spec.Template.Spec.Containers[0]
 	switch u.rng.IntN(11) {
 	case 8, 9, 10:
-		u.badDay()
+		u.applyBadVersion()
 	case 0, 1, 2:
 		c.Image = []string{"good-1", "good-2", "good-3", "slow-4", "bad-5"}[u.rng.IntN(5)]
 	case 3:
@@ -129,162 +125,161 @@ func (u *workloads) edit() {
 	case 4:
 		u.web.Spec.Replicas = new(u.rng.Int32N(6))
 	case 5:
-		u.fill.Spec = u.job(fmt.Sprintf("fill-%d", u.edits))
+		u.fillJob.Spec = u.job(fmt.Sprintf("fill-%d", u.edits))
 	case 6:
 		u.web.Spec.Paused = !u.web.Spec.Paused
 	default:
 		u.web.Spec.Template.Labels = map[string]string{"edit": strconv.Itoa(u.edits)}
 	}
-	u.tell()
+	u.apply()
 }
 
-func (u *workloads) tell() {
+func (u *workloads) apply() {
 	c := &u.web.Spec.Template.Spec.Containers[0]
-	u.w.logf("Deployment web is wanted: %d of %s %v paused=%t; Job %s", *u.web.Spec.Replicas, c.Image, c.Args, u.web.Spec.Paused, programOf(&u.fill.Spec.Template.Spec))
-	u.w.user.tell()
+	u.w.logf("Deployment web is applied: %d of %s %v paused=%t; Job %s", *u.web.Spec.Replicas, c.Image, c.Args, u.web.Spec.Paused, imageOf(&u.fillJob.Spec.Template.Spec))
+	u.w.user.notifyAgent()
 }
 
-// heal makes them ones that can come to rest.
+// heal unpauses the Deployment and gives it a working image, so that it can converge.
 func (u *workloads) heal() {
 	if u == nil {
 		return
 	}
 	u.web = u.web.DeepCopy()
 	u.web.Spec.Paused, u.web.Spec.Template.Spec.Containers[0].Image = false, "good-9"
-	u.tell()
+	u.apply()
 	// A fault that outlasts the edit, such as a call that an outage cut off, can make this rollout miss its deadline.
 	// The rollback is then correct, and the author applies another version.
 	troubled := func(uid types.UID) bool {
-		p := u.w.truth.of(uid)
-		return strings.HasPrefix(p.key.Name, "web-") && p.trouble > u.w.now
+		p := u.w.oracle.pod(uid)
+		return strings.HasPrefix(p.key.Name, "web-") && p.faultsUntil > u.w.now
 	}
-	if slices.ContainsFunc(u.w.truth.order, troubled) {
-		u.w.after(calmBound/3, func() {
+	if slices.ContainsFunc(u.w.oracle.order, troubled) {
+		u.w.after(convergenceBound/3, func() {
 			if u.rolledBack {
 				u.web = u.web.DeepCopy()
 				u.web.Spec.Template.Spec.Containers[0].Image = "good-10"
-				u.tell()
+				u.apply()
 			}
 		})
 	}
 }
 
-// remove takes them away.
+// remove deletes all workload manifests.
 func (u *workloads) remove() {
 	if u != nil {
-		u.gone = true
-		u.w.user.tell()
+		u.removed = true
+		u.w.user.notifyAgent()
 	}
 }
 
-// deliver are the workloads as they are read.
+// deliver returns the defaulted workloads, as the source does.
 func (u *workloads) deliver() []apps.Object {
-	if u == nil || u.gone {
+	if u == nil || u.removed {
 		return nil
 	}
-	u.known = programOf(&u.fill.Spec.Template.Spec)
+	u.jobImage = imageOf(&u.fillJob.Spec.Template.Spec)
 	return []apps.Object{
-		apis.DefaultWorkload[apps.Object](u.nightly), apis.DefaultWorkload[apps.Object](u.web), apis.DefaultWorkload[apps.Object](u.fill),
+		apis.DefaultWorkload[apps.Object](u.nightly), apis.DefaultWorkload[apps.Object](u.web), apis.DefaultWorkload[apps.Object](u.fillJob),
 	}
 }
 
-// shown notes which Jobs are complete, if that is stored.
-func (u *workloads) shown(list []workload.Progress) {
+// onStatus records the Deployment's status, and the Jobs whose completion is stored.
+func (u *workloads) onStatus(list []workload.Progress) {
 	if u == nil {
 		return
 	}
 	for _, v := range list {
 		u.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		if v.Key.Kind == "Deployment" {
-			u.noteGoodPods(&v.Status)
+			u.recordGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
 		state := string(u.w.disk.notes[executor.NoteWorkload][v.Key.String()]) // on a full disk, that of an earlier run
-		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.known))
+		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.jobImage))
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && stored {
-			u.complete[u.known] = true
+			u.complete[u.jobImage] = true
 		}
 	}
 }
 
 func (u *workloads) stateLost() {
 	if u != nil {
-		u.complete, u.lost = map[string]bool{}, u.w.now
-		clear(u.spoiled)
+		u.complete, u.stateLostAt = map[string]bool{}, u.w.now
+		clear(u.runsBadVersion)
 	}
 }
 
-func programOf(spec *corev1.PodSpec) string { return spec.Containers[0].Image }
+func imageOf(spec *corev1.PodSpec) string { return spec.Containers[0].Image }
 
-// begins notes that a container runs.
-func (u *workloads) begins(c *container) {
+// onStart checks a started container: a completed Job must not run, and a bad version must not spread.
+func (u *workloads) onStart(c *container) {
 	if u == nil {
 		return
 	}
-	if u.complete[c.spec.Image] && !c.intruder {
-		u.w.violate("INV-3", "%s of the Job with %s runs, which is complete", c.uid, c.spec.Image)
+	if u.complete[c.spec.Image] && !c.foreign {
+		u.w.violate("INV-3", "pod %s runs although the Job with image %s has completed", c.uid, c.spec.Image)
 	}
 	delete(u.down, c.key.Name)
-	u.w.failIfHopeless(c)
+	u.w.failIfBroken(c)
 	u.checkSpread(c)
 }
 
-// stops notes that the agent ends a container. Where that is for an update, no more pods may be down
-// for one than may be unavailable.
-func (u *workloads) stops(c *container) {
-	if u == nil || !c.alive || c.intruder || !strings.HasPrefix(c.key.Name, "web-") || u.gone || hopeless(c.spec.Image) {
+// onStop checks that stopping a container for an update does not exceed maxUnavailable.
+func (u *workloads) onStop(c *container) {
+	if u == nil || !c.alive || c.foreign || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
 		return
 	}
-	if box := u.w.machine.sandbox(c.SandboxID); box == nil || !box.Ready || c.run.judged.Readiness != pod.Passed {
+	if sb := u.w.node.sandbox(c.SandboxID); sb == nil || !sb.Ready || c.run.probeResults.Readiness != pod.Passed {
 		return // it is down already
 	}
 	if a := u.w.agent; a != nil {
-		if k := a.workers[c.uid]; k != nil && !k.deleting && programOf(&k.pod().Spec) == c.spec.Image {
+		if k := a.workers[c.uid]; k != nil && !k.deleting && imageOf(&k.pod().Spec) == c.spec.Image {
 			return // no update: a duplicate container or sandbox is removed
 		}
 	}
 	next := &u.web.Spec.Template.Spec.Containers[0]
-	if c.spec.Image == next.Image && slices.Equal(c.spec.Args, next.Args) || u.w.now-c.run.began < longUp {
+	if c.spec.Image == next.Image && slices.Equal(c.spec.Args, next.Args) || u.w.now-c.run.startedAt < availableAfter {
 		return
 	}
 	tooMany := func(name string, _ bool) bool { return int32(name[len("web-")]-'0') >= *u.web.Spec.Replicas }
 	if maps.DeleteFunc(u.down, tooMany); tooMany(c.key.Name, true) {
 		return
 	}
-	if u.lost > 0 && u.w.now-u.lost < 10*time.Minute {
+	if u.stateLostAt > 0 && u.w.now-u.stateLostAt < 10*time.Minute {
 		return
 	}
 	u.down[c.key.Name] = true
 	if limit := max(1, u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue()); len(u.down) > limit {
-		u.w.violate("maxUnavailable", "an update took down %v, and %d may be unavailable", slices.Sorted(maps.Keys(u.down)), limit)
+		u.w.violate("maxUnavailable", "an update stopped %v, but maxUnavailable is %d", slices.Sorted(maps.Keys(u.down)), limit)
 	}
 }
 
-// owns reports whether a pod is one that a workload has.
+// owns reports whether a pod belongs to a workload.
 func (u *workloads) owns(key types.NamespacedName) bool {
-	return u != nil && !u.gone && (strings.HasPrefix(key.Name, "web-") || strings.HasPrefix(key.Name, "fill-") || strings.HasPrefix(key.Name, "nightly-"))
+	return u != nil && !u.removed && (strings.HasPrefix(key.Name, "web-") || strings.HasPrefix(key.Name, "fill-") || strings.HasPrefix(key.Name, "nightly-"))
 }
 
-// goals checks that the newest versions are at work, and that Jobs have ended.
-func (u *workloads) goals() {
+// checkConverged checks that the Deployment runs its newest version, the Job has finished and the CronJob has run.
+func (u *workloads) checkConverged() {
 	if u == nil {
 		return
 	}
 	running := 0
-	for _, k := range u.w.agent.currents() {
+	for _, k := range u.w.agent.activeWorkers() {
 		if strings.HasPrefix(k.pod().Name, "web-") {
 			running++
-			if image := programOf(&k.pod().Spec); image != programOf(&u.web.Spec.Template.Spec) {
+			if image := imageOf(&k.pod().Spec); image != imageOf(&u.web.Spec.Template.Spec) {
 				u.w.violate("INV-22", "%s has %s after everything has settled", k.pod().Name, image)
 			}
-			u.w.goal(k)
+			u.w.checkPodConverged(k)
 		}
 	}
 	if running != int(*u.web.Spec.Replicas) {
-		u.w.violate("INV-22", "there are %d pods of the Deployment, which wants %d", running, *u.web.Spec.Replicas)
+		u.w.violate("INV-22", "the Deployment has %d pods, want %d", running, *u.web.Spec.Replicas)
 	}
 	if state := string(u.w.disk.notes[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
-		u.w.violate("INV-22", "the Job has not ended: %s", state)
+		u.w.violate("INV-22", "the Job has not finished: %s", state)
 	}
 	if state := string(u.w.disk.notes[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)

@@ -14,16 +14,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// moment is virtual time since the start of the history. It never steps.
+// moment is monotonic virtual time since the start of the history.
 type moment = time.Duration
 
-// epoch is where the wall clock of the machine stands at moment zero.
+// epoch is the node's initial wall clock time.
 var epoch = time.Date(2031, 5, 4, 3, 2, 1, 0, time.UTC)
 
-// wakesMax is how often timers may wake an agent in a second: more is a loop that never rests.
-const wakesMax = 500
+// maxWakesPerSecond limits the agent's timer wake-ups per second. More indicate a busy loop.
+const maxWakesPerSecond = 500
 
-// world holds everything of one history.
+// world is the state of one simulation run.
 type world struct {
 	rng *rand.Rand
 
@@ -31,23 +31,23 @@ type world struct {
 	seq    uint64
 	events eventHeap
 	steps  int
-	second moment // when the last second began, and how often a timer of the agent woke it since
+	second moment // start of the one-second window in which wakes are counted
 	wakes  int
 
-	stepped time.Duration // the wall clock's distance from where it started
-	jumps   []moment      // when it stepped
-	boots   int
-	booted  moment
+	clockOffset time.Duration // sum of all wall clock steps
+	jumps       []moment      // times of those steps
+	boots       int
+	booted      moment
 
-	machine   *machine
+	node      *nodeModel
 	disk      *disk
 	agent     *agent // nil while it is down
-	gen       int    // which agent process this is
+	gen       int    // generation of the agent process
 	user      *user
-	truth     *truth
+	oracle    *oracle
 	chaos     *chaos
 	logs      *logs      // nil in most histories
-	sets      *sets      // likewise
+	injector  *injector  // likewise
 	rollouts  *rollouts  // likewise
 	workloads *workloads // likewise
 	storage   *storage   // likewise
@@ -61,21 +61,21 @@ type world struct {
 	hash  uint32          // of the whole transcript
 }
 
-// violation is an invariant that did not hold. It travels as a panic.
+// violation is the panic value for a violated invariant.
 type violation struct{ text string }
 
 func newWorld(seed uint64) *world {
 	w := &world{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sent: map[string]bool{}} //nolint:gosec // a history has to be repeatable
-	w.machine = &machine{w: w, names: map[string]string{}, starts: map[string]int{}, present: map[string]bool{}, pulled: map[string]bool{}}
+	w.node = &nodeModel{w: w, names: map[string]string{}, starts: map[string]int{}, present: map[string]bool{}, pulled: map[string]bool{}}
 	w.disk = &disk{w: w}
 	w.disk.lose()
-	w.user = &user{w: w, wanted: map[types.NamespacedName]*manifest{}}
-	w.truth = newTruth(w)
+	w.user = &user{w: w, desired: map[types.NamespacedName]*manifest{}}
+	w.oracle = newOracle(w)
 	w.chaos = &chaos{w: w}
 	return w
 }
 
-// at runs f at a moment.
+// at schedules f for time t.
 func (w *world) at(t moment, f func()) {
 	w.seq++
 	heap.Push(&w.events, event{at: max(t, w.now), seq: w.seq, run: f})
@@ -83,43 +83,43 @@ func (w *world) at(t moment, f func()) {
 
 func (w *world) after(d time.Duration, f func()) { w.at(w.now+d, f) }
 
-// run plays events until the moment, checking after each one.
+// run processes events up to the given time, and checks the invariants after each.
 func (w *world) run(until moment) {
 	for len(w.events) > 0 && w.events[0].at <= until {
 		e := heap.Pop(&w.events).(event)
 		w.now = e.at
 		e.run()
-		w.truth.check()
+		w.oracle.check()
 		w.rollouts.check()
 		w.steps++
 	}
 	w.now = until
 }
 
-// woken notes that a timer of the agent woke it.
-func (w *world) woken() {
+// countWakeup counts a timer wake-up of the agent.
+func (w *world) countWakeup() {
 	if w.now-w.second > time.Second {
 		w.second, w.wakes = w.now, 0
 	}
-	if w.wakes++; w.wakes > wakesMax {
+	if w.wakes++; w.wakes > maxWakesPerSecond {
 		w.violate("INV-22", "the agent spins: %d timers within a second", w.wakes)
 	}
 }
 
-// stamp is now on the clocks that the agent reads.
-func (w *world) stamp() pod.Timestamp {
+// timestamp returns the current time on the agent's clocks.
+func (w *world) timestamp() pod.Timestamp {
 	return pod.Timestamp{Wall: w.wall(), Boot: w.now - w.booted, BootID: fmt.Sprintf("boot-%d", w.boots)}
 }
 
-func (w *world) wall() time.Time { return epoch.Add(w.now + w.stepped) }
+func (w *world) wall() time.Time { return epoch.Add(w.now + w.clockOffset) }
 
-// jumped says whether the wall clock stepped between two moments.
+// jumped reports whether the wall clock stepped in an interval.
 func (w *world) jumped(from, to moment) bool {
 	return slices.ContainsFunc(w.jumps, func(at moment) bool { return from <= at && at <= to })
 }
 
-// steady stands in for the monotonic reading of observations.
-func (w *world) steady() time.Time { return epoch.Add(w.now) }
+// monotonic returns the monotonic time, which observations use.
+func (w *world) monotonic() time.Time { return epoch.Add(w.now) }
 
 func (w *world) logf(format string, args ...any) {
 	line := fmt.Sprintf("%12.3fs ", w.now.Seconds()) + fmt.Sprintf(format, args...)
@@ -137,14 +137,14 @@ func (w *world) transcript() string {
 	return strings.Join(lines, "\n")
 }
 
-func (w *world) violate(row, format string, args ...any) {
-	panic(violation{row + ": " + fmt.Sprintf(format, args...)})
+func (w *world) violate(invariant, format string, args ...any) {
+	panic(violation{invariant + ": " + fmt.Sprintf(format, args...)})
 }
 
 // chance is true with probability p.
 func (w *world) chance(p float64) bool { return w.rng.Float64() < p }
 
-// between draws a duration in whole microseconds.
+// between returns a random duration in whole microseconds.
 func (w *world) between(low, high time.Duration) time.Duration {
 	if high <= low {
 		return low

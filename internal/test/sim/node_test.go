@@ -11,18 +11,17 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// machine is the runtime and what runs in it. Its slices are in the order of
-// creation, so that a walk over them is repeatable.
-type machine struct {
+// nodeModel models the container runtime and its processes. Slices are in creation order, so iteration is deterministic.
+type nodeModel struct {
 	w          *world
 	sandboxes  []*sandbox
 	containers []*container
-	names      map[string]string // reserved by name; the value is who holds it
+	names      map[string]string // holder of each reserved name
 	starts     map[string]int    // runs so far, by UID and container name
 	present    map[string]bool   // images
 	pulled     map[string]bool   // images that were present once
 	ids        int
-	resizes    int // asked for so far
+	resizes    int // number of resize requests
 	down       bool
 	calls      []*call
 	// offlineUntil is when the registry becomes reachable.
@@ -34,7 +33,7 @@ type sandbox struct {
 	name string
 }
 
-// container is an instance. alive is the truth; state is what the runtime says.
+// container is a container instance. alive is the real process state; State is what the runtime reports.
 type container struct {
 	pod.Container
 	uid   types.UID
@@ -42,33 +41,33 @@ type container struct {
 	spec  *corev1.Container
 	step  step
 	alive bool
-	// stuck processes are not killed before that moment.
-	stuck moment
-	life  int // counts starts and ends, so that timers of another life are void
-	run   *run
-	key   types.NamespacedName
-	// upAt is when its program has started, and sick until when probes fail.
-	upAt, sick moment
-	asked      map[pod.ProbeKind]*probeActor // probes that are in flight
-	// intruder says that somebody else made it.
-	intruder bool
-	// has is what it may use, since the resize of that turn, and hungry until when
-	// it uses so much that its limit of memory cannot shrink.
-	has     pod.Resources
-	resized int
-	hungry  moment
-	slot    *slotProgram // of a hot upgrade
+	// unkillableUntil is the time until which the process survives SIGKILL.
+	unkillableUntil moment
+	generation      int // incremented on start and exit, to invalidate older timers
+	run             *run
+	key             types.NamespacedName
+	// Probes fail before both of these times.
+	healthyAt, unhealthyUntil moment
+	activeProbes              map[pod.ProbeKind]*probeWorker // probes that are in flight
+	// foreign is set if another runtime client created the container.
+	foreign bool
+	// The applied resources, the sequence number of the last resize, and the time until which memory usage is too high
+	// to lower the limit.
+	applied         pod.Resources
+	resizeSeq       int
+	highMemoryUntil moment
+	slot            *slotProcess // nil unless it runs in a hot upgrade slot
 }
 
-// statusID returns the ID as a pod's status has it.
+// statusID returns the ID in the format of ContainerStatus.
 func (c *container) statusID() string { return "containerd://" + c.ID }
 
-func (m *machine) id(prefix string) string {
+func (m *nodeModel) id(prefix string) string {
 	m.ids++
 	return fmt.Sprintf("%s%d", prefix, m.ids)
 }
 
-func (m *machine) sandbox(id string) *sandbox {
+func (m *nodeModel) sandbox(id string) *sandbox {
 	for _, s := range m.sandboxes {
 		if s.ID == id {
 			return s
@@ -77,7 +76,7 @@ func (m *machine) sandbox(id string) *sandbox {
 	return nil
 }
 
-func (m *machine) container(id string) *container {
+func (m *nodeModel) container(id string) *container {
 	for _, c := range m.containers {
 		if c.ID == id {
 			return c
@@ -86,8 +85,8 @@ func (m *machine) container(id string) *container {
 	return nil
 }
 
-// reserve takes a name as a runtime does when a request arrives.
-func (m *machine) reserve(name string) (release func(), err error) {
+// reserve reserves a name, as containerd does when a request arrives.
+func (m *nodeModel) reserve(name string) (release func(), err error) {
 	if m.names[name] != "" {
 		return nil, pod.Errorf(pod.ClassExists, "", "name %q is reserved", name)
 	}
@@ -95,12 +94,12 @@ func (m *machine) reserve(name string) (release func(), err error) {
 	return func() { delete(m.names, name) }, nil
 }
 
-func (m *machine) createSandbox(s *scope, p *corev1.Pod, specHash string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createSandbox(s *scope, p *corev1.Pod, specHash string, attempt uint32, reply func(error)) {
 	name := fmt.Sprintf("%s_%d", p.UID, attempt)
 	m.issue(s, request{
-		what: fmt.Sprintf("create sandbox %s", name), uid: p.UID, timeout: sandboxTimeout,
-		arrive: func() (func(), error) { return m.reserve(name) },
-		takes:  m.w.between(50*time.Millisecond, 2*time.Second),
+		op: fmt.Sprintf("create sandbox %s", name), uid: p.UID, timeout: sandboxTimeout,
+		arrive:  func() (func(), error) { return m.reserve(name) },
+		latency: m.w.between(50*time.Millisecond, 2*time.Second),
 		effect: func(_ *call, finish func(error)) {
 			one := &sandbox{name: name, Sandbox: pod.Sandbox{
 				ID: m.id("s"), Attempt: attempt, Ready: true, Made: pod.ResourcesOfPod(p).Encode(), HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
@@ -115,21 +114,21 @@ func (m *machine) createSandbox(s *scope, p *corev1.Pod, specHash string, attemp
 			m.names[name] = one.ID
 			m.sandboxes = append(m.sandboxes, one)
 			m.w.logf("  sandbox %s of %s is ready", one.ID, p.UID)
-			m.w.truth.dirty = true
-			m.hint(p.UID)
+			m.w.oracle.dirty = true
+			m.notifyChange(p.UID)
 			finish(nil)
 		},
 		reply: reply,
 	})
 }
 
-func (m *machine) createContainer(s *scope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, in string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createContainer(s *scope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, in string, attempt uint32, reply func(error)) {
 	name := fmt.Sprintf("%s_%s_%d", p.UID, spec.Name, attempt)
 	key := pod.KeyOf(p)
 	m.issue(s, request{
-		what: fmt.Sprintf("create container %s in %s", name, in), uid: p.UID, timeout: callTimeout,
+		op: fmt.Sprintf("create container %s in %s", name, in), uid: p.UID, timeout: callTimeout,
 		arrive: func() (func(), error) {
-			if box := m.sandbox(in); box == nil || !box.Ready {
+			if sb := m.sandbox(in); sb == nil || !sb.Ready {
 				return nil, callError(pod.ClassUnknown, "create container "+name+": its sandbox is not running")
 			}
 			if !m.present[spec.Image] {
@@ -137,11 +136,11 @@ func (m *machine) createContainer(s *scope, p *corev1.Pod, spec *corev1.Containe
 			}
 			return m.reserve(name)
 		},
-		takes: m.w.between(10*time.Millisecond, 300*time.Millisecond),
+		latency: m.w.between(10*time.Millisecond, 300*time.Millisecond),
 		effect: func(c *call, finish func(error)) {
-			if box := m.sandbox(in); box == nil || !box.Ready {
+			if sb := m.sandbox(in); sb == nil || !sb.Ready {
 				c.release()
-				finish(callError(pod.ClassUnknown, "create container "+name+": its sandbox went away"))
+				finish(callError(pod.ClassUnknown, "create container "+name+": its sandbox has stopped"))
 				return
 			}
 			one := &container{uid: p.UID, name: name, spec: spec, key: key, Container: pod.Container{
@@ -149,99 +148,98 @@ func (m *machine) createContainer(s *scope, p *corev1.Pod, spec *corev1.Containe
 				Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 			}}
 			if h := pod.HookOf(spec, pod.PreStop); h != nil {
-				one.PreStop, _ = pod.EncodeHandler(h) // what has a command can be written
+				one.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
 			}
-			one.makeSizes()
+			one.initResources()
 			one.slot = m.w.rollouts.slot(p, spec)
 			m.names[name] = one.ID
 			m.containers = append(m.containers, one)
-			m.w.truth.created(one)
+			m.w.oracle.onCreate(one)
 			finish(nil)
 		},
 		reply: reply,
 	})
 }
 
-func (m *machine) startContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) startContainer(s *scope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
-		what: "start container " + id, uid: uid, timeout: callTimeout,
+		op: "start container " + id, uid: uid, timeout: callTimeout,
 		arrive: func() (func(), error) {
 			return func() {
 				// The runtime cancels a start whose caller is gone.
 				if c := m.container(id); c != nil && c.State == pod.StateCreated {
-					m.never(c)
+					m.failStart(c)
 				}
 			}, nil
 		},
-		takes: m.w.between(5*time.Millisecond, 200*time.Millisecond),
+		latency: m.w.between(5*time.Millisecond, 200*time.Millisecond),
 		effect: func(_ *call, finish func(error)) {
 			c := m.container(id)
 			if c == nil {
 				finish(callError(pod.ClassNotFound, "start container "+id))
 				return
 			}
-			if box := m.sandbox(c.SandboxID); c.State != pod.StateCreated || box == nil || !box.Ready {
+			if sb := m.sandbox(c.SandboxID); c.State != pod.StateCreated || sb == nil || !sb.Ready {
 				finish(callError(pod.ClassUnknown, "start container "+id+": it is "+c.State.String()+" or its sandbox is not running"))
 				return
 			}
 			if m.w.chaos.startFails() {
-				// As a command that is not there: the instance ends at once.
-				m.never(c)
-				m.w.truth.of(c.uid).refused[c.Name] = true
+				// As with a missing executable, the container exits immediately.
+				m.failStart(c)
+				m.w.oracle.pod(c.uid).startRejected[c.Name] = true
 				finish(callError(pod.ClassUnknown, "start container "+id+": no such file"))
 				return
 			}
-			m.begin(c)
+			m.startProcess(c)
 			finish(nil)
 		},
 		reply: reply,
 	})
 }
 
-// never makes a created container one that could not be started: it ended and
-// never ran.
-func (m *machine) never(c *container) {
+// failStart moves a created container to the exited state with StartError.
+func (m *nodeModel) failStart(c *container) {
 	c.State, c.ExitCode, c.Reason, c.FinishedAt = pod.StateExited, 128, "StartError", m.w.wall()
-	m.w.logf("  %s (%s of %s, attempt %d) is not started", c.ID, c.Name, c.uid, c.Attempt)
-	m.w.truth.of(c.uid).unstarted[c.Name] = true
-	m.hint(c.uid)
+	m.w.logf("  %s (%s of %s, attempt %d) failed to start", c.ID, c.Name, c.uid, c.Attempt)
+	m.w.oracle.pod(c.uid).startFailed[c.Name] = true
+	m.notifyChange(c.uid)
 }
 
-// begin runs the program of a container.
-func (m *machine) begin(c *container) {
+// startProcess starts a container's process.
+func (m *nodeModel) startProcess(c *container) {
 	n := string(c.uid) + " " + c.Name
 	c.step = stepOf(c.spec, m.starts[n])
 	m.starts[n]++
 	c.alive, c.State, c.StartedAt = true, pod.StateRunning, m.w.wall()
-	c.upAt = m.w.now + m.w.chaos.startTakes()
-	c.life++
+	c.healthyAt = m.w.now + m.w.chaos.startupDelay()
+	c.generation++
 	m.w.logf("  %s (%s of %s, attempt %d) runs", c.ID, c.Name, c.uid, c.Attempt)
-	m.w.truth.started(c)
-	m.w.logs.begins(c)
-	m.w.rollouts.begins(c)
-	m.w.workloads.begins(c)
+	m.w.oracle.onStart(c)
+	m.w.logs.onStart(c)
+	m.w.rollouts.onStart(c)
+	m.w.workloads.onStart(c)
 	if m.w.commands != nil {
-		m.w.commands.suspensions.begins(c)
+		m.w.commands.suspensions.onStart(c)
 	}
 	if m.w.cluster != nil {
-		m.w.cluster.begins(c)
+		m.w.cluster.onStart(c)
 	}
 	if u := m.w.updates; u != nil {
-		u.checks.begins(c)
+		u.checks.onStart(c)
 	}
-	m.hint(c.uid)
-	if life := c.life; !c.step.forever {
+	m.notifyChange(c.uid)
+	if generation := c.generation; !c.step.forever {
 		m.w.after(c.step.after, func() {
-			if c.life == life {
-				c.run.itself = true
-				m.end(c, c.step.code, "")
+			if c.generation == generation {
+				c.run.selfExited = true
+				m.exit(c, c.step.code, "")
 			}
 		})
 	}
 }
 
-// end is the death of a process.
-func (m *machine) end(c *container, code int32, reason string) {
+// exit makes a container's process exit.
+func (m *nodeModel) exit(c *container, code int32, reason string) {
 	if !c.alive {
 		return
 	}
@@ -252,44 +250,44 @@ func (m *machine) end(c *container, code int32, reason string) {
 		}
 	}
 	c.alive, c.State, c.ExitCode, c.Reason, c.FinishedAt = false, pod.StateExited, code, reason, m.w.wall()
-	c.life++
-	m.w.logf("  %s (%s of %s) ended with %d", c.ID, c.Name, c.uid, code)
-	m.w.truth.ended(c)
-	m.w.rollouts.ends(c)
-	m.w.logs.ends(c)
+	c.generation++
+	m.w.logf("  %s (%s of %s) exited with code %d", c.ID, c.Name, c.uid, code)
+	m.w.oracle.onExit(c)
+	m.w.rollouts.onExit(c)
+	m.w.logs.onExit(c)
 	m.send(pod.ContainerEvent{UID: c.uid, ID: c.ID, Exited: true})
 }
 
 // signal delivers the stop signal.
-func (m *machine) signal(c *container) {
-	if c.step.deaf || !c.alive {
+func (m *nodeModel) signal(c *container) {
+	if c.step.ignoresStop || !c.alive {
 		return
 	}
-	life := c.life
-	m.w.after(c.step.dies, func() {
-		if c.life == life {
-			m.end(c, c.step.diesWith, "")
+	generation := c.generation
+	m.w.after(c.step.stopDelay, func() {
+		if c.generation == generation {
+			m.exit(c, c.step.stopCode, "")
 		}
 	})
 }
 
-// kill delivers SIGKILL; a stuck process takes its time.
-func (m *machine) kill(c *container) {
+// kill delivers SIGKILL. An unkillable process exits later.
+func (m *nodeModel) kill(c *container) {
 	if !c.alive {
 		return
 	}
-	life := c.life
-	m.w.at(max(m.w.now, c.stuck), func() {
-		if c.life == life {
-			m.end(c, 137, "")
+	generation := c.generation
+	m.w.at(max(m.w.now, c.unkillableUntil), func() {
+		if c.generation == generation {
+			m.exit(c, 137, "")
 		}
 	})
 }
 
 // stopContainer signals a container and waits for it. After the grace period it kills the container, or gives up.
-func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.Duration, kill bool, reply func(error)) {
+func (m *nodeModel) stopContainer(s *scope, uid types.UID, id string, grace time.Duration, kill bool, reply func(error)) {
 	m.issue(s, request{
-		what: fmt.Sprintf("stop container %s", id), uid: uid, timeout: callTimeout + grace,
+		op: fmt.Sprintf("stop container %s", id), uid: uid, timeout: callTimeout + grace,
 		effect: func(call *call, finish func(error)) {
 			c := m.container(id)
 			switch {
@@ -304,17 +302,17 @@ func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.D
 				finish(nil)
 				return
 			}
-			m.w.workloads.stops(c)
+			m.w.workloads.onStop(c)
 			if u := m.w.updates; u != nil {
-				u.checks.stops(c)
+				u.checks.onStop(c)
 			}
 			m.signal(c)
 			killAt := m.w.now + grace
-			life := c.life
+			generation := c.generation
 			var wait func()
 			wait = func() {
 				switch {
-				case c.life != life, !kill && m.w.now >= killAt:
+				case c.generation != generation, !kill && m.w.now >= killAt:
 					finish(nil)
 				case call.dropped:
 				case m.w.now >= killAt:
@@ -330,19 +328,19 @@ func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.D
 	})
 }
 
-// reap ends a container whose state the runtime had lost.
-func (m *machine) reap(c *container) {
+// reap stops a container whose state is unknown.
+func (m *nodeModel) reap(c *container) {
 	if c.alive {
-		m.end(c, 137, "Unknown")
+		m.exit(c, 137, "Unknown")
 		return
 	}
 	c.State = pod.StateExited
-	m.hint(c.uid)
+	m.notifyChange(c.uid)
 }
 
-func (m *machine) killContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) killContainer(s *scope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
-		what: "kill container " + id, uid: uid, timeout: callTimeout,
+		op: "kill container " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
 			if c := m.container(id); c != nil {
 				m.kill(c)
@@ -353,33 +351,33 @@ func (m *machine) killContainer(s *scope, uid types.UID, id string, reply func(e
 	})
 }
 
-func (m *machine) removeContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) removeContainer(s *scope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
-		what: "remove container " + id, uid: uid, timeout: callTimeout,
+		op: "remove container " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
 			c := m.container(id)
 			if c == nil {
 				finish(nil)
 				return
 			}
-			m.end1(c, func() { finish(m.drop(c)) })
+			m.killAndWait(c, func() { finish(m.drop(c)) })
 		},
 		reply: reply,
 	})
 }
 
-// end1 kills a container if it must, and goes on when it is dead.
-func (m *machine) end1(c *container, then func()) {
+// killAndWait kills a container if it is alive, and calls then once it has exited.
+func (m *nodeModel) killAndWait(c *container, then func()) {
 	if !c.alive {
 		then()
 		return
 	}
 	m.kill(c)
-	m.w.at(max(m.w.now, c.stuck), then)
+	m.w.at(max(m.w.now, c.unkillableUntil), then)
 }
 
-// drop forgets a dead container.
-func (m *machine) drop(c *container) error {
+// drop removes a container that is not running.
+func (m *nodeModel) drop(c *container) error {
 	if c.alive {
 		return callError(pod.ClassUnknown, "remove container "+c.ID+": it still runs")
 	}
@@ -388,13 +386,13 @@ func (m *machine) drop(c *container) error {
 	}
 	m.containers = slices.DeleteFunc(m.containers, func(o *container) bool { return o == c })
 	delete(m.names, c.name)
-	m.w.truth.removed(c)
+	m.w.oracle.onRemove(c)
 	m.w.logs.removed(c)
-	m.hint(c.uid)
+	m.notifyChange(c.uid)
 	return nil
 }
 
-func (m *machine) of(sandbox string) []*container {
+func (m *nodeModel) containersIn(sandbox string) []*container {
 	var list []*container
 	for _, c := range m.containers {
 		if c.SandboxID == sandbox {

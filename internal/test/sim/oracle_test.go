@@ -1,0 +1,392 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// oracle is the test oracle. It records what really happened, independently of the agent's state.
+type oracle struct {
+	losses int // times that the state file was lost
+	w      *world
+	pods   map[types.UID]*podOracle
+	order  []types.UID
+	dirty  bool // the runtime state changed since the last check
+	steps  int  // plans checked
+}
+
+// podOracle is the oracle's state for one pod UID.
+type podOracle struct {
+	uid      types.UID
+	key      types.NamespacedName
+	pod      *corev1.Pod
+	runs     []*run
+	attempts map[string]map[uint32]*knowledge // instances created, by name and attempt
+
+	since         moment // when its first worker started
+	adopted       bool   // its record was lost
+	stopLost      bool   // a crash lost its uncommitted termination
+	hasForeign    bool   // another runtime client created containers in it
+	grace         int64  // grace period of the worker's stop request
+	stop          *stopRequest
+	round         int // restarts of all containers so far
+	triggers      map[string]int
+	storedStop    *stopRequest    // the stop request on disk
+	storedRound   int             // restarts of all containers recorded on disk
+	terminalPhase corev1.PodPhase // a terminal phase that was published
+	restartCounts map[string]int32
+	record        pod.Record // the record on disk
+	backoffs      map[string]*backoffModel
+	// startFailed holds the containers of which an instance failed to start.
+	startFailed map[string]bool
+	// startRejected holds those for which the runtime returned the start error.
+	startRejected   map[string]bool
+	backoffKeys     map[string]string // back-off key of each container in the last plan
+	edited          map[string]moment // when that key last changed
+	faultsUntil     moment            // faults can affect the pod until then
+	suspended       bool
+	suspendRequests int    // number of suspend and resume requests
+	resumed         moment // time of the last resume
+	// initializedRound holds, by sandbox, the round in which the pod was initialized. A sidecar that is injected later
+	// blocks no container.
+	initializedRound map[string]int
+	restarted        map[string]string // instances that were restarted, by request and container
+}
+
+// knowledge records whether a fact is in an agent's memory or on disk.
+type knowledge struct {
+	gen  int // generation of the last agent process that observed it
+	disk bool
+	ran  bool // the attempt has logs, so its number must not be reused
+}
+
+func (k knowledge) known(w *world) bool { return k.disk || (k.gen == w.gen && k.gen > 0) }
+
+// run is one execution of a container, from start to exit.
+type run struct {
+	c                   *container
+	round               int
+	startedAt, exitedAt moment
+	exited, selfExited  bool
+	code                int32
+	boot                int       // the boot in which it exited
+	running, exit       knowledge // whether the agent knows of the start and of the exit
+	replaced            knowledge // whether the agent knows of the decision to replace it
+	listed              bool
+	exitSeenAt          moment // when an agent first observed the exit
+	probeFailed         bool
+	superseded          bool // it was stopped to be replaced
+	startupPassed       bool
+	hooks               map[pod.HookKind]*call
+	stopping            bool             // its preStop hook or its stop has begun
+	hookUnsaved         bool             // a hook started without a record on disk
+	swapped             bool             // it was stopped for a serial swap
+	restartToken        string           // token of the request that restarts it
+	probeResults        pod.ProbeResults // in the agent's memory
+	storedProbeResults  pod.ProbeResults
+}
+
+// stopRequest is a request to terminate a pod.
+type stopRequest struct {
+	requestedAt moment
+	deadline    moment
+}
+
+// backoffModel is the oracle's independent model of a container's restart back-off.
+type backoffModel struct {
+	delay       time.Duration
+	updated     moment
+	boot        int
+	lastCounted *run
+	key         string // see backoffKey
+	uncertain   bool   // the agent's back-off may differ
+	mayBeLonger bool   // the agent's back-off may be longer
+}
+
+func newOracle(w *world) *oracle { return &oracle{w: w, pods: map[types.UID]*podOracle{}} }
+
+func (t *oracle) pod(uid types.UID) *podOracle {
+	p := t.pods[uid]
+	if p == nil {
+		p = &podOracle{
+			uid: uid, attempts: map[string]map[uint32]*knowledge{}, triggers: map[string]int{}, restartCounts: map[string]int32{},
+			backoffs: map[string]*backoffModel{}, startFailed: map[string]bool{}, startRejected: map[string]bool{}, backoffKeys: map[string]string{}, edited: map[string]moment{}, initializedRound: map[string]int{}, since: t.w.now,
+		}
+		t.pods[uid] = p
+		t.order = append(t.order, uid)
+	}
+	return p
+}
+
+// onWorkerStart records the start of a pod worker.
+func (t *oracle) onWorkerStart(k *worker) {
+	p := t.pod(k.uid)
+	p.key, p.pod = pod.KeyOf(k.pod()), k.pod()
+	if stop := k.rec().Stop; stop != nil && p.stop == nil {
+		// The request was committed as the previous agent died.
+		p.stop = &stopRequest{requestedAt: t.w.now, deadline: t.w.now + stop.Deadline.Until(t.w.timestamp())}
+	}
+}
+
+// recordFault records that a fault can affect a pod for the given duration. An empty UID means all pods.
+func (t *oracle) recordFault(uid types.UID, lasts time.Duration) {
+	if uid == "" {
+		t.recordNodeFault(lasts)
+		return
+	}
+	p := t.pod(uid)
+	p.faultsUntil = max(p.faultsUntil, t.w.now+lasts)
+}
+
+func (t *oracle) recordNodeFault(lasts time.Duration) {
+	for _, uid := range t.order {
+		t.recordFault(uid, lasts)
+	}
+}
+
+// onCommit is called when a pod record has been committed.
+func (t *oracle) onCommit(uid types.UID, rec pod.Record) {
+	p := t.pod(uid)
+	p.record = rec
+	if rec.Stop != nil && p.stop != nil {
+		kept := *p.stop
+		p.storedStop = &kept
+	}
+	if r := rec.RestartAll; r != nil {
+		p.storedRound = max(p.storedRound, p.triggers[r.TriggerID]+1)
+	}
+	for name, cr := range rec.Containers {
+		for attempt, k := range p.attempts[name] {
+			if attempt < cr.Attempts {
+				k.disk = true
+			}
+		}
+	}
+	for _, r := range p.runs {
+		cr := rec.Containers[r.c.Name]
+		r.running.disk = r.running.disk || cr.Running == r.c.ID
+		for _, e := range []*pod.Exit{cr.Exit, cr.Previous} {
+			if e != nil && e.ContainerID == r.c.ID {
+				r.running.disk = true
+				r.exit.disk = r.exit.disk || e.Reason != "ContainerStatusUnknown"
+			}
+		}
+		r.replaced.disk = r.replaced.disk || cr.Replacing == r.c.ID
+		if cr.Probed.ContainerID == r.c.ID {
+			r.storedProbeResults = cr.Probed
+		}
+	}
+}
+
+// onCreate records a new container, and checks that its attempt number is unused (INV-11).
+func (t *oracle) onCreate(c *container) {
+	p := t.pod(c.uid)
+	byAttempt := p.attempts[c.Name]
+	if byAttempt == nil {
+		byAttempt = map[uint32]*knowledge{}
+		p.attempts[c.Name] = byAttempt
+	}
+	if k := byAttempt[c.Attempt]; k != nil && k.known(t.w) && k.ran {
+		t.w.violate("INV-11", "attempt %d of %s of %s is created a second time", c.Attempt, c.Name, c.uid)
+	}
+	byAttempt[c.Attempt] = &knowledge{}
+	t.dirty = true
+}
+
+// onForeignContainer records a container that another runtime client created. Ordering checks then exempt the pod.
+func (t *oracle) onForeignContainer(c *container) {
+	p := t.pod(c.uid)
+	p.hasForeign = true
+	if p.attempts[c.Name] == nil {
+		p.attempts[c.Name] = map[uint32]*knowledge{}
+	}
+	p.attempts[c.Name][c.Attempt] = &knowledge{}
+}
+
+func (t *oracle) onStart(c *container) {
+	p := t.pod(c.uid)
+	c.run = &run{c: c, round: p.round, startedAt: t.w.now, listed: true}
+	p.runs = append(p.runs, c.run)
+	p.attempts[c.Name][c.Attempt].ran = true
+	t.dirty = true
+}
+
+func (t *oracle) onExit(c *container) {
+	c.run.exited, c.run.exitedAt, c.run.code, c.run.boot = true, t.w.now, c.ExitCode, t.w.boots
+	if c.run.code == 0 && c.Reason == "OOMKilled" {
+		c.run.code = 137
+	}
+	t.dirty = true
+}
+
+func (t *oracle) onRemove(c *container) {
+	if c.run != nil {
+		c.run.listed = false
+	}
+	t.dirty = true
+}
+
+// vanished records that a power failure lost a container. The agent can know its attempt number only from the state
+// file.
+func (t *oracle) vanished(c *container) {
+	if k := t.pod(c.uid).attempts[c.Name][c.Attempt]; k != nil && !k.disk {
+		*k = knowledge{}
+	}
+}
+
+// observed records the status that a worker planned from.
+func (t *oracle) observed(uid types.UID, o pod.Observation) {
+	p := t.pod(uid)
+	for _, c := range o.Containers {
+		if k := p.attempts[c.Name][c.Attempt]; k != nil {
+			k.gen = t.w.gen
+		}
+		for _, r := range p.runs {
+			if r.c.ID != c.ID {
+				continue
+			}
+			if c.State == pod.StateRunning {
+				r.running.gen = t.w.gen
+			}
+			if newest, _ := o.Latest(c.Name); c.State == pod.StateExited && newest.ID == c.ID {
+				r.running.gen, r.exit.gen = t.w.gen, t.w.gen
+				if r.exitSeenAt == 0 {
+					r.exitSeenAt = t.w.now
+				}
+			}
+		}
+	}
+}
+
+// onProbeResult records a probe result.
+func (t *oracle) onProbeResult(c *container, v pod.ProbeResults) {
+	c.run.probeResults = c.run.probeResults.Merge(v)
+	t.dirty = true
+	if v.Startup == pod.Failed || v.Liveness == pod.Failed {
+		c.run.probeFailed = true
+	}
+	if v.Startup == pod.Passed {
+		c.run.startupPassed = true
+	}
+}
+
+// agentDied discards the facts that were only in the agent's memory.
+func (t *oracle) agentDied() {
+	for _, uid := range t.order {
+		p := t.pods[uid]
+		p.stop = nil
+		if p.record.Phase < pod.PhaseTerminated {
+			p.terminalPhase = "" // the phase was published before it was stored
+		}
+		if p.storedStop != nil {
+			kept := *p.storedStop
+			p.stop = &kept
+		}
+		p.grace, p.round = 0, p.storedRound
+		maps.DeleteFunc(p.triggers, func(_ string, round int) bool { return round >= p.storedRound })
+		for _, r := range p.runs {
+			if !r.exit.disk {
+				r.exitSeenAt = 0
+			}
+			if !r.replaced.disk {
+				r.superseded = false
+			}
+			r.probeResults = r.storedProbeResults
+		}
+		for name, w := range p.backoffs {
+			if w.lastCounted != nil && p.record.Containers[name].Backoff.Charged != w.lastCounted.c.ID {
+				w.uncertain = true // the disk was full
+			}
+		}
+		p.restartCounts = map[string]int32{}
+		for name, cr := range p.record.Containers {
+			if cr.Attempts > 1 {
+				p.restartCounts[name] = int32(cr.Attempts) - 2 //nolint:gosec // small; the newest may not have started
+			}
+		}
+	}
+}
+
+// stateLost discards the facts that were in the state file.
+func (t *oracle) stateLost() {
+	t.losses++
+	for _, uid := range t.order {
+		t.recordLost(t.pods[uid])
+	}
+}
+
+// recordLost discards the stored facts of one pod.
+func (t *oracle) recordLost(p *podOracle) {
+	p.stop, p.storedStop, p.terminalPhase, p.record = nil, nil, "", pod.Record{}
+	p.restartCounts = map[string]int32{}
+	p.backoffs = map[string]*backoffModel{}
+	p.adopted, p.triggers, p.restarted = true, map[string]int{}, nil
+	for _, byAttempt := range p.attempts {
+		for _, k := range byAttempt {
+			*k = knowledge{}
+		}
+	}
+	for _, r := range p.runs {
+		r.running, r.exit, r.superseded, r.exitSeenAt, r.hooks = knowledge{}, knowledge{}, false, 0, nil
+		r.stopping, r.swapped = false, false
+		r.probeResults, r.storedProbeResults = pod.ProbeResults{}, pod.ProbeResults{}
+	}
+}
+
+func (t *oracle) rebooted() { t.dirty = true }
+
+// checkFinished checks that no container runs when a worker reports its pod as finished.
+func (t *oracle) checkFinished(k *worker) {
+	p := t.pod(k.uid)
+	for _, c := range t.w.node.containers {
+		if c.uid == k.uid && c.alive {
+			t.w.violate("phase", "%s is finished while %s runs", k.uid, c.ID)
+		}
+	}
+	p.record, p.restartCounts, p.grace = pod.Record{}, map[string]int32{}, 0
+	p.stop, p.storedStop, p.terminalPhase = nil, nil, "" // containers from delayed calls are now orphans
+}
+
+// runsOf returns a container's runs, oldest first, except for exited foreign containers.
+func (p *podOracle) runsOf(name string) []*run {
+	var list []*run
+	for _, r := range p.runs {
+		if r.c.Name == name && (!r.c.foreign || !r.exited) {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// exitKnown reports whether the agent can know a run's exit code.
+func (t *oracle) exitKnown(r *run) bool { return r.exited && (r.listed || r.exit.known(t.w)) }
+
+func (t *oracle) alive(uid types.UID) []*container {
+	var list []*container
+	for _, c := range t.w.node.containers {
+		if c.uid == uid && c.alive {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// formatObservation formats an observation on one line.
+func formatObservation(w *world, o pod.Observation) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "(%v ago)", w.monotonic().Sub(o.TakenAt))
+	for _, s := range o.Sandboxes {
+		fmt.Fprintf(&b, " %s ready=%t", s.ID, s.Ready)
+	}
+	for _, c := range o.Containers {
+		fmt.Fprintf(&b, " %s(%s %d) %v", c.ID, c.Name, c.Attempt, c.State)
+	}
+	return b.String()
+}

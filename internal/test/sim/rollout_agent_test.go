@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// pullRetry is the retry interval of a failed pre-pull.
+const pullRetry = time.Minute
+
+// deliver returns the SidecarSet manifests, and records their delivery.
+func (r *rollouts) deliver() []*kruise.SidecarSet {
+	if r == nil {
+		return nil
+	}
+	r.recordDelivery()
+	manifests := r.manifests()
+	if !r.w.disk.full {
+		r.w.disk.sets = manifests
+	}
+	return manifests
+}
+
+// onSpecStored is called when an updated pod spec is stored.
+func (r *rollouts) onSpecStored(in pod.Instance) {
+	if r != nil && len(in.Sidecars) > 0 {
+		r.checkUpdateRate(in.Pod.UID)
+		r.maybeKillAgent()
+	}
+}
+
+// maybeKillAgent sometimes kills the agent between storing a rollout step and dispatching it.
+func (r *rollouts) maybeKillAgent() {
+	if r != nil && r.w.chaos.on && r.chance(0.02) {
+		r.w.killAgent()
+		r.w.oracle.recordNodeFault(2 * time.Minute)
+		r.w.after(r.w.between(0, 20*time.Second), r.w.startAgent)
+		panic(processKilled{})
+	}
+}
+
+// pulls tracks the images that are pre-pulled for updates.
+type pulls struct {
+	desired []string
+	states  map[string]pod.ImageState // results of attempted pulls
+}
+
+func (a *agent) prepull(images map[string]pod.ImageNeed) {
+	p := &a.pulls
+	desired := sortedKeys(images)
+	if slices.Equal(desired, p.desired) {
+		return
+	}
+	p.desired = desired
+	maps.DeleteFunc(p.states, func(image string, _ pod.ImageState) bool { return !slices.Contains(desired, image) })
+	for _, image := range desired {
+		if !p.states[image].Present {
+			a.pull(image)
+		}
+	}
+}
+
+func (a *agent) pull(image string) {
+	p := &a.pulls
+	a.w.node.pullImage(&scope{}, "", image, func(err error) {
+		if !a.alive() || !slices.Contains(p.desired, image) {
+			return
+		}
+		p.states[image] = pod.ImageState{Present: err == nil}
+		if err != nil {
+			p.states[image] = pod.ImageState{Failure: err.Error()}
+			a.w.after(pullRetry, func() {
+				if a.alive() && slices.Contains(p.desired, image) && !p.states[image].Present {
+					a.pull(image)
+				}
+			})
+		}
+		a.handle(podmanager.ImagesPulled{States: maps.Clone(p.states)})
+	})
+}
+
+// sidecarSetStatus returns the last published status of a SidecarSet.
+func (a *agent) sidecarSetStatus(set string) podmanager.SidecarSetView {
+	if i := slices.IndexFunc(a.sets, func(v podmanager.SidecarSetView) bool { return v.Set.Name == set }); i >= 0 {
+		return a.sets[i]
+	}
+	return podmanager.SidecarSetView{}
+}
+
+// blocked reports whether a SidecarSet reports an update error for a pod.
+func (a *agent) blocked(set string, key types.NamespacedName) bool {
+	return slices.ContainsFunc(a.sidecarSetStatus(set).Pods, func(r sidecarset.Row) bool { return r.Key == key && r.Error != "" })
+}

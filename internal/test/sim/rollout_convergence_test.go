@@ -1,0 +1,367 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// addPods adds the initial pods.
+func (r *rollouts) addPods() {
+	if r == nil {
+		return
+	}
+	for range 1 + r.rng.IntN(3) {
+		r.w.chaos.add()
+	}
+}
+
+// updateAvailability updates a pod's availability, and releases the rollout budget that it no longer uses.
+func (r *rollouts) updateAvailability(p *rolloutPod) {
+	up := r.available(p)
+	if up && !p.available {
+		p.since = r.w.now
+	}
+	p.available = up
+	r.recordProven(p)
+	for name := range p.disruptedBy {
+		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.settled(p, p.specs, r.setByName(name)) {
+			delete(p.disruptedBy, name)
+		}
+	}
+}
+
+func (r *rollouts) setByName(name string) *desiredSet {
+	return r.sets[slices.IndexFunc(r.sets, func(s *desiredSet) bool { return s.name == name })]
+}
+
+// available reports whether a pod is active and all its containers are ready. An empty slot only has to run.
+func (r *rollouts) available(p *rolloutPod) bool {
+	t := r.w.oracle.pod(p.uid)
+	if t.stop != nil || t.suspended || t.terminalPhase != "" {
+		return false
+	}
+	ready := func(c *corev1.Container) bool {
+		x := r.newest(p.uid, c.Name)
+		if x == nil || !x.alive || !r.sandboxReady(x) {
+			return false
+		}
+		return c.Image == emptyImage || r.w.oracle.isReady(x)
+	}
+	for i := range p.specs.Spec.InitContainers {
+		if c := &p.specs.Spec.InitContainers[i]; pod.IsSidecar(c) && !ready(c) {
+			return false
+		}
+	}
+	for i := range p.specs.Spec.Containers {
+		if !ready(&p.specs.Spec.Containers[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *rollouts) sandboxReady(c *container) bool {
+	sb := r.w.node.sandbox(c.SandboxID)
+	return sb != nil && sb.Ready
+}
+
+// settled reports whether a SidecarSet's containers match specs, with no hot upgrade in progress.
+func (r *rollouts) settled(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool {
+	for _, pair := range slotPairs(specs) {
+		if r.setOf(pair[0].base) == s && !pair[0].empty && !pair[1].empty {
+			return false
+		}
+	}
+	for _, list := range [][]corev1.Container{specs.Spec.InitContainers, specs.Spec.Containers} {
+		for i := range list {
+			c := &list[i]
+			if r.setOf(c.Name) != s {
+				continue
+			}
+			if x := r.newest(p.uid, c.Name); x == nil || !pod.SameHash(x.Hash, pod.ContainerHash(c)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// appliedTo reports whether a pod spec has the SidecarSet's current images and args (in the newer slot, for hot upgrades),
+// and whether it has any of its containers.
+func (s *desiredSet) appliedTo(p *corev1.Pod) (newest, injected bool) {
+	newest = true
+	slots := slotPairs(p)
+	for i := range s.containers {
+		c := &s.containers[i]
+		name := c.Name
+		if c.hot {
+			pair := slots[c.Name]
+			if len(pair) != 2 {
+				newest = false
+				continue
+			}
+			name = pair[0].name
+			if pair[1].version > pair[0].version {
+				name = pair[1].name
+			}
+		}
+		spec, _ := pod.Find(&p.Spec, name)
+		if spec == nil {
+			newest = false
+			continue
+		}
+		injected = true
+		newest = newest && spec.Image == c.Image && slices.Equal(spec.Args, c.Args)
+	}
+	return newest, injected
+}
+
+func (s *desiredSet) matches(p *corev1.Pod) bool { return !s.removed && p.Labels[s.label] == "yes" }
+
+// checkStrategy checks that a stored update to the newest version respects the strategy: paused, type, maxUnavailable and
+// partition.
+func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Pod) {
+	if s == nil || !s.matches(p.specs) {
+		return
+	}
+	was, had := s.appliedTo(before)
+	if is, has := s.appliedTo(p.specs); !is || was || !has || abortsUpgrade(slotPairs(before), slotPairs(p.specs)) {
+		return
+	}
+	if s.strategy.Paused && had {
+		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s is paused", p.uid, s.name)
+	}
+	if s.strategy.Type == kruise.NotUpdate {
+		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s has strategy NotUpdate", p.uid, s.name)
+	}
+	r.checkUnproven(p, s)
+	if !p.available || r.w.now-p.since < maxStatusAge || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge || p.disruptedBy[s.name] {
+		return // an unavailable pod uses no budget
+	}
+	if !r.settled(p, before, r.setByName(s.name)) {
+		return // nor does a pod that was already being updated
+	}
+	p.disruptedBy[s.name] = true
+	matched, old, unavailable := 0, 0, 0
+	for _, k := range r.w.agent.activeWorkers() {
+		other := r.pods[k.uid]
+		if other == nil || !s.matches(other.specs) {
+			continue
+		}
+		newest, injected := s.appliedTo(other.specs)
+		if !injected && s.annotations[kruise.AnnotationExistingPods] != kruise.PodsInject {
+			continue
+		}
+		matched++
+		if !newest {
+			old++
+		}
+		if other.disruptedBy[s.name] {
+			unavailable++
+		}
+	}
+	if allowed := sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched); unavailable > max(allowed, 0) {
+		r.w.violate("SidecarSets", "%s is updated by %s: %d of %d pods are unavailable, but maxUnavailable is %d", p.uid, s.name, unavailable, matched, allowed)
+	}
+	if keep := sidecarset.Partition(s.strategy.Partition, matched); old < keep {
+		r.w.violate("SidecarSets", "%s is updated by %s: %d of %d pods keep an old version, but the partition is %d", p.uid, s.name, old, matched, keep)
+	}
+}
+
+// abortsUpgrade reports whether a step aborts a hot upgrade. After a revert, the remaining slot may have the newest
+// version.
+func abortsUpgrade(before, now map[string][]slotSpec) bool {
+	for base, old := range before {
+		for i, f := range now[base] {
+			if f.empty && old[i].version > old[1-i].version {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// checkRollback checks that a pod is not rolled back from a version with which it has long been ready.
+func (r *rollouts) checkRollback(p *rolloutPod, has pod.Sidecars) {
+	before := p.rolledBack
+	p.rolledBack = map[string]string{}
+	for _, name := range sortedKeys(has) {
+		p.rolledBack[name] = has[name].Refused
+		s := r.setByName(name)
+		if has[name].Refused == "" || has[name].Refused == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+			continue
+		}
+		known := maxStatusAge
+		if text := s.annotations[kruise.AnnotationMinReady]; text != "" {
+			known += mustDuration(text + "s")
+		}
+		if p.available && r.w.now-p.since > known && r.settled(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
+			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, has[name].Refused)
+		}
+	}
+}
+
+// lastStart returns the latest start time of a SidecarSet's containers in a pod.
+func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at moment) {
+	for _, run := range r.w.oracle.pod(p.uid).runs {
+		if r.setOf(run.c.Name) == s {
+			at = max(at, run.startedAt)
+		}
+	}
+	return at
+}
+
+// rolledBack reports whether a pod was rolled back from the SidecarSet's newest revision.
+func (r *rollouts) rolledBack(p *rolloutPod, s *desiredSet) bool {
+	latest, _ := r.w.agent.sidecarSetStatus(s.name).Revisions.Latest()
+	return p.rolledBack[s.name] == latest.Name
+}
+
+// checkConverged checks that every pod has the desired sidecars, unless its update is legitimately blocked.
+func (r *rollouts) checkConverged() {
+	if r == nil {
+		return
+	}
+	for _, key := range sortedByKey(r.w.user.desired) {
+		k := r.w.agent.activeWorker(key)
+		if k == nil || r.w.agent.injectionFailed(key) {
+			continue
+		}
+		p, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
+		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasForeign || p.untracked() || r.initializing(k) {
+			continue
+		}
+		for _, s := range r.sets {
+			if !r.blockedByOtherSet(k, s) && !r.sidecarCompleted(k, s) {
+				r.checkPodConverged(k, p, s)
+			}
+		}
+	}
+}
+
+// blockedByOtherSet reports whether another SidecarSet's broken container blocks this one. A native sidecar blocks the whole pod,
+// and any container blocks serial swaps.
+func (r *rollouts) blockedByOtherSet(k *worker, s *desiredSet) bool {
+	blocks := func(c corev1.Container) bool { return r.setOf(c.Name) != s && r.isBrokenSidecar(&c) }
+	return slices.ContainsFunc(k.pod().Spec.InitContainers, blocks) || pod.SwapsSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, blocks)
+}
+
+// initializing reports whether a pod has no ready sandbox or cannot finish initialization.
+func (r *rollouts) initializing(k *worker) bool {
+	for _, sb := range r.w.node.sandboxes {
+		if sb.UID == k.uid && sb.Ready {
+			return r.w.stillInitializing(k, sb)
+		}
+	}
+	return true
+}
+
+func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
+	newest, injected := s.appliedTo(p.specs)
+	// Some pods cannot be updated in place.
+	blocked := r.w.agent.blocked(s.name, pod.KeyOf(k.pod()))
+	expectUpdate := r.healed && s.matches(p.specs) && !blocked && !r.budgetExhausted(p, s)
+	if !injected {
+		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject {
+			r.w.violate("SidecarSets", "%s matches SidecarSet %s but was not injected", k.uid, s.name)
+		}
+		return
+	}
+	for i := range s.containers {
+		if s.containers[i].hot {
+			r.checkServing(k, p, s, s.containers[i].Name)
+		}
+	}
+	if expectUpdate && !newest && !s.outOfScope(p) && !r.rolledBack(p, s) {
+		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describe(p.specs))
+	}
+}
+
+// checkServing checks that one slot is serving and the other is empty.
+func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, base string) {
+	pair, exists := slotPairs(p.specs)[base]
+	if !exists {
+		return
+	}
+	if s.matches(p.specs) && r.hasBrokenSidecar(p, s) {
+		return // the upgrade is stuck until the next version, which the caller checks
+	}
+	if pair[0].empty == pair[1].empty {
+		r.w.violate("SidecarSets", "%s: a hot upgrade of %s does not complete: %+v", k.uid, base, pair)
+	}
+	f := pair[0]
+	if f.empty {
+		f = pair[1]
+	}
+	c := r.newest(k.uid, f.name)
+	if !p.unserved[base] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
+		r.w.violate("SidecarSets", "%s: no slot of %s is serving: %s started with versions %d/%d", k.uid, base, c.ID, c.slot.version, c.slot.altVersion)
+	}
+}
+
+// hasBrokenSidecar reports whether the SidecarSet has injected a container with a broken image.
+func (r *rollouts) hasBrokenSidecar(p *rolloutPod, s *desiredSet) bool {
+	return slices.ContainsFunc(p.specs.Spec.Containers, func(c corev1.Container) bool { return r.setOf(c.Name) == s && r.isBrokenSidecar(&c) })
+}
+
+// sidecarCompleted reports whether one of the SidecarSet's containers has exited and will not restart, so it cannot be upgraded.
+func (r *rollouts) sidecarCompleted(k *worker, s *desiredSet) bool {
+	return slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool {
+		known := k.rec().Containers[c.Name]
+		return r.setOf(c.Name) == s && known.Running == "" && known.Exit != nil && known.Replacing != known.Exit.ContainerID &&
+			!pod.ShouldRestart(&k.pod().Spec, &c, known.Exit.ExitCode)
+	})
+}
+
+// outOfScope reports whether the pod's sidecar args differ from the SidecarSet's, whose update scope covers only images.
+func (s *desiredSet) outOfScope(p *rolloutPod) bool {
+	if s.annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
+		return false
+	}
+	for i := range s.containers {
+		for _, name := range []string{s.containers[i].Name, s.containers[i].Name + "-1", s.containers[i].Name + "-2"} {
+			if c, _ := pod.Find(&p.specs.Spec, name); c != nil && !slices.Equal(c.Args, s.containers[i].Args) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// budgetExhausted reports whether other pods have used up maxUnavailable.
+func (r *rollouts) budgetExhausted(p *rolloutPod, s *desiredSet) bool {
+	matched, unavailable := 0, 0
+	for _, k := range r.w.agent.activeWorkers() {
+		if r.pods[k.uid] == nil || !s.matches(r.pods[k.uid].specs) {
+			continue
+		}
+		matched++
+		if other := r.pods[k.uid]; other != p && (!other.available || r.w.now-other.since < maxStatusAge || r.rolledBack(other, s)) {
+			unavailable++
+		}
+	}
+	return unavailable >= sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched)
+}
+
+// isBrokenSidecar reports whether an injected container's image can never be pulled or become ready. Whether the pod should
+// have that version is checked separately.
+func (r *rollouts) isBrokenSidecar(c *corev1.Container) bool {
+	return r != nil && r.setOf(c.Name) != nil && (neverReady(c.Image) || strings.HasPrefix(c.Image, "bad"))
+}
+
+// stuck reports whether a broken injected container blocks the pod's initialization or its serial swaps.
+func (r *rollouts) stuck(k *worker) bool {
+	for i := range k.pod().Spec.InitContainers {
+		if r.isBrokenSidecar(&k.pod().Spec.InitContainers[i]) {
+			return true
+		}
+	}
+	return pod.SwapsSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool { return r.isBrokenSidecar(&c) })
+}
