@@ -26,8 +26,8 @@ func TestLintersAreEnabled(t *testing.T) {
 	}
 }
 
-// TestFilesThatProseNames checks that paths in the prose exist.
-func TestFilesThatProseNames(t *testing.T) {
+// TestDocumentedPathsExist checks that the paths in the READMEs and the contributor guide exist.
+func TestDocumentedPathsExist(t *testing.T) {
 	path := regexp.MustCompile("[`(]((?:cmd|internal|runtime|pleg|podworkers|testdata)/[A-Za-z0-9_./-]+)[`)]")
 	for _, file := range []string{"../../README.md", "../../../README.md", "../../../.github/CONTRIBUTING.md"} {
 		text, err := os.ReadFile(file)

@@ -14,19 +14,18 @@ import (
 // readyWait bounds every wait for pods.
 const readyWait = 5 * time.Minute
 
-// agent is a node agent under measurement: a program that runs the pods of a
-// directory of manifests.
+// agent is the node agent being measured. It runs the pods of a manifest directory.
 type agent struct {
 	subject     string
 	dir         string
 	args        []string
 	hostNetwork bool
-	files       map[string]string // what it needs, by path below dir
-	probes      string            // of every container, in YAML
+	files       map[string]string // configuration files, by path relative to dir
+	probes      string            // YAML appended to every container
 	process     *exec.Cmd
 }
 
-// newNodelet returns nodelet with a limit of pods that no measurement reaches.
+// newNodelet returns nodelet with a pod limit that no measurement reaches.
 func newNodelet(o options, dir, endpoint string) *agent {
 	a := &agent{subject: subjectNodelet, dir: dir, files: map[string]string{
 		"config.yaml": "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nmaxPods: 10000\nevictionHard: {}\n" +
@@ -79,7 +78,7 @@ func (a *agent) path(elem ...string) string {
 
 func (a *agent) pid() int { return a.process.Process.Pid }
 
-// start starts the agent; when it is ready shows in what it does.
+// start starts the agent without waiting for it to be ready.
 func (a *agent) start(context.Context) error {
 	if err := os.MkdirAll(a.path("manifests"), 0o700); err != nil {
 		return err
@@ -94,9 +93,9 @@ func (a *agent) start(context.Context) error {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	a.process = exec.Command(a.args[0], a.args[1:]...) //nolint:noctx // it is ended in order, after the last measurement
+	a.process = exec.Command(a.args[0], a.args[1:]...) //nolint:noctx // stop terminates it gracefully after the last measurement
 	a.process.Stdout, a.process.Stderr = log, log
-	a.process.Env = append(os.Environ(), "DBUS_SYSTEM_BUS_ADDRESS=unix:path="+a.path("no-bus")) // no agent changes the machine
+	a.process.Env = append(os.Environ(), "DBUS_SYSTEM_BUS_ADDRESS=unix:path="+a.path("no-bus")) // hides the host's logind
 	return a.process.Start()
 }
 
@@ -105,12 +104,12 @@ func (a *agent) stop() error {
 		return err
 	}
 	if err := a.process.Wait(); err != nil {
-		return fmt.Errorf("%s did not end well: %w", a.subject, err)
+		return fmt.Errorf("%s did not exit cleanly: %w", a.subject, err)
 	}
 	return nil
 }
 
-// manifest is a pod whose program ends when it is told to.
+// manifest returns a pod that exits promptly on SIGTERM.
 func manifest(name string, hostNetwork bool) string {
 	return fmt.Sprintf(`
 apiVersion: v1
@@ -127,7 +126,7 @@ spec:
 `, name, hostNetwork)
 }
 
-// apply renames the manifests of pods into place and returns when it began.
+// apply moves pod manifests into place, and returns the time of the first rename.
 func (a *agent) apply(names ...string) (time.Time, error) {
 	for _, name := range names {
 		if err := os.WriteFile(a.path(name), []byte(manifest(name, a.hostNetwork)+a.probes), 0o600); err != nil {
@@ -143,7 +142,7 @@ func (a *agent) apply(names ...string) (time.Time, error) {
 	return began, nil
 }
 
-// workloads is a manifest with so many Deployments of so many pods each, and with so many Services for them.
+// workloads returns a manifest with the given numbers of Deployments, replicas and Services.
 func workloads(deployments, replicas, serviceCount int) string {
 	var out strings.Builder
 	for i := range deployments {
@@ -166,7 +165,7 @@ spec:
 	return out.String() + services(serviceCount, deployments)
 }
 
-// services is a manifest with Services that select the Deployments of workloads in turn.
+// services returns a manifest of Services that select the Deployments round-robin.
 func services(count, deployments int) string {
 	var out strings.Builder
 	for i := range count {
@@ -188,14 +187,14 @@ func (a *agent) write(name, text string) error {
 	return os.Rename(a.path(name), a.path("manifests", name+".yaml"))
 }
 
-// command runs a command of nodelet against the agent.
+// command runs a nodelet command against the agent.
 func (a *agent) command(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, a.args[0], append(args, "--run-dir", a.path("run"))...) //nolint:gosec // the binary under test
 	cmd.Stderr = os.Stderr
 	return cmd.Output()
 }
 
-// clear removes all manifests and returns when it began.
+// clear removes all manifests, and returns the time of the first removal.
 func (a *agent) clear() (time.Time, error) {
 	files, err := filepath.Glob(a.path("manifests", "*.yaml"))
 	if err != nil {
@@ -210,20 +209,19 @@ func (a *agent) clear() (time.Time, error) {
 	return began, nil
 }
 
-// await polls until something holds, slowly, so that the waiting costs little of
-// what is measured.
-func (a *agent) await(ctx context.Context, every time.Duration, holds func() (bool, error)) error {
+// await polls a condition. A long interval keeps the polling from distorting the measurement.
+func (a *agent) await(ctx context.Context, interval time.Duration, condition func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, readyWait)
 	defer cancel()
 	for {
-		ok, err := holds()
+		ok, err := condition()
 		if ok || err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the pods of %s are not as wanted: %w; see %s", a.subject, ctx.Err(), a.path("log"))
-		case <-time.After(every):
+			return fmt.Errorf("the pods of %s did not reach the expected state: %w; see %s", a.subject, ctx.Err(), a.path("log"))
+		case <-time.After(interval):
 		}
 	}
 }

@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// settles is how long the kernel still clears up after many pods that were removed. It
-// slows down whatever comes next.
-const settles = 8 * time.Second
+// kernelCleanupDelay is how long the kernel needs to clean up after many pods, which would slow the next measurement.
+const kernelCleanupDelay = 8 * time.Second
 
 // burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
 const burstConcurrency = 8
@@ -44,32 +43,32 @@ func (b *bench) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.results.took(stop, b.agent.subject, took.stopped)
-	b.results.took(stop.agentCPU("1 x kubelet"), b.agent.subject, spent)
+	b.results.addDuration(stop, b.agent.subject, took.stopped)
+	b.results.addDuration(stop.agentCPU("1 x kubelet"), b.agent.subject, spent)
 	if b.isNodelet() {
-		b.results.took(cleanupMeasure(n), b.agent.subject, took.removed)
+		b.results.addDuration(cleanupMeasure(n), b.agent.subject, took.removed)
 	}
-	if !b.direct() {
+	if !b.measuresDirect() {
 		return nil
 	}
-	started, stopped, err := b.raw.burst(ctx, n, burstConcurrency)
+	started, stopped, err := b.cri.burst(ctx, n, burstConcurrency)
 	if err != nil {
 		return err
 	}
-	b.results.took(last, subjectRaw, started)
-	b.results.took(stop, subjectRaw, stopped)
+	b.results.addDuration(last, subjectDirect, started)
+	b.results.addDuration(stop, subjectDirect, stopped)
 	return nil
 }
 
 func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	names := numbered("burst", b.o.burst)
-	time.Sleep(settles)
+	time.Sleep(kernelCleanupDelay)
 	var began time.Time
 	spent, err := cpuDuring(b.agent.pid(), func() (err error) {
 		if began, err = b.agent.apply(names...); err != nil {
 			return err
 		}
-		return b.running(ctx, len(names))
+		return b.awaitRunning(ctx, len(names))
 	})
 	if err != nil {
 		return err
@@ -77,15 +76,15 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	var starts []float64
 	longest := time.Duration(0)
 	for _, name := range names {
-		at, err := b.raw.startOf(ctx, name)
+		at, err := b.cri.startTime(ctx, name)
 		if err != nil {
 			return err
 		}
 		starts = append(starts, float64(at.Sub(began)))
 		longest = max(longest, at.Sub(began))
 	}
-	b.results.took(last, b.agent.subject, longest)
-	b.results.took(last.agentCPU("0.5 x kubelet"), b.agent.subject, spent)
+	b.results.addDuration(last, b.agent.subject, longest)
+	b.results.addDuration(last.agentCPU("0.5 x kubelet"), b.agent.subject, spent)
 	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }

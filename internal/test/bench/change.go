@@ -26,7 +26,7 @@ const (
 	changeInterval = 400 * time.Millisecond
 )
 
-// fakeNode is nodelet on a runtime in memory.
+// fakeNode is nodelet on an in-memory runtime.
 type fakeNode struct {
 	*agent
 	cri *fakecri.Server
@@ -66,16 +66,16 @@ func (g growth) run(dir string, r *results, cost func(dir string, size int) ([]t
 			return fmt.Errorf("with %d %s: %w", size, g.what, err)
 		}
 		for _, sample := range took {
-			r.took(m, subject, sample)
+			r.addDuration(m, subject, sample)
 		}
 	}
 	return nil
 }
 
-// changeCost returns the agent's CPU time for each change of a label of the pod "changed", among so many ready pods. Some
-// samples include periodic work.
+// changeCost returns the agent's CPU time for each label change of the pod "changed", on a node with the given number
+// of ready pods. Some samples include periodic work.
 func (n fakeNode) changeCost(ctx context.Context, o options, pods int, setLabel func(value string) error) ([]time.Duration, error) {
-	if err := n.shows(ctx, pods); err != nil {
+	if err := n.awaitReady(ctx, pods); err != nil {
 		return nil, err
 	}
 	time.Sleep(15 * time.Second) // for deferred writes and the first round of housekeeping
@@ -94,15 +94,15 @@ func (n fakeNode) changeCost(ctx context.Context, o options, pods int, setLabel 
 	if err := errors.Join(err, <-profiled); err != nil {
 		return nil, err
 	}
-	return samples, n.showsPods(ctx, 1, func(p *corev1.Pod) bool { return p.Labels["step"] == fmt.Sprint("v", changes-1) })
+	return samples, n.awaitPods(ctx, 1, func(p *corev1.Pod) bool { return p.Labels["step"] == fmt.Sprint("v", changes-1) })
 }
 
-// profile saves a profile if they are wanted. Profiling adds to the measured cost.
+// profile saves a profile if -profiles is set. Profiling adds to the measured cost.
 func (n fakeNode) profile(ctx context.Context, o options, query string) error {
 	if o.profiles == "" {
 		return nil
 	}
-	return n.ask(ctx, "/debug/pprof/"+query, func(r io.Reader) error {
+	return n.get(ctx, "/debug/pprof/"+query, func(r io.Reader) error {
 		data, err := io.ReadAll(r)
 		return errors.Join(err, os.WriteFile(filepath.Join(o.profiles, filepath.Base(filepath.Dir(n.dir))+".pprof"), data, 0o600))
 	})
@@ -168,7 +168,7 @@ func changeWithWatchers(ctx context.Context, o options, dir string, r *results) 
 			defer readers.Wait()
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			if err := errors.Join(n.shows(ctx, pods+1), n.watchPods(ctx, size, &readers)); err != nil {
+			if err := errors.Join(n.awaitReady(ctx, pods+1), n.watchPods(ctx, size, &readers)); err != nil {
 				return err
 			}
 			return measure()
@@ -195,13 +195,13 @@ func (n fakeNode) watchPods(ctx context.Context, count int, readers *sync.WaitGr
 		if err != nil {
 			return err
 		}
-		answer, err := client.Do(request)
+		resp, err := client.Do(request)
 		if err != nil {
 			return err
 		}
-		readers.Go(func() { _, _ = io.Copy(io.Discard, answer.Body); _ = answer.Body.Close() })
-		if answer.StatusCode != http.StatusOK {
-			return fmt.Errorf("cannot watch pods: %s", answer.Status)
+		readers.Go(func() { _, _ = io.Copy(io.Discard, resp.Body); _ = resp.Body.Close() })
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("cannot watch pods: %s", resp.Status)
 		}
 	}
 	return nil
@@ -237,7 +237,7 @@ func job(ctx context.Context, o options, dir string, r *results) error {
 			r.add(measure{key: key, title: title, unit: unitBytes, goal: goal}, subjectNodelet, anonymous)
 			return err
 		}
-		if err := errors.Join(n.shows(ctx, 0), footprint("JobBefore", "anonymous memory before a Job", "")); err != nil {
+		if err := errors.Join(n.awaitReady(ctx, 0), footprint("JobBefore", "anonymous memory before a Job", "")); err != nil {
 			return err
 		}
 		if err := n.write("job", fmt.Sprintf(`{apiVersion: batch/v1, kind: Job, metadata: {name: job}, spec: {completions: %d, parallelism: 10,

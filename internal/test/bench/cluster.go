@@ -65,7 +65,7 @@ func (b *bench) cluster(ctx context.Context) (err error) {
 	if err := plane.kubectl(ctx, workloads(1, clusterPods, 0), "apply", "-f", "-"); err != nil {
 		return err
 	}
-	if err := b.watch(ctx, clusterPods, "Cluster", fmt.Sprintf("%d pods of a cluster", clusterPods)); err != nil {
+	if err := b.measureIdle(ctx, clusterPods, "Cluster", fmt.Sprintf("%d pods of a cluster", clusterPods)); err != nil {
 		return err
 	}
 	if err := plane.kubectl(ctx, "", "delete", "namespace", "bench", "--timeout", readyWait.String()); err != nil {

@@ -21,7 +21,7 @@ func commandStart(ctx context.Context, o options, _ string, r *results) error {
 				return fmt.Errorf("cannot run %s version: %w", binary, err)
 			}
 			if i > 0 { // the first run fills the page cache
-				r.took(m, subject, time.Since(began))
+				r.addDuration(m, subject, time.Since(began))
 			}
 		}
 	}

@@ -10,20 +10,18 @@ import (
 	"time"
 )
 
-// commitsMetric counts the commits of nodelet's state file, and flushesOfCommit is how often
-// one flushes the disk: the data, then what says that they count.
+// commitsMetric counts state file commits. Each commit flushes twice: the data pages, then the meta page.
 const (
-	commitsMetric   = "nodelet_state_write_duration_seconds_count "
-	flushesOfCommit = 2
+	commitsMetric    = "nodelet_state_write_duration_seconds_count "
+	flushesPerCommit = 2
 )
 
-// settling is longer than nodelet lets a write wait for company.
-const settling = 10 * time.Second
+// commitWait exceeds the time for which nodelet batches writes.
+const commitWait = 10 * time.Second
 
-// flushes counts how often nodelet flushes the disk for the start of a pod, and in the
-// minute after that. The runtime's own flushes are not in it.
+// flushes counts nodelet's disk flushes during a pod start and the following minute. It excludes the runtime's flushes.
 func (b *bench) flushes(ctx context.Context) error {
-	time.Sleep(settling)
+	time.Sleep(commitWait)
 	before, err := b.agent.commits(ctx)
 	if err != nil {
 		return err
@@ -31,7 +29,7 @@ func (b *bench) flushes(ctx context.Context) error {
 	if _, err := b.agent.apply("flushes"); err != nil {
 		return err
 	}
-	time.Sleep(settling)
+	time.Sleep(commitWait)
 	started, err := b.agent.commits(ctx)
 	if err != nil {
 		return err
@@ -42,15 +40,15 @@ func (b *bench) flushes(ctx context.Context) error {
 		return err
 	}
 	b.results.add(measure{key: "StartFlushes", title: "disk flushes to start a pod", unit: unitFlushes, goal: "4"},
-		subjectNodelet, flushesOfCommit*(started-before))
+		subjectNodelet, flushesPerCommit*(started-before))
 	b.results.add(measure{key: "IdleFlushes", title: "disk flushes in an idle minute", unit: unitFlushes, goal: "0"}, subjectNodelet,
-		flushesOfCommit*(idle-started))
+		flushesPerCommit*(idle-started))
 	return b.clear(ctx)
 }
 
 // commits returns how often nodelet has committed to its state file.
 func (a *agent) commits(ctx context.Context) (n float64, err error) {
-	err = a.ask(ctx, "/metrics", func(r io.Reader) error {
+	err = a.get(ctx, "/metrics", func(r io.Reader) error {
 		lines := bufio.NewScanner(r)
 		for lines.Scan() {
 			if value, is := strings.CutPrefix(lines.Text(), commitsMetric); is {

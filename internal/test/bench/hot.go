@@ -12,11 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// hotVersions are the images that a sidecar is upgraded to, in turn; its empty slot runs
-// the image of all other pods.
+// hotVersions returns the images that upgrades alternate between. The empty slot runs the default busybox image.
 func hotVersions() []string { return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"} }
 
-// hotImages builds these images.
+// hotImages builds the images of hotVersions.
 func hotImages(ctx context.Context) (map[string]v1.Image, error) {
 	images := map[string]v1.Image{}
 	for i, name := range hotVersions() {
@@ -29,7 +28,7 @@ func hotImages(ctx context.Context) (map[string]v1.Image, error) {
 	return images, nil
 }
 
-// hotSet is a set with one sidecar that is upgraded hot.
+// hotSet returns a SidecarSet with one hot upgrade container.
 func hotSet(image string) string {
 	return fmt.Sprintf(`
 apiVersion: apps.kruise.io/v1beta1
@@ -57,8 +56,7 @@ spec:
     command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
 `
 
-// hot upgrades a sidecar hot, and compares it with the calls that it needs: in both slots
-// a container is stopped, made and started.
+// hot compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
 func (b *bench) hot(ctx context.Context) error {
 	m := measure{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
 	if err := b.agent.write("hot-set", hotSet(hotVersions()[0])); err != nil {
@@ -67,34 +65,33 @@ func (b *bench) hot(ctx context.Context) error {
 	if err := b.agent.write("hot", hotPod); err != nil {
 		return err
 	}
-	if err := b.slotsStarted(ctx, time.Time{}, new(time.Time)); err != nil {
+	if err := b.awaitSlotsStarted(ctx, time.Time{}, new(time.Time)); err != nil {
 		return err
 	}
-	time.Sleep(2 * time.Second) // it is to be found ready with what it has
+	time.Sleep(2 * time.Second) // let the agent observe the first version as ready
 	for i := range b.o.samples {
-		took, err := b.raw.hot(ctx)
+		took, err := b.cri.hot(ctx)
 		if err != nil {
 			return err
 		}
-		b.results.took(m, subjectRaw, took)
+		b.results.addDuration(m, subjectDirect, took)
 		began := time.Now()
 		if err := b.agent.write("hot-set", hotSet(hotVersions()[(i+1)%2])); err != nil {
 			return err
 		}
 		var at time.Time
-		if err := b.slotsStarted(ctx, began, &at); err != nil {
+		if err := b.awaitSlotsStarted(ctx, began, &at); err != nil {
 			return err
 		}
-		b.results.took(m, b.agent.subject, at.Sub(began))
+		b.results.addDuration(m, b.agent.subject, at.Sub(began))
 	}
 	return b.clear(ctx)
 }
 
-// slotsStarted waits until both slots were started since a moment, and returns when the
-// second one was.
-func (b *bench) slotsStarted(ctx context.Context, since time.Time, at *time.Time) error {
+// awaitSlotsStarted waits until both slots have started after since, and stores the later start time in at.
+func (b *bench) awaitSlotsStarted(ctx context.Context, since time.Time, at *time.Time) error {
 	return b.agent.await(ctx, pollCoarse, func() (bool, error) {
-		list, err := b.raw.instances(ctx, "hot")
+		list, err := b.cri.instances(ctx, "hot")
 		started := map[string]bool{}
 		for _, s := range list {
 			when, name := time.Unix(0, s.GetStartedAt()), s.GetMetadata().GetName()
@@ -110,8 +107,8 @@ func (b *bench) slotsStarted(ctx context.Context, since time.Time, at *time.Time
 	})
 }
 
-// hot does to one container twice what a hot upgrade does to two of them.
-func (r *raw) hot(ctx context.Context) (took time.Duration, err error) {
+// hot replaces one container twice, which takes the same CRI calls as a hot upgrade.
+func (r *directClient) hot(ctx context.Context) (took time.Duration, err error) {
 	p, err := r.pod(ctx, r.name())
 	if err != nil {
 		return 0, err

@@ -55,9 +55,9 @@ func main() {
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
 	flag.IntVar(&o.many, "many", 100, "pods for the idle figures")
 	flag.IntVar(&o.idle, "idle", 120, "seconds to watch an idle agent; Go collects garbage every 120")
-	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on a runtime in memory")
-	flag.IntVar(&o.probed, "probed", 1000, "pods with three probes each on a runtime in memory")
-	flag.IntVar(&o.sim, "sim", 40, "histories that the simulator plays")
+	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on an in-memory runtime")
+	flag.IntVar(&o.probed, "probed", 1000, "pods with three probes each on an in-memory runtime")
+	flag.IntVar(&o.sim, "sim", 40, "number of simulator histories")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, o)
@@ -91,7 +91,7 @@ func run(ctx context.Context, o options) (err error) {
 		{"change-services", changeWithServices},
 		{"job", job},
 		{"scale", scale},
-		{"probes", probed},
+		{"probes", probeCost},
 		{"simulator", simulate},
 	} {
 		if ctx.Err() == nil && (s.name == "" || o.stages.MatchString(s.name)) {

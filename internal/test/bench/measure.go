@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// Polling intervals: fine where the end of the wait is what is measured.
+// Polling intervals. pollFine is for waits whose duration is the measurement.
 const (
 	pollCoarse = 100 * time.Millisecond
 	pollFine   = 2 * time.Millisecond
 	pollEach   = 10 * time.Millisecond // for each of many pods
 )
 
-// running waits until exactly so many pods of the agent run. For many of them it asks the
-// runtime less often: each answer costs it more, and the bare calls ask nothing.
-func (b *bench) running(ctx context.Context, n int) error {
+// awaitRunning waits until exactly n of the agent's pods run. It polls less often for many pods, because listing loads the
+// runtime and the direct calls do not poll.
+func (b *bench) awaitRunning(ctx context.Context, n int) error {
 	return b.agent.await(ctx, max(pollCoarse, time.Duration(n)*pollEach), func() (bool, error) {
-		names, err := b.raw.running(ctx)
+		names, err := b.cri.running(ctx)
 		return len(names) == n, err
 	})
 }
@@ -41,11 +41,11 @@ func startMeasure() measure {
 	return measure{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
 }
 
-// gone waits for the end of a deletion of all pods.
-func (b *bench) gone(ctx context.Context, began time.Time, every time.Duration) (took removal, err error) {
+// awaitRemoval waits until all pods are deleted.
+func (b *bench) awaitRemoval(ctx context.Context, began time.Time, interval time.Duration) (took removal, err error) {
 	none := func(ready bool) error {
-		return b.agent.await(ctx, every, func() (bool, error) {
-			left, err := b.raw.left(ctx, ready)
+		return b.agent.await(ctx, interval, func() (bool, error) {
+			left, err := b.cri.countSandboxes(ctx, ready)
 			return left == 0, err
 		})
 	}
@@ -57,12 +57,12 @@ func (b *bench) gone(ctx context.Context, began time.Time, every time.Duration) 
 }
 
 // removeAll removes all manifests, and returns how long their pods took to stop.
-func (b *bench) removeAll(ctx context.Context, every time.Duration) (removal, error) {
+func (b *bench) removeAll(ctx context.Context, interval time.Duration) (removal, error) {
 	began, err := b.agent.clear()
 	if err != nil {
 		return removal{}, err
 	}
-	return b.gone(ctx, began, every)
+	return b.awaitRemoval(ctx, began, interval)
 }
 
 func (b *bench) clear(ctx context.Context) error {
@@ -80,36 +80,36 @@ func (b *bench) footprint(key, title string) error {
 	goals := map[string][2]string{
 		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "0.5 x kubelet"}, "Cluster": {"99 MB", "38 MB"},
 	}[key]
-	who := b.agent.subject
-	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, who, resident)
-	b.results.add(measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, who, anonymous)
+	subject := b.agent.subject
+	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, subject, resident)
+	b.results.add(measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, subject, anonymous)
 	return err
 }
 
-// single starts and stops one pod at a time, in turn with the direct calls, so that both meet the same noise.
+// single starts and stops one pod at a time. It alternates with the direct calls, so that both see the same noise.
 func (b *bench) single(ctx context.Context) error {
 	start := startMeasure()
 	remove := measure{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
 	command := measure{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
 	for i := range 2 * b.o.samples {
 		stop := []measure{remove, command}[i%2]
-		if b.direct() {
-			started, stopped, err := b.raw.once(ctx)
+		if b.measuresDirect() {
+			started, stopped, err := b.cri.once(ctx)
 			if err != nil {
 				return err
 			}
-			b.results.took(start, subjectRaw, started)
-			b.results.took(stop, subjectRaw, stopped)
+			b.results.addDuration(start, subjectDirect, started)
+			b.results.addDuration(stop, subjectDirect, stopped)
 		}
 		byCommand := b.isNodelet() && stop == command
 		started, took, err := b.once(ctx, fmt.Sprint("single-", i), byCommand)
 		if err != nil {
 			return err
 		}
-		b.results.took(start, b.agent.subject, started)
-		b.results.took(stop, b.agent.subject, took.stopped)
+		b.results.addDuration(start, b.agent.subject, started)
+		b.results.addDuration(stop, b.agent.subject, took.stopped)
 		if byCommand {
-			b.results.took(cleanupMeasure(1), b.agent.subject, took.removed)
+			b.results.addDuration(cleanupMeasure(1), b.agent.subject, took.removed)
 		}
 	}
 	return nil
@@ -121,10 +121,10 @@ func (b *bench) once(ctx context.Context, name string, byCommand bool) (started 
 	if err != nil {
 		return 0, took, err
 	}
-	if err := b.running(ctx, 1); err != nil {
+	if err := b.awaitRunning(ctx, 1); err != nil {
 		return 0, took, err
 	}
-	at, err := b.raw.startOf(ctx, name)
+	at, err := b.cri.startTime(ctx, name)
 	if err != nil {
 		return 0, took, err
 	}
@@ -137,27 +137,26 @@ func (b *bench) once(ctx context.Context, name string, byCommand bool) (started 
 	if _, err := b.agent.command(ctx, "delete", "bench/pod/"+name, "--static-pod-path", b.agent.path("manifests")); err != nil {
 		return 0, took, err
 	}
-	took, err = b.gone(ctx, deleted, pollFine)
+	took, err = b.awaitRemoval(ctx, deleted, pollFine)
 	return at.Sub(began), took, err
 }
 
-// restart kills containers and measures from the end of one instance to the
-// start of the next. The bare calls wait until the runtime shows the end, which
-// takes it a while, and then create and start.
+// restart kills containers, and measures the time from the exit to the next start. The direct calls also wait until the
+// runtime reports the exit, which takes a while.
 func (b *bench) restart(ctx context.Context) error {
 	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
 	for i := range b.o.samples {
-		if b.direct() {
-			p, err := b.raw.pod(ctx, b.raw.name())
+		if b.measuresDirect() {
+			p, err := b.cri.pod(ctx, b.cri.name())
 			if err != nil {
 				return err
 			}
-			took, err := b.raw.restart(ctx, &p)
+			took, err := b.cri.restart(ctx, &p)
 			if err != nil {
 				return err
 			}
-			b.results.took(m, subjectRaw, took)
-			if err := b.raw.remove(ctx, p); err != nil {
+			b.results.addDuration(m, subjectDirect, took)
+			if err := b.cri.remove(ctx, p); err != nil {
 				return err
 			}
 		}
@@ -165,7 +164,7 @@ func (b *bench) restart(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.results.took(m, b.agent.subject, took)
+		b.results.addDuration(m, b.agent.subject, took)
 		if err := b.clear(ctx); err != nil {
 			return err
 		}
@@ -177,14 +176,14 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 	if _, err := b.agent.apply(name); err != nil {
 		return 0, err
 	}
-	if err := b.running(ctx, 1); err != nil {
+	if err := b.awaitRunning(ctx, 1); err != nil {
 		return 0, err
 	}
-	list, err := b.raw.instances(ctx, name)
+	list, err := b.cri.instances(ctx, name)
 	if err != nil {
 		return 0, err
 	}
-	pid, err := b.raw.pid(ctx, list[0].GetId())
+	pid, err := b.cri.pid(ctx, list[0].GetId())
 	if err != nil {
 		return 0, err
 	}
@@ -198,14 +197,14 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 // downtime waits until the container of a pod has exited since a time and started again, and returns the time between.
 func (b *bench) downtime(ctx context.Context, name string, since time.Time) (took time.Duration, err error) {
 	err = b.agent.await(ctx, pollCoarse, func() (bool, error) {
-		list, err := b.raw.instances(ctx, name)
-		var ended, started int64
+		list, err := b.cri.instances(ctx, name)
+		var exited, started int64
 		for _, s := range list {
-			ended = max(ended, s.GetFinishedAt())
+			exited = max(exited, s.GetFinishedAt())
 			started = max(started, s.GetStartedAt())
 		}
-		took = time.Duration(started - ended)
-		return ended > since.UnixNano() && took > 0, err
+		took = time.Duration(started - exited)
+		return exited > since.UnixNano() && took > 0, err
 	})
 	return took, err
 }
@@ -224,10 +223,10 @@ func (b *bench) idle(ctx context.Context) error {
 	if _, err := b.agent.apply(numbered("idle", n)...); err != nil {
 		return err
 	}
-	if err := b.watch(ctx, n, strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
+	if err := b.measureIdle(ctx, n, strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
 		return err
 	}
-	if b.direct() {
+	if b.measuresDirect() {
 		if err := b.adoption(ctx); err != nil {
 			return err
 		}
@@ -235,9 +234,9 @@ func (b *bench) idle(ctx context.Context) error {
 	return b.clear(ctx)
 }
 
-// watch waits for n pods, and then measures what the agent takes that looks after them.
-func (b *bench) watch(ctx context.Context, n int, key, title string) error {
-	if err := b.running(ctx, n); err != nil {
+// measureIdle waits for n pods, and then measures the idle agent's CPU and memory.
+func (b *bench) measureIdle(ctx context.Context, n int, key, title string) error {
+	if err := b.awaitRunning(ctx, n); err != nil {
 		return err
 	}
 	time.Sleep(5 * time.Second) // let it settle
@@ -255,21 +254,20 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 	return b.footprint(key, title)
 }
 
-// workloads is idle with the pods of 10 Deployments behind 30 Services.
+// workloads measures an idle agent with 10 Deployments and 30 Services.
 func (b *bench) workloads(ctx context.Context) error {
 	const deployments, services = 10, 30
 	if err := b.agent.write("workloads", workloads(deployments, b.o.many/deployments, services)); err != nil {
 		return err
 	}
 	n := b.o.many / deployments * deployments
-	if err := b.watch(ctx, n, "Workloads", fmt.Sprintf("%d pods behind %d Services", n, services)); err != nil {
+	if err := b.measureIdle(ctx, n, "Workloads", fmt.Sprintf("%d pods behind %d Services", n, services)); err != nil {
 		return err
 	}
 	return b.clear(ctx)
 }
 
-// adoption measures from the start of another agent until it shows every pod as
-// running, which the bare calls need a list and an inspection of each for.
+// adoption measures the time from an agent restart until it reports every pod as running. The baseline is inspectAll.
 func (b *bench) adoption(ctx context.Context) error {
 	m := measure{
 		key: fmt.Sprintf("Adopt%d", b.o.many), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.many),
@@ -279,19 +277,19 @@ func (b *bench) adoption(ctx context.Context) error {
 		if err := b.agent.stop(); err != nil {
 			return err
 		}
-		took, err := b.raw.inspectAll(ctx)
+		took, err := b.cri.inspectAll(ctx)
 		if err != nil {
 			return err
 		}
-		b.results.took(m, subjectRaw, took)
+		b.results.addDuration(m, subjectDirect, took)
 		began := time.Now()
 		if err := b.agent.start(ctx); err != nil {
 			return err
 		}
-		if err := b.agent.shows(ctx, b.o.many); err != nil {
+		if err := b.agent.awaitReady(ctx, b.o.many); err != nil {
 			return err
 		}
-		b.results.took(m, b.agent.subject, time.Since(began))
+		b.results.addDuration(m, b.agent.subject, time.Since(began))
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func onPodman(ctx context.Context, o options, dir string, r *results) error {
 		}
 		fmt.Fprintln(os.Stderr, subject)
 		p := podman{o: o, results: r, subject: subject, ociRuntime: ociRuntime, dir: filepath.Join(dir, subject)}
-		if err := p.turn(ctx); err != nil {
+		if err := p.runStages(ctx); err != nil {
 			return err
 		}
 	}
@@ -108,7 +108,7 @@ func (p *podman) prepare(ctx context.Context) error {
 	return err
 }
 
-func (p *podman) turn(ctx context.Context) (err error) {
+func (p *podman) runStages(ctx context.Context) (err error) {
 	if err := p.prepare(ctx); err != nil {
 		return err
 	}
@@ -148,8 +148,8 @@ func (p *podman) single(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	p.results.took(startMeasure(), p.subject, started)
-	p.results.took(cleanupMeasure(1), p.subject, removed)
+	p.results.addDuration(startMeasure(), p.subject, started)
+	p.results.addDuration(cleanupMeasure(1), p.subject, removed)
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (p *podman) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.results.took(burstMeasure(len(names)), p.subject, started)
+	p.results.addDuration(burstMeasure(len(names)), p.subject, started)
 	if err := stackMemory(ctx, p.results, p.subject, p.dir, len(names)); err != nil {
 		return err
 	}
@@ -167,8 +167,8 @@ func (p *podman) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.results.took(cleanupMeasure(len(names)), p.subject, removed)
-	time.Sleep(settles)
+	p.results.addDuration(cleanupMeasure(len(names)), p.subject, removed)
+	time.Sleep(kernelCleanupDelay)
 	return nil
 }
 
@@ -258,7 +258,7 @@ func (p *podman) replace(ctx context.Context, image string) error {
 		return err
 	}
 	downtime, total := swapMeasures()
-	p.results.took(downtime, p.subject, time.Unix(0, started).Sub(<-exited))
-	p.results.took(total, p.subject, time.Unix(0, started).Sub(began))
+	p.results.addDuration(downtime, p.subject, time.Unix(0, started).Sub(<-exited))
+	p.results.addDuration(total, p.subject, time.Unix(0, started).Sub(began))
 	return nil
 }

@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// Who is measured.
+// The subjects of a measurement.
 const (
-	subjectRaw        = "direct" // the CRI calls that every agent must make
+	subjectDirect     = "direct" // the CRI calls that every agent must make
 	subjectNodelet    = "nodelet"
 	subjectKubelet    = "kubelet"
 	subjectCrun       = "nodelet-crun"
 	subjectPodman     = "podman"
 	subjectPodmanCrun = "podman-crun"
 	subjectBaseline   = "baseline" // an earlier nodelet
-	// The sizes of a node in a measure of growth.
+	// The node sizes of a scaling measurement.
 	subjectUsual   = "usual"
 	subjectTenfold = "tenfold"
 )
 
-// measure is one thing that is measured. Its unit is one that benchstat knows.
+// measure describes a metric. Its unit is in benchstat's format.
 type measure struct {
-	key   string // of benchstat's name
+	key   string // benchmark name for benchstat
 	title string
 	unit  string
 	goal  string
@@ -36,11 +36,11 @@ const (
 	unitBytes = "B"
 	unitCPU   = "core-%"
 	unitRate  = "steps/s"
-	// unitFlushes needs no word in the table: the title has it.
+	// unitFlushes is omitted from the table, because the title names it.
 	unitFlushes = "flushes/op"
 )
 
-// results are the samples of all measures, in the order of their first ones.
+// results holds the samples of all metrics, in order of first appearance.
 type results struct {
 	order  []measure
 	values map[string]map[string][]float64 // by key and subject
@@ -56,14 +56,16 @@ func (r *results) add(m measure, subject string, value float64) {
 	r.values[m.key][subject] = append(r.values[m.key][subject], value)
 }
 
-func (r *results) took(m measure, subject string, d time.Duration) { r.add(m, subject, float64(d)) }
+func (r *results) addDuration(m measure, subject string, d time.Duration) {
+	r.add(m, subject, float64(d))
+}
 
 // comparison writes nodelet's results beside those of the direct calls and the kubelet.
 func (r *results) comparison(w io.Writer) {
 	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet | goal |\n|---|---|---|---|---|---|---|")
 	for _, m := range r.order {
 		v := r.values[m.key]
-		if direct, ours, kubelet := v[subjectRaw], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
+		if direct, ours, kubelet := v[subjectDirect], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n",
 				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet), m.goal)
 		}

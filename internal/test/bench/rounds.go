@@ -14,7 +14,7 @@ import (
 // bench measures one agent at a time on a private containerd.
 type bench struct {
 	o       options
-	raw     *raw
+	cri     *directClient
 	results *results
 	agent   *agent
 	runtime *testenv.Containerd
@@ -48,13 +48,13 @@ func (b *bench) stages(subject string, round int) []stage {
 	})
 }
 
-// direct reports whether the direct calls are measured now. A kubelet would delete their pods.
-func (b *bench) direct() bool { return b.agent.subject == subjectNodelet }
+// measuresDirect reports whether the direct calls are measured now. A kubelet would delete their pods.
+func (b *bench) measuresDirect() bool { return b.agent.subject == subjectNodelet }
 
 // isNodelet reports whether the agent is nodelet, on any OCI runtime.
 func (b *bench) isNodelet() bool { return b.agent.subject != subjectKubelet }
 
-// onContainerd gives the agents turns, in an order that alternates between rounds.
+// onContainerd measures each agent, in an order that alternates between rounds.
 func onContainerd(ctx context.Context, o options, dir string, r *results) error {
 	subjects := []string{subjectNodelet}
 	if o.crun != "" {
@@ -75,7 +75,7 @@ func onContainerd(ctx context.Context, o options, dir string, r *results) error 
 	return nil
 }
 
-// onNewContainerd runs a turn on its own containerd, whose memory then does not depend on earlier turns.
+// onNewContainerd measures one agent on a fresh containerd, so that earlier runs do not affect its memory.
 func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round int) (err error) {
 	if len(b.stages(subject, round)) == 0 {
 		return nil
@@ -100,7 +100,7 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	if b.raw, err = newRaw(conn, filepath.Join(dir, "r"), b.o.hostNetwork); err != nil {
+	if b.cri, err = newDirectClient(conn, filepath.Join(dir, "r"), b.o.hostNetwork); err != nil {
 		return err
 	}
 	if subject == subjectKubelet {
@@ -109,21 +109,21 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 		b.agent = newNodelet(b.o, filepath.Join(dir, "a"), b.runtime.Endpoint())
 		b.agent.subject = subject
 	}
-	return b.turn(ctx, round)
+	return b.runStages(ctx, round)
 }
 
-// turn starts the agent, runs its stages, and leaves the runtime empty.
-func (b *bench) turn(ctx context.Context, round int) (err error) {
+// runStages starts the agent, runs its stages, and leaves the runtime empty.
+func (b *bench) runStages(ctx context.Context, round int) (err error) {
 	b.agent.hostNetwork = b.o.hostNetwork
 	if err := b.agent.start(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.agent.stop(), b.raw.sweep(ctx)) }()
+	defer func() { err = errors.Join(err, b.agent.stop(), b.cri.sweep(ctx)) }()
 	// A first pod shows that the agent is ready.
 	if _, err := b.agent.apply("first"); err != nil {
 		return err
 	}
-	if err := b.running(ctx, 1); err != nil {
+	if err := b.awaitRunning(ctx, 1); err != nil {
 		return err
 	}
 	if err := b.clear(ctx); err != nil {

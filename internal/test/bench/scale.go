@@ -14,15 +14,13 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// exits is how many containers end while their cost is watched.
-const exits = 200
+// exitCount is the number of container exits whose cost is measured.
+const exitCount = 200
 
-// relistWatch is how long a large idle node is watched; the PLEG lists once a
-// minute.
-const relistWatch = 60 * time.Second
+// idlePeriod is how long a large idle node is measured. It covers one PLEG relist.
+const idlePeriod = 60 * time.Second
 
-// scale measures with many pods on a runtime in memory, where the runtime itself
-// costs the agent nothing.
+// scale measures many pods on an in-memory runtime, which isolates the agent's own cost.
 func scale(ctx context.Context, o options, dir string, r *results) error {
 	for _, text := range strings.FieldsFunc(o.scale, func(c rune) bool { return c == ',' }) {
 		n, err := strconv.Atoi(text)
@@ -38,8 +36,8 @@ func scale(ctx context.Context, o options, dir string, r *results) error {
 
 func scaleTo(ctx context.Context, o options, dir string, n int, r *results) error {
 	return onFakeNode(ctx, o, dir, nil, func(node fakeNode) error {
-		s := &scaled{n: n, cri: node.cri, agent: node.agent, results: r}
-		for _, step := range []func(context.Context) error{s.fill, s.exits, s.rest} {
+		s := &largeNode{n: n, cri: node.cri, agent: node.agent, results: r}
+		for _, step := range []func(context.Context) error{s.measureStart, s.measureExits, s.measureIdle} {
 			if err := step(ctx); err != nil {
 				return err
 			}
@@ -48,21 +46,21 @@ func scaleTo(ctx context.Context, o options, dir string, n int, r *results) erro
 	})
 }
 
-// scaled is a node with many pods.
-type scaled struct {
+// largeNode is a node with many pods.
+type largeNode struct {
 	n       int
 	cri     *fakecri.Server
 	agent   *agent
 	results *results
 }
 
-func (s *scaled) add(key, title, unit string, value float64) {
+func (s *largeNode) add(key, title, unit string, value float64) {
 	s.results.add(measure{key: fmt.Sprintf("%s%d", key, s.n), title: fmt.Sprintf("%d pods in memory: %s", s.n, title), unit: unit},
 		subjectNodelet, value)
 }
 
-// attempts counts the running containers, and those of them that run again.
-func (s *scaled) attempts() (running, restarted int) {
+// attempts counts the running containers, and how many of them have restarted.
+func (s *largeNode) attempts() (running, restarted int) {
 	for _, c := range s.cri.Snapshot().Containers {
 		if c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
 			running++
@@ -74,9 +72,9 @@ func (s *scaled) attempts() (running, restarted int) {
 	return running, restarted
 }
 
-// fill starts all pods.
-func (s *scaled) fill(ctx context.Context) error {
-	if err := s.agent.shows(ctx, 0); err != nil {
+// measureStart starts all pods.
+func (s *largeNode) measureStart(ctx context.Context) error {
+	if err := s.agent.awaitReady(ctx, 0); err != nil {
 		return err
 	}
 	time.Sleep(2 * time.Second) // let it settle
@@ -111,45 +109,45 @@ func (s *scaled) fill(ctx context.Context) error {
 	return nil
 }
 
-// exits ends containers, which the agent then starts again.
-func (s *scaled) exits(ctx context.Context) error {
+// measureExits measures the CPU time of a container exit and restart.
+func (s *largeNode) measureExits(ctx context.Context) error {
 	before, err := cpu(s.agent.pid())
 	if err != nil {
 		return err
 	}
-	ended := 0
+	exited := 0
 	for _, c := range s.cri.Snapshot().Containers {
-		if ended == exits {
+		if exited == exitCount {
 			break
 		}
 		if err := s.cri.Exit(c.ID, 1, "Error"); err != nil {
 			return err
 		}
-		ended++
+		exited++
 	}
 	err = s.agent.await(ctx, pollCoarse, func() (bool, error) {
 		running, restarted := s.attempts()
-		return running == s.n && restarted == ended, nil
+		return running == s.n && restarted == exited, nil
 	})
 	if err != nil {
 		return err
 	}
 	time.Sleep(2 * time.Second) // let it settle
 	after, err := cpu(s.agent.pid())
-	s.add("FakeExit", "CPU time of the agent for an exit and the restart", unitTime, float64(after-before)/float64(ended))
+	s.add("FakeExit", "CPU time of the agent for an exit and the restart", unitTime, float64(after-before)/float64(exited))
 	return err
 }
 
-// rest watches the node while nothing happens but relists.
-func (s *scaled) rest(context.Context) error {
-	spent, err := cpuDuring(s.agent.pid(), func() error { time.Sleep(relistWatch); return nil })
+// measureIdle measures an idle node, which only relists.
+func (s *largeNode) measureIdle(context.Context) error {
+	spent, err := cpuDuring(s.agent.pid(), func() error { time.Sleep(idlePeriod); return nil })
 	s.add("FakeIdle", "CPU time of the agent in an idle minute, its relist included", unitTime, float64(spent))
 	return err
 }
 
-// simulate lets the simulator play histories and takes over its speed.
+// simulate runs the simulator's benchmark and records its rate.
 func simulate(ctx context.Context, o options, _ string, r *results) error {
-	//nolint:gosec // the number is the user's
+	//nolint:gosec // the number comes from a flag
 	out, err := exec.CommandContext(ctx, "go", "test", "./internal/test/sim", "-run", "^$", "-bench", "^BenchmarkSimulator$", "-benchtime",
 		fmt.Sprintf("%dx", o.sim)).CombinedOutput()
 	if err != nil {
@@ -167,5 +165,5 @@ func simulate(ctx context.Context, o options, _ string, r *results) error {
 		r.add(measure{key: "Simulator", title: "simulator, with a check of all invariants after each step", unit: unitRate}, subjectNodelet, v)
 		return nil
 	}
-	return fmt.Errorf("the simulator tells no speed:\n%s", out)
+	return fmt.Errorf("the simulator benchmark reported no rate:\n%s", out)
 }

@@ -26,17 +26,17 @@ func (b *bench) swap(ctx context.Context) error {
 	if _, err := b.agent.apply("swap"); err != nil {
 		return err
 	}
-	if err := b.running(ctx, 1); err != nil {
+	if err := b.awaitRunning(ctx, 1); err != nil {
 		return err
 	}
 	for i := range b.o.samples {
 		time.Sleep(pollCoarse) // the shell must install its trap
-		if b.direct() {
-			down, err := b.raw.swap(ctx)
+		if b.measuresDirect() {
+			down, err := b.cri.swap(ctx)
 			if err != nil {
 				return err
 			}
-			b.results.took(downtime, subjectRaw, down)
+			b.results.addDuration(downtime, subjectDirect, down)
 		}
 		began := time.Now()
 		if err := b.agent.write("swap", swapManifest(hotVersions()[i%2], b.o.hostNetwork)); err != nil {
@@ -46,18 +46,18 @@ func (b *bench) swap(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		started, err := b.raw.startOf(ctx, "swap")
+		started, err := b.cri.startTime(ctx, "swap")
 		if err != nil {
 			return err
 		}
-		b.results.took(downtime, b.agent.subject, down)
-		b.results.took(total, b.agent.subject, started.Sub(began))
+		b.results.addDuration(downtime, b.agent.subject, down)
+		b.results.addDuration(total, b.agent.subject, started.Sub(began))
 	}
 	return b.clear(ctx)
 }
 
 // swap creates a successor, stops the container and starts the successor. It returns the downtime.
-func (r *raw) swap(ctx context.Context) (time.Duration, error) {
+func (r *directClient) swap(ctx context.Context) (time.Duration, error) {
 	p, err := r.pod(ctx, r.name())
 	if err != nil {
 		return 0, err
@@ -74,7 +74,7 @@ func (r *raw) swap(ctx context.Context) (time.Duration, error) {
 	if _, err := r.rt.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: p.container}); err != nil {
 		return 0, fmt.Errorf("cannot start a container: %w", err)
 	}
-	ended, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: old})
+	exited, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: old})
 	if err != nil {
 		return 0, err
 	}
@@ -82,5 +82,5 @@ func (r *raw) swap(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	return at.Sub(time.Unix(0, ended.GetStatus().GetFinishedAt())), r.remove(ctx, p)
+	return at.Sub(time.Unix(0, exited.GetStatus().GetFinishedAt())), r.remove(ctx, p)
 }

@@ -17,10 +17,10 @@ import (
 	"k8s.io/client-go/util/keyutil"
 )
 
-// lifetime is how long certificates hold.
+// lifetime is the validity period of certificates.
 const lifetime = 24 * time.Hour
 
-// authority signs the certificates of the cluster. All of them have one key: nobody is to be kept out.
+// authority is the cluster's CA. All certificates share one key, which is enough for tests.
 type authority struct {
 	dir         string
 	certificate *x509.Certificate
@@ -54,8 +54,8 @@ func write(path string, certificate []byte) error {
 	return cert.WriteCert(path, pem.EncodeToMemory(&pem.Block{Type: cert.CertificateBlockType, Bytes: certificate}))
 }
 
-// issue writes a certificate by which a user is known, who may be in a group. With an address it is that of a server
-// too. It returns the path of the file.
+// issue writes a client certificate for a user and its groups, and returns the path. With an address, it is also a
+// serving certificate.
 func (a *authority) issue(user string, groups []string, address net.IP) (string, error) {
 	now := time.Now()
 	c := &x509.Certificate{
@@ -72,7 +72,7 @@ func (a *authority) issue(user string, groups []string, address net.IP) (string,
 		err = write(path, signed)
 	}
 	if err != nil {
-		return "", fmt.Errorf("cannot make a certificate for %s: %w", user, err)
+		return "", fmt.Errorf("cannot issue a certificate for %s: %w", user, err)
 	}
 	return path, nil
 }

@@ -27,18 +27,17 @@ const (
 	etcdAddress = "http://127.0.0.1:2379"
 	// startWait is how long the API server may take to be ready, on a busy machine.
 	startWait = 3 * time.Minute
-	// serviceRange has the addresses of Services.
+	// serviceRange is the cluster IP range.
 	serviceRange = "10.96.0.0/16"
 )
 
-// Options say where a control plane is. Tools, Dir and Address are required.
+// Options configure a control plane. Tools, Dir and Address are required.
 type Options struct {
 	// Tools is the directory of the programs, as Find returns it.
 	Tools string
-	// Dir is an empty or missing directory for data, certificates and logs. Whoever made it removes it.
+	// Dir is an empty or missing directory for data, certificates and logs. The caller removes it.
 	Dir string
-	// Address is the IP address of this machine at which the API server listens. The usual ports must be free:
-	// 6443 there, and those of etcd at the loopback address.
+	// Address is the local IP address of the API server. Port 6443 must be free on it, and etcd's ports on loopback.
 	Address string
 	// FeatureGates is the value of --feature-gates for the API server and the controller manager.
 	FeatureGates string
@@ -46,7 +45,7 @@ type Options struct {
 	Controllers string
 }
 
-// ControlPlane is one that runs. Its methods are for one goroutine at a time, but for Kubectl.
+// ControlPlane is a running control plane. Only Kubectl is safe for concurrent use.
 type ControlPlane struct {
 	Options
 	authority *authority
@@ -56,16 +55,16 @@ type ControlPlane struct {
 	processes []*process
 }
 
-// Find returns the directory of the programs below the root directory of the repository, the newest if there are
-// several. The error says how to get them.
+// Find returns the newest directory of control plane binaries under the repository root. Its error explains how to
+// install them.
 func Find(root string) (string, error) {
 	dirs, err := filepath.Glob(filepath.Join(root, "bin", "tools", "kubernetes-*", "bin"))
 	if err != nil || len(dirs) == 0 {
-		return "", errors.Join(err, errors.New("cannot find the programs of a control plane: install them with `make controlplane`"))
+		return "", errors.Join(err, errors.New("cannot find the control plane binaries: install them with `make controlplane`"))
 	}
 	dir, err := filepath.Abs(slices.Max(dirs))
 	if err != nil {
-		return "", fmt.Errorf("cannot find the programs of a control plane: %w", err)
+		return "", fmt.Errorf("cannot find the control plane binaries: %w", err)
 	}
 	return dir, nil
 }
@@ -81,7 +80,7 @@ func FindForTest(tb testing.TB, root string) string {
 	return dir
 }
 
-// ForTest starts a control plane for a test, and ends it with the test.
+// ForTest starts a control plane that stops when the test finishes.
 func ForTest(tb testing.TB, o Options) *ControlPlane {
 	tb.Helper()
 	c, err := Start(tb.Context(), o)
@@ -106,7 +105,7 @@ func (c *ControlPlane) start(ctx context.Context) error {
 		return err
 	}
 	if c.authority, err = newAuthority(c.Dir); err != nil {
-		return fmt.Errorf("cannot make an authority for certificates: %w", err)
+		return fmt.Errorf("cannot create the certificate authority: %w", err)
 	}
 	if c.serving, err = c.authority.issue("kube-apiserver", nil, net.ParseIP(c.Address)); err != nil {
 		return err
@@ -131,27 +130,27 @@ func (c *ControlPlane) start(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(
-		c.bind(ctx, "system:kubelet-api-admin", "--user=kube-apiserver"), // as whom the API server comes to the nodes
+		c.bind(ctx, "system:kubelet-api-admin", "--user=kube-apiserver"), // the API server's identity toward nodes
 		c.bind(ctx, "system:node-bootstrapper", "--group="+Bootstrappers),
 		c.bind(ctx, "system:certificates.k8s.io:certificatesigningrequests:nodeclient", "--group="+Bootstrappers),
 		c.bind(ctx, "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient", "--group=system:nodes"),
 	)
 }
 
-// Bootstrappers is the group of those who may join nodes.
+// Bootstrappers is the group that may bootstrap nodes.
 const Bootstrappers = "system:bootstrappers"
 
-// bind gives somebody a role in the whole cluster.
-func (c *ControlPlane) bind(ctx context.Context, role, whom string) error {
+// bind creates a ClusterRoleBinding. subject is a --user or --group flag.
+func (c *ControlPlane) bind(ctx context.Context, role, subject string) error {
 	name := role[strings.LastIndexByte(role, ':')+1:]
-	out, err := c.Kubectl(ctx, "create", "clusterrolebinding", name, "--clusterrole="+role, whom).CombinedOutput()
+	out, err := c.Kubectl(ctx, "create", "clusterrolebinding", name, "--clusterrole="+role, subject).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("cannot bind role %s: %w: %s", role, err, out)
 	}
 	return nil
 }
 
-// Stop ends all programs.
+// Stop kills all components.
 func (c *ControlPlane) Stop() {
 	for _, p := range slices.Backward(c.processes) {
 		p.kill()
@@ -159,7 +158,7 @@ func (c *ControlPlane) Stop() {
 }
 
 func (c *ControlPlane) run(name string, args ...string) (*process, error) {
-	p, err := start(exec.Command(filepath.Join(c.Tools, name), args...), c.log(name)) //nolint:noctx // it is ended by Stop
+	p, err := start(exec.Command(filepath.Join(c.Tools, name), args...), c.log(name)) //nolint:noctx // Stop kills it
 	if err == nil {
 		c.processes = append(c.processes, p)
 	}
@@ -171,10 +170,10 @@ func (c *ControlPlane) log(name string) string { return filepath.Join(c.Dir, nam
 // Server is the URL of the API server.
 func (c *ControlPlane) Server() string { return "https://" + net.JoinHostPort(c.Address, apiPort) }
 
-// CAFile has the certificate of the authority that signed those of the API server and of its clients.
+// CAFile returns the path of the CA certificate for the API server and its clients.
 func (c *ControlPlane) CAFile() string { return c.authority.caFile() }
 
-// StartAPIServer starts the API server, also again, and waits until it is ready.
+// StartAPIServer starts or restarts the API server, and waits until it is ready.
 func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 	key := c.authority.keyFile()
 	config, err := kubeclient.Load(c.admin)
@@ -208,24 +207,24 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 		}
 		if ctx.Err() != nil || !c.apiServer.running() {
 			log, _ := os.ReadFile(c.log("kube-apiserver"))
-			return fmt.Errorf("the API server did not come: %w\n%s", err, log[max(0, len(log)-4000):])
+			return fmt.Errorf("the API server did not become ready: %w\n%s", err, log[max(0, len(log)-4000):])
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// KillAPIServer ends the API server as a crash would. The others wait for it.
+// KillAPIServer simulates an API server crash. The other components keep running.
 func (c *ControlPlane) KillAPIServer() { c.apiServer.kill() }
 
 // Admin returns the path of the kubeconfig of an administrator.
 func (c *ControlPlane) Admin() string { return c.admin }
 
-// Kubectl returns a command of an administrator of the cluster, to run.
+// Kubectl returns a kubectl command with administrator credentials.
 func (c *ControlPlane) Kubectl(ctx context.Context, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, filepath.Join(c.Tools, "kubectl"), append([]string{"--kubeconfig", c.admin}, args...)...)
 }
 
-// Kubeconfig writes a file by which a user, who is in these groups, comes to the API server, and returns its path.
+// Kubeconfig writes a kubeconfig for a user in the given groups, and returns its path.
 func (c *ControlPlane) Kubeconfig(user string, groups ...string) (string, error) {
 	certificate, err := c.authority.issue(user, groups, nil)
 	if err != nil {

@@ -1,9 +1,8 @@
-// Package controlplane runs the control plane of a Kubernetes cluster for a test: etcd, kube-apiserver,
-// kube-controller-manager and kube-scheduler as they are released, and kubectl to speak to it.
-// `make controlplane` installs them.
+// Package controlplane runs a Kubernetes control plane for tests: the released etcd, kube-apiserver,
+// kube-controller-manager, kube-scheduler and kubectl. `make controlplane` installs them.
 //
-// Users are known by certificates of the cluster's own authority, and have the rights that they have everywhere: a node
-// may see and change only what is its own (authorization mode Node, admission plugin NodeRestriction).
+// Clients authenticate with certificates from the cluster's CA. As in production, the Node authorizer and the
+// NodeRestriction admission plugin limit a node to its own objects.
 //
-// The programs end with the test, also when that is killed.
+// The components exit with the test process, even if it is killed.
 package controlplane

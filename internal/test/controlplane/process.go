@@ -11,10 +11,10 @@ import (
 // process is a program that runs until it is killed.
 type process struct {
 	process *os.Process
-	ended   chan struct{} // is closed when it has ended
+	exited  chan struct{} // closed on exit
 }
 
-// start starts a program that writes to a log file. It ends at the latest when this process does, however that ends.
+// start runs a command with its output in a log file. The kernel kills it when this process exits.
 func start(cmd *exec.Cmd, log string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -23,16 +23,16 @@ func start(cmd *exec.Cmd, log string) (*process, error) {
 	defer func() { _ = out.Close() }()
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	p, started := &process{ended: make(chan struct{})}, make(chan error)
+	p, started := &process{exited: make(chan struct{})}, make(chan error)
 	go func() {
-		// To the kernel, the parent of a process is the thread that started it: it must live as long.
+		// Pdeathsig fires when the parent thread exits, so this thread must outlive the child.
 		goruntime.LockOSThread()
 		defer goruntime.UnlockOSThread()
-		defer close(p.ended)
+		defer close(p.exited)
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			_ = cmd.Wait() // its log says why it ended
+			_ = cmd.Wait() // the log has the reason
 		}
 	}()
 	if err := <-started; err != nil {
@@ -42,15 +42,15 @@ func start(cmd *exec.Cmd, log string) (*process, error) {
 	return p, nil
 }
 
-// kill ends the program, if it runs, and returns when it has ended.
+// kill sends SIGKILL and waits for the exit.
 func (p *process) kill() {
-	_ = p.process.Kill() // it may have ended
-	<-p.ended
+	_ = p.process.Kill() // it may have exited
+	<-p.exited
 }
 
 func (p *process) running() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 		return true

@@ -64,7 +64,7 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	// A container's log goes with its pod.
+	// Also log to a file, because the container log is deleted with the pod.
 	calls, err := os.OpenFile(path.Join(d.stateDir, "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err

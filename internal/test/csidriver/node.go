@@ -131,7 +131,7 @@ func (d *driver) NodeExpandVolume(_ context.Context, r *csi.NodeExpandVolumeRequ
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: v.Bytes}, err
 }
 
-// NodeGetVolumeStats reports the requested size, which tells its answer apart from a statfs by the node.
+// NodeGetVolumeStats reports the requested size, so that tests can distinguish its response from a statfs by the node.
 func (d *driver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
 	v, err := d.find(r.GetVolumeId())
 	if err != nil {

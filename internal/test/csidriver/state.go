@@ -66,7 +66,7 @@ func (d *driver) create(v *volume) error {
 		return nil
 	}
 	if !filepath.IsLocal(v.ID) {
-		return status.Errorf(codes.InvalidArgument, "%q is no file name", v.ID)
+		return status.Errorf(codes.InvalidArgument, "%q is not a valid file name", v.ID)
 	}
 	v.Targets = map[string]bool{}
 	d.volumes[v.ID] = v

@@ -22,8 +22,7 @@ const upgrades = 50
 // upgradeWait bounds how long one upgrade may take.
 const upgradeWait = time.Minute
 
-// hot upgrades a server under a client in a closed loop, hot and then cold, and prints
-// what the client met.
+// hot runs hot and then cold upgrades of a server under closed-loop load, and prints the client's statistics.
 func (d demo) hot(ctx context.Context) (err error) {
 	defer func() {
 		err = errors.Join(err, d.down(context.WithoutCancel(ctx))) //nolint:forbidigo // to clean up after an interrupt
@@ -36,9 +35,9 @@ func (d demo) hot(ctx context.Context) (err error) {
 		return err
 	}
 	if err := os.MkdirAll(d.path("manifests"), 0o700); err != nil {
-		return fmt.Errorf("cannot make the manifest directory: %w", err)
+		return fmt.Errorf("cannot create the manifest directory: %w", err)
 	}
-	if err := d.agent(ctx, runtime.Endpoint()); err != nil {
+	if err := d.startAgent(ctx, runtime.Endpoint()); err != nil {
 		return err
 	}
 	var rows []row
@@ -51,19 +50,19 @@ func (d demo) hot(ctx context.Context) (err error) {
 	}
 	fmt.Printf("\n%-12s %9s %10s %8s %15s %15s\n", "", "upgrades", "requests", "failed", "longest pause", "per upgrade")
 	for _, r := range rows {
-		fmt.Printf("%-12s %9d %10d %8d %15s %15s\n", r.kind, upgrades, r.met.Answered, r.met.Failed, r.met.Longest.Round(100*time.Microsecond),
-			r.each.Round(time.Millisecond))
+		fmt.Printf("%-12s %9d %10d %8d %15s %15s\n", r.kind, upgrades, r.stats.Answered, r.stats.Failed,
+			r.stats.Longest.Round(100*time.Microsecond), r.meanDuration.Round(time.Millisecond))
 	}
 	fmt.Println()
-	if hot := rows[0].met; hot.Failed > 0 {
-		return fmt.Errorf("the client met %d failed requests while the server was upgraded hot: %w", hot.Failed, hot.Failure)
+	if hot := rows[0].stats; hot.Failed > 0 {
+		return fmt.Errorf("the client saw failed requests (%d) during the hot upgrades: %w", hot.Failed, hot.Failure)
 	}
 	return nil
 }
 
-// importServers puts two versions of the server on the runtime, and the empty one.
+// importServers imports two server versions and the empty image.
 func (d demo) importServers(ctx context.Context, runtime *testenv.Containerd) error {
-	say("building the server for two slots")
+	logStep("building the twoslot server")
 	image, err := testenv.TwoSlot(ctx, d.dir)
 	if err != nil {
 		return err
@@ -79,15 +78,15 @@ func (d demo) importServers(ctx context.Context, runtime *testenv.Containerd) er
 
 // write renames a manifest into place.
 func (d demo) write(name, text string) error {
-	fresh := d.path("manifest.new")
-	if err := os.WriteFile(fresh, []byte(text), 0o600); err != nil {
+	tmp := d.path("manifest.new")
+	if err := os.WriteFile(tmp, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write a manifest: %w", err)
 	}
-	return os.Rename(fresh, d.path("manifests", name+".yaml"))
+	return os.Rename(tmp, d.path("manifests", name+".yaml"))
 }
 
-// set is the SidecarSet that puts the server into the pods of one kind.
-func set(kind, version string) string {
+// sidecarSet returns the SidecarSet that injects the server with the given upgrade type.
+func sidecarSet(kind, version string) string {
 	empty := ""
 	if kind == "HotUpgrade" {
 		empty = ", hotUpgradeEmptyImage: nodelet.local/twoslot:empty"
@@ -122,18 +121,18 @@ spec:
 `, strings.ToLower(kind))
 }
 
-// row is what a client met while the server of one kind was upgraded.
+// row holds the results for one upgrade type.
 type row struct {
-	kind string
-	met  testenv.Met
-	each time.Duration // how long an upgrade took in the middle
+	kind         string
+	stats        testenv.Met
+	meanDuration time.Duration // mean duration of an upgrade
 }
 
-// upgradeUnderLoad upgrades the server of one pod again and again while a client asks.
+// upgradeUnderLoad repeatedly upgrades a pod's server while a client sends requests.
 func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (row, error) {
 	r := row{kind: kind}
 	name := strings.ToLower(kind)
-	if err := errors.Join(d.write(name, set(kind, "a")), d.write("pod-"+name, application(kind))); err != nil {
+	if err := errors.Join(d.write(name, sidecarSet(kind, "a")), d.write("pod-"+name, application(kind))); err != nil {
 		return r, err
 	}
 	var address string
@@ -143,40 +142,40 @@ func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (row, error) {
 		return found && d.isUpdated(ctx, name)
 	})
 	if err != nil {
-		return r, fmt.Errorf("the pod %s does not come up: %w; see %s", name, err, d.path("nodelet.log"))
+		return r, fmt.Errorf("pod %s did not become ready: %w; see %s", name, err, d.path("nodelet.log"))
 	}
-	say("%s: %d upgrades under a client in a closed loop", kind, upgrades)
-	asking, stop := context.WithCancel(ctx)
+	logStep("%s: %d upgrades under continuous requests", kind, upgrades)
+	clientCtx, stop := context.WithCancel(ctx)
 	var client testenv.Client
 	var running sync.WaitGroup
-	running.Go(func() { client.Run(asking, address+":8080") })
+	running.Go(func() { client.Run(clientCtx, address+":8080") })
 	defer running.Wait()
 	defer stop()
 	began := time.Now()
 	for i := range upgrades {
 		version := []string{"b", "a"}[i%2]
-		if err := d.write(name, set(kind, version)); err != nil {
+		if err := d.write(name, sidecarSet(kind, version)); err != nil {
 			return r, err
 		}
 		err := wait(ctx, func() bool {
 			return strings.HasPrefix(client.Met().Last, "version "+version+",") && d.isUpdated(ctx, name)
 		})
 		if err != nil {
-			return r, fmt.Errorf("upgrade %d does not end: %w; see %s", i+1, err, d.path("nodelet.log"))
+			return r, fmt.Errorf("upgrade %d did not complete: %w; see %s", i+1, err, d.path("nodelet.log"))
 		}
 	}
-	r.each = time.Since(began) / upgrades
+	r.meanDuration = time.Since(began) / upgrades
 	stop()
 	running.Wait()
-	r.met = client.Met()
+	r.stats = client.Met()
 	return r, os.Remove(d.path("manifests", "pod-"+name+".yaml"))
 }
 
-// wait polls until something holds.
-func wait(ctx context.Context, holds func() bool) error {
+// wait polls a condition for up to upgradeWait.
+func wait(ctx context.Context, condition func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, upgradeWait)
 	defer cancel()
-	for !holds() {
+	for !condition() {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -186,8 +185,8 @@ func wait(ctx context.Context, holds func() bool) error {
 	return nil
 }
 
-// show asks nodelet for something in JSON.
-func (d demo) show(ctx context.Context, into any, args ...string) bool {
+// getJSON runs a nodelet command and decodes its JSON output.
+func (d demo) getJSON(ctx context.Context, into any, args ...string) bool {
 	out, err := exec.CommandContext(ctx, d.nodelet, append(args, "-o", "json", "--run-dir", d.path("run"))...).Output()
 	return err == nil && json.Unmarshal(out, into) == nil
 }
@@ -200,7 +199,7 @@ func (d demo) address(ctx context.Context, name string) (string, bool) {
 			Conditions []struct{ Type, Status string }
 		}
 	}
-	if !d.show(ctx, &p, "status", name) {
+	if !d.getJSON(ctx, &p, "status", name) {
 		return "", false
 	}
 	for _, c := range p.Status.Conditions {
@@ -211,8 +210,8 @@ func (d demo) address(ctx context.Context, name string) (string, bool) {
 	return "", false
 }
 
-// isUpdated reports whether the pod of a set has its newest version, and is ready.
+// isUpdated reports whether a SidecarSet's only pod is updated and ready.
 func (d demo) isUpdated(ctx context.Context, name string) bool {
 	var s struct{ Pods []struct{ State string } }
-	return d.show(ctx, &s, "sidecarsets", name) && len(s.Pods) == 1 && s.Pods[0].State == "Updated"
+	return d.getJSON(ctx, &s, "sidecarsets", name) && len(s.Pods) == 1 && s.Pods[0].State == "Updated"
 }

@@ -1,6 +1,5 @@
-// Command demo brings up a private containerd with a nodelet on it, and takes
-// both away again, or upgrades a server on them under load. It is the program behind make
-// demo, make demo-down and make demo-hot.
+// Command demo starts and removes a private containerd and nodelet, or upgrades a server on them under load. It
+// implements make demo, make demo-down and make demo-hot.
 package main
 
 import (
@@ -27,11 +26,11 @@ import (
 // readyWait bounds how long the demo waits for its pods.
 const readyWait = 3 * time.Minute
 
-// demo is one demonstration: everything of it is below dir.
+// demo is one demo environment. All its files are under dir.
 type demo struct {
 	dir       string // /var/tmp/nodelet-demo
 	nodelet   string // the binary
-	manifests string // the pods to show
+	manifests string // directory of the example manifests
 }
 
 func main() {
@@ -44,8 +43,8 @@ func main() {
 	}
 }
 
-// cgroupRoot is where the control groups of the pods are. Each demonstration has its own:
-// an agent ends what runs below its root and belongs to none of its pods.
+// cgroupRoot returns the pods' parent cgroup. Each demo needs its own, because an agent kills unknown processes under
+// its root.
 func (d demo) cgroupRoot() string {
 	return "/nodelet" + strings.ReplaceAll(d.dir, "/", "_")
 }
@@ -76,10 +75,10 @@ func (d demo) up(ctx context.Context) error {
 	if err := d.copyManifests(); err != nil {
 		return err
 	}
-	if err := d.agent(ctx, runtime.Endpoint()); err != nil {
+	if err := d.startAgent(ctx, runtime.Endpoint()); err != nil {
 		return err
 	}
-	say("waiting until the pods are ready")
+	logStep("waiting until the pods are ready")
 	text, err := d.waitReady(ctx)
 	if err != nil {
 		return err
@@ -92,7 +91,7 @@ func (d demo) up(ctx context.Context) error {
   %[1]s status --run-dir %[2]s
   export KUBECONFIG=%[4]s; kubectl get all    # or k9s
   sed -i 's/It works/Hello/' %[3]s/web.yaml   # the new pod starts when the old one has stopped
-  rm %[3]s/sidecar.yaml                       # the pod stops, and nothing of it stays
+  rm %[3]s/sidecar.yaml                       # the pod stops and is removed
 Remove it all: make demo-down
 `, d.nodelet, d.path("run"), d.path("manifests"), d.path("kubeconfig"))
 	return nil
@@ -113,13 +112,13 @@ func (d demo) kubeconfig(ctx context.Context) error {
 func (d demo) containerd(ctx context.Context) (*testenv.Containerd, error) {
 	dir := d.path("containerd")
 	if c, err := testenv.Open(dir); err == nil {
-		say("containerd is there already, in %s", dir)
+		logStep("reusing the containerd in %s", dir)
 		if !c.Running() {
 			return c, c.Restart(ctx)
 		}
 		return c, nil
 	}
-	say("starting a private containerd in %s and importing its images", dir)
+	logStep("starting a private containerd in %s and importing its images", dir)
 	c, err := testenv.Start(ctx, testenv.Options{Dir: dir, Flavor: testenv.Debian})
 	if err != nil {
 		return nil, err
@@ -137,9 +136,9 @@ func (d demo) containerd(ctx context.Context) (*testenv.Containerd, error) {
 func (d demo) copyManifests() error {
 	to := d.path("manifests")
 	if err := os.MkdirAll(to, 0o700); err != nil {
-		return fmt.Errorf("cannot make the manifest directory: %w", err)
+		return fmt.Errorf("cannot create the manifest directory: %w", err)
 	}
-	say("putting the pods of %s into %s", d.manifests, to)
+	logStep("copying the manifests from %s to %s", d.manifests, to)
 	files, err := filepath.Glob(filepath.Join(d.manifests, "*.yaml"))
 	if err != nil {
 		return err
@@ -156,10 +155,10 @@ func (d demo) copyManifests() error {
 	return nil
 }
 
-// agent starts nodelet in a session of its own, unless it answers already.
-func (d demo) agent(ctx context.Context, endpoint string) error {
+// startAgent starts nodelet in a new session, unless it is already running.
+func (d demo) startAgent(ctx context.Context, endpoint string) error {
 	if _, err := d.status(ctx); err == nil {
-		say("nodelet is running already")
+		logStep("nodelet is already running")
 		return nil
 	}
 	log, err := os.OpenFile(d.path("nodelet.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -167,13 +166,13 @@ func (d demo) agent(ctx context.Context, endpoint string) error {
 		return fmt.Errorf("cannot open the log: %w", err)
 	}
 	defer func() { _ = log.Close() }()
-	say("starting nodelet, its log is %s", log.Name())
+	logStep("starting nodelet, its log is %s", log.Name())
 	config := "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\ncgroupRoot: " + d.cgroupRoot() + "\n"
 	if err := os.WriteFile(d.path("config.yaml"), []byte(config), 0o600); err != nil {
 		return fmt.Errorf("cannot write the configuration: %w", err)
 	}
-	// The agent outlives this command, so no context is bound to it. It sees no bus:
-	// a demonstration does not change how long this machine waits at a shutdown.
+	// The agent outlives this command, so it has no context. It gets no system bus, so that it cannot change the host's
+	// shutdown delay.
 	process, err := os.StartProcess(d.nodelet, []string{
 		d.nodelet, "run", "--config", d.path("config.yaml"), "--root-dir", d.path("root"), "--run-dir", d.path("run"),
 		"--pod-logs-dir", d.path("logs"), "--static-pod-path", d.path("manifests"), "--runtime-endpoint", endpoint, "-v", "2",
@@ -185,7 +184,7 @@ func (d demo) agent(ctx context.Context, endpoint string) error {
 		return fmt.Errorf("cannot start nodelet: %w", err)
 	}
 	if err := os.WriteFile(d.path("nodelet.pid"), []byte(strconv.Itoa(process.Pid)), 0o600); err != nil {
-		return fmt.Errorf("cannot note the process: %w", err)
+		return fmt.Errorf("cannot write the PID file: %w", err)
 	}
 	return process.Release()
 }
@@ -196,8 +195,7 @@ func (d demo) status(ctx context.Context) (string, error) {
 	return string(out), err
 }
 
-// waitReady waits until every pod runs with all containers ready, or is done,
-// and tells of each change meanwhile.
+// waitReady waits until every pod is ready or has completed, and prints each status change.
 func (d demo) waitReady(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, readyWait)
 	defer cancel()
@@ -233,7 +231,7 @@ func (d demo) progress(text string, seen map[string]string) bool {
 		name, state := f[1], f[2]+" "+f[3]
 		if seen[name] != state {
 			seen[name] = state
-			say("  %-8s %s", name, state)
+			logStep("  %-8s %s", name, state)
 		}
 		have, want, _ := strings.Cut(f[2], "/")
 		ready = ready && (slices.Contains([]string{"Completed", "Available", "Scheduled"}, f[3]) || f[3] == "Running" && have == want)
@@ -242,15 +240,15 @@ func (d demo) progress(text string, seen map[string]string) bool {
 	return err == nil && ready && len(rows) >= len(files)
 }
 
-// down ends the agent, then the runtime with all it runs, and removes the rest.
+// down stops the agent, then the runtime and its containers, and removes all files.
 func (d demo) down(ctx context.Context) error {
 	if text, err := os.ReadFile(d.path("nodelet.pid")); err == nil {
-		if err := endProcess(ctx, strings.TrimSpace(string(text)), d.nodelet); err != nil {
+		if err := stopAgent(ctx, strings.TrimSpace(string(text)), d.nodelet); err != nil {
 			return err
 		}
 	}
 	if c, err := testenv.Open(d.path("containerd")); err == nil {
-		say("ending containerd and everything that it runs")
+		logStep("stopping containerd and its containers")
 		if err := c.Stop(ctx); err != nil {
 			return err
 		}
@@ -264,18 +262,18 @@ func (d demo) down(ctx context.Context) error {
 	if err := os.RemoveAll(d.dir); err != nil {
 		return fmt.Errorf("cannot remove %s: %w", d.dir, err)
 	}
-	say("nothing is left of %s", d.dir)
+	logStep("removed %s", d.dir)
 	return nil
 }
 
-// endProcess ends the agent, if the pid still belongs to one.
-func endProcess(ctx context.Context, pid, binary string) error {
+// stopAgent terminates the agent, unless its PID has been reused.
+func stopAgent(ctx context.Context, pid, binary string) error {
 	n, err := strconv.Atoi(pid)
 	if err != nil {
 		return nil
 	}
 	if resolved, err := filepath.EvalSymlinks(binary); err == nil {
-		binary = resolved // as the kernel names it
+		binary = resolved // as in /proc/PID/exe
 	}
 	exe := func() string {
 		target, err := os.Readlink(filepath.Join("/proc", pid, "exe"))
@@ -287,20 +285,20 @@ func endProcess(ctx context.Context, pid, binary string) error {
 	if exe() != binary {
 		return nil
 	}
-	say("ending nodelet (pid %s)", pid)
+	logStep("stopping nodelet (pid %s)", pid)
 	if err := syscall.Kill(n, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
-		return fmt.Errorf("cannot end nodelet: %w", err)
+		return fmt.Errorf("cannot stop nodelet: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for exe() == binary {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("cannot end nodelet (pid %s): it is still running", pid)
+			return fmt.Errorf("cannot stop nodelet (pid %s): it is still running", pid)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-func say(format string, args ...any) { fmt.Printf("==> "+format+"\n", args...) }
+func logStep(format string, args ...any) { fmt.Printf("==> "+format+"\n", args...) }

@@ -19,18 +19,18 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// api answers requests, apart from the faults that a test makes.
+// api handles requests. Server adds fault injection.
 type api struct {
 	store *store
 
 	mu      sync.Mutex    // guards the rest
 	dropped chan struct{} // closed to break all watches
 	review  func(runtime.Object)
-	tokens  int // how many were issued
+	tokens  int // number of issued tokens
 	now     func() time.Time
 }
 
-// parsePath returns what a path is about: /api/v1/namespaces/shop/pods/web/status.
+// parsePath parses a resource path such as /api/v1/namespaces/shop/pods/web/status.
 func parsePath(path string) (k key, subresource string, err error) {
 	parts := strings.Split(strings.Trim(path, "/"), "/")
 	var group schema.GroupVersion
@@ -53,8 +53,8 @@ func parsePath(path string) (k key, subresource string, err error) {
 	return k, parts[2], nil
 }
 
-// answer does what a request wants.
-func (a *api) answer(w http.ResponseWriter, r *http.Request) {
+// handle dispatches a request by its method.
+func (a *api) handle(w http.ResponseWriter, r *http.Request) {
 	k, subresource, err := parsePath(r.URL.Path)
 	if err != nil {
 		writeError(w, err)
@@ -114,7 +114,7 @@ func (a *api) get(r *http.Request, k key) (any, error) {
 	}, nil
 }
 
-// post creates an object, or answers a question that is asked in the form of one.
+// post creates an object, or responds to a TokenRequest or review without storing it.
 func (a *api) post(r *http.Request, k key, subresource string) (any, error) {
 	if k.kind.Kind == "ServiceAccount" && subresource == "token" {
 		return a.issueToken(r, k)
@@ -144,7 +144,7 @@ func (a *api) put(r *http.Request, k key, subresource string) (any, error) {
 	return a.store.update(k, subresource, func(Object) (Object, error) { return copyOf(sent), nil })
 }
 
-// issueToken answers a TokenRequest. The token says whose it is, for whom, and is another one each time.
+// issueToken handles a TokenRequest. The token consists of the service account, the audiences and a serial number.
 func (a *api) issueToken(r *http.Request, k key) (any, error) {
 	out := &authenticationv1.TokenRequest{}
 	if err := decode(r, authenticationv1.SchemeGroupVersion.WithKind("TokenRequest"), out); err != nil {
@@ -162,7 +162,7 @@ func (a *api) issueToken(r *http.Request, k key) (any, error) {
 	return out, nil
 }
 
-// decodeObject reads the object of a request, whose place is that of the path.
+// decodeObject decodes the request's object, whose name and namespace must match the path.
 func decodeObject(r *http.Request, k key) (Object, error) {
 	o, err := newObject(k.kind)
 	if err != nil {
@@ -175,12 +175,12 @@ func decodeObject(r *http.Request, k key) (Object, error) {
 		o.SetNamespace(k.Namespace)
 	}
 	if o.GetNamespace() != k.Namespace || k.Name != "" && o.GetName() != k.Name {
-		return nil, apierrors.NewBadRequest("the object in the request has another name or namespace than its URL")
+		return nil, apierrors.NewBadRequest("the name or namespace of the object does not match the URL")
 	}
 	return o, nil
 }
 
-// decode reads a request in JSON or protobuf. An empty one leaves the object as it is.
+// decode decodes a JSON or protobuf body. An empty body leaves the object unchanged.
 func decode(r *http.Request, kind schema.GroupVersionKind, into runtime.Object) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil || len(body) == 0 {
@@ -200,7 +200,7 @@ func writeError(w http.ResponseWriter, err error) {
 	writeJSON(w, int(status.Code), status)
 }
 
-// statusOf returns an error as clients get it.
+// statusOf converts an error to an API Status.
 func statusOf(err error) *metav1.Status {
 	status, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok {

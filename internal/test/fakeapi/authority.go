@@ -51,14 +51,14 @@ func (a *authority) pem() []byte {
 }
 
 // sign returns a certificate in DER.
-func (a *authority) sign(of *x509.Certificate, key crypto.PublicKey, lifetime time.Duration) ([]byte, error) {
+func (a *authority) sign(template *x509.Certificate, key crypto.PublicKey, lifetime time.Duration) ([]byte, error) {
 	now := time.Now()
-	of.SerialNumber = big.NewInt(now.UnixNano())
-	of.NotBefore, of.NotAfter, of.KeyUsage = now, now.Add(lifetime), x509.KeyUsageDigitalSignature
-	return x509.CreateCertificate(rand.Reader, of, a.certificate, key, a.key)
+	template.SerialNumber = big.NewInt(now.UnixNano())
+	template.NotBefore, template.NotAfter, template.KeyUsage = now, now.Add(lifetime), x509.KeyUsageDigitalSignature
+	return x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 }
 
-// user returns who sent a request, and an error if its certificate is not valid.
+// user returns a request's user name, and an error if its client certificate is invalid.
 func (a *authority) user(r *http.Request) (string, error) {
 	if len(r.TLS.PeerCertificates) == 0 {
 		return strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), nil
@@ -70,8 +70,8 @@ func (a *authority) user(r *http.Request) (string, error) {
 	return c.Subject.CommonName, err
 }
 
-// Sign approves and signs all CertificateSigningRequests that wait for it, and returns how many. Certificates begin now,
-// and have whole seconds.
+// Sign approves and signs all pending CertificateSigningRequests, and returns their number. The certificates are valid
+// from now, with times truncated to seconds.
 func (s *Server) Sign(lifetime time.Duration) int {
 	s.t.Helper()
 	var all certificatesv1.CertificateSigningRequestList

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 )
 
-// TestSign: the server knows its clients by the certificates that it signed, until these expire.
+// The server authenticates clients by the certificates that it signed, until they expire.
 func TestSign(t *testing.T) {
 	s := New(t)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -13,23 +13,23 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-// Fault is what goes wrong with some requests. Of the ways to fail, from Code to DropAfter, it has one or none.
+// Fault is a failure injected into matching requests. Set at most one of Code, Hang, Drop and DropAfter.
 type Fault struct {
 	Method string // empty for all
 	Path   string // regular expression; empty for all
-	Times  int    // how often it happens; 0 for always
+	Times  int    // number of affected requests; 0 for all
 
-	Delay time.Duration // how long the request waits first
+	Delay time.Duration // added latency
 
-	Code      int  // the status of the answer; nothing else is done
-	Hang      bool // there is no answer while the client waits
-	Drop      bool // the connection breaks; nothing is done
-	DropAfter bool // the request is carried out, and then the connection breaks
+	Code      int  // respond with this status, without effect
+	Hang      bool // never respond
+	Drop      bool // abort the connection, without effect
+	DropAfter bool // apply the request, then abort the connection
 }
 
-// Fail adds a fault, which comes before those that are there. The function that it returns ends it.
+// Fail adds a fault that takes precedence over existing ones. The returned function removes it.
 func (s *Server) Fail(f Fault) (heal func()) {
-	regexp.MustCompile(f.Path) // a mistake is to show here
+	regexp.MustCompile(f.Path) // panic in the caller if the pattern is invalid
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults = slices.Insert(s.faults, 0, &f)
@@ -40,7 +40,7 @@ func (s *Server) Fail(f Fault) (heal func()) {
 	}
 }
 
-// Heal ends all faults that Fail made.
+// Heal removes all faults that Fail added.
 func (s *Server) Heal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -55,11 +55,11 @@ func (s *Server) DropWatches() {
 	s.api.dropped = make(chan struct{})
 }
 
-// Compact forgets the history: a watch that resumes from before now fails with 410 Gone.
+// Compact discards the history: a watch that resumes from before now fails with 410 Gone.
 func (s *Server) Compact() { s.api.store.compact() }
 
-// Spoil makes something go wrong at random: with the watches, with the whole server, or with some requests to one of the
-// paths. It takes up to longest, and so do requests that are slow.
+// Spoil injects a random fault: dropped watches, a server outage, or failing requests to one of the paths. Outages and
+// delays last up to longest.
 func (s *Server) Spoil(random *rand.Rand, longest time.Duration, paths ...string) {
 	wait := time.Duration(random.Int64N(int64(longest)))
 	methods := []string{"", http.MethodGet, http.MethodPost, http.MethodPatch, http.MethodDelete}
@@ -92,7 +92,7 @@ func (s *Server) Spoil(random *rand.Rand, longest time.Duration, paths ...string
 	s.Fail(f)
 }
 
-// takeFault returns the fault that hits a request, and counts it.
+// takeFault returns the first fault that matches a request, and decrements its count.
 func (s *Server) takeFault(r *http.Request) Fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -108,8 +108,8 @@ func (s *Server) takeFault(r *http.Request) Fault {
 	return Fault{}
 }
 
-// hit does to a request to an API server what the fault says, and returns whether the request is done with that.
-func (f Fault) hit(a *api, w http.ResponseWriter, r *http.Request) bool {
+// apply applies the fault to a request, and reports whether the request has been handled.
+func (f Fault) apply(a *api, w http.ResponseWriter, r *http.Request) bool {
 	select {
 	case <-time.After(f.Delay):
 	case <-r.Context().Done():
@@ -118,14 +118,14 @@ func (f Fault) hit(a *api, w http.ResponseWriter, r *http.Request) bool {
 	switch {
 	case f.Hang:
 		<-r.Context().Done()
-	case f.Drop, f.DropAfter && r.URL.Query().Get("watch") != "": // which has no end after which to break
+	case f.Drop, f.DropAfter && r.URL.Query().Get("watch") != "": // a watch never completes
 		panic(http.ErrAbortHandler)
 	case f.DropAfter:
-		a.answer(httptest.NewRecorder(), r)
+		a.handle(httptest.NewRecorder(), r)
 		panic(http.ErrAbortHandler)
 	case f.Code != 0:
 		verb := strings.ToLower(r.Method)
-		writeError(w, apierrors.NewGenericServerResponse(f.Code, verb, schema.GroupResource{}, "", "as the test wants it", 1, false))
+		writeError(w, apierrors.NewGenericServerResponse(f.Code, verb, schema.GroupResource{}, "", "injected fault", 1, false))
 	default:
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// filter says which objects a list or a watch is about.
+// filter selects the objects of a list or watch.
 type filter struct {
 	namespace string // empty for all
 	labels    labels.Selector

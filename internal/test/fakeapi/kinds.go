@@ -24,7 +24,7 @@ type Object interface {
 	runtime.Object
 }
 
-// kind is a kind of object, and where it is served.
+// kind describes an API kind and its resource.
 type kind struct {
 	schema.GroupVersionKind
 	resource   string
@@ -61,16 +61,16 @@ func kinds() []kind {
 	}
 }
 
-// findKind returns the first kind for which the question is true.
-func findKind(is func(kind) bool) (kind, bool) {
+// findKind returns the first matching kind.
+func findKind(match func(kind) bool) (kind, bool) {
 	all := kinds()
-	if i := slices.IndexFunc(all, is); i >= 0 {
+	if i := slices.IndexFunc(all, match); i >= 0 {
 		return all[i], true
 	}
 	return kind{}, false
 }
 
-// withDefaults returns what the API server makes of a new object before it stores it.
+// withDefaults applies the API server's defaults to a new object.
 func withDefaults(o Object) Object {
 	switch o := o.(type) {
 	case *corev1.Pod:
@@ -78,12 +78,14 @@ func withDefaults(o Object) Object {
 		o.Status = corev1.PodStatus{Phase: corev1.PodPending}
 		return o
 	case *corev1.Secret:
-		return apis.DefaultObject(o).(*corev1.Secret) //nolint:errcheck // it returns what it gets
+		return apis.DefaultObject(o).(*corev1.Secret) //nolint:errcheck // the type is preserved
 	case *certificatesv1.CertificateSigningRequest:
 		o.Status = certificatesv1.CertificateSigningRequestStatus{}
 	}
 	return o
 }
 
-// part returns the field Spec or Status of an object. It is not valid for a kind that has none.
-func part(o Object, name string) reflect.Value { return reflect.ValueOf(o).Elem().FieldByName(name) }
+// structField returns an object's Spec or Status field, or the zero Value if it has none.
+func structField(o Object, name string) reflect.Value {
+	return reflect.ValueOf(o).Elem().FieldByName(name)
+}

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// InMemory is New for a test in a bubble of package testing/synctest, where nothing may wait for a socket. Only clients
-// that Config describes come to the server.
+// InMemory is New for a testing/synctest bubble, where goroutines must not block on sockets. Only clients created from
+// Config can connect.
 func InMemory(tb testing.TB) *Server {
 	tb.Helper()
 	s := newServer(tb)
@@ -19,10 +19,10 @@ func InMemory(tb testing.TB) *Server {
 	return s
 }
 
-// memory is a network with one server.
+// memory is an in-memory network with one server.
 type memory struct {
 	mu       sync.Mutex
-	listener *listener // the newest; nil before there is one
+	listener *listener // nil before the first Start
 }
 
 func (m *memory) listen() net.Listener {
@@ -32,7 +32,7 @@ func (m *memory) listen() net.Listener {
 	return m.listener
 }
 
-// dial connects to the server. One that does not listen refuses, as a machine does where nobody has the port.
+// dial connects to the server, or fails with ECONNREFUSED if it is stopped.
 func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	m.mu.Lock()
 	l := m.listener
@@ -48,8 +48,8 @@ func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 }
 
-// listener implements [net.Listener]. That of package bufconn sets two timers to zero for each connection, by which the
-// race detector of Go 1.26 crashes now and then in a bubble.
+// listener implements [net.Listener]. bufconn is avoided because its zero-duration timers sometimes crash Go 1.26's
+// race detector in a bubble.
 type listener struct {
 	accepted chan net.Conn
 	closed   chan struct{}

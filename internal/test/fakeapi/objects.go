@@ -14,40 +14,40 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-// patience is how long WaitFor waits; a machine that is busy needs it.
-const patience = time.Minute
+// waitTimeout is the timeout of WaitFor. It allows for a busy host.
+const waitTimeout = time.Minute
 
-// Create stores a new object, and fills in what the server gave it. A pod begins as Pending, whatever its status says.
+// Create stores a new object, and updates o with the server-assigned fields. A pod's status is reset to Pending.
 func (s *Server) Create(o Object) {
 	s.t.Helper()
 	stored, err := s.api.store.create(s.keyOf(o).kind, copyOf(o))
 	require.NoError(s.t, err)
-	fill(o, stored)
+	copyInto(o, stored)
 }
 
-// Get fills in the object that has the kind, namespace and name of o. It returns false if there is none.
+// Get reads the object with o's kind, namespace and name into o, and reports whether it exists.
 func (s *Server) Get(o Object) bool {
 	s.t.Helper()
 	stored := s.api.store.get(s.keyOf(o))
 	if stored != nil {
-		fill(o, stored)
+		copyInto(o, stored)
 	}
 	return stored != nil
 }
 
-// Update fills in the newest version of an object, lets the function change it, spec and status alike, and stores it.
+// Update reads the latest version into o, calls change, and stores both spec and status.
 func (s *Server) Update(o Object, change func()) {
 	s.t.Helper()
-	stored, err := s.api.store.update(s.keyOf(o), everything, func(newest Object) (Object, error) {
-		fill(o, newest)
+	stored, err := s.api.store.update(s.keyOf(o), specAndStatus, func(newest Object) (Object, error) {
+		copyInto(o, newest)
 		change()
 		return copyOf(o), nil
 	})
 	require.NoError(s.t, err)
-	fill(o, stored)
+	copyInto(o, stored)
 }
 
-// Delete is `kubectl delete`: a pod that is on a node has its own grace, which the node ends.
+// Delete is `kubectl delete`. A scheduled pod is deleted gracefully, and remains until its node confirms.
 func (s *Server) Delete(o Object) {
 	s.t.Helper()
 	_, err := s.api.store.remove(s.keyOf(o), metav1.DeleteOptions{})
@@ -77,8 +77,8 @@ func (s *Server) List(list runtime.Object) {
 // WaitFor waits until a condition holds. The test fails if that takes longer than a minute.
 func (s *Server) WaitFor(condition func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); !condition(); time.Sleep(5 * time.Millisecond) {
-		require.True(s.t, time.Now().Before(end), "the condition did not hold within %s", patience)
+	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(5 * time.Millisecond) {
+		require.True(s.t, time.Now().Before(end), "the condition did not hold within %s", waitTimeout)
 	}
 }
 
@@ -88,12 +88,14 @@ func (s *Server) keyOf(o Object) key {
 
 func (s *Server) kindOf(o runtime.Object, suffix string) kind {
 	s.t.Helper()
-	of, _, err := scheme.Scheme.ObjectKinds(o)
+	gvks, _, err := scheme.Scheme.ObjectKinds(o)
 	require.NoError(s.t, err)
-	k, found := findKind(func(k kind) bool { return k.Group == of[0].Group && k.Kind == strings.TrimSuffix(of[0].Kind, suffix) })
-	require.True(s.t, found, "%s is not served", of[0])
+	k, found := findKind(func(k kind) bool {
+		return k.Group == gvks[0].Group && k.Kind == strings.TrimSuffix(gvks[0].Kind, suffix)
+	})
+	require.True(s.t, found, "%s is not served", gvks[0])
 	return k
 }
 
-// fill makes an object equal to another one.
-func fill(o, from Object) { reflect.ValueOf(o).Elem().Set(reflect.ValueOf(copyOf(from)).Elem()) }
+// copyInto overwrites o with a deep copy of from.
+func copyInto(o, from Object) { reflect.ValueOf(o).Elem().Set(reflect.ValueOf(copyOf(from)).Elem()) }

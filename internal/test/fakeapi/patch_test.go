@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestPatch: lists are merged by their keys, and a patch for another instance of the pod is refused.
+// Lists are merged by key, and a patch with another pod UID is rejected.
 func TestPatch(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)

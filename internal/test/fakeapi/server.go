@@ -24,7 +24,7 @@ import (
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
-// Request is one that came to the server, also if a fault kept it from an answer.
+// Request is a received request, even one that a fault intercepted.
 type Request struct {
 	Method string
 	Path   string
@@ -34,13 +34,13 @@ type Request struct {
 	User string
 }
 
-// Server is an API server. Its methods are safe for concurrent use, but for Stop and Start.
+// Server is an API server. Its methods are safe for concurrent use, except for Stop and Start.
 type Server struct {
 	t       testing.TB
 	api     *api
 	ca      *authority
 	address string
-	memory  *memory          // nil for one on a socket
+	memory  *memory          // nil if the server uses TCP
 	http    *httptest.Server // nil while the server is stopped
 
 	mu       sync.Mutex // guards the rest
@@ -48,11 +48,11 @@ type Server struct {
 	faults   []*Fault
 }
 
-// New starts a server, which ends with the test.
+// New starts a server that stops when the test finishes.
 func New(tb testing.TB) *Server {
 	tb.Helper()
 	s := newServer(tb)
-	// A socket that only holds the port: nobody else gets it while the server is stopped, and who connects is refused.
+	// A bound socket that never listens reserves the port, and refuses connections while the server is stopped.
 	held, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	require.NoError(tb, err)
 	tb.Cleanup(func() { require.NoError(tb, syscall.Close(held)) })
@@ -60,7 +60,7 @@ func New(tb testing.TB) *Server {
 	require.NoError(tb, syscall.Bind(held, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
 	name, err := syscall.Getsockname(held)
 	require.NoError(tb, err)
-	s.address = net.JoinHostPort("127.0.0.1", strconv.Itoa(name.(*syscall.SockaddrInet4).Port)) //nolint:errcheck // it is what was bound
+	s.address = net.JoinHostPort("127.0.0.1", strconv.Itoa(name.(*syscall.SockaddrInet4).Port)) //nolint:errcheck // the socket is IPv4
 	s.Start()
 	tb.Cleanup(s.Stop)
 	return s
@@ -73,7 +73,7 @@ func newServer(tb testing.TB) *Server {
 	}}
 }
 
-// Start lets a stopped server serve again, at the same address and with the same objects.
+// Start restarts a stopped server, with the same address and objects.
 func (s *Server) Start() {
 	s.t.Helper()
 	s.http = &httptest.Server{
@@ -81,11 +81,11 @@ func (s *Server) Start() {
 		EnableHTTP2: true,
 		TLS: &tls.Config{
 			Certificates: []tls.Certificate{s.ca.serving}, ClientAuth: tls.RequestClientCert, MinVersion: tls.VersionTLS12,
-			SessionTicketsDisabled: true, // a pipe has no room for one while the client writes
+			SessionTicketsDisabled: true, // writing a ticket would deadlock on an unbuffered pipe
 		},
 		Config: &http.Server{
 			Handler:           http.HandlerFunc(s.serve),
-			ErrorLog:          log.New(io.Discard, "", 0), // of clients that go away
+			ErrorLog:          log.New(io.Discard, "", 0), // client disconnects
 			ReadHeaderTimeout: time.Minute,
 		},
 	}
@@ -102,13 +102,13 @@ func (s *Server) listen() net.Listener {
 	return listener
 }
 
-// Stop ends all connections. Nothing listens then until Start.
+// Stop closes the listener and all connections.
 func (s *Server) Stop() {
 	if s.http == nil {
 		return
 	}
 	closed := make(chan struct{})
-	go func() { s.http.Close(); close(closed) }() // waits for clients, which come back until nothing listens
+	go func() { s.http.Close(); close(closed) }() // blocks on clients, which reconnect until the listener closes
 	for {
 		s.http.CloseClientConnections()
 		select {
@@ -120,7 +120,7 @@ func (s *Server) Stop() {
 	}
 }
 
-// Config is how a client comes to the server.
+// Config returns a client configuration for the server.
 func (s *Server) Config() *rest.Config {
 	c := &rest.Config{Host: "https://" + s.address, BearerToken: "test", TLSClientConfig: rest.TLSClientConfig{CAData: s.ca.pem()}}
 	if s.memory != nil {
@@ -142,22 +142,22 @@ func (s *Server) Kubeconfig() string {
 	return path
 }
 
-// Requests returns what was asked until now, in order.
+// Requests returns the requests received so far, in order.
 func (s *Server) Requests() []Request {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.requests)
 }
 
-// AnswerReviews has answer fill in the status of each TokenReview and SubjectAccessReview. Before, nobody is
-// authenticated and nothing is allowed.
+// AnswerReviews sets the function that fills in the status of each TokenReview and SubjectAccessReview. By default, all
+// are denied.
 func (s *Server) AnswerReviews(answer func(review runtime.Object)) {
 	s.api.mu.Lock()
 	defer s.api.mu.Unlock()
 	s.api.review = answer
 }
 
-// SetClock has the server read another clock for the end of the tokens that it issues.
+// SetClock sets the clock from which token expiration times are computed.
 func (s *Server) SetClock(now func() time.Time) {
 	s.api.mu.Lock()
 	defer s.api.mu.Unlock()
@@ -169,12 +169,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	s.requests = append(s.requests, Request{Method: r.Method, Path: r.URL.Path, Query: r.URL.Query(), Time: time.Now(), User: user})
 	s.mu.Unlock()
-	if s.takeFault(r).hit(s.api, w, r) {
+	if s.takeFault(r).apply(s.api, w, r) {
 		return
 	}
 	if err != nil {
 		writeError(w, apierrors.NewUnauthorized(err.Error()))
 		return
 	}
-	s.api.answer(w, r)
+	s.api.handle(w, r)
 }

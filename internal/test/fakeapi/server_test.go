@@ -38,7 +38,7 @@ func newPod(name, node string) *corev1.Pod {
 	}
 }
 
-// TestInformer: an informer of client-go has the pods of a node whatever happens to the server.
+// A client-go informer stays in sync with a node's pods through server faults.
 func TestInformer(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
@@ -79,7 +79,7 @@ func TestInformer(t *testing.T) {
 	sees("shop/new")
 }
 
-// TestWatch: a watch resumes after the version that it names, and is refused if the server has forgotten that.
+// A watch resumes from its resource version, and fails if that was compacted.
 func TestWatch(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
@@ -107,7 +107,7 @@ func TestWatch(t *testing.T) {
 	require.True(t, apierrors.IsResourceExpired(apierrors.FromObject(e.Object)))
 }
 
-// TestGracefulDeletion: a pod on a node stays until the node deletes it for good.
+// A scheduled pod remains until the node deletes it with a grace period of 0.
 func TestGracefulDeletion(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
@@ -138,7 +138,7 @@ func TestGracefulDeletion(t *testing.T) {
 	require.False(t, s.Get(finished))
 }
 
-// TestUpdate: a request changes the half of the object that it is about, in the version that the client has seen.
+// An update changes either spec or status, and requires the latest resource version.
 func TestUpdate(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
@@ -157,7 +157,7 @@ func TestUpdate(t *testing.T) {
 	require.Equal(t, corev1.PodRunning, got.Status.Phase)
 	require.Equal(t, "edge", got.Spec.NodeName)
 	require.Equal(t, int64(1), got.Generation)
-	require.True(t, apierrors.IsConflict(put("status")), "it is not the newest any more")
+	require.True(t, apierrors.IsConflict(put("status")), "the resource version is stale")
 
 	sent.ResourceVersion = got.ResourceVersion
 	sent.Status.Phase = corev1.PodFailed
@@ -172,7 +172,7 @@ func TestUpdate(t *testing.T) {
 	require.Equal(t, version, got.ResourceVersion, "nothing changed")
 }
 
-// TestFaults: requests fail as the test wants it, and as often.
+// Requests fail in the configured way, the configured number of times.
 func TestFaults(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
@@ -195,14 +195,14 @@ func TestFaults(t *testing.T) {
 
 	s.Fail(Fault{Path: "/leases$", DropAfter: true, Times: 1})
 	require.Error(t, create(t.Context()))
-	require.True(t, s.Get(lease.DeepCopy()), "only the answer was lost")
+	require.True(t, s.Get(lease.DeepCopy()), "only the response was lost")
 	require.True(t, apierrors.IsAlreadyExists(create(t.Context())))
 	last := s.Requests()[len(s.Requests())-1]
 	require.Equal(t, "POST /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases by test", last.Method+" "+last.Path+" by "+last.User)
 }
 
-// TestQuestions: tokens and reviews are answered, and not stored.
-func TestQuestions(t *testing.T) {
+// TokenRequests and reviews get a response, but are not stored.
+func TestTokensAndReviews(t *testing.T) {
 	s := New(t)
 	c := newClient(t, s)
 	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{Audiences: []string{"vault"}, ExpirationSeconds: new(int64(600))}}

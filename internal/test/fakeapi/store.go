@@ -11,13 +11,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// key is where an object is stored.
+// key identifies a stored object.
 type key struct {
 	kind kind
 	types.NamespacedName
 }
 
-// change is what happened to one object. Before is nil for a new one, after for one that is gone.
+// change is one write. before is nil for a creation, and after for a deletion.
 type change struct {
 	key
 	revision      int64
@@ -28,7 +28,7 @@ type change struct {
 type store struct {
 	mu        sync.Mutex // guards the rest
 	revision  int64
-	compacted int64 // history up to here is lost
+	compacted int64 // history up to this revision is discarded
 	objects   map[key]Object
 	history   []change
 	changed   chan struct{} // closed by the next change
@@ -44,7 +44,7 @@ func (s *store) get(k key) Object {
 	return s.objects[k]
 }
 
-// list returns the objects of a kind by name, and the revision at which they were so.
+// list returns the matching objects, sorted by namespace and name, and the current revision.
 func (s *store) list(k kind, f filter) ([]Object, int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,9 +60,9 @@ func (s *store) list(k kind, f filter) ([]Object, int64) {
 	return out, s.revision
 }
 
-// swap replaces an object, and gives the new one its version. Nil stands for none. It does nothing and returns false
-// if the object is not what it was before.
-func (s *store) swap(k key, before, after Object) bool {
+// compareAndSwap replaces before with after, and sets its resource version. Nil means absent. It returns false if the stored
+// object is not before.
+func (s *store) compareAndSwap(k key, before, after Object) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.objects[k] != before {
@@ -81,8 +81,8 @@ func (s *store) swap(k key, before, after Object) bool {
 	return true
 }
 
-// since returns the changes after a revision, the revision up to which they go, and what is closed by the next one.
-func (s *store) since(revision int64) (changes []change, now int64, next <-chan struct{}, err error) {
+// changesSince returns the changes after a revision, the current revision, and a channel that the next change closes.
+func (s *store) changesSince(revision int64) (changes []change, now int64, next <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if revision < s.compacted {

@@ -15,7 +15,7 @@ import (
 type watcher struct {
 	key
 	filter    filter
-	to        *json.Encoder
+	encoder   *json.Encoder
 	flush     func() error
 	bookmarks bool
 }
@@ -32,13 +32,13 @@ func (a *api) watch(w http.ResponseWriter, r *http.Request, k key) {
 	a.mu.Unlock()
 	w.Header().Set("Content-Type", "application/json")
 	watcher := watcher{
-		key: k, filter: f, to: json.NewEncoder(w), flush: http.NewResponseController(w).Flush,
+		key: k, filter: f, encoder: json.NewEncoder(w), flush: http.NewResponseController(w).Flush,
 		bookmarks: query.Get("allowWatchBookmarks") == "true",
 	}
 	revision, _ := strconv.ParseInt(query.Get("resourceVersion"), 10, 64)
-	whole := query.Get("sendInitialEvents") == "true"
-	if whole || revision == 0 {
-		revision = watcher.sendAll(a.store, whole)
+	initialEvents := query.Get("sendInitialEvents") == "true"
+	if initialEvents || revision == 0 {
+		revision = watcher.sendAll(a.store, initialEvents)
 	}
 	var timeout <-chan time.Time
 	if seconds, _ := strconv.Atoi(query.Get("timeoutSeconds")); seconds > 0 {
@@ -61,22 +61,22 @@ func (a *api) watch(w http.ResponseWriter, r *http.Request, k key) {
 	}
 }
 
-// sendAll begins a watch with the objects that are there, and tells the client that these were all if it asked for it.
-func (w watcher) sendAll(s *store, tellEnd bool) int64 {
+// sendAll sends the existing objects, optionally followed by the initial-events-end bookmark.
+func (w watcher) sendAll(s *store, endBookmark bool) int64 {
 	objects, revision := s.list(w.kind, w.filter)
 	for _, o := range objects {
 		w.send(watch.Added, o)
 	}
-	if tellEnd {
+	if endBookmark {
 		w.bookmark(revision, map[string]string{metav1.InitialEventsAnnotationKey: "true"})
 	}
 	return revision
 }
 
-// sendSince sends what happened after a revision. It returns up to where that goes and what the next change closes:
-// nil if the watch is over, as its revision is too old or the client gone.
+// sendSince sends the changes after a revision. It returns the new revision and a channel that the next change closes.
+// The channel is nil if the revision has expired or the client has disconnected.
 func (w watcher) sendSince(s *store, revision int64) (int64, <-chan struct{}) {
-	changes, now, next, err := s.since(revision)
+	changes, now, next, err := s.changesSince(revision)
 	if err != nil {
 		w.send(watch.Error, statusOf(err))
 		_ = w.flush()
@@ -92,7 +92,7 @@ func (w watcher) sendSince(s *store, revision int64) (int64, <-chan struct{}) {
 			w.send(watch.Modified, c.after)
 		case is:
 			w.send(watch.Added, c.after)
-		case was: // deleted, or the selector does not choose it any more
+		case was: // deleted, or no longer selected
 			gone := copyOf(c.before)
 			gone.SetResourceVersion(strconv.FormatInt(c.revision, 10))
 			w.send(watch.Deleted, gone)
@@ -107,7 +107,7 @@ func (w watcher) sendSince(s *store, revision int64) (int64, <-chan struct{}) {
 	return now, next
 }
 
-// bookmark tells up to which revision the client has seen everything.
+// bookmark sends a bookmark event for a revision.
 func (w watcher) bookmark(revision int64, annotations map[string]string) {
 	o, err := newObject(w.kind)
 	if err != nil {
@@ -119,6 +119,7 @@ func (w watcher) bookmark(revision int64, annotations map[string]string) {
 	w.send(watch.Bookmark, o)
 }
 
-func (w watcher) send(what watch.EventType, o runtime.Object) {
-	_ = w.to.Encode(metav1.WatchEvent{Type: string(what), Object: runtime.RawExtension{Object: o}}) // flush tells of a client that is gone
+func (w watcher) send(eventType watch.EventType, o runtime.Object) {
+	// The next flush reports a disconnected client.
+	_ = w.encoder.Encode(metav1.WatchEvent{Type: string(eventType), Object: runtime.RawExtension{Object: o}})
 }

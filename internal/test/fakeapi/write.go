@@ -13,10 +13,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 )
 
-// everything stands for the subresource by which the test itself changes an object: spec and status at once.
-const everything = "*"
+// specAndStatus is the pseudo-subresource through which a test updates spec and status together.
+const specAndStatus = "*"
 
-// create stores a new object, which it may change.
+// create stores a new object. It may modify o.
 func (s *store) create(k kind, o Object) (Object, error) {
 	if o.GetName() == "" && o.GetGenerateName() != "" {
 		o.SetName(o.GetGenerateName() + rand.String(5))
@@ -32,19 +32,19 @@ func (s *store) create(k kind, o Object) (Object, error) {
 	o.SetCreationTimestamp(metav1.Now().Rfc3339Copy())
 	o.SetDeletionTimestamp(nil)
 	o.SetDeletionGracePeriodSeconds(nil)
-	if part(o, "Spec").IsValid() {
+	if structField(o, "Spec").IsValid() {
 		o.SetGeneration(1)
 	}
 	o.GetObjectKind().SetGroupVersionKind(k.GroupVersionKind)
 	at := key{k, types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}}
-	if !s.swap(at, nil, o) {
+	if !s.compareAndSwap(at, nil, o) {
 		return nil, apierrors.NewAlreadyExists(k.groupResource(), o.GetName())
 	}
 	return o, nil
 }
 
-// update replaces an object by what f makes of a copy of it, once more if another one was faster. The subresource
-// says which half of the object is kept.
+// update applies f to a copy of an object and stores the result, retrying after a concurrent write. The subresource
+// determines whether spec or status can change.
 func (s *store) update(k key, subresource string, f func(Object) (Object, error)) (Object, error) {
 	for {
 		before := s.get(k)
@@ -53,7 +53,7 @@ func (s *store) update(k key, subresource string, f func(Object) (Object, error)
 		}
 		after, err := f(copyOf(before))
 		if err == nil {
-			err = settle(k.kind, before, after, subresource)
+			err = prepareUpdate(k.kind, before, after, subresource)
 		}
 		if err != nil {
 			return nil, err
@@ -65,15 +65,14 @@ func (s *store) update(k key, subresource string, f func(Object) (Object, error)
 		if grace := after.GetDeletionGracePeriodSeconds(); grace != nil && *grace == 0 && len(after.GetFinalizers()) == 0 {
 			stored = nil // the last finalizer is gone
 		}
-		if s.swap(k, before, stored) {
+		if s.compareAndSwap(k, before, stored) {
 			return after, nil
 		}
 	}
 }
 
-// settle refuses a change of another instance or version than the stored one, and takes back what the request cannot
-// change.
-func settle(k kind, before, after Object, subresource string) error {
+// prepareUpdate checks the UID and resource version preconditions, and resets the fields that the request cannot change.
+func prepareUpdate(k kind, before, after Object, subresource string) error {
 	conflict := func(format string, args ...any) error {
 		return apierrors.NewConflict(k.groupResource(), before.GetName(), fmt.Errorf(format, args...))
 	}
@@ -94,22 +93,23 @@ func settle(k kind, before, after Object, subresource string) error {
 	after.SetGeneration(before.GetGeneration())
 	kept := "Status"
 	switch subresource {
-	case everything:
+	case specAndStatus:
 		kept = ""
 	case "status", "approval":
 		kept = "Spec"
 	}
-	if field := part(after, kept); field.IsValid() {
-		field.Set(part(copyOf(before), kept))
+	if field := structField(after, kept); field.IsValid() {
+		field.Set(structField(copyOf(before), kept))
 	}
-	if spec := part(after, "Spec"); spec.IsValid() && !equality.Semantic.DeepEqual(spec.Interface(), part(before, "Spec").Interface()) {
+	spec := structField(after, "Spec")
+	if spec.IsValid() && !equality.Semantic.DeepEqual(spec.Interface(), structField(before, "Spec").Interface()) {
 		after.SetGeneration(before.GetGeneration() + 1)
 	}
 	return nil
 }
 
-// remove deletes an object. A pod on a node stays with the time at which it has to be gone, until it is deleted with a
-// grace of 0; and what has finalizers stays until it has none.
+// remove deletes an object. A scheduled pod only gets a deletion timestamp, unless the grace period is 0. An object
+// with finalizers remains until they are removed.
 func (s *store) remove(k key, o metav1.DeleteOptions) (Object, error) {
 	for {
 		before := s.get(k)
@@ -120,9 +120,9 @@ func (s *store) remove(k key, o metav1.DeleteOptions) (Object, error) {
 			p.ResourceVersion != nil && *p.ResourceVersion != before.GetResourceVersion()) {
 			return nil, apierrors.NewConflict(k.kind.groupResource(), k.Name, fmt.Errorf("the preconditions are not met"))
 		}
-		grace := graceOf(before, o)
+		grace := gracePeriod(before, o)
 		if grace == 0 && len(before.GetFinalizers()) == 0 {
-			if s.swap(k, before, nil) {
+			if s.compareAndSwap(k, before, nil) {
 				return before, nil
 			}
 			continue
@@ -130,7 +130,7 @@ func (s *store) remove(k key, o metav1.DeleteOptions) (Object, error) {
 		start := metav1.Now().Rfc3339Copy()
 		if last := before.GetDeletionGracePeriodSeconds(); last != nil {
 			if o.GracePeriodSeconds == nil || grace >= *last {
-				return before, nil // a grace can only become shorter
+				return before, nil // a grace period can only shrink
 			}
 			start = metav1.NewTime(before.GetDeletionTimestamp().Add(-time.Duration(*last) * time.Second))
 		}
@@ -138,14 +138,14 @@ func (s *store) remove(k key, o metav1.DeleteOptions) (Object, error) {
 		after.SetDeletionTimestamp(new(metav1.NewTime(start.Add(time.Duration(grace) * time.Second))))
 		after.SetDeletionGracePeriodSeconds(&grace)
 		after.SetGeneration(before.GetGeneration() + 1)
-		if s.swap(k, before, after) {
+		if s.compareAndSwap(k, before, after) {
 			return after, nil
 		}
 	}
 }
 
-// graceOf returns how many seconds an object has until it must be gone.
-func graceOf(o Object, options metav1.DeleteOptions) int64 {
+// gracePeriod returns the deletion grace period in seconds.
+func gracePeriod(o Object, options metav1.DeleteOptions) int64 {
 	p, ok := o.(*corev1.Pod)
 	switch {
 	case !ok, p.Spec.NodeName == "", p.Status.Phase == corev1.PodSucceeded, p.Status.Phase == corev1.PodFailed:

@@ -67,7 +67,7 @@ func (s *scenario) installAddOns() *addOns {
 		s.Cleanup(server.Stop)
 	}
 	a := &addOns{scenario: s, seen: surface{}, podResources: podresourcesapi.NewPodResourcesListerClient(s.dial(n, podResourcesSocket))}
-	cni, l := &http.Server{Handler: http.HandlerFunc(a.serveCNI), ReadHeaderTimeout: patience}, listen("/run/cni.sock")
+	cni, l := &http.Server{Handler: http.HandlerFunc(a.serveCNI), ReadHeaderTimeout: waitTimeout}, listen("/run/cni.sock")
 	go func() { _ = cni.Serve(l) }() // fails only after Close
 	s.Cleanup(func() { _ = cni.Close() })
 	return a

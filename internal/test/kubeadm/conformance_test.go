@@ -23,8 +23,8 @@ var (
 	suiteProcs = flag.Int("procs", 8, "number of specs to run at a time")
 )
 
-// verdict is the result of one spec.
-type verdict struct {
+// specResult is the result of one spec.
+type specResult struct {
 	State, Message string
 	Duration       time.Duration
 }
@@ -35,11 +35,11 @@ func TestConformance(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-conformance")
 	}
-	runSuite := func(t *testing.T, kubelet, focus string) map[string]verdict {
+	runSuite := func(t *testing.T, kubelet, focus string) map[string]specResult {
 		t.Helper()
 		return newSuiteCluster(t, kubelet).runSpecs([]string{"--label-filter", "Conformance", "--focus", focus})
 	}
-	var ours, theirs map[string]verdict
+	var ours, theirs map[string]specResult
 	require.True(t, t.Run("nodelet", func(t *testing.T) { ours = runSuite(t, *kubeletPath, *specFocus) }))
 	var failed []string
 	for name, v := range ours {
@@ -54,8 +54,8 @@ func TestConformance(t *testing.T) {
 	compare(t, ours, theirs, "results.tsv")
 }
 
-// compare writes both sets of verdicts to a table, and fails for each spec that only nodelet fails, unless it is tolerated.
-func compare(t *testing.T, ours, theirs map[string]verdict, file string, tolerated ...string) {
+// compare writes both sets of results to a table, and fails for each spec that only nodelet fails, unless it is tolerated.
+func compare(t *testing.T, ours, theirs map[string]specResult, file string, tolerated ...string) {
 	t.Helper()
 	var table strings.Builder
 	passed := 0
@@ -94,7 +94,7 @@ func newSuiteCluster(t *testing.T, kubelet string) *scenario {
 }
 
 // runSpecs runs the specs that ginkgo's flags select once.
-func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string]verdict {
+func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string]specResult {
 	s.Helper()
 	log, err := os.Create(s.ControlPlane.logPath("e2e"))
 	require.NoError(s, err)
@@ -109,8 +109,8 @@ func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string
 	return s.readReport("/tmp/report.json")
 }
 
-// readReport returns the verdicts of the selected specs by name. A spec that skips itself counts as selected.
-func (s *scenario) readReport(path string) map[string]verdict {
+// readReport returns the results of the selected specs by name. A spec that skips itself counts as selected.
+func (s *scenario) readReport(path string) map[string]specResult {
 	var suites []struct {
 		PreRunStats struct{ SpecsThatWillRun int }
 		SpecReports []struct {
@@ -122,17 +122,17 @@ func (s *scenario) readReport(path string) map[string]verdict {
 	}
 	require.NoError(s, json.Unmarshal([]byte(s.admin("cat %s", path)), &suites))
 	require.Len(s, suites, 1)
-	verdicts := map[string]verdict{}
+	results := map[string]specResult{}
 	for _, r := range suites[0].SpecReports {
 		switch {
 		case r.LeafNodeType != "It":
 			require.Equal(s, "passed", r.State, "%s: %s", r.LeafNodeType, r.Failure.Message)
 		case r.State != "skipped" || r.Failure.Message != "":
 			texts := slices.DeleteFunc(append(r.ContainerHierarchyTexts, r.LeafNodeText), func(text string) bool { return text == "" })
-			verdicts[strings.Join(texts, " ")] = verdict{r.State, r.Failure.Message, r.RunTime}
+			results[strings.Join(texts, " ")] = specResult{r.State, r.Failure.Message, r.RunTime}
 		}
 	}
-	require.NotEmpty(s, verdicts, "no spec matches the focus")
-	require.Len(s, verdicts, suites[0].PreRunStats.SpecsThatWillRun, "the suite stopped early")
-	return verdicts
+	require.NotEmpty(s, results, "no spec matches the focus")
+	require.Len(s, results, suites[0].PreRunStats.SpecsThatWillRun, "the suite stopped early")
+	return results
 }

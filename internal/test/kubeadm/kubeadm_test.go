@@ -32,7 +32,7 @@ var (
 	logsDir         = flag.String("logs", "", "directory that receives the logs of both nodes")
 )
 
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // scenario is the state that the steps share.
 type scenario struct {
@@ -196,7 +196,7 @@ func (s *scenario) await(want, format string, args ...any) {
 	var got string
 	var err error
 	script := fmt.Sprintf(format, args...)
-	testenv.Poll(patience, time.Second, func() bool {
+	testenv.Poll(waitTimeout, time.Second, func() bool {
 		got, err = s.ControlPlane.Run(s.ctx, script)
 		return err == nil && got == want || s.ctx.Err() != nil
 	})

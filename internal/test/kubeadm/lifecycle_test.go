@@ -100,7 +100,7 @@ func (s *scenario) rotation() {
 		// The API server caches a successful authentication for a few seconds.
 		expired := first.NotAfter.Add(10 * time.Second)
 		var renewed time.Time
-		require.True(s, testenv.Poll(signingDuration+patience, 2*time.Second, func() bool {
+		require.True(s, testenv.Poll(signingDuration+waitTimeout, 2*time.Second, func() bool {
 			require.NoError(s, renewed.UnmarshalText([]byte(s.admin("kubectl get lease -n kube-node-lease %s -o jsonpath={.spec.renewTime}", n.Name))))
 			return renewed.After(expired)
 		}), "%s last renewed its Lease at %s; its first certificate expired at %s", n.Name, &renewed, first.NotAfter)
@@ -110,7 +110,7 @@ func (s *scenario) rotation() {
 
 func (s *scenario) awaitLongCertificate(n *Node) {
 	s.Helper()
-	require.True(s, testenv.Poll(signingDuration+patience, time.Second, func() bool {
+	require.True(s, testenv.Poll(signingDuration+waitTimeout, time.Second, func() bool {
 		return time.Until(s.certificate(n).NotAfter) > time.Hour
 	}), "%s did not renew its certificate", n.Name)
 }
@@ -132,7 +132,7 @@ func (s *scenario) upgrade() {
 	for _, n := range s.Nodes() {
 		s.on(n, "systemctl daemon-reload; systemctl restart kubelet")
 	}
-	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", patience)
+	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", waitTimeout)
 	for _, n := range s.Nodes() {
 		// A new pod proves that the restarted agent works.
 		s.admin(`kubectl run after-%[1]s --image=%[2]s --restart=Never --overrides='{"spec":{"nodeName":"%[1]s"}}' -- true`, n.Name, testenv.BusyboxImage)

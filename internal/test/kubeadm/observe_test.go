@@ -28,7 +28,7 @@ func (a *addOns) observe(agent string) surface {
 	a.await("1", `kubectl get nodes -o 'jsonpath={..allocatable.example\.com/fake}'`)
 	a.await(driverName, "kubectl get csinodes -o jsonpath={..drivers[*].name}")
 	a.admin("cd /testdata/surface; cp static.yaml /etc/kubernetes/manifests; kubectl create -f objects.yaml -f pods.yaml")
-	a.admin("kubectl wait --timeout=%[1]s --for=create pod/static-control-plane; kubectl wait --timeout=%[1]s --for=condition=Ready pods --all", patience)
+	a.admin("kubectl wait --timeout=%[1]s --for=create pod/static-control-plane; kubectl wait --timeout=%[1]s --for=condition=Ready pods --all", waitTimeout)
 
 	pods, placeholders := a.recordRuntime()
 	uids := strings.Join(slices.Collect(maps.Keys(pods)), " ")
@@ -51,10 +51,10 @@ func (a *addOns) observe(agent string) surface {
 	snapshot("")
 
 	a.admin(`rm /etc/kubernetes/manifests/static.yaml; cd /testdata/surface
-		kubectl delete --timeout=%s -f pods.yaml`, patience)
+		kubectl delete --timeout=%s -f pods.yaml`, waitTimeout)
 	a.await("", `kubectl get pods -o name; grep -o '"Staged":"/[^"]*' /var/lib/csi/state.json || true
 		for uid in %s; do find /var/lib/kubelet/pods -maxdepth 1 -name $uid; done`, uids)
-	a.admin("kubectl delete --timeout=%s -f /testdata/surface/objects.yaml", patience)
+	a.admin("kubectl delete --timeout=%s -f /testdata/surface/objects.yaml", waitTimeout)
 	snapshot("deleted ")
 	a.recordCSI()
 	a.Logf("observed %s in %s", agent, time.Since(start).Round(time.Second))

@@ -18,7 +18,7 @@ const driverLog = "/var/lib/csi/log"
 // statefulSet is a scenario with the StatefulSet db on a CSI volume.
 type statefulSet struct {
 	*scenario
-	starts int // the lines that its volume must have
+	starts int // expected number of lines on its volume
 }
 
 // TestPlugins takes a StatefulSet on a CSI volume through crashes of the agent, the driver and the machine, and
@@ -37,7 +37,7 @@ func TestPlugins(t *testing.T) {
 		name string
 		run  func()
 	}{
-		{"start", s.started},
+		{"start", s.awaitStart},
 		{"statistics", s.statistics},
 		{"pod deletion", s.replacePod},
 		{"kill while running", s.killWhileRunning},
@@ -61,8 +61,8 @@ func TestPlugins(t *testing.T) {
 	}
 }
 
-// started waits for one more start of the container, and checks that the earlier ones are still on the volume.
-func (s *statefulSet) started() {
+// awaitStart waits for one more start of the container, and checks that the earlier ones are still on the volume.
+func (s *statefulSet) awaitStart() {
 	s.Helper()
 	s.starts++
 	s.await(strconv.Itoa(s.starts), "kubectl exec db-0 -- grep -c start /data/starts")
@@ -80,8 +80,8 @@ func (s *statefulSet) scale(replicas int) {
 	s.admin("kubectl scale statefulset db --replicas %d", replicas)
 }
 
-// released waits until the pod is gone and its volume is detached, and checks that nothing of it remains on the node.
-func (s *statefulSet) released() {
+// awaitRelease waits until the pod is gone and its volume is detached, and checks that nothing of it remains on the node.
+func (s *statefulSet) awaitRelease() {
 	s.Helper()
 	s.await("", "kubectl get pods,volumeattachments -o name; kubectl get node worker -o jsonpath={.status.volumesInUse}")
 	require.Empty(s, s.on(s.Worker, "grep -e kubernetes.io~csi -e globalmount /proc/mounts || true"))
@@ -94,14 +94,14 @@ func (s *statefulSet) calls(method string) string {
 	return s.on(s.Worker, "grep -c 'Node/%s' %s || true", method, driverLog)
 }
 
-// during calls trigger, and then during while the driver has executed the method but not answered.
-func (s *statefulSet) during(method string, trigger, during func()) {
+// f calls trigger, and runs f while the driver has executed the method but not yet responded.
+func (s *statefulSet) during(method string, trigger, f func()) {
 	s.Helper()
 	before := s.calls(method)
 	s.on(s.Worker, "touch /var/lib/csi/hold-%s", method)
 	trigger()
-	require.True(s, testenv.Poll(patience, time.Second, func() bool { return s.calls(method) != before }), "no call of %s", method)
-	during()
+	require.True(s, testenv.Poll(waitTimeout, time.Second, func() bool { return s.calls(method) != before }), "no call of %s", method)
+	f()
 	s.on(s.Worker, "rm /var/lib/csi/hold-%s", method)
 }
 
@@ -113,8 +113,8 @@ func (s *statefulSet) statistics() {
 }
 
 func (s *statefulSet) replacePod() {
-	s.admin("kubectl delete pod db-0 --timeout=%s", patience)
-	s.started()
+	s.admin("kubectl delete pod db-0 --timeout=%s", waitTimeout)
+	s.awaitStart()
 }
 
 func (s *statefulSet) killWhileRunning() {
@@ -132,16 +132,16 @@ func (s *statefulSet) killInEachCall() {
 	up, down := func() { s.scale(1) }, func() { s.scale(0) }
 	for _, methods := range [][2]string{{"NodeUnstageVolume", "NodeStageVolume"}, {"NodeUnpublishVolume", "NodePublishVolume"}} {
 		s.during(methods[0], down, s.killAgent)
-		s.released()
+		s.awaitRelease()
 		// The next agent finds the mount of a pod that no longer exists.
 		s.during(methods[1], up, func() {
 			s.on(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 			s.forceDelete()
 		})
 		s.on(s.Worker, "systemctl start kubelet")
-		s.released()
+		s.awaitRelease()
 		s.during(methods[1], up, s.killAgent)
-		s.started()
+		s.awaitStart()
 	}
 }
 
@@ -151,7 +151,7 @@ func (s *statefulSet) forceDelete() {
 }
 
 func (s *statefulSet) restartDriver() {
-	s.admin("kubectl delete pod -n kube-system -l app=csi --timeout=%s", patience)
+	s.admin("kubectl delete pod -n kube-system -l app=csi --timeout=%s", waitTimeout)
 	require.Equal(s, strconv.Itoa(s.starts), s.admin("kubectl exec db-0 -- grep -c start /data/starts"))
 	s.replacePod()
 }
@@ -164,7 +164,7 @@ func (s *statefulSet) failUnpublish() {
 	s.admin("kubectl get pod db-0")
 	s.requireInUse()
 	s.on(s.Worker, "rm /var/lib/csi/fail-NodeUnpublishVolume")
-	s.released()
+	s.awaitRelease()
 }
 
 func (s *statefulSet) hangDriver() {
@@ -173,10 +173,10 @@ func (s *statefulSet) hangDriver() {
 			kubectl wait pod/other --for=jsonpath={.status.phase}=Succeeded --timeout=60s
 			kubectl delete pod other --timeout=30s`, testenv.BusyboxImage)
 	})
-	s.started()
+	s.awaitStart()
 }
 
-// rebootOffline leaves what a reboot leaves: no process, no mount and another boot ID.
+// rebootOffline simulates a reboot without the API server: no processes, no mounts and a new boot ID.
 func (s *statefulSet) rebootOffline() {
 	s.on(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 	s.removeSandboxes(s.Worker)
@@ -186,21 +186,21 @@ func (s *statefulSet) rebootOffline() {
 		cat /proc/sys/kernel/random/uuid > /run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
 		ip route add unreachable %s
 		systemctl start kubelet`, s.ControlPlane.Address)
-	require.True(s, testenv.Poll(patience, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
+	require.True(s, testenv.Poll(waitTimeout, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
 	time.Sleep(15 * time.Second) // for a call that must not come
 	require.Equal(s, before, s.calls("NodeStageVolume"), "the volume may be attached elsewhere")
 	require.Contains(s, s.on(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
 	s.on(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)
-	s.started()
+	s.awaitStart()
 }
 
 func (s *statefulSet) deleteWhileDown() {
 	s.on(s.Worker, "systemctl stop kubelet")
 	s.forceDelete()
 	s.on(s.Worker, "systemctl start kubelet")
-	s.released()
+	s.awaitRelease()
 	s.scale(1)
-	s.started()
+	s.awaitStart()
 }
 
 // devices installs Kubernetes' sample device plug-in, which has two devices, with its own manifest.
@@ -223,7 +223,7 @@ func (s *scenario) devices() {
 	assigned := s.admin(seen)
 	s.on(s.Worker, "systemctl kill kubelet")
 	s.await(assigned, seen)
-	s.admin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", patience)
+	s.admin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", waitTimeout)
 	s.await("0", allocatable)
 	// With this file the plug-in does not call kubelet.sock, so the agent has to find its socket in the registry.
 	s.on(s.Worker, "touch /var/lib/kubelet/device-plugins/DEPRECATION")
@@ -232,7 +232,7 @@ func (s *scenario) devices() {
 	require.Equal(s, assigned, s.admin(seen))
 
 	// The third replica, or the replacement, gets the device that became free.
-	s.admin("kubectl delete --timeout=%s $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name | tail -1)", patience)
+	s.admin("kubectl delete --timeout=%s $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name | tail -1)", waitTimeout)
 	s.await("Dev-1\nDev-2", seen+" | sort")
 	require.Empty(s, s.admin("kubectl get pods -l app=devices --field-selector status.phase=Failed -o name"))
 }

@@ -23,7 +23,7 @@ func TestKubeadmReplacesAKubelet(t *testing.T) {
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	s.awaitControlPlane(s.Version)
-	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", patience)
+	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", waitTimeout)
 	uid := s.admin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name)
 	kubelet := addOns.observe("kubelet")
 

@@ -31,21 +31,21 @@ func TestStorageSpecs(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-storage")
 	}
-	results := func(name, kubelet string) map[string]verdict {
-		file, verdicts := filepath.Join(*logsDir, name+".json"), map[string]verdict{}
+	results := func(name, kubelet string) map[string]specResult {
+		file, results := filepath.Join(*logsDir, name+".json"), map[string]specResult{}
 		if text, err := os.ReadFile(file); err == nil {
-			require.NoError(t, json.Unmarshal(text, &verdicts))
+			require.NoError(t, json.Unmarshal(text, &results))
 		}
 		require.True(t, t.Run(name, func(t *testing.T) {
 			s := newSuiteCluster(t, kubelet)
 			s.installDriver()
 			selection := []string{"--label-filter", storageLabels, "--focus", "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"}
-			maps.Copy(verdicts, s.runSpecs(selection, "--storage.testdriver", "/testdata/csi-capabilities.yaml"))
-			text, err := json.Marshal(verdicts)
+			maps.Copy(results, s.runSpecs(selection, "--storage.testdriver", "/testdata/csi-capabilities.yaml"))
+			text, err := json.Marshal(results)
 			require.NoError(t, errors.Join(err, os.MkdirAll(*logsDir, 0o755), os.WriteFile(file, text, 0o644)))
 			s.requireNoViolation()
 		}))
-		return verdicts
+		return results
 	}
 	theirs := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
 	ours := results("nodelet", *kubeletPath)

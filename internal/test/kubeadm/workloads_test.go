@@ -12,7 +12,7 @@ func (s *scenario) network() {
 	s.admin(`kubectl taint node %s node-role.kubernetes.io/control-plane-
 		kubectl create secret generic password --from-literal=password=%s
 		kubectl apply -f /testdata/clients.yaml
-		kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy`, s.ControlPlane.Name, s.password, patience)
+		kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy`, s.ControlPlane.Name, s.password, waitTimeout)
 	s.await("2", "kubectl get daemonset client -o jsonpath={.status.numberReady}")
 	for _, n := range s.Nodes() {
 		var node corev1.Node
@@ -70,7 +70,7 @@ func (s *scenario) service() {
 func (s *scenario) drain() {
 	s.label()
 	s.admin(`kubectl label node %s disk=ssd
-		kubectl drain %s --ignore-daemonsets --timeout=%s`, s.ControlPlane.Name, s.Worker.Name, patience)
+		kubectl drain %s --ignore-daemonsets --timeout=%s`, s.ControlPlane.Name, s.Worker.Name, waitTimeout)
 	s.awaitWebOn(s.ControlPlane)
 	s.awaitReply(s.Worker, "web", s.ControlPlane.Name)
 	s.admin("kubectl uncordon %s", s.Worker.Name)
@@ -82,11 +82,11 @@ func (s *scenario) helm() {
 		{"upgrade greeter /testdata/chart --set greeting=bonjour", "bonjour"},
 		{"rollback greeter 1", "hello"},
 	} {
-		s.admin("helm %s --wait --timeout=%s", release.command, patience)
+		s.admin("helm %s --wait --timeout=%s", release.command, waitTimeout)
 		s.awaitReply(s.Worker, "greeter", release.greeting)
 	}
 	require.Equal(s, "1", s.admin("kubectl get job greeter-migrate -o jsonpath={.status.succeeded}"), "the pre-upgrade hook")
-	s.admin("helm uninstall greeter --wait --timeout=%s", patience)
+	s.admin("helm uninstall greeter --wait --timeout=%s", waitTimeout)
 	s.await("", "kubectl get pods -l app=greeter -o name")
 }
 

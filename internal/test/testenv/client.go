@@ -10,68 +10,67 @@ import (
 )
 
 const (
-	// askWait bounds one request.
-	askWait = 20 * time.Second
-	// askPause leaves the processors to those who upgrade.
-	askPause = time.Millisecond
+	// requestTimeout bounds one request.
+	requestTimeout = 20 * time.Second
+	// requestInterval leaves CPU time for the upgrade.
+	requestInterval = time.Millisecond
 )
 
-// Client asks a server for two slots in a closed loop, with a connection for each
-// request, and notes what it met.
+// Client sends closed-loop requests to a twoslot server, one connection each, and records statistics.
 type Client struct {
-	mu  sync.Mutex // guards met
-	met Met
+	mu    sync.Mutex // guards stats
+	stats Met
 }
 
-// Met is what a Client met so far.
+// Met holds a Client's request statistics.
 type Met struct {
 	Answered, Failed int64
-	// Last is the newest answer, and Failure the newest error.
+	// Last is the latest response, and Failure the latest error.
 	Last    string
 	Failure error
-	// Longest is the longest time between two answers.
+	// Longest is the longest gap between two responses.
 	Longest time.Duration
 }
 
-// Met returns what the client met so far.
+// Met returns the statistics so far.
 func (c *Client) Met() Met {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.met
+	return c.stats
 }
 
-// Run asks until its context ends. It ends for no failure.
+// Run sends requests until ctx is done. It continues after failures.
 func (c *Client) Run(ctx context.Context, address string) {
 	answered := time.Now()
 	for ctx.Err() == nil {
-		line, err := ask(ctx, address)
+		line, err := request(ctx, address)
 		if ctx.Err() != nil {
 			return
 		}
 		c.mu.Lock()
 		if err != nil {
-			c.met.Failed++
-			c.met.Failure = err
+			c.stats.Failed++
+			c.stats.Failure = err
 		} else {
-			c.met.Answered++
-			c.met.Last = line
-			c.met.Longest = max(c.met.Longest, time.Since(answered))
+			c.stats.Answered++
+			c.stats.Last = line
+			c.stats.Longest = max(c.stats.Longest, time.Since(answered))
 			answered = time.Now()
 		}
 		c.mu.Unlock()
-		time.Sleep(askPause)
+		time.Sleep(requestInterval)
 	}
 }
 
-// ask asks once, and returns the line that the server answers with.
-func ask(ctx context.Context, address string) (line string, err error) {
-	dialer := net.Dialer{Timeout: askWait}
+// request connects once and returns the server's response line.
+func request(ctx context.Context, address string) (line string, err error) {
+	dialer := net.Dialer{Timeout: requestTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	if err := conn.SetDeadline(time.Now().Add(askWait)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(requestTimeout)); err != nil {
 		return "", err
 	}
 	return bufio.NewReader(conn).ReadString('\n')

@@ -108,7 +108,7 @@ disabled_plugins = [%[11]s]
 
 const cniConfigName = "10-nodelet.conflist"
 
-// layout names what lies where in an instance's directory.
+// layout is an instance's directory. Its methods return the paths in it.
 type layout string
 
 func (l layout) file(elem ...string) string {
@@ -122,12 +122,12 @@ func (l layout) log() string      { return l.file("containerd.log") }
 func (l layout) config() string   { return l.file("config.toml") }
 func (l layout) cniConf() string  { return l.file("cni", "net.d") }
 
-// Settings are faults of an administrator, for tests of what is said about them. The zero value has none.
+// Settings are deliberate misconfigurations, for testing diagnostics. The zero value is a working configuration.
 type Settings struct {
 	// DisableCRI disables the CRI plug-in, as some packages of containerd do.
 	DisableCRI bool
-	// SystemdCgroup sets the cgroup driver that cannot work without systemd. The default is cgroupfs, also where systemd
-	// runs: a private instance must not depend on who is PID 1.
+	// SystemdCgroup selects the systemd cgroup driver. The default is cgroupfs even on systemd hosts, so that an
+	// instance does not depend on the init system.
 	SystemdCgroup bool
 }
 
@@ -192,5 +192,5 @@ func pathEnv(b binaries) []string {
 	return []string{"PATH=" + path, "HOME=/root", "TMPDIR=" + os.TempDir(), "GOMAXPROCS=" + strconv.Itoa(maxProcs)}
 }
 
-// maxProcs bounds the daemon's parallelism, so that a test machine's own work keeps some processor time.
+// maxProcs limits the daemon's parallelism, to leave CPU time for the tests.
 const maxProcs = 4

@@ -25,31 +25,31 @@ const (
 	messageSize = 16 << 20
 )
 
-// Containerd is one private instance. Its methods are for one goroutine, but for Endpoint, Address and Dial.
+// Containerd is a private containerd instance. Only Endpoint, Address and Dial are safe for concurrent use.
 type Containerd struct {
 	layout layout
-	saved  saved
+	saved  savedState
 	daemon *daemon
 }
 
-// saved is what another process must know to end the instance.
-type saved struct {
+// savedState is the persisted state that another process needs to stop the instance.
+type savedState struct {
 	Flavor   Flavor   `json:"flavor"`
 	Binaries binaries `json:"binaries"`
 	Network  network  `json:"network"`
 	Pid      int      `json:"pid"`
-	// StartTicks tells the process from a later one with the same pid.
+	// StartTicks is the process start time, which detects PID reuse.
 	StartTicks uint64 `json:"startTicks"`
-	// OwnerPid and OwnerTicks are of the test process that the instance belongs to; zero if it belongs to none.
+	// OwnerPid and OwnerTicks identify the owning test process. They are zero without an owner.
 	OwnerPid   int    `json:"ownerPid,omitempty"`
 	OwnerTicks uint64 `json:"ownerTicks,omitempty"`
-	// HadCgroups tells that control groups of CRI's default name existed before the instance.
+	// HadCgroups is set if CRI's default cgroups existed before the instance.
 	HadCgroups bool `json:"hadCgroups,omitempty"`
 }
 
-// Start makes the directory, starts containerd in it, imports the sandbox and busybox images and returns when CRI says
-// that runtime and network are ready. The daemon is in a session of its own: it outlives this process unless Stop is
-// called, here or by [Open] elsewhere.
+// Start creates the directory, starts containerd, waits for RuntimeReady and NetworkReady, and imports the sandbox and
+// busybox images. The daemon has its own session and outlives this process until Stop is called, possibly after [Open]
+// in another process.
 func Start(ctx context.Context, o Options) (*Containerd, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -61,9 +61,9 @@ func Start(ctx context.Context, o Options) (*Containerd, error) {
 	}
 	l := layout(o.Dir)
 	if _, err := os.Stat(l.file(savedName)); err == nil {
-		return nil, fmt.Errorf("cannot start containerd in %s: an instance is already there; open or stop it", o.Dir)
+		return nil, fmt.Errorf("cannot start containerd in %s: an instance already exists; open or stop it", o.Dir)
 	}
-	c := &Containerd{layout: l, saved: saved{Flavor: o.Flavor, Binaries: found, HadCgroups: len(defaultCgroups()) > 0}}
+	c := &Containerd{layout: l, saved: savedState{Flavor: o.Flavor, Binaries: found, HadCgroups: len(defaultCgroups()) > 0}}
 	if o.Owned {
 		c.saved.OwnerPid, c.saved.OwnerTicks = os.Getpid(), startTicks(os.Getpid())
 	}
@@ -77,7 +77,7 @@ func Start(ctx context.Context, o Options) (*Containerd, error) {
 	return c, nil
 }
 
-// Open finds the instance in dir again, whichever process started it, running or not.
+// Open loads the running or stopped instance in dir, which another process may have started.
 func Open(dir string) (*Containerd, error) {
 	data, err := os.ReadFile(filepath.Join(dir, savedName))
 	if err != nil {
@@ -93,7 +93,7 @@ func Open(dir string) (*Containerd, error) {
 
 func (c *Containerd) prepare(ctx context.Context, o Options) error {
 	if err := os.MkdirAll(o.Dir, 0o711); err != nil {
-		return fmt.Errorf("cannot make the instance's directory: %w", err)
+		return fmt.Errorf("cannot create the instance's directory: %w", err)
 	}
 	var err error
 	if c.saved.Network, err = pickNetwork(ctx); err != nil {
@@ -117,7 +117,7 @@ func mountStore(dir string, size int64) error {
 		err = unix.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d,mode=711", size))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot make a small file system for containerd: %w", err)
+		return fmt.Errorf("cannot mount a tmpfs for containerd's root: %w", err)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (c *Containerd) save() error {
 // Address is the path of the instance's socket.
 func (c *Containerd) Address() string { return c.layout.socket() }
 
-// Endpoint is the socket as CRI clients want it.
+// Endpoint returns the socket's URL for CRI clients.
 func (c *Containerd) Endpoint() string { return "unix://" + c.Address() }
 
 // Dir is the directory that holds the instance.
@@ -185,7 +185,7 @@ func (c *Containerd) Log() string {
 	return string(data)
 }
 
-// Dial connects to the instance. The connection is the caller's to close.
+// Dial connects to the instance. The caller must close the connection.
 func (c *Containerd) Dial() (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient(c.Endpoint(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageSize)))
@@ -195,12 +195,12 @@ func (c *Containerd) Dial() (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// Kill9 ends the daemon as a crash would. Containers and their shims go on running.
+// Kill9 simulates a daemon crash. Containers and their shims keep running.
 func (c *Containerd) Kill9(ctx context.Context) error {
 	return c.daemon.kill(ctx)
 }
 
-// Restart ends the daemon in good order if it runs, starts it again and waits until it is ready. Containers go on.
+// Restart stops the daemon gracefully if it is running, starts it and waits until it is ready. Containers keep running.
 func (c *Containerd) Restart(ctx context.Context) error {
 	if err := c.daemon.terminate(ctx); err != nil {
 		return err
@@ -211,8 +211,8 @@ func (c *Containerd) Restart(ctx context.Context) error {
 	return c.waitReady(ctx)
 }
 
-// Reconfigure writes the configuration anew and restarts the daemon with it. It waits until CRI is ready, or where that
-// is disabled until containerd answers.
+// Reconfigure rewrites the configuration and restarts the daemon. It waits until CRI is ready or, if CRI is disabled,
+// until containerd responds.
 func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
 	if err := writeConfig(c.layout, c.saved.Flavor, c.saved.Binaries.Runc, s); err != nil {
 		return err
@@ -229,7 +229,7 @@ func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
 	return c.withRuntime(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return poll(ctx, func() error {
 			if !c.daemon.running() {
-				return errGone
+				return errExited
 			}
 			_, err := versionapi.NewVersionClient(conn).Version(ctx, &emptypb.Empty{})
 			return err
@@ -244,7 +244,7 @@ func (c *Containerd) waitReady(ctx context.Context) error {
 	return c.withRuntime(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return poll(ctx, func() error {
 			if !c.daemon.running() {
-				return errGone
+				return errExited
 			}
 			status, err := runtimeapi.NewRuntimeServiceClient(conn).Status(ctx, &runtimeapi.StatusRequest{})
 			if err != nil {
@@ -270,7 +270,7 @@ func (c *Containerd) waitImage(ctx context.Context, ref string) error {
 				return err
 			}
 			if status.GetImage() == nil {
-				return fmt.Errorf("CRI does not show image %s", ref)
+				return fmt.Errorf("CRI does not report image %s", ref)
 			}
 			return nil
 		})
@@ -288,13 +288,13 @@ func (c *Containerd) withRuntime(ctx context.Context, do func(context.Context, *
 	return do(ctx, conn)
 }
 
-var errGone = errors.New("containerd ended")
+var errExited = errors.New("containerd exited")
 
-// poll asks until the answer is nil, the daemon is gone or the context ends, and then returns the last answer.
-func poll(ctx context.Context, ask func() error) error {
+// poll retries until the check succeeds, the daemon exits or ctx is done, and returns the last result.
+func poll(ctx context.Context, check func() error) error {
 	for {
-		err := ask()
-		if err == nil || errors.Is(err, errGone) {
+		err := check()
+		if err == nil || errors.Is(err, errExited) {
 			return err
 		}
 		select {

@@ -14,12 +14,12 @@ import (
 
 const terminateWait = 15 * time.Second
 
-// daemon is one run of containerd. A nil daemon is one that has ended.
+// daemon is a containerd process. A nil daemon has exited.
 type daemon struct {
 	pid        int
 	startTicks uint64
-	// ended is closed when the process has been reaped; nil when another process is the parent.
-	ended chan struct{}
+	// exited is closed when the process has been reaped; nil when another process is the parent.
+	exited chan struct{}
 }
 
 // startDaemon does not tie the process to a context: a demo's daemon outlives the command that started it.
@@ -38,17 +38,17 @@ func startDaemon(b binaries, l layout) (*daemon, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot run %s: %w", b.Containerd, err)
 	}
-	d := &daemon{pid: process.Pid, startTicks: startTicks(process.Pid), ended: make(chan struct{})}
-	// The goroutine ends with the process; every method that ends the process waits for the channel.
+	d := &daemon{pid: process.Pid, startTicks: startTicks(process.Pid), exited: make(chan struct{})}
+	// Every method that stops the process waits for this goroutine to close the channel.
 	go func() {
-		defer close(d.ended)
-		// Why the daemon ended is in its log; that it ended is all that matters here
+		defer close(d.exited)
+		// The daemon's log has the exit reason.
 		_, _ = process.Wait()
 	}()
 	return d, nil
 }
 
-// findDaemon returns nil if the pid is gone or belongs to another process by now.
+// findDaemon returns nil if the process has exited or its PID was reused.
 func findDaemon(pid int, ticks uint64) *daemon {
 	if ticks == 0 || startTicks(pid) != ticks {
 		return nil
@@ -60,11 +60,11 @@ func (d *daemon) running() bool {
 	if d == nil {
 		return false
 	}
-	if d.ended == nil {
+	if d.exited == nil {
 		return startTicks(d.pid) == d.startTicks
 	}
 	select {
-	case <-d.ended:
+	case <-d.exited:
 		return false
 	default:
 		return true
@@ -96,7 +96,7 @@ func (d *daemon) signalAndWait(ctx context.Context, signal syscall.Signal, wait 
 	defer cancel()
 	return poll(ctx, func() error {
 		if d.running() {
-			return fmt.Errorf("cannot end containerd, pid %d: it still runs after %v", d.pid, signal)
+			return fmt.Errorf("cannot stop containerd, pid %d: it still runs after %v", d.pid, signal)
 		}
 		return nil
 	})
@@ -108,7 +108,7 @@ func startTicks(pid int) uint64 {
 	if err != nil {
 		return 0
 	}
-	// The command's name, in parentheses, may hold blanks and parentheses itself.
+	// The parenthesized command name may itself contain spaces and parentheses.
 	_, rest, found := strings.Cut(string(data[strings.LastIndexByte(string(data), ')')+1:]), " ")
 	fields := strings.Fields(rest)
 	const startField = 22 - 3

@@ -1,11 +1,11 @@
 // Package testenv starts a private containerd for tests, benchmarks and the demo.
 //
-// One instance lives in one directory: root, state, socket, CNI configuration, address store, runc root and log. It has
-// a bridge and a subnet of its own, so that several instances run side by side and none touches the machine's own
-// containerd. Images are built in memory from the machine's static busybox and imported, so no registry is reached.
+// An instance keeps its root, state, socket, CNI configuration, IPAM data, runc root and log in one directory. It has
+// its own bridge and subnet, so instances run in parallel and do not affect the host's containerd. Images are built in
+// memory from the host's static busybox and imported, so no registry is needed.
 //
-// What is needed and absent is an error that names the Debian package to install. Everything needs root.
+// The package requires root. The error for a missing dependency names the Debian package to install.
 //
-// The instance is described by a file in its directory: [Open] finds it again from another process, which is how a
-// demo is ended by a second command.
+// A file in the directory describes the instance, so that another process can [Open] and stop it, as make demo-down
+// does.
 package testenv

@@ -7,25 +7,24 @@ import (
 	"testing"
 )
 
-// halfVariable says which half of the tests on real runtimes is played: a test that is
-// for both flavors is played on one of them in half 1, and on the other in half 2. Empty
-// means all of both.
-const halfVariable = "TEST_HALF"
+// shardVariable selects a shard of the real-runtime tests. Each test runs on one flavor in shard 1, and on the other in
+// shard 2. If it is empty, tests run on both.
+const shardVariable = "TEST_HALF"
 
-// Flavors returns the flavors that a test is played on in this run. Which one a half has
-// follows from the test's name, so each half meets both.
+// Flavors returns the flavors on which a test runs. The choice depends on a hash of the test's name, so each shard
+// covers both flavors.
 func Flavors(tb testing.TB) []Flavor {
 	tb.Helper()
 	all := []Flavor{Debian, V2}
-	half := os.Getenv(halfVariable)
+	half := os.Getenv(shardVariable)
 	if half == "" {
 		return all
 	}
-	turn := slices.Index([]string{"1", "2"}, half)
-	if turn < 0 {
-		tb.Fatalf("%s=%q: it must be 1 or 2", halfVariable, half)
+	shard := slices.Index([]string{"1", "2"}, half)
+	if shard < 0 {
+		tb.Fatalf("%s=%q: it must be 1 or 2", shardVariable, half)
 	}
-	sum := fnv.New32a()
-	_, _ = sum.Write([]byte(tb.Name()))
-	return []Flavor{all[(int(sum.Sum32()%2)+turn)%2]}
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(tb.Name()))
+	return []Flavor{all[(int(hash.Sum32()%2)+shard)%2]}
 }

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestFlavors: the two halves are the whole, for every test, and each has some of either.
+// The two shards together run each test on both flavors, and each shard uses both.
 func TestFlavors(t *testing.T) {
 	t.Setenv("TEST_HALF", "")
 	require.Equal(t, []testenv.Flavor{testenv.Debian, testenv.V2}, testenv.Flavors(t))

@@ -9,14 +9,14 @@ import (
 
 const stopWait = 2 * time.Minute
 
-// ForTest starts an instance for one test and stops it at its end; the daemon's log is shown if the test failed.
-// The test fails, and is not skipped, where something is missing.
+// ForTest starts an instance that stops when the test finishes, and prints the daemon's log on failure. A missing
+// dependency fails the test instead of skipping it.
 func ForTest(tb testing.TB, flavor Flavor) *Containerd {
 	tb.Helper()
 	return ForTestWith(tb, Options{Flavor: flavor})
 }
 
-// ForTestWith is ForTest with options, of which Dir and Owned are set here.
+// ForTestWith is ForTest with options. It overrides Dir and Owned.
 func ForTestWith(tb testing.TB, o Options) *Containerd {
 	tb.Helper()
 	if err := Sweep(tb.Context(), os.TempDir()); err != nil {
@@ -40,7 +40,7 @@ func ForTestWith(tb testing.TB, o Options) *Containerd {
 		if tb.Failed() {
 			tb.Logf("log of containerd (%s):\n%s", o.Flavor, lastLines(c.Log(), 200))
 		}
-		// The test's own context has ended by now.
+		// The test's context is canceled before cleanup.
 		ctx, cancel := context.WithTimeout(context.Background(), stopWait)
 		defer cancel()
 		if err := c.Stop(ctx); err != nil {

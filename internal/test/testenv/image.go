@@ -20,13 +20,13 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// The sandbox's process: it ends at once on TERM, and reaps whatever a shared process namespace leaves to it, since a
-// shell that waits reaps every child. A compiled program would need a compiler and a build per machine for no more.
-// Like the real pause, it exits when given -v, which the health check of kubeadm upgrade relies on.
+// pauseScript is the sandbox process. It exits on SIGTERM and, because a waiting shell reaps every child, reaps the
+// orphans of a shared PID namespace. A script needs no compiler. Like the real pause, it exits when given -v, which the
+// health check of kubeadm upgrade relies on.
 const pauseScript = `[ "$0" != -v ] || exit 0; trap "exit 0" TERM INT; while :; do sleep 2147483 & wait $!; done`
 
-// Busybox builds an image from the machine's static busybox, with all its applets in /bin. Images of two versions
-// differ in /etc/version, which is a layer of its own: a registry serves it for each version, so that it can be stalled.
+// Busybox builds an image from the host's static busybox, with all applets in /bin. /etc/version is a separate layer,
+// so pulling a new version always fetches a blob that a test can stall.
 func Busybox(ctx context.Context, version string) (v1.Image, error) {
 	applets, err := exec.CommandContext(ctx, busyboxPath, "--list").Output()
 	if err != nil {
@@ -69,7 +69,7 @@ func Pause(ctx context.Context) (v1.Image, error) {
 	return image, nil
 }
 
-// Big is a Busybox image with a layer of that many bytes more, which do not compress.
+// Big builds a Busybox image with an additional incompressible layer of the given size.
 func Big(ctx context.Context, version string, size int) (v1.Image, error) {
 	image, err := Busybox(ctx, version)
 	if err != nil {
@@ -106,7 +106,7 @@ func link(path, target string) entry {
 	return entry{header: tar.Header{Typeflag: tar.TypeSymlink, Name: path, Linkname: target, Mode: 0o777}}
 }
 
-// build is deterministic: the same machine always makes the same digest, so a second import finds everything there.
+// build produces the same digest each time on a host, so a second import reuses the content.
 func build(config v1.Config, layers ...[]entry) (v1.Image, error) {
 	image := empty.Image
 	for _, entries := range layers {

@@ -22,15 +22,15 @@ func Sweep(ctx context.Context, dir string) error {
 	for _, path := range paths {
 		c, err := Open(filepath.Dir(path))
 		if err != nil || c.saved.OwnerTicks == 0 || startTicks(c.saved.OwnerPid) == c.saved.OwnerTicks {
-			continue // not ours to judge, or in use
+			continue // unreadable, unowned or still in use
 		}
 		failures = append(failures, c.Stop(ctx))
 	}
 	return errors.Join(failures...)
 }
 
-// removeCNICache removes what libcni remembers of network namespaces under dir. Its directory is fixed, and it forgets
-// by itself only what the plug-ins took down in good order. The key of the path differs between releases.
+// removeCNICache removes libcni's cached results for network namespaces under dir. The cache path is fixed, and libcni
+// removes an entry only after a successful DEL. The JSON key of the path differs between releases.
 func removeCNICache(dir string) error {
 	paths, err := filepath.Glob("/var/lib/cni/results/*")
 	if err != nil {
@@ -46,7 +46,7 @@ func removeCNICache(dir string) error {
 	return errors.Join(failures...)
 }
 
-// defaultCgroups lists the control groups that runc makes for pods without a parent of their own, one per hierarchy.
+// defaultCgroups lists the cgroups that runc creates for pods without a cgroup parent, one per hierarchy.
 func defaultCgroups() []string {
 	var found []string
 	for _, pattern := range []string{"/sys/fs/cgroup/k8s.io", "/sys/fs/cgroup/*/k8s.io"} {
@@ -58,20 +58,20 @@ func defaultCgroups() []string {
 	return found
 }
 
-// removeDefaultCgroups removes those that are empty; a group in use cannot be removed, which is as it should be.
+// removeDefaultCgroups removes the empty default cgroups. The kernel refuses to remove those in use.
 func removeDefaultCgroups() {
 	for _, path := range defaultCgroups() {
 		_ = os.Remove(path)
 	}
 }
 
-// RemoveControlGroups removes the groups of pods below a root, such as /nodelet, that an agent left whose pods
-// were ended for it. One in which something runs stays, with those above it.
+// RemoveControlGroups removes leftover pod cgroups under a root such as /nodelet. Cgroups with processes, and their
+// ancestors, remain.
 func RemoveControlGroups(root string) {
 	for _, pattern := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/*"} {
 		tops, err := filepath.Glob(filepath.Join(pattern, root))
 		if err != nil {
-			continue // the pattern is right
+			continue // the pattern is valid
 		}
 		for _, top := range tops {
 			var dirs []string
@@ -79,7 +79,7 @@ func RemoveControlGroups(root string) {
 				if err == nil && d.IsDir() {
 					dirs = append(dirs, path)
 				}
-				return nil // what is gone meanwhile need not be removed
+				return nil // ignore concurrently removed cgroups
 			})
 			for _, dir := range slices.Backward(dirs) {
 				_ = os.Remove(dir)
@@ -88,8 +88,8 @@ func RemoveControlGroups(root string) {
 	}
 }
 
-// anyContainerd tells whether a containerd runs on this machine. The groups are then left alone: runc fails if its
-// parent directory goes away while it makes a group.
+// anyContainerd reports whether any containerd runs on the host. The default cgroups must then stay, because runc fails
+// if the parent disappears while it creates a cgroup.
 func anyContainerd() bool {
 	paths, err := filepath.Glob("/proc/[0-9]*/comm")
 	return err != nil || slices.ContainsFunc(paths, func(path string) bool {

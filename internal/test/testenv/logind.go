@@ -21,32 +21,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Logind is a system bus with systemd-logind and systemd on it, as far as a
-// graceful shutdown takes them: locks, the signal, and how long it waits; and as far as
-// control groups do: slices. It is safe for concurrent use.
+// Logind is a fake system bus with systemd-logind and systemd. It implements inhibitor locks, PrepareForShutdown and
+// the inhibit delay for graceful shutdown, and slices for cgroups. It is safe for concurrent use.
 type Logind struct {
 	listener *net.UnixListener
 	dir      string
 	wait     sync.WaitGroup
 
-	mu        sync.Mutex // guards the fields below for a few lines at a time
-	conns     map[*net.UnixConn]bool
-	delay     time.Duration
-	preparing bool
-	locks     int
-	reloads   int
-	refuses   bool
-	units     units
+	mu             sync.Mutex // guards the fields below
+	conns          map[*net.UnixConn]bool
+	delay          time.Duration
+	preparing      bool
+	locks          int
+	reloads        int
+	ignoresDropIns bool
+	units          units
 }
 
-// NewLogind returns a logind behind a socket in a directory whose path is short, in
-// which drop-ins are read from logind.conf.d too. It waits for delay.
+// NewLogind listens on a socket in dir, whose path must be short, and reads drop-ins from dir/logind.conf.d. delay is
+// the initial InhibitDelayMaxUSec.
 func NewLogind(dir string, delay time.Duration) (*Logind, error) {
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: filepath.Join(dir, "bus"), Net: "unix"})
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen as a system bus: %w", err)
 	}
-	d := &Logind{listener: l, dir: dir, delay: delay, conns: map[*net.UnixConn]bool{}, units: units{there: map[string]bool{}}}
+	d := &Logind{listener: l, dir: dir, delay: delay, conns: map[*net.UnixConn]bool{}, units: units{loaded: map[string]bool{}}}
 	d.wait.Go(d.accept)
 	return d, nil
 }
@@ -57,28 +56,28 @@ func (d *Logind) Address() string { return "unix:path=" + filepath.Join(d.dir, "
 // DropIns is the directory of drop-ins.
 func (d *Logind) DropIns() string { return filepath.Join(d.dir, "logind.conf.d") }
 
-// Locks is how many locks are held.
+// Locks returns the number of held inhibitor locks.
 func (d *Logind) Locks() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.locks
 }
 
-// Reloads is how often the drop-ins were read.
+// Reloads returns the number of reload requests.
 func (d *Logind) Reloads() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.reloads
 }
 
-// Refuse makes it read no drop-ins any more when it is told to.
+// Refuse makes later reloads ignore the drop-ins.
 func (d *Logind) Refuse() {
 	d.mu.Lock()
-	d.refuses = true
+	d.ignoresDropIns = true
 	d.mu.Unlock()
 }
 
-// Prepare tells that the machine goes down, or no longer does.
+// Prepare emits PrepareForShutdown: true when a shutdown starts, false when it is canceled.
 func (d *Logind) Prepare(begins bool) error {
 	d.mu.Lock()
 	d.preparing = begins
@@ -86,7 +85,7 @@ func (d *Logind) Prepare(begins bool) error {
 	return d.signal("/org/freedesktop/login1", "org.freedesktop.login1.Manager", "PrepareForShutdown", begins)
 }
 
-// signal tells everybody on the bus.
+// signal broadcasts a signal to all clients.
 func (d *Logind) signal(path dbus.ObjectPath, iface, member string, body ...any) error {
 	d.mu.Lock()
 	conns := slices.Collect(maps.Keys(d.conns))
@@ -102,17 +101,17 @@ func (d *Logind) signal(path dbus.ObjectPath, iface, member string, body ...any)
 	return all
 }
 
-// Drop ends all connections, as a bus does that is started again. Locks stay.
+// Drop closes all connections, as a bus restart does. Locks remain held.
 func (d *Logind) Drop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.conns {
-		_ = c.Close() // its reader says so
+		_ = c.Close() // unblocks its reader
 		delete(d.conns, c)
 	}
 }
 
-// Close ends it and waits until all locks have been let go.
+// Close stops the bus and waits until all locks are released.
 func (d *Logind) Close() error {
 	err := d.listener.Close()
 	d.Drop()
@@ -136,7 +135,7 @@ func (d *Logind) accept() {
 	}
 }
 
-// serve speaks with one client: first the words of authentication, then messages.
+// serve authenticates a client and then handles its messages.
 func (d *Logind) serve(c *net.UnixConn) {
 	in := bufio.NewReader(c)
 	if !authenticate(c, in) {
@@ -150,7 +149,7 @@ func (d *Logind) serve(c *net.UnixConn) {
 		if err != nil {
 			return
 		}
-		body, name := d.answer(m)
+		body, name := d.handleCall(m)
 		reply := &dbus.Message{Type: dbus.TypeMethodReply, Headers: map[dbus.HeaderField]dbus.Variant{
 			dbus.FieldReplySerial: dbus.MakeVariant(m.Serial()), dbus.FieldDestination: dbus.MakeVariant(":1.1"),
 		}, Body: body}
@@ -161,17 +160,17 @@ func (d *Logind) serve(c *net.UnixConn) {
 		err = send(c, reply)
 		if len(body) == 1 {
 			if fd, is := body[0].(dbus.UnixFD); is {
-				_ = unix.Close(int(fd)) // the client has its own now
+				_ = unix.Close(int(fd)) // the client has received a duplicate
 			}
 		}
 		if err != nil {
 			return
 		}
-		d.tellJobs()
+		d.emitJobRemoved()
 	}
 }
 
-// authenticate lets everybody in.
+// authenticate runs the SASL handshake, and accepts every client.
 func authenticate(c *net.UnixConn, in *bufio.Reader) bool {
 	if zero, err := in.ReadByte(); err != nil || zero != 0 {
 		return false
@@ -200,9 +199,8 @@ func authenticate(c *net.UnixConn, in *bufio.Reader) bool {
 	}
 }
 
-// answer carries out a call, and returns the result or the name of an error and what
-// it says.
-func (d *Logind) answer(m *dbus.Message) (body []any, failure string) {
+// handleCall handles a method call. It returns the reply body and, on failure, a D-Bus error name.
+func (d *Logind) handleCall(m *dbus.Message) (body []any, failure string) {
 	header := func(f dbus.HeaderField) string {
 		text, _ := m.Headers[f].Value().(string)
 		return text
@@ -231,13 +229,13 @@ func (d *Logind) answer(m *dbus.Message) (body []any, failure string) {
 		return d.lock()
 	case "org.freedesktop.systemd1.Manager.KillUnit":
 		d.reloads++
-		if !d.refuses {
-			d.delay = max(d.delay, d.dropIn())
+		if !d.ignoresDropIns {
+			d.delay = max(d.delay, d.dropInDelay())
 		}
 		return nil, ""
 	default:
 		if method, is := strings.CutPrefix(call, "org.freedesktop.systemd1.Manager."); is {
-			if body, failure, known := d.units.answer(method, m.Body); known {
+			if body, failure, known := d.units.handleCall(method, m.Body); known {
 				return body, failure
 			}
 		}
@@ -252,10 +250,10 @@ func (d *Logind) lock() (body []any, failure string) {
 		return []any{err.Error()}, "org.freedesktop.DBus.Error.Failed"
 	}
 	d.locks++
-	mine := os.NewFile(uintptr(ends[0]), "lock")
+	readEnd := os.NewFile(uintptr(ends[0]), "lock")
 	d.wait.Go(func() {
-		_, _ = mine.Read(make([]byte, 1)) // nobody writes; it ends when the lock does
-		_ = mine.Close()
+		_, _ = readEnd.Read(make([]byte, 1)) // returns EOF when the lock is released
+		_ = readEnd.Close()
 		d.mu.Lock()
 		d.locks--
 		d.mu.Unlock()
@@ -265,9 +263,9 @@ func (d *Logind) lock() (body []any, failure string) {
 
 var inhibitDelay = regexp.MustCompile(`(?m)^InhibitDelayMaxSec=(\d+)$`)
 
-// dropIn returns what the drop-ins say.
-func (d *Logind) dropIn() time.Duration {
-	files, _ := filepath.Glob(filepath.Join(d.DropIns(), "*.conf")) // the pattern is a good one
+// dropInDelay returns the largest InhibitDelayMaxSec in the drop-ins.
+func (d *Logind) dropInDelay() time.Duration {
+	files, _ := filepath.Glob(filepath.Join(d.DropIns(), "*.conf")) // the pattern is valid
 	var longest time.Duration
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -280,8 +278,8 @@ func (d *Logind) dropIn() time.Duration {
 	return longest
 }
 
-// serialAt is where the number of a message is, which the library keeps to itself.
-const serialAt = 8
+// serialOffset is the offset of a message's serial number, for which the library has no setter.
+const serialOffset = 8
 
 func send(c *net.UnixConn, m *dbus.Message) error {
 	if len(m.Body) > 0 {
@@ -296,7 +294,7 @@ func send(c *net.UnixConn, m *dbus.Message) error {
 		return fmt.Errorf("cannot encode a message: %w", err)
 	}
 	raw := b.Bytes()
-	binary.LittleEndian.PutUint32(raw[serialAt:], 1)
+	binary.LittleEndian.PutUint32(raw[serialOffset:], 1)
 	var rights []byte
 	if len(fds) > 0 {
 		rights = unix.UnixRights(fds...)

@@ -23,8 +23,8 @@ type network struct {
 	PortmapChains []string `json:"portmapChains,omitempty"`
 }
 
-// pickNetwork draws a bridge name and a /24 that no interface of the machine uses. Random rather than counted: parallel
-// instances belong to processes that do not know each other.
+// pickNetwork picks a bridge name and a /24 that no host interface uses. Both are random, because parallel instances
+// belong to uncoordinated processes.
 func pickNetwork(ctx context.Context) (network, error) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -48,8 +48,8 @@ func pickNetwork(ctx context.Context) (network, error) {
 	return network{}, errors.New("cannot find a free subnet in 10.192.0.0 to 10.251.255.0")
 }
 
-// othersExist reports whether another instance has run a sandbox and was not removed. Its bridge is made before, and
-// removed before, anything of the portmap plugin.
+// othersExist reports whether another instance has a bridge. A bridge is created before its instance's portmap rules,
+// and also removed before them.
 func (n network) othersExist() (bool, error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
@@ -82,8 +82,8 @@ func (n network) remove(ctx context.Context) error {
 	return errors.Join(failures...)
 }
 
-// removeRules handles what the plugins' own DEL left, for example after a killed daemon. Each of their per-container
-// chains is reached by a rule whose comment names the network.
+// removeRules removes the rules that CNI DEL missed, for example after the daemon was killed. Each per-container chain
+// is the target of a rule whose comment names the network.
 func (n network) removeRules(ctx context.Context) error {
 	rules, err := natRules(ctx)
 	if err != nil {
@@ -107,9 +107,8 @@ func (n network) removeRules(ctx context.Context) error {
 	return errors.Join(append(failures, n.removePortmapChains(ctx))...)
 }
 
-// removePortmapChains deletes the plugin's shared chains if instances brought them, this is the last one and no rule is
-// left in the chain that dispatches. Two that stop at once may both be the last, so that what one lists the other has
-// deleted before it comes to it: only what is still there in the end is a failure.
+// removePortmapChains deletes portmap's shared chains if test instances created them, this is the last instance and the
+// DNAT chain is empty. Two instances may race to delete them, so an error counts only if the chains remain.
 func (n network) removePortmapChains(ctx context.Context) error {
 	if len(n.PortmapChains) > 0 {
 		return nil
@@ -131,7 +130,7 @@ func (n network) removePortmapChains(ctx context.Context) error {
 	return failure
 }
 
-// deletePortmapChains tries once. Nothing is done while some sandbox has a port of the host.
+// deletePortmapChains makes one attempt. It does nothing while any sandbox has a host port.
 func deletePortmapChains(ctx context.Context) error {
 	rules, err := natRules(ctx)
 	if err != nil {
@@ -175,7 +174,7 @@ func portmapChains(ctx context.Context) []string {
 func natRules(ctx context.Context) ([]string, error) {
 	out, err := exec.CommandContext(ctx, "iptables", "-w", "-t", "nat", "-S").Output()
 	if err != nil {
-		return nil, fmt.Errorf("cannot list the packet filter's rules: %w", err)
+		return nil, fmt.Errorf("cannot list the iptables NAT rules: %w", err)
 	}
 	return strings.Split(strings.TrimSpace(string(out)), "\n"), nil
 }
@@ -197,7 +196,7 @@ func jumpTarget(fields []string) string {
 	return ""
 }
 
-// splitRule undoes the quoting of iptables -S: blanks separate, double quotes group, a backslash keeps the next byte.
+// splitRule splits a line of iptables -S at spaces, honoring double quotes and backslash escapes.
 func splitRule(rule string) []string {
 	var fields []string
 	var field strings.Builder

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Flavor says which build of containerd an instance runs.
+// Flavor selects the containerd build that an instance runs.
 type Flavor string
 
 const (
@@ -28,9 +28,10 @@ const (
 	busyboxPath  = "/bin/busybox"
 )
 
-// Options of one instance. The zero value of every field but Dir has a meaning.
+// Options configure an instance. Only Dir is required.
 type Options struct {
-	// Dir holds everything of the instance and is removed by Stop. It must be absolute and short: unix sockets live in it.
+	// Dir holds all the instance's files, and is removed by Stop. It must be absolute, and short enough for unix
+	// sockets.
 	Dir string
 	// Flavor defaults to Debian.
 	Flavor Flavor
@@ -39,12 +40,11 @@ type Options struct {
 	BinDir string
 	// OCIRuntime is the name or path of the OCI runtime. Default: [OCIRuntime].
 	OCIRuntime string
-	// Masquerade lets pods reach the world outside the machine. It costs iptables calls for every sandbox.
+	// Masquerade gives pods outbound connectivity. It adds iptables calls for every sandbox.
 	Masquerade bool
-	// StoreBytes puts the images and their content on a file system of that size of their own, in memory. Zero means on
-	// the disk.
+	// StoreBytes, if not zero, puts containerd's root on a tmpfs of that size.
 	StoreBytes int64
-	// Owned ties the instance to this process: when the process has died without stopping it, [Sweep] does.
+	// Owned lets [Sweep] stop the instance if this process dies without stopping it.
 	Owned bool
 }
 

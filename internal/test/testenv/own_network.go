@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// SetUpOwnNetwork turns an empty network namespace into a machine with the address 192.0.2.1 and a router that
-// never answers.
+// SetUpOwnNetwork gives an empty network namespace the address 192.0.2.1 and an unresponsive default gateway.
 func SetUpOwnNetwork(ctx context.Context) error {
 	cmd := exec.CommandContext(ctx, "ip", "-batch", "-")
 	cmd.Stdin = strings.NewReader(`link set lo up

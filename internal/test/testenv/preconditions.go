@@ -18,7 +18,7 @@ type binaries struct {
 	Runc       string `json:"runc"`
 }
 
-// Check reports everything that the machine lacks for the flavor, each with the Debian package that brings it.
+// Check reports each missing dependency of the flavor, with the Debian package that provides it.
 func Check(o Options) error {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -68,7 +68,7 @@ func findBinaries(o Options) (binaries, error) {
 	return b, errors.Join(missing...)
 }
 
-// lookPath also looks where Debian puts system programs: a login shell's PATH may lack them.
+// lookPath also searches the sbin directories, which a login shell's PATH may lack.
 func lookPath(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	if err == nil {
@@ -96,7 +96,7 @@ func checkBusybox() error {
 	return nil
 }
 
-// mayLowerOOMScore tells whether this process has CAP_SYS_RESOURCE, without which runc cannot set a sandbox's
+// mayLowerOOMScore reports whether this process has CAP_SYS_RESOURCE, without which runc cannot set a sandbox's
 // oom_score_adj below its own and no sandbox starts.
 func mayLowerOOMScore() bool {
 	const capSysResource = 24

@@ -19,19 +19,18 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Stage is where a call is on its way through a proxy.
+// Stage is a point at which a proxy calls its hook.
 type Stage string
 
 // The stages of a call.
 const (
-	// Before the call reaches the runtime: with an error it never does.
+	// Before precedes forwarding. An error keeps the call from reaching the runtime.
 	Before Stage = "before"
-	// After the runtime has answered: with an error the answer is lost.
+	// After follows the runtime's response. An error discards that response.
 	After Stage = "after"
 )
 
-// Proxy stands between a client and a runtime, and passes every gRPC call on
-// without understanding it.
+// Proxy forwards gRPC calls to a runtime without decoding them.
 type Proxy struct {
 	server *grpc.Server
 	target *grpc.ClientConn
@@ -44,7 +43,7 @@ type Proxy struct {
 // NewProxy listens on a unix socket and passes calls to another one.
 func NewProxy(ctx context.Context, socket, target string) (*Proxy, error) {
 	conn, err := grpc.NewClient("unix://"+target, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(raw{}), grpc.MaxCallRecvMsgSize(messageSize)))
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawCodec{}), grpc.MaxCallRecvMsgSize(messageSize)))
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", target, err)
 	}
@@ -54,15 +53,15 @@ func NewProxy(ctx context.Context, socket, target string) (*Proxy, error) {
 		return nil, errors.Join(fmt.Errorf("cannot listen on %s: %w", socket, err), conn.Close())
 	}
 	p := &Proxy{target: conn, socket: socket}
-	p.server = grpc.NewServer(grpc.ForceServerCodecV2(raw{}), grpc.UnknownServiceHandler(p.handle), grpc.MaxRecvMsgSize(messageSize))
+	p.server = grpc.NewServer(grpc.ForceServerCodecV2(rawCodec{}), grpc.UnknownServiceHandler(p.handle), grpc.MaxRecvMsgSize(messageSize))
 	go func() {
-		// The end of Serve is the end of the proxy; calls in flight get their errors.
+		// Serve returns on Close, which fails the calls in flight.
 		_ = p.server.Serve(l)
 	}()
 	return p, nil
 }
 
-// Endpoint is the socket as CRI clients want it.
+// Endpoint returns the socket's URL for CRI clients.
 func (p *Proxy) Endpoint() string { return "unix://" + p.socket }
 
 // Hook is called at each stage of each unary call with the method's short name,
@@ -73,7 +72,7 @@ func (p *Proxy) Hook(hook func(method string, stage Stage) error) {
 	p.hook = hook
 }
 
-// Close ends the proxy and all calls.
+// Close stops the proxy and cancels all calls.
 func (p *Proxy) Close() error {
 	p.server.Stop()
 	err := p.target.Close()
@@ -83,7 +82,7 @@ func (p *Proxy) Close() error {
 	return err
 }
 
-func (p *Proxy) at(method string, stage Stage) error {
+func (p *Proxy) runHook(method string, stage Stage) error {
 	p.mu.Lock()
 	hook := p.hook
 	p.mu.Unlock()
@@ -96,8 +95,7 @@ func (p *Proxy) at(method string, stage Stage) error {
 	return nil
 }
 
-// handle passes one call on: the messages of the client one way, those of the
-// runtime the other.
+// handle forwards one request and its responses.
 func (p *Proxy) handle(_ any, client grpc.ServerStream) error {
 	ctx := client.Context()
 	method, ok := grpc.Method(ctx)
@@ -108,7 +106,7 @@ func (p *Proxy) handle(_ any, client grpc.ServerStream) error {
 	if err := client.RecvMsg(request); err != nil {
 		return err
 	}
-	if err := p.at(method, Before); err != nil {
+	if err := p.runHook(method, Before); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(forwarded(ctx))
@@ -128,7 +126,7 @@ func (p *Proxy) handle(_ any, client grpc.ServerStream) error {
 			return err
 		}
 		if first {
-			if err := p.at(method, After); err != nil {
+			if err := p.runHook(method, After); err != nil {
 				return err
 			}
 		}
@@ -138,28 +136,28 @@ func (p *Proxy) handle(_ any, client grpc.ServerStream) error {
 	}
 }
 
-// frame is a message that nobody looks into.
+// frame is an undecoded message.
 type frame struct{ data mem.BufferSlice }
 
-// raw is the codec of frames.
-type raw struct{}
+// rawCodec is the codec of frames.
+type rawCodec struct{}
 
-var _ encoding.CodecV2 = raw{}
+var _ encoding.CodecV2 = rawCodec{}
 
-func (raw) Name() string { return "proto" }
+func (rawCodec) Name() string { return "proto" }
 
-func (raw) Marshal(v any) (mem.BufferSlice, error) {
+func (rawCodec) Marshal(v any) (mem.BufferSlice, error) {
 	f, ok := v.(*frame)
 	if !ok {
-		return nil, fmt.Errorf("cannot pass on a %T", v)
+		return nil, fmt.Errorf("cannot forward a %T", v)
 	}
 	return f.data, nil
 }
 
-func (raw) Unmarshal(data mem.BufferSlice, v any) error {
+func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	f, ok := v.(*frame)
 	if !ok {
-		return fmt.Errorf("cannot pass on a %T", v)
+		return fmt.Errorf("cannot forward a %T", v)
 	}
 	data.Ref() // the library frees it after this call
 	f.data = data

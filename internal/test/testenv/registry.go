@@ -18,27 +18,27 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 )
 
-// Registry is a registry on the loopback interface that misbehaves on demand. Runtimes reach it without any
-// configuration, since they speak plain HTTP to loopback addresses.
+// Registry is an image registry with fault injection. Runtimes need no configuration for it, because they use plain
+// HTTP for loopback addresses.
 type Registry struct {
 	address string
 	server  *http.Server
 	store   http.Handler
 	served  chan struct{}
 
-	mu    sync.Mutex // guards rules and pulls, never held while answering
+	mu    sync.Mutex // guards rules and pulls, never held while responding
 	rules map[string]rule
 	pulls map[string]int
 }
 
-// rule says how one repository, such as "busybox", misbehaves.
+// rule holds the faults of one repository, such as "busybox".
 type rule struct {
 	hidden   bool
 	user     string
 	password string
 	delay    time.Duration
 	stalled  chan struct{}
-	speed    int // bytes per second, zero for all it can
+	speed    int // bytes per second; zero for unlimited
 }
 
 // NewRegistry starts a registry on a free port of 127.0.0.1.
@@ -62,12 +62,12 @@ func (r *Registry) serve(listener net.Listener) {
 	r.server, r.served = server, served
 	go func() {
 		defer close(served)
-		// It always ends with an error, normally because Close was called.
+		// Serve always returns an error, normally because of Close.
 		_ = server.Serve(listener)
 	}()
 }
 
-// Plug makes a registry that was closed answer again at its address, with all that it had.
+// Plug restarts a closed registry with the same address and images.
 func (r *Registry) Plug(ctx context.Context) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", r.address)
 	if err != nil {
@@ -77,10 +77,10 @@ func (r *Registry) Plug(ctx context.Context) error {
 	return nil
 }
 
-// Address is host and port, the first part of the names of the registry's images.
+// Address returns the host and port that prefix the registry's image names.
 func (r *Registry) Address() string { return r.address }
 
-// Close ends the registry and every request that it stalls.
+// Close stops the registry and aborts stalled requests.
 func (r *Registry) Close() error {
 	err := r.server.Close()
 	<-r.served
@@ -106,26 +106,26 @@ func (r *Registry) Push(ctx context.Context, ref string, image v1.Image) (string
 // Hide makes every image of a repository unknown (404) until Show.
 func (r *Registry) Hide(repository string) { r.change(repository, func(u *rule) { u.hidden = true }) }
 
-// Show ends Hide.
+// Show undoes Hide.
 func (r *Registry) Show(repository string) { r.change(repository, func(u *rule) { u.hidden = false }) }
 
-// Protect answers 401 to whoever does not give the user and the password.
+// Protect requires basic authentication for a repository.
 func (r *Registry) Protect(repository, user, password string) {
 	r.change(repository, func(u *rule) { u.user, u.password = user, password })
 }
 
-// Delay makes every blob of a repository wait before it is sent.
+// Delay adds latency to each blob request of a repository.
 func (r *Registry) Delay(repository string, delay time.Duration) {
 	r.change(repository, func(u *rule) { u.delay = delay })
 }
 
-// Throttle sends the blobs of a repository at so many bytes per second, each of them; zero ends that. What is being
-// sent goes on at the new speed.
+// Throttle limits the rate of each blob download of a repository, including throttled ones in progress. Zero removes
+// the limit.
 func (r *Registry) Throttle(repository string, bytesPerSecond int) {
 	r.change(repository, func(u *rule) { u.speed = bytesPerSecond })
 }
 
-// Stall makes every blob of a repository wait until Resume, also those that are being sent slowly.
+// Stall blocks a repository's blob downloads until Resume, including throttled ones in progress.
 func (r *Registry) Stall(repository string) {
 	r.change(repository, func(u *rule) {
 		if u.stalled == nil {
@@ -134,7 +134,7 @@ func (r *Registry) Stall(repository string) {
 	})
 }
 
-// Resume ends Stall; requests that wait go on.
+// Resume unblocks stalled downloads.
 func (r *Registry) Resume(repository string) {
 	r.change(repository, func(u *rule) {
 		if u.stalled != nil {
@@ -144,8 +144,8 @@ func (r *Registry) Resume(repository string) {
 	})
 }
 
-// Pulls counts the times that the tag of an image, such as "busybox:2", was resolved: once per pull, whatever the
-// runtime has already.
+// Pulls returns how often a tag such as "busybox:2" was resolved, which happens once per pull even if all layers are
+// cached.
 func (r *Registry) Pulls(ref string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -195,10 +195,10 @@ func (r *Registry) ruleOf(repository string) rule {
 	return r.rules[repository]
 }
 
-// slowPeriod is the time between two pieces of a blob that is sent slowly.
+// slowPeriod is the interval between the chunks of a throttled blob.
 const slowPeriod = 50 * time.Millisecond
 
-// slowWriter sends a body as slowly as the rule says at the time.
+// slowWriter throttles a response according to the current rule.
 type slowWriter struct {
 	http.ResponseWriter
 
@@ -229,7 +229,7 @@ func (s *slowWriter) Write(body []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// pauseBlob waits as the rule says and tells whether the client is still there.
+// pauseBlob applies a rule's stall and delay, and reports whether the client is still connected.
 func pauseBlob(ctx context.Context, u rule) bool {
 	if u.stalled != nil {
 		select {
@@ -251,11 +251,11 @@ func pauseBlob(ctx context.Context, u rule) bool {
 func writeError(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	// A client that has gone needs no answer.
+	// The client may have disconnected.
 	_, _ = fmt.Fprintf(w, `{"errors":[{"code":%q,"message":%q}]}`, code, message)
 }
 
-// parsePath takes /v2/REPOSITORY/KIND/REF apart; a repository may hold slashes.
+// parsePath splits /v2/REPOSITORY/KIND/REF. A repository may contain slashes.
 func parsePath(path string) (repository, kind, ref string) {
 	parts := strings.Split(strings.TrimPrefix(path, "/v2/"), "/")
 	if len(parts) < 3 {
@@ -265,7 +265,7 @@ func parsePath(path string) (repository, kind, ref string) {
 	return strings.Join(parts[:last-1], "/"), parts[last-1], parts[last]
 }
 
-// direct sends a request to a handler without a connection, so that pushing meets no rule and counts as no pull.
+// direct calls a handler in process, so that pushes bypass the rules and the pull count.
 type direct struct{ handler http.Handler }
 
 // RoundTrip implements [http.RoundTripper].

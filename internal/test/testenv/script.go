@@ -29,6 +29,6 @@ func ExitsWith(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// NoBus is the address of a system bus that is not there, unless the test makes one:
-// an agent under test must not change how long this machine waits at a shutdown.
+// NoBus returns a system bus address that exists only if the test creates it, so that an agent under test cannot change
+// the host's shutdown delay.
 func NoBus(dir string) string { return "unix:path=" + filepath.Join(dir, "bus") }

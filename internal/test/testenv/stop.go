@@ -22,28 +22,28 @@ import (
 )
 
 const (
-	politeWait = 20 * time.Second
-	// parallelStops bounds how many sandboxes are torn down side by side.
+	criCleanupTimeout = 20 * time.Second
+	// parallelStops limits concurrent sandbox teardowns.
 	parallelStops = 4
 )
 
-// Stop ends the instance and removes every trace: containers, shims, control groups, network, mounts, directory. It
-// first asks CRI, which knows best; what is left, or everything if the daemon is dead, is then found by its files.
+// Stop stops the instance and removes its containers, shims, cgroups, network, mounts and directory. It uses CRI if the
+// daemon is running, and then finds any leftovers through their files.
 func (c *Containerd) Stop(ctx context.Context) error {
 	if c.daemon.running() {
-		// Its failures need no report: the steps below find and end what remains.
+		// After a failure, the steps below remove the leftovers.
 		_ = c.removeSandboxes(ctx)
 	}
 	var failures []error
 	failures = append(failures, c.daemon.terminate(ctx))
-	failures = append(failures, c.endShims(ctx))
+	failures = append(failures, c.killShims(ctx))
 	failures = append(failures, c.deleteRuncContainers(ctx))
 	failures = append(failures, UnmountBelow(string(c.layout)))
 	failures = append(failures, c.saved.Network.remove(ctx), removeCNICache(string(c.layout)))
 	if !c.saved.HadCgroups && !anyContainerd() {
 		removeDefaultCgroups()
 	}
-	// The description goes with the directory, and only when all else is done: a failed stop can be repeated.
+	// Keep the directory and its saved state after a failure, so that Stop can be retried.
 	if err := errors.Join(failures...); err != nil {
 		return fmt.Errorf("cannot stop the containerd instance in %s: %w", c.layout, err)
 	}
@@ -54,7 +54,7 @@ func (c *Containerd) Stop(ctx context.Context) error {
 }
 
 func (c *Containerd) removeSandboxes(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, politeWait)
+	ctx, cancel := context.WithTimeout(ctx, criCleanupTimeout)
 	defer cancel()
 	return c.withRuntime(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		client := runtimeapi.NewRuntimeServiceClient(conn)
@@ -68,7 +68,7 @@ func (c *Containerd) removeSandboxes(ctx context.Context) error {
 			workers.Go(func() {
 				for id := range work {
 					if _, err := client.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: id}); err == nil {
-						// What stays is found by its files
+						// Stop removes any leftovers.
 						_, _ = client.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: id})
 					}
 				}
@@ -83,8 +83,8 @@ func (c *Containerd) removeSandboxes(ctx context.Context) error {
 	})
 }
 
-// endShims kills the instance's shims by pid. A shim names its containerd's socket on its command line.
-func (c *Containerd) endShims(ctx context.Context) error {
+// killShims kills the instance's shims by pid. A shim names its containerd's socket on its command line.
+func (c *Containerd) killShims(ctx context.Context) error {
 	for _, path := range c.shimSockets() {
 		defer func() { _ = os.Remove(path) }()
 	}
@@ -96,7 +96,7 @@ func (c *Containerd) endShims(ctx context.Context) error {
 			}
 		}
 		if len(pids) > 0 {
-			return fmt.Errorf("cannot end the shims with pids %v", pids)
+			return fmt.Errorf("cannot kill the shims with pids %v", pids)
 		}
 		return nil
 	})
@@ -125,8 +125,8 @@ func (c *Containerd) shimPids() []int {
 	return pids
 }
 
-// shimSockets are files outside the directory: containerd puts them into /run/containerd/s whatever its state directory
-// is, and a killed shim leaves its own there.
+// shimSockets returns the shims' sockets. containerd always creates them in /run/containerd/s, and a killed shim does
+// not remove its own.
 func (c *Containerd) shimSockets() []string {
 	var sockets []string
 	for _, name := range []string{"address", "bootstrap.json"} {
@@ -154,7 +154,7 @@ func (c *Containerd) shimSockets() []string {
 	return sockets
 }
 
-// deleteRuncContainers kills what still runs below the shims and removes the control groups that runc made.
+// deleteRuncContainers kills the remaining containers and removes their cgroups.
 func (c *Containerd) deleteRuncContainers(ctx context.Context) error {
 	namespaces, err := os.ReadDir(c.layout.runcRoot())
 	if errors.Is(err, os.ErrNotExist) {
@@ -180,14 +180,14 @@ func (c *Containerd) deleteRuncContainers(ctx context.Context) error {
 	return errors.Join(failures...)
 }
 
-// UnmountBelow takes away all mounts below a directory, such as those that an agent left.
+// UnmountBelow detaches all mounts under a directory, such as an agent's leftover volumes.
 func UnmountBelow(dir string) error {
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	if err != nil {
 		return fmt.Errorf("cannot list mounts under %s: %w", dir, err)
 	}
 	var failures []error
-	// Later mounts may lie on earlier ones.
+	// Later mounts may be stacked on earlier ones.
 	for _, mount := range slices.Backward(mounts) {
 		if err := unix.Unmount(mount.Mountpoint, unix.MNT_DETACH); err != nil && !errors.Is(err, unix.EINVAL) {
 			failures = append(failures, fmt.Errorf("cannot unmount %s: %w", mount.Mountpoint, err))

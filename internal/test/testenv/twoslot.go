@@ -14,8 +14,8 @@ import (
 // twoSlotProgram is the program that TwoSlot puts into an image.
 const twoSlotProgram = "nodelet.dev/nodelet/internal/test/twoslot"
 
-// TwoSlot returns who builds images of the server for two slots, by version. It serves on
-// port 8080 and shares /handover with its other slot.
+// TwoSlot compiles the twoslot server, and returns a function that builds its image for a version. The server listens
+// on port 8080 and shares /handover with the other slot.
 func TwoSlot(ctx context.Context, into string) (func(version string) (v1.Image, error), error) {
 	path := filepath.Join(into, "twoslot")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, twoSlotProgram)
@@ -25,7 +25,7 @@ func TwoSlot(ctx context.Context, into string) (func(version string) (v1.Image, 
 	}
 	program, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the program that was built: %w", err)
+		return nil, fmt.Errorf("cannot read the twoslot binary: %w", err)
 	}
 	base, err := build(v1.Config{}, []entry{dir("bin", 0o755), dir("tmp", 0o1777), file("bin/twoslot", 0o755, string(program))})
 	if err != nil {

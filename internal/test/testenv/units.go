@@ -6,32 +6,32 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
-// systemdVersion is the version that systemd tells, as Debian writes it.
+// systemdVersion is the Version property, in Debian's format.
 const systemdVersion = "252.39-1~deb12u1"
 
-// UnitCall is one call about a unit, as it came over the bus.
+// UnitCall is a recorded systemd method call for a unit.
 type UnitCall struct {
 	Method, Unit string
 	Properties   map[string]any
 }
 
-// units are the units of a systemd. They belong to a Logind, whose lock guards them.
+// units is the fake systemd's state. Logind.mu guards it.
 type units struct {
-	there   map[string]bool
-	calls   []UnitCall
-	refusal [2]string // the name of an error and what it says
-	result  string    // of jobs; empty for done
-	ended   []job     // whose ends have not been told yet
-	jobs    uint32
+	loaded   map[string]bool
+	calls    []UnitCall
+	refusal  [2]string // D-Bus error name and message
+	result   string    // result of new jobs; empty means "done"
+	finished []job     // awaiting their JobRemoved signal
+	jobs     uint32
 }
 
-// job is the start or the end of a unit.
+// job is a systemd job that starts or stops a unit.
 type job struct {
 	id           uint32
 	unit, result string
 }
 
-// UnitCalls returns the calls about units since the last time.
+// UnitCalls returns and clears the recorded calls.
 func (d *Logind) UnitCalls() []UnitCall {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -40,30 +40,29 @@ func (d *Logind) UnitCalls() []UnitCall {
 	return calls
 }
 
-// RefuseUnits makes calls about units fail with an error of this name, until the name is
-// empty.
+// RefuseUnits makes unit calls fail with the given D-Bus error. An empty name clears it.
 func (d *Logind) RefuseUnits(name, text string) {
 	d.mu.Lock()
 	d.units.refusal = [2]string{name, text}
 	d.mu.Unlock()
 }
 
-// EndJobs makes jobs end with this result, such as failed.
+// EndJobs sets the result of later jobs, such as "failed".
 func (d *Logind) EndJobs(result string) {
 	d.mu.Lock()
 	d.units.result = result
 	d.mu.Unlock()
 }
 
-// tellJobs tells which jobs have ended. The one that began a job knows its number then.
-func (d *Logind) tellJobs() {
+// emitJobRemoved emits JobRemoved for finished jobs. It runs after the method reply, so the caller already has the job ID.
+func (d *Logind) emitJobRemoved() {
 	d.mu.Lock()
-	ended := d.units.ended
-	d.units.ended = nil
+	ended := d.units.finished
+	d.units.finished = nil
 	d.mu.Unlock()
 	for _, j := range ended {
 		_ = d.signal("/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager", "JobRemoved",
-			j.id, j.path(), j.unit, j.result) // whoever went away need not know
+			j.id, j.path(), j.unit, j.result) // a client may have disconnected
 	}
 }
 
@@ -71,8 +70,8 @@ func (j job) path() dbus.ObjectPath {
 	return dbus.ObjectPath(fmt.Sprintf("/org/freedesktop/systemd1/job/%d", j.id))
 }
 
-// answer carries out a call about a unit.
-func (u *units) answer(method string, args []any) (body []any, failure string, known bool) {
+// handleCall handles a systemd Manager method.
+func (u *units) handleCall(method string, args []any) (body []any, failure string, known bool) {
 	if len(args) == 0 {
 		return nil, "", false
 	}
@@ -90,36 +89,36 @@ func (u *units) answer(method string, args []any) (body []any, failure string, k
 		return []any{u.refusal[1]}, u.refusal[0], true
 	}
 	switch {
-	case method == "StartTransientUnit" && u.there[unit]:
+	case method == "StartTransientUnit" && u.loaded[unit]:
 		return []any{"Unit " + unit + " already exists."}, "org.freedesktop.systemd1.UnitExists", true
 	case method == "StartTransientUnit":
-		u.there[unit] = true
-		return u.begin(unit), "", true
-	case !u.there[unit]:
+		u.loaded[unit] = true
+		return u.newJob(unit), "", true
+	case !u.loaded[unit]:
 		return []any{"Unit " + unit + " not loaded."}, "org.freedesktop.systemd1.NoSuchUnit", true
 	case method == "StopUnit":
-		delete(u.there, unit)
-		return u.begin(unit), "", true
+		delete(u.loaded, unit)
+		return u.newJob(unit), "", true
 	default:
 		return nil, "", true
 	}
 }
 
-// begin returns the job that changes a unit, which ends at once.
-func (u *units) begin(unit string) []any {
+// newJob creates a job that finishes immediately, and returns its path.
+func (u *units) newJob(unit string) []any {
 	u.jobs++
 	j := job{id: u.jobs, unit: unit, result: u.result}
 	if j.result == "" {
 		j.result = "done"
 	}
 	if j.result != "done" {
-		delete(u.there, unit)
+		delete(u.loaded, unit)
 	}
-	u.ended = append(u.ended, j)
+	u.finished = append(u.finished, j)
 	return []any{j.path()}
 }
 
-// properties reads what is to be set of a unit: pairs of a name and a value.
+// properties decodes a list of unit properties.
 func properties(arg any) map[string]any {
 	found := map[string]any{}
 	pairs, _ := arg.([][]any)

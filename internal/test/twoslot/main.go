@@ -1,13 +1,11 @@
-// Command twoslot is a small TCP server for the two slots of a hot upgrade. Each
-// connection gets one line that says who answered, and is closed.
+// Command twoslot is a small TCP server for the two slots of a hot upgrade. It writes its version to each connection
+// and closes it.
 //
-//	twoslot serve ADDRESS DIR   serve, as SIDECARSET_VERSION and its like say
-//	twoslot ready DIR           wait until serve has taken over, or has nothing to do
+//	twoslot serve ADDRESS DIR   serve or idle, depending on SIDECARSET_VERSION and SIDECARSET_VERSION_ALT
+//	twoslot ready DIR           wait until the server has taken over or is idle
 //
-// Both slots are in one pod, so they have its network, and DIR is a volume of both. The
-// side that serves waits at a socket in DIR for one that is to take over, and hands it
-// the listening socket: connections that nobody took yet are not lost. Then it finishes
-// the connections that it has, and idles.
+// Both slots share the pod's network and the volume DIR. The serving slot passes its listener to the new slot over a
+// unix socket in DIR, so queued connections are not lost. It then finishes its open connections and idles.
 package main
 
 import (
@@ -25,15 +23,14 @@ import (
 	"time"
 )
 
-// Files below DIR and, as readyFile, in the container's own file system.
+// The handover socket is in DIR. The ready file is in the container's own file system.
 const (
 	handoverSocket = "handover.sock"
 	readyFile      = "/tmp/twoslot.ready"
 )
 
-// patience is how long the other side may take to hand over before the new one listens
-// for itself.
-const patience = 10 * time.Second
+// handoverTimeout limits the wait for a handover, and then for the port to become free.
+const handoverTimeout = 10 * time.Second
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -54,7 +51,7 @@ func run(args []string) error {
 	return errors.New("usage: twoslot serve ADDRESS DIR, or twoslot ready DIR")
 }
 
-// ready waits for the process of the same container.
+// ready waits until the server in the same container is ready.
 func ready(ctx context.Context) error {
 	for {
 		if _, err := os.Stat(readyFile); err == nil {
@@ -68,7 +65,7 @@ func ready(ctx context.Context) error {
 	}
 }
 
-// version reads one of the variables of the contract.
+// version reads a slot version from the environment, or returns 0.
 func version(name string) int64 {
 	n, err := strconv.ParseInt(os.Getenv(name), 10, 64)
 	if err != nil {
@@ -77,12 +74,11 @@ func version(name string) int64 {
 	return n
 }
 
-// serve is the program of a slot. A container that is upgraded cold has neither
-// variable, and serves.
+// serve runs one slot. With ColdUpgrade, neither version variable is set and it always serves.
 func serve(ctx context.Context, address, dir string) error {
 	own, other := version("SIDECARSET_VERSION"), version("SIDECARSET_VERSION_ALT")
 	_, slotted := os.LookupEnv("SIDECARSET_VERSION")
-	if slotted && (own == 0 || other > own) { // the empty slot, or the older side, started again
+	if slotted && (own == 0 || other > own) { // the empty slot, or a restarted old slot
 		return idle(ctx)
 	}
 	listener, err := takeOver(ctx, address, dir, other > 0)
@@ -90,46 +86,45 @@ func serve(ctx context.Context, address, dir string) error {
 		return err
 	}
 	s := &server{listener: listener, line: fmt.Sprintf("version %s, number %d\n", os.Getenv("TWOSLOT_VERSION"), own)}
-	var parts sync.WaitGroup
-	parts.Go(s.accept)
-	if err := isReady(); err != nil {
+	var wg sync.WaitGroup
+	wg.Go(s.accept)
+	if err := markReady(); err != nil {
 		return err
 	}
 	handed, err := s.handOver(ctx, filepath.Join(dir, handoverSocket))
 	s.stop()
-	parts.Wait()
+	wg.Wait()
 	if handed && err == nil {
 		return idle(ctx)
 	}
 	return err
 }
 
-func isReady() error { return os.WriteFile(readyFile, nil, 0o600) }
+func markReady() error { return os.WriteFile(readyFile, nil, 0o600) }
 
 func idle(ctx context.Context) error {
-	if err := isReady(); err != nil {
+	if err := markReady(); err != nil {
 		return err
 	}
 	<-ctx.Done()
 	return nil
 }
 
-// takeOver returns the listening socket: that of the other side if it has one, and else
-// an own one.
+// takeOver receives the other slot's listener, or else opens a new one.
 func takeOver(ctx context.Context, address, dir string, fromOther bool) (*net.TCPListener, error) {
 	if fromOther {
 		if l, err := receive(filepath.Join(dir, handoverSocket)); err == nil {
 			return l, nil
 		}
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(handoverTimeout)
 	for {
 		var config net.ListenConfig
 		l, err := config.Listen(ctx, "tcp", address)
 		if err == nil {
 			tcp, ok := l.(*net.TCPListener)
 			if !ok {
-				return nil, fmt.Errorf("%T is no TCP listener", l)
+				return nil, fmt.Errorf("%T is not a TCP listener", l)
 			}
 			return tcp, nil
 		}
@@ -140,14 +135,14 @@ func takeOver(ctx context.Context, address, dir string, fromOther bool) (*net.TC
 	}
 }
 
-// receive asks the side that serves for its listening socket.
+// receive requests the listener from the serving slot.
 func receive(path string) (*net.TCPListener, error) {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close() }()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(handoverTimeout)); err != nil {
 		return nil, err
 	}
 	rights := make([]byte, syscall.CmsgSpace(4))
@@ -157,11 +152,11 @@ func receive(path string) (*net.TCPListener, error) {
 	}
 	messages, err := syscall.ParseSocketControlMessage(rights[:n])
 	if err != nil || len(messages) != 1 {
-		return nil, fmt.Errorf("no socket came: %w", err)
+		return nil, fmt.Errorf("received no socket: %w", err)
 	}
 	fds, err := syscall.ParseUnixRights(&messages[0])
 	if err != nil || len(fds) != 1 {
-		return nil, fmt.Errorf("no socket came: %w", err)
+		return nil, fmt.Errorf("received no socket: %w", err)
 	}
 	file := os.NewFile(uintptr(fds[0]), "listener")
 	defer func() { _ = file.Close() }()
@@ -171,25 +166,25 @@ func receive(path string) (*net.TCPListener, error) {
 	}
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
-		return nil, fmt.Errorf("%T is no TCP listener", l)
+		return nil, fmt.Errorf("%T is not a TCP listener", l)
 	}
 	return tcp, nil
 }
 
-// server answers connections.
+// server writes one line to each connection.
 type server struct {
 	listener *net.TCPListener
 	line     string
-	leaving  atomic.Bool
+	stopping atomic.Bool
 	open     sync.WaitGroup
 }
 
-// accept answers connections until the server leaves.
+// accept serves connections until stop is called.
 func (s *server) accept() {
 	for {
 		conn, err := s.listener.AcceptTCP()
 		if err != nil {
-			if s.leaving.Load() {
+			if s.stopping.Load() {
 				s.open.Wait()
 				return
 			}
@@ -197,43 +192,42 @@ func (s *server) accept() {
 			continue
 		}
 		s.open.Go(func() {
-			_, _ = conn.Write([]byte(s.line)) // the client may have gone
+			_, _ = conn.Write([]byte(s.line)) // the client may have disconnected
 			_ = conn.Close()
 		})
 	}
 }
 
-// stop ends accept without closing the socket of the other side: a deadline in the past
-// wakes it, and what waits in the queue stays there.
+// stop interrupts accept with an expired deadline. The shared socket stays open, so queued connections go to the other
+// slot.
 func (s *server) stop() {
-	s.leaving.Store(true)
+	s.stopping.Store(true)
 	_ = s.listener.SetDeadline(time.Unix(1, 0))
 }
 
-// handOver waits for another side that asks for the listening socket. It returns false
-// when the server is to end instead.
+// handOver waits for the other slot and passes it the listener. It returns false if ctx is done first.
 func (s *server) handOver(ctx context.Context, path string) (handed bool, err error) {
-	fresh := path + ".new"
-	_ = os.Remove(fresh)
-	door, err := net.ListenUnix("unix", &net.UnixAddr{Name: fresh, Net: "unix"})
+	tmp := path + ".new"
+	_ = os.Remove(tmp)
+	control, err := net.ListenUnix("unix", &net.UnixAddr{Name: tmp, Net: "unix"})
 	if err != nil {
 		return false, err
 	}
-	door.SetUnlinkOnClose(false)
-	defer func() { _ = door.Close() }()
-	if err := os.Rename(fresh, path); err != nil {
+	control.SetUnlinkOnClose(false)
+	defer func() { _ = control.Close() }()
+	if err := os.Rename(tmp, path); err != nil {
 		return false, err
 	}
-	defer context.AfterFunc(ctx, func() { _ = door.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = control.Close() })()
 	for {
-		conn, err := door.AcceptUnix()
+		conn, err := control.AcceptUnix()
 		if ctx.Err() != nil {
 			return false, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		err = s.give(conn)
+		err = s.sendListener(conn)
 		_ = conn.Close()
 		if err == nil {
 			return true, nil
@@ -241,7 +235,7 @@ func (s *server) handOver(ctx context.Context, path string) (handed bool, err er
 	}
 }
 
-func (s *server) give(conn *net.UnixConn) error {
+func (s *server) sendListener(conn *net.UnixConn) error {
 	file, err := s.listener.File()
 	if err != nil {
 		return err

@@ -62,7 +62,7 @@ func TestRealSweepStopsWhatADeadTestLeft(t *testing.T) {
 	require.NoError(t, Sweep(t.Context(), os.TempDir()))
 	require.True(t, c.daemon.running(), "its owner lives")
 
-	// The instance now says that it belongs to a process that is gone.
+	// Assign the instance to a process that does not exist.
 	c.saved.OwnerPid, c.saved.OwnerTicks = 1<<22-1, 1
 	require.NoError(t, c.save())
 	require.NoError(t, Sweep(t.Context(), os.TempDir()))

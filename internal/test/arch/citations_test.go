@@ -71,8 +71,8 @@ func TestInvariants(t *testing.T) {
 	}
 }
 
-// TestNoCodes: comments say their reason in words. The only codes are those of the invariants.
-func TestNoCodes(t *testing.T) {
+// TestCommentsCiteOnlyInvariants checks that comments cite no requirement or case labels other than invariants.
+func TestCommentsCiteOnlyInvariants(t *testing.T) {
 	code := regexp.MustCompile(`//.*\b([A-Z]{1,5}-\d+)\b`)
 	known := regexp.MustCompile(`^(INV|UTF|SHA|RFC|ISO|X)-`)
 	eachGoFile(t, func(path, text string) {

@@ -12,19 +12,19 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Labels by which the pods of the agents are told from the bare ones.
+// Labels that distinguish the agents' pods from those created by direct calls.
 const (
 	labelNamespace = "io.kubernetes.pod.namespace"
 	labelName      = "io.kubernetes.pod.name"
 )
 
-// inspections is how many calls inspectAll has under way.
-const inspections = 8
+// inspectConcurrency limits the concurrent calls of inspectAll.
+const inspectConcurrency = 8
 
-func ofAgent(labels map[string]string) bool { return !strings.HasPrefix(labels[labelName], "raw-") }
+func isAgentPod(labels map[string]string) bool { return !strings.HasPrefix(labels[labelName], "raw-") }
 
 // running returns the names of the agent's pods that have a running container.
-func (r *raw) running(ctx context.Context) (map[string]bool, error) {
+func (r *directClient) running(ctx context.Context) (map[string]bool, error) {
 	list, err := r.rt.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 		State:         &runtimeapi.ContainerStateValue{State: runtimeapi.ContainerState_CONTAINER_RUNNING},
@@ -34,15 +34,15 @@ func (r *raw) running(ctx context.Context) (map[string]bool, error) {
 	}
 	names := map[string]bool{}
 	for _, c := range list.GetContainers() {
-		if ofAgent(c.GetLabels()) {
+		if isAgentPod(c.GetLabels()) {
 			names[c.GetLabels()[labelName]] = true
 		}
 	}
 	return names, nil
 }
 
-// left counts the sandboxes of the agent's pods, or only those that are ready.
-func (r *raw) left(ctx context.Context, ready bool) (int, error) {
+// countSandboxes counts the sandboxes of the agent's pods, or only those that are ready.
+func (r *directClient) countSandboxes(ctx context.Context, ready bool) (int, error) {
 	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{Filter: &runtimeapi.PodSandboxFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 	}})
@@ -51,16 +51,15 @@ func (r *raw) left(ctx context.Context, ready bool) (int, error) {
 	}
 	n := 0
 	for _, s := range list.GetItems() {
-		if ofAgent(s.GetLabels()) && (!ready || s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY) {
+		if isAgentPod(s.GetLabels()) && (!ready || s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY) {
 			n++
 		}
 	}
 	return n, nil
 }
 
-// instances returns the containers of a pod as the runtime has them. A kubelet
-// adds its node to the name.
-func (r *raw) instances(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
+// instances returns the runtime statuses of a pod's containers. A kubelet appends its node name to the pod name.
+func (r *directClient) instances(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
 	list, err := r.rt.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 	}})
@@ -84,9 +83,9 @@ func (r *raw) instances(ctx context.Context, name string) ([]*runtimeapi.Contain
 	return out, nil
 }
 
-// inspectAll does what any agent must do to know what runs: two lists, and an
-// inspection of every sandbox and container.
-func (r *raw) inspectAll(ctx context.Context) (time.Duration, error) {
+// inspectAll times the minimum calls for discovering all pods: two lists, and the status of every sandbox and
+// container.
+func (r *directClient) inspectAll(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	sandboxes, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
 	if err != nil {
@@ -97,7 +96,7 @@ func (r *raw) inspectAll(ctx context.Context) (time.Duration, error) {
 		return 0, fmt.Errorf("cannot list containers: %w", err)
 	}
 	var all errgroup.Group
-	all.SetLimit(inspections)
+	all.SetLimit(inspectConcurrency)
 	for _, s := range sandboxes.GetItems() {
 		all.Go(func() error {
 			_, err := r.rt.PodSandboxStatus(ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: s.GetId()})
@@ -114,8 +113,8 @@ func (r *raw) inspectAll(ctx context.Context) (time.Duration, error) {
 	return time.Since(began), err
 }
 
-// startOf returns when the newest container of a pod started.
-func (r *raw) startOf(ctx context.Context, name string) (time.Time, error) {
+// startTime returns when the newest container of a pod started.
+func (r *directClient) startTime(ctx context.Context, name string) (time.Time, error) {
 	list, err := r.instances(ctx, name)
 	if err != nil {
 		return time.Time{}, err

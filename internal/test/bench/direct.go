@@ -25,9 +25,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// raw makes pods by the bare CRI calls, with the very messages that nodelet
-// sends: what no agent can do without.
-type raw struct {
+// directClient runs pods through direct CRI calls, with the same requests as nodelet. It is the lower bound for any agent.
+type directClient struct {
 	rt          runtimeapi.RuntimeServiceClient
 	images      runtimeapi.ImageServiceClient
 	dir         string // for the files that containers mount
@@ -36,7 +35,7 @@ type raw struct {
 	hostNetwork bool
 }
 
-func newRaw(conn *grpc.ClientConn, dir string, hostNetwork bool) (*raw, error) {
+func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*directClient, error) {
 	facts, err := node.Read("")
 	if err != nil {
 		return nil, err
@@ -45,7 +44,7 @@ func newRaw(conn *grpc.ClientConn, dir string, hostNetwork bool) (*raw, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &raw{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
+	r := &directClient{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
 	r.hostNetwork = hostNetwork
 	r.node = convert.Node{
 		Name: facts.Name, HostIPs: hostnet.ReadAddresses().NodeIPs, PodLogsDir: dir,
@@ -55,24 +54,24 @@ func newRaw(conn *grpc.ClientConn, dir string, hostNetwork bool) (*raw, error) {
 	return r, os.MkdirAll(dir, 0o755)
 }
 
-// rawPod is a pod that was made so.
-type rawPod struct {
+// directPod is a pod created by direct calls.
+type directPod struct {
 	name      string
 	sandbox   string
 	container string
-	// What another instance is made from.
+	// Used to create further container instances.
 	config *runtimeapi.PodSandboxConfig
 	main   *runtimeapi.ContainerConfig
 }
 
-func (r *raw) name() string {
+func (r *directClient) name() string {
 	r.serial++
 	return fmt.Sprintf("raw-%d", r.serial)
 }
 
-// pod makes one pod with one container and starts it.
-func (r *raw) pod(ctx context.Context, name string) (rawPod, error) {
-	p := rawPod{name: name}
+// pod creates and starts a pod with one container.
+func (r *directClient) pod(ctx context.Context, name string) (directPod, error) {
+	p := directPod{name: name}
 	spec, err := r.spec(name)
 	if err != nil {
 		return p, err
@@ -81,8 +80,8 @@ func (r *raw) pod(ctx context.Context, name string) (rawPod, error) {
 	if err != nil {
 		return p, err
 	}
-	delete(config.Labels, convert.LabelOwned)            // the agent beside us must leave it alone
-	config.Linux.CgroupParent = "/nodelet-bench-" + name // every agent gives each pod one
+	delete(config.Labels, convert.LabelOwned)            // so that the running agent ignores it
+	config.Linux.CgroupParent = "/nodelet-bench-" + name // agents also create a cgroup per pod
 	if err := os.MkdirAll(config.GetLogDirectory(), 0o755); err != nil {
 		return p, err
 	}
@@ -116,7 +115,7 @@ func (r *raw) pod(ctx context.Context, name string) (rawPod, error) {
 }
 
 // create creates an instance of the container.
-func (r *raw) create(ctx context.Context, p *rawPod) error {
+func (r *directClient) create(ctx context.Context, p *directPod) error {
 	container, err := r.rt.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: p.sandbox, SandboxConfig: p.config,
 		Config: p.main,
@@ -129,7 +128,7 @@ func (r *raw) create(ctx context.Context, p *rawPod) error {
 }
 
 // start creates an instance of the container and starts it.
-func (r *raw) start(ctx context.Context, p *rawPod) error {
+func (r *directClient) start(ctx context.Context, p *directPod) error {
 	if err := r.create(ctx, p); err != nil {
 		return err
 	}
@@ -139,9 +138,9 @@ func (r *raw) start(ctx context.Context, p *rawPod) error {
 	return nil
 }
 
-// restart kills the container and starts another one as soon as the runtime
-// shows that it ended. It returns the time from the end to the start.
-func (r *raw) restart(ctx context.Context, p *rawPod) (time.Duration, error) {
+// restart kills the container, and starts another as soon as the runtime reports the exit. It returns the time from the
+// exit to the start.
+func (r *directClient) restart(ctx context.Context, p *directPod) (time.Duration, error) {
 	pid, err := r.pid(ctx, p.container)
 	if err != nil {
 		return 0, err
@@ -149,14 +148,14 @@ func (r *raw) restart(ctx context.Context, p *rawPod) (time.Duration, error) {
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		return 0, err
 	}
-	var ended time.Time
-	for ended.IsZero() {
+	var exited time.Time
+	for exited.IsZero() {
 		s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: p.container})
 		if err != nil {
 			return 0, err
 		}
 		if s.GetStatus().GetState() == runtimeapi.ContainerState_CONTAINER_EXITED {
-			ended = time.Unix(0, s.GetStatus().GetFinishedAt())
+			exited = time.Unix(0, s.GetStatus().GetFinishedAt())
 			continue
 		}
 		time.Sleep(time.Millisecond)
@@ -166,11 +165,11 @@ func (r *raw) restart(ctx context.Context, p *rawPod) (time.Duration, error) {
 		return 0, err
 	}
 	at, err := r.started(ctx, p.container)
-	return at.Sub(ended), err
+	return at.Sub(exited), err
 }
 
-// spec is the pod as nodelet has it.
-func (r *raw) spec(name string) (*corev1.Pod, error) {
+// spec returns the pod with nodelet's defaults.
+func (r *directClient) spec(name string) (*corev1.Pod, error) {
 	var p corev1.Pod
 	if err := yaml.Unmarshal([]byte(manifest(name, r.hostNetwork)), &p); err != nil {
 		return nil, err
@@ -180,8 +179,8 @@ func (r *raw) spec(name string) (*corev1.Pod, error) {
 	return out, nil
 }
 
-// files are what every container mounts.
-func (r *raw) files(name string) ([]pod.Mount, error) {
+// files creates the files that every container mounts.
+func (r *directClient) files(name string) ([]pod.Mount, error) {
 	var mounts []pod.Mount
 	for _, at := range []string{"/etc/hosts", "/dev/termination-log"} {
 		path := filepath.Join(r.dir, name+filepath.Base(at))
@@ -194,7 +193,7 @@ func (r *raw) files(name string) ([]pod.Mount, error) {
 }
 
 // started returns when a container started, by the runtime's clock.
-func (r *raw) started(ctx context.Context, id string) (time.Time, error) {
+func (r *directClient) started(ctx context.Context, id string) (time.Time, error) {
 	s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id})
 	if err != nil {
 		return time.Time{}, fmt.Errorf("cannot get the status of a container: %w", err)
@@ -203,7 +202,7 @@ func (r *raw) started(ctx context.Context, id string) (time.Time, error) {
 }
 
 // stop stops a pod as an agent does: the container first.
-func (r *raw) stop(ctx context.Context, p rawPod) error {
+func (r *directClient) stop(ctx context.Context, p directPod) error {
 	if _, err := r.rt.StopContainer(ctx, &runtimeapi.StopContainerRequest{ContainerId: p.container, Timeout: 2}); err != nil {
 		return fmt.Errorf("cannot stop a container: %w", err)
 	}
@@ -214,7 +213,7 @@ func (r *raw) stop(ctx context.Context, p rawPod) error {
 }
 
 // remove stops a pod and removes it.
-func (r *raw) remove(ctx context.Context, p rawPod) error {
+func (r *directClient) remove(ctx context.Context, p directPod) error {
 	if err := r.stop(ctx, p); err != nil {
 		return err
 	}
@@ -226,7 +225,7 @@ func (r *raw) remove(ctx context.Context, p rawPod) error {
 }
 
 // once starts one pod and stops it, and returns how long each took.
-func (r *raw) once(ctx context.Context) (started, stopped time.Duration, err error) {
+func (r *directClient) once(ctx context.Context) (started, stopped time.Duration, err error) {
 	began := time.Now()
 	p, err := r.pod(ctx, r.name())
 	if err != nil {
@@ -245,13 +244,13 @@ func (r *raw) once(ctx context.Context) (started, stopped time.Duration, err err
 	return at.Sub(began), stopped, r.remove(ctx, p)
 }
 
-// burst starts n pods and then stops them, so many at a time. It returns the times to the last start and the last stop.
-func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
-	pods := make([]rawPod, n)
+// burst starts n pods and then stops them, with limited concurrency. It returns the times to the last start and the last stop.
+func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
+	pods := make([]directPod, n)
 	for i := range pods {
 		pods[i].name = r.name()
 	}
-	each := func(do func(p *rawPod) error) error {
+	each := func(do func(p *directPod) error) error {
 		var calls errgroup.Group
 		calls.SetLimit(concurrency)
 		for i := range pods {
@@ -259,9 +258,9 @@ func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time
 		}
 		return calls.Wait()
 	}
-	time.Sleep(settles)
+	time.Sleep(kernelCleanupDelay)
 	began := time.Now()
-	if err := each(func(p *rawPod) (err error) {
+	if err := each(func(p *directPod) (err error) {
 		*p, err = r.pod(ctx, p.name)
 		return err
 	}); err != nil {
@@ -276,13 +275,13 @@ func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time
 	}
 	time.Sleep(5 * time.Second) // as long as the agents' pods run
 	began = time.Now()
-	err = each(func(p *rawPod) error { return r.stop(ctx, *p) })
+	err = each(func(p *directPod) error { return r.stop(ctx, *p) })
 	stopped = time.Since(began)
-	return last, stopped, errors.Join(err, each(func(p *rawPod) error { return r.remove(ctx, *p) }))
+	return last, stopped, errors.Join(err, each(func(p *directPod) error { return r.remove(ctx, *p) }))
 }
 
 // sweep removes the sandboxes that a kubelet leaves to its garbage collection.
-func (r *raw) sweep(ctx context.Context) error {
+func (r *directClient) sweep(ctx context.Context) error {
 	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
 	for _, s := range list.GetItems() {
 		_, failure := r.rt.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: s.GetId()})
@@ -292,7 +291,7 @@ func (r *raw) sweep(ctx context.Context) error {
 }
 
 // pid returns the first process of a container.
-func (r *raw) pid(ctx context.Context, id string) (int, error) {
+func (r *directClient) pid(ctx context.Context, id string) (int, error) {
 	s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
 	if err != nil {
 		return 0, err

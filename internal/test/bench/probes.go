@@ -17,10 +17,10 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// probePeriod is how often each probe asks, in seconds, as by default.
+// probePeriod is the default periodSeconds.
 const probePeriod = 10
 
-// threeProbes are those of every pod: one until it has started, two from then on.
+// threeProbes returns the startup, liveness and readiness probes of every pod.
 func threeProbes() string {
 	return fmt.Sprintf(`    startupProbe: {exec: {command: ["true"]}, periodSeconds: %[1]d}
     livenessProbe: {exec: {command: ["true"]}, periodSeconds: %[1]d}
@@ -28,10 +28,9 @@ func threeProbes() string {
 `, probePeriod)
 }
 
-// probed measures what a probe costs, by the pods of a large node, against the bare
-// calls as often in a second. The runtime in memory is a part of both, and what the
-// agent needs for the pods themselves is not.
-func probed(ctx context.Context, o options, dir string, r *results) (err error) {
+// probeCost compares the CPU cost of a probe on a large node with direct ExecSync calls at the same rate. Both include the
+// in-memory runtime. The agent's cost without probes is subtracted.
+func probeCost(ctx context.Context, o options, dir string, r *results) (err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -39,7 +38,7 @@ func probed(ctx context.Context, o options, dir string, r *results) (err error) 
 	cri := fakecri.New(fakecri.Options{
 		PullAny: true, JournalSize: 1000,
 		Exec: func(context.Context, string, []string) (fakecri.ExecResult, bool) {
-			p.asked.Add(1)
+			p.execCalls.Add(1)
 			return fakecri.ExecResult{}, true
 		},
 	})
@@ -54,31 +53,31 @@ func probed(ctx context.Context, o options, dir string, r *results) (err error) 
 		if err := p.agent.start(ctx); err != nil {
 			return err
 		}
-		if err := errors.Join(p.watch(ctx, probes != ""), p.agent.stop()); err != nil {
+		if err := errors.Join(p.measureIdle(ctx, probes != ""), p.agent.stop()); err != nil {
 			return err
 		}
 	}
-	return p.bare(ctx, cri, "unix://"+socket)
+	return p.measureDirect(ctx, cri, "unix://"+socket)
 }
 
-// prober is a node with many pods, which are probed or not.
+// prober measures a node with many pods, with and without probes.
 type prober struct {
-	n       int
-	agent   *agent
-	results *results
-	asked   atomic.Int64 // how often the runtime was asked to run a command
-	idle    time.Duration
+	n         int
+	agent     *agent
+	results   *results
+	execCalls atomic.Int64 // ExecSync calls received by the runtime
+	idle      time.Duration
 }
 
-func (p *prober) took(subject string, spent time.Duration, probes int64) {
-	p.results.took(measure{
+func (p *prober) record(subject string, spent time.Duration, probes int64) {
+	p.results.addDuration(measure{
 		key: fmt.Sprint("Probe", p.n), unit: unitTime,
 		title: fmt.Sprintf("%d pods in memory, three probes each: CPU time of a probe, the runtime's included", p.n),
 	}, subject, spent/time.Duration(max(probes, 1)))
 }
 
-// spent is the CPU time of the agent and of the runtime, which is in this process.
-func (p *prober) spent() (time.Duration, error) {
+// cpuTime is the CPU time of the agent and of the runtime, which is in this process.
+func (p *prober) cpuTime() (time.Duration, error) {
 	agent, err := cpu(p.agent.pid())
 	if err != nil {
 		return 0, err
@@ -87,22 +86,22 @@ func (p *prober) spent() (time.Duration, error) {
 	return agent + own, err
 }
 
-// watch measures what the pods cost while nothing happens but probes.
-func (p *prober) watch(ctx context.Context, probed bool) error {
+// measureIdle measures the CPU time of an otherwise idle node.
+func (p *prober) measureIdle(ctx context.Context, probed bool) error {
 	if _, err := p.agent.apply(numbered("pod", p.n)...); err != nil {
 		return err
 	}
-	if err := p.agent.shows(ctx, p.n); err != nil {
+	if err := p.agent.awaitReady(ctx, p.n); err != nil {
 		return err
 	}
 	time.Sleep(5 * time.Second) // let it settle
-	before, err := p.spent()
+	before, err := p.cpuTime()
 	if err != nil {
 		return err
 	}
-	asked := p.asked.Load()
-	time.Sleep(relistWatch)
-	after, err := p.spent()
+	execCalls := p.execCalls.Load()
+	time.Sleep(idlePeriod)
+	after, err := p.cpuTime()
 	if err != nil {
 		return err
 	}
@@ -111,26 +110,26 @@ func (p *prober) watch(ctx context.Context, probed bool) error {
 		if _, err := p.agent.clear(); err != nil {
 			return err
 		}
-		return p.agent.shows(ctx, 0)
+		return p.agent.awaitReady(ctx, 0)
 	}
-	probes := p.asked.Load() - asked
-	p.took(subjectNodelet, after-before-p.idle, probes)
-	p.results.took(measure{
+	probes := p.execCalls.Load() - execCalls
+	p.record(subjectNodelet, after-before-p.idle, probes)
+	p.results.addDuration(measure{
 		key: fmt.Sprint("ProbesIdle", p.n), unit: unitTime,
 		title: fmt.Sprintf("the same: CPU time beside the %d probes of a minute", probes),
 	}, subjectNodelet, p.idle)
 	return nil
 }
 
-// bare asks the runtime as often as the probes do, for half as long.
-func (p *prober) bare(ctx context.Context, cri *fakecri.Server, endpoint string) error {
+// measureDirect calls ExecSync directly at the probes' rate, for half the measurement period.
+func (p *prober) measureDirect(ctx context.Context, cri *fakecri.Server, endpoint string) error {
 	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close() }()
 	client, containers := runtimeapi.NewRuntimeServiceClient(conn), cri.Snapshot().Containers
-	calls := 2 * p.n * int(relistWatch/time.Second) / probePeriod / 2
+	calls := 2 * p.n * int(idlePeriod/time.Second) / probePeriod / 2
 	before, err := cpu(os.Getpid())
 	if err != nil {
 		return err
@@ -156,6 +155,6 @@ func (p *prober) bare(ctx context.Context, cri *fakecri.Server, endpoint string)
 		return *err
 	}
 	after, err := cpu(os.Getpid())
-	p.took(subjectRaw, after-before, int64(calls))
+	p.record(subjectDirect, after-before, int64(calls))
 	return err
 }
