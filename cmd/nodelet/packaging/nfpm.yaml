@@ -1,4 +1,4 @@
-# What the packages say of themselves. Their files are those that `make install` puts below TREE.
+# Package metadata. The contents are the files that `make install` puts under TREE.
 name: nodelet
 arch: ${ARCH}
 version: ${PACKAGE_VERSION}

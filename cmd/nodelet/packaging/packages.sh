@@ -18,11 +18,11 @@ esac
 export SOURCE_DATE_EPOCH PACKAGE_VERSION
 
 run_make() { make --no-print-directory VERSION="$version" "$@" >"$work/log" || { cat "$work/log" >&2; return 1; }; }
-# The packages of distributions own /usr; who unpacks the archive puts it into /usr/local.
+# Distribution packages install into /usr, and the archive into /usr/local.
 run_make install BIN="$work/bin" DESTDIR="$work/package" PREFIX=/usr
 run_make install BIN="$work/bin" DESTDIR="$work/archive" PREFIX=/usr/local
 find "$work/package/usr/share/man" -type f -exec gzip -9n {} +
-# What the administrator may change is listed by itself.
+# Configuration files are listed separately.
 mv "$work/package/etc/nodelet/config.yaml" "$work/package-config.yaml"
 
 package() { # CONFIG

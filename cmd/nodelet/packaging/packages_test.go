@@ -13,11 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// packages is where `make packages` has put them. Building takes minutes, so `make test-packages`
-// plays this test and nothing else does.
-var packages = flag.String("packages", "", "directory of the packages to look into")
+// packages is the output directory of `make packages`. Building takes minutes, so only `make test-packages` sets it.
+var packages = flag.String("packages", "", "directory of the packages to inspect")
 
-// TestPackages: each package has all files, for its architecture, and says what it needs.
+// TestPackages checks each package's files, architecture and dependencies.
 func TestPackages(t *testing.T) {
 	if *packages == "" {
 		t.Skip("played by make test-packages")
@@ -93,7 +92,7 @@ func checkControl(t *testing.T, deb, arch string) {
 	}
 }
 
-// debFiles returns modes, owners and names, without those of the file system's own directories.
+// debFiles returns the mode, owner and name of each entry, except for standard system directories.
 func debFiles(t *testing.T, deb string) []string {
 	t.Helper()
 	var files []string

@@ -1,5 +1,4 @@
-// Package packaging holds what is installed beside the program against what
-// systemd, man and the program itself make of it.
+// Package packaging tests the installed units, manual pages and configuration with systemd, groff and nodelet itself.
 package packaging_test
 
 import (
@@ -16,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// command runs a program that must succeed and returns what it wrote.
+// command runs a program that must succeed and returns its output.
 func command(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
@@ -26,13 +25,13 @@ func command(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// install makes an installation below a directory of its own.
+// install runs make install into dest.
 func install(t *testing.T, bin, dest string) string {
 	t.Helper()
 	return command(t, "make", "--no-print-directory", "install", "DESTDIR="+dest, "BIN="+bin)
 }
 
-// listing returns all files, and the directories that are ours, with their modes.
+// listing returns all files and nodelet's own directories, with their modes.
 func listing(t *testing.T, root string) []string {
 	t.Helper()
 	var list []string
@@ -52,7 +51,7 @@ func listing(t *testing.T, root string) []string {
 	return list
 }
 
-var kept = []string{
+var keptAfterUninstall = []string{
 	"-rw-r----- /etc/nodelet/config.yaml",
 	"drwx------ /etc/nodelet/manifests",
 	"drwx------ /var/lib/nodelet",
@@ -61,17 +60,17 @@ var kept = []string{
 	"drwxr-xr-x /etc/nodelet/config.d",
 }
 
-// TestInstall: all of it in its place, what people wrote is kept, and it leaves
-// nothing behind but configuration and state.
+// TestInstall checks the installed files, that reinstalling preserves user edits, and that uninstalling leaves only
+// configuration and state.
 func TestInstall(t *testing.T) {
 	bin, dest := t.TempDir(), t.TempDir()
 	out := install(t, bin, dest)
 	require.Contains(t, out, "Next: nodelet setup, and systemctl enable --now nodelet")
 	list := listing(t, dest)
-	var many []string // of a kind
+	var generated []string
 	rest := slices.DeleteFunc(slices.Clone(list), func(name string) bool {
 		if strings.Contains(name, "/share/man/man7/") || strings.Contains(name, "/share/man/man8/") || strings.Contains(name, "/nodelet/examples/") {
-			many = append(many, name)
+			generated = append(generated, name)
 			return true
 		}
 		return false
@@ -95,7 +94,7 @@ func TestInstall(t *testing.T) {
 		"man/man7/nodelet-updates.7", "man/man8/nodelet.8", "man/man8/nodelet-run.8", "man/man8/nodelet-config-view.8", "man/man8/nodelet-version.8",
 		"doc/nodelet/examples/web.yaml", "doc/nodelet/examples/proxies/haproxy.yaml",
 	} {
-		require.Contains(t, many, "-rw-r--r-- /usr/local/share/"+name)
+		require.Contains(t, generated, "-rw-r--r-- /usr/local/share/"+name)
 	}
 	checkExample(t, filepath.Join(dest, "etc/nodelet/config.yaml"))
 	checkPages(t, filepath.Join(dest, "usr/local/share/man"))
@@ -107,7 +106,7 @@ func TestInstall(t *testing.T) {
 	install(t, bin, dest)
 	text, err := os.ReadFile(edited)
 	require.NoError(t, err)
-	require.Equal(t, "mine", string(text), "what people wrote is kept")
+	require.Equal(t, "mine", string(text), "user edits are preserved")
 	require.Equal(t, list, listing(t, dest))
 
 	claims := filepath.Join(dest, "var/lib/nodelet/claims")
@@ -115,11 +114,10 @@ func TestInstall(t *testing.T) {
 	out = command(t, "make", "--no-print-directory", "uninstall", "DESTDIR="+dest, "BIN="+bin)
 	require.Contains(t, out, "is kept in "+claims)
 	require.Contains(t, out, "Left in place: "+dest+"/etc/nodelet and "+dest+"/var/lib/nodelet")
-	require.Equal(t, kept, listing(t, dest))
+	require.Equal(t, keptAfterUninstall, listing(t, dest))
 }
 
-// checkExample: the example is a configuration that changes nothing, and says the
-// defaults: with its comment signs taken away it changes nothing either.
+// checkExample checks that the example configuration equals the defaults, both as shipped and uncommented.
 func checkExample(t *testing.T, path string) {
 	t.Helper()
 	load := func(path string) config.Configuration {
@@ -146,7 +144,7 @@ func checkExample(t *testing.T, path string) {
 	require.Equal(t, config.Default(), load(full), all.String())
 }
 
-// checkPages: groff has nothing to say about any page.
+// checkPages checks that groff renders every page without warnings.
 func checkPages(t *testing.T, dir string) {
 	t.Helper()
 	pages, err := filepath.Glob(filepath.Join(dir, "man?", "*"))
@@ -166,8 +164,8 @@ func checkPages(t *testing.T, dir string) {
 	}
 }
 
-// unit returns the directives of the unit, "Section.Name" to their values.
-func unit(t *testing.T, path string) (directives map[string][]string, text string) {
+// parseUnit parses a systemd unit. Its directives are keyed by "Section.Name".
+func parseUnit(t *testing.T, path string) (directives map[string][]string, text string) {
 	t.Helper()
 	raw, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -186,9 +184,9 @@ func unit(t *testing.T, path string) (directives map[string][]string, text strin
 	return directives, string(raw)
 }
 
-// TestUnitDirectives: what the agent relies on, and what must not be there.
+// TestUnitDirectives checks the unit's required and forbidden directives.
 func TestUnitDirectives(t *testing.T) {
-	got, _ := unit(t, "systemd/nodelet.service")
+	got, _ := parseUnit(t, "systemd/nodelet.service")
 	for name, want := range map[string]string{
 		"Service.Type": "notify", "Service.WatchdogSec": "30s", "Service.KillMode": "process",
 		"Service.Restart": "always", "Service.RestartSec": "2s", "Unit.StartLimitIntervalSec": "0",
@@ -209,8 +207,8 @@ func TestUnitDirectives(t *testing.T) {
 
 // The kubelet's unit copies the protections of nodelet's, but must keep restarting until kubeadm has configured it.
 func TestKubeletUnitFollowsNodelets(t *testing.T) {
-	ours, _ := unit(t, "systemd/nodelet.service")
-	kubelet, _ := unit(t, "kubelet/kubelet.service")
+	ours, _ := parseUnit(t, "systemd/nodelet.service")
+	kubelet, _ := parseUnit(t, "kubelet/kubelet.service")
 	for name, want := range ours {
 		switch strings.TrimPrefix(name, "Service.") {
 		case name, "ExecStart":
@@ -222,10 +220,10 @@ func TestKubeletUnitFollowsNodelets(t *testing.T) {
 	}
 }
 
-// TestUnitVerifies: systemd finds no fault with the unit. The program is not
-// installed here, so another one stands in for it; manual pages are not either.
+// TestUnitVerifies runs systemd-analyze verify. The binary and manual pages are not installed, so it substitutes
+// another program.
 func TestUnitVerifies(t *testing.T) {
-	_, text := unit(t, "systemd/nodelet.service")
+	_, text := parseUnit(t, "systemd/nodelet.service")
 	require.Contains(t, text, "ExecStart=/usr/local/bin/nodelet run\n")
 	path := filepath.Join(t.TempDir(), "nodelet.service")
 	verify := func(text string) string {
@@ -238,7 +236,7 @@ func TestUnitVerifies(t *testing.T) {
 		return string(out)
 	}
 	require.Empty(t, verify(text))
-	_, kubelet := unit(t, "kubelet/kubelet.service")
+	_, kubelet := parseUnit(t, "kubelet/kubelet.service")
 	require.Empty(t, verify(strings.NewReplacer("/usr/bin/kubelet", "/bin/true", " nodelet.service\n", "\n").Replace(kubelet)))
 	require.Contains(t, verify(strings.Replace(text, "WatchdogSec=", "WatchDogSec=", 1)), "WatchDogSec", "the check sees faults")
 }

@@ -15,20 +15,20 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// field is one field of the configuration. The fields of a structure follow it.
+// field is a configuration field. In a list, a struct's fields follow the struct.
 type field struct {
 	path  string // such as logging.format
-	name  string // in Go
-	kind  string // what it takes, for people
+	name  string // Go field name
+	kind  string // human-readable type
 	doc   string
-	value any // its default, nil when there is none
+	value any // default value, or nil
 	group bool
 }
 
 // configFields reads the fields of config.Configuration, with the comments in the
 // source of the package and the values of config.Default.
 func configFields(source string) ([]field, error) {
-	types, err := structures(source)
+	types, err := structTypes(source)
 	if err != nil {
 		return nil, err
 	}
@@ -42,14 +42,13 @@ func configFields(source string) ([]field, error) {
 	}
 	fields := fieldsOf(types, "Configuration", "", defaults)
 	if len(fields) == 0 {
-		return nil, fmt.Errorf("cannot find the type Configuration in %s: give the directory of package config", source)
+		return nil, fmt.Errorf("cannot find the type Configuration in %s: pass the directory of package config", source)
 	}
-	return inWordsOfYAML(fields), nil
+	return withYAMLNames(fields), nil
 }
 
-// inWordsOfYAML calls the fields in their comments as the file does: the comments
-// are about the names of Go.
-func inWordsOfYAML(fields []field) []field {
+// withYAMLNames replaces Go field names in the comments with their YAML keys.
+func withYAMLNames(fields []field) []field {
 	keys := map[string]string{}
 	for _, f := range fields {
 		keys[f.name] = f.path[strings.LastIndexByte(f.path, '.')+1:]
@@ -67,8 +66,8 @@ func inWordsOfYAML(fields []field) []field {
 	return fields
 }
 
-// structures returns the structures that a package declares, by name.
-func structures(dir string) (map[string]*ast.StructType, error) {
+// structTypes returns a package's struct types by name.
+func structTypes(dir string) (map[string]*ast.StructType, error) {
 	isSource := func(f fs.FileInfo) bool { return !strings.HasSuffix(f.Name(), "_test.go") }
 	packages, err := parser.ParseDir(token.NewFileSet(), dir, isSource, parser.ParseComments) //nolint:staticcheck // one package without build tags
 	if err != nil {
@@ -97,10 +96,10 @@ func fieldsOf(types map[string]*ast.StructType, name, prefix string, defaults ma
 	doc := ""
 	for _, f := range s.Fields.List {
 		if len(f.Names) == 0 || f.Tag == nil {
-			continue // what says that the file is a configuration
+			continue // the embedded TypeMeta
 		}
 		key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
-		// Fields that one comment is about stand right below it.
+		// A field without a comment shares that of the previous field.
 		if f.Doc != nil {
 			doc = strings.Join(strings.Fields(f.Doc.Text()), " ")
 		}
@@ -116,10 +115,10 @@ func mapOf(value any) map[string]any {
 	if m, ok := value.(map[string]any); ok {
 		return m
 	}
-	return nil // what is no map has no defaults
+	return nil // no nested defaults
 }
 
-// typeName returns the name of a structure of the package, also behind a pointer.
+// typeName returns the name of a package-local type, dereferencing a pointer.
 func typeName(t ast.Expr) string {
 	if p, ok := t.(*ast.StarExpr); ok {
 		t = p.X
@@ -167,7 +166,7 @@ An unknown field is an error.`)
 	for _, f := range fields {
 		text := f.doc
 		if f.value != nil && !f.group {
-			text += " Default: " + flow(f.value) + "."
+			text += " Default: " + inlineYAML(f.value) + "."
 		}
 		p.item(bold(f.path)+" ("+escape(f.kind)+")", text)
 	}
@@ -176,8 +175,8 @@ An unknown field is an error.`)
 	return p.String()
 }
 
-// flow returns a value on one line, as YAML takes it.
-func flow(value any) string {
+// inlineYAML formats a value as single-line YAML.
+func inlineYAML(value any) string {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return fmt.Sprint(value)
@@ -191,8 +190,7 @@ func flow(value any) string {
 	return string(text)
 }
 
-// configExample returns a configuration that says what is the default anyway,
-// with all of it commented out.
+// configExample returns a configuration file with every default commented out.
 func configExample(fields []field) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "# The configuration of nodelet. A line such as #field: value shows a\n"+
@@ -202,7 +200,7 @@ func configExample(fields []field) string {
 	for _, f := range fields {
 		depth := strings.Repeat("  ", strings.Count(f.path, "."))
 		if f.doc != last && f.doc != "" {
-			out.WriteString("\n" + wrapped(f.doc, depth+"# "))
+			out.WriteString("\n" + wrap(f.doc, depth+"# "))
 			last = f.doc
 		}
 		name := f.path[strings.LastIndexByte(f.path, '.')+1:]
@@ -210,7 +208,7 @@ func configExample(fields []field) string {
 		case f.group && f.value != nil:
 			out.WriteString(depth + "#" + name + ":\n")
 		case f.value != nil:
-			out.WriteString(depth + "#" + name + ": " + flow(f.value) + "\n")
+			out.WriteString(depth + "#" + name + ": " + inlineYAML(f.value) + "\n")
 		default:
 			out.WriteString(depth + "# " + name + " (" + f.kind + ")\n")
 		}
@@ -218,8 +216,8 @@ func configExample(fields []field) string {
 	return out.String()
 }
 
-// wrapped breaks text into lines of at most 80 columns behind a prefix.
-func wrapped(text, prefix string) string {
+// wrap wraps text at 80 columns, and prefixes each line.
+func wrap(text, prefix string) string {
 	var out strings.Builder
 	line := ""
 	for word := range strings.FieldsSeq(text) {

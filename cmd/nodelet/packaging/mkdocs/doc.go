@@ -1,5 +1,3 @@
-// Command mkdocs writes what is installed beside the program: its manual pages,
-// from the commands as nodelet docs tells them, and the manual page and the
-// example of its configuration, from the comments of the fields of package
-// config.
+// Command mkdocs generates the installed documentation: command manual pages from the output of nodelet docs, and the
+// configuration's manual page and example from the field comments of package config.
 package main

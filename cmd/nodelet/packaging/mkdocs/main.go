@@ -19,8 +19,7 @@ func main() {
 // run writes DIR/man and DIR/config.yaml.
 func run(ctx context.Context, args []string) error {
 	if len(args) != 3 {
-		return fmt.Errorf("cannot tell what to do from %d arguments: give NODELET, the program, CONFIG, the source of package config, and "+
-			"DIR, where to write", len(args))
+		return fmt.Errorf("usage: mkdocs NODELET_BINARY CONFIG_PACKAGE_DIR OUTPUT_DIR (want 3 arguments, got %d)", len(args))
 	}
 	program, source, dir := args[0], args[1], args[2]
 	text, err := exec.CommandContext(ctx, program, "docs").Output()
@@ -48,7 +47,7 @@ func run(ctx context.Context, args []string) error {
 	for name, content := range files {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return fmt.Errorf("cannot make the directory of %s: %w", path, err)
+			return fmt.Errorf("cannot create the directory of %s: %w", path, err)
 		}
 		if err := os.WriteFile(path, []byte(content), 0o644); err != nil {
 			return fmt.Errorf("cannot write %s: %w", path, err)

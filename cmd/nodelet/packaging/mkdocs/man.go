@@ -8,7 +8,7 @@ import (
 	"github.com/cpuguy83/go-md2man/v2/md2man"
 )
 
-// command is a command as nodelet docs tells it.
+// command is an entry in the output of nodelet docs.
 type command struct {
 	Path, Usage, Short, Long, Example string
 
@@ -26,7 +26,7 @@ type guide struct{ Topic, Title, Text string }
 // page builds a manual page in the man macros.
 type page struct{ strings.Builder }
 
-// header begins a page. It has no date: the same sources give the same page.
+// header starts a page. It omits the date, so that builds are reproducible.
 func header(name, section, short string) *page {
 	p := &page{}
 	fmt.Fprintf(p, ".TH %s %s \"\" nodelet \"nodelet manual\"\n", escape(strings.ToUpper(name)), section)
@@ -37,10 +37,9 @@ func header(name, section, short string) *page {
 
 func (p *page) section(name string) { fmt.Fprintf(p, ".SH %s\n", escape(name)) }
 
-// prose writes paragraphs, which empty lines separate. Indented lines stay as
-// they are.
+// prose writes paragraphs separated by blank lines. Indented lines are written verbatim.
 func (p *page) prose(text string) {
-	verbatim, begun := false, true
+	verbatim, atParagraphStart := false, true
 	for line := range strings.Lines(strings.Trim(text, "\n") + "\n") {
 		line = strings.TrimRight(line, "\n")
 		if indented := strings.HasPrefix(line, "  "); indented != verbatim && line != "" {
@@ -49,15 +48,15 @@ func (p *page) prose(text string) {
 			} else {
 				p.WriteString(".fi\n.RE\n.PP\n")
 			}
-			begun = true
+			atParagraphStart = true
 		}
 		switch {
 		case line != "":
 			p.WriteString(escape(strings.TrimPrefix(line, "  ")) + "\n")
-			begun = false
-		case !begun && !verbatim:
+			atParagraphStart = false
+		case !atParagraphStart && !verbatim:
 			p.WriteString(".PP\n")
-			begun = true
+			atParagraphStart = true
 		}
 	}
 	if verbatim {
@@ -77,7 +76,7 @@ func bold(text string) string { return `\fB` + escape(text) + `\fR` }
 
 func italic(text string) string { return `\fI` + escape(text) + `\fR` }
 
-// escape makes text that no macro and no escape begins in.
+// escape quotes text so that roff interprets none of it as a macro or escape sequence.
 func escape(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, `"`, `\(dq`).Replace(text)
 	if strings.HasPrefix(text, ".") {
@@ -89,7 +88,7 @@ func escape(text string) string {
 // pageName is the name of a command's page: nodelet-config-view.
 func pageName(c *command) string { return strings.ReplaceAll(c.Path, " ", "-") }
 
-// commandPages returns the page of a command and those below it, by file name.
+// commandPages returns the page of a command and its subcommands, by file name.
 func commandPages(c *command) map[string]string {
 	pages := map[string]string{pageName(c) + ".8": commandPage(c)}
 	for i := range c.Commands {
@@ -102,7 +101,7 @@ func commandPages(c *command) map[string]string {
 func guidePage(g guide) string {
 	p := header("nodelet-"+g.Topic, "7", g.Title)
 	p.section("DESCRIPTION")
-	// A dash that is no minus cannot be copied into a shell.
+	// roff renders an unescaped dash as a hyphen, which cannot be pasted into a shell.
 	p.WriteString(strings.ReplaceAll(string(md2man.Render([]byte(g.Text))), "-", `\-`))
 	p.section("SEE ALSO")
 	p.WriteString(bold("nodelet") + "(8), " + bold("nodelet.yaml") + "(5)\n")

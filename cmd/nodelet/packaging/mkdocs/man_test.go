@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestEscape: no text can begin a macro or an escape.
+// Text must not be interpreted as a roff macro or escape sequence.
 func TestEscape(t *testing.T) {
 	for given, want := range map[string]string{
 		"plain": "plain", "--root-dir": `\-\-root\-dir`, ".so /etc/passwd": `\&.so /etc/passwd`, "'quoted'": `\(aqquoted\(aq`, `a\fBb`: `a\efBb`,
@@ -15,15 +15,14 @@ func TestEscape(t *testing.T) {
 	}
 }
 
-// TestProse: paragraphs stay paragraphs, and what is indented stays as it is.
+// Paragraph breaks and indented blocks are preserved.
 func TestProse(t *testing.T) {
 	var p page
 	p.prose("One\ntwo.\n\nThree:\n\n  x y\n    z\n\nFour.")
 	require.Equal(t, "One\ntwo.\n.PP\nThree:\n.PP\n.PP\n.RS 4\n.nf\nx y\n  z\n.fi\n.RE\n.PP\nFour.\n", p.String())
 }
 
-// TestCommandPages: a page for each command, which leads to those above and
-// below it.
+// Each command has a page that refers to its parent and its subcommands.
 func TestCommandPages(t *testing.T) {
 	pages := commandPages(&command{
 		Path: "nodelet", Usage: "nodelet [flags]", Short: "Run pods", Example: "  nodelet", Exits: [][2]string{{"0", "Fine."}},
@@ -37,8 +36,7 @@ func TestCommandPages(t *testing.T) {
 	require.NotContains(t, pages["nodelet-run.8"], "EXIT STATUS")
 }
 
-// TestConfigFields: the fields come with comments in the words of the file, types
-// and defaults, and a wrong place is told.
+// Fields have a type, a default and a comment that uses YAML keys. A wrong source directory is an error.
 func TestConfigFields(t *testing.T) {
 	fields, err := configFields("../../../../internal/apis/config")
 	require.NoError(t, err)
