@@ -59,7 +59,7 @@ func TestUnresolvedReferences(t *testing.T) {
 				require.Equal(s, "db ?web", names(s.set()))
 				require.Len(s, s.source.Problems(), 1)
 				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web is waiting: ")
-				require.Contains(s, s.source.Problems()[0].Message, "as the test wants it")
+				require.Contains(s, s.source.Problems()[0].Message, "injected fault")
 				heal()
 				s.settle()
 				require.Equal(s, "db web", names(s.set()))
