@@ -63,7 +63,7 @@ func TestApplicationPostgreSQL(t *testing.T) {
 	require.NoError(t, c.Restart(t.Context()))
 	n.wrap = inAnotherBoot
 	n.start()
-	n.await("db-0", "it runs again", func(p *corev1.Pod) bool { return isReady(p) && containerID(p, "main") != containerID(&before, "main") })
+	n.await("db-0", "restarted", func(p *corev1.Pod) bool { return isReady(p) && containerID(p, "main") != containerID(&before, "main") })
 	v.prints(template+apply+" --strict", "secret/db unchanged", "statefulset/db unchanged")
 	v.prints(query(password), `^20\|1$`)
 }

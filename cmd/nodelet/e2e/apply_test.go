@@ -31,7 +31,7 @@ import (
 func shellIn(t *testing.T, dir, line string) *exec.Cmd {
 	t.Helper()
 	path := pathWithBinary(t)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "sh", "-c", line)
 	cmd.Dir = dir
@@ -102,7 +102,7 @@ func TestApplyEndsOnSIGTERM(t *testing.T) {
 			require.Equal(t, strings.Contains(name, "lock"), strings.HasPrefix(line, "Waiting"), line)
 			require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 			require.Error(t, cmd.Wait())
-			require.Positive(t, cmd.ProcessState.ExitCode(), "it had to be killed")
+			require.Positive(t, cmd.ProcessState.ExitCode(), "the command had to be killed")
 			require.Len(t, installedIn(t, dir), 1)
 		})
 	}
@@ -114,14 +114,14 @@ func TestApplyFromURL(t *testing.T) {
 	defer server.Close()
 	out, err := shellIn(t, dir, "nodelet apply -f '"+server.URL+"/b.yaml?token=secret'").CombinedOutput()
 	require.Error(t, err)
-	require.Contains(t, string(out), "/b.yaml: the server answers 404")
+	require.Contains(t, string(out), "/b.yaml: the server returned 404")
 	require.NoError(t, shellIn(t, dir, "nodelet apply -f '"+server.URL+"/a.yaml?v=1,2' && cmp a.yaml m/a.yaml").Run())
 }
 
 // TestRealApplyMatchesKubectl gives kubectl and nodelet the same command lines, and compares exit codes, output and the
 // resulting ConfigMaps.
 func TestRealApplyMatchesKubectl(t *testing.T) {
-	tools := controlplane.FindForTest(t, checkout)
+	tools := controlplane.FindForTest(t, repoRoot)
 	if !inOwnNetwork(t) {
 		return
 	}

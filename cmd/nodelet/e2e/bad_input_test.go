@@ -22,11 +22,10 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// bare is a node without a runtime that can be cleared: for tests of what goes
-// wrong.
-func bare(t *testing.T, bin string) *node {
+// newBareNode returns a node whose cleanup does not need a working runtime. The test provides a fake runtime, or none.
+func newBareNode(t *testing.T, bin string) *node {
 	t.Helper()
-	// Sockets live in it, so its path must be short.
+	// The directory holds sockets, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	n := &node{
@@ -40,13 +39,13 @@ func bare(t *testing.T, bin string) *node {
 			t.Logf("log of nodelet:\n%s", tail(n.log(), 60))
 		}
 		n.kill()
-		n.tidy()
+		n.removeFiles()
 	})
 	return n
 }
 
-// serve makes a runtime in memory answer at the node's endpoint.
-func (n *node) serve() *fakecri.Server {
+// startFakeCRI starts a fake runtime at the node's endpoint.
+func (n *node) startFakeCRI() *fakecri.Server {
 	n.t.Helper()
 	s := fakecri.New(fakecri.Options{PullAny: true})
 	require.NoError(n.t, s.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
@@ -54,10 +53,10 @@ func (n *node) serve() *fakecri.Server {
 	return s
 }
 
-// exits runs a command that must fail, and returns what it said.
-func exits(t *testing.T, code int, bin string, args ...string) string {
+// requireExit runs a command that must fail with code, and returns its stderr.
+func requireExit(t *testing.T, code int, bin string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, bin, args...)
 	var stderr bytes.Buffer
@@ -68,10 +67,10 @@ func exits(t *testing.T, code int, bin string, args ...string) string {
 	return stderr.String()
 }
 
-// ask returns the code and the text of an answer.
-func (n *node) ask(path string) (code int, text string) {
+// httpGet sends a GET request to the agent, and returns the status code and the body, or 0 and the error.
+func (n *node) httpGet(path string) (code int, text string) {
 	n.t.Helper()
-	c := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+	c := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(n.dir, "run", "nodelet.sock"))
 	}}}
 	resp, err := c.Get("http://nodelet" + path)
@@ -96,7 +95,7 @@ spec:
 func TestBadInput(t *testing.T) {
 	bin := binary(t)
 	for name, test := range map[string]func(*testing.T, string){
-		"usage": usage, "no agent": noAgent, "configuration": badConfiguration, "second instance": secondInstance, "newer state": newerState,
+		"usage": usageErrors, "no agent": noAgent, "configuration": badConfiguration, "second instance": secondInstance, "newer state": newerState,
 		"root is a file": rootIsFile, "missing runtime": missingRuntime, "hanging runtime": hangingRuntime, "full disk": fullDisk,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +105,7 @@ func TestBadInput(t *testing.T) {
 	}
 }
 
-func usage(t *testing.T, bin string) {
+func usageErrors(t *testing.T, bin string) {
 	t.Helper()
 	for _, c := range []struct {
 		args string
@@ -123,7 +122,7 @@ func usage(t *testing.T, bin string) {
 		{"run -v loud", `invalid argument "loud" for "-v, --v"`},
 		{"status --run-dir", "flag needs an argument: --run-dir"},
 	} {
-		require.Contains(t, exits(t, 2, bin, strings.Fields(c.args)...), c.want)
+		require.Contains(t, requireExit(t, 2, bin, strings.Fields(c.args)...), c.want)
 	}
 	for _, args := range []string{"", "--help", "run --help", "--version"} {
 		out, err := exec.CommandContext(t.Context(), bin, strings.Fields(args)...).Output()
@@ -135,42 +134,42 @@ func usage(t *testing.T, bin string) {
 func noAgent(t *testing.T, bin string) {
 	t.Helper()
 	dir := t.TempDir()
-	text := exits(t, 69, bin, "status", "--run-dir", dir)
-	require.Contains(t, text, "nodelet: nodelet is not running: no socket at "+dir+"/nodelet.sock; start it: systemctl start nodelet, or nodelet run")
+	text := requireExit(t, 69, bin, "status", "--run-dir", dir)
+	require.Contains(t, text, "nodelet: the agent is not running: no socket at "+dir+"/nodelet.sock; start it with systemctl start nodelet, or nodelet run")
 }
 
 func badConfiguration(t *testing.T, bin string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "config.yaml")
-	require.Contains(t, exits(t, 78, bin, "run", "--config", path), "cannot use the configuration: "+path+": cannot read it: no such file or directory")
+	require.Contains(t, requireExit(t, 78, bin, "run", "--config", path), "cannot use the configuration: "+path+": cannot read it: no such file or directory")
 	const head = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
 	for text, want := range map[string]string{
 		head + "rootDir: /x\n":         `:3:1: unknown field "rootDir" (did you mean rootDirectory?)`,
 		head + "rootDirectory: x\n":    `:3:1: rootDirectory: "x" is not an absolute path`,
-		"kind: Pod\napiVersion: v1\n":  `:1:7: unknown kind "Pod"; it must say apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration`,
+		"kind: Pod\napiVersion: v1\n":  `:1:7: unknown kind "Pod"; it must have apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration`,
 		head + "registryPullQPS: -4\n": ":3:1: registryPullQPS: -4 is less than zero",
 	} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		require.Contains(t, exits(t, 78, bin, "run", "--config", path), "nodelet: cannot use the configuration: "+path+want)
+		require.Contains(t, requireExit(t, 78, bin, "run", "--config", path), "nodelet: cannot use the configuration: "+path+want)
 	}
 	require.NoError(t, os.WriteFile(path, []byte(head), 0o600))
-	require.Contains(t, exits(t, 78, bin, "run", "--config", path, "--runtime-endpoint", ""), "containerRuntimeEndpoint: it must not be empty")
+	require.Contains(t, requireExit(t, 78, bin, "run", "--config", path, "--runtime-endpoint", ""), "containerRuntimeEndpoint: it must not be empty")
 }
 
 func secondInstance(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
-	n.serve()
+	n := newBareNode(t, bin)
+	n.startFakeCRI()
 	n.apply("web", webPod)
 	n.start()
 	n.awaitReady("web")
-	text := exits(t, 75, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"),
+	text := requireExit(t, 75, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"),
 		"--run-dir", filepath.Join(n.dir, "run2"), "--static-pod-path", n.dir, "--runtime-endpoint", n.endpoint)
 	require.Contains(t, text, "another instance (pid "+strconv.Itoa(n.process.Process.Pid)+") holds "+filepath.Join(n.dir, "root", "lock"))
 	p := n.awaitReady("web")
 	require.Zero(t, restarts(&p, "main"))
 
-	// One that was killed does not lock anybody out.
+	// A killed agent leaves no stale lock.
 	n.kill()
 	n.start()
 	p = n.awaitReady("web")
@@ -179,8 +178,8 @@ func secondInstance(t *testing.T, bin string) {
 
 func newerState(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
-	cri := n.serve()
+	n := newBareNode(t, bin)
+	cri := n.startFakeCRI()
 	n.apply("web", webPod)
 	n.start()
 	n.awaitReady("web")
@@ -193,8 +192,8 @@ func newerState(t *testing.T, bin string) {
 	before, calls := cri.Snapshot().String(), len(cri.Calls())
 	const why = "state format 7 is newer than supported 2; pods were not touched"
 	n.start()
-	n.eventually("readyz says why", func() bool {
-		_, text := n.ask("/readyz")
+	n.eventually("readyz reports the cause", func() bool {
+		_, text := n.httpGet("/readyz")
 		return strings.Contains(text, "[-]state failed: cannot use "+path+": "+why)
 	})
 	require.Contains(t, n.output("status"), why)
@@ -208,79 +207,77 @@ func newerState(t *testing.T, bin string) {
 
 func rootIsFile(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
+	n := newBareNode(t, bin)
 	file := filepath.Join(n.dir, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	text := exits(t, 1, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(file, "root"), "--run-dir", filepath.Join(n.dir, "run"))
-	require.Contains(t, text, "nodelet: cannot make the root directory: mkdir "+file)
-	text = exits(t, 1, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(file, "run"))
-	require.Contains(t, text, "nodelet: cannot make the run directory: ")
+	text := requireExit(t, 1, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(file, "root"), "--run-dir", filepath.Join(n.dir, "run"))
+	require.Contains(t, text, "nodelet: cannot create the root directory: mkdir "+file)
+	text = requireExit(t, 1, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(file, "run"))
+	require.Contains(t, text, "nodelet: cannot create the run directory: ")
 }
 
-// missingRuntime: the agent waits for its runtime, says so everywhere, and takes
-// up work when it comes.
+// missingRuntime checks that the agent reports a missing runtime in readyz and status, and starts pods once it is up.
 func missingRuntime(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
+	n := newBareNode(t, bin)
 	n.apply("web", webPod)
 	n.start()
 	n.await("web", "is shown", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
-	code, text := n.ask("/readyz")
+	code, text := n.httpGet("/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Contains(t, text, "[-]runtime failed: waiting for the container runtime at "+n.endpoint+": ")
-	require.Contains(t, text, "[-]network failed: unknown while the runtime does not answer")
+	require.Contains(t, text, "[-]network failed: unknown while the runtime is unreachable")
 	require.Contains(t, text, "[+]sources ok\n")
 	require.Contains(t, text, "[+]state ok\n")
-	code, text = n.ask("/readyz?verbose&exclude=runtime&exclude=network&exclude=pleg")
+	code, text = n.httpGet("/readyz?verbose&exclude=runtime&exclude=network&exclude=pleg")
 	require.Equal(t, http.StatusOK, code)
 	require.Contains(t, text, "[+]runtime excluded: ok\n")
-	code, _ = n.ask("/healthz")
+	code, _ = n.httpGet("/healthz")
 	require.Equal(t, http.StatusOK, code)
 	out := n.output("status")
 	require.Contains(t, out, "runtime  "+n.endpoint+": cannot ")
 	require.Contains(t, out, "RuntimeNotReady")
 
-	n.serve()
+	n.startFakeCRI()
 	n.awaitReady("web")
-	n.eventually("ready", func() bool { code, text := n.ask("/readyz"); return code == http.StatusOK && text == "ok" })
+	n.eventually("ready", func() bool { code, text := n.httpGet("/readyz"); return code == http.StatusOK && text == "ok" })
 	out = n.output("status")
 	require.Contains(t, out, "events from cri")
 	require.Contains(t, out, "source   file "+n.manifests+": 1 pod\n")
 }
 
-// hangingRuntime: a runtime that accepts calls and never answers is told as
-// such; the agent answers, ends when it is told to, and goes on when the runtime
-// does.
+// hangingRuntime uses a runtime that accepts calls and never responds. The agent must report it, stay responsive, exit
+// on SIGTERM, and recover with the runtime.
 func hangingRuntime(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
-	cri := n.serve()
+	n := newBareNode(t, bin)
+	cri := n.startFakeCRI()
 	hang := func() { cri.Inject(fakecri.Fault{Mode: fakecri.HangBefore, Times: -1}) }
 	hang()
 	n.apply("web", webPod)
 	n.start()
 	n.await("web", "is shown", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
 	for range 2 {
-		code, text := n.ask("/readyz")
+		code, text := n.httpGet("/readyz")
 		require.Equal(t, http.StatusServiceUnavailable, code)
 		require.Contains(t, text, "[-]runtime failed: waiting for the container runtime at "+n.endpoint+": ")
 		require.NotContains(t, text, "panic")
 	}
-	code, _ := n.ask("/healthz")
+	code, _ := n.httpGet("/healthz")
 	require.Equal(t, http.StatusOK, code)
 	cri.ClearFaults()
 	n.awaitReady("web")
 
-	// The same in the middle of its life.
+	// Hang again while a pod is running.
 	hang()
 	n.apply("late", strings.ReplaceAll(webPod, "name: web", "name: late"))
-	n.eventually("told", func() bool {
-		code, text := n.ask("/readyz")
+	n.eventually("readyz reports the runtime", func() bool {
+		code, text := n.httpGet("/readyz")
 		return code == http.StatusServiceUnavailable && strings.Contains(text, "[-]runtime failed: ")
 	})
 	require.Contains(t, n.output("status"), "late")
 	p := n.awaitReady("web")
-	require.Zero(t, restarts(&p, "main"), "no news is no death")
+	require.Zero(t, restarts(&p, "main"), "an unresponsive runtime must not cause a restart")
 	n.stop()
 	require.Contains(t, n.log(), "Leaving; the pods run on")
 	n.start()
@@ -290,16 +287,15 @@ func hangingRuntime(t *testing.T, bin string) {
 	require.Zero(t, restarts(&p, "main"))
 }
 
-// fullDisk: what runs goes on running, readyz says what is wrong, and nothing is
-// lost when there is room again.
+// fullDisk checks that pods keep running, readyz reports the full disk, and the state is stored once space is freed.
 func fullDisk(t *testing.T, bin string) {
 	t.Helper()
-	n := bare(t, bin)
+	n := newBareNode(t, bin)
 	root := filepath.Join(n.dir, "root")
 	require.NoError(t, os.Mkdir(root, 0o700))
 	require.NoError(t, unix.Mount("tmpfs", root, "tmpfs", 0, "size=2m,mode=0700"))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(root, unix.MNT_DETACH)) })
-	cri := n.serve()
+	cri := n.startFakeCRI()
 	n.apply("web", webPod)
 	n.start()
 	web := n.awaitReady("web")
@@ -310,13 +306,13 @@ func fullDisk(t *testing.T, bin string) {
 		name := "more" + strconv.Itoa(i)
 		n.apply(name, strings.ReplaceAll(webPod, "name: web", "name: "+name))
 	}
-	n.eventually("told", func() bool {
-		code, text := n.ask("/readyz")
+	n.eventually("readyz reports the full disk", func() bool {
+		code, text := n.httpGet("/readyz")
 		return code == http.StatusServiceUnavailable && strings.Contains(text, "[-]state failed: ") && strings.Contains(text, "the disk is full: the file system at "+root+" has ")
 	})
 	p := n.awaitReady("web")
 	require.Equal(t, containerID(&web, "main"), containerID(&p, "main"))
-	n.remove("web") // what is to end ends
+	n.remove("web") // deletion must still work
 	n.eventually("web is gone", func() bool {
 		for _, b := range cri.Snapshot().Sandboxes {
 			if b.Pod == "web" {
@@ -329,11 +325,11 @@ func fullDisk(t *testing.T, bin string) {
 	for i := range 40 {
 		n.awaitReady("more" + strconv.Itoa(i))
 	}
-	n.eventually("well again", func() bool { code, _ := n.ask("/readyz"); return code == http.StatusOK })
+	n.eventually("readyz recovers", func() bool { code, _ := n.httpGet("/readyz"); return code == http.StatusOK })
 	n.kill()
 	n.start()
 	for i := range 40 {
 		n.awaitReady("more" + strconv.Itoa(i))
 	}
-	require.NotContains(t, n.events(), "Adopted", "all are on record by now")
+	require.NotContains(t, n.events(), "Adopted", "every pod must be in the state file by now")
 }

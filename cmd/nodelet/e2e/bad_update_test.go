@@ -46,7 +46,7 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	all := []string{"front-0", "backend-0", "backend-1", "redis-0", "redis-1"}
 	s.start()
 	s.release("1", "600", 0)
-	s.eventually("the Services are in force", s.reachable)
+	s.eventually("the Services are reachable", s.reachable)
 	stop := s.startClients()
 	s.requireServing("1", all...)
 
@@ -133,7 +133,7 @@ func (s *shopNode) release(tag, deadlineSeconds string, exitCode int) string {
 	s.t.Helper()
 	manifest, err := os.ReadFile("testdata/shop.yaml")
 	require.NoError(s.t, err)
-	cmd := s.command("apply", "--name", "shop", "-f", "-", "--wait", "--timeout", patience.String(),
+	cmd := s.command("apply", "--name", "shop", "-f", "-", "--wait", "--timeout", waitTimeout.String(),
 		"--config", s.config(), "--static-pod-path", s.manifests, "--run-dir", filepath.Join(s.dir, "run"))
 	cmd.Stdin = strings.NewReader(strings.NewReplacer("TAG", tag, "DEADLINE", deadlineSeconds).Replace(string(manifest)))
 	out, err := cmd.CombinedOutput()

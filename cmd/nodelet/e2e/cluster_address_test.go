@@ -16,9 +16,9 @@ func TestRealNodeFollowsAddress(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	n, api := bare(t, binary(t)), fakeapi.New(t)
+	n, api := newBareNode(t, binary(t)), fakeapi.New(t)
 	n.extra = []string{"--kubeconfig", api.Kubeconfig()}
-	n.serve()
+	n.startFakeCRI()
 	n.start()
 	awaitAddress := func(want string) {
 		object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
@@ -30,7 +30,7 @@ func TestRealNodeFollowsAddress(t *testing.T) {
 		out, err := exec.CommandContext(t.Context(), "ip", "address", args[0], args[1], "dev", "lan0").CombinedOutput()
 		require.NoError(t, err, "%s", out)
 	}
-	n.hangUp() // triggers the update that otherwise comes within 10 s
+	n.reload() // triggers the update that otherwise comes within 10 s
 	awaitAddress("192.0.2.2")
 	web := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},

@@ -58,8 +58,8 @@ func testWaitingPods(u *user) {
 	})
 }
 
-// testNamesakes: a local pod and a cluster pod of one name both run, each with its own log.
-func testNamesakes(u *user) {
+// testSameName: a local pod and a cluster pod with the same name both run, each with its own log.
+func testSameName(u *user) {
 	u.node.apply("namesake", sleeper("name: twin, namespace: namesake", "local", "", ""))
 	u.apply(sleeper("name: twin", "cluster", "", ""))
 	u.kubectl("wait", "--for=create", "pod/twin-edge")
@@ -93,7 +93,7 @@ func testStatusIsNotRewritten(u *user) {
 	require.Positive(u.t, before, "the metric must exist")
 	for range 4 {
 		reads := u.nodeRequests("GET", "")
-		u.node.hangUp() // a reload triggers an update, which otherwise comes every 10 s
+		u.node.reload() // a reload triggers an update, which otherwise comes every 10 s
 		u.eventually("the Node is read", func() bool { return u.nodeRequests("GET", "") > reads })
 	}
 	require.LessOrEqual(u.t, u.nodeRequests("PATCH", "status")-before, 1, "only the list of images may have changed")
@@ -104,7 +104,7 @@ func testDeletedNode(u *user) {
 	u.node.apply("survivor", sleeper("name: survivor, namespace: default", "", "", ""))
 	u.kubectl("wait", "--for=create", "pod/survivor-edge")
 	u.kubectl("delete", "node", "edge")
-	u.node.hangUp()
+	u.node.reload()
 	u.eventually("the agent reports the deletion", func() bool { return strings.Contains(u.node.events(), "the Node was deleted") })
 	require.Empty(u.t, u.kubectl("get", "nodes", "-o", "name"))
 

@@ -20,7 +20,7 @@ spec:
   containers: [{name: main, image: "nodelet.local/busybox:1", command: [sleep, infinity]}]
 `
 
-// testMirrorPods: the cluster sees the pods of the machine, and cannot end them.
+// testMirrorPods: a static pod gets a mirror pod, and deleting the mirror pod does not stop it.
 func testMirrorPods(u *user) {
 	u.node.apply("local", localPod)
 	u.kubectl("wait", "--for=create", "pod/local-edge")
@@ -39,7 +39,7 @@ func testMirrorPods(u *user) {
 	u.kubectl("wait", "--for=delete", "pod/local-edge")
 }
 
-const wide = `
+const oversizedPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: wide}
@@ -56,7 +56,7 @@ spec:
   containers: [{name: main, image: "REGISTRY/none:1"}]
 `
 
-const onDriver = `
+const csiPod = `
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: remote}
@@ -78,14 +78,14 @@ spec:
   containers: [{name: main, image: "nodelet.local/busybox:1", volumeMounts: [{name: data, mountPath: /data}]}]
 `
 
-// testRefusedPods: what cannot run says why.
+// testRefusedPods: a pod that cannot run reports the reason.
 func testRefusedPods(u *user) {
 	registry, err := testenv.NewRegistry(u.t.Context())
 	require.NoError(u.t, err)
 	defer func() { require.NoError(u.t, registry.Close()) }()
-	u.apply(wide)
+	u.apply(oversizedPod)
 	u.apply(strings.Replace(unknownImage, "REGISTRY", registry.Address(), 1))
-	u.apply(onDriver)
+	u.apply(csiPod)
 	u.kubectl("wait", "--for=jsonpath={.status.phase}=Failed", "pod/wide")
 	require.Equal(u.t, "OutOfcpu", u.pod("wide").Status.Reason)
 	u.kubectl("wait", "--for=jsonpath={.status.containerStatuses[0].state.waiting.reason}=ImagePullBackOff", "pod/unknown-image")
@@ -95,7 +95,7 @@ func testRefusedPods(u *user) {
 	})
 }
 
-const onClaim = `
+const unboundClaimPod = `
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: records}
@@ -113,7 +113,7 @@ spec:
   - {name: main, image: "nodelet.local/busybox:1", command: [sleep, infinity], volumeMounts: [{name: data, mountPath: /data}]}
 `
 
-const records = `
+const localVolume = `
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: records}
@@ -124,14 +124,14 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [edge]}]}]}}
 `
 
-// testClaims: a pod waits for the volume of its claim, says so, and starts when it is there.
+// testClaims: a pod reports its unbound claim, and starts once the volume is available.
 func testClaims(u *user) {
-	u.apply(onClaim)
-	u.eventually("an event says what it waits for", func() bool {
+	u.apply(unboundClaimPod)
+	u.eventually("an event reports the unbound claim", func() bool {
 		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim"),
-			"PersistentVolumeClaim claims/records has no volume yet")
+			"PersistentVolumeClaim claims/records is not bound yet")
 	})
-	u.apply(records)
+	u.apply(localVolume)
 	u.eventually("the missing path is reported", func() bool {
 		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim,reason=FailedMount"), "is the disk mounted?")
 	})
@@ -141,12 +141,12 @@ func testClaims(u *user) {
 	require.FileExists(u.t, filepath.Join(u.node.out, "disk", "written"))
 }
 
-// testDrain: the pods of a drained node end, and others are not sent there until it is open again.
+// testDrain: a drain evicts the pods, and their replacements stay Pending until the node is uncordoned.
 func testDrain(u *user) {
 	u.apply(deployment("web", 2))
 	u.kubectl("rollout", "status", "deployment/web")
 	before := u.kubectl("get", "pods", "-o", "name")
-	out := u.kubectl("drain", "edge", "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout="+patience.String())
+	out := u.kubectl("drain", "edge", "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout="+waitTimeout.String())
 	for name := range strings.FieldsSeq(before) {
 		require.Contains(u.t, out, name+" evicted")
 	}
@@ -155,7 +155,7 @@ func testDrain(u *user) {
 	u.kubectl("rollout", "status", "deployment/web")
 }
 
-const steady = `
+const outagePod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME}
@@ -169,12 +169,12 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// testOutage: while the API server is away, the node goes on by itself, also through a restart of the agent.
+// testOutage: the node manages its pods during an API server outage, also across an agent restart.
 func testOutage(u *user) {
 	names := []string{"steady", "ends"}
 	before := map[string]corev1.Pod{}
 	for _, name := range names {
-		u.apply(strings.ReplaceAll(steady, "NAME", name))
+		u.apply(strings.ReplaceAll(outagePod, "NAME", name))
 	}
 	u.kubectl("wait", "--for=condition=Ready", "pods", "--all")
 	for _, name := range names {
@@ -185,7 +185,7 @@ func testOutage(u *user) {
 	u.node.kill()
 	require.NoError(u.t, os.WriteFile(filepath.Join(u.node.out, "end-ends"), nil, 0o600))
 	u.node.start()
-	u.node.await("ends", "it was started again", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
+	u.node.await("ends", "restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
 	still := u.node.awaitReady("steady")
 	require.Equal(u.t, before["steady"].Status.ContainerStatuses[0].ContainerID, still.Status.ContainerStatuses[0].ContainerID)
 

@@ -25,56 +25,55 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestRealCluster: nodelet is the only node of a cluster, whose control plane is a real one. What users do, they do
-// with kubectl.
+// TestRealCluster joins nodelet to a real control plane as its only node, and drives it with kubectl.
 func TestRealCluster(t *testing.T) {
-	tools := controlplane.FindForTest(t, checkout)
+	tools := controlplane.FindForTest(t, repoRoot)
 	if !inOwnNetwork(t) {
 		return
 	}
-	all := joined(t, tools)
-	t.Run("together", func(t *testing.T) {
+	admin := startCluster(t, tools)
+	t.Run("parallel", func(t *testing.T) {
 		for name, test := range map[string]func(u *user){
 			"deployment": testDeployment, "streams": testStreams, "deletion": testDeletion, "objects": testObjects, "job": testJob,
 			"mirror": testMirrorPods, "refused": testRefusedPods, "claims": testClaims,
-			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testNamesakes, "storage": testStorageRequests, "csinode": testCSINode,
+			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testSameName, "storage": testStorageRequests, "csinode": testCSINode,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				test(all.in(t, name))
+				test(admin.inNamespace(t, name))
 			})
 		}
 	})
-	t.Run("heartbeat", func(t *testing.T) { testStatusIsNotRewritten(all.as(t)) })
-	t.Run("drain", func(t *testing.T) { testDrain(all.in(t, "drain")) })
-	t.Run("outage", func(t *testing.T) { testOutage(all.in(t, "outage")) })
-	t.Run("deleted", func(t *testing.T) { testDeletedNode(all.as(t)) })
+	t.Run("heartbeat", func(t *testing.T) { testStatusIsNotRewritten(admin.forTest(t)) })
+	t.Run("drain", func(t *testing.T) { testDrain(admin.inNamespace(t, "drain")) })
+	t.Run("outage", func(t *testing.T) { testOutage(admin.inNamespace(t, "outage")) })
+	t.Run("deleted", func(t *testing.T) { testDeletedNode(admin.forTest(t)) })
 }
 
-// joined returns an administrator of a new cluster, with one node that has joined.
-func joined(t *testing.T, tools string) *user {
+// startCluster starts a cluster, joins one node, and returns the cluster's administrator.
+func startCluster(t *testing.T, tools string) *user {
 	t.Helper()
 	containerd := testenv.ForTest(t, testenv.V2)
-	importTwo(t, containerd)
+	importImageTwo(t, containerd)
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: filepath.Join(containerd.Dir(), "controlplane"), Address: "192.0.2.1"})
 	bootstrap, err := plane.Kubeconfig("newcomer", controlplane.Bootstrappers)
 	require.NoError(t, err)
 	n := newNode(t, binary(t), containerd.Endpoint(), "--bootstrap-kubeconfig", bootstrap,
 		"--kubeconfig", filepath.Join(containerd.Dir(), "edge.kubeconfig"))
-	// However full the disk is of this machine, the images stay.
+	// Disable image GC, because the host's disk may be nearly full.
 	n.configure("imageGCHighThresholdPercent: 100\nserverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
 	n.start()
 	u := &user{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
 	u.kubectl("wait", "--for=create", "node/edge")
 	u.kubectl("wait", "--for=condition=Ready", "node/edge")
-	// Only an administrator knows which names and addresses are those of a node.
+	// Serving certificates are never approved automatically.
 	const serving = "--field-selector=spec.signerName=kubernetes.io/kubelet-serving"
-	u.eventually("it wants a certificate for its server", func() bool { return u.kubectl("get", "csr", serving, "-o", "name") != "" })
+	u.eventually("the node requests a serving certificate", func() bool { return u.kubectl("get", "csr", serving, "-o", "name") != "" })
 	u.kubectl("certificate", "approve", strings.TrimSpace(u.kubectl("get", "csr", serving, "-o", "name")))
 	return u
 }
 
-// user is somebody who works in a namespace of a cluster, with kubectl.
+// user runs kubectl in one namespace of a cluster.
 type user struct {
 	t          *testing.T
 	plane      *controlplane.ControlPlane
@@ -83,27 +82,27 @@ type user struct {
 	namespace  string
 }
 
-// as returns the same user for another test.
-func (u *user) as(t *testing.T) *user {
+// forTest returns the same user for another test.
+func (u *user) forTest(t *testing.T) *user {
 	t.Helper()
 	return &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: u.namespace}
 }
 
-// in returns a user of a new namespace for a test. All that is in it goes with the test.
-func (u *user) in(t *testing.T, namespace string) *user {
+// inNamespace returns a user for a new namespace, which is deleted when the test finishes.
+func (u *user) inNamespace(t *testing.T, namespace string) *user {
 	t.Helper()
 	out := &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: namespace}
 	out.kubectl("create", "namespace", namespace)
-	t.Cleanup(func() { // with the context of the test around this one, whose own has ended
+	t.Cleanup(func() { // uses the parent test's context, because t's is already canceled
 		if t.Failed() {
 			state, _ := u.command("describe", "pods", "--namespace", namespace).CombinedOutput()
 			t.Logf("%s", state)
 		}
-		if out, err := u.command("delete", "namespace", namespace, "--timeout="+patience.String()).CombinedOutput(); err != nil {
+		if out, err := u.command("delete", "namespace", namespace, "--timeout="+waitTimeout.String()).CombinedOutput(); err != nil {
 			t.Errorf("namespace %s is left over: %s", namespace, out)
 		}
 	})
-	out.kubectl("wait", "--for=create", "serviceaccount/default") // without which there are no pods
+	out.kubectl("wait", "--for=create", "serviceaccount/default") // pods are rejected until it exists
 	return out
 }
 
@@ -111,11 +110,11 @@ func (u *user) command(args ...string) *exec.Cmd {
 	return u.plane.Kubectl(u.t.Context(), append([]string{"--namespace", u.namespace}, args...)...)
 }
 
-// kubectl returns what a command wrote, which must succeed.
+// kubectl runs a command that must succeed, and returns its output.
 func (u *user) kubectl(args ...string) string {
 	u.t.Helper()
 	if args[0] == "wait" || args[0] == "rollout" && args[1] == "status" {
-		args = append(args, "--timeout="+patience.String())
+		args = append(args, "--timeout="+waitTimeout.String())
 	}
 	out, err := u.command(args...).CombinedOutput()
 	require.NoError(u.t, err, "kubectl %s: %s", strings.Join(args, " "), out)
@@ -140,7 +139,7 @@ func (u *user) pod(name string) corev1.Pod {
 // eventually waits until a condition holds.
 func (u *user) eventually(what string, holds func() bool) {
 	u.t.Helper()
-	require.True(u.t, testenv.Poll(patience, 100*time.Millisecond, holds), "timed out: "+what)
+	require.True(u.t, testenv.Poll(waitTimeout, 100*time.Millisecond, holds), "timed out: "+what)
 }
 
 // webServer is a pod that serves its /etc over HTTP.
@@ -216,8 +215,8 @@ func testStreams(u *user) {
 	require.Regexp(u.t, `(?s)^2\n.* httpd -f`, u.kubectl("logs", name, "--container=debugger"))
 }
 
-// stubborn is a pod that does not end by itself before an hour, and careful is one that takes its time.
-const stubborn = `
+// ignoresTermPod ignores SIGTERM and has a grace period of an hour.
+const ignoresTermPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME}
@@ -226,7 +225,8 @@ spec:
   containers: [{name: main, image: "nodelet.local/busybox:1", command: [sh, -c, "trap '' TERM; while true; do sleep 1; done"]}]
 `
 
-const careful = `
+// slowExitPod needs longer to exit than its grace period allows.
+const slowExitPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: careful}
@@ -241,9 +241,9 @@ spec:
 `
 
 func testDeletion(u *user) {
-	u.apply(careful)
+	u.apply(slowExitPod)
 	for _, name := range []string{"impatient", "forced"} {
-		u.apply(strings.Replace(stubborn, "NAME", name, 1))
+		u.apply(strings.Replace(ignoresTermPod, "NAME", name, 1))
 	}
 	u.kubectl("wait", "--for=condition=Ready", "pods", "--all")
 	forced := u.pod("forced")
@@ -251,14 +251,14 @@ func testDeletion(u *user) {
 	u.kubectl("delete", "pod", "forced", "--force", "--grace-period=0")
 	u.kubectl("delete", "pod", "impatient", "--grace-period=1")
 	u.kubectl("delete", "pod", "careful", "--grace-period=300")
-	require.Equal(u.t, []string{"finished"}, u.node.ran("careful"), "the grace of the deletion, and not that of the pod")
-	u.eventually("nothing is left of the pod that the API server forgot at once", func() bool {
+	require.Equal(u.t, []string{"finished"}, u.node.trace("careful"), "the deletion's grace period overrides the pod's")
+	u.eventually("the directory of the force-deleted pod is removed", func() bool {
 		_, err := os.Stat(filepath.Join(u.node.dir, "root", "pods", string(forced.UID)))
 		return os.IsNotExist(err)
 	})
 }
 
-const readsCluster = `
+const clusterObjectsPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: reads}
@@ -276,7 +276,7 @@ spec:
 func testObjects(u *user) {
 	u.kubectl("create", "configmap", "settings", "--from-literal=color=red")
 	u.kubectl("create", "secret", "generic", "login", "--from-literal=password=sesame")
-	u.apply(readsCluster)
+	u.apply(clusterObjectsPod)
 	u.kubectl("wait", "--for=condition=Ready", "pod/reads")
 	read := func(args ...string) string { return u.kubectl(append([]string{"exec", "reads", "--"}, args...)...) }
 	require.Equal(u.t, "sesame\n", read("sh", "-c", "echo $PASSWORD"))
@@ -287,7 +287,7 @@ func testObjects(u *user) {
 	u.eventually("the volume has the new color", func() bool { return read("cat", "/settings/color") == "blue" })
 	require.Less(u.t, time.Since(changed), 30*time.Second)
 
-	// What the pod has of its service account is enough to come to the API server.
+	// The projected token and CA must suffice to authenticate to the API server.
 	const account = "/var/run/secrets/kubernetes.io/serviceaccount/"
 	ca := filepath.Join(u.t.TempDir(), "ca.crt")
 	require.NoError(u.t, os.WriteFile(ca, []byte(read("cat", account+"ca.crt")), 0o600))
@@ -297,7 +297,7 @@ func testObjects(u *user) {
 	require.Regexp(u.t, `authentication.kubernetes.io/pod-name\S* +\[reads\]`, whoami)
 }
 
-const batch = `
+const sidecarJob = `
 apiVersion: batch/v1
 kind: Job
 metadata: {name: batch}
@@ -321,21 +321,21 @@ spec:
 `
 
 func testJob(u *user) {
-	u.apply(batch)
+	u.apply(sidecarJob)
 	u.kubectl("wait", "--for=condition=Complete", "job/batch")
 	require.Equal(u.t, "ready\n", u.kubectl("logs", "job/batch", "--container=main"))
 }
 
-// TestKilledWithoutAPIServer: an agent that is killed while the API server of its cluster is away comes back to its pods:
-// none restarts, and what became of them is told when there is somebody to tell.
+// TestKilledWithoutAPIServer kills the agent during an API server outage. No container restarts, and status changes are
+// reported once the API server is back.
 func TestKilledWithoutAPIServer(t *testing.T) {
-	n, api := bare(t, binary(t)), fakeapi.New(t)
+	n, api := newBareNode(t, binary(t)), fakeapi.New(t)
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	n.extra = []string{"--kubeconfig", api.Kubeconfig()}
 	n.configure(fmt.Sprintf("address: 127.0.0.1\nport: %d\n", free.Addr().(*net.TCPAddr).Port))
 	require.NoError(t, free.Close())
-	cri := n.serve()
+	cri := n.startFakeCRI()
 	place := func(name string, policy corev1.RestartPolicy) *corev1.Pod {
 		p := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
@@ -355,17 +355,17 @@ func TestKilledWithoutAPIServer(t *testing.T) {
 	calls := len(cri.Calls())
 	for range 3 {
 		n.start()
-		n.eventually("it answers", func() bool { return len(n.pods()) == 2 })
+		n.eventually("the agent responds", func() bool { return len(n.pods()) == 2 })
 		time.Sleep(200 * time.Millisecond)
 		n.kill()
 	}
 	n.start()
 	n.await("job", "completed", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 	n.awaitReady("web")
-	require.True(t, reported(job, corev1.PodRunning), "nobody could tell")
+	require.True(t, reported(job, corev1.PodRunning), "the status is stale during the outage")
 
 	api.Start()
-	n.eventually("the cluster knows", func() bool { return reported(job, corev1.PodSucceeded) && reported(web, corev1.PodRunning) })
+	n.eventually("the statuses are reported", func() bool { return reported(job, corev1.PodSucceeded) && reported(web, corev1.PodRunning) })
 	for _, c := range cri.Calls()[calls:] {
 		require.NotContains(t, []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer"}, c.RPC, c.Pod)
 	}

@@ -29,7 +29,7 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 		image, err := testenv.Programs(t.Context(), "1", filepath.Join(dir, program))
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/" + program + ":1": image}))
-		importTwo(t, c)
+		importImageTwo(t, c)
 		chart, err := os.ReadFile("testdata/" + program + ".yaml")
 		require.NoError(t, err)
 		n.configure("podAPIAccess: true\n")
@@ -81,7 +81,7 @@ func TestApplicationTraefik(t *testing.T) {
 				pods, updated := n.pods(), 0
 				require.Empty(t, failures(), "version %s", version)
 				for _, p := range pods {
-					if p.Labels["app"] == "web" && isReady(&p) && of(&p, "server").Image == imageTwo && p.Spec.Containers[0].Env[0].Value == version {
+					if p.Labels["app"] == "web" && isReady(&p) && statusOf(&p, "server").Image == imageTwo && p.Spec.Containers[0].Env[0].Value == version {
 						updated++
 					}
 				}

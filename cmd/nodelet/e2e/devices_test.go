@@ -89,7 +89,7 @@ func TestRealDevicePlugin(t *testing.T) {
 		return
 	}
 	c := testenv.ForTest(t, testenv.V2) // containerd 1.6 has no CDI
-	importTwo(t, c)
+	importImageTwo(t, c)
 	image, err := testenv.Programs(t.Context(), "1", "/tmp/sample-device-plugin")
 	require.NoError(t, err)
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{samplePluginImage: image}))
@@ -105,7 +105,7 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.apply("a", deviceUser("a", imageOne))
 	awaitReason("a", "WaitingForDevicePlugin")
 	n.apply("plugin", plugin)
-	n.awaitRan("a", first)
+	n.awaitTrace("a", first)
 	require.Contains(t, n.output("status"), "devices  example.com/resource: 2 of 2 allocatable\n")
 
 	// The sample registers again 10 s after kubelet.sock is recreated. The swap does not need it.
@@ -113,8 +113,8 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.apply("a", deviceUser("a", imageTwo))
 	n.apply("b", deviceUser("b", imageOne))
 	n.start()
-	n.awaitRan("a", first, first)
-	n.awaitRan("b", second)
+	n.awaitTrace("a", first, first)
+	n.awaitTrace("b", second)
 
 	n.apply("c", deviceUser("c", imageOne))
 	awaitReason("c", "OutOfexample.com/resource")
@@ -123,8 +123,8 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.remove("b")
 	n.awaitGone("b")
 	n.apply("plugin", plugin)
-	n.awaitRan("c", second)
-	n.awaitRan("a", first, first)
+	n.awaitTrace("c", second)
+	n.awaitTrace("a", first, first)
 
 	conn, err := grpc.NewClient("unix:///var/lib/kubelet/pod-resources/kubelet.sock", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)

@@ -59,7 +59,7 @@ spec:
         readinessProbe: {tcpSocket: {port: 81}, periodSeconds: 1}
 `
 
-// resolverPod returns a pod with the programs that resolve names, and more fields of its spec.
+// resolverPod returns a pod with the glibc, musl and Go resolvers. more holds additional spec fields.
 func resolverPod(name, more string) string {
 	return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1, %s
   containers: [{name: main, image: "nodelet.local/resolvers:1", command: [sh, -c, "trap exit TERM; sleep 9999 & wait"]}]}}`, name, more)
@@ -69,7 +69,7 @@ func importResolvers(t *testing.T, c *testenv.Containerd) {
 	t.Helper()
 	dir := t.TempDir()
 	runShell(t, "musl-gcc -static -o "+dir+"/musl testdata/resolve.c; CGO_ENABLED=0 go build -trimpath -ldflags=-s -o "+dir+"/go ./testdata/resolve")
-	nginx, err := filepath.Abs(checkout + "/bin/nginx/usr/sbin/nginx")
+	nginx, err := filepath.Abs(repoRoot + "/bin/nginx/usr/sbin/nginx")
 	require.NoError(t, err)
 	image, err := testenv.Programs(t.Context(), "resolvers", dir+"/musl", dir+"/go", "/usr/bin/getent", nginx)
 	require.NoError(t, err)
@@ -152,11 +152,12 @@ func (h resolverHost) resolves(name, address string) {
 	}
 }
 
-// TestRealDNS judges the DNS server with the common resolvers, while the agent runs and after it was killed.
+// TestRealDNS queries the DNS server with the common resolvers, while the agent runs and after it was killed.
 func TestRealDNS(t *testing.T) {
 	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
-		// A local resolver holds port 53 and stands in for systemd-resolved. The firewall closes the machine to pods.
+		// A local resolver holds port 53 and stands in for systemd-resolved. The firewall blocks pod-to-host
+		// connections.
 		const viaStub, viaLAN, outside = "198.51.100.1", "198.51.100.2", "www.example.test"
 		serveUpstream(t, "/proc/thread-self/ns/net", viaStub)
 		serveUpstream(t, "/run/netns/lan", viaLAN)
@@ -183,7 +184,7 @@ func TestRealDNS(t *testing.T) {
 		n.apply("host", resolverPod("host", "hostNetwork: true, dnsPolicy: ClusterFirstWithHostNet,"))
 		n.apply("client", resolverPod("client", `initContainers: [{name: wait, image: "nodelet.local/busybox:1",
   command: [sh, -c, "until nslookup db; do echo waiting; sleep 0.2; done"]}],`))
-		n.await("client", "it waits", func(p *corev1.Pod) bool { return of(p, "wait").State.Running != nil })
+		n.await("client", "the init container runs", func(p *corev1.Pod) bool { return statusOf(p, "wait").State.Running != nil })
 		n.eventually("the name is unknown", func() bool { return strings.Contains(n.output("logs", "client", "-c", "wait"), "waiting") })
 		require.NotRegexp(t, "refused|timed out", n.output("logs", "client", "-c", "wait"))
 		n.apply("services", dnsServices)
@@ -194,7 +195,7 @@ func TestRealDNS(t *testing.T) {
 		require.Contains(t, client.output("cat /etc/resolv.conf"), "search default.svc.cluster.local svc.cluster.local cluster.local corp.test")
 
 		const domain = ".default.svc.cluster.local."
-		n.eventually("the pod has its name", func() bool { return client.dig("peers"+domain) == dbIP })
+		n.eventually("the headless Service resolves", func() bool { return client.dig("peers"+domain) == dbIP })
 		for query, want := range map[string]string{
 			"+tcp db" + domain: "10.96.1.1", "SRV _http._tcp.db" + domain: "0 100 80 db" + domain, "-x 10.96.1.1": "db" + domain,
 			"SRV _http._tcp.peers" + domain: "0 100 80 db-0.peers" + domain, "-x " + dbIP: "db-0.peers" + domain,
@@ -223,7 +224,7 @@ func TestRealDNS(t *testing.T) {
 			t.Cleanup(func() { _, _ = conn.Close(), idle.Close() })
 		})
 		awaitAnswer := func(want string) {
-			n.eventually("the kept socket gets "+want, func() bool {
+			n.eventually("the reused socket gets "+want, func() bool {
 				reply, _, err := (&dns.Client{Timeout: 200 * time.Millisecond}).ExchangeWithConn(new(dns.Msg).SetQuestion(outside+".", dns.TypeA), conn)
 				return err == nil && strings.Contains(reply.String(), want)
 			})
@@ -255,10 +256,10 @@ func TestRealDNS(t *testing.T) {
 		n.apply("own", fmt.Sprintf(`{apiVersion: v1, kind: Service, metadata: {name: same}, spec: {clusterIP: %s, selector: {app: db}, ports: [{port: 80}]}}
 ---
 {apiVersion: v1, kind: Service, metadata: {name: kube-dns, namespace: kube-system}, spec: {clusterIP: 10.96.1.2, ports: [{port: 53}]}}`, server))
-		n.eventually("the name is the Service's", func() bool { return client.dig("kube-dns.kube-system.svc.cluster.local") == "10.96.1.2" })
+		n.eventually("the name resolves to the Service", func() bool { return client.dig("kube-dns.kube-system.svc.cluster.local") == "10.96.1.2" })
 		require.Equal(t, "served for same", client.output("wget -qO- http://same"))
 
-		// Pods keep their outside names when the server is turned off.
+		// Pods still resolve external names when the server is turned off.
 		n.stop()
 		n.configure("resolvConf: /etc/resolv.conf\nservices: {enabled: false}\n")
 		n.start()
@@ -266,7 +267,7 @@ func TestRealDNS(t *testing.T) {
 		require.False(t, serving())
 		client.resolves(outside, viaLAN)
 		require.Equal(t, client, enter("client"))
-		n.clear()
+		n.removeAllPods()
 		n.stop()
 		runShell(t, "! nft list tables | grep nodelet")
 	})
@@ -287,7 +288,7 @@ func requireClosedToLAN(t *testing.T, server string) {
 // secondAgent runs another agent on the machine, first without nft.
 func secondAgent(t *testing.T, bin, first string) {
 	t.Helper()
-	n := bare(t, bin)
+	n := newBareNode(t, bin)
 	n.configure("resolvConf: /etc/resolv.conf\n")
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
@@ -295,7 +296,7 @@ func secondAgent(t *testing.T, bin, first string) {
 	nameserverOf := func(name string) string {
 		n.apply(name, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {restartPolicy: Never,
   containers: [{name: main, image: "nodelet.local/busybox:1", command: [cat, /etc/resolv.conf]}]}}`, name))
-		n.await(name, "it has run", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
+		n.await(name, "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 		return regexp.MustCompile(`nameserver (\S+)`).FindStringSubmatch(n.output("logs", name))[1]
 	}
 	n.wrap = func(_ *testing.T, cmd *exec.Cmd) *exec.Cmd { cmd.Env = append(cmd.Env, "PATH="+os.DevNull); return cmd }
@@ -312,7 +313,7 @@ func secondAgent(t *testing.T, bin, first string) {
 		require.Equal(t, server, reply.Answer[0].(*dns.A).A.String())
 	}
 	require.NotEqual(t, first, second)
-	n.clear()
+	n.removeAllPods()
 	n.stop()
 }
 

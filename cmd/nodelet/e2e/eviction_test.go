@@ -14,9 +14,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// eating is a pod that takes memory as long as a file tells it to. It asks for some,
-// so that it may start under pressure of memory.
-const eating = `
+// memoryPressurePods has a high-priority pod, and a pod that fills memory if /out/eat exists. The latter has a memory request, so
+// that it is admitted under memory pressure.
+const memoryPressurePods = `
 apiVersion: v1
 kind: Pod
 metadata: {name: eating}
@@ -39,9 +39,8 @@ spec:
   containers: [{name: main, image: "nodelet.local/busybox:1", command: [sleep, "100000"]}]
 `
 
-// passing are pods that pass the limits of their own on disk, each another one, and
-// one that stays within.
-const passing = `
+// storageLimitPods has three pods that each exceed a different ephemeral storage limit, and one that stays within its limits.
+const storageLimitPods = `
 apiVersion: v1
 kind: Pod
 metadata: {name: writes}
@@ -91,8 +90,8 @@ spec:
     volumeMounts: [{name: scratch, mountPath: /scratch}]
 `
 
-// filling is a pod that fills the disk of the node through an emptyDir, once.
-const filling = `
+// diskHogPod fills the node's disk through an emptyDir on its first run.
+const diskHogPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: filling}
@@ -112,17 +111,17 @@ func evictedFor(reason string) func(p *corev1.Pod) bool {
 	}
 }
 
-// TestRealEviction makes a node run short of memory and of disk for real: in a control
-// group of all pods with a limit, and with the root directory on a small file system.
+// TestRealEviction causes real memory and disk pressure, with a limit on the pods' parent cgroup and the root directory
+// on a small file system.
 func TestRealEviction(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		root := filepath.Join(n.dir, "root")
 		require.NoError(t, os.MkdirAll(root, 0o700))
 		require.NoError(t, syscall.Mount("tmpfs", root, "tmpfs", 0, "size=100m"))
 		t.Cleanup(func() { // before the directory is removed
-			n.clear()
+			n.removeAllPods()
 			n.stop()
 			require.NoError(t, syscall.Unmount(root, 0))
 		})
@@ -141,10 +140,10 @@ evictionPressureTransitionPeriod: 2s
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "eat"), nil, 0o600))
 		n.start()
 
-		n.apply("eating", eating)
+		n.apply("eating", memoryPressurePods)
 		evicted := n.await("eating", "evicted", evictedFor("The node was low on resource: memory. Threshold quantity: 128Mi, available: "))
 		if end := evicted.Status.ContainerStatuses[0].State.Terminated; end != nil {
-			t.Logf("a pod that ate at once gave way after %v", end.FinishedAt.Sub(end.StartedAt.Time))
+			t.Logf("the memory hog was evicted after %v", end.FinishedAt.Sub(end.StartedAt.Time))
 		}
 		require.Regexp(t, `"offending_containers": ?"main"`, n.output("events", "eating", "-o", "json"))
 		require.Contains(t, n.output("status"), "pressure MemoryPressure: allocatableMemory.available is ")
@@ -156,27 +155,27 @@ evictionPressureTransitionPeriod: 2s
 		require.Len(t, n.nodeEvents("NodeHasSufficientMemory"), 1)
 		require.Equal(t, int32(1), restarts(&p, "main"))
 
-		n.apply("filling", filling)
+		n.apply("filling", diskHogPod)
 		n.await("filling", "evicted", evictedFor("The node was low on resource: ephemeral-storage."))
 		p = n.awaitReady("filling")
 		require.Contains(t, n.output("events", "filling"), "VolumesEmptied")
 		require.Len(t, n.nodeEvents("NodeHasDiskPressure"), 1)
 		after := n.pods()["important"]
-		require.Equal(t, containerID(&important, "main"), containerID(&after, "main"), "it had no part in it")
+		require.Equal(t, containerID(&important, "main"), containerID(&after, "main"), "the high-priority pod keeps running")
 		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="nodefs.available"}`), 0)
 		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="allocatableMemory.available"}`), 0)
 	})
 }
 
-// TestRealStorageLimits: pods pass limits of their own on disk, and those alone give
-// way. That outlasts the agent.
+// TestRealStorageLimits: only pods that exceed their ephemeral storage limits are evicted, and the eviction survives an
+// agent restart.
 func TestRealStorageLimits(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("evictionPressureTransitionPeriod: 15s\n")
 		n.start()
-		text := strings.Replace(passing, "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]", "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}, {name: once, hostPath: {path: OUT}}]", 1)
+		text := strings.Replace(storageLimitPods, "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]", "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}, {name: once, hostPath: {path: OUT}}]", 1)
 		n.apply("passing", text)
 		within := n.awaitReady("within")
 		n.await("fills", "evicted", evictedFor(`Usage of EmptyDir volume "scratch" exceeds the limit "4Mi".`))

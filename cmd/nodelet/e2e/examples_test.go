@@ -35,17 +35,17 @@ func podsIn(t *testing.T, path string) []string {
 	return names
 }
 
-// TestRealExamples: people copy the files of testdata/examples, so all of them work as they
-// are, and together: nothing is refused, servers become ready, and jobs succeed.
+// TestRealExamples runs all of testdata/examples together and unmodified, because users copy them. No manifest is
+// rejected, servers become ready, and jobs succeed.
 func TestRealExamples(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	dir := filepath.Join(checkout, "testdata", "examples")
+	dir := filepath.Join(repoRoot, "testdata", "examples")
 	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		images := filepath.Join(n.dir, "root", "images")
@@ -63,7 +63,7 @@ func TestRealExamples(t *testing.T) {
 		require.Empty(t, status.Sources[0].Problems)
 		for _, file := range files {
 			for _, name := range podsIn(t, file) {
-				p := n.await(name, "as "+filepath.Base(file)+" promises", func(p *corev1.Pod) bool {
+				p := n.await(name, "ready or succeeded, from "+filepath.Base(file), func(p *corev1.Pod) bool {
 					if p.Spec.RestartPolicy == corev1.RestartPolicyAlways {
 						return isReady(p)
 					}
@@ -75,7 +75,7 @@ func TestRealExamples(t *testing.T) {
 			}
 		}
 		for _, w := range status.Workloads {
-			n.eventually(w.Name+" is as it should be", func() bool {
+			n.eventually(w.Name+" is healthy", func() bool {
 				var now agentapi.Status
 				return n.get("/status", &now) == nil && slices.ContainsFunc(now.Workloads, func(s agentapi.WorkloadState) bool {
 					good := s.Status.Reason == apps.ReasonAvailable || s.Status.Reason == "Completed" || s.Status.Reason == apps.ReasonScheduled
@@ -117,21 +117,21 @@ func hotUpgradeExample(t *testing.T, n *node) {
 	require.Equal(t, container(&before, "chat").ContainerID, container(&after, "chat").ContainerID)
 }
 
-// updateUnderLoad updates the applications of the examples, of which each part is a single pod. A client
-// that asks them in a closed loop waits meanwhile, and no request fails.
+// updateUnderLoad replaces single-replica example pods while a client sends requests in a closed loop. Requests may be
+// delayed, but none may fail.
 func updateUnderLoad(t *testing.T, n *node) {
 	t.Helper()
 	n.apply("caller", strings.Replace(webClient, "http://web", "http://stock/cgi-bin/item?apples http://front/cgi-bin/stock", 1))
-	goOn := func(what, answer string) {
+	requireProgress := func(what, answer string) {
 		t.Helper()
-		before := len(n.ran("answers"))
-		n.eventually("the client gets its answers: "+what, func() bool {
-			answers := n.ran("answers")
+		before := len(n.trace("answers"))
+		n.eventually("the client gets responses: "+what, func() bool {
+			answers := n.trace("answers")
 			return len(answers) > before+50 && slices.Contains(answers[before:], answer)
 		})
-		require.NotContains(t, n.ran("answers"), "failed", what)
+		require.NotContains(t, n.trace("answers"), "failed", what)
 	}
-	goOn("all is well", "42")
+	requireProgress("before the updates", "42")
 	before := n.pods()
 	for _, change := range []struct{ file, pod, from, to string }{
 		{"database.yaml", "stock-0", `"httpd", "-f"`, `"httpd", "-f", "-v"`},
@@ -140,5 +140,5 @@ func updateUnderLoad(t *testing.T, n *node) {
 		editExample(t, n, change.file, change.from, change.to)
 		n.await(change.pod, "replaced", func(p *corev1.Pod) bool { return p.UID != before[change.pod].UID && isReady(p) })
 	}
-	goOn("after the updates", "7")
+	requireProgress("after the updates", "7")
 }

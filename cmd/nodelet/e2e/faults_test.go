@@ -17,9 +17,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealRuntimeFaults kills, restarts and empties the runtime under the agent.
+// TestRealRuntimeFaults kills the runtime, its containers and its sandboxes, and deletes its records.
 func TestRealRuntimeFaults(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -28,16 +28,16 @@ func TestRealRuntimeFaults(t *testing.T) {
 		p := n.awaitReady("worker")
 		n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 
-		t.Run("a runtime that dies and comes back changes nothing", func(t *testing.T) {
+		t.Run("a runtime restart does not affect pods", func(t *testing.T) {
 			require.NoError(t, c.Kill9(t.Context()))
-			n.eventually("the loss is shown", func() bool { return strings.Contains(n.output("status"), "cannot") })
-			require.True(t, n.isReady("worker"), "a runtime that is away is no fault of the pod")
+			n.eventually("status reports the outage", func() bool { return strings.Contains(n.output("status"), "cannot") })
+			require.True(t, n.isReady("worker"), "a runtime outage does not affect readiness")
 			require.NoError(t, c.Restart(t.Context()))
 			n.eventually("the runtime is back", func() bool { return strings.Contains(n.output("status"), "events from") })
 			p2 := n.awaitReady("worker")
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
 			require.Zero(t, restarts(&p2, "main"))
-			require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
 		})
 		t.Run("agent and runtime die together, and a container too", func(t *testing.T) {
 			n.kill()
@@ -48,7 +48,7 @@ func TestRealRuntimeFaults(t *testing.T) {
 			n.start()
 			p2 := n.await("worker", "main restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
 			require.Equal(t, containerID(&p, "helper"), containerID(&p2, "helper"))
-			require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
 			p = p2
 		})
 		t.Run("a sandbox that dies is replaced, with a reason", func(t *testing.T) {
@@ -59,13 +59,13 @@ func TestRealRuntimeFaults(t *testing.T) {
 			})
 			require.Equal(t, p.UID, p2.UID, "the instance is the same")
 			require.Contains(t, n.events(), "SandboxChanged")
-			n.eventually("all of it ran again", func() bool { // a container has started before its program has written
-				ran := n.ran("worker")
+			n.eventually("all containers ran again", func() bool { // a container is running before it writes its line
+				ran := n.trace("worker")
 				return slices.Equal([]string{"prepare", "helper", "main"}, ran[max(len(ran)-3, 0):]) // from the beginning
 			})
 			p = p2
 		})
-		t.Run("records that the runtime lost are not taken as work undone", func(t *testing.T) {
+		t.Run("a completed container that the runtime lost does not run again", func(t *testing.T) {
 			n.stop()
 			j := n.container(c, "job", "main")
 			ctr(t, c, "containers", "rm", j)
@@ -74,7 +74,7 @@ func TestRealRuntimeFaults(t *testing.T) {
 			n.start()
 			n.await("job", "still succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 			n.awaitReady("worker")
-			require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
 		})
 	})
 }
@@ -99,7 +99,7 @@ func sandboxOf(t *testing.T, c *testenv.Containerd, name string) string {
 	return ids[0]
 }
 
-// sandboxesOf returns the IDs of those that run.
+// sandboxesOf returns the IDs of a pod's running sandboxes.
 func sandboxesOf(t *testing.T, c *testenv.Containerd, name string) []string {
 	t.Helper()
 	ids := strings.Fields(ctr(t, c, "containers", "ls", "-q", fmt.Sprintf(`labels."io.kubernetes.pod.name"==%s,labels."io.cri-containerd.kind"==sandbox`, name)))
@@ -128,9 +128,9 @@ func (n *node) events() string {
 	return b.String()
 }
 
-// TestRealHostPort lets two pods want the same port of the node.
+// TestRealHostPort covers host port conflicts with a host process and between two pods.
 func TestRealHostPort(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
@@ -153,7 +153,7 @@ spec:
 		n.start()
 		n.apply("first", manifest("first"))
 		p := n.await("first", "waits", func(p *corev1.Pod) bool { return p.Status.Reason == "HostPortConflict" })
-		require.Contains(t, p.Status.Message, fmt.Sprintf("(pid %d)", os.Getpid()), "the process that has it is named")
+		require.Contains(t, p.Status.Message, fmt.Sprintf("(pid %d)", os.Getpid()), "the message names the listening process")
 		require.Equal(t, corev1.PodPending, p.Status.Phase)
 		require.NoError(t, l.Close())
 		n.awaitReady("first")
@@ -164,15 +164,15 @@ spec:
 		n.kill()
 		n.start()
 		n.await("second", "still waits", func(p *corev1.Pod) bool { return p.Status.Reason == "HostPortConflict" })
-		require.True(t, n.isReady("first"), "who has the port keeps it over a restart")
+		require.True(t, n.isReady("first"), "the pod keeps its port across an agent restart")
 		n.remove("first")
 		n.awaitReady("second")
 	})
 }
 
-// TestRealRestartAll restarts all containers of a pod in its sandbox by a rule.
+// TestRealRestartAll checks that a RestartAllContainers rule reuses the sandbox.
 func TestRealRestartAll(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -205,15 +205,15 @@ spec:
 		for _, name := range []string{"prepare", "source", "other"} {
 			require.EqualValues(t, 1, restarts(&p, name), "%s", name)
 		}
-		n.eventually("all have run twice", func() bool { return len(n.ran("again")) == 6 })
-		ran := n.ran("again")
+		n.eventually("all have run twice", func() bool { return len(n.trace("again")) == 6 })
+		ran := n.trace("again")
 		require.Equal(t, "prepare", ran[0])
 		require.Equal(t, "prepare", ran[3], "init containers run again, first")
 		require.Len(t, strings.Fields(ctr(t, c, "containers", "ls", "-q", `labels."io.cri-containerd.kind"==sandbox`)), 1, "one sandbox")
 	})
 }
 
-// TestRealBadInput breaks what an administrator may break.
+// TestRealBadInput covers operator mistakes, a corrupt state file and a hanging runtime.
 func TestRealBadInput(t *testing.T) {
 	bin := binary(t)
 	c := testenv.ForTest(t, testenv.Debian)
@@ -238,10 +238,10 @@ func TestRealBadInput(t *testing.T) {
 			e := n.events()
 			return strings.Contains(e, "Deployment") && strings.Contains(e, "deployment.yaml") &&
 				strings.Contains(e, "spec.containers[0].volumeDevices") &&
-				strings.Contains(e, "zz-copy.yaml") && strings.Contains(e, "worker.yaml already holds")
+				strings.Contains(e, "zz-copy.yaml") && strings.Contains(e, "worker.yaml already defines")
 		})
 		p2 := n.pods()["worker"]
-		require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "what runs goes on")
+		require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "the existing pod keeps running")
 		for _, name := range []string{"deployment", "probe", "zz-copy"} {
 			n.remove(name)
 		}
@@ -256,9 +256,9 @@ func TestRealBadInput(t *testing.T) {
 		require.Contains(t, n.events(), "StateDamaged")
 		aside, err := filepath.Glob(state + ".corrupt-*")
 		require.NoError(t, err)
-		require.Len(t, aside, 1, "nothing is thrown away")
+		require.Len(t, aside, 1, "the corrupt file is preserved")
 	})
-	t.Run("a pod whose image cannot be had says why", func(t *testing.T) {
+	t.Run("a failed pull is reported", func(t *testing.T) {
 		n.apply("bad", "apiVersion: v1\nkind: Pod\nmetadata: {name: bad}\nspec: {containers: [{name: c, image: \"127.0.0.1:1/none:1\"}]}\n")
 		p := n.await("bad", "waits", func(p *corev1.Pod) bool {
 			s := p.Status.ContainerStatuses
@@ -267,7 +267,7 @@ func TestRealBadInput(t *testing.T) {
 		require.Contains(t, p.Status.ContainerStatuses[0].State.Waiting.Message, "connection refused")
 		require.Contains(t, n.output("status"), p.Status.ContainerStatuses[0].State.Waiting.Reason)
 	})
-	t.Run("a runtime that hangs harms the agent in no way", func(t *testing.T) {
+	t.Run("the agent survives a hanging runtime", func(t *testing.T) {
 		proxy, err := testenv.NewProxy(t.Context(), filepath.Join(n.dir, "cri.sock"), c.Address())
 		require.NoError(t, err)
 		n.stop()
@@ -278,15 +278,15 @@ func TestRealBadInput(t *testing.T) {
 		proxy.Hook(func(string, testenv.Stage) error { <-release; return nil })
 		n.apply("late", strings.ReplaceAll(strings.ReplaceAll(job, "name: job", "name: late"), "/out/job", "/out/late"))
 		n.eventually("readyz names the runtime", func() bool {
-			_, text := n.ask("/readyz")
+			_, text := n.httpGet("/readyz")
 			return strings.Contains(text, "[-]runtime failed")
 		})
 		require.True(t, n.isReady("worker"))
 		close(release)
 		n.await("late", "done", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		require.Equal(t, []string{"prepare", "main"}, n.ran("late"))
+		require.Equal(t, []string{"prepare", "main"}, n.trace("late"))
 		t.Cleanup(func() {
-			n.clear()
+			n.removeAllPods()
 			n.stop()
 			require.NoError(t, proxy.Close())
 			n.endpoint = c.Endpoint()
@@ -294,10 +294,10 @@ func TestRealBadInput(t *testing.T) {
 	})
 }
 
-// TestRealSandboxStopped: somebody stops the sandbox of a pod. That is no crash of what ran in
-// it: in the next sandbox nothing waits for a back-off.
+// TestRealSandboxStopped stops a sandbox through CRI. That does not count as a container crash, so there is no backoff
+// in the new sandbox.
 func TestRealSandboxStopped(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -310,7 +310,7 @@ func TestRealSandboxStopped(t *testing.T) {
 			before := n.pods()["worker"]
 			_, err = runtimeapi.NewRuntimeServiceClient(conn).StopPodSandbox(t.Context(), &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandboxOf(t, c, "worker")})
 			require.NoError(t, err)
-			n.await("worker", "it is back in another sandbox", func(p *corev1.Pod) bool {
+			n.await("worker", "ready in a new sandbox", func(p *corev1.Pod) bool {
 				if p.Status.PodIP == before.Status.PodIP {
 					return false
 				}

@@ -16,8 +16,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fleetPods are what the fleet is made of. What containers run is decided by
-// their names, see fleetPrograms.
+// fleetPods is one group of test pods. A container's name selects its program in fleetPrograms.
 const fleetPods = `apiVersion: v1
 kind: Pod
 metadata: {name: plain-N}
@@ -59,8 +58,8 @@ func fleetPrograms() map[string]fakecri.Program {
 	}
 }
 
-// fleetWrong tells what is not where it should be.
-func fleetWrong(pods map[string]corev1.Pod, want int) string {
+// fleetMismatch describes a deviation from the expected pod count and phases, or returns "".
+func fleetMismatch(pods map[string]corev1.Pod, want int) string {
 	if len(pods) != want {
 		return fmt.Sprintf("%d pods", len(pods))
 	}
@@ -75,15 +74,14 @@ func fleetWrong(pods map[string]corev1.Pod, want int) string {
 	return ""
 }
 
-// TestFleetOfKilledAgents: many pods, a runtime with faults, and agents that are
-// killed at random moments; in the end every pod is where it should be, and
-// nothing ran twice.
+// TestFleetOfKilledAgents kills the agent at random times while the runtime injects faults. Every pod must reach its
+// expected phase, and no container may run twice.
 func TestFleetOfKilledAgents(t *testing.T) {
 	bin := binary(t)
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			n, random := bare(t, bin), rand.New(rand.NewPCG(seed, 7))
+			n, random := newBareNode(t, bin), rand.New(rand.NewPCG(seed, 7))
 			cri := fakecri.New(fakecri.Options{PullAny: true, Programs: fleetPrograms()})
 			require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
 			t.Cleanup(cri.Close)
@@ -100,30 +98,30 @@ func TestFleetOfKilledAgents(t *testing.T) {
 			}
 			cri.ClearFaults()
 			n.start()
-			n.eventually("the fleet is at its goals", func() bool { return fleetWrong(n.pods(), 4*groups) == "" })
+			n.eventually("all pods converge", func() bool { return fleetMismatch(n.pods(), 4*groups) == "" })
 			ids := map[string]string{}
 			for name, p := range n.pods() {
 				ids[name] = string(p.UID)
 			}
-			// One group leaves while the agent is killed again and again.
+			// Delete one group while the agent is killed repeatedly.
 			require.NoError(t, os.Remove(filepath.Join(n.manifests, "group0.yaml")))
 			for range 4 {
 				time.Sleep(time.Duration(50+random.IntN(500)) * time.Millisecond)
 				n.kill()
 				n.start()
 			}
-			n.eventually("the rest of the fleet is at its goals", func() bool { return fleetWrong(n.pods(), 4*(groups-1)) == "" })
+			n.eventually("the remaining pods converge", func() bool { return fleetMismatch(n.pods(), 4*(groups-1)) == "" })
 			for name, p := range n.pods() {
-				require.Equal(t, ids[name], string(p.UID), "%s is still the same", name)
+				require.Equal(t, ids[name], string(p.UID), "%s keeps its UID", name)
 			}
-			checkJournal(t, cri)
+			checkCallInvariants(t, cri)
 			require.Len(t, cri.Snapshot().Sandboxes, 4*(groups-1))
 		})
 	}
 }
 
-// checkJournal holds what the runtime was asked against what must always be true.
-func checkJournal(t *testing.T, cri *fakecri.Server) {
+// checkCallInvariants checks the invariants against the recorded CRI calls.
+func checkCallInvariants(t *testing.T, cri *fakecri.Server) {
 	t.Helper()
 	for _, c := range cri.Calls() {
 		if c.RPC != "CreateContainer" {

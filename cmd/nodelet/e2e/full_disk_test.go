@@ -53,7 +53,7 @@ func newSmallNode(t *testing.T, flavor testenv.Flavor, mount, write string) (n *
 	c = testenv.ForTest(t, flavor)
 	n = newNode(t, binary(t), c.Endpoint())
 	t.Cleanup(func() { // the node's own cleanup cannot remove mount points
-		n.clear()
+		n.removeAllPods()
 		n.stop()
 		require.NoError(t, testenv.UnmountBelow(n.dir))
 	})
@@ -90,7 +90,7 @@ func TestRealFullDisk(t *testing.T) {
 				}
 				n.start()
 				n.awaitReady("hog")
-				n.awaitRan("hog", "ran")
+				n.awaitTrace("hog", "ran")
 				require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
 				n.eventually("the disk is full", func() bool { return reserve.DiskFull(disk) })
 
@@ -114,7 +114,7 @@ func TestRealFullDisk(t *testing.T) {
 					fs, err := host.FileSystemOf(disk)
 					return err == nil && fs.InodesFree > fs.Inodes/4 && (fs.Free > fs.Total/2) != strings.Contains(tc.write, "/data")
 				})
-				require.Equal(t, []string{"ran"}, n.ran("hog"))
+				require.Equal(t, []string{"ran"}, n.trace("hog"))
 				require.Contains(t, shellOutput(t, root, `find . -name file -exec cat {} +`), "kept")
 			})
 		}
@@ -130,7 +130,7 @@ func TestRealDroppedContainer(t *testing.T) {
 			n.start()
 			p := n.awaitReady("hog")
 			pid := pidOf(t, c, containerID(&p, "main"))
-			n.awaitRan("hog", "ran")
+			n.awaitTrace("hog", "ran")
 			n.stop()
 			require.NoError(t, c.Kill9(t.Context()))
 			shellOutput(t, disk, "! cat /dev/zero >foreign")
@@ -138,7 +138,7 @@ func TestRealDroppedContainer(t *testing.T) {
 			shellOutput(t, disk, "rm foreign")
 			require.DirExists(t, "/proc/"+pid)
 			n.start()
-			n.awaitRan("hog", "ran", "ran")
+			n.awaitTrace("hog", "ran", "ran")
 			require.NoDirExists(t, "/proc/"+pid, "two instances must never share a claim")
 		})
 	}

@@ -27,11 +27,11 @@ func shellOutput(t *testing.T, dir, script string, env ...string) string {
 }
 
 func TestModuleNeedsNoWorkspace(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(checkout, "go.mod"))
+	text, err := os.ReadFile(filepath.Join(repoRoot, "go.mod"))
 	require.NoError(t, err)
 	require.NotRegexp(t, `(?m)^(replace|exclude)\b`, string(text), "go install PATH@VERSION rejects these directives")
 	const versions = `go list -deps -f '{{with .Module}}{{.Path}} {{(or .Replace .).Version}}{{end}}' ./...`
-	require.Equal(t, shellOutput(t, checkout, versions), shellOutput(t, checkout, versions, "GOWORK=off"), "go.work and go.mod disagree")
+	require.Equal(t, shellOutput(t, repoRoot, versions), shellOutput(t, repoRoot, versions, "GOWORK=off"), "go.work and go.mod disagree")
 }
 
 // TestGoInstall tags the working tree in a new git repository and installs that tag. No server resolves the module path,
@@ -40,9 +40,9 @@ func TestGoInstall(t *testing.T) {
 	if !*goInstall {
 		t.Skip("run it with make test-go-install")
 	}
-	source, err := filepath.Abs(checkout)
+	source, err := filepath.Abs(repoRoot)
 	require.NoError(t, err)
-	dir, cache := t.TempDir(), shellOutput(t, checkout, "go mod download; go env GOMODCACHE", "GOWORK=off")
+	dir, cache := t.TempDir(), shellOutput(t, repoRoot, "go mod download; go env GOMODCACHE", "GOWORK=off")
 	env := []string{
 		"SOURCE=" + source, "MODULE=nodelet.dev/nodelet", "TAG=v0.99.0", "GIT_CONFIG_GLOBAL=/dev/null",
 		"GOPROXY=file://" + dir + "/proxy,file://" + cache + "/cache/download", "GONOPROXY=none", "GOSUMDB=off",
@@ -64,7 +64,7 @@ func TestGoInstall(t *testing.T) {
 		n := newNode(t, filepath.Join(dir, "nodelet"), testenv.ForTest(t, testenv.Debian).Endpoint())
 		n.start()
 		n.apply("job", job)
-		n.awaitRan("job", "prepare", "main")
+		n.awaitTrace("job", "prepare", "main")
 	})
 	t.Run("another module uses fakecri", func(t *testing.T) {
 		require.Contains(t, shellOutput(t, t.TempDir(), `

@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// node is one nodelet under test with directories of its own.
+// node is an agent under test, with private directories.
 type node struct {
 	t         *testing.T
 	bin       string
@@ -32,8 +32,8 @@ type node struct {
 	manifests string
 	out       string // a directory that pods write to, mounted from the host
 	extra     []string
-	client    *client // one for all questions: each keeps a connection for a while
-	// wrap, if set, makes of the agent's command the one that is started.
+	client    *client // shared, because each client keeps an idle connection
+	// wrap, if set, transforms the agent's command before it is started.
 	wrap func(t *testing.T, cmd *exec.Cmd) *exec.Cmd
 
 	mu      sync.Mutex // guards process
@@ -42,7 +42,7 @@ type node struct {
 
 func newNode(t *testing.T, bin, endpoint string, extra ...string) *node {
 	t.Helper()
-	// Sockets live in it, so its path must be short.
+	// The directory holds sockets, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	n := &node{
@@ -55,9 +55,9 @@ func newNode(t *testing.T, bin, endpoint string, extra ...string) *node {
 		if t.Failed() {
 			t.Logf("log of nodelet:\n%s", tail(n.log(), 150))
 		}
-		n.clear()
+		n.removeAllPods()
 		n.stop()
-		n.tidy()
+		n.removeFiles()
 	})
 	return n
 }
@@ -77,8 +77,8 @@ func newProxiedNode(t *testing.T, bin string, c *testenv.Containerd) (*node, *te
 	return n, proxy
 }
 
-// tidy leaves nothing of the node on the machine: control groups of pods outlive an agent.
-func (n *node) tidy() {
+// removeFiles removes the node's directory and its pod cgroups, which outlive the agent.
+func (n *node) removeFiles() {
 	n.t.Helper()
 	testenv.RemoveControlGroups(cgroups.DefaultRoot(filepath.Join(n.dir, "root"), config.Default().RootDirectory))
 	require.NoError(n.t, os.RemoveAll(n.dir))
@@ -137,7 +137,7 @@ func (n *node) configure(lines string) {
 		[]byte("apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nregistryPullQPS: 0\nevictionHard: {}\n"+lines), 0o600))
 }
 
-// config returns the path of the configuration, which is there.
+// config returns the path of the configuration file, creating it if necessary.
 func (n *node) config() string {
 	path := filepath.Join(n.dir, "config.yaml")
 	if _, err := os.Stat(path); err != nil {
@@ -146,20 +146,20 @@ func (n *node) config() string {
 	return path
 }
 
-// kill ends the agent the hard way and waits until it is gone.
-func (n *node) kill() { n.end(syscall.SIGKILL) }
+// kill sends SIGKILL to the agent and waits for it to exit.
+func (n *node) kill() { n.signalAndWait(syscall.SIGKILL) }
 
-// stop ends the agent in order.
-func (n *node) stop() { n.end(syscall.SIGTERM) }
+// stop sends SIGTERM to the agent and waits for it to exit.
+func (n *node) stop() { n.signalAndWait(syscall.SIGTERM) }
 
-func (n *node) end(signal syscall.Signal) {
+func (n *node) signalAndWait(signal syscall.Signal) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.process == nil {
 		return
 	}
 	_ = n.process.Process.Signal(signal)
-	_ = n.process.Wait() // why it ended is known
+	_ = n.process.Wait() // an error from the signal is expected
 	n.process = nil
 }
 
@@ -169,7 +169,7 @@ func (n *node) running() bool {
 	return n.process != nil
 }
 
-// apply renames a manifest into place, as careful writers do.
+// apply atomically writes a manifest, replacing OUT with the output directory.
 func (n *node) apply(name, text string) {
 	n.t.Helper()
 	text = strings.ReplaceAll(text, "OUT", n.out)
@@ -183,9 +183,9 @@ func (n *node) remove(name string) {
 	require.NoError(n.t, os.Remove(filepath.Join(n.manifests, name+".yaml")))
 }
 
-// get asks the agent's socket; an error means it is not there.
+// get decodes a JSON response from the agent's socket.
 func (n *node) get(path string, into any) error {
-	// Also after the test's own context has ended: to clean up.
+	// Cleanup calls this after the test's context is canceled.
 	return n.client.get(context.Background(), path, into)
 }
 
@@ -204,13 +204,13 @@ func (n *node) pods() map[string]corev1.Pod {
 // eventually waits until a condition holds.
 func (n *node) eventually(what string, holds func() bool) {
 	n.t.Helper()
-	if !testenv.Poll(patience, 20*time.Millisecond, holds) {
+	if !testenv.Poll(waitTimeout, 20*time.Millisecond, holds) {
 		state, _ := json.MarshalIndent(n.pods(), "", " ")
 		require.FailNow(n.t, "timed out: "+what, "%s", tail(string(state), 200))
 	}
 }
 
-// await waits until a pod is as wanted.
+// await waits until a pod satisfies a condition.
 func (n *node) await(name, what string, holds func(p *corev1.Pod) bool) corev1.Pod {
 	n.t.Helper()
 	var p corev1.Pod
@@ -236,13 +236,13 @@ func (n *node) awaitGone(name string) {
 	n.t.Helper()
 	n.eventually(name+" is gone", func() bool {
 		pods := n.pods()
-		_, there := pods[name]
-		return pods != nil && !there
+		_, exists := pods[name]
+		return pods != nil && !exists
 	})
 }
 
-// clear removes all manifests and waits until the pods are gone.
-func (n *node) clear() {
+// removeAllPods removes all manifests and waits until the pods are gone.
+func (n *node) removeAllPods() {
 	if !n.running() {
 		n.start()
 	}
@@ -252,14 +252,13 @@ func (n *node) clear() {
 		require.NoError(n.t, os.Remove(filepath.Join(n.manifests, e.Name())))
 	}
 	var pods map[string]corev1.Pod
-	if !testenv.Poll(patience, 20*time.Millisecond, func() bool { pods = n.pods(); return pods != nil && len(pods) == 0 }) {
-		n.t.Errorf("pods are left over:\n%s", n.about(pods))
+	if !testenv.Poll(waitTimeout, 20*time.Millisecond, func() bool { pods = n.pods(); return pods != nil && len(pods) == 0 }) {
+		n.t.Errorf("pods are left over:\n%s", n.describePods(pods))
 	}
 }
 
-// about is what there is to know of pods that should be elsewhere: their state, and
-// the last lines that the agent logged of each.
-func (n *node) about(pods map[string]corev1.Pod) string {
+// describePods formats each pod's status and the agent's last log lines about it.
+func (n *node) describePods(pods map[string]corev1.Pod) string {
 	all := strings.Split(n.log(), "\n")
 	var text strings.Builder
 	for name, p := range pods {
@@ -281,16 +280,16 @@ func isReady(p *corev1.Pod) bool {
 	return false
 }
 
-// importTwo gives a containerd the image that pods are updated to.
-func importTwo(t *testing.T, c *testenv.Containerd) {
+// importImageTwo imports imageTwo, which tests update pods to.
+func importImageTwo(t *testing.T, c *testenv.Containerd) {
 	t.Helper()
 	image, err := testenv.Busybox(t.Context(), "2")
 	require.NoError(t, err)
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{imageTwo: image}))
 }
 
-// ran returns the lines that containers wrote to a file of the out directory.
-func (n *node) ran(file string) []string {
+// trace returns the words that containers wrote to a file in the output directory.
+func (n *node) trace(file string) []string {
 	text, err := os.ReadFile(filepath.Join(n.out, file))
 	if err != nil {
 		return nil
@@ -298,14 +297,14 @@ func (n *node) ran(file string) []string {
 	return strings.Fields(string(text))
 }
 
-// awaitRan waits until containers wrote these lines, and no others.
-func (n *node) awaitRan(file string, lines ...string) {
+// awaitTrace waits until the file has exactly these words.
+func (n *node) awaitTrace(file string, lines ...string) {
 	n.t.Helper()
-	n.eventually(file+" has its lines", func() bool { return len(n.ran(file)) >= len(lines) })
-	require.Equal(n.t, lines, n.ran(file))
+	n.eventually(file+" is complete", func() bool { return len(n.trace(file)) >= len(lines) })
+	require.Equal(n.t, lines, n.trace(file))
 }
 
-// ctr runs a command of ctr against the runtime, for what the agent must not do.
+// ctr runs ctr against the runtime, bypassing the agent.
 func ctr(t *testing.T, c *testenv.Containerd, args ...string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), c.Ctr(), append([]string{"--address", c.Address(), "-n", "k8s.io"}, args...)...).Output()
@@ -337,7 +336,7 @@ func restarts(p *corev1.Pod, name string) int32 {
 	return -1
 }
 
-// output runs a command of nodelet that must succeed.
+// output runs a nodelet command that must succeed, and returns its combined output.
 func (n *node) output(args ...string) string {
 	n.t.Helper()
 	out, err := n.command(append(args, "--run-dir", filepath.Join(n.dir, "run"))...).CombinedOutput()

@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// hooked is a pod whose hooks write down what happens, and wait for files.
-const hooked = `
+// hooksPod has hooks that log their start and then wait for a file.
+const hooksPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: hooked}
@@ -46,42 +46,42 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealHooks: HK and TRM rows on real containers.
+// TestRealHooks runs lifecycle hooks in real containers, also across agent restarts.
 func TestRealHooks(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.out, name), nil, 0o600)) }
-		log := func() string { return strings.Join(n.ran("log"), " ") }
+		log := func() string { return strings.Join(n.trace("log"), " ") }
 		n.start()
-		n.apply("hooked", hooked)
+		n.apply("hooked", hooksPod)
 		n.eventually("the postStart hook runs", func() bool { return strings.Contains(log(), "web-post") })
 		p := n.pods()["hooked"]
-		require.NotContains(t, log(), "later-start", "it waits for the hook")
+		require.NotContains(t, log(), "later-start", "the next container waits for the hook")
 		require.False(t, isReady(&p))
 
-		// The hook is cut off by a restart of the agent, and not run again.
+		// An agent restart interrupts the hook, which does not run again.
 		n.kill()
 		n.start()
 		n.awaitReady("hooked")
 		require.Equal(t, 1, strings.Count(log(), "web-post"))
-		n.eventually("it is told", func() bool { return strings.Contains(n.events(), "FailedPostStartHook PostStart hook was cut off") })
+		n.eventually("an event reports it", func() bool { return strings.Contains(n.events(), "FailedPostStartHook PostStart hook was interrupted") })
 		p = n.awaitReady("hooked")
 
-		t.Run("a swap goes through the hooks", func(t *testing.T) {
+		t.Run("a swap runs the hooks", func(t *testing.T) {
 			touch("go")
-			importTwo(t, c)
-			n.apply("hooked", strings.Replace(hooked, "name: later\n    image: nodelet.local/busybox:1", "name: later\n    image: nodelet.local/busybox:2", 1))
+			importImageTwo(t, c)
+			n.apply("hooked", strings.Replace(hooksPod, "name: later\n    image: nodelet.local/busybox:1", "name: later\n    image: nodelet.local/busybox:2", 1))
 			n.await("hooked", "swapped", func(p2 *corev1.Pod) bool { return restarts(p2, "later") == 1 && isReady(p2) })
 			require.Contains(t, log(), "later-term")
 			p2 := n.pods()["hooked"]
 			require.Equal(t, containerID(&p, "web"), containerID(&p2, "web"))
 		})
-		t.Run("a hook that the agent began is not begun by the next", func(t *testing.T) {
+		t.Run("preStop is not repeated after an agent restart", func(t *testing.T) {
 			n.remove("hooked")
 			n.eventually("the preStop hook runs", func() bool { return strings.Contains(log(), "web-pre") })
-			n.eventually("that of the sidecar as well", func() bool { return strings.Contains(log(), "side-pre") })
-			require.NotContains(t, log(), "side-term", "it has its turn when the others are gone")
+			n.eventually("the sidecar's preStop hook runs", func() bool { return strings.Contains(log(), "side-pre") })
+			require.NotContains(t, log(), "side-term", "the sidecar stops last")
 			n.kill()
 			n.start()
 			n.awaitGone("hooked")
@@ -89,15 +89,15 @@ func TestRealHooks(t *testing.T) {
 			require.Contains(t, log(), "web-term")
 			require.Greater(t, strings.Index(log(), "side-term"), strings.Index(log(), "web-term"))
 		})
-		t.Run("a hook that takes longer than the grace is ended", func(t *testing.T) {
+		t.Run("a hook that exceeds the grace period is canceled", func(t *testing.T) {
 			require.NoError(t, os.Remove(filepath.Join(n.out, "log")))
-			n.apply("hooked", strings.Replace(hooked, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
+			n.apply("hooked", strings.Replace(hooksPod, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
 			n.awaitReady("hooked")
 			began := time.Now()
 			n.remove("hooked")
 			n.awaitGone("hooked")
 			require.GreaterOrEqual(t, time.Since(began), 3*time.Second)
-			require.Contains(t, n.events(), "PreStop hook did not end within the grace period and was ended")
+			require.Contains(t, n.events(), "PreStop hook did not finish within the grace period and was canceled")
 		})
 		t.Run("a hook that fails restarts the container", func(t *testing.T) {
 			n.apply("failing", `

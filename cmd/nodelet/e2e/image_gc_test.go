@@ -17,8 +17,7 @@ import (
 
 const mebibyte = 1 << 20
 
-// TestRealImageCollection fills a small image store and looks at what is left of
-// it. The agent is told to look by a new configuration.
+// TestRealImageCollection fills a small image store and checks which images survive garbage collection.
 func TestRealImageCollection(t *testing.T) {
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
@@ -35,82 +34,84 @@ func TestRealImageCollection(t *testing.T) {
 			require.NoError(t, c.Import(t.Context(), list))
 			n.images("pin", "nodelet.local/pinned:1")
 			n.start()
-			n.apply("running", podOf("running", "nodelet.local/running:1", "Never"))
-			n.apply("waits", strings.Replace(podOf("waits", "nodelet.local/waits:1", "IfNotPresent"), "  containers:",
+			n.apply("running", podWithImage("running", "nodelet.local/running:1", "Never"))
+			n.apply("waits", strings.Replace(podWithImage("waits", "nodelet.local/waits:1", "IfNotPresent"), "  containers:",
 				"  initContainers: [{name: first, image: "+testenv.BusyboxImage+", command: [sleep, \"1000\"]}]\n  containers:", 1))
-			n.apply("done", strings.Replace(podOf("done", "nodelet.local/done:1", "Never"), `command: [sleep, "1000"]`, `command: ["true"]`, 1)+"  restartPolicy: Never\n")
+			n.apply("done", strings.Replace(podWithImage("done", "nodelet.local/done:1", "Never"), `command: [sleep, "1000"]`, `command: ["true"]`, 1)+"  restartPolicy: Never\n")
 			n.awaitReady("running")
 			n.await("done", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-			here := func(name string) bool { return strings.Contains(n.images("ls"), "nodelet.local/"+name+" ") }
+			present := func(name string) bool { return strings.Contains(n.images("ls"), "nodelet.local/"+name+" ") }
 
-			t.Run("for space", func(t *testing.T) {
+			t.Run("above the high threshold", func(t *testing.T) {
 				for i := 4; !storeFull(t, c, 88); i++ {
 					image, err := testenv.Big(t.Context(), fmt.Sprintf("spare-%d", i), 6*mebibyte)
 					require.NoError(t, err)
 					require.NoError(t, c.Import(t.Context(), map[string]v1.Image{fmt.Sprintf("nodelet.local/spare-%d:1", i): image}))
 				}
-				n.look("images are removed", "", func() bool { return len(n.nodeEvents("ImagesRemoved")) > 0 })
+				n.collectImagesUntil("images are removed", "", func() bool { return len(n.nodeEvents("ImagesRemoved")) > 0 })
 				require.False(t, storeFull(t, c, 85))
-				n.stays(here)
+				n.requireNeededImages(present)
 			})
-			t.Run("all that nothing needs", func(t *testing.T) {
-				n.look("no spare image is left", "imageGCHighThresholdPercent: 1\nimageGCLowThresholdPercent: 0\n",
+			t.Run("all unused images", func(t *testing.T) {
+				n.collectImagesUntil("no spare image is left", "imageGCHighThresholdPercent: 1\nimageGCLowThresholdPercent: 0\n",
 					func() bool { return !strings.Contains(n.images("ls"), "nodelet.local/spare") })
-				n.stays(here)
-				n.eventually("that it was not enough is told", func() bool { return len(n.nodeEvents("FreeDiskSpaceFailed")) > 0 })
+				n.requireNeededImages(present)
+				n.eventually("the shortfall is reported", func() bool { return len(n.nodeEvents("FreeDiskSpaceFailed")) > 0 })
 				p := n.pods()["done"]
-				require.Equal(t, corev1.PodSucceeded, p.Status.Phase, "its dead container may go, and its end is known")
+				require.Equal(t, corev1.PodSucceeded, p.Status.Phase, "the phase survives container GC")
 			})
 			t.Run("a pod starts after all others have gone", func(t *testing.T) {
 				for _, name := range []string{"running", "waits", "done"} {
 					n.remove(name)
 					n.awaitGone(name)
 				}
-				n.look("their images are gone", "imageGCHighThresholdPercent: 2\nimageGCLowThresholdPercent: 0\n",
-					func() bool { return !here("running") && !here("done") && !here("waits") && !here("busybox") })
-				require.True(t, here("pinned"))
-				require.True(t, here("pause"), "no pod can start without it")
-				n.apply("pinned", podOf("pinned", "nodelet.local/pinned:1", "Never"))
+				n.collectImagesUntil("their images are gone", "imageGCHighThresholdPercent: 2\nimageGCLowThresholdPercent: 0\n",
+					func() bool {
+						return !present("running") && !present("done") && !present("waits") && !present("busybox")
+					})
+				require.True(t, present("pinned"))
+				require.True(t, present("pause"), "no pod can start without it")
+				n.apply("pinned", podWithImage("pinned", "nodelet.local/pinned:1", "Never"))
 				n.awaitReady("pinned")
 			})
 		})
 	}
 }
 
-// stays checks that what something needs is there, and untouched.
-func (n *node) stays(here func(string) bool) {
+// requireNeededImages checks that used and pinned images are present, and that the running pod is unaffected.
+func (n *node) requireNeededImages(present func(string) bool) {
 	n.t.Helper()
 	for _, name := range []string{"running", "waits", "pinned", "done", "pause", "busybox"} {
-		require.True(n.t, here(name), name)
+		require.True(n.t, present(name), name)
 	}
 	p := n.pods()["running"]
 	require.True(n.t, isReady(&p))
 	require.Zero(n.t, restarts(&p, "main"))
 }
 
-// look makes the agent look at the images with other limits, again and again,
-// until something holds: it must have seen an image before it removes it.
-func (n *node) look(what, limits string, holds func() bool) {
+// collectImagesUntil triggers image GC by reloading the configuration with limits, until a condition holds. One pass is not enough,
+// because an image's age counts from the pass that first sees it.
+func (n *node) collectImagesUntil(what, limits string, holds func() bool) {
 	n.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for hours := 1000; !holds(); hours++ {
-		require.True(n.t, time.Now().Before(deadline), "it never came: %s", what)
-		n.configure(fmt.Sprintf("imageMinimumGCAge: 1s\nimageMaximumGCAge: %dh\n%s", hours, limits)) // another one each time
-		n.hangUp()
+		require.True(n.t, time.Now().Before(deadline), "timed out: %s", what)
+		n.configure(fmt.Sprintf("imageMinimumGCAge: 1s\nimageMaximumGCAge: %dh\n%s", hours, limits)) // only a change triggers GC
+		n.reload()
 		for began := time.Now(); !holds() && time.Since(began) < 2*time.Second; {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
 }
 
-func (n *node) hangUp() {
+func (n *node) reload() {
 	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	require.NoError(n.t, n.process.Process.Signal(syscall.SIGHUP))
 }
 
-// storeFull reports whether the file system of the images is full to that part.
+// storeFull reports whether the image file system's usage is at least percent.
 func storeFull(t *testing.T, c *testenv.Containerd, percent uint64) bool {
 	t.Helper()
 	var st syscall.Statfs_t

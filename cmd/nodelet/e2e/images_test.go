@@ -24,8 +24,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// podOf is a pod of one image that goes on.
-func podOf(name, image, policy string) string {
+// podWithImage returns a sleeping pod with the given image and pull policy.
+func podWithImage(name, image, policy string) string {
 	return fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s}\nspec:\n  terminationGracePeriodSeconds: 0\n  containers:\n"+
 		"  - {name: main, image: %q, imagePullPolicy: %s, command: [sleep, \"1000\"]}\n", name, image, policy)
 }
@@ -71,10 +71,9 @@ func (n *node) waiting(pod, reason string) func() bool {
 	}
 }
 
-// TestRealOfflineImages: archives of the images directory are there for pods
-// whatever their pull policy, without any registry.
+// TestRealOfflineImages: pods start from archives in the images directory, without a registry.
 func TestRealOfflineImages(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		dir := filepath.Join(n.dir, "root", "images")
@@ -88,16 +87,16 @@ func TestRealOfflineImages(t *testing.T) {
 		put("10-first.tar", func(path string) { dockerArchive(t, path, "offline.invalid/first:1", busybox(t, "first")) })
 		put("20-second.tar", func(path string) { ociArchive(t, path, t.TempDir(), "offline.invalid/second:1", busybox(t, "second")) })
 		put("15-bad.tar", func(path string) { require.NoError(t, os.WriteFile(path, []byte("no archive"), 0o600)) })
-		n.apply("first", podOf("first", "offline.invalid/first:1", "Never"))
-		n.apply("second", podOf("second", "offline.invalid/second:1", "IfNotPresent"))
+		n.apply("first", podWithImage("first", "offline.invalid/first:1", "Never"))
+		n.apply("second", podWithImage("second", "offline.invalid/second:1", "IfNotPresent"))
 		n.start()
 		n.awaitReady("first")
 		n.awaitReady("second")
 		for _, pod := range []string{"first", "second"} {
-			require.Empty(t, n.podEvents(pod, "Failed"), "nothing was tried before the import was over")
+			require.Empty(t, n.podEvents(pod, "Failed"), "no pull is attempted before the import finishes")
 			require.Empty(t, n.podEvents(pod, "ErrImageNeverPull"))
 		}
-		n.eventually("the bad archive is told", func() bool { return len(n.nodeEvents("FailedImageImport")) == 1 })
+		n.eventually("the invalid archive is reported", func() bool { return len(n.nodeEvents("FailedImageImport")) == 1 })
 		require.Contains(t, n.nodeEvents("FailedImageImport")[0], filepath.Join(dir, "15-bad.tar")+": cannot import: ")
 		imported := n.nodeEvents("ImageImported")
 		require.Equal(t, []string{
@@ -105,15 +104,15 @@ func TestRealOfflineImages(t *testing.T) {
 			"Imported and pinned offline.invalid/second:1 from " + filepath.Join(dir, "20-second.tar"),
 		}, imported)
 		list := n.images("ls", "-o", "wide")
-		require.Regexp(t, `(?m)^offline.invalid/first +1 +[0-9a-f]+ +\S+ +yes +default/first +sha256:[0-9a-f]+ +10-first.tar$`, list)
+		require.Regexp(t, `(?m)^offline.invalid/first +1 +[0-9a-f]+ +\S+ [KM]iB +yes +default/first +sha256:[0-9a-f]+ +10-first.tar$`, list)
 
 		t.Run("an archive that appears later", func(t *testing.T) {
-			n.apply("third", podOf("third", "offline.invalid/third:1", "Never"))
+			n.apply("third", podWithImage("third", "offline.invalid/third:1", "Never"))
 			n.eventually("third waits", n.waiting("third", "ErrImageNeverPull"))
 			put("30-third.tar", func(path string) { dockerArchive(t, path, "offline.invalid/third:1", busybox(t, "third")) })
 			n.awaitReady("third")
 		})
-		t.Run("the next agent imports nothing again", func(t *testing.T) {
+		t.Run("an agent restart does not repeat imports", func(t *testing.T) {
 			n.kill()
 			n.start()
 			n.awaitReady("third")
@@ -123,16 +122,16 @@ func TestRealOfflineImages(t *testing.T) {
 			})
 			require.Equal(t, 1, strings.Count(n.log(), "Imported and pinned offline.invalid/first:1"))
 		})
-		t.Run("what is removed comes back with the next agent", func(t *testing.T) {
+		t.Run("an agent restart restores a removed image", func(t *testing.T) {
 			n.images("rm", "--force", "offline.invalid/good:1")
 			n.kill()
 			n.start()
-			n.eventually("it is back", func() bool { return strings.Contains(n.images("ls"), "offline.invalid/good") })
+			n.eventually("the image is imported again", func() bool { return strings.Contains(n.images("ls"), "offline.invalid/good") })
 		})
 	})
 }
 
-// images runs a command of nodelet images that must succeed.
+// images runs a nodelet images subcommand that must succeed.
 func (n *node) images(args ...string) string {
 	n.t.Helper()
 	out, err := n.command(append([]string{"images"}, append(args, "--runtime-endpoint", n.endpoint, "--run-dir", filepath.Join(n.dir, "run"), "--config", n.config())...)...).CombinedOutput()
@@ -140,8 +139,7 @@ func (n *node) images(args ...string) string {
 	return string(out)
 }
 
-// TestRealOfflineWithoutContainerd: an agent that is there before containerd
-// imports once containerd is.
+// TestRealOfflineWithoutContainerd: an agent that starts before containerd imports the archives once containerd is up.
 func TestRealOfflineWithoutContainerd(t *testing.T) {
 	c := testenv.ForTest(t, testenv.V2)
 	n := newNode(t, binary(t), c.Endpoint())
@@ -149,9 +147,9 @@ func TestRealOfflineWithoutContainerd(t *testing.T) {
 	dir := filepath.Join(n.dir, "root", "images")
 	require.NoError(t, os.MkdirAll(dir, 0o755))
 	dockerArchive(t, filepath.Join(dir, "a.tar"), "offline.invalid/a:1", busybox(t, "a"))
-	n.apply("a", podOf("a", "offline.invalid/a:1", "Never"))
+	n.apply("a", podWithImage("a", "offline.invalid/a:1", "Never"))
 	n.start()
-	n.eventually("the agent answers", func() bool { return n.get("/pods", &corev1.PodList{}) == nil })
+	n.eventually("the agent responds", func() bool { return n.get("/pods", &corev1.PodList{}) == nil })
 	require.Empty(t, n.nodeEvents("FailedImageImport"))
 	require.NoError(t, c.Restart(t.Context()))
 	n.awaitReady("a")
@@ -168,10 +166,10 @@ func dockerConfig(entries map[string]string) string {
 // TestRealRegistryCredentials: two registries, each with its own user, through
 // a docker config file that is corrected while the agent runs.
 func TestRealRegistryCredentials(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		one, two := protected(t, "one:right"), protected(t, "two:right")
+		one, two := privateRegistry(t, "one:right"), privateRegistry(t, "two:right")
 		file := filepath.Join(n.dir, "docker.json")
 		write := func(entries map[string]string) {
 			require.NoError(t, os.WriteFile(file, []byte(dockerConfig(entries)), 0o600))
@@ -179,11 +177,11 @@ func TestRealRegistryCredentials(t *testing.T) {
 		write(map[string]string{one: "one:right", two: "two:hunter2"})
 		n.configure("registryConfigFiles: [" + file + "]\n")
 		n.start()
-		n.apply("one", podOf("one", one+"/shop/web:1", "Always"))
-		n.apply("two", podOf("two", two+"/shop/web:1", "Always"))
+		n.apply("one", podWithImage("one", one+"/shop/web:1", "Always"))
+		n.apply("two", podWithImage("two", two+"/shop/web:1", "Always"))
 		n.awaitReady("one")
 		n.eventually("two waits", n.waiting("two", "ImagePullBackOff"))
-		n.eventually("the failure is told", func() bool { return n.podEvents("two", "Failed") != "" })
+		n.eventually("the failure is reported", func() bool { return n.podEvents("two", "Failed") != "" })
 		failure := n.podEvents("two", "Failed")
 		require.Contains(t, failure, fmt.Sprintf("registry %s refused the credentials of %s (entry %q)", two, file, two))
 		require.NotContains(t, failure+n.log(), "hunter2")
@@ -192,34 +190,34 @@ func TestRealRegistryCredentials(t *testing.T) {
 
 		t.Run("no credentials", func(t *testing.T) {
 			write(map[string]string{one: "one:right"})
-			n.apply("third", podOf("third", two+"/shop/other:1", "Always"))
+			n.apply("third", podWithImage("third", two+"/shop/other:1", "Always"))
 			n.eventually("third waits", n.waiting("third", "ImagePullBackOff"))
-			n.eventually("the failure is told", func() bool { return n.podEvents("third", "Failed") != "" })
+			n.eventually("the failure is reported", func() bool { return n.podEvents("third", "Failed") != "" })
 			require.Contains(t, n.podEvents("third", "Failed"), "no credentials for registry "+two+" are configured")
 		})
 		t.Run("a broken file", func(t *testing.T) {
 			require.NoError(t, os.WriteFile(file, []byte("{"), 0o644))
 			require.NoError(t, os.Chmod(file, 0o644))
-			n.apply("fourth", podOf("fourth", one+"/shop/other:1", "Always"))
-			n.awaitReady("fourth") // with what the file said before
+			n.apply("fourth", podWithImage("fourth", one+"/shop/other:1", "Always"))
+			n.awaitReady("fourth") // with the last valid credentials
 			require.Contains(t, strings.Join(n.nodeEvents("RegistryCredentialsInvalid"), "\n"), "cannot read the registry credentials of "+file)
 			require.Contains(t, strings.Join(n.nodeEvents("RegistryCredentialsExposed"), "\n"), "chmod 600 "+file)
 		})
 	})
 }
 
-// TestRealPullSecrets: a pod brings its credentials along, which may come later; one
-// without them does not start from what it pulled (INV-18).
+// TestRealPullSecrets: a pod pulls with its imagePullSecret, which may be created later. A pod without the credentials
+// cannot use the pulled image (INV-18).
 func TestRealPullSecrets(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		registry := protected(t, "bob:right")
+		registry := privateRegistry(t, "bob:right")
 		n.start()
-		with := strings.Replace(podOf("with", registry+"/shop/web:1", "IfNotPresent"), "spec:", "spec:\n  imagePullSecrets: [{name: login}]", 1)
+		with := strings.Replace(podWithImage("with", registry+"/shop/web:1", "IfNotPresent"), "spec:", "spec:\n  imagePullSecrets: [{name: login}]", 1)
 		n.apply("with", with)
-		n.eventually("it waits", n.waiting("with", "ImagePullBackOff"))
-		n.eventually("the missing Secret is told", func() bool {
+		n.eventually("the pull backs off", n.waiting("with", "ImagePullBackOff"))
+		n.eventually("the missing Secret is reported", func() bool {
 			return strings.Contains(n.podEvents("with", "FailedToRetrieveImagePullSecret"), "there is no Secret default/login")
 		})
 		secret, err := json.Marshal(corev1.Secret{
@@ -229,14 +227,14 @@ func TestRealPullSecrets(t *testing.T) {
 		require.NoError(t, err)
 		n.apply("login", string(secret))
 		n.awaitReady("with")
-		n.apply("without", podOf("without", registry+"/shop/web:1", "IfNotPresent"))
-		n.eventually("it may not have the image", n.waiting("without", "ImagePullBackOff"))
+		n.apply("without", podWithImage("without", registry+"/shop/web:1", "IfNotPresent"))
+		n.eventually("the pod without credentials waits", n.waiting("without", "ImagePullBackOff"))
 		require.NotContains(t, n.log(), "right")
 	})
 }
 
-// protected is a registry whose images want a user and a password.
-func protected(t *testing.T, user string) string {
+// privateRegistry starts a registry that requires the credentials "name:password", and returns its address.
+func privateRegistry(t *testing.T, user string) string {
 	t.Helper()
 	registry, err := testenv.NewRegistry(t.Context())
 	require.NoError(t, err)
@@ -250,12 +248,12 @@ func protected(t *testing.T, user string) string {
 	return registry.Address()
 }
 
-// TestRealCredentialProvider: a plugin of the kubelet's kind gives the password.
+// TestRealCredentialProvider pulls with a kubelet credential provider plugin.
 func TestRealCredentialProvider(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		registry := protected(t, "plugin:right")
+		registry := privateRegistry(t, "plugin:right")
 		bins := filepath.Join(n.dir, "bin")
 		require.NoError(t, os.MkdirAll(bins, 0o755))
 		script := func(text string) {
@@ -279,13 +277,13 @@ providers:
 `, registry), 0o600))
 		n.configure("imageCredentialProviderConfigFile: " + providers + "\nimageCredentialProviderBinDir: " + bins + "\n")
 		n.start()
-		n.eventually("the missing program is told", func() bool {
+		n.eventually("the missing plugin is reported", func() bool {
 			return strings.Contains(strings.Join(n.nodeEvents("CredentialProviderInvalid"), "\n"), "cannot run credential provider vault at "+bins+"/vault")
 		})
 		script("echo the vault is sealed >&2; exit 1\n")
-		n.apply("web", podOf("web", registry+"/shop/web:1", "Always"))
+		n.apply("web", podWithImage("web", registry+"/shop/web:1", "Always"))
 		n.eventually("web waits", n.waiting("web", "ImagePullBackOff"))
-		n.eventually("the failure is told", func() bool { return strings.Contains(n.podEvents("web", "Failed"), "the vault is sealed") })
+		n.eventually("the failure is reported", func() bool { return strings.Contains(n.podEvents("web", "Failed"), "the vault is sealed") })
 		script(`cat > ` + n.dir + `/request
 cat <<EOF
 {"apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderResponse", "cacheKeyType": "Registry",
@@ -296,13 +294,13 @@ EOF
 		request, err := os.ReadFile(filepath.Join(n.dir, "request"))
 		require.NoError(t, err)
 		require.Contains(t, string(request), `"image":"`+registry+`/shop/web"`)
-		script("exit 1\n") // nobody asks: the answer is good for an hour
-		n.apply("other", podOf("other", registry+"/shop/other:1", "Always"))
+		script("exit 1\n") // not called: the response is cached for an hour
+		n.apply("other", podWithImage("other", registry+"/shop/other:1", "Always"))
 		n.awaitReady("other")
 	})
 }
 
-// dockerArchive writes what docker save writes.
+// dockerArchive writes an archive in the format of docker save.
 func dockerArchive(t require.TestingT, path, ref string, image v1.Image) {
 	tag, err := name.NewTag(ref)
 	require.NoError(t, err)

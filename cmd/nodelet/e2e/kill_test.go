@@ -19,14 +19,13 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// changing are the calls that change something in the runtime; a kill anywhere
-// else loses nothing that could be asked again.
-var changing = []string{
+// mutatingCalls lists the CRI calls with side effects. The others are safe to repeat after a kill.
+var mutatingCalls = []string{
 	"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemoveContainer", "RemovePodSandbox",
 	"UpdatePodSandboxResources", "UpdateContainerResources",
 }
 
-// killer kills the agent at one moment: the n-th changing call, at one stage.
+// killer kills the agent before or after the n-th mutating call.
 type killer struct {
 	n     *node
 	stage testenv.Stage
@@ -34,13 +33,13 @@ type killer struct {
 
 	mu    sync.Mutex // guards the fields below
 	seen  int
-	where string // what it hit
+	where string // the stage and method of the kill
 }
 
 var errKilled = errors.New("the agent is dead")
 
 func (k *killer) hook(method string, stage testenv.Stage) error {
-	if stage != k.stage || !slices.Contains(changing, method) {
+	if stage != k.stage || !slices.Contains(mutatingCalls, method) {
 		return nil
 	}
 	k.mu.Lock()
@@ -60,12 +59,11 @@ func (k *killer) hit() string {
 	return k.where
 }
 
-// TestRealKillAtEveryStep kills the agent with SIGKILL at each changing call of
-// the start and the stop of pods, once before the runtime gets the call and once
-// when its answer is on the way. Whatever the moment, the end is that of an
-// uninterrupted run, and nothing ran twice.
+// TestRealKillAtEveryStep sends SIGKILL to the agent at each mutating call of pod startup and termination, once before
+// the runtime receives the call and once before the response arrives. The result must equal that of an uninterrupted
+// run.
 func TestRealKillAtEveryStep(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		for _, stage := range []testenv.Stage{testenv.Before, testenv.After} {
 			// The bound ends the loop when -run selects a single step.
@@ -89,13 +87,12 @@ func killOnce(t *testing.T, c *testenv.Containerd, bin string, stage testenv.Sta
 	k := &killer{n: n, stage: stage, at: at}
 	proxy.Hook(k.hook)
 	n.start()
-	walk(t, n, c)
+	runPodLifecycle(t, n, c)
 	return k.hit()
 }
 
-// walk brings two pods up and takes them down again, and brings the agent back
-// whenever it is found dead. The end must be that of an uninterrupted run.
-func walk(t *testing.T, n *node, c *testenv.Containerd) {
+// runPodLifecycle starts and deletes two pods, restarting the agent whenever it is dead, and checks that every container ran once.
+func runPodLifecycle(t *testing.T, n *node, c *testenv.Containerd) {
 	t.Helper()
 	settled := func(what string, holds func() bool) {
 		n.eventually(what, func() bool {
@@ -107,17 +104,17 @@ func walk(t *testing.T, n *node, c *testenv.Containerd) {
 	}
 	n.apply("worker", worker)
 	n.apply("job", job)
-	settled("both pods are where they belong", func() bool {
+	settled("the worker is ready and the job has succeeded", func() bool {
 		j := n.pods()["job"]
 		return n.isReady("worker") && j.Status.Phase == corev1.PodSucceeded
 	})
 	var w corev1.Pod // the agent may be dead again in a moment
 	settled("all have run", func() bool {
 		w = n.pods()["worker"]
-		return len(n.ran("worker")) == 3 && isReady(&w)
+		return len(n.trace("worker")) == 3 && isReady(&w)
 	})
-	require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
-	require.Equal(t, []string{"prepare", "helper", "main"}, n.ran("worker"))
+	require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+	require.Equal(t, []string{"prepare", "helper", "main"}, n.trace("worker"))
 	for _, name := range []string{"prepare", "helper", "main"} {
 		require.Zero(t, restarts(&w, name), "nothing was restarted: %s", name)
 	}
@@ -128,34 +125,32 @@ func walk(t *testing.T, n *node, c *testenv.Containerd) {
 		pods := n.pods()
 		return pods != nil && len(pods) == 0
 	})
-	ran, want := n.ran("worker"), []string{"prepare", "helper", "main"}
+	ran, want := n.trace("worker"), []string{"prepare", "helper", "main"}
 	for _, name := range []string{"main", "helper"} {
 		if slices.Contains(ran, name+"-ended") || !mayLoseSignal(c.Log(), containerID(&w, name)) {
 			want = append(want, name+"-ended")
 		}
 	}
-	require.Equal(t, want, ran, "INV-9: each ended once, in order")
-	require.Equal(t, []string{"prepare", "main"}, n.ran("job"), "INV-7")
-	// What the runtime was making for an agent that died can appear after the next one has looked: it goes as an orphan.
-	n.eventually("only the header is left", func() bool { return !strings.Contains(strings.TrimSpace(ctr(t, c, "containers", "ls")), "\n") })
+	require.Equal(t, want, ran, "INV-9: each container was stopped once, in order")
+	require.Equal(t, []string{"prepare", "main"}, n.trace("job"), "INV-7")
+	// A call from the killed agent can finish after its successor's first relist. The result is removed as an orphan.
+	n.eventually("no container is left", func() bool { return !strings.Contains(strings.TrimSpace(ctr(t, c, "containers", "ls")), "\n") })
 }
 
-// mayLoseSignal reports whether containerd may not have sent the stop signal of a
-// container: it notes that it sends one before it does, so that a call that is cancelled
-// between the two, which takes a death of the agent within milliseconds, can send none,
-// and neither does any later call. Such a container is killed when its grace is over.
+// mayLoseSignal reports whether containerd may have skipped a container's stop signal. containerd marks the signal as
+// sent before sending it. If the agent dies in those milliseconds, neither the canceled call nor any retry sends it,
+// and the container is killed after its grace period.
 func mayLoseSignal(log, id string) bool {
 	return strings.Contains(log, `failed to stop container \"`+id+`\": context canceled`) &&
 		regexp.MustCompile(`Skipping the sending of signal \S+ to container \\"`+id).MatchString(log)
 }
 
-// killRuns is how many random runs there are; make kill asks for more.
+// killRuns is the number of random runs; `make kill` raises it.
 var killRuns = flag.Int("kill.n", 3, "runs of the test that kills the agent at any time")
 
-// TestRealKillAtAnyTime kills the agent at random moments, several times in the
-// life of the pods, with calls in flight for both.
+// TestRealKillAtAnyTime kills the agent repeatedly at random times, while two pods have calls in flight.
 func TestRealKillAtAnyTime(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		for run := range *killRuns {
 			t.Run(strconv.Itoa(run), func(t *testing.T) {
@@ -174,7 +169,7 @@ func TestRealKillAtAnyTime(t *testing.T) {
 						}
 					}
 				})
-				walk(t, n, c)
+				runPodLifecycle(t, n, c)
 				close(ended)
 				killing.Wait()
 			})
@@ -182,21 +177,20 @@ func TestRealKillAtAnyTime(t *testing.T) {
 	})
 }
 
-// TestRealHotUpgradeKilled kills the agent with SIGKILL at each changing call of a hot
-// upgrade, before the runtime gets it and when its answer is on the way. A client in a
-// closed loop notices none of it, and each slot is started as often as without.
+// TestRealHotUpgradeKilled sends SIGKILL to the agent before and after each mutating call of a hot upgrade. No client
+// request fails, and each slot starts exactly once per upgrade.
 func TestRealHotUpgradeKilled(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importTwoSlot(t, c, "empty", "a", "b")
 		n, proxy := newProxiedNode(t, bin, c)
 		n.start()
-		n.apply("front", frontOf("a"))
-		n.apply("web", strings.ReplaceAll(servedPod("web"), "OUT", n.out))
+		n.apply("front", frontSet("a"))
+		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.out))
 		before := n.awaitReady("web")
 		n.awaitSet("front", 1)
 
-		client, stop := talk(t, before.Status.PodIP)
+		client, stop := startClient(t, before.Status.PodIP)
 		upgrades := 0
 		for _, stage := range []testenv.Stage{testenv.Before, testenv.After} {
 			for at := 1; ; at++ {
@@ -204,8 +198,8 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 				k := &killer{n: n, stage: stage, at: at}
 				proxy.Hook(k.hook)
 				n.upgradeFront(upgrades)
-				// To stop, to create and to start two slots takes six calls. That the last of
-				// them did its work can be seen before it is answered.
+				// Stopping, creating and starting two slots takes six calls. The effect of the last one can be visible
+				// before its response.
 				if at <= 6 {
 					n.eventually("the agent is killed", func() bool { return k.hit() != "" })
 				}
@@ -215,12 +209,12 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 				t.Logf("killed %s %d", k.hit(), at)
 			}
 		}
-		proxy.Hook(func(string, testenv.Stage) error { return nil }) // the last one would kill the agent later
+		proxy.Hook(func(string, testenv.Stage) error { return nil }) // the last hook is still armed
 		stop()
 		require.NoError(t, client.Met().Failure)
 		after := n.awaitReady("web")
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
-		require.Equal(t, readySince(&before), readySince(&after), "it was ready all the time")
+		require.Equal(t, readySince(&before), readySince(&after), "the pod stayed ready")
 		for _, slot := range []string{"front-1", "front-2"} {
 			require.EqualValues(t, upgrades, restarts(&after, slot), "%s was started once for each upgrade", slot)
 		}
@@ -229,10 +223,10 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 	})
 }
 
-// upgradeFront brings the n-th version to the server, with an agent that may die.
+// upgradeFront performs the n-th upgrade of the SidecarSet, restarting the agent if it is killed.
 func (n *node) upgradeFront(nth int) {
 	n.t.Helper()
-	n.apply("front", frontOf(string("ab"[nth%2])))
+	n.apply("front", frontSet(string("ab"[nth%2])))
 	n.eventually(fmt.Sprintf("upgrade %d", nth), func() bool {
 		if !n.running() {
 			n.start()

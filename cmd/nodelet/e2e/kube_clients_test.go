@@ -30,12 +30,12 @@ func TestKubernetesClients(t *testing.T) {
 	if clients == "" {
 		t.Skip("run it with make test-clients")
 	}
-	tools, err := controlplane.Find(checkout)
+	tools, err := controlplane.Find(repoRoot)
 	require.NoError(t, err)
 	if !inOwnNetwork(t) {
 		return
 	}
-	n, _ := showcase(t, testenv.ForTest(t, testenv.Debian), binary(t))
+	n, _ := startWithAllKinds(t, testenv.ForTest(t, testenv.Debian), binary(t))
 	admin, view := newViewer(t, n, clients+":"+tools), newViewer(t, n, clients, "--view")
 
 	require.NoError(t, os.WriteFile(filepath.Join(view.home, "prometheus.yml"), []byte(podDiscovery), 0o600))

@@ -29,11 +29,11 @@ type viewer struct {
 	t    *testing.T
 	node *node
 	home string
-	path string // where the clients are
+	path string // the directories of the client binaries
 }
 
-// showcase starts an agent with one object of every kind, and returns their manifest.
-func showcase(t *testing.T, c *testenv.Containerd, bin string) (*node, string) {
+// startWithAllKinds starts an agent with one object of every kind, and returns their manifest.
+func startWithAllKinds(t *testing.T, c *testenv.Containerd, bin string) (*node, string) {
 	t.Helper()
 	manifest, err := os.ReadFile("testdata/kubectl.yaml")
 	require.NoError(t, err)
@@ -61,7 +61,7 @@ func (v viewer) command(ctx context.Context, script string) *exec.Cmd {
 }
 
 func (v viewer) try(script string) (string, error) {
-	ctx, cancel := context.WithTimeout(v.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(v.t.Context(), waitTimeout)
 	defer cancel()
 	out, err := v.command(ctx, script).CombinedOutput()
 	return string(out), err
@@ -96,7 +96,7 @@ func (v viewer) await(script, pattern string) string {
 	v.t.Helper()
 	var out string
 	var found []string
-	testenv.Poll(patience, 100*time.Millisecond, func() bool {
+	testenv.Poll(waitTimeout, 100*time.Millisecond, func() bool {
 		out, _ = v.try(script)
 		found = regexp.MustCompile("(?m)" + pattern).FindStringSubmatch(out)
 		return found != nil
@@ -117,15 +117,15 @@ func (v viewer) background(file, command string) <-chan struct{} {
 
 // TestRealKubectl: the real kubectl and a client-go informer work against the agent alone.
 func TestRealKubectl(t *testing.T) {
-	tools := controlplane.FindForTest(t, checkout)
+	tools := controlplane.FindForTest(t, repoRoot)
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
 	}
-	aloneOnFlavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntimeExclusive(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
-		n, manifest := showcase(t, c, bin)
+		importImageTwo(t, c)
+		n, manifest := startWithAllKinds(t, c, bin)
 		admin := newViewer(t, n, tools, "--address=127.0.0.1:0")
 		admin.prints("kubectl wait --timeout=5m --for=condition=Available deploy/site")
 		admin.prints("kubectl wait --timeout=5m --for=condition=Complete job/fill")
@@ -205,12 +205,12 @@ func kubectlFollowsChanges(v viewer, manifest string) {
 	var running sync.WaitGroup
 	running.Go(func() { informer.RunWithContext(ctx) })
 	defer func() { cancel(); running.Wait() }()
-	knows := func(pods ...string) {
+	awaitInformer := func(pods ...string) {
 		v.node.eventually("the informer has "+strings.Join(pods, ", "), func() bool {
 			return slices.Equal(pods, slices.Sorted(slices.Values(informer.GetStore().ListKeys())))
 		})
 	}
-	knows("default/db-0", "default/fill-0", "default/site-0", "default/site-1")
+	awaitInformer("default/db-0", "default/fill-0", "default/site-0", "default/site-1")
 
 	v.background("watch", "kubectl get pods -w")
 	v.await("cat watch", "^site-1")
@@ -220,12 +220,12 @@ func kubectlFollowsChanges(v viewer, manifest string) {
 	v.prints("kubectl rollout status deploy/site", "successfully rolled out")
 	for _, name := range []string{"site-0", "site-1"} {
 		p := v.node.pods()[name]
-		require.True(v.t, isReady(&p) && of(&p, "server").Image == imageTwo, "rollout status returned before %s was updated", name)
+		require.True(v.t, isReady(&p) && statusOf(&p, "server").Image == imageTwo, "rollout status returned before %s was updated", name)
 	}
 	v.await("cat watch", `^site-0 +1/1 +Running +1 `)
 
 	v.node.kill()
 	v.node.apply("shop", strings.Replace(manifest, "replicas: 2", "replicas: 1", 1))
 	v.node.start()
-	knows("default/db-0", "default/fill-0", "default/site-0")
+	awaitInformer("default/db-0", "default/fill-0", "default/site-0")
 }

@@ -54,7 +54,7 @@ func TestRealLateNetwork(t *testing.T) {
 		}
 		first, inherits := start("first", ""), start("inherits", "dnsPolicy: Default,")
 		server := first.nameserver()
-		require.Equal(t, server, inherits.nameserver(), "the node's server stands in for the missing ones")
+		require.Equal(t, server, inherits.nameserver(), "the node's DNS server is used while the host has no resolvers")
 
 		for _, step := range []struct{ script, address string }{
 			{"ip address add 192.0.2.1/24 dev lan", "192.0.2.1"},
@@ -64,7 +64,7 @@ func TestRealLateNetwork(t *testing.T) {
 			runShell(t, step.script)
 			n.await("hub", "it has "+step.address, func(p *corev1.Pod) bool { return p.Status.HostIP == step.address && p.Status.PodIP == step.address })
 			logged := len(n.output("logs", "hub"))
-			n.eventually("the probe follows", func() bool { return strings.Contains(n.output("logs", "hub")[logged:], step.address+":") })
+			n.eventually("the probe uses the new address", func() bool { return strings.Contains(n.output("logs", "hub")[logged:], step.address+":") })
 			require.Contains(t, n.output("services"), step.address+":8123")
 			for _, client := range []string{"thread-self", first.pid} {
 				n.eventually("the Service answers", func() bool { return connects(t, "/proc/"+client+"/ns/net", "10.96.1.1:80") })
@@ -82,12 +82,12 @@ func TestRealLateNetwork(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context()))
 		runShell(t, "echo nameserver 192.0.2.3 > /run/systemd/resolve/resolv.conf")
 		n.start()
-		n.eventually("the next agent catches up", func() bool { return inherits.nameserver() == "192.0.2.3" })
+		n.eventually("the restarted agent updates resolv.conf", func() bool { return inherits.nameserver() == "192.0.2.3" })
 		require.Equal(t, server, first.nameserver())
 		for name, p := range n.pods() {
-			require.Zero(t, of(&p, "main").RestartCount, name)
+			require.Zero(t, statusOf(&p, "main").RestartCount, name)
 		}
-		n.clear()
+		n.removeAllPods()
 		n.stop()
 		runShell(t, "! ip route show table all | grep 10.96.")
 	})
@@ -109,7 +109,7 @@ func TestRealRoutedAccess(t *testing.T) {
 			pod, clusterIP bool
 		}{{"", true, false}, {"routedAccess: All", true, true}, {"routedAccess: None", false, false}} {
 			n.configure(withoutDNS + step.setting)
-			n.hangUp()
+			n.reload()
 			n.eventually(step.setting+" applies", func() bool {
 				return connects(t, lan, "192.0.2.1:30080") && connects(t, lan, web) == step.pod && connects(t, lan, "10.96.1.1:80") == step.clusterIP
 			})
@@ -141,7 +141,7 @@ func TestRealIPv6OnlyDNS(t *testing.T) {
 		n.start()
 		n.apply("six", `{apiVersion: v1, kind: Pod, metadata: {name: six}, spec: {restartPolicy: Never,
   containers: [{name: main, image: "nodelet.local/busybox:1", command: [grep, nameserver, /etc/resolv.conf]}]}}`)
-		n.await("six", "it has run", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
+		n.await("six", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 		require.Equal(t, "nameserver 2001:db8::2", strings.TrimSpace(n.output("logs", "six")))
 	})
 }

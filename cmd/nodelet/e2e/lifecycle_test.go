@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// worker is a pod whose containers note each of their runs.
+// worker has containers that log each start and stop.
 const worker = `
 apiVersion: v1
 kind: Pod
@@ -60,15 +60,15 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// flavors plays a test on both containerds, beside other such tests.
-func flavors(t *testing.T, test func(t *testing.T, c *testenv.Containerd, bin string)) {
+// forEachRuntime runs a test on each containerd version, in parallel with other tests.
+func forEachRuntime(t *testing.T, test func(t *testing.T, c *testenv.Containerd, bin string)) {
 	t.Helper()
-	t.Parallel() // most tests wait more than they work
-	aloneOnFlavors(t, test)
+	t.Parallel() // most tests are mostly idle
+	forEachRuntimeExclusive(t, test)
 }
 
-// aloneOnFlavors plays a test that is enough work for a machine on both containerds.
-func aloneOnFlavors(t *testing.T, test func(t *testing.T, c *testenv.Containerd, bin string)) {
+// forEachRuntimeExclusive runs a CPU-heavy test on each containerd version, without other tests in parallel.
+func forEachRuntimeExclusive(t *testing.T, test func(t *testing.T, c *testenv.Containerd, bin string)) {
 	t.Helper()
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
@@ -79,22 +79,22 @@ func aloneOnFlavors(t *testing.T, test func(t *testing.T, c *testenv.Containerd,
 	}
 }
 
-// TestRealLifecycle walks pods through what an administrator does to them.
+// TestRealLifecycle creates, edits and deletes pods, with container and agent restarts in between.
 func TestRealLifecycle(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("worker", worker)
 		n.apply("job", job)
 		p := n.awaitReady("worker")
-		n.awaitRan("worker", "prepare", "helper", "main") // INV-8: in order, each once
+		n.awaitTrace("worker", "prepare", "helper", "main") // INV-8: in order, each once
 		require.NotEmpty(t, p.Status.PodIP)
 		require.Equal(t, corev1.PodQOSBestEffort, p.Status.QOSClass)
 		done := n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
+		require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
 
-		t.Run("a killed container is started again, alone", func(t *testing.T) {
+		t.Run("only the killed container restarts", func(t *testing.T) {
 			ctr(t, c, "task", "kill", "-s", "SIGKILL", containerID(&p, "main"))
 			p2 := n.await("worker", "main restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
 			require.Equal(t, containerID(&p, "helper"), containerID(&p2, "helper"), "INV-8")
@@ -114,18 +114,18 @@ func TestRealLifecycle(t *testing.T) {
 			j := n.pods()["job"]
 			require.Equal(t, corev1.PodSucceeded, j.Status.Phase)
 			require.Equal(t, done.UID, j.UID)
-			require.Equal(t, []string{"prepare", "main"}, n.ran("job"), "INV-7: finished work is not run again")
+			require.Equal(t, []string{"prepare", "main"}, n.trace("job"), "INV-7: finished work is not run again")
 		})
-		t.Run("a lost state file costs history, not a pod", func(t *testing.T) {
+		t.Run("pods are adopted after the state file is lost", func(t *testing.T) {
 			n.stop()
 			require.NoError(t, os.Remove(filepath.Join(n.dir, "root", "state.db")))
 			n.start()
 			p2 := n.awaitReady("worker")
 			require.Equal(t, p.UID, p2.UID, "adopted")
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
-			require.EqualValues(t, 1, restarts(&p2, "main"), "the attempt is in the runtime too")
+			require.EqualValues(t, 1, restarts(&p2, "main"), "the restart count is recovered from the runtime")
 			n.await("job", "still succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-			require.Equal(t, []string{"prepare", "main"}, n.ran("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
 		})
 		t.Run("a label is applied in place", func(t *testing.T) {
 			n.apply("worker", strings.Replace(worker, "tier: back", "tier: front", 1))
@@ -139,14 +139,14 @@ func TestRealLifecycle(t *testing.T) {
 			p2 := n.awaitReady("worker")
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "INV-25")
 		})
-		t.Run("another command replaces the pod, without overlap", func(t *testing.T) {
+		t.Run("a changed command replaces the pod without overlap", func(t *testing.T) {
 			n.apply("worker", strings.Replace(worker, "echo main >>", "echo main2 >>", 1))
 			p2 := n.await("worker", "replaced", func(p2 *corev1.Pod) bool { return p2.UID != p.UID && isReady(p2) })
 			require.NotEqual(t, p.UID, p2.UID)
-			n.eventually("main2 has run", func() bool { return slices.Contains(n.ran("worker"), "main2") })
-			ran := n.ran("worker")
+			n.eventually("main2 has run", func() bool { return slices.Contains(n.trace("worker"), "main2") })
+			ran := n.trace("worker")
 			require.Equal(t, []string{"main-ended", "helper-ended", "prepare", "helper", "main2"}, ran[len(ran)-5:],
-				"INV-4, INV-9: the old one ends first, the sidecar last")
+				"INV-4, INV-9: the old instance terminates first, and its sidecar last")
 		})
 		t.Run("a deleted manifest leaves nothing", func(t *testing.T) {
 			n.remove("worker")
@@ -159,14 +159,14 @@ func TestRealLifecycle(t *testing.T) {
 				require.Empty(t, left, dir)
 			}
 			left := strings.TrimSpace(ctr(t, c, "containers", "ls"))
-			require.NotContains(t, left, "\n", "only the header is left")
+			require.NotContains(t, left, "\n", "ctr lists no container")
 		})
 	})
 }
 
 // TestRealImageSwap checks that a swap pulls first and touches one container.
 func TestRealImageSwap(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)
@@ -207,14 +207,14 @@ spec:
 			return false
 		})
 		p2 := n.pods()["swap"]
-		require.Equal(t, containerID(&p, "app"), containerID(&p2, "app"), "the old one runs on")
+		require.Equal(t, containerID(&p, "app"), containerID(&p2, "app"), "the old container keeps running")
 		require.True(t, isReady(&p2))
 
 		n.apply("swap", manifest("2"))
 		p3 := n.await("swap", "swapped", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
 		require.Equal(t, p.UID, p3.UID)
 		require.Equal(t, p.Status.PodIP, p3.Status.PodIP)
-		require.Equal(t, containerID(&p, "other"), containerID(&p3, "other"), "only that container")
+		require.Equal(t, containerID(&p, "other"), containerID(&p3, "other"), "the other container keeps running")
 		for _, s := range p3.Status.ContainerStatuses {
 			if s.Name == "app" {
 				require.Equal(t, registry.Address()+"/app:2", s.Image)
@@ -223,11 +223,11 @@ spec:
 	})
 }
 
-// The runtime cannot create a container whose user is not in the image. That must not cost the running one.
+// The runtime cannot create a container whose user is not in the image. The old container must keep running.
 func TestRealSwapCannotCreate(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
+		importImageTwo(t, c)
 		image, err := testenv.Busybox(t.Context(), "broken")
 		require.NoError(t, err)
 		image, err = mutate.Config(image, v1.Config{User: "missing", Env: []string{"PATH=/bin"}})

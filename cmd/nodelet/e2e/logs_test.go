@@ -19,9 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// counter writes numbered lines once a file says that somebody follows, and then
-// waits.
-const counter = `
+// counterPod runs PROGRAM once /out/go exists, logs "over" and then sleeps.
+const counterPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: counter}
@@ -35,7 +34,7 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// logSegments returns the names of the files of a container's log.
+// logSegments returns the names of a container's current and rotated log files.
 func (n *node) logSegments(pod, container string) []string {
 	n.t.Helper()
 	files, err := filepath.Glob(filepath.Join(n.dir, "logs", "default_"+pod+"_*", container, "*"))
@@ -46,22 +45,22 @@ func (n *node) logSegments(pod, container string) []string {
 	return files
 }
 
-// numbers checks that a log has the numbers from 1 on, each once and in order.
-type numbers struct {
-	mu    sync.Mutex // guards what follows
-	last  int
-	over  bool
-	wrong []string // the first lines that are not what must come
-	ended chan error
+// sequenceChecker checks that a log counts up from 1 without gaps or duplicates.
+type sequenceChecker struct {
+	mu       sync.Mutex // guards the fields below
+	last     int
+	complete bool
+	wrong    []string // the first unexpected lines
+	ended    chan error
 }
 
-func (s *numbers) line(text string) {
+func (s *sequenceChecker) line(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n, err := strconv.Atoi(text)
 	switch {
 	case text == "over":
-		s.over = true
+		s.complete = true
 	case err == nil && n == s.last+1:
 		s.last = n
 	case len(s.wrong) < 10:
@@ -72,13 +71,13 @@ func (s *numbers) line(text string) {
 	}
 }
 
-func (s *numbers) seen() (last int, over bool, wrong []string) {
+func (s *sequenceChecker) seen() (last int, complete bool, wrong []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last, s.over, s.wrong
+	return s.last, s.complete, s.wrong
 }
 
-func (s *numbers) read(r io.Reader) error {
+func (s *sequenceChecker) read(r io.Reader) error {
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
 		s.line(lines.Text())
@@ -86,15 +85,15 @@ func (s *numbers) read(r io.Reader) error {
 	return lines.Err()
 }
 
-// follow runs nodelet logs -f until it is told to end.
-func (n *node) follow(pod string) (*numbers, func()) {
+// follow runs nodelet logs -f until the returned function is called.
+func (n *node) follow(pod string) (*sequenceChecker, func()) {
 	n.t.Helper()
 	cmd := n.command("logs", pod, "-f", "--run-dir", filepath.Join(n.dir, "run"))
 	out, err := cmd.StdoutPipe()
 	require.NoError(n.t, err)
 	cmd.Stderr = os.Stderr
 	require.NoError(n.t, cmd.Start())
-	s := &numbers{ended: make(chan error, 1)}
+	s := &sequenceChecker{ended: make(chan error, 1)}
 	go func() { s.ended <- s.read(out) }()
 	return s, func() {
 		n.t.Helper()
@@ -107,15 +106,15 @@ func (n *node) follow(pod string) (*numbers, func()) {
 // TestRealLogs: a log of a million numbered lines is followed across rotations
 // and compressions: each number exactly once (INV-27).
 func TestRealLogs(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		const lines = 1_000_000
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("containerLogMaxSize: 2Mi\ncontainerLogMaxFiles: 100\ncontainerLogMonitorInterval: 1s\n")
 		n.start()
-		// A fast machine writes them all between two looks at their size: each part
-		// waits until the one before was rotated.
-		n.apply("counter", strings.ReplaceAll(counter, "PROGRAM", fmt.Sprintf(
+		// A fast host could write everything between two size checks, so each part waits until the previous one is
+		// rotated.
+		n.apply("counter", strings.ReplaceAll(counterPod, "PROGRAM", fmt.Sprintf(
 			"for i in 0 1 2 3; do until [ -e /out/part$i ]; do sleep 0.1; done; seq $((i*%[1]d+1)) $((i*%[1]d+%[1]d)); done", lines/4)))
 		n.awaitReady("counter")
 		s, stop := n.follow("counter")
@@ -126,39 +125,39 @@ func TestRealLogs(t *testing.T) {
 			n.eventually("a rotation", func() bool { return len(n.logSegments("counter", "main")) > before })
 		}
 		require.Eventually(t, func() bool {
-			_, over, wrong := s.seen()
-			return over || len(wrong) > 0
-		}, 2*patience, 100*time.Millisecond, "all lines are shown")
+			_, complete, wrong := s.seen()
+			return complete || len(wrong) > 0
+		}, 2*waitTimeout, 100*time.Millisecond, "all lines are shown")
 		stop()
-		last, over, wrong := s.seen()
+		last, complete, wrong := s.seen()
 		require.Empty(t, wrong)
-		require.True(t, over)
+		require.True(t, complete)
 		require.Equal(t, lines, last)
 
 		segments := n.logSegments("counter", "main")
 		t.Logf("%d segments", len(segments))
 		require.Greater(t, len(segments), 3)
 		require.Contains(t, segments[1], ".gz")
-		whole := &numbers{}
-		require.NoError(t, whole.read(bytes.NewReader(n.bytes("logs", "counter"))))
-		last, over, wrong = whole.seen()
+		whole := &sequenceChecker{}
+		require.NoError(t, whole.read(bytes.NewReader(n.stdout("logs", "counter"))))
+		last, complete, wrong = whole.seen()
 		require.Empty(t, wrong)
-		require.True(t, over)
+		require.True(t, complete)
 		require.Equal(t, lines, last)
 		require.Equal(t, fmt.Sprintf("%d\nover\n", lines), n.output("logs", "counter", "--tail", "2"))
-		require.Equal(t, lines-500_000+1, firstNumber(t, n.bytes("logs", "counter", "--tail", "500001")), "back through compressed segments")
+		require.Equal(t, lines-500_000+1, firstNumber(t, n.stdout("logs", "counter", "--tail", "500001")), "back through compressed segments")
 	})
 }
 
-// TestRealLogsKill kills the agent again and again while logs are rotated. No line
-// is lost or doubled, and nothing is left lying about.
+// TestRealLogsKill kills the agent repeatedly during log rotation. No line is lost or duplicated, and no temporary file
+// remains.
 func TestRealLogsKill(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("containerLogMaxSize: 100k\ncontainerLogMaxFiles: 1000\ncontainerLogMonitorInterval: 1s\n")
 		n.start()
-		n.apply("counter", strings.ReplaceAll(counter, "PROGRAM", "i=0; until [ -e /out/stop ]; do i=$((i+1)); echo $i; done"))
+		n.apply("counter", strings.ReplaceAll(counterPod, "PROGRAM", "i=0; until [ -e /out/stop ]; do i=$((i+1)); echo $i; done"))
 		n.awaitReady("counter")
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
 		for range 8 {
@@ -167,27 +166,27 @@ func TestRealLogsKill(t *testing.T) {
 			n.eventually("a rotation", func() bool { return len(n.logSegments("counter", "main")) > before })
 			n.kill()
 			n.start()
-			n.eventually("it answers", func() bool { return n.pods() != nil })
+			n.eventually("the agent responds", func() bool { return n.pods() != nil })
 		}
 		n.awaitReady("counter") // logs fails until the pod is adopted
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "stop"), nil, 0o600))
 		n.eventually("the program is done", func() bool { _, err := os.Stat(filepath.Join(n.out, "over")); return err == nil })
-		s := &numbers{}
-		n.eventually("the last line is there", func() bool {
-			s = &numbers{}
-			require.NoError(t, s.read(bytes.NewReader(n.bytes("logs", "counter"))))
-			return s.over
+		s := &sequenceChecker{}
+		n.eventually("the last line is logged", func() bool {
+			s = &sequenceChecker{}
+			require.NoError(t, s.read(bytes.NewReader(n.stdout("logs", "counter"))))
+			return s.complete
 		})
 		require.Empty(t, s.wrong)
 		t.Logf("%d lines in %d segments", s.last, len(n.logSegments("counter", "main")))
-		n.eventually("all is tidied up", func() bool { return !strings.Contains(strings.Join(n.logSegments("counter", "main"), " "), ".tmp") })
+		n.eventually("no temporary file remains", func() bool { return !strings.Contains(strings.Join(n.logSegments("counter", "main"), " "), ".tmp") })
 	})
 }
 
-// TestRealLogsOfInstances: the logs of a container that is restarted, followed and
-// asked for by instance, and what is left of them when its pod is gone.
+// TestRealLogsOfInstances follows a log across container restarts, reads it with --previous, and checks that it is
+// deleted with the pod.
 func TestRealLogsOfInstances(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -223,8 +222,8 @@ spec:
 	})
 }
 
-// bytes is output for much of it.
-func (n *node) bytes(args ...string) []byte {
+// stdout runs a nodelet command that must succeed, and returns its stdout.
+func (n *node) stdout(args ...string) []byte {
 	n.t.Helper()
 	cmd := n.command(append(args, "--run-dir", filepath.Join(n.dir, "run"))...)
 	var failure bytes.Buffer

@@ -14,12 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// checkout is the root of the repository.
-const checkout = "../../.."
+// repoRoot is the root of the repository.
+const repoRoot = "../../.."
 
-// patience only decides how long a failing test takes. A runtime that loses track of a container
+// waitTimeout only decides how long a failing test takes. A runtime that loses track of a container
 // may need two minutes beyond the grace period.
-const patience = 5 * time.Minute
+const waitTimeout = 5 * time.Minute
 
 // The documented exit codes.
 const (
@@ -53,7 +53,7 @@ var build = sync.OnceValues(func() (path string, err error) {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	// This package does not import the program. Listing its sources makes go test discard a cached result when they change.
-	return path, filepath.WalkDir(checkout, func(_ string, entry fs.DirEntry, err error) error {
+	return path, filepath.WalkDir(repoRoot, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.IsDir() && (entry.Name() == "bin" || entry.Name() == ".git") {
 			return fs.SkipDir
 		}

@@ -48,15 +48,14 @@ func (n *node) sample(series string) float64 {
 	return value
 }
 
-// TestRealMetrics: the counters say what happened to a pod that started, crashed,
-// started again and was removed.
+// TestRealMetrics checks the metrics of a pod that starts, crashes, restarts and is deleted.
 func TestRealMetrics(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("crasher", crasher)
-		n.awaitRan("crasher", "main", "main")
+		n.awaitTrace("crasher", "main", "main")
 		n.awaitReady("crasher")
 		for _, c := range []struct {
 			series string

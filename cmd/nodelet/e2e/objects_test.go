@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-const readsObjects = `
+const envFromObjectsPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: reads}
@@ -28,14 +28,14 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealObjects: variables come from ConfigMaps and Secrets, which may come after
-// the pod, and outlive the agent.
+// TestRealObjects: environment variables come from ConfigMaps and Secrets, which may be created after the pod and
+// remain available after an agent restart.
 func TestRealObjects(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("reads", readsObjects)
+		n.apply("reads", envFromObjectsPod)
 		missing := func(what string) func(p *corev1.Pod) bool {
 			return func(p *corev1.Pod) bool {
 				if len(p.Status.ContainerStatuses) == 0 {
@@ -45,22 +45,22 @@ func TestRealObjects(t *testing.T) {
 				return w != nil && w.Reason == "CreateContainerConfigError" && strings.Contains(w.Message, what)
 			}
 		}
-		n.await("reads", "the Secret is missing", missing("names Secret default/login, which is not there"))
+		n.await("reads", "the Secret is missing", missing("refers to Secret default/login, which does not exist"))
 		n.apply("login", "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {USER: bob}\n")
-		n.await("reads", "the ConfigMap is missing", missing("names ConfigMap default/settings, which is not there"))
+		n.await("reads", "the ConfigMap is missing", missing("refers to ConfigMap default/settings, which does not exist"))
 		n.apply("settings", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: one}\n")
 		p := n.awaitReady("reads")
-		n.awaitRan("env", "one-bob-")
+		n.awaitTrace("env", "one-bob-")
 
 		n.kill()
 		n.start()
 		n.awaitReady("reads")
 		require.Equal(t, "main restarted\n", n.output("restart", "reads"))
-		n.awaitRan("env", "one-bob-", "one-bob-")
+		n.awaitTrace("env", "one-bob-", "one-bob-")
 		n.apply("settings", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: two}\n")
-		n.eventually("a new instance sees what is new", func() bool {
+		n.eventually("a restarted container gets the new value", func() bool {
 			n.output("restart", "reads")
-			ran := n.ran("env")
+			ran := n.trace("env")
 			return ran[len(ran)-1] == "two-bob-"
 		})
 		after := n.awaitReady("reads")

@@ -69,7 +69,7 @@ func testOCIRuntime(t *testing.T, n switchingNode) {
 	require.False(t, usesOther("after"))
 	n.requireSurvived(&during)
 	require.True(t, usesOther("during"))
-	n.clear()
+	n.removeAllPods()
 }
 
 // switchingNode is a node whose private containerd is reconfigured by nodelet setup.

@@ -42,10 +42,11 @@ spec:
       - {name: main, image: "nodelet.local/busybox:1", imagePullPolicy: IfNotPresent, command: [sleep, infinity]}
 `
 
-// TestRealOpenKruise: OpenKruise changes images in pods that run. They are replaced in place, and it learns of it.
+// TestRealOpenKruise: the real OpenKruise controllers update images in place, and detect from the pod status that the
+// update is complete.
 func TestRealOpenKruise(t *testing.T) {
-	tools := controlplane.FindForTest(t, checkout)
-	kruise, err := filepath.Abs(checkout + "/bin/tools/openkruise")
+	tools := controlplane.FindForTest(t, repoRoot)
+	kruise, err := filepath.Abs(repoRoot + "/bin/tools/openkruise")
 	require.NoError(t, err)
 	manager := filepath.Join(kruise, "manager")
 	if _, err := os.Stat(manager); err != nil {
@@ -54,17 +55,17 @@ func TestRealOpenKruise(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	all := joined(t, tools)
+	all := startCluster(t, tools)
 	all.startOpenKruise(manager, filepath.Join(kruise, "config", "default"))
-	t.Run("images", func(t *testing.T) { testOpenKruise(all.in(t, "shop")) })
-	t.Run("cold", func(t *testing.T) { testFailedColdUpgrade(all.in(t, "cold")) })
-	t.Run("hot", func(t *testing.T) { testFailedHotUpgrade(all.in(t, "hot")) })
-	t.Run("hash", func(t *testing.T) { testContainerHash(all.in(t, "hash")) })
-	t.Run("priority", func(t *testing.T) { testLaunchPriority(all.in(t, "priority")) })
+	t.Run("images", func(t *testing.T) { testOpenKruise(all.inNamespace(t, "shop")) })
+	t.Run("cold", func(t *testing.T) { testFailedColdUpgrade(all.inNamespace(t, "cold")) })
+	t.Run("hot", func(t *testing.T) { testFailedHotUpgrade(all.inNamespace(t, "hot")) })
+	t.Run("hash", func(t *testing.T) { testContainerHash(all.inNamespace(t, "hash")) })
+	t.Run("priority", func(t *testing.T) { testLaunchPriority(all.inNamespace(t, "priority")) })
 }
 
 func testOpenKruise(u *user) {
-	u.eventually("its webhooks answer", func() bool {
+	u.eventually("the webhooks are ready", func() bool {
 		cmd := u.command("apply", "-f", "-")
 		cmd.Stdin = strings.NewReader(cloneSet)
 		return cmd.Run() == nil
@@ -232,14 +233,14 @@ func (u *user) startOpenKruise(manager, config string) {
 
 	log, err := os.Create(filepath.Join(u.plane.Dir, "openkruise.log"))
 	require.NoError(u.t, err)
-	// It outlives the context of the test: without its webhooks nothing of the test could be deleted.
+	// The manager outlives the test's context, because the cleanup needs its webhooks.
 	cmd := exec.Command(manager, "--enable-leader-election=false", "--enable-pprof=false", "--logtostderr=true")
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+u.plane.Admin(), "POD_NAMESPACE=kruise-system", "WEBHOOK_HOST="+u.plane.Address,
 		"WEBHOOK_CERT_DIR="+filepath.Join(u.plane.Dir, "openkruise"))
 	cmd.Stdout, cmd.Stderr = log, log
 	require.NoError(u.t, cmd.Start())
 	u.t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // it may have exited
 		_ = cmd.Wait()
 		_ = log.Close()
 	})

@@ -79,8 +79,8 @@ func (d *database) awaitUp() {
 	d.eventually("PostgreSQL accepts connections", func() bool { _, err := d.sql("select 1"); return err == nil })
 }
 
-// intact checks that every row is there, and commits more.
-func (d *database) intact(after string) {
+// requireAllRows checks that no row is lost, and commits more.
+func (d *database) requireAllRows(after string) {
 	d.t.Helper()
 	d.awaitUp()
 	count, _ := d.sql("select count(*) from t")
@@ -98,10 +98,10 @@ func (d *database) awaitOutput(command, pattern string) {
 // awaitReleased waits until the claim is released and unused, and then for a round of housekeeping.
 func (d *database) awaitReleased() {
 	d.t.Helper()
-	d.awaitOutput("claims", `data-db-0 +Released +\S+MB +<none>`)
-	bait := filepath.Join(d.claims, ".removed", "bait")
-	require.NoError(d.t, os.MkdirAll(bait, 0o700))
-	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(bait); return os.IsNotExist(err) })
+	d.awaitOutput("claims", `data-db-0 +Released +\S+ MiB +<none>`)
+	marker := filepath.Join(d.claims, ".removed", "bait")
+	require.NoError(d.t, os.MkdirAll(marker, 0o700))
+	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(marker); return os.IsNotExist(err) })
 }
 
 // guide returns the code block of a section of the storage guide, with the paths of this node.
@@ -118,16 +118,16 @@ func (d *database) guide(section string) string {
 	).Replace(block)
 }
 
-func (d *database) follow(section string) {
+func (d *database) runGuide(section string) {
 	d.t.Helper()
 	script := fmt.Sprintf(`nodelet() { %q "$@" --run-dir %s/run; }`, d.bin, d.dir) + d.guide(section)
 	out, err := exec.Command("sh", "-exc", script).CombinedOutput()
 	require.NoError(d.t, err, string(out))
 }
 
-// TestRealPostgresKeepsEveryRow takes one database through the slips of an administrator (INV-31).
+// TestRealPostgresKeepsEveryRow takes one database through common operator mistakes (INV-31).
 func TestRealPostgresKeepsEveryRow(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		image, psql, err := testenv.Postgres(t.Context())
 		require.NoError(t, err)
@@ -138,36 +138,36 @@ func TestRealPostgresKeepsEveryRow(t *testing.T) {
 		d.start()
 		d.apply("db", postgresApp)
 		d.awaitUp()
-		d.slipWithJob()
-		d.slipWithManifests()
-		d.slipWithURL()
-		d.slipWithState()
+		d.reapplyJob()
+		d.loseManifests()
+		d.breakURLSource()
+		d.loseState()
 		d.backUpAndRestore()
 		d.moveToVolume()
 	})
 }
 
-func (d *database) slipWithJob() {
+func (d *database) reapplyJob() {
 	for _, after := range []string{"the Job ran", "the Job's file was absent"} {
 		d.apply("schema", postgresSchema)
 		d.awaitOutput("status", `job/schema +1/1 +Completed`)
-		d.intact(after)
+		d.requireAllRows(after)
 		d.remove("schema")
 		d.awaitGone("schema-0")
 	}
 }
 
-func (d *database) slipWithManifests() {
+func (d *database) loseManifests() {
 	file := filepath.Join(d.manifests, "db.yaml")
-	for _, slip := range []struct {
+	for _, mistake := range []struct {
 		name string
 		do   func()
 	}{
 		{"disabled", func() { require.NoError(d.t, os.Rename(file, file+".disabled")) }},
-		{"cut, then moved away", func() {
+		{"truncated, then moved away", func() {
 			d.apply("db", postgresPod)
-			d.awaitOutput("claims", `data-db-0 +Released +\S+ +db-0`)
-			d.intact("cut")
+			d.awaitOutput("claims", `data-db-0 +Released +\S+( \S*B)? +db-0`)
+			d.requireAllRows("truncated")
 			require.NoError(d.t, os.Rename(file, filepath.Join(d.dir, "db.yaml")))
 		}},
 		{"renamed", func() { d.apply("db", strings.ReplaceAll(postgresApp, "data-db-0", "renamed")) }},
@@ -183,18 +183,18 @@ func (d *database) slipWithManifests() {
 			d.start()
 		}},
 	} {
-		slip.do()
+		mistake.do()
 		d.awaitReleased()
 		d.apply("db", postgresApp)
 		d.eventually("no pod is left on the renamed claim", func() bool {
 			out := d.output("claims")
 			return strings.Count(out, " db-0 ") == 1 && regexp.MustCompile(`data-db-0 +Bound`).MatchString(out)
 		})
-		d.intact(slip.name)
+		d.requireAllRows(mistake.name)
 	}
 }
 
-func (d *database) slipWithURL() {
+func (d *database) breakURLSource() {
 	var body atomic.Value
 	body.Store(strings.ReplaceAll(postgresApp, "OUT", d.out))
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body.Load().(string)) }))
@@ -204,19 +204,19 @@ func (d *database) slipWithURL() {
 	d.stop()
 	d.configure("httpCheckFrequency: 1s\nstaticPodURL: " + web.URL + "\n")
 	d.start()
-	d.intact("moved to a URL")
+	d.requireAllRows("moved to a URL")
 	body.Store(`{"kind":"Status","apiVersion":"v1","status":"Failure"}`)
 	d.awaitOutput("status", `last\s+good`)
-	d.intact("the URL answered with a Status")
+	d.requireAllRows("the URL answered with a Status")
 	d.stop()
 	d.configure("")
 	d.start()
 	d.awaitGone("db-0")
 }
 
-func (d *database) slipWithState() {
+func (d *database) loseState() {
 	d.apply("db", postgresSet)
-	d.intact("a StatefulSet took over")
+	d.requireAllRows("a StatefulSet took over")
 	for _, lose := range []func(string) error{os.Remove, func(path string) error { return os.Truncate(path, 5000) }} {
 		d.apply("db", strings.Replace(postgresSet, "replicas: 1", "replicas: 0", 1))
 		d.awaitGone("db-0")
@@ -226,38 +226,38 @@ func (d *database) slipWithState() {
 		d.awaitReleased()
 		require.Contains(d.t, d.output("claims"), "state was lost")
 		d.apply("db", postgresSet)
-		d.intact("the state was lost")
+		d.requireAllRows("the state was lost")
 	}
 }
 
 func (d *database) backUpAndRestore() {
 	saved := d.rows
-	d.follow("Back up")
-	d.intact("a backup")
-	d.follow("Restore")
+	d.runGuide("Back up")
+	d.requireAllRows("a backup")
+	d.runGuide("Restore")
 	d.rows = saved
-	d.intact("a restore")
-	d.follow("Delete")
+	d.requireAllRows("a restore")
+	d.runGuide("Delete")
 	require.NoDirExists(d.t, filepath.Join(d.claims, "default", "data-db-0.old"))
 
 	d.remove("db")
 	d.awaitGone("db-0")
 	require.NoError(d.t, os.RemoveAll(d.claims))
-	d.follow("Restore on a new machine")
+	d.runGuide("Restore on a new machine")
 	archive := filepath.Join(d.claims, "default", "db.tgz")
 	require.NoError(d.t, os.Rename(filepath.Join(d.dir, "db.tgz"), archive))
 	d.awaitReleased()
 	require.FileExists(d.t, archive)
 	d.apply("db", postgresSet)
 	d.rows = saved
-	d.intact("a restore before the manifest")
+	d.requireAllRows("a restore before the manifest")
 }
 
 func (d *database) moveToVolume() {
 	onVolume := d.guide("Use another disk") + "\n---\n" + strings.Replace(postgresSet, "{accessModes", "{storageClassName: ssd, accessModes", 1)
 	d.apply("db", onVolume)
 	d.awaitOutput("claims", "keeps its own directory.* PersistentVolume ssd")
-	d.intact("a matching volume appeared")
+	d.requireAllRows("a matching volume appeared")
 
 	d.remove("db")
 	d.awaitGone("db-0")
@@ -268,11 +268,11 @@ func (d *database) moveToVolume() {
 	d.awaitOutput("events", `FailedMount.*is the disk mounted`)
 	require.NoDirExists(d.t, disk)
 	require.NoError(d.t, os.Rename(unmounted, disk))
-	d.intact("the disk was mounted late")
+	d.requireAllRows("the disk was mounted late")
 
 	d.remove("db")
 	d.awaitGone("db-0")
 	require.Contains(d.t, d.output("claims", "delete", "data-db-0", "--yes"), "kept the files in "+disk)
 	d.apply("db", onVolume)
-	d.intact("the claim of a volume was deleted")
+	d.requireAllRows("the claim of a volume was deleted")
 }

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// inAnotherBoot is a command that sees another boot ID, as after a restart of the machine.
+// inAnotherBoot wraps a command so that it sees a different boot ID, as after a reboot.
 func inAnotherBoot(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 	t.Helper()
 	return inBoot(t, cmd, 5)
@@ -40,13 +40,13 @@ func cutPower(t *testing.T, n *node, c *testenv.Containerd) {
 	tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
 	n.kill()
 	require.NoError(t, c.Kill9(t.Context()))
-	for _, shim := range shims(t, c.Address()) { // first, so that none notes how the others end
+	for _, shim := range shims(t, c.Address()) { // shims first, so that they record no exit status
 		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
 	}
 	for _, task := range tasks {
 		fields := strings.Fields(task)
 		if fields[2] != "RUNNING" {
-			continue // its process is gone, and the ID may be another's
+			continue // the PID may have been reused
 		}
 		pid, err := strconv.Atoi(fields[1])
 		require.NoError(t, err)
@@ -54,17 +54,16 @@ func cutPower(t *testing.T, n *node, c *testenv.Containerd) {
 	}
 }
 
-// TestRealPowerFailure: everything ends at once, and what the CNI library wrote last is empty
-// when the machine is back. The runtime cannot take down these networks then, and every pod
-// runs again all the same.
+// TestRealPowerFailure kills all processes and truncates the CNI result cache, as a power failure does. The runtime
+// then cannot tear down the pod networks, but every pod must restart.
 func TestRealPowerFailure(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("job", job)
 		n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		jobRan := n.ran("job")
+		jobRan := n.trace("job")
 		names := []string{"a", "b", "c"}
 		for _, name := range names {
 			n.apply(name, strings.ReplaceAll(worker, "worker", name))
@@ -88,10 +87,10 @@ func TestRealPowerFailure(t *testing.T) {
 		n.wrap = inAnotherBoot
 		n.start()
 		for _, name := range names {
-			p := n.await(name, "it runs again", func(p *corev1.Pod) bool { return isReady(p) && restarts(p, "main") == 1 })
+			p := n.await(name, "restarted", func(p *corev1.Pod) bool { return isReady(p) && restarts(p, "main") == 1 })
 			require.EqualValues(t, 1, restarts(&p, "helper"))
 		}
-		require.Equal(t, jobRan, n.ran("job"), "a job that was done is not run again")
+		require.Equal(t, jobRan, n.trace("job"), "a completed job does not run again")
 		for _, file := range cached {
 			require.NoFileExists(t, file)
 		}

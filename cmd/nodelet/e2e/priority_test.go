@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-const ofGold = `
+const goldPriorityPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: web}
@@ -23,26 +23,26 @@ spec:
     command: [sh, -c, "trap 'exit 0' TERM; sleep 100000 & wait"]
 `
 
-// TestRealPriorityClass: a pod starts when its class comes, has its value, and keeps it
-// when the class changes or goes, over the end of the agent.
+// TestRealPriorityClass: a pod waits for its PriorityClass, and keeps the resolved priority when the class changes or
+// is deleted, also across an agent restart.
 func TestRealPriorityClass(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		t.Cleanup(n.clear)
-		// A pod of the same file tells that it has been read.
+		t.Cleanup(n.removeAllPods)
+		// A marker pod in the same file shows when the agent has read the class.
 		class := func(value string) {
 			t.Helper()
 			n.apply("gold", "apiVersion: scheduling.k8s.io/v1\nkind: PriorityClass\nmetadata: {name: gold}\nvalue: "+value+
-				strings.NewReplacer("{name: web}", `{name: beside, labels: {value: "`+value+`"}}`, "priorityClassName: gold", "priority: 1").Replace("\n---"+ofGold))
+				strings.NewReplacer("{name: web}", `{name: beside, labels: {value: "`+value+`"}}`, "priorityClassName: gold", "priority: 1").Replace("\n---"+goldPriorityPod))
 			n.await("beside", "the class is "+value, func(p *corev1.Pod) bool { return p.Labels["value"] == value })
 		}
 		n.start()
-		n.apply("web", ofGold)
+		n.apply("web", goldPriorityPod)
 		n.await("web", "it waits for its class", func(p *corev1.Pod) bool { return p.Status.Reason == "PriorityClassNotFound" })
 		class("1000")
 		first := n.awaitReady("web")
-		same := func() {
+		requireUnchanged := func() {
 			t.Helper()
 			p := n.awaitReady("web")
 			require.Equal(t, first.UID, p.UID)
@@ -52,24 +52,24 @@ func TestRealPriorityClass(t *testing.T) {
 			require.Equal(t, corev1.PreemptLowerPriority, *p.Spec.PreemptionPolicy)
 			require.Contains(t, n.output("status", "web", "-o", "json"), `"priority": 1000`)
 		}
-		same()
+		requireUnchanged()
 
-		later := strings.NewReplacer("web", "later").Replace(ofGold)
+		later := strings.NewReplacer("web", "later").Replace(goldPriorityPod)
 		class("5")
 		n.apply("later", later)
 		require.EqualValues(t, 5, *n.awaitReady("later").Spec.Priority)
-		same()
+		requireUnchanged()
 		n.remove("gold")
 		n.awaitGone("beside")
-		n.apply("last", strings.NewReplacer("web", "last").Replace(ofGold))
+		n.apply("last", strings.NewReplacer("web", "last").Replace(goldPriorityPod))
 		n.await("last", "it waits for its class", func(p *corev1.Pod) bool { return p.Status.Reason == "PriorityClassNotFound" })
-		same()
+		requireUnchanged()
 		n.kill()
 		n.start()
-		n.await("last", "it waits still", func(p *corev1.Pod) bool { return p.Status.Reason == "PriorityClassNotFound" })
-		same()
-		n.apply("web", strings.Replace(ofGold, "{name: web}", "{name: web, labels: {a: b}}", 1))
+		n.await("last", "still waits for its class", func(p *corev1.Pod) bool { return p.Status.Reason == "PriorityClassNotFound" })
+		requireUnchanged()
+		n.apply("web", strings.Replace(goldPriorityPod, "{name: web}", "{name: web, labels: {a: b}}", 1))
 		n.await("web", "it is edited in place", func(p *corev1.Pod) bool { return p.Labels["a"] == "b" })
-		same()
+		requireUnchanged()
 	})
 }

@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// shop is a pod whose probes ask for files that the test makes and removes.
-const shop = `
+// probedPod has probes that depend on files that the test creates and removes.
+const probedPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: shop}
@@ -49,34 +49,33 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealProbes: the probes of containers on real ones, and what a restart of the
-// agent or of the runtime does to them: nothing (INV-10).
+// TestRealProbes probes real containers. Restarting the agent or the runtime must not change any result (INV-10).
 func TestRealProbes(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.out, name), []byte("x"), 0o600)) }
 		remove := func(name string) { require.NoError(t, os.Remove(filepath.Join(n.out, name))) }
 		n.start()
-		n.apply("shop", shop)
+		n.apply("shop", probedPod)
 		n.await("shop", "the sidecar runs", func(p *corev1.Pod) bool { return containerID(p, "side") != "" })
-		time.Sleep(2 * time.Second) // for something that must not come
+		time.Sleep(2 * time.Second) // gives main time to start prematurely
 		p := n.pods()["shop"]
-		require.Empty(t, containerID(&p, "main"), "it waits for the sidecar")
+		require.Empty(t, containerID(&p, "main"), "main waits for the sidecar")
 		touch("side")
 		n.await("shop", "main runs", func(p *corev1.Pod) bool { return containerID(p, "main") != "" })
 		touch("ready")
-		n.eventually("the startup probe asks again and again", func() bool { return len(n.ran("startup")) >= 3 })
+		n.eventually("the startup probe is retried", func() bool { return len(n.trace("startup")) >= 3 })
 		require.False(t, n.isReady("shop"))
 		touch("up")
 		p = n.awaitReady("shop")
-		asked := len(n.ran("startup"))
+		startupProbes := len(n.trace("startup"))
 
-		t.Run("a killed agent is followed by one that knows", func(t *testing.T) {
+		t.Run("a ready pod stays ready across agent restarts", func(t *testing.T) {
 			for range 3 {
 				n.kill()
 				n.start()
-				n.eventually("it answers", func() bool { return n.pods() != nil })
+				n.eventually("the agent responds", func() bool { return n.pods() != nil })
 				for range 30 {
 					require.True(t, n.isReady("shop"))
 					time.Sleep(50 * time.Millisecond)
@@ -84,14 +83,14 @@ func TestRealProbes(t *testing.T) {
 			}
 			p2 := n.pods()["shop"]
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
-			require.Len(t, n.ran("startup"), asked, "the start is not probed again")
+			require.Len(t, n.trace("startup"), startupProbes, "the startup probe does not run again")
 		})
-		t.Run("what is not ready does not look ready after a restart", func(t *testing.T) {
+		t.Run("an unready pod stays unready across an agent restart", func(t *testing.T) {
 			remove("ready")
 			n.await("shop", "not ready", func(p *corev1.Pod) bool { return !isReady(p) })
 			n.kill()
 			n.start()
-			n.eventually("it answers", func() bool { return n.pods() != nil })
+			n.eventually("the agent responds", func() bool { return n.pods() != nil })
 			for range 40 {
 				require.False(t, n.isReady("shop"))
 				time.Sleep(50 * time.Millisecond)
@@ -99,7 +98,7 @@ func TestRealProbes(t *testing.T) {
 			touch("ready")
 			n.awaitReady("shop")
 		})
-		t.Run("a runtime that is away is no failure", func(t *testing.T) {
+		t.Run("a runtime outage is not a probe failure", func(t *testing.T) {
 			require.NoError(t, c.Kill9(t.Context()))
 			for range 60 {
 				require.True(t, n.isReady("shop"))
@@ -112,17 +111,17 @@ func TestRealProbes(t *testing.T) {
 				require.Equal(t, containerID(&p, name), containerID(&p2, name))
 			}
 		})
-		t.Run("a probe that hangs is a failure and leaves nothing", func(t *testing.T) {
+		t.Run("a hanging probe fails and leaks no process", func(t *testing.T) {
 			touch("stuck")
 			p2 := n.await("shop", "restarted", func(p2 *corev1.Pod) bool { return restarts(p2, "stuck") == 1 })
 			remove("stuck")
 			require.Contains(t, n.events(), "Unhealthy Liveness probe failed: command timed out")
 			require.Contains(t, n.events(), "Container stuck failed liveness probe, will be restarted")
-			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "the others run on")
-			n.eventually("no command is left", func() bool { return !anywhere(t, "sleep\x007777") })
+			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "other containers keep running")
+			n.eventually("no probe process remains", func() bool { return !processExists(t, "sleep\x007777") })
 		})
-		t.Run("a server that is gone is restarted", func(t *testing.T) {
-			pid := httpd(t, containerID(&p, "main"))
+		t.Run("a dead server is restarted", func(t *testing.T) {
+			pid := httpdPID(t, containerID(&p, "main"))
 			require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 			p2 := n.await("shop", "main restarted and ready", func(p2 *corev1.Pod) bool { return restarts(p2, "main") >= 1 && isReady(p2) })
 			require.NotEqual(t, containerID(&p, "main"), containerID(&p2, "main"))
@@ -130,8 +129,8 @@ func TestRealProbes(t *testing.T) {
 	})
 }
 
-// anywhere reports whether a process with these words runs.
-func anywhere(t *testing.T, words string) bool {
+// processExists reports whether the command line of any process contains words.
+func processExists(t *testing.T, words string) bool {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	require.NoError(t, err)
@@ -143,8 +142,8 @@ func anywhere(t *testing.T, words string) bool {
 	return false
 }
 
-// httpd returns the process ID of the server in a container.
-func httpd(t *testing.T, id string) int {
+// httpdPID returns the process ID of the server in a container.
+func httpdPID(t *testing.T, id string) int {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cgroup")
 	require.NoError(t, err)

@@ -89,20 +89,20 @@ func TestPrometheus(t *testing.T) {
 	if !*withPrometheus {
 		t.Skip("run it with make test-prometheus")
 	}
-	tools, err := controlplane.Find(checkout)
+	tools, err := controlplane.Find(repoRoot)
 	require.NoError(t, err)
 	if !unshare.Test(t, unshare.Mounts|unshare.Network, binaryVariable+"="+binary(t)) {
 		return
 	}
 	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
 	disk, device := mountDisk(t)
-	all := joined(t, tools)
+	all := startCluster(t, tools)
 	all.node.stop()
 	shellOutput(t, all.node.dir, `echo 'rotateCertificates: true' >> "$CONFIG"`, "CONFIG="+all.node.config())
 	all.node.start()
 	all.startPrometheus()
 	t.Run("shop", func(t *testing.T) {
-		u := all.in(t, "shop")
+		u := all.inNamespace(t, "shop")
 		u.apply(strings.ReplaceAll(monitored, "DISK", disk))
 		u.node.apply("static", monitoredStatic)
 		defer u.node.remove("static")
@@ -248,7 +248,7 @@ scrape_configs:
 	}
 	dir := u.t.TempDir()
 	require.NoError(u.t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(config), 0o600))
-	cmd := exec.CommandContext(u.t.Context(), checkout+"/bin/prometheus/usr/bin/prometheus", "--log.level=warn",
+	cmd := exec.CommandContext(u.t.Context(), repoRoot+"/bin/prometheus/usr/bin/prometheus", "--log.level=warn",
 		"--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+prometheusAddress)
 	cmd.Stderr = u.t.Output()
 	require.NoError(u.t, cmd.Start())
@@ -259,7 +259,7 @@ scrape_configs:
 func (u *user) awaitQueries(queries ...string) {
 	u.t.Helper()
 	var empty []string
-	testenv.Poll(patience, time.Second, func() bool {
+	testenv.Poll(waitTimeout, time.Second, func() bool {
 		empty = nil
 		for _, q := range queries {
 			if found, err := u.query(q); !found {

@@ -135,10 +135,10 @@ func (n *proxyNode) survivesHang() {
 // release runs apply --wait on the shipped file, with an image tag and a value for the X-Config header.
 func (n *proxyNode) release(tag, config string, exitCode int) {
 	n.t.Helper()
-	manifest, err := os.ReadFile(filepath.Join(checkout, "testdata", "examples", "proxies", n.name+".yaml"))
+	manifest, err := os.ReadFile(filepath.Join(repoRoot, "testdata", "examples", "proxies", n.name+".yaml"))
 	require.NoError(n.t, err)
 	edit := strings.NewReplacer(n.name+":"+n.shipped, n.name+":"+tag, "X-Config one", "X-Config "+config)
-	cmd := n.command("apply", "--name", n.name, "-f", "-", "--wait", "--timeout", patience.String(),
+	cmd := n.command("apply", "--name", n.name, "-f", "-", "--wait", "--timeout", waitTimeout.String(),
 		"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
 	cmd.Stdin = strings.NewReader(edit.Replace(string(manifest)))
 	start := time.Now()

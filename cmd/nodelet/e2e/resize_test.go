@@ -14,9 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// elastic is a pod of two containers of the same size; the second restarts when
-// its memory changes.
-func elastic(cpuRequest, cpuLimit, memory string) string {
+// resizablePod returns a pod with two containers that have equal resources. The second restarts when its memory changes.
+func resizablePod(cpuRequest, cpuLimit, memory string) string {
 	resources := fmt.Sprintf("{requests: {cpu: %s, memory: 16Mi}, limits: {cpu: %s, memory: %s}}", cpuRequest, cpuLimit, memory)
 	return `
 apiVersion: v1
@@ -36,7 +35,7 @@ spec:
     resources: ` + resources + "\n"
 }
 
-// pidOf returns the first process of a container.
+// pidOf returns the PID of a container's init process.
 func pidOf(t *testing.T, c *testenv.Containerd, id string) string {
 	t.Helper()
 	for line := range strings.Lines(ctr(t, c, "task", "ls")) {
@@ -47,9 +46,8 @@ func pidOf(t *testing.T, c *testenv.Containerd, id string) string {
 	return ""
 }
 
-// inside returns what a container sees of its own cgroup: the memory limit, the
-// CPU quota and the shares.
-func inside(t *testing.T, c *testenv.Containerd, id string) string {
+// cgroupLimits returns the memory limit, CPU quota and CPU shares from a container's own cgroup mount.
+func cgroupLimits(t *testing.T, c *testenv.Containerd, id string) string {
 	t.Helper()
 	pid := pidOf(t, c, id)
 	var got []string
@@ -61,9 +59,8 @@ func inside(t *testing.T, c *testenv.Containerd, id string) string {
 	return strings.Join(got, " ")
 }
 
-// has reports whether both containers of the pod are shown to have a size, and
-// no resize is under way.
-func has(p *corev1.Pod, want string) bool {
+// hasResources reports whether both container statuses show the resources, with no resize pending or in progress.
+func hasResources(p *corev1.Pod, want string) bool {
 	for _, c := range p.Status.Conditions {
 		if c.Type == corev1.PodResizeInProgress || c.Type == corev1.PodResizePending {
 			return false
@@ -77,42 +74,41 @@ func has(p *corev1.Pod, want string) bool {
 	return len(p.Status.ContainerStatuses) == 2
 }
 
-// TestRealResize: RSZ rows through the daemon. The kernel's own files say what
-// the containers have.
+// TestRealResize resizes containers in place, and checks their cgroup files.
 func TestRealResize(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("elastic", elastic("100m", "200m", "64Mi"))
+		n.apply("elastic", resizablePod("100m", "200m", "64Mi"))
 		p := n.awaitReady("elastic")
 		plain, eager := containerID(&p, "plain"), containerID(&p, "eager")
-		require.Equal(t, "67108864 20000 102", inside(t, c, plain))
+		require.Equal(t, "67108864 20000 102", cgroupLimits(t, c, plain))
 
 		t.Run("CPU of running containers", func(t *testing.T) {
-			n.apply("elastic", elastic("150m", "300m", "64Mi"))
-			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return has(p, "cpu=150m/300m memory=16Mi/64Mi") })
-			require.Equal(t, "67108864 30000 153", inside(t, c, plain))
-			require.Equal(t, "67108864 30000 153", inside(t, c, eager))
+			n.apply("elastic", resizablePod("150m", "300m", "64Mi"))
+			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return hasResources(p, "cpu=150m/300m memory=16Mi/64Mi") })
+			require.Equal(t, "67108864 30000 153", cgroupLimits(t, c, plain))
+			require.Equal(t, "67108864 30000 153", cgroupLimits(t, c, eager))
 			require.Equal(t, []string{plain, eager}, []string{containerID(&after, "plain"), containerID(&after, "eager")})
 			require.Equal(t, []any{p.UID, p.Status.PodIP}, []any{after.UID, after.Status.PodIP})
 			require.Zero(t, restarts(&after, "plain")+restarts(&after, "eager"))
 			require.Contains(t, n.events(), "default/elastic ResizeCompleted")
 		})
-		t.Run("memory, and one that restarts for it", func(t *testing.T) {
-			n.apply("elastic", elastic("150m", "300m", "128Mi"))
-			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return has(p, "cpu=150m/300m memory=16Mi/128Mi") })
-			require.Equal(t, "134217728 30000 153", inside(t, c, plain))
+		t.Run("memory with the RestartContainer policy", func(t *testing.T) {
+			n.apply("elastic", resizablePod("150m", "300m", "128Mi"))
+			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return hasResources(p, "cpu=150m/300m memory=16Mi/128Mi") })
+			require.Equal(t, "134217728 30000 153", cgroupLimits(t, c, plain))
 			require.Equal(t, plain, containerID(&after, "plain"))
 			require.NotEqual(t, eager, containerID(&after, "eager"))
 			eager = containerID(&after, "eager")
-			require.Equal(t, "134217728 30000 153", inside(t, c, eager))
+			require.Equal(t, "134217728 30000 153", cgroupLimits(t, c, eager))
 			require.Equal(t, []int32{0, 1}, []int32{restarts(&after, "plain"), restarts(&after, "eager")})
 			require.Equal(t, p.Status.PodIP, after.Status.PodIP)
 			require.Contains(t, n.events(), "Container eager resize requires restart")
 		})
-		t.Run("more than the machine has, and back", func(t *testing.T) {
-			n.apply("elastic", elastic("9000", "9000", "128Mi"))
+		t.Run("infeasible resize and revert", func(t *testing.T) {
+			n.apply("elastic", resizablePod("9000", "9000", "128Mi"))
 			waits := n.await("elastic", "refused", func(p *corev1.Pod) bool {
 				return strings.HasPrefix(p.Status.Message, "the resize is infeasible: The node is too small: cpu: requested 18k, the node has")
 			})
@@ -121,64 +117,65 @@ func TestRealResize(t *testing.T) {
 			require.Equal(t, "9k", waits.Spec.Containers[0].Resources.Limits.Cpu().String())
 			require.Contains(t, n.events(), "default/elastic ResizeInfeasible")
 			require.Contains(t, n.output("status"), "the resize is infeasible")
-			require.Equal(t, "134217728 30000 153", inside(t, c, plain))
+			require.Equal(t, "134217728 30000 153", cgroupLimits(t, c, plain))
 			n.kill()
 			n.start()
-			n.apply("elastic", elastic("150m", "300m", "128Mi"))
-			after := n.await("elastic", "as it was", func(p *corev1.Pod) bool { return has(p, "cpu=150m/300m memory=16Mi/128Mi") && p.Status.Message == "" })
+			n.apply("elastic", resizablePod("150m", "300m", "128Mi"))
+			after := n.await("elastic", "reverted", func(p *corev1.Pod) bool {
+				return hasResources(p, "cpu=150m/300m memory=16Mi/128Mi") && p.Status.Message == ""
+			})
 			require.Equal(t, []string{plain, eager}, []string{containerID(&after, "plain"), containerID(&after, "eager")})
 		})
 		t.Run("less memory than is in use", func(t *testing.T) {
 			ctr(t, c, "task", "exec", "--exec-id", "fill", plain, "dd", "if=/dev/zero", "of=/dev/shm/held", "bs=1048576", "count=48")
-			n.apply("elastic", elastic("150m", "300m", "32Mi"))
+			n.apply("elastic", resizablePod("150m", "300m", "32Mi"))
 			n.await("elastic", "refused", func(p *corev1.Pod) bool {
 				return strings.Contains(p.Status.Message, "cannot lower the memory limit of container plain of pod default/elastic to 32Mi: memory limit (33554432) below current usage ")
 			})
-			require.Equal(t, "134217728 30000 153", inside(t, c, plain))
+			require.Equal(t, "134217728 30000 153", cgroupLimits(t, c, plain))
 			ctr(t, c, "task", "exec", "--exec-id", "free", plain, "rm", "/dev/shm/held")
-			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return has(p, "cpu=150m/300m memory=16Mi/32Mi") })
-			require.Equal(t, "33554432 30000 153", inside(t, c, plain))
+			after := n.await("elastic", "resized", func(p *corev1.Pod) bool { return hasResources(p, "cpu=150m/300m memory=16Mi/32Mi") })
+			require.Equal(t, "33554432 30000 153", cgroupLimits(t, c, plain))
 			require.Equal(t, plain, containerID(&after, "plain"))
 		})
 	})
 }
 
-// TestRealResizeKilled kills the agent at each call of a resize, before the
-// runtime gets it and when its answer is on the way. The next agent finishes the
-// work, and nothing restarts that its policy does not ask for (INV-19).
+// TestRealResizeKilled kills the agent before and after each call of a resize. The restarted agent completes the
+// resize, and restarts only what the resize policy requires (INV-19).
 func TestRealResizeKilled(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n, proxy := newProxiedNode(t, bin, c)
 		n.start()
-		n.apply("elastic", elastic("100m", "200m", "64Mi"))
+		n.apply("elastic", resizablePod("100m", "200m", "64Mi"))
 		p := n.awaitReady("elastic")
 		plain := containerID(&p, "plain")
-		sizes := []struct{ cpuRequest, cpuLimit, memory, shown, inside string }{
+		steps := []struct{ cpuRequest, cpuLimit, memory, shown, limits string }{
 			{"150m", "300m", "128Mi", "cpu=150m/300m memory=16Mi/128Mi", "134217728 30000 153"},
 			{"100m", "200m", "64Mi", "cpu=100m/200m memory=16Mi/64Mi", "67108864 20000 102"},
 		}
 		edits := int32(0)
 		for _, stage := range []testenv.Stage{testenv.Before, testenv.After} {
 			for at := 1; ; at++ {
-				to := sizes[edits%2]
+				to := steps[edits%2]
 				edits++
 				k := &killer{n: n, stage: stage, at: at}
 				proxy.Hook(k.hook)
-				n.apply("elastic", elastic(to.cpuRequest, to.cpuLimit, to.memory))
+				n.apply("elastic", resizablePod(to.cpuRequest, to.cpuLimit, to.memory))
 				n.eventually("resized", func() bool {
 					if !n.running() {
 						n.start()
 					}
 					p := n.pods()["elastic"]
-					return has(&p, to.shown)
+					return hasResources(&p, to.shown)
 				})
 				after := n.pods()["elastic"]
 				require.Equal(t, plain, containerID(&after, "plain"), "%s", k.hit())
 				require.Zero(t, restarts(&after, "plain"))
 				require.Equal(t, edits, restarts(&after, "eager"), "once for each edit: %s", k.hit())
-				require.Equal(t, to.inside, inside(t, c, plain))
-				require.Equal(t, to.inside, inside(t, c, containerID(&after, "eager")))
+				require.Equal(t, to.limits, cgroupLimits(t, c, plain))
+				require.Equal(t, to.limits, cgroupLimits(t, c, containerID(&after, "eager")))
 				if k.hit() == "" {
 					require.Greater(t, at, 3, "a resize takes some calls")
 					break

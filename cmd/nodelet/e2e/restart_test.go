@@ -14,9 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// two is a pod of two containers that write down when they start, and whose
-// readiness the test decides.
-const two = `
+// twoContainerPod has two containers that log their starts. It is ready while /out/ready exists.
+const twoContainerPod = `
 apiVersion: v1
 kind: Pod
 metadata:
@@ -38,18 +37,17 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealRestart: containers are restarted on request and swapped one after the
-// other, in place.
+// TestRealRestart covers requested restarts and serial in-place swaps.
 func TestRealRestart(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
+		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
 		ready := filepath.Join(n.out, "ready")
 		touch := func() { require.NoError(t, os.WriteFile(ready, nil, 0o600)) }
 		touch()
 		n.start()
-		n.apply("two", two)
+		n.apply("two", twoContainerPod)
 		first := n.awaitReady("two")
 
 		require.Equal(t, "b restarted, a restarted\n", n.output("restart", "two", "-c", "b,a"))
@@ -57,16 +55,16 @@ func TestRealRestart(t *testing.T) {
 		require.Equal(t, first.Status.PodIP, p.Status.PodIP)
 		require.EqualValues(t, 1, restarts(&p, "a"))
 		require.EqualValues(t, 1, restarts(&p, "b"))
-		require.Equal(t, []string{"a-start", "b-start", "b-start", "a-pre", "a-start"}, n.ran("log"))
+		require.Equal(t, []string{"a-start", "b-start", "b-start", "a-pre", "a-start"}, n.trace("log"))
 
-		t.Run("an agent that is killed has its request carried out once", func(t *testing.T) {
+		t.Run("a restart request runs once across agent restarts", func(t *testing.T) {
 			require.NoError(t, os.Remove(ready))
-			manifest := strings.Replace(two, "serial}", "serial, nodelet.dev/restart: \"1 a,b\"}", 1)
+			manifest := strings.Replace(twoContainerPod, "serial}", "serial, nodelet.dev/restart: \"1 a,b\"}", 1)
 			n.apply("two", manifest)
 			n.await("two", "a was restarted", func(p *corev1.Pod) bool { return restarts(p, "a") == 2 })
 			n.kill()
 			n.start()
-			n.eventually("it answers", func() bool { return n.pods() != nil })
+			n.eventually("the agent responds", func() bool { return n.pods() != nil })
 			p := n.pods()["two"]
 			require.EqualValues(t, 1, restarts(&p, "b"), "a is not ready yet")
 			touch()
@@ -78,27 +76,27 @@ func TestRealRestart(t *testing.T) {
 			require.EqualValues(t, 2, restarts(&p, "a"))
 			require.EqualValues(t, 2, restarts(&p, "b"))
 		})
-		t.Run("swaps are serial, and go back", func(t *testing.T) {
+		t.Run("serial swap and revert", func(t *testing.T) {
 			require.NoError(t, os.Remove(ready))
-			n.apply("two", strings.ReplaceAll(two, "busybox:1", "busybox:2"))
+			n.apply("two", strings.ReplaceAll(twoContainerPod, "busybox:1", "busybox:2"))
 			p := n.await("two", "a was swapped", func(p *corev1.Pod) bool { return restarts(p, "a") == 3 })
 			require.EqualValues(t, 2, restarts(&p, "b"))
 			n.await("two", "b waits", func(p *corev1.Pod) bool {
-				return strings.Contains(messageOf(p, status.SwapPending), "its image is swapped when container a is ready with its new one")
+				return strings.Contains(messageOf(p, status.SwapPending), "waiting for container a to become ready with its new image")
 			})
 			touch()
 			p = n.await("two", "both were swapped", func(p *corev1.Pod) bool { return restarts(p, "b") == 3 && isReady(p) })
 			require.Empty(t, conditionOf(&p, status.SwapPending))
 			require.JSONEq(t, `{"a": "nodelet.local/busybox:1", "b": "nodelet.local/busybox:1"}`, p.Annotations[pod.GoodImagesAnnotation])
-			n.apply("two", two)
-			p = n.await("two", "both went back", func(p *corev1.Pod) bool { return restarts(p, "b") == 4 && isReady(p) })
+			n.apply("two", twoContainerPod)
+			p = n.await("two", "both were reverted", func(p *corev1.Pod) bool { return restarts(p, "b") == 4 && isReady(p) })
 			require.Equal(t, first.Status.PodIP, p.Status.PodIP)
 			require.Equal(t, first.UID, p.UID)
 		})
-		t.Run("a failed pull is a condition while the old one runs on", func(t *testing.T) {
-			n.apply("two", strings.Replace(two, "busybox:1", "busybox:missing", 1))
-			p := n.await("two", "the condition", func(p *corev1.Pod) bool {
-				return strings.Contains(messageOf(p, status.SwapPending), "container a runs nodelet.local/busybox:1 and not yet nodelet.local/busybox:missing")
+		t.Run("a failed pull sets a condition and keeps the old container", func(t *testing.T) {
+			n.apply("two", strings.Replace(twoContainerPod, "busybox:1", "busybox:missing", 1))
+			p := n.await("two", "SwapPending is set", func(p *corev1.Pod) bool {
+				return strings.Contains(messageOf(p, status.SwapPending), "container a runs nodelet.local/busybox:1 instead of nodelet.local/busybox:missing")
 			})
 			require.True(t, isReady(&p))
 		})

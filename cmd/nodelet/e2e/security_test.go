@@ -22,9 +22,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// confession is what a container writes down of how it is confined: into a file
-// of its own, which is there when all is written.
-const confession = `
+// securityReportScript writes a container's effective security settings atomically to /out/$0.
+const securityReportScript = `
 {
   cat /proc/self/status /proc/mounts
   echo attr $(cat /proc/self/attr/current 2>/dev/null)
@@ -37,12 +36,12 @@ mv /out/$0.new /out/$0
 exec sleep 3600
 `
 
-// noMkdir is a seccomp profile that forbids to make directories.
+// noMkdir is a seccomp profile that denies mkdir.
 const noMkdir = `{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 1}]}`
 
-// confessing returns the manifest of a pod with a container for each security
-// context; podFields are those of its spec.
-func (n *node) confessing(name, podFields string, contexts map[string]string) string {
+// securityPod returns a pod with one container per security context, each running securityReportScript. podFields holds
+// the other spec fields.
+func (n *node) securityPod(name, podFields string, contexts map[string]string) string {
 	n.t.Helper()
 	p := corev1.Pod{}
 	require.NoError(n.t, yaml.UnmarshalStrict([]byte("{spec: "+podFields+"}"), &p))
@@ -51,7 +50,7 @@ func (n *node) confessing(name, podFields string, contexts map[string]string) st
 	p.Spec.Volumes = []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: n.out}}}}
 	for container, context := range contexts {
 		c := corev1.Container{
-			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", confession, container},
+			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", securityReportScript, container},
 			VolumeMounts: []corev1.VolumeMount{{Name: "out", MountPath: "/out"}},
 		}
 		require.NoError(n.t, yaml.UnmarshalStrict([]byte(context), &c.SecurityContext))
@@ -62,20 +61,19 @@ func (n *node) confessing(name, podFields string, contexts map[string]string) st
 	return string(text)
 }
 
-// confessed is what a container wrote: lines by what is before their first white
-// space, and the mounts by their place.
-type confessed struct {
+// securityReport is the parsed output of securityReportScript: lines by their first word, and mounts by mount point.
+type securityReport struct {
 	t      *testing.T
 	lines  map[string]string
 	mounts map[string]string
 }
 
-func (n *node) confessed(t *testing.T, container string) confessed {
+func (n *node) readSecurityReport(t *testing.T, container string) securityReport {
 	t.Helper()
-	n.eventually("container "+container+" tells", func() bool { _, err := os.Stat(filepath.Join(n.out, container)); return err == nil })
+	n.eventually("container "+container+" writes its report", func() bool { _, err := os.Stat(filepath.Join(n.out, container)); return err == nil })
 	text, err := os.ReadFile(filepath.Join(n.out, container))
 	require.NoError(t, err)
-	c := confessed{t: t, lines: map[string]string{}, mounts: map[string]string{}}
+	c := securityReport{t: t, lines: map[string]string{}, mounts: map[string]string{}}
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
 		switch {
@@ -90,8 +88,8 @@ func (n *node) confessed(t *testing.T, container string) confessed {
 	return c
 }
 
-// says checks some of the lines; a value that begins with ! must be another one.
-func (c confessed) says(want map[string]string) {
+// requireLines checks the given lines. A leading ! requires a different value.
+func (c securityReport) requireLines(want map[string]string) {
 	c.t.Helper()
 	for key, value := range want {
 		if other, not := strings.CutPrefix(value, "!"); not {
@@ -102,7 +100,7 @@ func (c confessed) says(want map[string]string) {
 	}
 }
 
-// withGroups returns the image with a group that nobody's user is a member of.
+// withGroups returns an image in which the user "nobody" has a supplementary group.
 func withGroups(t *testing.T) v1.Image {
 	t.Helper()
 	image, err := testenv.Busybox(t.Context(), "groups")
@@ -123,14 +121,14 @@ func withGroups(t *testing.T) v1.Image {
 
 // Capabilities as /proc/self/status shows them.
 const (
-	ofContainerd = "00000000a80425fb" // the default set of containerd
-	chownAndBind = "0000000000000401"
+	defaultCapabilities = "00000000a80425fb" // the default set of containerd
+	chownAndBind        = "0000000000000401"
 )
 
-// TestRealSecurity: SEC rows, seen from inside the containers; and what cannot be
-// done is refused, not run without.
+// TestRealSecurity checks security contexts from inside the containers. A setting that cannot be enforced must keep the
+// container from starting.
 func TestRealSecurity(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/busybox:groups": withGroups(t)}))
 		n := newNode(t, bin, c.Endpoint())
@@ -142,7 +140,7 @@ func TestRealSecurity(t *testing.T) {
 		profiles := filepath.Join(n.dir, "root", "seccomp")
 		require.NoError(t, os.MkdirAll(profiles, 0o700))
 		n.start()
-		n.apply("secured", n.confessing("secured", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], seLinuxOptions: {level: s0}, sysctls: [
+		n.apply("secured", n.securityPod("secured", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], seLinuxOptions: {level: s0}, sysctls: [
 			{name: net/ipv4/ip_local_port_range, value: "1024 2048"}, {name: kernel.shm_rmid_forced, value: "1"}, {name: net.core.somaxconn, value: "77"}]}}`,
 			map[string]string{
 				"plain":      `{runAsUser: 0}`,
@@ -156,15 +154,15 @@ func TestRealSecurity(t *testing.T) {
 				"readonly":   `{runAsUser: 0, readOnlyRootFilesystem: true}`,
 				"privileged": `{runAsUser: 0, privileged: true}`,
 			}))
-		n.apply("refused", n.confessing("refused", `{}`, map[string]string{
+		n.apply("refused", n.securityPod("refused", `{}`, map[string]string{
 			"nonroot": `{runAsNonRoot: true}`, "misspelt": `{capabilities: {drop: [NET_RAWW]}}`,
 		}))
-		n.apply("strict", n.confessing("strict", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], supplementalGroupsPolicy: Strict}}`, map[string]string{"strict": `{}`}))
-		n.apply("mapped", n.confessing("mapped", `{hostUsers: false}`, map[string]string{"mapped": `{runAsUser: 0, procMount: Unmasked}`}))
-		n.apply("armoured", n.confessing("armoured", `{securityContext: {appArmorProfile: {type: RuntimeDefault}}}`, map[string]string{"armoured": `{}`}))
-		n.apply("tuned", n.confessing("tuned", `{securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}}`, map[string]string{"tuned": `{}`}))
+		n.apply("strict", n.securityPod("strict", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], supplementalGroupsPolicy: Strict}}`, map[string]string{"strict": `{}`}))
+		n.apply("mapped", n.securityPod("mapped", `{hostUsers: false}`, map[string]string{"mapped": `{runAsUser: 0, procMount: Unmasked}`}))
+		n.apply("armoured", n.securityPod("armoured", `{securityContext: {appArmorProfile: {type: RuntimeDefault}}}`, map[string]string{"armoured": `{}`}))
+		n.apply("tuned", n.securityPod("tuned", `{securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}}`, map[string]string{"tuned": `{}`}))
 
-		t.Run("a profile that comes later", func(t *testing.T) {
+		t.Run("seccomp profile created later", func(t *testing.T) {
 			n.await("secured", "names the profile", func(p *corev1.Pod) bool {
 				w := waiting(p, "local")
 				return w.Reason == "CreateContainerConfigError" && strings.Contains(w.Message, filepath.Join(profiles, "no-mkdir.json")+" does not exist")
@@ -172,37 +170,37 @@ func TestRealSecurity(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(profiles, "no-mkdir.json"), []byte(noMkdir), 0o600))
 			n.awaitReady("secured")
 		})
-		t.Run("what is granted", func(t *testing.T) { n.testGranted(t) })
-		t.Run("what is refused", func(t *testing.T) { n.testRefused(t, c) })
-		n.clear()
+		t.Run("enforced settings", func(t *testing.T) { n.testEnforced(t) })
+		t.Run("rejected settings", func(t *testing.T) { n.testRefused(t, c) })
+		n.removeAllPods()
 	})
 }
 
-func (n *node) testGranted(t *testing.T) {
+func (n *node) testEnforced(t *testing.T) {
 	t.Helper()
-	plain := n.confessed(t, "plain")
-	plain.says(map[string]string{
-		"Uid": "0 0 0 0", "Gid": "0 0 0 0", "CapEff": ofContainerd, "CapBnd": ofContainerd, "NoNewPrivs": "0", "Seccomp": "0",
+	plain := n.readSecurityReport(t, "plain")
+	plain.requireLines(map[string]string{
+		"Uid": "0 0 0 0", "Gid": "0 0 0 0", "CapEff": defaultCapabilities, "CapBnd": defaultCapabilities, "NoNewPrivs": "0", "Seccomp": "0",
 		"net/ipv4/ip_local_port_range": "1024 2048", "kernel/shm_rmid_forced": "1", "net/core/somaxconn": "77",
 		"made": "it", "wrote": "", "map": "0 0 4294967295",
 	})
 	require.Contains(t, plain.mounts["/proc/sys"], " ro,")
 	require.Contains(t, plain.mounts, "/proc/interrupts", "it is masked")
-	n.confessed(t, "user").says(map[string]string{
-		"Uid": "1000 1000 1000 1000", "Gid": "2000 2000 2000 2000", "Groups": "2000 4000", "CapEff": "0000000000000000", "CapBnd": ofContainerd,
+	n.readSecurityReport(t, "user").requireLines(map[string]string{
+		"Uid": "1000 1000 1000 1000", "Gid": "2000 2000 2000 2000", "Groups": "2000 4000", "CapEff": "0000000000000000", "CapBnd": defaultCapabilities,
 	})
-	n.confessed(t, "merged").says(map[string]string{"Uid": "65534 65534 65534 65534", "Groups": "4000 7777 65534"})
-	n.confessed(t, "caps").says(map[string]string{"CapEff": chownAndBind, "CapBnd": chownAndBind, "CapPrm": chownAndBind})
-	every := n.confessed(t, "every")
-	every.says(map[string]string{"CapBnd": "!" + ofContainerd, "Seccomp": "0", "wrote": ""})
-	n.confessed(t, "tied").says(map[string]string{"NoNewPrivs": "1", "CapEff": ofContainerd})
-	n.confessed(t, "default").says(map[string]string{"Seccomp": "2", "made": "it"})
-	n.confessed(t, "local").says(map[string]string{"Seccomp": "2", "made": ""})
-	readonly := n.confessed(t, "readonly")
-	readonly.says(map[string]string{"made": ""})
+	n.readSecurityReport(t, "merged").requireLines(map[string]string{"Uid": "65534 65534 65534 65534", "Groups": "4000 7777 65534"})
+	n.readSecurityReport(t, "caps").requireLines(map[string]string{"CapEff": chownAndBind, "CapBnd": chownAndBind, "CapPrm": chownAndBind})
+	every := n.readSecurityReport(t, "every")
+	every.requireLines(map[string]string{"CapBnd": "!" + defaultCapabilities, "Seccomp": "0", "wrote": ""})
+	n.readSecurityReport(t, "tied").requireLines(map[string]string{"NoNewPrivs": "1", "CapEff": defaultCapabilities})
+	n.readSecurityReport(t, "default").requireLines(map[string]string{"Seccomp": "2", "made": "it"})
+	n.readSecurityReport(t, "local").requireLines(map[string]string{"Seccomp": "2", "made": ""})
+	readonly := n.readSecurityReport(t, "readonly")
+	readonly.requireLines(map[string]string{"made": ""})
 	require.Contains(t, readonly.mounts["/"], " ro,")
-	privileged := n.confessed(t, "privileged")
-	privileged.says(map[string]string{"CapEff": every.lines["CapBnd"], "Seccomp": "0", "wrote": "a sysctl"})
+	privileged := n.readSecurityReport(t, "privileged")
+	privileged.requireLines(map[string]string{"CapEff": every.lines["CapBnd"], "Seccomp": "0", "wrote": "a sysctl"})
 	require.NotContains(t, privileged.mounts, "/proc/interrupts", "nothing is masked")
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err != nil {
 		require.Contains(t, n.podEvents("secured", "SELinuxNotEnabled"), "seLinuxOptions have no effect")
@@ -211,9 +209,9 @@ func (n *node) testGranted(t *testing.T) {
 
 func (n *node) testRefused(t *testing.T, c *testenv.Containerd) {
 	t.Helper()
-	n.await("refused", "says why", func(p *corev1.Pod) bool {
-		return strings.Contains(waiting(p, "nonroot").Message, `securityContext.runAsNonRoot is set, and image "nodelet.local/busybox:groups" names no user, so it runs as root`) &&
-			strings.Contains(waiting(p, "misspelt").Message, `securityContext.capabilities.drop[0] names no capability of Linux: "NET_RAWW"`)
+	n.await("refused", "reports the causes", func(p *corev1.Pod) bool {
+		return strings.Contains(waiting(p, "nonroot").Message, `securityContext.runAsNonRoot is set, and image "nodelet.local/busybox:groups" specifies no user, so it runs as root`) &&
+			strings.Contains(waiting(p, "misspelt").Message, `securityContext.capabilities.drop[0] is not a Linux capability: "NET_RAWW"`)
 	})
 	waits := func(name, reason, message string) {
 		t.Helper()
@@ -222,36 +220,36 @@ func (n *node) testRefused(t *testing.T, c *testenv.Containerd) {
 		require.Contains(t, p.Status.Message, message)
 		require.NoFileExists(t, filepath.Join(n.out, name))
 	}
-	waits("tuned", "SysctlForbidden", "vm.swappiness belongs to no namespace of a pod: it would change the machine")
+	waits("tuned", "SysctlForbidden", "vm.swappiness is not namespaced, so it would affect the host")
 	version := ctr(t, c, "version")
 	old := strings.Contains(version, "1.6.")
 	if old {
-		waits("strict", "SupplementalGroupsPolicyNotSupported", "spec.securityContext.supplementalGroupsPolicy is Strict, and containerd 1.6")
+		waits("strict", "SupplementalGroupsPolicyNotSupported", "spec.securityContext.supplementalGroupsPolicy is Strict, but containerd 1.6")
 	} else {
 		n.awaitReady("strict")
-		n.confessed(t, "strict").says(map[string]string{"Groups": "4000 65534"})
+		n.readSecurityReport(t, "strict").requireLines(map[string]string{"Groups": "4000 65534"})
 	}
 	if enabled, err := os.ReadFile("/sys/module/apparmor/parameters/enabled"); err == nil && string(enabled[:1]) == "Y" {
 		n.awaitReady("armoured")
-		n.confessed(t, "armoured").says(map[string]string{"attr": "cri-containerd.apparmor.d (enforce)"})
+		n.readSecurityReport(t, "armoured").requireLines(map[string]string{"attr": "cri-containerd.apparmor.d (enforce)"})
 	} else {
-		waits("armoured", "AppArmor", "asks for an AppArmor profile, and AppArmor is not enabled on this machine")
+		waits("armoured", "AppArmor", "requires an AppArmor profile, but AppArmor is not enabled on this node")
 	}
 	if old || !idmapMounts(t) {
-		waits("mapped", "UserNamespacesNotSupported", "spec.hostUsers is false, and containerd ")
+		waits("mapped", "UserNamespacesNotSupported", "spec.hostUsers is false, but containerd ")
 	} else {
 		n.awaitReady("mapped")
-		mapped := n.confessed(t, "mapped")
-		mapped.says(map[string]string{"Uid": "0 0 0 0", "map": "!0 0 4294967295"})
+		mapped := n.readSecurityReport(t, "mapped")
+		mapped.requireLines(map[string]string{"Uid": "0 0 0 0", "map": "!0 0 4294967295"})
 		require.Regexp(t, `^0 [0-9]+ 65536$`, mapped.lines["map"])
 		var file unix.Stat_t
 		require.NoError(t, unix.Stat(filepath.Join(n.out, "mapped"), &file))
-		require.Zero(t, file.Uid, "what root of the pod writes into a volume is root's")
+		require.Zero(t, file.Uid, "the idmapped volume maps the pod's root to the host's root")
 		require.NotContains(t, mapped.mounts, "/proc/interrupts")
 	}
 }
 
-// waiting returns why a container of a pod waits.
+// waiting returns a container's waiting state, or the zero value.
 func waiting(p *corev1.Pod, container string) corev1.ContainerStateWaiting {
 	for _, s := range p.Status.ContainerStatuses {
 		if s.Name == container && s.State.Waiting != nil {
@@ -261,8 +259,7 @@ func waiting(p *corev1.Pod, container string) corev1.ContainerStateWaiting {
 	return corev1.ContainerStateWaiting{}
 }
 
-// idmapMounts reports whether the OCI runtime can do what user namespaces
-// of pods need.
+// idmapMounts reports whether the OCI runtime supports idmapped mounts, which user namespaces require.
 func idmapMounts(t *testing.T) bool {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), testenv.OCIRuntime(), "features").Output()

@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// inOwnNetwork plays a test once more in a network namespace of its own, so that the rules of Services
-// meet nobody else's traffic. It reports whether this is that second time.
+// inOwnNetwork reruns the test in a child process with a private network namespace, so that Service rules affect no
+// other traffic. It returns true in the child.
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
 	if !unshare.Test(t, unshare.Network, binaryVariable+"="+binary(t)) {
@@ -27,8 +27,7 @@ func inOwnNetwork(t *testing.T) bool {
 	return true
 }
 
-// webService is a Service, and webServers are its servers, which say who they are. They end at once when
-// they are asked to.
+// webService selects the pods of webServers, which serve their hostname and exit immediately on SIGTERM.
 const webService = `
 apiVersion: v1
 kind: Service
@@ -60,7 +59,7 @@ spec:
 `
 }
 
-// webClient asks a Service by its name, again and again.
+// webClient requests the Service by name in a loop.
 const webClient = `
 apiVersion: v1
 kind: Pod
@@ -81,15 +80,14 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealServices: a client that asks a Service by its name in a closed loop sees no failure while the
-// agent is killed, nor while the Deployment behind the Service is updated.
+// TestRealServices: no request to a Service fails while the agent is killed or the Deployment is updated.
 func TestRealServices(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
+		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("service", webService)
@@ -99,42 +97,42 @@ func TestRealServices(t *testing.T) {
 			n.awaitReady(name)
 		}
 		n.apply("caller", webClient)
-		n.eventually("both pods answer", func() bool {
-			answers := n.ran("answers")
+		n.eventually("both pods respond", func() bool {
+			answers := n.trace("answers")
 			return slices.Contains(answers, "web-0") && slices.Contains(answers, "web-1")
 		})
-		goOn := func(what string) {
+		requireProgress := func(what string) {
 			t.Helper()
-			before := len(n.ran("answers"))
-			n.eventually("the client goes on: "+what, func() bool { return len(n.ran("answers")) > before+50 })
-			require.NotContains(t, n.ran("answers"), "failed", what)
+			before := len(n.trace("answers"))
+			n.eventually("the client makes progress: "+what, func() bool { return len(n.trace("answers")) > before+50 })
+			require.NotContains(t, n.trace("answers"), "failed", what)
 		}
-		require.Regexp(t, `^10\.\d+\.\d+\.\d+:80$`, n.ran("variables")[0])
-		goOn("all is well")
+		require.Regexp(t, `^10\.\d+\.\d+\.\d+:80$`, n.trace("variables")[0])
+		requireProgress("initially")
 
 		n.kill()
-		goOn("the agent is dead")
+		requireProgress("the agent is dead")
 		n.start()
 		n.awaitReady("web-0")
-		goOn("the agent is back")
+		requireProgress("the agent is back")
 
 		n.apply("servers", webServers(imageTwo, "1"))
 		for _, name := range names {
-			n.await(name, "swapped in place", func(p *corev1.Pod) bool { return of(p, "server").Image == imageTwo && isReady(p) })
+			n.await(name, "swapped in place", func(p *corev1.Pod) bool { return statusOf(p, "server").Image == imageTwo && isReady(p) })
 		}
-		goOn("after the swaps")
+		requireProgress("after the swaps")
 		before := n.pods()
 		n.apply("servers", webServers(imageTwo, "2"))
 		for _, name := range names {
 			n.await(name, "replaced", func(p *corev1.Pod) bool { return p.UID != before[name].UID && isReady(p) })
 		}
-		goOn("after the pods were replaced")
+		requireProgress("after the pods were replaced")
 		require.Regexp(t, `default +web +ClusterIP +10\.\S+ +<none> +80/TCP +10\.\S+:8080,10\.\S+:8080`, n.output("services"))
 
-		t.Logf("%d requests; new rules took %s", len(n.ran("answers")),
-			regexp.MustCompile(`rules of Services are in force" took="[^"]*`).FindAllString(n.log(), -1))
+		t.Logf("%d requests; new rules took %s", len(n.trace("answers")),
+			regexp.MustCompile(`Applied the Service rules" took="[^"]*`).FindAllString(n.log(), -1))
 
-		// The names follow, and what the container wrote itself stays.
+		// Renaming the Service updates the hosts file, and preserves the container's own entries.
 		n.apply("service", strings.Replace(webService, "{name: web}", "{name: site}", 1))
 		hosts := filepath.Join(n.dir, "root", "pods", string(n.pods()["caller"].UID), "etc-hosts")
 		n.eventually("the hosts file has the new name", func() bool {

@@ -40,7 +40,7 @@ spec:
 
 // TestRealShellCommands uses exec, top, debug and port-forward on the pod of a workload, also while things fail.
 func TestRealShellCommands(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -89,7 +89,7 @@ func TestRealShellCommands(t *testing.T) {
 		require.NotZero(t, shell.localModes()&unix.ICANON)
 		n.start()
 		n.apply("site", shellSite+"# read again\n")
-		n.eventually("the agent answers", func() bool { return n.isReady("site-0") })
+		n.eventually("the agent responds", func() bool { return n.isReady("site-0") })
 		n.output("rollout", "status", "deploy/site")
 		require.NoError(t, n.cli("exec", "site-0", "-c", "tools", "--", "true").Run())
 		after := n.awaitReady("site-0")
@@ -128,7 +128,7 @@ type backgroundCommand struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	master *os.File
-	screen heard
+	screen syncBuffer
 	exited chan struct{}
 }
 
@@ -167,7 +167,7 @@ func (n *node) onTerminal(args ...string) *backgroundCommand {
 func (c *backgroundCommand) await(pattern string) []string {
 	c.t.Helper()
 	want := regexp.MustCompile(pattern)
-	require.True(c.t, testenv.Poll(patience, 20*time.Millisecond, func() bool { return want.MatchString(c.screen.String()) }),
+	require.True(c.t, testenv.Poll(waitTimeout, 20*time.Millisecond, func() bool { return want.MatchString(c.screen.String()) }),
 		"no %q in %q", pattern, &c.screen)
 	return want.FindStringSubmatch(c.screen.String())
 }
@@ -176,7 +176,7 @@ func (c *backgroundCommand) exitCode() int {
 	c.t.Helper()
 	select {
 	case <-c.exited:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		require.FailNow(c.t, "the command did not exit", "%q", &c.screen)
 	}
 	return c.cmd.ProcessState.ExitCode()

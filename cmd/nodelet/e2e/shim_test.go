@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// shims returns the processes that a containerd has beside containers, by their sandboxes.
+// shims returns the PIDs of a containerd's shims by sandbox ID.
 func shims(t *testing.T, address string) map[string]int {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -36,10 +36,10 @@ func shims(t *testing.T, address string) map[string]int {
 	return found
 }
 
-// TestRealStuckShim: what the runtime has beside the containers of a pod may hang. That
-// pod ends all the same, whether something runs in it or not, and no other one notices.
+// TestRealStuckShim: a pod with a frozen shim can be deleted, with or without running containers, and does not block
+// other pods.
 func TestRealStuckShim(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("runtimeRequestTimeout: 5s\n")
@@ -48,27 +48,27 @@ func TestRealStuckShim(t *testing.T) {
 		n.apply("worker", quick)
 		n.apply("idle", "apiVersion: v1\nkind: Pod\nmetadata: {name: idle}\nspec: {containers: [{name: c, image: \"127.0.0.1:1/none:1\"}]}\n")
 		n.awaitReady("worker")
-		n.eventually("the other has its sandbox", func() bool { return len(sandboxesOf(t, c, "idle")) == 1 })
+		n.eventually("the idle pod has a sandbox", func() bool { return len(sandboxesOf(t, c, "idle")) == 1 })
 		for _, name := range []string{"worker", "idle"} {
 			shim := shims(t, c.Address())[sandboxOf(t, c, name)]
 			require.NotZero(t, shim)
 			require.NoError(t, unix.Kill(shim, unix.SIGSTOP))
-			t.Cleanup(func() { _ = unix.Kill(shim, unix.SIGCONT) }) // it is gone, unless the test failed
+			t.Cleanup(func() { _ = unix.Kill(shim, unix.SIGCONT) }) // only needed if the test failed
 			n.remove(name)
 		}
 		n.apply("other", strings.ReplaceAll(quick, "worker", "other"))
 		n.awaitReady("other")
-		require.NotEmpty(t, n.pods()["worker"].Name, "it did not have to wait for the first")
+		require.NotEmpty(t, n.pods()["worker"].Name, "the new pod started while the stuck one was still terminating")
 		n.awaitGone("worker")
 		n.awaitGone("idle")
 		require.True(t, n.isReady("other"))
 	})
 }
 
-// TestRealRuntimeKilledAtWork kills the runtime while it starts pods, and while it ends them,
-// each time a little later. All come up and end all the same, and no shim is left over.
+// TestRealRuntimeKilledAtWork kills the runtime during pod startup and termination, a little later in each round. All
+// pods still start and terminate, and no shim leaks.
 func TestRealRuntimeKilledAtWork(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -100,10 +100,9 @@ func TestRealRuntimeKilledAtWork(t *testing.T) {
 	})
 }
 
-// TestRealKilledShim: a container that ends with its shim runs again, and its last state and
-// an event say why it ended.
+// TestRealKilledShim: a container that dies with its shim restarts, and its last state and an event report the cause.
 func TestRealKilledShim(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -115,7 +114,7 @@ func TestRealKilledShim(t *testing.T) {
 		require.NotZero(t, shim)
 		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
 		p := n.await("worker", "runs again", func(p *corev1.Pod) bool { return isReady(p) && p.Status.ContainerStatuses[0].RestartCount > 0 })
-		const why = "The containerd shim of the pod was killed or crashed, and the container ended with it; its exit code is not known"
+		const why = "The containerd shim of the pod was killed or crashed, and the container exited with it; its exit code is not known"
 		last := p.Status.ContainerStatuses[0].LastTerminationState.Terminated
 		require.Equal(t, "ContainerStatusUnknown", last.Reason)
 		require.Equal(t, why, last.Message)

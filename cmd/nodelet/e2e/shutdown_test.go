@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// ending is a pod that takes a second to end, and writes down when it has.
-const ending = `
+// shutdownPod takes a second to exit, and logs its start and exit.
+const shutdownPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME}
@@ -28,36 +28,36 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealShutdown: when the machine is about to go down, pods end by their
-// priority, and then the lock is let go; when it is not after all, they go on.
+// TestRealShutdown: a node shutdown stops pods in priority order and then releases the inhibitor lock. If the shutdown
+// is canceled, the pods resume.
 func TestRealShutdown(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		logind, err := testenv.NewLogind(n.dir, time.Minute)
 		require.NoError(t, err)
 		t.Cleanup(func() {
-			n.clear()
+			n.removeAllPods()
 			n.stop()
 			require.NoError(t, logind.Close()) // waits for the lock
 		})
 		pod := func(name, class string) {
-			n.apply(name, strings.NewReplacer("NAME", name, "PRIORITY", class).Replace(ending))
+			n.apply(name, strings.NewReplacer("NAME", name, "PRIORITY", class).Replace(shutdownPod))
 		}
 		n.start()
-		n.eventually("it holds a lock", func() bool { return logind.Locks() == 1 })
-		require.Equal(t, "systemd-logind waits 1m0s for pods, which have 32s", n.anyChecked()["shutdown"].Message)
-		require.Equal(t, preflight.OK, n.anyChecked()["shutdown"].Status)
+		n.eventually("the agent holds an inhibitor lock", func() bool { return logind.Locks() == 1 })
+		require.Equal(t, "systemd-logind waits 1m0s for pods, which need 32s", n.checkResults()["shutdown"].Message)
+		require.Equal(t, preflight.OK, n.checkResults()["shutdown"].Status)
 		pod("vital", "system-node-critical")
 		n.awaitReady("vital")
 		pod("web", `""`)
 		first := n.awaitReady("web")
-		n.awaitRan("log", "vital-start", "web-start")
+		n.awaitTrace("log", "vital-start", "web-start")
 
 		require.NoError(t, logind.Prepare(true))
-		n.eventually("the lock is let go", func() bool { return logind.Locks() == 0 })
-		require.Equal(t, []string{"vital-start", "web-start", "web-end", "vital-end"}, n.ran("log"))
-		require.Contains(t, n.output("status"), "The machine is shutting down")
+		n.eventually("the lock is released", func() bool { return logind.Locks() == 0 })
+		require.Equal(t, []string{"vital-start", "web-start", "web-end", "vital-end"}, n.trace("log"))
+		require.Contains(t, n.output("status"), "The node is shutting down")
 		p := n.pods()["web"]
 		require.Equal(t, corev1.PodPending, p.Status.Phase)
 		require.Equal(t, "Terminated", p.Status.Reason)
@@ -66,17 +66,17 @@ func TestRealShutdown(t *testing.T) {
 		n.await("late", "it waits", func(p *corev1.Pod) bool { return p.Status.Reason == "NodeShutdown" })
 		require.Positive(t, n.sample("kubelet_graceful_shutdown_end_time_seconds"))
 
-		n.kill() // and another agent comes before the machine is down
+		n.kill() // restart the agent during the shutdown
 		n.start()
-		n.await("late", "it waits still", func(p *corev1.Pod) bool { return p.Status.Reason == "NodeShutdown" })
-		require.Len(t, n.ran("log"), 4)
-		require.Zero(t, logind.Locks(), "there is none to be had any more")
+		n.await("late", "still waits", func(p *corev1.Pod) bool { return p.Status.Reason == "NodeShutdown" })
+		require.Len(t, n.trace("log"), 4)
+		require.Zero(t, logind.Locks(), "logind grants no lock during a shutdown")
 
 		require.NoError(t, logind.Prepare(false))
 		again := n.awaitReady("web")
 		n.awaitReady("vital")
 		n.awaitReady("late")
 		require.Equal(t, first.UID, again.UID)
-		n.eventually("it holds a lock again", func() bool { return logind.Locks() == 1 })
+		n.eventually("the agent holds the lock again", func() bool { return logind.Locks() == 1 })
 	})
 }

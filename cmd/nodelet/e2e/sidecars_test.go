@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// served is a pod with an application, which a SidecarSet gives a server.
-const served = `
+// appPodTemplate is the application pod that the SidecarSets select.
+const appPodTemplate = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME, labels: {app: served}}
@@ -31,8 +31,8 @@ spec:
   volumes: [{name: out, hostPath: {path: OUT}}]
 `
 
-// front is a set with the server for two slots.
-const front = `
+// frontSetTemplate is a SidecarSet with a hot-upgradable server.
+const frontSetTemplate = `
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata: {name: front}
@@ -47,11 +47,11 @@ spec:
     upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: "nodelet.local/twoslot:empty"}
 `
 
-func frontOf(version string) string { return strings.ReplaceAll(front, "VERSION", version) }
+func frontSet(version string) string { return strings.ReplaceAll(frontSetTemplate, "VERSION", version) }
 
-func servedPod(name string) string { return strings.ReplaceAll(served, "NAME", name) }
+func appPod(name string) string { return strings.ReplaceAll(appPodTemplate, "NAME", name) }
 
-// importTwoSlot puts versions of the server on a runtime.
+// importTwoSlot imports versions of the hot-upgradable server.
 func importTwoSlot(t *testing.T, c *testenv.Containerd, versions ...string) {
 	t.Helper()
 	image, err := testenv.TwoSlot(t.Context(), t.TempDir())
@@ -64,7 +64,7 @@ func importTwoSlot(t *testing.T, c *testenv.Containerd, versions ...string) {
 	require.NoError(t, c.Import(t.Context(), images))
 }
 
-// sidecarSet returns what is shown of a set.
+// sidecarSet returns a SidecarSet's state, or the zero value.
 func (n *node) sidecarSet(name string) agentapi.SidecarSetState {
 	var sets []agentapi.SidecarSetState
 	if n.get("/sidecarsets", &sets) != nil {
@@ -78,7 +78,7 @@ func (n *node) sidecarSet(name string) agentapi.SidecarSetState {
 	return agentapi.SidecarSetState{}
 }
 
-// awaitSet waits for a set whose pods all have its newest version and are ready.
+// awaitSet waits until all pods of a SidecarSet are updated and ready.
 func (n *node) awaitSet(name string, pods int32) agentapi.SidecarSetState {
 	n.t.Helper()
 	n.eventually(fmt.Sprintf("SidecarSet %s in %d pods", name, pods), func() bool {
@@ -93,9 +93,8 @@ func (n *node) awaitSet(name string, pods int32) agentapi.SidecarSetState {
 	return n.sidecarSet(name)
 }
 
-// talk has a client ask a server for two slots until the test, or who calls stop, ends
-// it.
-func talk(t *testing.T, ip string) (client *testenv.Client, stop func()) {
+// startClient sends requests to the hot-upgradable server until stop is called or the test finishes.
+func startClient(t *testing.T, ip string) (client *testenv.Client, stop func()) {
 	t.Helper()
 	client = new(testenv.Client)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -106,28 +105,27 @@ func talk(t *testing.T, ip string) (client *testenv.Client, stop func()) {
 	return client, stop
 }
 
-// TestRealHotUpgrade: a client in a closed loop does not notice upgrade after upgrade of
-// the server it talks to, also when the agent or the runtime is killed in the middle, and
-// the pod is ready all the time.
+// TestRealHotUpgrade: no request fails and the pod stays ready during repeated hot upgrades, even if the agent or the
+// runtime is killed during one.
 func TestRealHotUpgrade(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importTwoSlot(t, c, "empty", "a", "b")
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("front", frontOf("a"))
-		n.apply("web", strings.ReplaceAll(servedPod("web"), "OUT", n.out))
+		n.apply("front", frontSet("a"))
+		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.out))
 		before := n.awaitReady("web")
 		n.awaitSet("front", 1)
 		require.Equal(t, "front", before.Annotations["kruise.io/sidecarset-injected-list"])
 
-		client, stop := talk(t, before.Status.PodIP)
-		n.eventually("the client talks", func() bool { return client.Met().Answered > 0 })
+		client, stop := startClient(t, before.Status.PodIP)
+		n.eventually("the client gets a response", func() bool { return client.Met().Answered > 0 })
 		require.Contains(t, client.Met().Last, "version a, number 1\n")
 		for i, version := range []string{"b", "a", "b", "a", "b", "a"} {
-			n.apply("front", frontOf(version))
+			n.apply("front", frontSet(version))
 			switch i {
-			case 2: // somewhere in the middle
+			case 2: // during the upgrade
 				time.Sleep(100 * time.Millisecond)
 				n.kill()
 				n.start()
@@ -135,7 +133,7 @@ func TestRealHotUpgrade(t *testing.T) {
 				require.NoError(t, c.Kill9(t.Context()))
 				require.NoError(t, c.Restart(t.Context()))
 			}
-			n.eventually("the other version answers", func() bool { return strings.HasPrefix(client.Met().Last, "version "+version+",") })
+			n.eventually("the new version responds", func() bool { return strings.HasPrefix(client.Met().Last, "version "+version+",") })
 			set := n.awaitSet("front", 1)
 			require.Equal(t, map[string]string{"front": fmt.Sprintf("front-%d", 2-i%2)}, set.Pods[0].Slots)
 		}
@@ -145,10 +143,10 @@ func TestRealHotUpgrade(t *testing.T) {
 		after := n.awaitReady("web")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
-		require.Equal(t, []string{"web"}, n.ran("runs"))
+		require.Equal(t, []string{"web"}, n.trace("runs"))
 		for _, cond := range after.Status.Conditions {
 			if cond.Type == corev1.PodReady {
-				require.Equal(t, readySince(&before), readySince(&after), "it was ready all the time")
+				require.Equal(t, readySince(&before), readySince(&after), "the pod stayed ready")
 			}
 		}
 		n.remove("web")
@@ -156,7 +154,7 @@ func TestRealHotUpgrade(t *testing.T) {
 	})
 }
 
-// readySince is since when a pod is ready.
+// readySince returns when the pod became ready, or the zero time.
 func readySince(p *corev1.Pod) time.Time {
 	for _, c := range p.Status.Conditions {
 		if c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue {
@@ -166,8 +164,8 @@ func readySince(p *corev1.Pod) time.Time {
 	return time.Time{}
 }
 
-// logging is a set with a container that writes what it is told.
-const logging = `
+// loggingSetTemplate is a SidecarSet whose container logs its image version.
+const loggingSetTemplate = `
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata: {name: logging}
@@ -180,29 +178,28 @@ spec:
     shareVolumePolicy: {type: enabled}
 `
 
-func loggingOf(image string) string { return strings.ReplaceAll(logging, "IMAGE", image) }
+func loggingSet(image string) string { return strings.ReplaceAll(loggingSetTemplate, "IMAGE", image) }
 
-// TestRealColdUpgrade: only the sidecar is swapped, one pod
-// after the other; an image that is not there stops the rollout while all pods run on,
-// and a better one heals it.
+// TestRealColdUpgrade: only the sidecar is swapped, one pod at a time. A missing image stalls the rollout without
+// stopping any container, and a valid image resumes it.
 func TestRealColdUpgrade(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
+		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("logging", loggingOf("1"))
+		n.apply("logging", loggingSet("1"))
 		before := map[string]corev1.Pod{}
 		for _, name := range []string{"a", "b"} {
-			n.apply(name, strings.ReplaceAll(servedPod(name), "OUT", n.out))
+			n.apply(name, strings.ReplaceAll(appPod(name), "OUT", n.out))
 		}
 		n.awaitSet("logging", 2)
 		for _, name := range []string{"a", "b"} {
 			before[name] = n.awaitReady(name)
 		}
-		n.awaitRan("logs", "1", "1")
+		n.awaitTrace("logs", "1", "1")
 
-		n.apply("logging", loggingOf("missing"))
+		n.apply("logging", loggingSet("missing"))
 		n.eventually("the rollout stops", func() bool {
 			states := map[string]string{}
 			for _, p := range n.sidecarSet("logging").Pods {
@@ -212,11 +209,11 @@ func TestRealColdUpgrade(t *testing.T) {
 		})
 		for name, old := range before {
 			now := n.awaitReady(name)
-			require.Equal(t, containerID(&old, "log"), containerID(&now, "log"), "nothing was stopped for what is not there")
+			require.Equal(t, containerID(&old, "log"), containerID(&now, "log"), "a missing image stops no container")
 		}
-		n.apply("logging", loggingOf("2"))
+		n.apply("logging", loggingSet("2"))
 		n.awaitSet("logging", 2)
-		n.awaitRan("logs", "1", "1", "2", "2")
+		n.awaitTrace("logs", "1", "1", "2", "2")
 		for name, old := range before {
 			now := n.awaitReady(name)
 			require.Equal(t, old.UID, now.UID)
@@ -226,9 +223,9 @@ func TestRealColdUpgrade(t *testing.T) {
 	})
 }
 
-// scoped is a set that asks for what OpenKruise has not: pods that run get its containers,
-// every field of these comes to them, native sidecars too, and they go with the set.
-const scoped = `
+// extendedSet uses nodelet's extensions to SidecarSet: injection into running pods, in-place updates of any container field
+// (also for native sidecars), and removal when the set is deleted.
+const extendedSet = `
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata:
@@ -252,25 +249,25 @@ spec:
   volumes: [{name: out, hostPath: {path: /nowhere}}]
 `
 
-// TestRealSidecarExtensions: on a pod that ran before the set came.
+// TestRealSidecarExtensions injects, updates and removes sidecars in a running pod.
 func TestRealSidecarExtensions(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		withInit := strings.Replace(servedPod("a"), "  containers:\n", "  initContainers:\n  - name: once\n    image: nodelet.local/busybox:1\n    command: [sh, -c, echo once >> /out/runs]\n    volumeMounts: [{name: out, mountPath: /out}]\n  containers:\n", 1)
+		withInit := strings.Replace(appPod("a"), "  containers:\n", "  initContainers:\n  - name: once\n    image: nodelet.local/busybox:1\n    command: [sh, -c, echo once >> /out/runs]\n    volumeMounts: [{name: out, mountPath: /out}]\n  containers:\n", 1)
 		n.apply("a", strings.ReplaceAll(withInit, "OUT", n.out))
 		before := n.awaitReady("a")
-		n.awaitRan("runs", "once", "a")
+		n.awaitTrace("runs", "once", "a")
 
-		n.apply("scoped", strings.ReplaceAll(scoped, "VALUE", "one"))
+		n.apply("scoped", strings.ReplaceAll(extendedSet, "VALUE", "one"))
 		n.awaitSet("scoped", 1)
-		n.eventually("both run", func() bool { return len(n.ran("logs")) == 2 })
-		require.ElementsMatch(t, []string{"native-one", "log-one"}, n.ran("logs"))
-		n.apply("scoped", strings.ReplaceAll(scoped, "VALUE", "two"))
+		n.eventually("both run", func() bool { return len(n.trace("logs")) == 2 })
+		require.ElementsMatch(t, []string{"native-one", "log-one"}, n.trace("logs"))
+		n.apply("scoped", strings.ReplaceAll(extendedSet, "VALUE", "two"))
 		n.awaitSet("scoped", 1)
-		n.eventually("all of it again", func() bool { return len(n.ran("logs")) == 4 })
-		require.ElementsMatch(t, []string{"native-two", "log-two"}, n.ran("logs")[2:], "each of them once")
+		n.eventually("both sidecars restart", func() bool { return len(n.trace("logs")) == 4 })
+		require.ElementsMatch(t, []string{"native-two", "log-two"}, n.trace("logs")[2:], "each sidecar restarts once")
 		during := n.awaitReady("a")
 		require.NoError(t, c.Kill9(t.Context()))
 		require.NoError(t, c.Restart(t.Context()))
@@ -281,10 +278,10 @@ func TestRealSidecarExtensions(t *testing.T) {
 		after := n.awaitReady("a")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
-		require.Equal(t, []string{"once", "a"}, n.ran("runs"), "the init container ran once, and so did the application")
+		require.Equal(t, []string{"once", "a"}, n.trace("runs"), "the init container ran once, and so did the application")
 		require.Empty(t, after.Annotations["kruise.io/sidecarset-injected-list"])
 		for _, name := range []string{"log", "native"} {
-			n.eventually(name+" has ended", func() bool {
+			n.eventually(name+" has exited", func() bool {
 				for line := range strings.Lines(ctr(t, c, "tasks", "ls")) {
 					if strings.HasPrefix(line, containerID(&during, name)) && strings.Contains(line, "RUNNING") {
 						return false

@@ -59,23 +59,23 @@ func TestSoak(t *testing.T) {
 		return
 	}
 	c := testenv.ForTest(t, testenv.V2)
-	importTwo(t, c)
+	importImageTwo(t, c)
 	n := newNode(t, binary(t), c.Endpoint(), "-v", "0")
 	n.configure("enableProfilingHandler: true\n")
 	n.start()
-	n.clear()
-	user, cycle := newViewer(t, n, controlplane.FindForTest(t, checkout)), 0
+	n.removeAllPods()
+	user, cycle := newViewer(t, n, controlplane.FindForTest(t, repoRoot)), 0
 	work := func(d time.Duration) map[string]float64 {
 		for end := time.Now().Add(d); cycle < warmUpCycles || time.Now().Before(end); cycle++ {
 			soakCycle(n, user, cycle)
 		}
-		n.clear()
+		n.removeAllPods()
 		time.Sleep(70 * time.Second) // for the periodic cleanups
 		return n.usage(c)
 	}
 	cold, before, after := n.usage(c), work(0), work(duration)
-	t.Logf("%d cycles, %d runs of the CronJob", cycle, len(n.ran("cron")))
-	require.GreaterOrEqual(t, len(n.ran("cron")), int(duration.Minutes()))
+	t.Logf("%d cycles, %d runs of the CronJob", cycle, len(n.trace("cron")))
+	require.GreaterOrEqual(t, len(n.trace("cron")), int(duration.Minutes()))
 	for _, limit := range []struct {
 		name   string
 		factor float64
@@ -112,7 +112,7 @@ func soakCycle(n *node, user viewer, cycle int) {
 	require.Contains(n.t, watched.String(), name)
 }
 
-// usage returns what the agent holds, and saves its profiles in bin.
+// usage returns the agent's resource usage, and saves its profiles in bin.
 func (n *node) usage(c *testenv.Containerd) map[string]float64 {
 	read := func(path string) string {
 		body, err := n.client.open(n.t.Context(), path)
@@ -146,7 +146,7 @@ func (n *node) usage(c *testenv.Containerd) map[string]float64 {
 	read("/debug/pprof/heap?gc=1")
 	heap, metrics, mounts := read("/debug/pprof/heap?gc=1&debug=1"), read("/metrics"), file("/proc/self/mounts")
 	for name, path := range map[string]string{"heap": "heap", "goroutines": "goroutine?debug=1"} {
-		to := filepath.Join(checkout, "bin", "soak-"+name+time.Now().Format("-150405"))
+		to := filepath.Join(repoRoot, "bin", "soak-"+name+time.Now().Format("-150405"))
 		require.NoError(n.t, os.WriteFile(to, []byte(read("/debug/pprof/"+path)), 0o600))
 	}
 	return map[string]float64{

@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// counting writes a line to a volume each time it starts, and shows the volume to
-// the test each time, with a sidecar; both tell when they end.
-func counting(name, class string) string {
+// startCountingPod returns a pod that records each start in an emptyDir and copies the record to the output directory. Its main
+// container and sidecar log their termination to /out/order.
+func startCountingPod(name, class string) string {
 	return fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -35,43 +35,42 @@ spec:
 `, name, class)
 }
 
-// TestRealStopAndDrain: pods end in their order, stay down over kill -9 of the agent,
-// and come back with their volumes.
+// TestRealStopAndDrain: pods stop in order, stay stopped when the agent is killed, and resume with their volumes.
 func TestRealStopAndDrain(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("web", counting("web", ""))
-		n.apply("vital", counting("vital", "system-node-critical"))
+		n.apply("web", startCountingPod("web", ""))
+		n.apply("vital", startCountingPod("vital", "system-node-critical"))
 		first := n.awaitReady("web")
 		n.awaitReady("vital")
 
 		require.Equal(t, "pod default/web stopped\n", n.output("stop", "web"))
-		require.Equal(t, []string{"web", "web-side"}, n.ran("order"))
+		require.Equal(t, []string{"web", "web-side"}, n.trace("order"))
 		require.True(t, n.isReady("vital"))
 		n.kill()
 		n.start()
-		n.await("web", "is stopped still", func(p *corev1.Pod) bool { return p.Status.Reason == "Stopped" })
+		n.await("web", "is still stopped", func(p *corev1.Pod) bool { return p.Status.Reason == "Stopped" })
 		require.Equal(t, "pod default/web started\n", n.output("start", "web"))
 		again := n.awaitReady("web")
 		require.Equal(t, first.UID, again.UID)
-		n.awaitRan("web", "start", "start")
+		n.awaitTrace("web", "start", "start")
 
 		require.Contains(t, n.output("drain"), "the node is drained")
-		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.ran("order"), "the critical ones last")
+		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.trace("order"), "critical pods stop last")
 		n.kill()
 		n.start()
-		n.apply("late", counting("late", ""))
+		n.apply("late", startCountingPod("late", ""))
 		n.await("late", "waits", func(p *corev1.Pod) bool { return p.Status.Reason == "Drained" })
 		require.Contains(t, n.output("status"), "pods     The node is drained since ")
-		require.Equal(t, []string{"start", "start"}, n.ran("web"))
+		require.Equal(t, []string{"start", "start"}, n.trace("web"))
 		n.output("undrain")
 		for _, name := range []string{"web", "vital", "late"} {
 			n.awaitReady(name)
 		}
-		n.awaitRan("web", "start", "start", "start")
-		n.awaitRan("vital", "start", "start")
-		n.awaitRan("late", "start")
+		n.awaitTrace("web", "start", "start", "start")
+		n.awaitTrace("vital", "start", "start")
+		n.awaitTrace("late", "start")
 	})
 }

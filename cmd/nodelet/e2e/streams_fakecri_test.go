@@ -24,8 +24,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// onFake is a pod to connect into, for a runtime in memory.
-const onFake = `
+// fakeStreamPod is the target of exec, attach and port-forward on fakecri.
+const fakeStreamPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: streamed}
@@ -43,24 +43,23 @@ const debugContainer = `
   - {name: debug, image: "app:1", command: [sleep, "1000"], targetContainerName: main}
 `
 
-// TestStreams: without a container: the clients that kubectl is made of,
-// against the daemon on the fake runtime.
+// TestStreams runs client-go's streaming clients against an agent on fakecri.
 func TestStreams(t *testing.T) {
-	n := bare(t, binary(t))
+	n := newBareNode(t, binary(t))
 	cri := fakecri.New(fakecri.Options{PullAny: true})
 	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
 	t.Cleanup(cri.Close)
 	n.start()
-	n.apply("streamed", strings.ReplaceAll(onFake, "EPHEMERAL", ""))
-	n.await("streamed", "two run", func(p *corev1.Pod) bool { return runningOnes(p) == 2 })
-	n.apply("streamed", strings.ReplaceAll(onFake, "EPHEMERAL", debugContainer))
-	n.await("streamed", "one debugs", func(p *corev1.Pod) bool {
+	n.apply("streamed", strings.ReplaceAll(fakeStreamPod, "EPHEMERAL", ""))
+	n.await("streamed", "two containers run", func(p *corev1.Pod) bool { return countRunning(p) == 2 })
+	n.apply("streamed", strings.ReplaceAll(fakeStreamPod, "EPHEMERAL", debugContainer))
+	n.await("streamed", "the debug container runs", func(p *corev1.Pod) bool {
 		return len(p.Status.EphemeralContainerStatuses) == 1 && p.Status.EphemeralContainerStatuses[0].State.Running != nil
 	})
-	address := n.bridge()
+	address := n.tcpProxy()
 	t.Run("exec", func(t *testing.T) {
 		for _, container := range []string{"main", "debug"} {
-			for name, e := range executors(t, address, "/exec/default/streamed/"+container, words("input output error", "sh", "-c", "read line; echo $line; echo oops >&2; exit 5")) {
+			for name, e := range executors(t, address, "/exec/default/streamed/"+container, streamQuery("input output error", "sh", "-c", "read line; echo $line; echo oops >&2; exit 5")) {
 				var stdout, stderr bytes.Buffer
 				err := e.StreamWithContext(t.Context(), remotecommand.StreamOptions{Stdin: strings.NewReader("hello\n"), Stdout: &stdout, Stderr: &stderr})
 				var exit exec.CodeExitError
@@ -72,18 +71,18 @@ func TestStreams(t *testing.T) {
 		}
 	})
 	t.Run("attach", func(t *testing.T) {
-		for name, e := range executors(t, address, "/attach/default/streamed/talk", words("input output")) {
-			c := converse(t, e)
+		for name, e := range executors(t, address, "/attach/default/streamed/talk", streamQuery("input output")) {
+			c := startSession(t, e)
 			require.Eventually(t, func() bool {
-				_, err := io.WriteString(c.say, "hello\n")
+				_, err := io.WriteString(c.stdin, "hello\n")
 				require.NoError(t, err)
 				return strings.Contains(c.stdout.String(), "heard hello\n")
-			}, patience, 20*time.Millisecond, name)
-			c.leave()
-			require.ErrorIs(t, <-c.ended, context.Canceled)
+			}, waitTimeout, 20*time.Millisecond, name)
+			c.disconnect()
+			require.ErrorIs(t, <-c.done, context.Canceled)
 		}
 	})
-	t.Run("port-forward", func(t *testing.T) { echoThrough(t, address) })
+	t.Run("port-forward", func(t *testing.T) { testPortForwardEcho(t, address) })
 	t.Run("refused", func(t *testing.T) {
 		for path, want := range map[string]string{
 			"/exec/default/streamed/nope?command=true&output=1":  `404 container "nope" not found in pod "streamed"`,
@@ -94,32 +93,32 @@ func TestStreams(t *testing.T) {
 			require.Contains(t, fetch(t, "http://"+address+path), want, path)
 		}
 	})
-	t.Run("a client that goes away", func(t *testing.T) {
-		for name, e := range executors(t, address, "/exec/default/streamed/talk", words("input output", "sh", "-c", "echo here; cat; touch /tmp/over")) {
-			c := converse(t, e)
-			require.Eventually(t, func() bool { return c.stdout.String() == "here\n" }, patience, 20*time.Millisecond, name)
+	t.Run("client disconnect", func(t *testing.T) {
+		for name, e := range executors(t, address, "/exec/default/streamed/talk", streamQuery("input output", "sh", "-c", "echo here; cat; touch /tmp/over")) {
+			c := startSession(t, e)
+			require.Eventually(t, func() bool { return c.stdout.String() == "here\n" }, waitTimeout, 20*time.Millisecond, name)
 			require.Positive(t, n.connections())
-			c.leave()
-			require.ErrorIs(t, <-c.ended, context.Canceled)
-			require.Eventually(t, func() bool { return n.connections() == 0 }, patience, 20*time.Millisecond, name)
+			c.disconnect()
+			require.ErrorIs(t, <-c.done, context.Canceled)
+			require.Eventually(t, func() bool { return n.connections() == 0 }, waitTimeout, 20*time.Millisecond, name)
 		}
 	})
-	t.Run("the end of the agent", func(t *testing.T) {
-		c := converse(t, executors(t, address, "/exec/default/streamed/talk", words("input output", "sh", "-c", "echo here; cat"))["SPDY"])
-		require.Eventually(t, func() bool { return c.stdout.String() == "here\n" }, patience, 20*time.Millisecond)
+	t.Run("agent shutdown", func(t *testing.T) {
+		c := startSession(t, executors(t, address, "/exec/default/streamed/talk", streamQuery("input output", "sh", "-c", "echo here; cat"))["SPDY"])
+		require.Eventually(t, func() bool { return c.stdout.String() == "here\n" }, waitTimeout, 20*time.Millisecond)
 		n.stop()
 		select {
-		case err := <-c.ended:
-			t.Logf("the client is told: %v", err) // by SPDY it does not hear why
-		case <-time.After(patience):
+		case err := <-c.done:
+			t.Logf("the client got: %v", err) // SPDY does not carry the reason
+		case <-time.After(waitTimeout):
 			require.Fail(t, "the client is left waiting")
 		}
 		n.start()
-		n.eventually("the pod runs on", func() bool { p, ok := n.pods()["streamed"]; return ok && runningOnes(&p) == 2 })
+		n.eventually("the pod keeps running", func() bool { p, ok := n.pods()["streamed"]; return ok && countRunning(&p) == 2 })
 	})
 }
 
-func runningOnes(p *corev1.Pod) int {
+func countRunning(p *corev1.Pod) int {
 	count := 0
 	for _, s := range p.Status.ContainerStatuses {
 		if s.State.Running != nil {
@@ -129,25 +128,25 @@ func runningOnes(p *corev1.Pod) int {
 	return count
 }
 
-// conversation is a client in a goroutine.
-type conversation struct {
-	say    *io.PipeWriter
-	stdout heard
-	leave  context.CancelFunc
-	ended  chan error
+// streamSession is a streaming client that runs in a goroutine.
+type streamSession struct {
+	stdin      *io.PipeWriter
+	stdout     syncBuffer
+	disconnect context.CancelFunc
+	done       chan error
 }
 
-func converse(t *testing.T, e remotecommand.Executor) *conversation {
+func startSession(t *testing.T, e remotecommand.Executor) *streamSession {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	in, say := io.Pipe()
-	c := &conversation{say: say, leave: cancel, ended: make(chan error, 1)}
-	go func() { c.ended <- e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: in, Stdout: &c.stdout}) }()
-	t.Cleanup(func() { cancel(); require.NoError(t, say.Close()) })
+	in, stdin := io.Pipe()
+	c := &streamSession{stdin: stdin, disconnect: cancel, done: make(chan error, 1)}
+	go func() { c.done <- e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: in, Stdout: &c.stdout}) }()
+	t.Cleanup(func() { cancel(); require.NoError(t, stdin.Close()) })
 	return c
 }
 
-func echoThrough(t *testing.T, address string) {
+func testPortForwardEcho(t *testing.T, address string) {
 	t.Helper()
 	transport, upgrader, err := spdy.RoundTripperFor(&rest.Config{Host: "http://" + address})
 	require.NoError(t, err)
@@ -155,11 +154,11 @@ func echoThrough(t *testing.T, address string) {
 	stop, ready := make(chan struct{}), make(chan struct{})
 	f, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{"0:8080"}, stop, ready, io.Discard, os.Stderr)
 	require.NoError(t, err)
-	ended := make(chan error, 1)
-	go func() { ended <- f.ForwardPorts() }()
+	done := make(chan error, 1)
+	go func() { done <- f.ForwardPorts() }()
 	select {
 	case <-ready:
-	case err := <-ended:
+	case err := <-done:
 		require.NoError(t, err)
 	}
 	ports, err := f.GetPorts()
@@ -176,5 +175,5 @@ func echoThrough(t *testing.T, address string) {
 		require.NoError(t, conn.Close())
 	}
 	close(stop)
-	require.NoError(t, <-ended)
+	require.NoError(t, <-done)
 }

@@ -26,8 +26,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// streamed is a pod to connect into.
-const streamed = `
+// streamPod is the target of exec, attach and port-forward.
+const streamPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: streamed}
@@ -52,8 +52,8 @@ spec:
   restartPolicy: Never
 `
 
-// bridge makes the agent's socket a TCP address, as the clients want one.
-func (n *node) bridge() string {
+// tcpProxy proxies a TCP address to the agent's socket, because the streaming clients need TCP.
+func (n *node) tcpProxy() string {
 	n.t.Helper()
 	l, err := (&net.ListenConfig{}).Listen(n.t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(n.t, err)
@@ -80,7 +80,7 @@ func (n *node) bridge() string {
 	return l.Addr().String()
 }
 
-// executors are the ways to connect.
+// executors returns an executor for each streaming protocol.
 func executors(t *testing.T, address string, path string, query url.Values) map[string]remotecommand.Executor {
 	t.Helper()
 	at := &url.URL{Scheme: "http", Host: address, Path: path, RawQuery: query.Encode()}
@@ -96,7 +96,7 @@ func executors(t *testing.T, address string, path string, query url.Values) map[
 	return map[string]remotecommand.Executor{"SPDY": overSPDY, "WebSocket": overWebSocket, "as kubectl": kubectl}
 }
 
-func words(set string, command ...string) url.Values {
+func streamQuery(set string, command ...string) url.Values {
 	q := url.Values{"command": command}
 	for name := range strings.FieldsSeq(set) {
 		q.Set(name, "1")
@@ -104,14 +104,14 @@ func words(set string, command ...string) url.Values {
 	return q
 }
 
-// TestRealStreams: with the clients that kubectl is made of.
+// TestRealStreams runs client-go's streaming clients against real containers.
 func TestRealStreams(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("streamed", streamed)
-		n.await("streamed", "three run and one has ended", func(p *corev1.Pod) bool {
+		n.apply("streamed", streamPod)
+		n.await("streamed", "three containers run and one has exited", func(p *corev1.Pod) bool {
 			running := 0
 			for _, s := range p.Status.ContainerStatuses {
 				if s.State.Running != nil {
@@ -121,7 +121,7 @@ func TestRealStreams(t *testing.T) {
 			return running == 3 && p.Status.ContainerStatuses[0].State.Terminated != nil
 		})
 		uid := string(n.pods()["streamed"].UID)
-		address := n.bridge()
+		address := n.tcpProxy()
 		t.Run("exec", func(t *testing.T) { streamExec(t, address) })
 		t.Run("terminal", func(t *testing.T) { streamTerminal(t, address) })
 		t.Run("attach", func(t *testing.T) { streamAttach(t, address, uid) })
@@ -131,12 +131,12 @@ func TestRealStreams(t *testing.T) {
 	})
 }
 
-// streamExec: input, both outputs and the exit code. The old WebSocket protocol
-// cannot say that the input has ended, so the command does not wait for that.
+// streamExec checks stdin, stdout, stderr and the exit code. WebSocket protocol v4 cannot close stdin, so the command
+// does not wait for EOF.
 func streamExec(t *testing.T, address string) {
 	t.Helper()
 	text := strings.Repeat("0123456789abcdef", 20_000)
-	query := words("input output error", "sh", "-c", fmt.Sprintf("head -c %d; echo oops >&2; exit 5", len(text)))
+	query := streamQuery("input output error", "sh", "-c", fmt.Sprintf("head -c %d; echo oops >&2; exit 5", len(text)))
 	for name, e := range executors(t, address, "/exec/default/streamed/main", query) {
 		t.Run(name, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer
@@ -151,95 +151,94 @@ func streamExec(t *testing.T, address string) {
 	}
 }
 
-// sizes tells the size of a terminal once, and then waits.
-type sizes struct {
-	ctx  context.Context //nolint:containedctx // of the test
-	told bool
+// fixedSizeQueue returns one terminal size, and then blocks.
+type fixedSizeQueue struct {
+	ctx  context.Context //nolint:containedctx // Next takes no context
+	sent bool
 }
 
-func (s *sizes) Next() *remotecommand.TerminalSize {
-	if s.told {
+func (s *fixedSizeQueue) Next() *remotecommand.TerminalSize {
+	if s.sent {
 		<-s.ctx.Done()
 		return nil
 	}
-	s.told = true
+	s.sent = true
 	return &remotecommand.TerminalSize{Width: 100, Height: 40}
 }
 
 func streamTerminal(t *testing.T, address string) {
 	t.Helper()
-	query := words("input output tty", "sh", "-c", `until [ "$(stty size 2>/dev/null)" = "40 100" ]; do sleep 0.1; done; stty size`)
+	query := streamQuery("input output tty", "sh", "-c", `until [ "$(stty size 2>/dev/null)" = "40 100" ]; do sleep 0.1; done; stty size`)
 	for name, e := range executors(t, address, "/exec/default/streamed/main", query) {
 		t.Run(name, func(t *testing.T) {
 			var stdout bytes.Buffer
 			require.NoError(t, e.StreamWithContext(t.Context(), remotecommand.StreamOptions{
-				Stdin: never{t.Context()}, Stdout: &stdout, Tty: true, TerminalSizeQueue: &sizes{ctx: t.Context()},
+				Stdin: blockingReader{t.Context()}, Stdout: &stdout, Tty: true, TerminalSizeQueue: &fixedSizeQueue{ctx: t.Context()},
 			}))
-			require.Equal(t, "40 100\r\n", stdout.String(), "a terminal has its own line ends")
+			require.Equal(t, "40 100\r\n", stdout.String(), "a terminal translates LF to CRLF")
 		})
 	}
 }
 
-// never is an input that says nothing.
-type never struct{ ctx context.Context } //nolint:containedctx // of the test
+// blockingReader blocks until its context is canceled.
+type blockingReader struct{ ctx context.Context } //nolint:containedctx // Read takes no context
 
-func (n never) Read([]byte) (int, error) {
+func (n blockingReader) Read([]byte) (int, error) {
 	<-n.ctx.Done()
 	return 0, io.EOF
 }
 
-// streamAttach: also by UID, and with the terminal that the container has.
+// streamAttach attaches by pod name and by UID, with and without a TTY.
 func streamAttach(t *testing.T, address, uid string) {
 	t.Helper()
 	for path, want := range map[string][]string{
 		"/attach/default/streamed/talk":               {"heard hello\n", "mumbled\n"},
 		"/attach/default/streamed/" + uid + "/screen": {"heard hello\r\n", ""},
 	} {
-		for name, e := range executors(t, address, path, words("input output error")) {
+		for name, e := range executors(t, address, path, streamQuery("input output error")) {
 			t.Run(name+path[len("/attach/default/streamed"):], func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				in, say := io.Pipe()
-				defer func() { require.NoError(t, say.Close()) }()
-				var stdout, stderr heard
-				ended := make(chan error, 1)
+				in, stdin := io.Pipe()
+				defer func() { require.NoError(t, stdin.Close()) }()
+				var stdout, stderr syncBuffer
+				done := make(chan error, 1)
 				o := remotecommand.StreamOptions{Stdin: in, Stdout: &stdout, Stderr: &stderr}
 				if want[1] == "" {
 					o.Stderr, o.Tty = nil, true
 				}
-				go func() { ended <- e.StreamWithContext(ctx, o) }()
-				_, err := io.WriteString(say, "hello\n")
+				go func() { done <- e.StreamWithContext(ctx, o) }()
+				_, err := io.WriteString(stdin, "hello\n")
 				require.NoError(t, err)
 				require.Eventually(t, func() bool {
 					return strings.Contains(stdout.String(), want[0]) && strings.Contains(stderr.String(), want[1])
-				}, patience, 20*time.Millisecond)
+				}, waitTimeout, 20*time.Millisecond)
 				cancel()
-				require.ErrorIs(t, <-ended, context.Canceled)
+				require.ErrorIs(t, <-done, context.Canceled)
 			})
 		}
 	}
 }
 
-// heard is written to by one goroutine and read by another.
-type heard struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu sync.Mutex // guards b
 	b  strings.Builder
 }
 
-func (h *heard) Write(p []byte) (int, error) {
+func (h *syncBuffer) Write(p []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.b.Write(p)
 }
 
-func (h *heard) String() string {
+func (h *syncBuffer) String() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.b.String()
 }
 
-// connections returns how many TCP connections the agent has: those to the
-// runtime's stream server.
+// connections counts the agent's TCP connections, all of which go to the runtime's streaming server.
 func (n *node) connections() int {
 	n.t.Helper()
 	n.mu.Lock()
@@ -259,20 +258,20 @@ func (n *node) connections() int {
 	return count
 }
 
-// streamDisconnect: clients that go away leave no connection behind in the agent.
+// streamDisconnect: the agent leaks no connection when a client disconnects.
 func streamDisconnect(t *testing.T, n *node, address string) {
 	t.Helper()
-	for name, e := range executors(t, address, "/exec/default/streamed/main", words("output", "sh", "-c", "echo here; sleep 5")) {
+	for name, e := range executors(t, address, "/exec/default/streamed/main", streamQuery("output", "sh", "-c", "echo here; sleep 5")) {
 		ctx, cancel := context.WithCancel(t.Context())
-		var stdout heard
-		ended := make(chan error, 1)
-		go func() { ended <- e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &stdout}) }()
-		require.Eventually(t, func() bool { return stdout.String() == "here\n" }, patience, 20*time.Millisecond, name)
+		var stdout syncBuffer
+		done := make(chan error, 1)
+		go func() { done <- e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &stdout}) }()
+		require.Eventually(t, func() bool { return stdout.String() == "here\n" }, waitTimeout, 20*time.Millisecond, name)
 		require.Positive(t, n.connections())
 		cancel()
-		require.ErrorIs(t, <-ended, context.Canceled)
+		require.ErrorIs(t, <-done, context.Canceled)
 	}
-	require.Eventually(t, func() bool { return n.connections() == 0 }, patience, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return n.connections() == 0 }, waitTimeout, 100*time.Millisecond)
 }
 
 func streamPorts(t *testing.T, address, uid string) {
@@ -284,11 +283,11 @@ func streamPorts(t *testing.T, address, uid string) {
 		stop, ready := make(chan struct{}), make(chan struct{})
 		f, err := portforward.NewOnAddresses(dialer, []string{"127.0.0.1"}, []string{"0:8080"}, stop, ready, io.Discard, os.Stderr)
 		require.NoError(t, err)
-		ended := make(chan error, 1)
-		go func() { ended <- f.ForwardPorts() }()
+		done := make(chan error, 1)
+		go func() { done <- f.ForwardPorts() }()
 		select {
 		case <-ready:
-		case err := <-ended:
+		case err := <-done:
 			require.NoError(t, err)
 		}
 		ports, err := f.GetPorts()
@@ -297,7 +296,7 @@ func streamPorts(t *testing.T, address, uid string) {
 			require.Contains(t, fetch(t, fmt.Sprintf("http://127.0.0.1:%d/hostname", ports[0].Local)), "streamed")
 		}
 		close(stop)
-		require.NoError(t, <-ended)
+		require.NoError(t, <-done)
 	}
 }
 
@@ -316,20 +315,20 @@ func fetch(t *testing.T, address string) string {
 
 func streamRefused(t *testing.T, address string) {
 	t.Helper()
-	const ask = "?command=true&output=1"
+	const query = "?command=true&output=1"
 	for path, want := range map[string]string{
-		"/exec/default/nope/main" + ask:                        `404 pod "nope" does not exist in namespace "default"`,
-		"/exec/default/streamed/0000/main" + ask:               `404 pod "streamed" does not exist in namespace "default"`,
-		"/exec/default/streamed/nope" + ask:                    `404 container "nope" not found in pod "streamed"`,
-		"/exec/default/streamed/ended" + ask:                   `400 container "ended" in pod "streamed" is not running`,
-		"/attach/default/streamed/ended?output=1":              `400 container "ended" in pod "streamed" is not running`,
-		"/exec/default/streamed/main?output=1":                 "400 cannot exec: no command is given",
-		"/exec/default/streamed/main?command=true":             "400 cannot exec: one of input, output and error is needed at least",
-		"/attach/default/streamed/main":                        "400 cannot attach: one of input, output and error is needed at least",
-		"/exec/default/streamed/main" + ask + "&tty=1&error=1": "400 cannot exec: tty and error exclude each other",
-		"/portForward/default/streamed?port=0":                 `400 cannot forward ports: "0" is not a port`,
-		"/portForward/default/nope":                            `404 pod "nope" does not exist in namespace "default"`,
-		"/exec/default/streamed/main" + ask:                    "400 Upgrade request required",
+		"/exec/default/nope/main" + query:                        `404 pod "nope" does not exist in namespace "default"`,
+		"/exec/default/streamed/0000/main" + query:               `404 pod "streamed" does not exist in namespace "default"`,
+		"/exec/default/streamed/nope" + query:                    `404 container "nope" not found in pod "streamed"`,
+		"/exec/default/streamed/ended" + query:                   `400 container "ended" in pod "streamed" is not running`,
+		"/attach/default/streamed/ended?output=1":                `400 container "ended" in pod "streamed" is not running`,
+		"/exec/default/streamed/main?output=1":                   "400 cannot exec: no command specified",
+		"/exec/default/streamed/main?command=true":               "400 cannot exec: at least one of input, output and error is required",
+		"/attach/default/streamed/main":                          "400 cannot attach: at least one of input, output and error is required",
+		"/exec/default/streamed/main" + query + "&tty=1&error=1": "400 cannot exec: tty and error cannot be combined",
+		"/portForward/default/streamed?port=0":                   `400 cannot forward ports: "0" is not a port`,
+		"/portForward/default/nope":                              `404 pod "nope" does not exist in namespace "default"`,
+		"/exec/default/streamed/main" + query:                    "400 Upgrade request required",
 	} {
 		require.Contains(t, fetch(t, "http://"+address+path), want, path)
 	}

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// serviceManager is the other end of NOTIFY_SOCKET.
+// serviceManager is a fake systemd that listens on NOTIFY_SOCKET.
 type serviceManager struct {
 	conn *net.UnixConn
 
@@ -24,9 +24,8 @@ type serviceManager struct {
 	messages []string
 }
 
-// supervisedBy gives the nodes that are started from now on a service manager
-// with a short watchdog.
-func supervisedBy(t *testing.T, n *node) *serviceManager {
+// startServiceManager starts a fake service manager with a short watchdog interval, for agents that are started afterwards.
+func startServiceManager(t *testing.T, n *node) *serviceManager {
 	t.Helper()
 	socket := filepath.Join(n.dir, "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -48,7 +47,7 @@ func (m *serviceManager) read() {
 	for {
 		size, err := m.conn.Read(buf)
 		if err != nil {
-			return // it is closed
+			return // the socket is closed
 		}
 		m.mu.Lock()
 		m.messages = append(m.messages, string(buf[:size]))
@@ -56,14 +55,14 @@ func (m *serviceManager) read() {
 	}
 }
 
-// told returns the messages from one on.
-func (m *serviceManager) told(from int) []string {
+// since returns the messages starting at index from.
+func (m *serviceManager) since(from int) []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return append([]string(nil), m.messages[from:]...)
 }
 
-func told(messages []string, prefix string) int {
+func countPrefix(messages []string, prefix string) int {
 	found := 0
 	for _, text := range messages {
 		if strings.HasPrefix(text, prefix) {
@@ -73,83 +72,82 @@ func told(messages []string, prefix string) int {
 	return found
 }
 
-// awaitFed waits until the watchdog was fed some more times.
-func (m *serviceManager) awaitFed(n *node, why string) {
+// awaitWatchdog waits for five more watchdog pings.
+func (m *serviceManager) awaitWatchdog(n *node, why string) {
 	n.t.Helper()
-	from := len(m.told(0))
-	n.eventually("the watchdog is fed: "+why, func() bool { return told(m.told(from), "WATCHDOG=1") >= 5 })
+	from := len(m.since(0))
+	n.eventually("watchdog pings: "+why, func() bool { return countPrefix(m.since(from), "WATCHDOG=1") >= 5 })
 }
 
-// awaitTold waits for a message and returns those from its place on.
-func (m *serviceManager) awaitTold(n *node, from int, prefix string) {
+// awaitMessage waits for a message with the prefix, at or after index from.
+func (m *serviceManager) awaitMessage(n *node, from int, prefix string) {
 	n.t.Helper()
-	n.eventually(prefix, func() bool { return told(m.told(from), prefix) > 0 })
+	n.eventually(prefix, func() bool { return countPrefix(m.since(from), prefix) > 0 })
 }
 
-// TestServiceManager: the life of the daemon as its service manager sees it.
-// READY=1 comes when the state is loaded and the socket answers, whatever the
-// runtime does; the watchdog is fed whatever the runtime does.
+// TestServiceManager checks the sd_notify messages. READY=1 is sent once the state is loaded and the socket is served.
+// Neither it nor the watchdog pings depend on the runtime.
 func TestServiceManager(t *testing.T) {
 	cri := fakecri.New(fakecri.Options{PullAny: true})
 	t.Cleanup(cri.Close)
-	n := bare(t, binary(t))
-	m := supervisedBy(t, n)
+	n := newBareNode(t, binary(t))
+	m := startServiceManager(t, n)
 	waiting := "STATUS=waiting for runtime at " + n.endpoint
 
 	n.apply("web", webPod)
 	n.start()
-	m.awaitTold(n, 0, "READY=1")
-	require.Equal(t, "READY=1", m.told(0)[0], "there is no runtime that could pull")
-	m.awaitTold(n, 0, waiting)
-	m.awaitFed(n, "without a runtime")
+	m.awaitMessage(n, 0, "READY=1")
+	require.Equal(t, "READY=1", m.since(0)[0], "readiness does not wait for the runtime")
+	m.awaitMessage(n, 0, waiting)
+	m.awaitWatchdog(n, "without a runtime")
 
 	unblock := cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1, Mode: fakecri.HangBefore})
 	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
-	m.awaitTold(n, 0, "STATUS=1 pod, runtime ready")
-	m.awaitFed(n, "during a pull that hangs")
+	m.awaitMessage(n, 0, "STATUS=1 pod, runtime ready")
+	m.awaitWatchdog(n, "during a pull that hangs")
 	unblock()
 
-	mark := len(m.told(0))
+	mark := len(m.since(0))
 	n.stop()
-	m.awaitTold(n, mark, "STOPPING=1")
-	require.Zero(t, told(m.told(mark), "READY=1"))
-	require.Contains(t, m.told(mark), "STATUS=leaving; the pods run on")
-	require.Zero(t, told(m.told(mark), waiting), "who leaves waits for nobody")
+	m.awaitMessage(n, mark, "STOPPING=1")
+	require.Zero(t, countPrefix(m.since(mark), "READY=1"))
+	require.Contains(t, m.since(mark), "STATUS=stopping; pods keep running")
+	require.Zero(t, countPrefix(m.since(mark), waiting), "a stopping agent does not report a missing runtime")
 
 	n.start()
 	n.awaitReady("web")
 	n.kill()
 	cri.Crash()
-	mark = len(m.told(0))
+	mark = len(m.since(0))
 	n.start()
-	m.awaitTold(n, mark, "READY=1")
-	require.Contains(t, n.pods(), "web", "ready means that the state is loaded and the socket answers")
+	m.awaitMessage(n, mark, "READY=1")
+	require.Contains(t, n.pods(), "web", "ready means that the state is loaded and the socket is served")
 
 	require.NoError(t, cri.Resume())
-	m.awaitTold(n, mark, "STATUS=1 pod, runtime ready")
+	m.awaitMessage(n, mark, "STATUS=1 pod, runtime ready")
 	n.remove("web")
-	m.awaitTold(n, mark, "STATUS=0 pods, runtime ready")
+	m.awaitMessage(n, mark, "STATUS=0 pods, runtime ready")
 	for name, fault := range map[string]func() func(){
-		"it hangs":    func() func() { return cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.HangBefore}) },
-		"it has gone": func() func() { cri.Crash(); return func() { require.NoError(t, cri.Resume()) } },
+		"the runtime hangs":       func() func() { return cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.HangBefore}) },
+		"the runtime has crashed": func() func() { cri.Crash(); return func() { require.NoError(t, cri.Resume()) } },
 	} {
-		mark = len(m.told(0))
-		mend := fault()
-		m.awaitTold(n, mark, waiting)
-		m.awaitFed(n, name)
-		mark = len(m.told(0))
-		mend()
-		m.awaitTold(n, mark, "STATUS=0 pods, runtime ready")
+		mark = len(m.since(0))
+		clearFault := fault()
+		m.awaitMessage(n, mark, waiting)
+		m.awaitWatchdog(n, name)
+		mark = len(m.since(0))
+		clearFault()
+		m.awaitMessage(n, mark, "STATUS=0 pods, runtime ready")
 	}
 }
 
-// TestServiceManagerOfRefusal: a daemon that does not understand its state is up,
-// is fed, and says why it does nothing.
-func TestServiceManagerOfRefusal(t *testing.T) {
-	n := bare(t, binary(t))
-	n.serve()
+// TestServiceManagerWithNewerState: with an unsupported state format, the agent becomes ready, pings the watchdog, and
+// reports why it manages no pods.
+func TestServiceManagerWithNewerState(t *testing.T) {
+	n := newBareNode(t, binary(t))
+	n.startFakeCRI()
 	n.start()
-	n.eventually("the agent answers", func() bool { return n.pods() != nil })
+	n.eventually("the agent responds", func() bool { return n.pods() != nil })
 	n.stop()
 	format := func(value []byte) (old []byte) {
 		db, err := bbolt.Open(filepath.Join(n.dir, "root", "state.db"), 0o600, nil)
@@ -163,46 +161,46 @@ func TestServiceManagerOfRefusal(t *testing.T) {
 		return old
 	}
 	known := format([]byte("7"))
-	m := supervisedBy(t, n)
+	m := startServiceManager(t, n)
 	n.start()
-	m.awaitTold(n, 0, "READY=1")
-	m.awaitTold(n, 0, "STATUS=pods are left alone: ")
-	m.awaitFed(n, "while the state is refused")
-	mark := len(m.told(0))
+	m.awaitMessage(n, 0, "READY=1")
+	m.awaitMessage(n, 0, "STATUS=not managing pods: ")
+	m.awaitWatchdog(n, "with an unsupported state format")
+	mark := len(m.since(0))
 	n.stop()
-	m.awaitTold(n, mark, "STOPPING=1")
+	m.awaitMessage(n, mark, "STOPPING=1")
 	format(known)
 }
 
-// TestWatchdogSettings: an interval that cannot be read is told, not ignored.
+// TestWatchdogSettings: an invalid watchdog interval is an error.
 func TestWatchdogSettings(t *testing.T) {
-	n := bare(t, binary(t))
+	n := newBareNode(t, binary(t))
 	t.Setenv("WATCHDOG_USEC", "often")
-	text := exits(t, exitFailure, n.bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(n.dir, "run"))
+	text := requireExit(t, exitFailure, n.bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(n.dir, "run"))
 	require.Contains(t, text, "nodelet: cannot read the watchdog interval from WATCHDOG_USEC")
 }
 
-// TestServiceManagerReload: a reload is told from its begin to its end, with the
-// time that Type=notify-reload wants, and a bad configuration ends it too.
+// TestServiceManagerReload: a reload sends RELOADING=1 with the timestamp that Type=notify-reload requires, and then
+// READY=1, even if the configuration is invalid.
 func TestServiceManagerReload(t *testing.T) {
-	n := bare(t, binary(t))
-	n.serve()
-	m := supervisedBy(t, n)
+	n := newBareNode(t, binary(t))
+	n.startFakeCRI()
+	m := startServiceManager(t, n)
 	n.start()
-	m.awaitTold(n, 0, "READY=1")
+	m.awaitMessage(n, 0, "READY=1")
 	good, err := os.ReadFile(n.config())
 	require.NoError(t, err)
 	for _, text := range []string{string(good), "nonsense: [", string(good)} {
 		require.NoError(t, os.WriteFile(n.config(), []byte(text), 0o600))
-		mark := len(m.told(0))
+		mark := len(m.since(0))
 		require.NoError(t, n.process.Process.Signal(syscall.SIGHUP))
-		m.awaitTold(n, mark, "READY=1")
-		steps := slices.DeleteFunc(m.told(mark), func(text string) bool {
+		m.awaitMessage(n, mark, "READY=1")
+		steps := slices.DeleteFunc(m.since(mark), func(text string) bool {
 			return !strings.HasPrefix(text, "READY=") && !strings.HasPrefix(text, "RELOADING=")
 		})
 		require.Len(t, steps, 2)
 		require.Regexp(t, `^RELOADING=1\nMONOTONIC_USEC=[1-9]\d+$`, steps[0])
 		require.Equal(t, "READY=1", steps[1])
 	}
-	m.awaitFed(n, "after a reload that failed")
+	m.awaitWatchdog(n, "after a reload that failed")
 }

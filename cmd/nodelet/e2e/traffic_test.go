@@ -21,8 +21,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// busy is a pod that serves from one container, and whose other one is swapped.
-const busy = `
+// trafficPod has a server container, and a second container that the test swaps.
+const trafficPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: busy}
@@ -41,16 +41,16 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// traffic is a client that asks again and again, until its context ends.
+// traffic sends requests in a loop until its context is canceled.
 type traffic struct {
 	requests, echoes atomic.Int64
 }
 
-// request asks with a connection for each request.
+// request sends each HTTP request on a new connection.
 func (c *traffic) request(ctx context.Context, address string) error {
 	client := &http.Client{Timeout: 20 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	for ; ctx.Err() == nil; pause(ctx) {
-		resp, err := client.Get("http://" + address + "/page") // without ctx: what was begun is seen through
+		resp, err := client.Get("http://" + address + "/page") // without ctx, so that a request in flight completes
 		if err != nil {
 			return fmt.Errorf("after %d requests: %w", c.requests.Load(), err)
 		}
@@ -66,7 +66,7 @@ func (c *traffic) request(ctx context.Context, address string) error {
 	return nil
 }
 
-// echo keeps to one connection.
+// echo exchanges lines over one long-lived connection.
 func (c *traffic) echo(ctx context.Context, address string) error {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "tcp", address)
@@ -91,7 +91,7 @@ func (c *traffic) echo(ctx context.Context, address string) error {
 	return nil
 }
 
-// pause leaves the processor to those who swap.
+// pause keeps a polling loop from starving the agent of CPU.
 func pause(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -99,17 +99,16 @@ func pause(ctx context.Context) {
 	}
 }
 
-// TestRealTrafficDuringSwaps: a client that talks to one container of a pod does
-// not notice that the other one is swapped 50 times.
+// TestRealTrafficDuringSwaps: traffic to one container is not interrupted while another is swapped 50 times.
 func TestRealTrafficDuringSwaps(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		const swaps = 50
-		importTwo(t, c)
+		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "page"), []byte("page"), 0o600))
 		n.start()
-		n.apply("busy", busy)
+		n.apply("busy", trafficPod)
 		before := n.awaitReady("busy")
 		sandboxes := ctr(t, c, "containers", "ls", "-q", `labels."io.cri-containerd.kind"==sandbox`)
 
@@ -120,19 +119,19 @@ func TestRealTrafficDuringSwaps(t *testing.T) {
 		clients.Go(func() { errs[0] = client.request(ctx, before.Status.PodIP+":8080") })
 		clients.Go(func() { errs[1] = client.echo(ctx, before.Status.PodIP+":9000") })
 		t.Cleanup(func() { cancel(); clients.Wait() })
-		n.eventually("the clients talk", func() bool { return client.requests.Load() > 0 && client.echoes.Load() > 0 })
+		n.eventually("the clients get responses", func() bool { return client.requests.Load() > 0 && client.echoes.Load() > 0 })
 
 		began := time.Now()
 		for i := 1; i <= swaps; i++ {
-			// Its trap is set, so it ends when it is asked to.
-			n.eventually("the container is up", func() bool { return len(n.ran("runs")) == i })
+			// Wait until the SIGTERM trap is set.
+			n.eventually("the container is up", func() bool { return len(n.trace("runs")) == i })
 			ref := []string{imageOne, imageTwo}[i%2]
-			n.apply("busy", strings.Replace(busy, "name: proxy\n    image: "+imageOne, "name: proxy\n    image: "+ref, 1))
+			n.apply("busy", strings.Replace(trafficPod, "name: proxy\n    image: "+imageOne, "name: proxy\n    image: "+ref, 1))
 			requests, echoes := client.requests.Load(), client.echoes.Load()
 			n.await("busy", fmt.Sprint("swap ", i), func(p *corev1.Pod) bool {
-				return int(restarts(p, "proxy")) == i && of(p, "proxy").State.Running != nil && of(p, "proxy").Image == ref
+				return int(restarts(p, "proxy")) == i && statusOf(p, "proxy").State.Running != nil && statusOf(p, "proxy").Image == ref
 			})
-			n.eventually("the clients talk on", func() bool { return client.requests.Load() > requests && client.echoes.Load() > echoes })
+			n.eventually("the clients make progress", func() bool { return client.requests.Load() > requests && client.echoes.Load() > echoes })
 		}
 		took := time.Since(began)
 		after := n.awaitReady("busy")
@@ -143,7 +142,7 @@ func TestRealTrafficDuringSwaps(t *testing.T) {
 		t.Logf("%d swaps in %s, beside %d requests and %d lines", swaps, took.Round(time.Millisecond), client.requests.Load(), client.echoes.Load())
 		require.Less(t, took, 5*time.Minute)
 		require.EqualValues(t, swaps, restarts(&after, "proxy"), "RESTARTS")
-		require.Equal(t, of(&before, "server"), of(&after, "server"))
+		require.Equal(t, statusOf(&before, "server"), statusOf(&after, "server"))
 		require.Equal(t, before.Status.PodIP, after.Status.PodIP)
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, sandboxes, ctr(t, c, "containers", "ls", "-q", `labels."io.cri-containerd.kind"==sandbox`))

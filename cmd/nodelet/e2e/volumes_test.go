@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-const filled = `
+const volumesPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: filled, labels: {app: web}}
@@ -46,57 +46,57 @@ spec:
     - {name: cm, mountPath: /one, subPath: a}
 `
 
-func settings(value, more string) string {
+func settingsConfigMap(value, more string) string {
 	return "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata:\n  a: " + value + "\n" + more
 }
 
-// TestRealVolumes: volumes are filled from objects and from the pod, wait for what
-// is missing, follow what changes within two seconds, and leave nothing mounted.
+// TestRealVolumes: ConfigMap, Secret, downward API and projected volumes wait for missing objects, are updated within
+// two seconds, and leak no mounts.
 func TestRealVolumes(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		require.NoError(t, os.Chmod(n.out, 0o777))
 		n.start()
-		n.apply("filled", filled)
-		n.eventually("the pod says what is missing", func() bool {
-			return n.shows("events", "ConfigMap default/settings is not there; the pod starts when it is")
+		n.apply("filled", volumesPod)
+		n.eventually("the missing ConfigMap is reported", func() bool {
+			return n.shows("events", "ConfigMap default/settings not found; the pod starts ")
 		})
 		n.apply("login", "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: s3cret}\n")
-		n.apply("settings", settings("one", ""))
+		n.apply("settings", settingsConfigMap("one", ""))
 		p := n.awaitReady("filled")
-		n.awaitRan("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
-		require.Contains(t, n.ran("groups"), "4242")
-		n.awaitRan("disk", "32", "64")
+		n.awaitTrace("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
+		require.Contains(t, n.trace("groups"), "4242")
+		n.awaitTrace("disk", "32", "64")
 		n.eventually("a container cannot write", func() bool {
 			text, err := os.ReadFile(filepath.Join(n.out, "denied"))
 			return err == nil && strings.Contains(string(text), "Read-only file system")
 		})
-		n.awaitRan("a", "one")
+		n.awaitTrace("a", "one")
 
 		began := time.Now()
-		n.apply("settings", settings("two", ""))
-		n.eventually("the volume follows", func() bool { return len(n.ran("a")) > 0 && n.ran("a")[0] == "two" })
+		n.apply("settings", settingsConfigMap("two", ""))
+		n.eventually("the volume is updated", func() bool { return len(n.trace("a")) > 0 && n.trace("a")[0] == "two" })
 		t.Logf("a changed ConfigMap was read in the container after %v", time.Since(began).Round(time.Millisecond))
-		require.Less(t, time.Since(began), 10*time.Second, "two seconds, on a machine that does nothing else")
-		n.apply("filled", strings.Replace(filled, "app: web", "app: shop", 1))
-		n.eventually("the labels follow", func() bool { return len(n.ran("labels")) > 0 && n.ran("labels")[0] == `app="shop"` })
+		require.Less(t, time.Since(began), 10*time.Second, "the target is two seconds on an idle host")
+		n.apply("filled", strings.Replace(volumesPod, "app: web", "app: shop", 1))
+		n.eventually("the labels are updated", func() bool { return len(n.trace("labels")) > 0 && n.trace("labels")[0] == `app="shop"` })
 
-		// What changes while no agent runs is seen by the next one; what is immutable
-		// stays; what is gone stays in pods that run.
+		// A change made while the agent is down is applied after its restart. Editing an immutable object or deleting
+		// an object leaves the volume unchanged.
 		n.kill()
-		n.apply("settings", settings("three", "immutable: true\n"))
+		n.apply("settings", settingsConfigMap("three", "immutable: true\n"))
 		n.start()
-		n.eventually("the next agent follows", func() bool { return len(n.ran("a")) > 0 && n.ran("a")[0] == "three" })
-		n.apply("settings", settings("four", "immutable: true\n"))
+		n.eventually("the restarted agent updates the volume", func() bool { return len(n.trace("a")) > 0 && n.trace("a")[0] == "three" })
+		n.apply("settings", settingsConfigMap("four", "immutable: true\n"))
 		n.eventually("the change is refused", func() bool {
 			return n.shows("status", "data: Forbidden: the object is immutable")
 		})
 		n.remove("login")
-		n.eventually("what is gone is told", func() bool {
-			return n.shows("events", "Secret default/login is not there; the volume keeps what it has")
+		n.eventually("the deleted Secret is reported", func() bool {
+			return n.shows("events", "Secret default/login not found; the volume keeps its current content")
 		})
-		require.Equal(t, []string{"three"}, n.ran("a"))
+		require.Equal(t, []string{"three"}, n.trace("a"))
 		require.Equal(t, "main restarted\n", n.output("restart", "filled"))
 		n.awaitReady("filled")
 		require.Equal(t, p.UID, n.pods()["filled"].UID)
@@ -109,7 +109,7 @@ func TestRealVolumes(t *testing.T) {
 	})
 }
 
-const imaged = `
+const imageVolumePod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: imaged}
@@ -134,18 +134,18 @@ spec:
     - {name: none, mountPath: /none}
 `
 
-// imageVolumes: containers read the files of images, wait for those that cannot be
-// had, and do not run where the runtime cannot mount them.
+// imageVolumes: image volumes are read-only, a failed pull blocks only the container that mounts the image, and the pod
+// is rejected if the runtime lacks support.
 func imageVolumes(n *node, c *testenv.Containerd) {
 	n.t.Helper()
-	n.apply("imaged", imaged)
+	n.apply("imaged", imageVolumePod)
 	if c.Flavor() == testenv.Debian {
 		n.eventually("the pod is refused", func() bool {
-			return strings.Contains(n.podEvents("imaged", "FailedCreatePodSandBox"), "spec.volumes[1].image asks for an image volume")
+			return strings.Contains(n.podEvents("imaged", "FailedCreatePodSandBox"), "spec.volumes[1].image is set, but containerd 1.6")
 		})
 	} else {
-		n.awaitRan("imaged", "seen", "kept")
-		n.await("imaged", "one container alone lacks its image", func(p *corev1.Pod) bool {
+		n.awaitTrace("imaged", "seen", "kept")
+		n.await("imaged", "only one container waits for its volume image", func(p *corev1.Pod) bool {
 			st := p.Status.ContainerStatuses
 			slices.SortFunc(st, func(a, b corev1.ContainerStatus) int { return strings.Compare(b.Name, a.Name) })
 			w := st[1].State.Waiting
@@ -164,14 +164,13 @@ func requireNoMounts(t *testing.T, dir string) {
 	require.NotContains(t, string(table), dir+"/")
 }
 
-// shows reports whether a command of nodelet shows a text; an agent that is not
-// there yet shows nothing.
+// shows reports whether a nodelet command succeeds and prints text. It tolerates an agent that is still starting.
 func (n *node) shows(command, text string) bool {
 	out, err := n.command(command, "--run-dir", filepath.Join(n.dir, "run")).CombinedOutput()
 	return err == nil && strings.Contains(string(out), text)
 }
 
-const mounted = `
+const mountsPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME}
@@ -201,10 +200,10 @@ spec:
     - {name: tree, mountPath: /tree, readOnly: true, recursiveReadOnly: MODE}
 `
 
-// TestRealMounts: variables in paths and from files, the owner of volumes, and mounts
-// below a read-only one, which a runtime that cannot make read-only refuses.
+// TestRealMounts covers subPathExpr, fileKeyRef, fsGroup and recursiveReadOnly, which is rejected if the runtime lacks
+// support.
 func TestRealMounts(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		tree := filepath.Join(n.dir, "tree")
@@ -213,7 +212,7 @@ func TestRealMounts(t *testing.T) {
 		t.Cleanup(func() { require.NoError(t, unix.Unmount(filepath.Join(tree, "below"), 0)) })
 		n.start()
 		apply := func(name, mode string) {
-			n.apply(name, strings.NewReplacer("NAME", name, "MODE", mode, "TREE", tree).Replace(mounted))
+			n.apply(name, strings.NewReplacer("NAME", name, "MODE", mode, "TREE", tree).Replace(mountsPod))
 		}
 		apply("maybe", "IfPossible")
 		apply("surely", "Enabled")
@@ -226,23 +225,23 @@ func TestRealMounts(t *testing.T) {
 		}
 		if c.Flavor() == testenv.Debian {
 			require.Equal(t, corev1.RecursiveReadOnlyDisabled, mode(maybe))
-			n.awaitRan("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
-			n.await("surely", "the runtime cannot do it", func(p *corev1.Pod) bool {
+			n.awaitTrace("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
+			n.await("surely", "recursiveReadOnly is rejected", func(p *corev1.Pod) bool {
 				w := p.Status.ContainerStatuses
 				return len(w) > 0 && w[0].State.Waiting != nil && w[0].State.Waiting.Reason == "CreateContainerConfigError" &&
 					strings.Contains(w[0].State.Waiting.Message, "recursiveReadOnly Enabled")
 			})
 		} else {
 			require.Equal(t, []corev1.RecursiveReadOnlyMode{"Enabled", "Enabled"}, []corev1.RecursiveReadOnlyMode{mode(maybe), mode(n.awaitReady("surely"))})
-			n.awaitRan("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
-			n.awaitRan("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
+			n.awaitTrace("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
+			n.awaitTrace("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
 		}
-		restartsOnChange(n)
-		keepsClaim(n)
+		testRestartOnChange(n)
+		testClaimRetention(n)
 	})
 }
 
-const follows = `
+const restartOnChangePod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME, annotations: {nodelet.dev/restart-on-change: "FOLLOWS"}}
@@ -261,38 +260,38 @@ spec:
     - {name: cm, mountPath: /one, subPath: a}
 `
 
-// restartsOnChange: containers are made anew with what they use of objects, also when
-// that changed while no agent ran, if their pod wants it.
-func restartsOnChange(n *node) {
+// testRestartOnChange: in a pod that opts in, containers restart when a ConfigMap key that they use changes, even while
+// the agent is down.
+func testRestartOnChange(n *node) {
 	n.t.Helper()
 	apply := func(name, on string) {
-		n.apply(name, strings.NewReplacer("NAME", name, "FOLLOWS", on).Replace(follows))
+		n.apply(name, strings.NewReplacer("NAME", name, "FOLLOWS", on).Replace(restartOnChangePod))
 	}
-	n.apply("settings", settings("one", ""))
+	n.apply("settings", settingsConfigMap("one", ""))
 	apply("follows", "true")
 	apply("stays", "false")
 	n.awaitReady("follows")
 	n.awaitReady("stays")
-	n.awaitRan("follows", "one-one")
-	n.apply("settings", settings("two", ""))
-	n.awaitRan("follows", "one-one", "two-two")
+	n.awaitTrace("follows", "one-one")
+	n.apply("settings", settingsConfigMap("two", ""))
+	n.awaitTrace("follows", "one-one", "two-two")
 	n.kill()
-	n.apply("settings", settings("three", ""))
+	n.apply("settings", settingsConfigMap("three", ""))
 	n.start()
-	n.awaitRan("follows", "one-one", "two-two", "three-three")
+	n.awaitTrace("follows", "one-one", "two-two", "three-three")
 	p := n.awaitReady("follows")
 	require.Equal(n.t, int32(2), restarts(&p, "main"))
-	n.awaitRan("stays", "one-one")
-	n.apply("settings", settings("three", "  other: what nobody uses\n"))
-	n.eventually("the next content is there", func() bool {
+	n.awaitTrace("stays", "one-one")
+	n.apply("settings", settingsConfigMap("three", "  other: unused\n"))
+	n.eventually("the new key is projected", func() bool {
 		text, err := os.ReadFile(filepath.Join(n.dir, "root", "pods", string(p.UID), "volumes", "kubernetes.io~configmap", "cm", "other"))
 		return err == nil && len(text) > 0
 	})
 	p = n.awaitReady("follows")
-	require.Equal(n.t, int32(2), restarts(&p, "main"), "it uses one key of two")
+	require.Equal(n.t, int32(2), restarts(&p, "main"), "an unused key causes no restart")
 }
 
-const keeps = `
+const claimPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: keeps}
@@ -310,32 +309,31 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}, {name: data, mountPath: /data}]
 `
 
-// keepsClaim: a pod waits for its claim, finds what the pod before it left there, and the
-// directory stays until a command deletes it.
-func keepsClaim(n *node) {
+// testClaimRetention: a pod waits for its claim, and the data outlives pods and the manifest until nodelet claims delete.
+func testClaimRetention(n *node) {
 	n.t.Helper()
 	require.NoError(n.t, os.Chmod(n.out, 0o777))
 	dir := filepath.Join(n.dir, "root", "claims", "default", "data")
 	claim := "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast}\n"
-	n.apply("keeps", keeps)
-	n.eventually("the pod says what is missing", func() bool {
-		return n.shows("events", "PersistentVolumeClaim default/data is not there; the pod starts when it is")
+	n.apply("keeps", claimPod)
+	n.eventually("the missing claim is reported", func() bool {
+		return n.shows("events", "PersistentVolumeClaim default/data not found; the pod starts once it exists")
 	})
 	n.apply("data", claim)
 	n.awaitReady("keeps")
-	n.awaitRan("keeps", "2777:0:4242", "1")
+	n.awaitTrace("keeps", "2777:0:4242", "1")
 	n.remove("keeps")
 	n.awaitGone("keeps")
 	require.DirExists(n.t, dir)
-	n.apply("keeps", keeps)
+	n.apply("keeps", claimPod)
 	n.awaitReady("keeps")
-	n.awaitRan("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
+	n.awaitTrace("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
 	n.remove("data")
 	n.kill()
 	n.start()
 	n.awaitReady("keeps")
 	require.Equal(n.t, "main restarted\n", n.output("restart", "keeps"))
-	n.awaitRan("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
+	n.awaitTrace("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
 	require.DirExists(n.t, dir)
 	n.remove("keeps")
 	n.awaitGone("keeps")
@@ -344,8 +342,8 @@ func keepsClaim(n *node) {
 	require.NoDirExists(n.t, dir)
 }
 
-// TestRealHeldVolume: a process of the machine holds a file in a volume of a pod. The next
-// version of the pod does not wait for it, and the one before says what keeps it.
+// TestRealHeldVolume: a host process has a file open in a pod's volume. The replacement pod starts anyway, and the old
+// pod's status names the process.
 func TestRealHeldVolume(t *testing.T) {
 	const manifest = `
 apiVersion: v1
@@ -357,14 +355,14 @@ spec:
   containers:
   - {name: main, image: "nodelet.local/busybox:1", command: [sh, -c, "echo x > /fast/file; exec sleep VERSION"], volumeMounts: [{name: fast, mountPath: /fast}]}
 `
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("held", strings.Replace(manifest, "VERSION", "100001", 1))
 		before := n.awaitReady("held")
 		path := filepath.Join(n.dir, "root", "pods", string(before.UID), "volumes", "kubernetes.io~empty-dir", "fast", "file")
-		n.eventually("the file is there", func() bool { _, err := os.Stat(path); return err == nil })
+		n.eventually("the file exists", func() bool { _, err := os.Stat(path); return err == nil })
 		holder := exec.CommandContext(t.Context(), "sleep", "100000")
 		file, err := os.Open(path)
 		require.NoError(t, err)
@@ -374,7 +372,7 @@ spec:
 
 		n.apply("held", strings.Replace(manifest, "VERSION", "100002", 1))
 		var left string
-		n.eventually("the next version runs beside what is left of the one before", func() bool {
+		n.eventually("the new pod is ready while the old one is terminating", func() bool {
 			var list corev1.PodList
 			if n.get("/pods", &list) != nil || len(list.Items) != 2 {
 				return false
@@ -386,6 +384,6 @@ spec:
 		require.Contains(t, left, fmt.Sprintf("process %d (sleep)", holder.Process.Pid))
 		require.NoError(t, holder.Process.Kill())
 		_ = holder.Wait() // it was killed
-		n.eventually("nothing is left of it", func() bool { return len(n.pods()) == 1 && n.pods()["held"].UID != before.UID })
+		n.eventually("the old pod is removed", func() bool { return len(n.pods()) == 1 && n.pods()["held"].UID != before.UID })
 	})
 }

@@ -40,8 +40,7 @@ metadata: {name: front}
 spec: {defaultBackend: {service: {name: front, port: {number: 80}}}}
 `
 
-// fewestReady looks at the pods of a Deployment until ctx ends, and returns how few of them were ready
-// at once.
+// fewestReady polls a Deployment's pods until ctx is canceled, and returns the minimum number of ready pods.
 func (n *node) fewestReady(ctx context.Context, prefix string) int {
 	fewest := 1000
 	for ; ctx.Err() == nil; pause(ctx) {
@@ -51,19 +50,19 @@ func (n *node) fewestReady(ctx context.Context, prefix string) int {
 				ready++
 			}
 		}
-		if pods != nil { // else there is no agent at the moment
+		if pods != nil { // nil while the agent is down
 			fewest = min(fewest, ready)
 		}
 	}
 	return fewest
 }
 
-// TestRealDeployment: pods of a Deployment have steady names, and come to another version or restart
-// one after the other, also when the agent dies meanwhile.
+// TestRealDeployment: a Deployment's pods have stable names, and are updated or restarted one at a time, even if the
+// agent is killed meanwhile.
 func TestRealDeployment(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwo(t, c)
+		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("front", frontEnd)
@@ -77,7 +76,7 @@ func TestRealDeployment(t *testing.T) {
 		watch.Go(func() { fewest = n.fewestReady(ctx, "front-") })
 		t.Cleanup(func() { cancel(); watch.Wait() })
 
-		// Another image is swapped in place, and the agent dies in the middle.
+		// An image change is applied in place. Kill the agent during the rollout.
 		n.apply("front", strings.Replace(frontEnd, imageOne, imageTwo, 1))
 		n.await("front-2", "the first one is swapped", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 })
 		n.kill()
@@ -85,22 +84,22 @@ func TestRealDeployment(t *testing.T) {
 		for name, old := range before {
 			p := n.await(name, "swapped", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 && isReady(p) })
 			require.Equal(t, old.UID, p.UID)
-			require.Equal(t, imageTwo, of(&p, "server").Image)
+			require.Equal(t, imageTwo, statusOf(&p, "server").Image)
 		}
 		require.Equal(t, "deployment/front restarted\n", n.output("restart", "deployment/front"))
 
-		// Another variable needs other pods.
+		// An environment change replaces the pods.
 		n.apply("front", strings.Replace(strings.Replace(frontEnd, imageOne, imageTwo, 1), "blue", "green", 1))
 		for name, old := range before {
 			n.await(name, "replaced", func(p *corev1.Pod) bool { return p.UID != old.UID && isReady(p) })
 		}
 		cancel()
 		watch.Wait()
-		require.Equal(t, 3, fewest, "the surge pod stands in for one at a time")
+		require.Equal(t, 3, fewest, "the surge pod keeps three pods ready")
 		n.output("rollout", "status", "deployment/front")
-		require.Contains(t, n.output("status", "deployment/front"), "3 wanted, 3 updated, 3 ready, 3 available")
+		require.Contains(t, n.output("status", "deployment/front"), "3 desired, 3 updated, 3 ready, 3 available")
 
-		// A broken version changes nothing, and no pod is left when there are to be none.
+		// An invalid manifest changes nothing, and scaling to zero removes all pods.
 		n.apply("front", strings.Replace(frontEnd, "containers:", "contaners:", 1))
 		n.eventually("the problem is shown", func() bool { return strings.Contains(n.output("status"), "contaners") })
 		require.Contains(t, n.output("status", "deployment/front"), "3 ready")
@@ -133,7 +132,7 @@ spec:
 
 // TestRealStatefulSet: each pod has a claim of its own, which outlives the StatefulSet.
 func TestRealStatefulSet(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -141,7 +140,7 @@ func TestRealStatefulSet(t *testing.T) {
 			n.apply("db", statefulDatabase)
 			for _, name := range []string{"db-0", "db-1"} {
 				n.awaitReady(name)
-				n.eventually("the start is noted", func() bool {
+				n.eventually("the start is recorded", func() bool {
 					text, err := os.ReadFile(filepath.Join(n.dir, "root", "claims", "default", "data-"+name, "starts"))
 					return err == nil && string(text) == strings.Repeat(name+"\n", run)
 				})
@@ -188,10 +187,9 @@ spec:
             volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealJobs: a Job runs as often as it says and never again, whatever becomes of the agent, and a
-// CronJob runs once a minute.
+// TestRealJobs: a Job runs exactly its completions, also across an agent restart, and a CronJob runs once a minute.
 func TestRealJobs(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -206,14 +204,14 @@ func TestRealJobs(t *testing.T) {
 		n.kill()
 		n.start()
 		n.eventually("the agent is back", func() bool { return n.pods() != nil })
-		n.eventually("the CronJob has run twice", func() bool { return len(n.ran("tidy")) == 2 })
-		require.NotEqual(t, n.ran("tidy")[0], n.ran("tidy")[1], "once a minute")
+		n.eventually("the CronJob has run twice", func() bool { return len(n.trace("tidy")) == 2 })
+		require.NotEqual(t, n.trace("tidy")[0], n.trace("tidy")[1], "once a minute")
 		require.True(t, isComplete())
-		require.Equal(t, []string{"run", "run", "run"}, n.ran("fill"))
+		require.Equal(t, []string{"run", "run", "run"}, n.trace("fill"))
 		n.apply("jobs", strings.Replace(jobs, "echo run", "echo again", 1))
-		n.eventually("a changed Job runs", func() bool { return len(n.ran("fill")) == 6 })
+		n.eventually("a changed Job runs", func() bool { return len(n.trace("fill")) == 6 })
 		n.eventually("it is complete", isComplete)
-		require.Equal(t, "again", n.ran("fill")[5])
+		require.Equal(t, "again", n.trace("fill")[5])
 	})
 }
 
@@ -229,7 +227,7 @@ spec:
       restartPolicy: OnFailure
       containers: [{name: main, image: nodelet.local/busybox:1, command: [sh, -c, "echo no such table; exit 1"]}]
 `
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()

@@ -12,9 +12,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// speakers end in every way that a message comes from. The last runs on
-// until it is told to end, and writes so much that its log is rotated.
-const speakers = `
+// terminationMessagePod has a container for each source of termination messages. The last one logs enough to cause a rotation, and
+// exits once /out/go exists.
+const terminationMessagePod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: speakers}
@@ -35,22 +35,22 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealTerminationMessages: messages from files and logs, of which one was
-// rotated, and of a container that ended while no agent was there to see it.
+// TestRealTerminationMessages reads messages from files, from logs, and from the rotated log of a container that exited
+// while the agent was down.
 func TestRealTerminationMessages(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("containerLogMaxSize: 100k\ncontainerLogMonitorInterval: 3s\n")
 		n.start()
-		n.apply("speakers", speakers)
+		n.apply("speakers", terminationMessagePod)
 		message := func(p *corev1.Pod, name string) string {
 			for _, s := range p.Status.ContainerStatuses {
 				if s.Name == name && s.State.Terminated != nil {
 					return s.State.Terminated.Message
 				}
 			}
-			return "it has not ended"
+			return "not terminated"
 		}
 		check := func(p *corev1.Pod) {
 			t.Helper()
@@ -59,9 +59,9 @@ func TestRealTerminationMessages(t *testing.T) {
 			require.Empty(t, message(p, "fine"))
 			require.Empty(t, message(p, "policy"))
 			require.Contains(t, message(p, "absent"), "/no/such/file")
-			require.NotContains(t, message(p, "absent"), "cannot read", "it has no log, and needs none")
+			require.NotContains(t, message(p, "absent"), "cannot read", "a container that never started has no log to read")
 		}
-		p := n.await("speakers", "all but one ended", func(p *corev1.Pod) bool {
+		p := n.await("speakers", "all but one container terminated", func(p *corev1.Pod) bool {
 			ended := 0
 			for _, s := range p.Status.ContainerStatuses {
 				if s.State.Terminated != nil {
@@ -71,27 +71,27 @@ func TestRealTerminationMessages(t *testing.T) {
 			return ended == 5
 		})
 		check(&p)
-		n.eventually("much is written", func() bool { return n.exists("written") })
-		n.eventually("and rotated away", func() bool { return len(n.logSegments("speakers", "much")) > 1 })
+		n.eventually("the large log is written", func() bool { return n.exists("written") })
+		n.eventually("the log is rotated", func() bool { return len(n.logSegments("speakers", "much")) > 1 })
 		n.kill()
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
 		task := containerID(&p, "much")
-		n.eventually("it ended", func() bool {
+		n.eventually("the container has exited", func() bool {
 			return !strings.Contains(ctr(t, c, "tasks", "ls"), task)
 		})
 		n.start()
 		p = n.await("speakers", "failed", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodFailed })
 		check(&p)
 		lines := strings.Split(strings.TrimSuffix(message(&p, "much"), "\n"), "\n")
-		require.Len(t, lines, 80, "over the rotation: the file itself has one line")
+		require.Len(t, lines, 80, "the message spans the rotation; the current file has only one line")
 		require.Equal(t, []string{"99999", "100000", "last"}, lines[77:])
 	})
 }
 
-// TestRealLastWordsOfCrashes: a crash loop shows the last words of its last end,
-// also to those who ask the next agent.
-func TestRealLastWordsOfCrashes(t *testing.T) {
-	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+// TestRealCrashLoopTerminationMessage: a crash-looping container shows its latest termination message, also after an agent
+// restart.
+func TestRealCrashLoopTerminationMessage(t *testing.T) {
+	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
@@ -114,18 +114,17 @@ spec:
 			}
 			return p.Status.ContainerStatuses[0].LastTerminationState.Terminated.Message
 		}
-		p := n.await("crash", "it waits after its second end", func(p *corev1.Pod) bool {
+		p := n.await("crash", "backs off after the second crash", func(p *corev1.Pod) bool {
 			waiting := p.Status.ContainerStatuses
 			return restarts(p, "main") == 1 && waiting[0].State.Waiting != nil && waiting[0].State.Waiting.Reason == "CrashLoopBackOff"
 		})
 		require.Equal(t, "end 2\n", last(&p))
 		n.kill()
 		n.start()
-		n.eventually("it answers", func() bool { return n.pods() != nil })
-		// What was shown in the moment before the kill may not be on disk yet; a look at
-		// the runtime tells.
-		n.await("crash", "its last end is shown", func(p *corev1.Pod) bool { return last(p) == "end 2\n" })
-		n.await("crash", "the next end", func(p *corev1.Pod) bool { return last(p) == "end 3\n" })
+		n.eventually("the agent responds", func() bool { return n.pods() != nil })
+		// The last status before the kill may not have been stored, so wait for the first relist.
+		n.await("crash", "shows the second message", func(p *corev1.Pod) bool { return last(p) == "end 2\n" })
+		n.await("crash", "shows the third message", func(p *corev1.Pod) bool { return last(p) == "end 3\n" })
 	})
 }
 

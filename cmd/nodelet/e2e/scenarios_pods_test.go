@@ -11,15 +11,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// part is a container of a pod of the stories.
-type part func(p *corev1.Pod)
+// podOption adds a container or a setting to a scenario's pod.
+type podOption func(p *corev1.Pod)
 
-// with changes a container.
-type with func(c *corev1.Container)
+// containerOption modifies a container.
+type containerOption func(c *corev1.Container)
 
-// pod makes the pod of the story. In its scripts LOG is the file that the
-// containers write to, and LOG-x one that touch("x") makes.
-func (s *scene) pod(policy corev1.RestartPolicy, parts ...part) *corev1.Pod {
+// pod builds the scenario's pod. In scripts, LOG stands for the trace file, and LOG-x for the file that touch("x")
+// creates.
+func (s *scenarioT) pod(policy corev1.RestartPolicy, parts ...podOption) *corev1.Pod {
 	p := &corev1.Pod{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
 		ObjectMeta: metav1.ObjectMeta{Name: s.name},
@@ -34,14 +34,14 @@ func (s *scene) pod(policy corev1.RestartPolicy, parts ...part) *corev1.Pod {
 	}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {
-			s.finish(&list[i])
+			s.completeContainer(&list[i])
 		}
 	}
 	return p
 }
 
-// finish puts in what all containers have.
-func (s *scene) finish(c *corev1.Container) {
+// completeContainer mounts the output directory and expands LOG in all commands.
+func (s *scenarioT) completeContainer(c *corev1.Container) {
 	c.VolumeMounts = []corev1.VolumeMount{{Name: "out", MountPath: "/out"}}
 	handlers := [][]string{c.Command}
 	if l := c.Lifecycle; l != nil {
@@ -63,7 +63,7 @@ func (s *scene) finish(c *corev1.Container) {
 	}
 }
 
-func container(name, script string, changes []with) corev1.Container {
+func container(name, script string, changes []containerOption) corev1.Container {
 	c := corev1.Container{Name: name, Image: imageOne, Command: []string{"sh", "-c", script}}
 	for _, change := range changes {
 		change(&c)
@@ -71,52 +71,52 @@ func container(name, script string, changes []with) corev1.Container {
 	return c
 }
 
-// normal is a normal container that runs a script.
-func normal(name, script string, changes ...with) part {
+// regular adds a regular container that runs a script.
+func regular(name, script string, changes ...containerOption) podOption {
 	return func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, container(name, script, changes)) }
 }
 
-// initial is an init container.
-func initial(name, script string, changes ...with) part {
+func initContainer(name, script string, changes ...containerOption) podOption {
 	return func(p *corev1.Pod) {
 		p.Spec.InitContainers = append(p.Spec.InitContainers, container(name, script, changes))
 	}
 }
 
-// sidecar is an init container that runs on.
-func sidecar(name, script string, changes ...with) part {
-	return initial(name, script, append(changes, func(c *corev1.Container) { c.RestartPolicy = new(corev1.ContainerRestartPolicyAlways) })...)
+// sidecar adds a restartable init container.
+func sidecar(name, script string, changes ...containerOption) podOption {
+	return initContainer(name, script, append(changes, func(c *corev1.Container) { c.RestartPolicy = new(corev1.ContainerRestartPolicyAlways) })...)
 }
 
-func grace(seconds int64) part {
+func grace(seconds int64) podOption {
 	return func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = &seconds }
 }
 
-func deadline(seconds int64) part {
+func deadline(seconds int64) podOption {
 	return func(p *corev1.Pod) { p.Spec.ActiveDeadlineSeconds = &seconds }
 }
 
-// stays writes its name, and name-term when it is asked to end, and then ends with
-// a code.
-func stays(name string, code int) string {
+// runUntilTerm returns a script that logs name and waits. On SIGTERM it logs name-term and exits with code.
+func runUntilTerm(name string, code int) string {
 	return fmt.Sprintf("trap 'echo %s-term >> LOG; exit %d' TERM; echo %s >> LOG; sleep 100000 & wait", name, code, name)
 }
 
-// deaf writes its name and does not end when it is asked to.
-func deaf(name string) string {
+// ignoreTerm returns a script that logs name and ignores SIGTERM.
+func ignoreTerm(name string) string {
 	return fmt.Sprintf("trap '' TERM; echo %s >> LOG; while true; do sleep 0.2; done", name)
 }
 
-// once writes its name and ends with a code.
-func once(name string, code int) string { return fmt.Sprintf("echo %s >> LOG; exit %d", name, code) }
+// exitWith returns a script that logs name and exits with code.
+func exitWith(name string, code int) string {
+	return fmt.Sprintf("echo %s >> LOG; exit %d", name, code)
+}
 
-// until writes its name, waits for a file, writes name-end and ends with a code.
-func until(name, file string, code int) string {
+// runUntilFile returns a script that logs name, waits for a file, logs name-end and exits with code.
+func runUntilFile(name, file string, code int) string {
 	return fmt.Sprintf("echo %s >> LOG; while test ! -e LOG-%s; do sleep 0.1; done; echo %s-end >> LOG; exit %d", name, file, name, code)
 }
 
-// flaky fails the first time.
-func flaky(name string) string {
+// failOnce returns a script that fails only on its first run.
+func failOnce(name string) string {
 	return fmt.Sprintf("echo %s >> LOG; if test -e LOG-%s; then exit 0; fi; touch LOG-%s; exit 1", name, name, name)
 }
 
@@ -124,13 +124,13 @@ func shell(script string) *corev1.ExecAction {
 	return &corev1.ExecAction{Command: []string{"sh", "-c", script}}
 }
 
-func postStart(script string) with {
+func postStart(script string) containerOption {
 	return func(c *corev1.Container) {
 		hooks(c).PostStart = &corev1.LifecycleHandler{Exec: shell(script)}
 	}
 }
 
-func preStop(script string) with {
+func preStop(script string) containerOption {
 	return func(c *corev1.Container) {
 		hooks(c).PreStop = &corev1.LifecycleHandler{Exec: shell(script)}
 	}
@@ -143,37 +143,37 @@ func hooks(c *corev1.Container) *corev1.Lifecycle {
 	return c.Lifecycle
 }
 
-// exists is a probe that asks each second whether a file is there.
-func exists(file string, failures int32) *corev1.Probe {
+// fileProbe returns a probe that tests for a file every second.
+func fileProbe(file string, failures int32) *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"test", "-e", "LOG-" + file}}},
 		PeriodSeconds: 1, FailureThreshold: failures, TimeoutSeconds: 20, // the machine may be busy
 	}
 }
 
-func startup(file string, failures int32) with {
-	return func(c *corev1.Container) { c.StartupProbe = exists(file, failures) }
+func startup(file string, failures int32) containerOption {
+	return func(c *corev1.Container) { c.StartupProbe = fileProbe(file, failures) }
 }
 
-func liveness(file string, failures int32) with {
-	return func(c *corev1.Container) { c.LivenessProbe = exists(file, failures) }
+func liveness(file string, failures int32) containerOption {
+	return func(c *corev1.Container) { c.LivenessProbe = fileProbe(file, failures) }
 }
 
-func image(ref string) with { return func(c *corev1.Container) { c.Image = ref } }
+func image(ref string) containerOption { return func(c *corev1.Container) { c.Image = ref } }
 
-// runs gives a container another command, which other stories may share.
-func runs(words ...string) with {
+// withCommand overrides the command. It copies the slice, which scenarios may share.
+func withCommand(words ...string) containerOption {
 	return func(c *corev1.Container) { c.Command = slices.Clone(words) }
 }
 
-func memory(limit string) with {
+func memory(limit string) containerOption {
 	return func(c *corev1.Container) {
 		c.Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse(limit)}
 	}
 }
 
 // restartsAll lets an exit code restart all containers of the pod.
-func restartsAll(code int32) with {
+func restartsAll(code int32) containerOption {
 	return func(c *corev1.Container) {
 		if c.RestartPolicy == nil {
 			c.RestartPolicy = new(corev1.ContainerRestartPolicyNever)
@@ -185,7 +185,7 @@ func restartsAll(code int32) with {
 	}
 }
 
-// swapped returns the pod with other images of some containers.
+// swapped returns a copy of the pod in which the named containers use the image ref.
 func swapped(p *corev1.Pod, ref string, names ...string) *corev1.Pod {
 	p = p.DeepCopy()
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
@@ -200,8 +200,8 @@ func swapped(p *corev1.Pod, ref string, names ...string) *corev1.Pod {
 	return p
 }
 
-// of returns the status of a container.
-func of(p *corev1.Pod, name string) corev1.ContainerStatus {
+// statusOf returns the status of a container.
+func statusOf(p *corev1.Pod, name string) corev1.ContainerStatus {
 	for _, list := range [][]corev1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses} {
 		for _, s := range list {
 			if s.Name == name {
@@ -212,29 +212,29 @@ func of(p *corev1.Pod, name string) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// endOf returns how a container ended; nothing while it has not.
-func endOf(p *corev1.Pod, name string) corev1.ContainerStateTerminated {
-	if end := of(p, name).State.Terminated; end != nil {
+// terminatedState returns a container's terminated state, or a placeholder if it has none.
+func terminatedState(p *corev1.Pod, name string) corev1.ContainerStateTerminated {
+	if end := statusOf(p, name).State.Terminated; end != nil {
 		return *end
 	}
-	return corev1.ContainerStateTerminated{Reason: "it has not ended"}
+	return corev1.ContainerStateTerminated{Reason: "not terminated"}
 }
 
-func waitsFor(p *corev1.Pod, name string) string {
-	if w := of(p, name).State.Waiting; w != nil {
+func waitingReason(p *corev1.Pod, name string) string {
+	if w := statusOf(p, name).State.Waiting; w != nil {
 		return w.Reason
 	}
 	return ""
 }
 
-// policies plays a story under each restart policy.
-func policies(name string, play func(s *scene, policy corev1.RestartPolicy)) []story {
-	var list []story
+// forEachPolicy returns one scenario for each restart policy.
+func forEachPolicy(name string, run func(s *scenarioT, policy corev1.RestartPolicy)) []scenario {
+	var list []scenario
 	for _, policy := range []corev1.RestartPolicy{corev1.RestartPolicyAlways, corev1.RestartPolicyOnFailure, corev1.RestartPolicyNever} {
-		list = append(list, story{name + " " + strings.ToLower(string(policy)), func(s *scene) { play(s, policy) }})
+		list = append(list, scenario{name + " " + strings.ToLower(string(policy)), func(s *scenarioT) { run(s, policy) }})
 	}
 	return list
 }
 
-// aWhile is how long something must not come for it to count as not coming.
-const aWhile = 1500 * time.Millisecond
+// quietPeriod is how long a test watches to conclude that something does not happen.
+const quietPeriod = 1500 * time.Millisecond
