@@ -32,9 +32,9 @@ networkctl reload
 END
 	until_shows "via $1.1 " 'ip route show default'
 }
-# follows PREFIX checks that the running pods use the network of `connect PREFIX`.
+# check_network PREFIX checks that the running pods use the network of `connect PREFIX`.
 follows() {
-	local patience=60 name # shorter than the periodic sync
+	local wait_seconds=60 name # shorter than the periodic sync
 	until_shows "hostIP: $1.7$" 'nodelet status hub -o yaml | grep hostIP:'
 	until_shows " $1.7:8123" 'nodelet services hub'
 	until_shows "$1.7.*url:/probe" 'nodelet logs hub --tail 10'
@@ -135,11 +135,11 @@ daily created-behind '-5 hours'
 step the network comes late
 on 'ip netns add lan && ip link add uplink type veth peer name gateway netns lan && ip -n lan link set gateway up'
 connect 198.51.100
-follows 198.51.100
+check_network 198.51.100
 
 step the address and the resolver change
 connect 203.0.113
-follows 203.0.113
+check_network 203.0.113
 
 step the clock is stepped, and only the missed CronJob runs
 on 'date -s "+72 hours"'

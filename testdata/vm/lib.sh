@@ -1,23 +1,23 @@
 # Helpers of the scripts in this directory. Set $packages and $result first: the steps are recorded in $result on exit.
 # shellcheck shell=bash
-: "${VM:?is a command that runs commands on the machine, such as ssh root@HOST}"
-patience=${PATIENCE:-300} # seconds; an emulated machine is slow
+: "${VM:?set it to a command prefix that runs commands on the machine, such as ssh root@HOST}"
+wait_seconds=${PATIENCE:-300} # an emulated machine is slow
 began=$SECONDS title=
 
 on() { $VM "$@"; }
-# step TITLE: the one before has passed.
+# step TITLE records the previous step as passed and starts the next.
 step() {
 	if [ -n "$title" ]; then printf '%5d s  %s\n' $((SECONDS - began)) "$title" >>"$result.new"; fi
 	title=$* began=$SECONDS
 	printf '\n==> %s\n' "$title"
 }
-# until_shows REGEXP COMMAND: the command succeeds and its output comes to match.
+# until_shows REGEXP COMMAND retries the command until it succeeds and its output matches.
 until_shows() {
-	local want=$1 end=$((SECONDS + patience)) out=
+	local want=$1 end=$((SECONDS + wait_seconds)) out=
 	shift
 	until out=$(on "$@" 2>&1) && grep -Eq "$want" <<<"$out"; do
 		if ((SECONDS > end)); then
-			printf 'no %s in what %s shows:\n%s\n' "$want" "$*" "$out" >&2
+			printf 'timed out waiting for %s in the output of %s:\n%s\n' "$want" "$*" "$out" >&2
 			on 'nodelet status; nodelet events | tail -30' >&2 || true
 			exit 1
 		fi

@@ -1,27 +1,27 @@
 #!/usr/bin/env bash
-# Plays the life of an installation on a Debian machine that is there for it: install, setup, an
-# application of several parts, an update, a reboot, a late network and a wrong clock (see edge.sh for what
-# they need), power failures, memory pressure, removal.
+# Tests the package on a dedicated Debian machine: installation, setup, a multi-tier application, an update,
+# a reboot, a late network and a wrong clock (see edge.sh for their prerequisites), power failures, memory
+# pressure and removal.
 #
 #   VM='ssh root@192.0.2.7' testdata/vm/run.sh bin/packages
 #
 # $VM runs a command as root there. The machine needs containerd, containernetworking-plugins, nftables
 # and busybox-static, or a network to install them. If it stays off after a reboot, $VM_BOOT starts it.
-# Where $VM_CUT takes its power away, that happens $CUTS times, at random moments. With user namespaces
-# pods run where $VM_RUNTIME is a directory with a newer containerd, its shim and runc.
+# If set, $VM_CUT is a command that cuts the power; it runs $CUTS times, at random moments. User namespaces
+# are tested if $VM_RUNTIME is a directory with a newer containerd, its shim and runc.
 #
-# What came of it stands in testdata/vm/result.txt.
+# The result is written to testdata/vm/result.txt.
 set -euo pipefail
 packages=${1:?usage: run.sh DIR, where the packages are}
 result=$(dirname "$0")/result.txt
 . "$(dirname "$0")/lib.sh"
 
-# The front end asks the store by the name of its Service.
-ask='curl -s --max-time 10 "http://$(hostname -I | cut -d" " -f1):30080/cgi-bin/stock"'
+# The front end reaches the store by its Service name.
+get_stock='curl -s --max-time 10 "http://$(hostname -I | cut -d" " -f1):30080/cgi-bin/stock"'
 
 step copy the package and an image of busybox
 cat "$packages"/nodelet_*_"$(on dpkg --print-architecture)".deb | on 'cat > /tmp/nodelet.deb'
-# Made there, since no registry may answer. nodelet imports what it finds in this directory.
+# Build the image on the VM, which may have no registry. nodelet imports the archives in this directory.
 on 'bash -eu -s' <<END
 $(declare -f image)
 mkdir -p /var/lib/nodelet/images
@@ -29,10 +29,10 @@ image docker.io/library/busybox:1.37 >/var/lib/nodelet/images/busybox.tar
 find /etc -type f | sort | xargs md5sum > /var/tmp/before
 END
 
-step from the package to the first answer of an application of several parts
+step install the package and serve a multi-tier application
 on 'DEBIAN_FRONTEND=noninteractive apt-get install -y /tmp/nodelet.deb'
 on 'nodelet setup --yes && nodelet apply -f /usr/share/doc/nodelet/examples/services.yaml'
-until_shows 'In stock: 42 apples' "$ask"
+until_shows 'In stock: 42 apples' "$get_stock"
 
 step check, and set up once more
 until_shows '^Nothing to do' 'nodelet setup'
@@ -44,7 +44,7 @@ until_shows 'job/fill +1/1 +Completed' 'nodelet status'
 
 step update
 on 'cp /usr/share/doc/nodelet/examples/services.yaml /root/ && sed -i "s/42 apples/0 apples/" /root/services.yaml && nodelet apply -f /root/services.yaml'
-until_shows 'In stock: 0 apples' "$ask"
+until_shows 'In stock: 0 apples' "$get_stock"
 
 step upgrade nodelet
 on 'DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall /tmp/nodelet.deb'
@@ -54,7 +54,7 @@ step reboot, with DNS and the Kubernetes API
 on 'nodelet kubeconfig > /root/kubeconfig
 	for f in certificate-authority client-certificate client-key; do sed -n "s/.*$f-data: //p" /root/kubeconfig | base64 -d > /root/$f; done'
 reboot_machine
-until_shows 'In stock: 0 apples' "$ask"
+until_shows 'In stock: 0 apples' "$get_stock"
 until_shows 'Address: 10\.' 'nodelet exec front -- nslookup store'
 until_shows '"name":"stock-0"' 'cd /root; curl -sS --cacert certificate-authority --cert client-certificate --key client-key https://localhost:6443/api/v1/pods'
 
@@ -67,13 +67,13 @@ if [ -n "${VM_CUT:-}" ]; then
 		sleep $((RANDOM % 15)).$((RANDOM % 10))
 		$VM_CUT
 		boot
-		until_shows "In stock: $n apples" "$ask"
+		until_shows "In stock: $n apples" "$get_stock"
 		until_shows 'stock-0 +1/1 +Running' 'nodelet status'
 	done
 	until_shows '^runs +0 active, 1 succeeded, 0 failed' 'nodelet status job/fill'
 fi
 
-step a pod that takes all memory is evicted, and no other one
+step only the pod that exhausts memory is evicted
 on 'nodelet apply -f -' <<'END'
 apiVersion: v1
 kind: Pod
@@ -86,13 +86,13 @@ spec:
     command:
     - sh
     - -c
-    - | # all but 300 MB at once, and then more and more
+    - | # allocate all but 300 MB at once, then 10 MB at a time
       hold() { dd if=/dev/zero bs=$1M count=1 | sleep 100000 & }
       hold $(awk '/^MemAvailable/ { print int($2 / 1024) - 300 }' /proc/meminfo)
       while sleep 2; do hold 10; done
 END
 until_shows 'Evicted +pod/hog' 'nodelet events'
-until_shows 'In stock: ' "$ask"
+until_shows 'In stock: ' "$get_stock"
 on 'nodelet delete pod/hog'
 
 if [ -n "${VM_RUNTIME:-}" ]; then
@@ -103,7 +103,7 @@ mkdir -p /run/systemd/system/containerd.service.d
 printf '[Service]\nEnvironment=PATH=/opt/newer:/usr/sbin:/usr/bin\nExecStart=\nExecStart=/opt/newer/containerd\n' > /run/systemd/system/containerd.service.d/newer.conf
 systemctl daemon-reload
 systemctl restart containerd
-nodelet setup --yes # it wants another sandbox image
+nodelet setup --yes # this containerd uses a different sandbox image
 END
 	on 'nodelet apply -f -' <<'END'
 apiVersion: v1
@@ -115,12 +115,12 @@ spec:
   - name: mapped
     image: busybox:1.37
     command: [sh, -c, "id -u; cat /proc/self/uid_map; exec sleep 100000"]
-    resources: {requests: {memory: 16Mi}} # without one it would wait until the pressure has been over for minutes
+    resources: {requests: {memory: 16Mi}} # a BestEffort pod would wait minutes for MemoryPressure to clear
 END
 	until_shows 'mapped +1/1 +Running' 'nodelet status'
-	# Its user 0 is another one on the machine, and has 65536 IDs.
+	# UID 0 maps to an unprivileged host range of 65536 IDs.
 	until_shows '^ +0 +[1-9][0-9]+ +65536$' 'nodelet logs mapped'
-	until_shows 'In stock: ' "$ask"
+	until_shows 'In stock: ' "$get_stock"
 	on 'nodelet delete pod/mapped'
 fi
 
@@ -130,7 +130,7 @@ on 'nodelet setup --undo --yes'
 on 'find /var/lib/nodelet/claims -type f -exec md5sum {} + > /var/tmp/claims'
 on 'DEBIAN_FRONTEND=noninteractive apt-get purge -y nodelet' | grep 'is kept in /var/lib/nodelet/claims'
 on 'md5sum --check --quiet /var/tmp/claims'
-# The group of nodelet stays, as groups of packages do.
+# By Debian convention, a purge keeps the system group.
 on 'find /etc -type f | sort | xargs md5sum > /var/tmp/after; for f in before after; do grep -Ev "nodelet|/g(roup|shadow)-?$" /var/tmp/$f > /var/tmp/$f.etc; done; diff /var/tmp/*.etc'
 on 'test "$(ls -A /var/lib/nodelet)" = claims && test -z "$(find /etc -name "*nodelet*")" && ! nft list tables | grep nodelet'
 
