@@ -20,14 +20,13 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// loseState removes what the agent keeps on disk.
+// loseState deletes the agent's stored state.
 func (s *stage) loseState() {
 	s.Helper()
 	require.NoError(s, os.RemoveAll(s.cfg.RootDirectory))
 }
 
-// TestRestart: INV-10. The next agent takes over what runs; nothing is
-// stopped, started or counted.
+// A restarted agent adopts running pods without stopping or starting anything, or counting a restart (INV-10).
 func TestRestart(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := changed(newPod("a"), func(p *corev1.Pod) {
@@ -57,7 +56,7 @@ func acts(s *stage) int {
 	return n
 }
 
-// TestLostState: DESIGN section 5. A lost state file costs history, never a pod.
+// Losing the state file loses history, but never a pod.
 func TestLostState(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
@@ -75,12 +74,12 @@ func TestLostState(t *testing.T) {
 		require.Equal(s, 1, s.reasons("a")["Adopted"])
 		require.Empty(s, s.reasons("c")["Adopted"])
 		require.Less(s, time.Since(s.shown("c").Status.StartTime.Time), 5*time.Minute)
-		require.Greater(s, time.Since(s.shown("a").Status.StartTime.Time), time.Hour, "it began when its sandbox did")
+		require.Greater(s, time.Since(s.shown("a").Status.StartTime.Time), time.Hour, "the start time comes from the sandbox")
 	})
 }
 
-// TestLostStateAndChange: one that runs by another spec ends first, with its own
-// grace, known from its labels; images may differ and are swapped.
+// A running pod with a different spec is terminated first, with the grace period from its labels. If only images
+// differ, they are swapped in place.
 func TestLostStateAndChange(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		deaf := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
@@ -108,8 +107,7 @@ func TestLostStateAndChange(t *testing.T) {
 	})
 }
 
-// TestChangeSurvivesTheAgent: an agent that goes right after it decided to
-// replace an adopted pod leaves no doubt for the next.
+// The decision to replace an adopted pod survives an immediate agent restart.
 func TestChangeSurvivesTheAgent(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		deaf := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
@@ -127,8 +125,7 @@ func TestChangeSurvivesTheAgent(t *testing.T) {
 	})
 }
 
-// TestStrays: what nobody wants ends with its own grace, when the source that it came from has
-// spoken.
+// An orphaned pod is terminated with its own grace period, once its source has delivered.
 func TestStrays(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		deaf := changed(newPod("a"), func(p *corev1.Pod) {
@@ -155,8 +152,7 @@ func TestStrays(t *testing.T) {
 	})
 }
 
-// TestStrayOfUnknownOrigin: INV-25, also when the record is lost: where it came
-// from is on its sandbox.
+// INV-25 also holds without the pod's record, because the sandbox carries the pod's origin.
 func TestStrayOfUnknownOrigin(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
@@ -172,7 +168,7 @@ func TestStrayOfUnknownOrigin(t *testing.T) {
 	})
 }
 
-// TestForeignSandboxes are never touched, whatever they look like.
+// Sandboxes of other CRI clients are never touched, even if they resemble nodelet's.
 func TestForeignSandboxes(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		conn, err := s.cri.Dial()
@@ -200,8 +196,7 @@ func TestForeignSandboxes(t *testing.T) {
 	})
 }
 
-// TestTwoInstancesOnRecord: the one that was on its way out is not taken for the
-// one that is wanted.
+// A stored terminating instance is not mistaken for the desired one.
 func TestTwoInstancesOnRecord(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -228,8 +223,7 @@ func TestTwoInstancesOnRecord(t *testing.T) {
 	})
 }
 
-// TestInventoryWithAHungPod: INV-23. A pod that cannot be inspected keeps nobody
-// from starting, and is not taken for dead.
+// A pod that cannot be inspected does not block other pods, and is not considered dead (INV-23).
 func TestInventoryWithAHungPod(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("stuck"), newPod("fine"))
@@ -252,7 +246,7 @@ func TestInventoryWithAHungPod(t *testing.T) {
 	})
 }
 
-// remake makes another sandbox of a pod, under a UID of its own.
+// remake creates a second sandbox for a pod, with a different UID.
 func (s *stage) remake(name, uid string) {
 	s.Helper()
 	again := proto.CloneOf(s.calls("RunPodSandbox", name)[0].Request.(*runtimeapi.RunPodSandboxRequest))
@@ -262,8 +256,8 @@ func (s *stage) remake(name, uid string) {
 	require.NoError(s, err)
 }
 
-// TestLateSandbox: a sandbox that an agent asked for as it was killed may be there only when
-// the next one has made another. What has worked is adopted, not what is empty and newer.
+// A sandbox requested just before a crash may appear after the restarted agent has created another. The sandbox with
+// containers is adopted, not the newer empty one.
 func TestLateSandbox(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -282,8 +276,7 @@ func TestLateSandbox(t *testing.T) {
 	})
 }
 
-// TestAdoptedAfterTheOld: a stray that is wanted is not ended since an instance before it, of
-// which there is a record, is still on its way out. It is adopted when that is gone.
+// A desired pod without a record keeps running while its stored predecessor terminates, and is adopted afterwards.
 func TestAdoptedAfterTheOld(t *testing.T) {
 	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"StopPodSandbox": 5 * time.Second}}, file, func(s *stage) {
 		s.send("file", newPod("a"))

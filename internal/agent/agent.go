@@ -96,7 +96,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	case <-a.inner.ctx.Done():
 	case <-a.outer.ctx.Done():
 	}
-	klog.InfoS("Leaving; the pods run on", "after", a.Uptime().Round(time.Second))
+	klog.InfoS("Stopping the agent; pods keep running", "uptime", a.Uptime().Round(time.Second))
 	return a.leave()
 }
 

@@ -13,8 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestImageArrives: somebody imports the image that a pod waits for, after the back-off of its
-// pull has grown. The pod does not wait for that.
+// Importing a missing image cuts the pod's pull back-off short.
 func TestImageArrives(t *testing.T) {
 	missing := fakecri.Image{Ref: "site:1", PullError: status.Error(codes.Unavailable, "no route to host")}
 	onStage(t, fakecri.Options{Images: []fakecri.Image{missing}}, file, func(s *stage) {
@@ -29,7 +28,7 @@ func TestImageArrives(t *testing.T) {
 	})
 }
 
-// TestHostPathCorrected: what a pod waited for does not hold up the version that does not need it.
+// A pod blocked on a hostPath does not delay a new version that no longer needs it.
 func TestHostPathCorrected(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		with := func(path string) *corev1.Pod {
@@ -49,7 +48,7 @@ func TestHostPathCorrected(t *testing.T) {
 	})
 }
 
-// TestNetworkRepaired: the pod network comes after its back-off has grown.
+// Repairing the pod network cuts the sandbox back-off short.
 func TestNetworkRepaired(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.cri.SetReady(true, false, "cni plugin not initialized")

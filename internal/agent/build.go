@@ -87,7 +87,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
-			Message: fmt.Sprintf("%v; it is kept as %s for %d days, and the pods that run are adopted without their history",
+			Message: fmt.Sprintf("%v; the file is kept as %s for %d days, and running pods are adopted without their history",
 				salvage.Cause, salvage.MovedTo, store.DamagedDays),
 		})
 	}

@@ -51,7 +51,7 @@ func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 	return changed
 }
 
-// rebindClaims is bindClaims outside a delivery.
+// rebindClaims runs bindClaims between source updates, and notifies the pod manager.
 func (l *syncLoop) rebindClaims() {
 	l.Handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.Needed())})
 }

@@ -47,10 +47,10 @@ func writeBelowClaims(s *stage, name string) string {
 	return path
 }
 
-// TestOnlyCommandDeletesClaims lets housekeeping run after each slip (INV-25, INV-31).
+// Housekeeping must not delete a claim's data after any of these user mistakes (INV-25, INV-31).
 func TestOnlyCommandDeletesClaims(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		// A backup is restored before its manifest, beside copies.
+		// A backup is restored before its manifest exists, next to other copies of the data.
 		files := []string{writeBelowClaims(s, "data/rows"), writeBelowClaims(s, "data.bak/rows"), writeBelowClaims(s, "data.tgz")}
 		broken := objects.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
 		for _, set := range []objects.Set{

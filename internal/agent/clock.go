@@ -26,7 +26,7 @@ func (l *syncLoop) followClock(ctx context.Context) error {
 		})
 	})
 	if err != nil {
-		klog.ErrorS(err, "Cannot watch the clock; CronJobs follow a step only at the next periodic check")
+		klog.ErrorS(err, "Cannot watch the wall clock; CronJobs notice a clock step only at the next periodic check")
 	}
 	return nil
 }

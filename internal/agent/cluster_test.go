@@ -22,7 +22,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// member is a whole agent that is a node of a cluster, in real time.
+// member runs a complete agent as a cluster node, in real time.
 type member struct {
 	*fleet
 	api *fakeapi.Server
@@ -39,7 +39,7 @@ func newMember(t *testing.T) *member {
 	return m
 }
 
-// place makes a pod that the scheduler gave to the node.
+// place creates a pod that is bound to the node.
 func (m *member) place(p *corev1.Pod) *corev1.Pod {
 	m.Helper()
 	p.Spec.NodeName = m.cfg.NodeName
@@ -47,7 +47,7 @@ func (m *member) place(p *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// amiss tells what the API server shows of a pod that is not as it should be in the end, and of one that should be gone.
+// amiss describes how a pod in the API server differs from its expected final state, or returns "".
 func amiss(p *corev1.Pod) string {
 	ready := p.Status.Phase != corev1.PodRunning
 	for _, c := range p.Status.Conditions {
@@ -59,7 +59,8 @@ func amiss(p *corev1.Pod) string {
 	return fmt.Sprintf("%s is %s %s %s, deleted %v\n", p.Name, p.Status.Phase, p.Status.Reason, p.Status.Message, p.DeletionTimestamp)
 }
 
-// different tells in what the API server and the runtime differ from the wanted number of pods, each at its goal.
+// different returns "" if the API server and the runtime have want pods, all in their final state, and otherwise the
+// mismatch.
 func (m *member) different(want int) string {
 	m.Helper()
 	var list corev1.PodList
@@ -82,7 +83,7 @@ func (m *member) different(want int) string {
 	return text.String()
 }
 
-// env returns the environment that the newest container of a pod was made with.
+// env returns the environment of a pod's newest container.
 func (m *member) env(name string) map[string]string {
 	m.Helper()
 	var out map[string]string
@@ -97,14 +98,14 @@ func (m *member) env(name string) map[string]string {
 	return out
 }
 
-// compared reports whether the agent looked at what the API server has of a pod, after so many requests.
+// compared reports whether the agent has fetched a pod from the API server. It skips the given number of requests.
 func (m *member) compared(p *corev1.Pod, after int) bool {
 	return slices.ContainsFunc(m.api.Requests()[after:], func(r fakeapi.Request) bool {
 		return r.Method == http.MethodGet && strings.HasSuffix(r.Path, "/pods/"+p.Name)
 	})
 }
 
-// TestMember: pods of the cluster run and end here, and the cluster sees the local ones.
+// Cluster pods start and terminate on the node, and local pods get mirror pods.
 func TestMember(t *testing.T) {
 	m := newMember(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
@@ -132,7 +133,7 @@ func TestMember(t *testing.T) {
 	require.True(t, slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.UID == web.UID && e.Reason == "Killing" }))
 }
 
-// TestAPIServerAway: an agent that starts while the API server is away goes on with what it knows, and tells later.
+// An agent that starts during an API server outage runs its stored pods, and reports their status later.
 func TestAPIServerAway(t *testing.T) {
 	m := newMember(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
@@ -142,7 +143,7 @@ func TestAPIServerAway(t *testing.T) {
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 		}}}
 	}
-	m.writeObject("settings", &corev1.ConfigMap{ // which only has the same name
+	m.writeObject("settings", &corev1.ConfigMap{ // an unrelated local object with the same name
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "blue"},
 	})
@@ -187,7 +188,7 @@ func TestAPIServerAway(t *testing.T) {
 	require.Equal(t, version, steady.ResourceVersion, "nothing happened to it")
 }
 
-// giveAccess gives a pod the volume that the pods of a cluster have to speak to its API server.
+// giveAccess adds the projected service account volume to a pod.
 func giveAccess(p *corev1.Pod) {
 	p.Spec.ServiceAccountName = "default"
 	p.Spec.Volumes = []corev1.Volume{{Name: "access", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
@@ -198,7 +199,7 @@ func giveAccess(p *corev1.Pod) {
 	}}}}
 }
 
-// TestRebootAlone: the pods of the cluster start again after a reboot, although the API server is away.
+// Cluster pods restart after a reboot, even if the API server is unavailable.
 func TestRebootAlone(t *testing.T) {
 	m := newMember(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
@@ -210,7 +211,7 @@ func TestRebootAlone(t *testing.T) {
 	m.api.Stop()
 	m.stop()
 	m.cri.Reboot()
-	// With the memory of the machine, the token is gone that was in it.
+	// The token is on a tmpfs, so a reboot loses it.
 	require.NoError(t, unix.Unmount(filepath.Join(m.cfg.RootDirectory, "pods", string(web.UID), "volumes", "kubernetes.io~projected", "access"), 0))
 	require.NoError(t, m.cri.Resume())
 	m.start()
@@ -221,13 +222,13 @@ func TestRebootAlone(t *testing.T) {
 	m.eventually("it is gone", func() string { return m.different(0) })
 }
 
-// spoil makes something go wrong between the agent and the API server, for some time.
+// spoil injects a random temporary fault between the agent and the API server.
 func (m *member) spoil(random *rand.Rand) {
 	m.api.Spoil(random, 2*time.Second, "", "/pods", "/status$", "/events", "/configmaps", "/token$", "/nodes", "/leases")
 }
 
-// TestUnreliableCluster: pods come and go while the API server fails in every way and agents are replaced; in the end
-// every pod of the cluster is at its goal, nothing else is left, and nothing ran twice.
+// Pods are created and deleted during API server faults and agent restarts. Eventually every pod reaches its expected
+// state, nothing leaks, and no container has run twice.
 func TestUnreliableCluster(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

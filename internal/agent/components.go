@@ -217,7 +217,7 @@ func (r *components) Run(ctx context.Context) error {
 // Close must be called after the workers have stopped and before Connect returns.
 func (r *components) Close(ctx context.Context) {
 	if err := r.tracer.Shutdown(ctx); err != nil {
-		klog.ErrorS(err, "Cannot end the traces")
+		klog.ErrorS(err, "Cannot flush the remaining traces")
 	}
 	r.Cgroups.Close()
 }
@@ -240,7 +240,7 @@ func needsNoDead(pods *cache.Cache, uid types.UID) bool {
 func usesKey(db *store.Store) convert.UsesKey {
 	key, err := db.RandomKey("usesKey")
 	if err != nil {
-		klog.ErrorS(err, "Containers that are made now are not restarted by changes of objects after the next start of the agent")
+		klog.ErrorS(err, "Cannot load or store the hash key; after the agent restarts, restart-on-change misses containers created now")
 	}
 	return key
 }
@@ -255,7 +255,7 @@ func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
 	}
 	rate := c.Tracing.SamplingRatePerMillion
 	if rate == nil || *rate == 0 {
-		klog.InfoS("No trace is kept: tracing.samplingRatePerMillion is 0")
+		klog.InfoS("Tracing is disabled because tracing.samplingRatePerMillion is 0")
 		return nil
 	}
 	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, collector), PerMillion: *rate, Node: node, Version: version})

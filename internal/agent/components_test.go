@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 )
 
-// TestMemoryVolumes: one in memory holds no more than all pods may have.
+// A memory-backed volume is limited to the node's allocatable memory.
 func TestMemoryVolumes(t *testing.T) {
 	facts := node.Facts{MemoryBytes: 1 << 30, Allocatable: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}}
 	v := newVolumes(shared{Started: config.Configuration{RootDirectory: t.TempDir()}, Facts: facts, Objects: objects.NewHolder()})

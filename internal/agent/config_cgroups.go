@@ -23,8 +23,8 @@ func cgroupOptions(
 		Required: cfg.CgroupsPerQOS != nil,
 		Without: func(why error) {
 			log.Node(corev1.EventTypeWarning, "CgroupsUnavailable",
-				why.Error()+"; pods run without limits for the pod as a whole; set cgroupsPerQOS to false if that is meant, or to "+
-					"true for pods to wait")
+				why.Error()+"; pod-level limits are not enforced; set cgroupsPerQOS to false to accept this, or to "+
+					"true to keep pods from starting without them")
 		},
 		Driver: func(ctx context.Context) (cgroups.Driver, error) {
 			said, err := driver(ctx)
@@ -46,7 +46,7 @@ func chooseDriver(said, configured string) cgroups.Driver {
 	case said == "":
 		return cgroups.Cgroupfs
 	case configured != "" && configured != said:
-		klog.InfoS("The cgroup driver of the container runtime is another one than configured; the runtime's is used",
+		klog.InfoS("Ignoring cgroupDriver because the container runtime uses a different driver",
 			"runtime", said, "cgroupDriver", configured)
 	}
 	return cgroups.Driver(said)

@@ -19,7 +19,7 @@ var (
 	both = []string{objects.FileName, source.HTTPName}
 )
 
-// TestFromSetToGone: a pod comes and goes with the set of its source.
+// A pod starts when its source declares it, and is removed when the source drops it.
 func TestFromSetToGone(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
@@ -38,8 +38,7 @@ func TestFromSetToGone(t *testing.T) {
 	})
 }
 
-// TestIdleAgent: with a stream, nothing is asked of the runtime but the slow
-// listings.
+// With an event stream, an idle agent makes only the periodic list calls.
 func TestIdleAgent(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"), newPod("c"))
@@ -55,12 +54,12 @@ func TestIdleAgent(t *testing.T) {
 	})
 }
 
-// TestReplace: INV-4. The old instance ends first, with its own grace; the new
-// one has another UID and begins when nothing is left of the old one.
+// The old instance terminates first, with its own grace period. The new one has a different UID and starts after the
+// old one is cleaned up (INV-4).
 func TestReplace(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := newPod("a")
-		p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} // it does not listen
+		p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} // ignores SIGTERM
 		s.send("file", p)
 		old := s.uid("a")
 		s.send("file", changed(p, func(p *corev1.Pod) {
@@ -81,8 +80,7 @@ func TestReplace(t *testing.T) {
 	})
 }
 
-// TestReplaceTwice: what is wanted in the end is what counts, also when the old
-// one is wanted back.
+// The last update wins, even if it reverts to the terminating version.
 func TestReplaceTwice(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := newPod("a")
@@ -91,7 +89,7 @@ func TestReplaceTwice(t *testing.T) {
 		for _, value := range []string{"1", "2", "3"} {
 			s.send("file", changed(p, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: value}} }))
 		}
-		s.send("file") // nobody wants it
+		s.send("file") // deletes the pod
 		s.send("file", p)
 		s.after(time.Minute)
 		require.Equal(s, []string{"a main"}, s.running())
@@ -100,7 +98,7 @@ func TestReplaceTwice(t *testing.T) {
 	})
 }
 
-// TestInPlace: DESIGN section 6. Metadata and images change the running pod.
+// Metadata and image changes are applied to the running pod.
 func TestInPlace(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := newPod("a")
@@ -118,7 +116,7 @@ func TestInPlace(t *testing.T) {
 		require.EqualValues(s, 1, s.shown("a").Status.ContainerStatuses[0].RestartCount)
 		require.Equal(s, 1, s.reasons("a")["InPlaceUpdate"])
 
-		// What was changed in place holds for the next agent.
+		// In-place changes survive an agent restart.
 		s.restart()
 		s.send("file", changed(p, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
 		s.after(time.Minute)
@@ -126,19 +124,18 @@ func TestInPlace(t *testing.T) {
 	})
 }
 
-// TestColdStart: INV-6. No pod ends before the source that it came from has spoken, and one
-// that is silent holds up only its own.
+// No pod is terminated before its source has delivered, and an unavailable source delays only its own pods (INV-6).
 func TestColdStart(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
 		s.send("http", newPod("c"))
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
 		s.restart()
-		s.after(time.Hour) // nobody speaks
+		s.after(time.Hour) // no source delivers
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
 		require.ErrorContains(s, s.check("sources"), "source file (/file) has not delivered yet; source http (/http) has not delivered yet")
 		s.send("file", newPod("b"))
-		s.after(time.Hour) // the other is not reachable
+		s.after(time.Hour) // the second source is unreachable
 		require.Equal(s, []string{"b main", "c main"}, s.running())
 		first := s.uid("b")
 		s.send("file")
@@ -153,8 +150,7 @@ func TestColdStart(t *testing.T) {
 	})
 }
 
-// TestUnreachableSource: pods of a source that does not answer are looked after
-// as ever, by what is on record.
+// The pods of an unreachable source are managed from their stored specs.
 func TestUnreachableSource(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("file")
@@ -169,8 +165,8 @@ func TestUnreachableSource(t *testing.T) {
 	})
 }
 
-// TestSameNameInTwoSources: the first to have it keeps it, the other is refused
-// by name, once; when the first lets go, the other's pod takes over in place.
+// The first source to declare a name owns it, and the duplicate is reported once. When the owner drops the pod, the
+// other source takes it over in place.
 func TestSameNameInTwoSources(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -197,9 +193,7 @@ func TestSameNameInTwoSources(t *testing.T) {
 	})
 }
 
-// TestMoveBetweenSources: a pod that leaves one source and comes in another at
-// about the same time runs on if the new one speaks first; else it ends and
-// comes again.
+// A pod that moves between sources keeps running if the new source delivers first. Otherwise it is recreated.
 func TestMoveBetweenSources(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("http")
@@ -212,11 +206,11 @@ func TestMoveBetweenSources(t *testing.T) {
 		require.Empty(s, s.graces("a"))
 		require.Equal(s, "/http/a", pod.Origin(s.shown("a")))
 
-		// Across a restart of the agent too, whoever speaks first.
+		// After an agent restart, the order of the sources does not matter.
 		s.restart()
 		s.send("file", newPod("a"))
 		s.after(time.Minute)
-		require.Equal(s, "/http/a", pod.Origin(s.shown("a")), "its holder has not spoken")
+		require.Equal(s, "/http/a", pod.Origin(s.shown("a")), "the owning source has not delivered")
 		s.send("http")
 		s.after(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
@@ -225,8 +219,7 @@ func TestMoveBetweenSources(t *testing.T) {
 	})
 }
 
-// TestUnknownOrigin: INV-25. What may belong to a file that cannot be read as a
-// whole is neither ended nor taken over by another source.
+// A pod that may come from an unreadable file is neither terminated nor taken over by another source (INV-25).
 func TestUnknownOrigin(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("http")
@@ -252,7 +245,7 @@ func TestUnknownOrigin(t *testing.T) {
 	})
 }
 
-// TestProblems are told once while they last, and again when they come again.
+// A problem is reported once while it persists, and again if it recurs.
 func TestProblems(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		bad := objects.Problem{Origin: "/file/x", Kind: "Pod", Object: types.NamespacedName{Namespace: "shop", Name: "x"}, Message: "spec.containers: Required value"}
@@ -267,7 +260,7 @@ func TestProblems(t *testing.T) {
 	})
 }
 
-// TestUserUID: a UID that the author gives is used, but not for two.
+// A UID from the manifest is used, but never for two pods.
 func TestUserUID(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		a := changed(newPod("a"), func(p *corev1.Pod) { p.UID = "mine" })
@@ -279,7 +272,7 @@ func TestUserUID(t *testing.T) {
 	})
 }
 
-// TestFairness: a flood on one channel does not keep the others waiting.
+// A flood on one channel of the sync loop does not starve the others.
 func TestFairness(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("file", newPod("a"))

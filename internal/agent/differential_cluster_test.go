@@ -31,8 +31,9 @@ import (
 // stepTimeout bounds the wait for the controllers on a busy machine.
 const stepTimeout = 3 * time.Minute
 
-// TestRealWorkloadControllers plays the scenarios in a cluster of one node. The test is that node's kubelet, and lets
-// pods start or stop only while the controllers are at rest. So they use their whole budget, however slow the machine is.
+// TestRealWorkloadControllers runs the scenarios in a single-node cluster. The test acts as the kubelet, and starts or
+// stops pods only while the controllers are idle. They therefore use their whole rollout budget, however slow the host
+// is.
 func TestRealWorkloadControllers(t *testing.T) {
 	plane := controlplane.ForTest(t, controlplane.Options{
 		Tools: controlplane.FindForTest(t, "../.."), Dir: t.TempDir(), Address: "127.0.0.1", FeatureGates: "MaxUnavailableStatefulSet=true",
@@ -69,7 +70,7 @@ type clusterRun struct {
 	namespace string
 	step      int
 	deadline  time.Time
-	observed  string // at the last rest of this step
+	observed  string // when the controllers were last idle in this step
 
 	events   <-chan watch.Event
 	revision int                  // counts events
@@ -311,7 +312,7 @@ func (c *clusterRun) awaitRest() []corev1.Pod {
 	}
 }
 
-// caughtUp reports whether the scheduler has judged all pods, and the status of every workload reflects them.
+// caughtUp reports whether the scheduler has processed all pods, and the status of every workload reflects them.
 func (c *clusterRun) caughtUp(pods []corev1.Pod) bool {
 	if slices.ContainsFunc(pods, func(p corev1.Pod) bool { return len(p.Status.Conditions) == 0 }) {
 		return false

@@ -37,7 +37,7 @@ func TestWorkloadsMatchKubernetes(t *testing.T) {
 	}
 }
 
-// playFromFiles plays a scenario through a whole agent in virtual time.
+// playFromFiles runs a scenario on a complete agent in virtual time.
 func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
 	t.Helper()
 	write := manifestDirectory(t)
@@ -75,7 +75,7 @@ func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
 	})
 }
 
-// manifestDirectory runs the file source outside the bubble, where inotify can block. The function that it returns
+// manifestDirectory runs the file source outside the synctest bubble, where inotify can block. The returned function
 // writes the manifest and returns what the source has read.
 func manifestDirectory(t *testing.T) func(testing.TB, []byte) objects.Set {
 	t.Helper()
@@ -101,7 +101,7 @@ func manifestDirectory(t *testing.T) func(testing.TB, []byte) objects.Set {
 	}
 }
 
-// scenarioRuntime has programs that are slow to stop, that of the first pod slower than the others.
+// scenarioRuntime simulates containers that are slow to stop. The first pod is the slowest.
 func scenarioRuntime() fakecri.Options {
 	serve := func(ctx context.Context, p *fakecri.Process) int {
 		select {

@@ -2,8 +2,8 @@
 
 package agent
 
-// The differential test plays the scenarios of testdata/differential twice. TestRealWorkloadControllers plays them through
-// kube-controller-manager, and TestWorkloadsMatchKubernetes through an agent. Both must observe what a step records
+// The differential test runs the scenarios of testdata/differential twice: TestRealWorkloadControllers against
+// kube-controller-manager, and TestWorkloadsMatchKubernetes against an agent. Both must observe what a step records
 // under "kubernetes", unless it declares a difference. TestDifferencesAreDocumented ties those to the guide.
 // The race detector would make its hours of virtual time too slow; CI also runs this package without it.
 
@@ -41,7 +41,7 @@ type scenario struct {
 	Steps    []scenarioStep
 }
 
-// scenarioStep is one action and what is observed until the workload is at rest again.
+// scenarioStep is one action and the expected observation once the workload has settled.
 type scenarioStep struct {
 	// Spec replaces top-level fields of the workload's spec.
 	Spec map[string]any

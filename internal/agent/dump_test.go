@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestStateDump: each pod with its record, its last plan, what is being done and
-// why it waits; and nothing that may be secret.
+// The dump has each pod's record, last plan, in-flight actions and wait reasons, and no sensitive values.
 func TestStateDump(t *testing.T) {
 	images := []fakecri.Image{{Ref: "slow:1", PullLatency: time.Hour}}
 	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
@@ -67,7 +66,7 @@ func TestStateDump(t *testing.T) {
 		require.Contains(s, p.Doing.Pulling, "main slow:1")
 		require.Empty(s, p.Doing.Wave)
 
-		// A call that hangs is seen at once.
+		// A hung call appears immediately.
 		dumped := func() introspection.Dump { return state(s.Context()).(introspection.Dump) }
 		s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Mode: fakecri.Slow, Delay: time.Minute})
 		s.send("file", crash, stuck, newPod("web"))
@@ -80,7 +79,7 @@ func TestStateDump(t *testing.T) {
 	})
 }
 
-// TestWriteState: the newest few files stay, and only their owner reads them.
+// Only the newest dump files are kept, and only their owner can read them.
 func TestWriteState(t *testing.T) {
 	run := t.TempDir()
 	onStage(t, fakecri.Options{}, file, func(s *stage) {

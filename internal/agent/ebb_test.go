@@ -10,9 +10,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestDrainLevels: ordinary pods end first, each with its own grace, and critical
-// ones when all of those are down. What comes meanwhile waits, and so it stays over
-// restarts of the agent until the node is undrained.
+// A drain stops regular pods first, each with its own grace period, and then critical pods. New pods stay pending,
+// across agent restarts, until the node is undrained.
 func TestDrainLevels(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		vital := stubborn("vital", 2_000_000_000)
@@ -28,7 +27,7 @@ func TestDrainLevels(t *testing.T) {
 		require.NoError(s, err)
 		require.True(s, state.Drained)
 		require.Equal(s, []string{"shop/slow", "shop/vital"}, state.Left)
-		require.Empty(s, s.notReady(), "it is as it should be")
+		require.Empty(s, s.notReady(), "a drain does not fail the readiness checks")
 
 		pods = append(pods, newPod("new"), changed(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
 		s.send("file", pods...)
@@ -37,10 +36,10 @@ func TestDrainLevels(t *testing.T) {
 			require.Equal(s, "Drained", s.shown(name).Status.Reason)
 		}
 
-		s.restart() // in the middle
+		s.restart() // during the drain
 		s.send("file", pods...)
 		s.after(30 * time.Second)
-		require.Equal(s, []string{"slow main", "vital main"}, s.running(), "the level before is not down")
+		require.Equal(s, []string{"slow main", "vital main"}, s.running(), "regular pods are still terminating")
 		require.Empty(s, s.calls("StopContainer", "vital"))
 		s.after(40 * time.Second)
 		require.Equal(s, []string{"vital main"}, s.running())
@@ -52,7 +51,7 @@ func TestDrainLevels(t *testing.T) {
 		require.Empty(s, state.Left)
 
 		made := len(s.calls("CreateContainer", ""))
-		s.restart() // when all is down
+		s.restart() // after the drain
 		s.send("file", pods...)
 		s.after(time.Minute)
 		require.Empty(s, s.running())
@@ -68,8 +67,7 @@ func TestDrainLevels(t *testing.T) {
 	})
 }
 
-// TestDrainAndShutdown: a machine that goes down in the middle of a drain gives pods
-// less time, and they stay drained when it is up.
+// A node shutdown during a drain shortens the grace periods, and the node is still drained after the reboot.
 func TestDrainAndShutdown(t *testing.T) {
 	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000)}

@@ -16,7 +16,7 @@ var (
 	equalN    = flag.Uint64("equal.n", 12, "number of seeds of TestUpdatedPodEqualsNewPod")
 )
 
-// editGenerator draws edits in the notation of webApp.edit.
+// editGenerator generates random edits in the notation of webApp.edit.
 type editGenerator struct {
 	*rand.Rand
 	serial int
@@ -24,7 +24,8 @@ type editGenerator struct {
 
 func (g *editGenerator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
 
-// shape draws what the containers read and mount. What forces a replacement is rare, because it hides other faults.
+// shape picks the containers' variables and mounts. Those that force a replacement are rare, because they hide other
+// bugs.
 func (g *editGenerator) shape() string {
 	var edits []string
 	for _, c := range []string{"init", "proxy", "main", "helper"} {
@@ -57,7 +58,7 @@ func (g *editGenerator) shape() string {
 	return strings.Join(edits, ", ")
 }
 
-// edit draws from few values, so that an edit often reverts an earlier one.
+// edit picks from few values, so that an edit often reverts an earlier one.
 func (g *editGenerator) edit() string {
 	c := g.pick("main", "main", "main", "main", "main", "helper", "helper", "proxy", "proxy", "init")
 	g.serial++

@@ -36,14 +36,14 @@ func inMountNamespace(t *testing.T) bool {
 	t.Helper()
 	const inside = "NODELET_TEST_MOUNTS"
 	if dir := os.Getenv(inside); dir != "" {
-		require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1g")) // makes the flushes of the state file free
+		require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1g")) // makes fsync of the state file fast
 		t.Setenv("TMPDIR", dir)
 		return true
 	}
 	return unshare.Test(t, unshare.Mounts, inside+"="+t.TempDir())
 }
 
-// webApp is the manifests of the workload web and of what it refers to.
+// webApp holds the manifests of the workload "web" and the objects that it references.
 type webApp struct {
 	corev1.PodTemplateSpec
 	kind       string // of the workload, or Pod
@@ -301,7 +301,7 @@ func contentOf(path string) string {
 	return "{" + strings.Join(files, ", ") + "}"
 }
 
-// facts returns what the runtime and the file system show of all pods, by "POD CONTAINER ASPECT".
+// facts returns the state of all pods in the runtime and the file system, keyed by "POD CONTAINER ASPECT".
 func (r *webRig) facts() map[string]string {
 	facts := map[string]string{}
 	for _, p := range r.a.Pods(r.Context()).Items {

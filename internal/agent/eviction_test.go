@@ -22,13 +22,13 @@ import (
 
 const gibi = 1 << 30
 
-// play is a gauge that tells what a test wants.
+// play is a pressure.Gauge whose readings the test sets.
 type play struct {
 	mu       sync.Mutex // guards the fields below
 	readings func() eviction.Readings
 	memory   eviction.Readings
 	pods     map[string]eviction.Pod // by name; the pod itself is filled in
-	endless  atomic.Bool             // volumes have so many files that nobody has ever counted them
+	endless  atomic.Bool             // simulates volumes with so many files that measuring them never finishes
 }
 
 func (g *play) Readings(context.Context) eviction.Readings {
@@ -61,7 +61,7 @@ func (g *play) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signa
 	return out
 }
 
-// left says how much of one signal is left from now on, of 10Gi.
+// left sets the available amount of a signal, out of a capacity of 10Gi.
 func (g *play) left(s eviction.Signal, n int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +77,7 @@ func (g *play) uses(name string, m eviction.Pod) {
 	g.pods[name] = m
 }
 
-// onShortStage is onStage with a node that may run short.
+// onShortStage is onStage with a fake gauge for node pressure.
 func onShortStage(t *testing.T, test func(s *stage, g *play)) {
 	t.Helper()
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
@@ -98,9 +98,8 @@ func wantingMemory(p *corev1.Pod, memory string) *corev1.Pod {
 	return p
 }
 
-// TestEvictionCourse: one pod after the other gives way, those that exceed their
-// requests first; an agent that comes in the middle knows; and when the pressure has
-// been over for a while they go on one by one, the most important first.
+// Pods are evicted one at a time, starting with those that exceed their requests, and evictions survive an agent
+// restart. After the pressure transition period, pods resume one at a time, highest priority first.
 func TestEvictionCourse(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		pods := []*corev1.Pod{
@@ -118,9 +117,9 @@ func TestEvictionCourse(t *testing.T) {
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
 
 		g.left(eviction.Memory, 1<<20)
-		s.after(3 * time.Second) // what takes it is noticed within a second
+		s.after(3 * time.Second) // memory pressure is detected within a second
 		require.Equal(s, []string{"critical main", "important main", "modest main"}, s.running())
-		require.Equal(s, []int64{2}, s.graces("greedy"), "the least that a container gets")
+		require.Equal(s, []int64{2}, s.graces("greedy"), "the minimum grace period")
 		shown := s.shown("greedy").Status
 		require.Equal(s, corev1.PodPending, shown.Phase)
 		require.Equal(s, "Evicted", shown.Reason)
@@ -135,7 +134,7 @@ func TestEvictionCourse(t *testing.T) {
 		require.Equal(s, []string{"critical main", "modest main"}, s.running())
 		s.restart()
 		s.send("file", pods...)
-		require.Equal(s, []string{"critical main", "modest main"}, s.running(), "who gave way waits on")
+		require.Equal(s, []string{"critical main", "modest main"}, s.running(), "evicted pods stay suspended")
 		require.Equal(s, "MemoryPressure", s.a.Status(s.Context()).Pressures[0].Condition)
 		s.after(10 * time.Second)
 		require.Equal(s, []string{"critical main"}, s.running())
@@ -164,11 +163,11 @@ func TestEvictionCourse(t *testing.T) {
 		s.restart()
 		s.send("file", pods...)
 		s.after(time.Minute)
-		require.Len(s, s.running(), 4, "nothing is left of it")
+		require.Len(s, s.running(), 4, "no eviction remains in effect")
 	})
 }
 
-// TestEvictionAdmission: no pod starts under pressure, and what waits starts when the pressure is over.
+// New pods stay pending under pressure, and start when it clears.
 func TestEvictionAdmission(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		running := wantingMemory(newPod("running"), "1Gi")
@@ -186,7 +185,7 @@ func TestEvictionAdmission(t *testing.T) {
 	})
 }
 
-// TestEvictionSoft: a soft threshold gives time, to the pods too.
+// A soft threshold has a grace period, and also lets pods terminate gracefully.
 func TestEvictionSoft(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		s.reloadWith(func(c *config.Configuration) {
@@ -204,7 +203,7 @@ func TestEvictionSoft(t *testing.T) {
 	})
 }
 
-// TestEvictionNever: a pod that runs once has failed, and does not come back.
+// An evicted pod with restartPolicy Never fails and is not resumed.
 func TestEvictionNever(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		job := changed(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
@@ -235,7 +234,7 @@ func withVolume(p *corev1.Pod, limit string) *corev1.Pod {
 	return p
 }
 
-// fill puts a file into the volume of a pod and returns its path.
+// fill writes a file to a pod's volume and returns its path.
 func (s *stage) fill(name string) string {
 	s.Helper()
 	path := filepath.Join(s.a.components.Volumes.PodDir(s.uid(name)), "volumes/kubernetes.io~empty-dir/scratch/file")
@@ -243,15 +242,15 @@ func (s *stage) fill(name string) string {
 	return path
 }
 
-// TestEvictionDisk: what nobody needs goes first; then a pod gives way, and only when
-// that is not enough its emptyDirs are emptied.
+// Under disk pressure, garbage is collected first, then a pod is evicted. Its emptyDirs are cleared only if that is not
+// enough.
 func TestEvictionDisk(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		s.send("file", withVolume(newPod("a"), ""), newPod("b"))
 		kept := s.fill("a")
 		g.uses("a", eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi, Inodes: 1}}})
 		looks := 0
-		script := func(low ...bool) { // the answers of the next looks; the last one stays
+		script := func(low ...bool) { // the results of the next polls; the last one repeats
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			looks = 0
@@ -266,27 +265,27 @@ func TestEvictionDisk(t *testing.T) {
 		}
 		script(true, false)
 		s.after(11 * time.Second)
-		require.Equal(s, []string{"a main", "b main"}, s.running(), "removing what nobody needs was enough")
+		require.Equal(s, []string{"a main", "b main"}, s.running(), "garbage collection was enough")
 		require.Equal(s, 1, s.reasons("edge")["EvictionThresholdMet"])
 
-		script(true, true, false) // the pod's end is enough
+		script(true, true, false) // evicting the pod is enough
 		s.after(11 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 		require.FileExists(s, kept)
 		require.Empty(s, s.cri.Snapshot().Containers[1:], "its dead containers are gone")
 
-		script(true, true, false) // emptying is
+		script(true, true, false) // clearing its emptyDirs is enough
 		s.after(10 * time.Second)
 		require.NoFileExists(s, kept)
-		require.Equal(s, []string{"b main"}, s.running(), "no other pod had to give way")
+		require.Equal(s, []string{"b main"}, s.running(), "no other pod was evicted")
 		require.Equal(s, 1, s.reasons("a")["VolumesEmptied"])
 		s.after(6 * time.Minute)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		require.Equal(s, int32(1), s.shown("a").Status.ContainerStatuses[0].RestartCount, "that its dead container is gone makes no difference")
+		require.Equal(s, int32(1), s.shown("a").Status.ContainerStatuses[0].RestartCount, "the restart count survives the removal of the dead container")
 	})
 }
 
-// TestEvictionLimits: several give way at once, for what they did themselves.
+// All pods that exceed their own storage limits are evicted at once.
 func TestEvictionLimits(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		writes := newPod("writes")
@@ -306,11 +305,11 @@ func TestEvictionLimits(t *testing.T) {
 		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`, s.shown("fills").Status.Message)
 		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", s.shown("writes").Status.Message)
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
-		require.FileExists(s, gone, "people may look at it meanwhile")
+		require.FileExists(s, gone, "the data stays available for inspection")
 		g.uses("fills", eviction.Pod{})
 		g.uses("writes", eviction.Pod{})
 
-		// A new instance has no need to wait for what the one before did.
+		// A new instance does not inherit its predecessor's eviction.
 		pods[1] = changed(pods[1], func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
 		s.send("file", pods...)
 		s.after(2 * time.Second)
@@ -328,7 +327,7 @@ func TestEvictionLimits(t *testing.T) {
 	})
 }
 
-// TestEvictionUnwanted: nothing is remembered of a pod that nobody wants any more.
+// Deleting an evicted pod deletes its eviction record.
 func TestEvictionUnwanted(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		s.send("file", newPod("a"))
@@ -347,7 +346,7 @@ func TestEvictionUnwanted(t *testing.T) {
 	})
 }
 
-// annotations returns those of the newest event of an object with a reason.
+// annotations returns the annotations of an object's newest event with the given reason.
 func (s *stage) annotations(name, reason string) map[string]string {
 	var out map[string]string
 	for _, e := range s.a.events.List() {
@@ -358,8 +357,7 @@ func (s *stage) annotations(name, reason string) map[string]string {
 	return out
 }
 
-// TestEvictionWhileMeasuring: a pod that has more files than can be counted does not keep
-// the node from looking after its memory.
+// A volume measurement that never finishes does not block memory eviction.
 func TestEvictionWhileMeasuring(t *testing.T) {
 	onShortStage(t, func(s *stage, g *play) {
 		limit := resource.MustParse("1Gi")

@@ -32,7 +32,7 @@ type hostNode struct {
 	view     *introspection.View
 	// nodeChanged triggers an update of the cluster's Node object.
 	nodeChanged chan struct{}
-	// podsDown is called when the pods have stopped for a shutdown, or their time is up.
+	// podsDown is called when the pods have stopped for a shutdown, or their grace period has expired.
 	podsDown func(left []types.NamespacedName)
 }
 

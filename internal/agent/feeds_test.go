@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestLastGoodObjects: INV-25. What the last agent took stands in for a file that is broken
-// when the next one begins, but for SidecarSets of before they were checked.
+// Stored objects substitute for a manifest that is invalid at startup (INV-25), except for SidecarSets that were stored
+// without validation.
 func TestLastGoodObjects(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		mesh := decodeSet(s, "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: mesh}\nspec: {selector: {matchLabels: {a: b}}, containers: [{name: c, image: i}]}")

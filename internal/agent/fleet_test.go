@@ -26,7 +26,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fleet is a whole agent over a unix socket, with files and all, in real time.
+// fleet runs a complete agent in real time, with a unix socket and a manifest directory.
 type fleet struct {
 	*testing.T
 	cri       *fakecri.Server
@@ -59,11 +59,11 @@ func newFleet(t *testing.T) *fleet {
 	f.cfg.StaticPodPath, f.cfg.ContainerRuntimeEndpoint = f.manifests, "unix://"+socket
 	f.cfg.NodeName, f.cfg.RegistryPullQPS = "edge", new(int32(0))
 	f.cfg.RuntimeRequestTimeout = metav1.Duration{Duration: 2 * time.Second}
-	f.cfg.ShutdownGracePeriod = &metav1.Duration{} // a test leaves the machine alone
+	f.cfg.ShutdownGracePeriod = &metav1.Duration{} // do not take a logind inhibitor lock on the host
 	return f
 }
 
-// programs are what containers run, by name.
+// programs returns the fake container processes by name.
 func programs() map[string]fakecri.Program {
 	flaky := func(ctx context.Context, p *fakecri.Process) int {
 		if p.Attempt == 0 {
@@ -85,8 +85,7 @@ func programs() map[string]fakecri.Program {
 func (f *fleet) start() {
 	f.Helper()
 	var a *Agent
-	// A process that another test starts at this moment may have the last agent's
-	// lock open for as long as it takes to become another program.
+	// A child process forked by another test may hold the previous agent's lock until it calls exec.
 	require.Eventually(f, func() bool {
 		var err error
 		a, err = New(f.cfg, "v0")
@@ -121,7 +120,7 @@ func (f *fleet) writeObject(name string, o any) {
 	require.NoError(f, os.Rename(temp, filepath.Join(f.manifests, name+".yaml")))
 }
 
-// eventually waits until every pod is where it should be.
+// eventually waits until mismatch returns "".
 func (f *fleet) eventually(what string, wrong func() string) {
 	f.Helper()
 	var text string
@@ -130,7 +129,7 @@ func (f *fleet) eventually(what string, wrong func() string) {
 	}
 }
 
-// kinds are what the pods of the fleet are like; %d in a name is a number.
+// kinds returns a variety of pods; %d in a name stands for a number.
 func kinds() []*corev1.Pod {
 	long := func(names ...string) []corev1.Container {
 		var list []corev1.Container
@@ -159,7 +158,7 @@ func kinds() []*corev1.Pod {
 	}
 }
 
-// goal returns the phase that a pod of a kind comes to.
+// goal returns the phase that the named sample pod should reach.
 func goal(name string) corev1.PodPhase {
 	switch kind, _, _ := strings.Cut(name, "-"); kind {
 	case "job", "sidejob":
@@ -170,8 +169,8 @@ func goal(name string) corev1.PodPhase {
 	return corev1.PodRunning
 }
 
-// wrong tells which pod is not where it should be: there, in its phase, ready, and
-// with the image that its first container should have by now.
+// wrong describes a pod that is missing, unready, in the wrong phase, or whose first container has the wrong image. It
+// returns "" if there is none.
 func (f *fleet) wrong(want map[string]string) string {
 	var text []string
 	left := maps.Clone(want)
@@ -217,8 +216,7 @@ func (f *fleet) inject(random *rand.Rand) {
 	}
 }
 
-// check holds the journal of the runtime against what must be true at every
-// moment.
+// check verifies the invariants against the runtime's call journal.
 func (f *fleet) check() {
 	f.Helper()
 	seen := map[fakecri.ContainerKey]string{}
@@ -236,8 +234,8 @@ func (f *fleet) check() {
 	}
 }
 
-// TestFleet: many pods of many kinds through faults of every kind and agents that
-// come and go; in the end all are where they should be, and nothing ran twice.
+// Many different pods run through runtime faults and agent restarts. Eventually all reach their expected state, and no
+// container has run twice.
 func TestFleet(t *testing.T) {
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -258,7 +256,7 @@ func TestFleet(t *testing.T) {
 				f.stop()
 				f.start()
 			}
-			// Some leave and some are changed while the agent is busy.
+			// Delete some pods and update others while the agent is busy.
 			for i, p := range kinds() {
 				name := fmt.Sprintf(p.Name, 0)
 				require.NoError(t, os.Remove(filepath.Join(f.manifests, name+".yaml")))
@@ -277,7 +275,7 @@ func TestFleet(t *testing.T) {
 			f.check()
 			f.stop()
 
-			// Another one finds all as it is and changes nothing.
+			// A restarted agent changes nothing.
 			started := len(f.cri.Calls())
 			f.start()
 			f.eventually("the fleet is at its goals", func() string { return f.wrong(want) })
@@ -298,8 +296,7 @@ func TestFleet(t *testing.T) {
 	}
 }
 
-// TestSecondAgent: an agent on the same root is refused while another
-// works, and nothing is disturbed.
+// A second agent on the same root directory fails to start, without disturbing the first.
 func TestSecondAgent(t *testing.T) {
 	f := newFleet(t)
 	f.write(newPod("plain-0"))
@@ -314,7 +311,7 @@ func TestSecondAgent(t *testing.T) {
 	require.Contains(t, string(text), `"sources":[{"name":"file"`)
 }
 
-// TestFirstAnswer: an agent that answers shows every pod that it had before.
+// The first response after a restart lists all stored pods.
 func TestFirstAnswer(t *testing.T) {
 	f, want := newFleet(t), map[string]string{}
 	for i := range 20 {
@@ -334,7 +331,7 @@ func TestFirstAnswer(t *testing.T) {
 		for {
 			resp, err := client.Get("http://agent/pods")
 			if err != nil {
-				continue // not there yet
+				continue // not listening yet
 			}
 			var list corev1.PodList
 			err = errors.Join(json.NewDecoder(resp.Body).Decode(&list), resp.Body.Close())

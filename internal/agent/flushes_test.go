@@ -11,8 +11,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestFewFlushes: flash is slow and wears out, and each commit flushes it twice. So an agent
-// commits little for a pod, and nothing at rest.
+// Flash storage is slow and wears out, and each commit syncs twice. The agent must commit rarely per pod, and never
+// while idle.
 func TestFewFlushes(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		var commits atomic.Int64
@@ -45,7 +45,7 @@ func TestFewFlushes(t *testing.T) {
 	})
 }
 
-// TestSlowDisk: a disk that takes long to flush holds up no start.
+// A slow fsync does not delay pod startup.
 func TestSlowDisk(t *testing.T) {
 	took := func(flush time.Duration) (took time.Duration) {
 		onStage(t, fakecri.Options{Latency: map[string]time.Duration{"": 50 * time.Millisecond}}, file, func(s *stage) {

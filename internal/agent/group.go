@@ -7,9 +7,9 @@ import (
 	"sync"
 )
 
-// group runs parts that belong together and waits for all of them.
+// group runs goroutines that share a context and stop together.
 type group struct {
-	ctx    context.Context //nolint:containedctx // the life of the group
+	ctx    context.Context //nolint:containedctx // it defines the group's lifetime
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 
@@ -23,7 +23,7 @@ func newGroup() *group {
 	return g
 }
 
-// run starts a part. One that fails ends the group.
+// run starts a goroutine. An error cancels the group.
 func (g *group) run(name string, part func(context.Context) error) {
 	g.wait.Go(func() {
 		if err := part(g.ctx); err != nil {

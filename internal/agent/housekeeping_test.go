@@ -15,20 +15,20 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestHousekeeping: 3c "housekeeping", each scenario in the words of this agent.
+// The scenarios correspond to those of the kubelet's pod cleanup.
 func TestHousekeeping(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		test func(s *stage)
 	}{
-		{"a pod that left the set ends with its own grace, not a short one", func(s *stage) {
+		{"deleted pod gets its full grace period", func(s *stage) {
 			s.send("file", newPod("a"))
 			s.send("file")
 			s.after(time.Minute)
 			require.Equal(s, []int64{20}, s.graces("a"))
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"one that ends already is told nothing new (known terminating)", func(s *stage) {
+		{"terminating pod is not stopped again", func(s *stage) {
 			s.send("file", deaf("a"))
 			for range 5 {
 				s.send("file")
@@ -37,7 +37,7 @@ func TestHousekeeping(t *testing.T) {
 			require.Equal(s, []int64{20}, s.graces("a"))
 			require.Equal(s, 1, s.reasons("a")["Killing"])
 		}},
-		{"one whose stops fail ends by stronger means (errored terminating)", func(s *stage) {
+		{"termination escalates when stop calls fail", func(s *stage) {
 			s.send("file", newPod("a"))
 			s.cri.Inject(fakecri.Fault{RPC: "StopContainer", Times: 40})
 			s.send("file")
@@ -45,7 +45,7 @@ func TestHousekeeping(t *testing.T) {
 			require.Empty(s, s.running())
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"a pod that could not start is dropped (could not start, no runtime)", func(s *stage) {
+		{"unstarted pod without a sandbox is removed", func(s *stage) {
 			s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1})
 			s.send("file", newPod("a"))
 			s.after(time.Minute)
@@ -56,7 +56,7 @@ func TestHousekeeping(t *testing.T) {
 			require.NoError(s, err)
 			require.Empty(s, instances)
 		}},
-		{"one whose image never came is dropped with its sandbox (could not start, with runtime)", func(s *stage) {
+		{"pod with a missing image is removed with its sandbox", func(s *stage) {
 			s.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 			s.send("file", newPod("a"))
 			s.after(time.Minute)
@@ -65,7 +65,7 @@ func TestHousekeeping(t *testing.T) {
 			s.after(time.Minute)
 			require.Empty(s, s.cri.Snapshot().Sandboxes)
 		}},
-		{"the same UID comes again while the first ends: it starts after it", func(s *stage) {
+		{"pod that reuses a terminating pod's UID starts after it", func(s *stage) {
 			p := changed(deaf("a"), func(p *corev1.Pod) { p.UID = "fixed" })
 			s.send("file", p)
 			s.send("file")
@@ -77,7 +77,7 @@ func TestHousekeeping(t *testing.T) {
 			require.EqualValues(s, "fixed", s.uid("a"))
 			require.False(s, s.calls("RunPodSandbox", "a")[1].Began.Before(s.calls("RemovePodSandbox", "a")[0].Ended))
 		}},
-		{"and in the pass in which the first was finished (terminated one restarted)", func(s *stage) {
+		{"pod that reuses a UID starts as soon as its predecessor finishes", func(s *stage) {
 			s.send("file", deaf("a"))
 			s.send("file")
 			s.after(5 * time.Second)
@@ -86,7 +86,7 @@ func TestHousekeeping(t *testing.T) {
 			ended, began := s.calls("RemovePodSandbox", "a")[0].Ended, s.calls("RunPodSandbox", "a")[1].Began
 			require.Less(s, began.Sub(ended), time.Second)
 		}},
-		{"a pod that vanished from the runtime is made again (vanished, wanted)", func(s *stage) {
+		{"desired pod that vanished from the runtime is recreated", func(s *stage) {
 			s.send("file", newPod("a"))
 			uid := s.uid("a")
 			s.cri.Wipe()
@@ -95,14 +95,14 @@ func TestHousekeeping(t *testing.T) {
 			require.Equal(s, uid, s.uid("a"))
 			require.EqualValues(s, 1, s.shown("a").Status.ContainerStatuses[0].RestartCount, "INV-11")
 		}},
-		{"one that vanished and is unwanted is forgotten (vanished, unwanted)", func(s *stage) {
+		{"deleted pod that vanished from the runtime is forgotten", func(s *stage) {
 			s.send("file", newPod("a"))
 			s.cri.Wipe()
 			s.send("file")
 			s.after(time.Minute)
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"a finished pod is left as it is, and goes when it is unwanted (terminal)", func(s *stage) {
+		{"terminal pod is kept until it is deleted", func(s *stage) {
 			p := changed(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
 				p.Spec.Containers[0].Command = []string{"true"}
@@ -118,17 +118,17 @@ func TestHousekeeping(t *testing.T) {
 			s.after(time.Minute)
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"a termination goes on under the next agent with what is left of its grace", func(s *stage) {
+		{"termination resumes after an agent restart with the remaining grace period", func(s *stage) {
 			s.send("file", deaf("a"))
 			s.send("file")
 			s.after(3 * time.Second)
-			s.restart() // it leaves after at most ten seconds
+			s.restart() // the agent stops within ten seconds
 			s.after(30 * time.Second)
 			require.Empty(s, s.running())
 			require.Equal(s, 2, len(s.graces("a")))
 			require.LessOrEqual(s, s.graces("a")[1], int64(17))
 		}},
-		{"directories of pods that nobody knows are removed, those of others stay", func(s *stage) {
+		{"only orphaned pod directories are removed", func(s *stage) {
 			s.send("file", newPod("a"))
 			s.settle()
 			kept, left := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
@@ -142,13 +142,12 @@ func TestHousekeeping(t *testing.T) {
 	}
 }
 
-// deaf is newPod, and it does not listen to TERM.
+// deaf returns a pod that ignores SIGTERM.
 func deaf(name string) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
 }
 
-// TestHousekeepingWaits: before all sources have spoken nothing is
-// cleaned up either.
+// Nothing is cleaned up before all sources have delivered.
 func TestHousekeepingWaits(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		left := s.a.components.Volumes.PodDir("of-somebody")
@@ -162,8 +161,7 @@ func TestHousekeepingWaits(t *testing.T) {
 	})
 }
 
-// TestWithoutRuntime: the agent starts, says what it waits for, and begins when
-// the runtime comes.
+// Without a runtime, the agent starts and reports that it is waiting. Pods start once the runtime is available.
 func TestWithoutRuntime(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.stop()
@@ -194,15 +192,14 @@ func TestWithoutRuntime(t *testing.T) {
 		}
 		st := s.a.Status(context.Background())
 		require.Empty(s, st.Runtime.Problem)
-		require.Equal(s, "pods have none of their own: cgroupsPerQOS is false", st.Cgroups.Problem, "no socket leads to this runtime")
+		require.Equal(s, "pods have none of their own: cgroupsPerQOS is false", st.Cgroups.Problem, "the test agent has cgroups disabled")
 		require.Equal(s, s.a.components.Facts.Capacity, st.Capacity)
 		require.Equal(s, int64(s.a.cfg.MaxPods), st.Allocatable.Pods().Value())
-		require.NotContains(s, s.a.components.Facts.Allocatable, corev1.ResourcePods, "the answer is a copy")
+		require.NotContains(s, s.a.components.Facts.Allocatable, corev1.ResourcePods, "the response is a copy")
 	})
 }
 
-// TestRuntimeRestarts: what ran is kept, what ended meanwhile is noticed soon
-// after.
+// Running containers survive a runtime restart, and exits during the outage are detected soon after.
 func TestRuntimeRestarts(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
@@ -210,7 +207,7 @@ func TestRuntimeRestarts(t *testing.T) {
 		before := acts(s)
 		s.cri.Crash()
 		s.after(10 * time.Minute)
-		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase, "no news is no death")
+		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase, "an outage does not change the phase")
 		require.NoError(s, s.cri.Resume())
 		s.after(time.Minute)
 		require.Equal(s, before, acts(s))
@@ -225,8 +222,7 @@ func TestRuntimeRestarts(t *testing.T) {
 	})
 }
 
-// TestReboot: every pod gets another sandbox, once, and its init
-// containers run again.
+// After a reboot, every pod gets exactly one new sandbox, and its init containers run again.
 func TestReboot(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := changed(newPod("a"), func(p *corev1.Pod) {
@@ -248,8 +244,7 @@ func TestReboot(t *testing.T) {
 	})
 }
 
-// TestNewRefuses: what is in the root directory and cannot be used stays as it
-// is, and the error says what it is.
+// An unusable state file is left untouched, and the error explains why it is unusable.
 func TestNewRefuses(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		_, err := New(s.cfg, "v0")
@@ -272,7 +267,7 @@ func TestNewRefuses(t *testing.T) {
 		s.send("file", newPod("a"))
 		require.Len(s, s.calls("StartContainer", "a"), 1)
 
-		// A damaged file is set aside, told, and the pods are adopted.
+		// A damaged file is moved aside and reported, and the pods are adopted.
 		s.stop()
 		require.NoError(s, os.Truncate(path, 4096))
 		s.start()

@@ -11,9 +11,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestImageCollectionByDefault: a disk that is next to empty takes no image
-// away, whatever disk the test runs on; one whose size cannot be told is no reason
-// to remove any either, and is told.
+// Image GC removes nothing from a nearly empty disk, regardless of the test host's disk. If the capacity is unknown, it
+// reports that and removes nothing.
 func TestImageCollectionByDefault(t *testing.T) {
 	spare := []fakecri.Image{{Ref: "spare:1", Present: true}}
 	for dir, told := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {

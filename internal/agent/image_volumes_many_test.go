@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// pulledImages counts the pulls that a registry was asked for, by image.
+// pulledImages counts the pulls by image.
 func (s *stage) pulledImages() map[string]int {
 	out := map[string]int{}
 	for _, call := range s.cri.Calls() {
@@ -24,8 +24,7 @@ func (s *stage) pulledImages() map[string]int {
 	return out
 }
 
-// TestImageVolumesSideBySide: a container that mounts several images waits for the
-// slowest, not for all of them one after another.
+// The images of a container's volumes are pulled in parallel.
 func TestImageVolumesSideBySide(t *testing.T) {
 	const latency = 20 * time.Second
 	images := []fakecri.Image{{Ref: "registry.example.com/a:1", PullLatency: latency}, {Ref: "registry.example.com/b:1", PullLatency: latency}, {Ref: "registry.example.com/c:1", PullLatency: latency}}
@@ -43,12 +42,12 @@ func TestImageVolumesSideBySide(t *testing.T) {
 		s.after(2 * latency)
 		require.Equal(s, []string{"web main"}, s.running())
 		require.Equal(s, []string{"/a", "/b", "/c"}, s.imageMounts())
-		require.Equal(s, 3, s.reasons("web")["Pulling"]-1, "and one for its own image")
+		require.Equal(s, 3, s.reasons("web")["Pulling"]-1, "one pull per volume, besides the container image")
 	})
 }
 
-// TestImageVolumeRetried: while an image of a volume is missing, the registry is not
-// asked again for those that are there, whatever their policy; the next start asks.
+// Retrying a missing volume image does not pull the other images again, whatever their policy. The next container start
+// does.
 func TestImageVolumeRetried(t *testing.T) {
 	refused := status.Error(codes.NotFound, "no such image")
 	images := []fakecri.Image{{Ref: "registry.example.com/files:1", PullError: refused}, {Ref: "registry.example.com/web:1"}}

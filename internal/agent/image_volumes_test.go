@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// mountsImage is a change that lets a container see an image.
+// mountsImage returns a pod edit that mounts an image volume in a container.
 func mountsImage(container int, reference string, policy corev1.PullPolicy) func(*corev1.Pod) {
 	return func(p *corev1.Pod) {
 		p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
@@ -24,8 +24,8 @@ func mountsImage(container int, reference string, policy corev1.PullPolicy) func
 	}
 }
 
-// TestImageVolumes: the image of a volume is pulled before the containers that mount
-// it are made, and what is wrong with it is theirs alone.
+// A volume's image is pulled before the containers that mount it are created, and a failure affects only those
+// containers.
 func TestImageVolumes(t *testing.T) {
 	refused := status.Error(codes.NotFound, "no such image")
 	images := []fakecri.Image{{Ref: "registry.example.com/files:1", PullError: refused}}
@@ -50,7 +50,7 @@ func TestImageVolumes(t *testing.T) {
 		require.ElementsMatch(s, []string{"web main", "web other"}, s.running())
 		require.Equal(s, []string{"/files"}, s.imageMounts())
 
-		// The image goes away between its pull and the next instance: it comes again.
+		// An image that is removed before the next container start is pulled again.
 		s.cri.ForgetImage("registry.example.com/files:1")
 		s.cri.SetImage(fakecri.Image{Ref: "registry.example.com/files:1"})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid("web")), Name: "main"}, 1, "Error"))
@@ -66,7 +66,7 @@ func TestImageVolumes(t *testing.T) {
 	})
 }
 
-// imageMounts are the places where images are mounted in the containers that were made.
+// imageMounts returns the image mounts of all created containers.
 func (s *stage) imageMounts() []string {
 	var paths []string
 	for _, call := range s.cri.Calls() {

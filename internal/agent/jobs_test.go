@@ -37,7 +37,7 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 		require.Equal(s, 1, runsAfterReturn())
 		s.send("file") // for half a second
 		require.Equal(s, 1, runsAfterReturn())
-		for range 2 { // each absence counts by itself
+		for range 2 { // each absence is timed separately
 			absentFor(7*day - time.Hour)
 			require.Equal(s, 1, runsAfterReturn())
 		}

@@ -14,9 +14,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestReplaceLacksImage: a pod that changes in a way that needs a new instance runs until
-// every image of that is here, whichever container or volume has it, over restarts of the
-// agent too; and another edit ends the wait.
+// A pod that must be replaced keeps running, across agent restarts, until all container and volume images of the new
+// version are present. Another edit cancels the wait.
 func TestReplaceLacksImage(t *testing.T) {
 	otherCommand := func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sleep", "100000"} }
 	for name, lacks := range map[string]func(p *corev1.Pod){
@@ -52,7 +51,7 @@ func TestReplaceLacksImage(t *testing.T) {
 				s.send("file", newPod("a"))
 				s.after(time.Minute)
 				require.Nil(s, s.condition("a", pod.ConditionUpdatePending))
-				require.Equal(s, before, s.containerID("a", "main"), "it is what it was")
+				require.Equal(s, before, s.containerID("a", "main"), "the container is unchanged")
 
 				s.send("file", changed(changed(newPod("a"), otherCommand), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "right:1" }))
 				s.after(time.Minute)
@@ -94,7 +93,7 @@ func TestReplaceWhileSwapPends(t *testing.T) {
 	})
 }
 
-// TestReplaceStuck: a pod of which nothing runs does not wait for images: it has nothing to lose.
+// A pod without running containers is replaced without waiting for images, because that causes no downtime.
 func TestReplaceStuck(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
 	slow := fakecri.Image{Ref: "slow:1", PullLatency: time.Hour}
@@ -110,7 +109,7 @@ func TestReplaceStuck(t *testing.T) {
 	})
 }
 
-// TestInitContainerChanges: what prepares the ground for a program runs before its next version.
+// A changed init container runs before the new version of the main container.
 func TestInitContainerChanges(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		version := func(image string) *corev1.Pod {
@@ -120,7 +119,7 @@ func TestInitContainerChanges(t *testing.T) {
 			})
 		}
 		s.send("file", version("app:1"))
-		s.after(time.Second) // the program has started
+		s.after(time.Second) // the main container has started
 		s.send("file", version("app:2"))
 		s.after(time.Minute)
 		var order, images []string
@@ -133,7 +132,7 @@ func TestInitContainerChanges(t *testing.T) {
 	})
 }
 
-// TestReplaceNeedsTwoImages: the next version starts when both of its new images are here.
+// The new version starts once both of its new images are present.
 func TestReplaceNeedsTwoImages(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// startupWait is how long a new agent delays reads until it knows all objects. Informers would take a missing
-	// object for deleted.
+	// startupWait is how long a new agent delays reads until it knows all objects. Informers would treat a missing
+	// object as deleted.
 	startupWait = 5 * time.Second
 	// readSyncTimeout limits the wait for the manifest directory. After a timeout, reads do not wait for readSyncPause.
 	readSyncTimeout, readSyncPause = 3 * time.Second, time.Minute
@@ -116,7 +116,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 		if status, err := a.client.Status(bounded); err == nil {
 			in.Runtime = status
 		}
-		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client that hangs up is no problem of the node
+		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client disconnect is not a node problem
 			in.Problems, k.checked = problems, time.Now()
 		}
 	}
@@ -130,7 +130,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 }
 
-// fileTimes returns when a file was created and last changed. What is unknown, as for a URL, is zero.
+// fileTimes returns when a file was created and last changed. Unknown times, as for a URL, are zero.
 func fileTimes(path string) (born, changed time.Time) {
 	var s unix.Statx_t
 	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_CTIME, &s) != nil {

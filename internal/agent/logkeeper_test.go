@@ -20,8 +20,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// chatty is a program that writes a numbered line of a hundred bytes every 100 ms
-// into the log, until it is told to end.
+// chatty returns a program that logs a numbered 100-byte line every 100 ms until it is stopped.
 func chatty() map[string]fakecri.Program {
 	return map[string]fakecri.Program{"main": func(ctx context.Context, p *fakecri.Process) int {
 		for n := 0; ; n++ {
@@ -37,15 +36,14 @@ func chatty() map[string]fakecri.Program {
 	}}
 }
 
-// logDir returns where the logs of the container of a pod are.
+// logDir returns the log directory of a pod's container.
 func (s *stage) logDir(name string) string {
 	s.Helper()
 	p := s.shown(name)
 	return filepath.Join(s.cfg.PodLogsDir, fmt.Sprintf("%s_%s_%s", p.Namespace, p.Name, p.UID), "main")
 }
 
-// logged reads the log of an instance and requires that its lines are numbered
-// without a gap.
+// logged counts the log lines of a container attempt, and requires consecutive numbers.
 func (s *stage) logged(name string, attempt uint32) (lines int) {
 	s.Helper()
 	var b strings.Builder
@@ -80,7 +78,7 @@ func TestLogsAreRotated(t *testing.T) {
 			c.ContainerLogMaxFiles, c.ContainerLogMonitorInterval.Duration = 3, 5*time.Second
 		})
 		s.after(6 * time.Second)
-		require.Len(s, s.segments("a"), 3, "it takes effect at once")
+		require.Len(s, s.segments("a"), 3, "the new setting applies immediately")
 
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxFiles = 100 })
 		require.NoError(s, os.Remove(logfile.Path(s.logDir("a"), 0)))
@@ -90,7 +88,7 @@ func TestLogsAreRotated(t *testing.T) {
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize = "-1" })
 		before := len(s.segments("a"))
 		s.after(time.Minute)
-		require.Len(s, s.segments("a"), before, "a negative size turns it off")
+		require.Len(s, s.segments("a"), before, "a negative size disables rotation")
 	})
 }
 
@@ -108,8 +106,7 @@ func TestLogsThatCannotBeRotated(t *testing.T) {
 	})
 }
 
-// TestLogsOfDeadAgents: whatever is left of a rotation is brought in order by the
-// agent that comes next.
+// A restarted agent completes an interrupted log rotation.
 func TestLogsOfDeadAgents(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true, Programs: chatty()}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -127,8 +124,8 @@ func TestLogsOfDeadAgents(t *testing.T) {
 	})
 }
 
-// TestNoLogIsWrittenTwice: INV-11. Neither the state nor the runtime knows
-// the pod any more, and it comes under its old UID.
+// A pod that returns with its old UID does not reuse a log file, even if the state file and the runtime have forgotten
+// it (INV-11).
 func TestNoLogIsWrittenTwice(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
 		p := changed(newPod("a"), func(p *corev1.Pod) {
@@ -152,11 +149,11 @@ func TestNoLogIsWrittenTwice(t *testing.T) {
 		require.Equal(s, string(text), string(again))
 		require.EqualValues(s, len(logs), s.shown("a").Status.ContainerStatuses[0].RestartCount)
 		s.after(5 * time.Minute)
-		require.LessOrEqual(s, len(s.segments("a")), 3, "the old ones go with their containers")
+		require.LessOrEqual(s, len(s.segments("a")), 3, "old logs are removed with their containers")
 	})
 }
 
-// TestLogsOfVanishedPods: what is ours goes, and what is not stays.
+// The logs of nodelet's orphaned pods are removed; other logs are kept.
 func TestLogsOfVanishedPods(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
 		s.send("file", newPod("a"))

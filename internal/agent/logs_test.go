@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// asks is a request for the log of the container main.
+// asks returns a log request for the container "main".
 func asks(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest {
 	q := agentapi.LogRequest{Namespace: "shop", Pod: name, Container: "main"}
 	for _, c := range change {
@@ -31,7 +31,7 @@ func previous(q *agentapi.LogRequest)   { q.Options.Previous = true }
 func following(q *agentapi.LogRequest)  { q.Options.Follow = true }
 func restarting(q *agentapi.LogRequest) { q.Options.Follow, q.Restarts = true, true }
 
-// log returns what a request for a log gives.
+// log returns the response to a log request.
 func (s *stage) log(q agentapi.LogRequest) (string, error) {
 	stream, err := s.a.Logs(q)
 	if err != nil {
@@ -89,7 +89,7 @@ func TestLogsOfInstances(t *testing.T) {
 		require.NoError(s, err)
 		require.Equal(s, "began\nended\n", text)
 
-		// Between two instances both are the one that ended last, as in Kubernetes.
+		// During back-off, the current and the previous log both belong to the last exited container, as in Kubernetes.
 		for range 310 {
 			if s.shown("a").Status.ContainerStatuses[0].State.Waiting != nil {
 				break
@@ -107,7 +107,7 @@ func TestLogsOfInstances(t *testing.T) {
 	})
 }
 
-// TestLogsOfFinishedPods: and of pods whose containers the runtime has forgotten.
+// Logs stay readable after a pod has finished, even if the runtime has removed its containers.
 func TestLogsOfFinishedPods(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
 		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
@@ -131,8 +131,8 @@ func TestLogsOfFinishedPods(t *testing.T) {
 	})
 }
 
-// TestFollow: a kubelet's answer ends with the instance; ours goes on if that is
-// asked for, until the pod is gone.
+// As in the kubelet, a followed log ends when the container exits. With Restarts, it continues until the pod is
+// removed.
 func TestFollow(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true, Programs: map[string]fakecri.Program{"main": func(ctx context.Context, p *fakecri.Process) int {
 		p.Stdout(fmt.Sprintf("instance %d\n", p.Attempt))
@@ -178,7 +178,7 @@ func TestFollow(t *testing.T) {
 	})
 }
 
-// text is written to by one goroutine and read by another.
+// text is a buffer that is safe for concurrent use.
 type text struct {
 	mu sync.Mutex // guards b
 	b  strings.Builder

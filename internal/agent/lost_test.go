@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestLostEnd: that nobody saw a container end is said once, in its status and by an event.
+// A container that vanishes without an exit status is reported once, in its status and in an event.
 func TestLostEnd(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -34,8 +34,7 @@ func withPort(p *corev1.Pod) {
 	p.Spec.Containers[0].Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 9}}
 }
 
-// TestPortOfLostStart: who has a host port keeps it, also when the agent died before the
-// disk had that the pod was started.
+// A pod keeps its host port even if the agent crashed before it stored the pod's start.
 func TestPortOfLostStart(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		first, second := changed(newPod("first"), withPort), changed(newPod("second"), withPort)
@@ -105,8 +104,7 @@ func TestOutdatedRecordIsDropped(t *testing.T) {
 	})
 }
 
-// TestPortOfEarlyEnd: a pod that ended while the runtime was being listed holds no port, though
-// the listing shows it.
+// A pod that terminates during the initial list holds no host port, although the list includes it.
 func TestPortOfEarlyEnd(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		first, stuck := changed(newPod("first"), withPort), newPod("stuck")

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// levelsAt are levels by priority and seconds.
+// levelsAt builds shutdown levels from pairs of priority and grace seconds.
 func levelsAt(pairs ...int32) (levels []config.ShutdownPriority) {
 	for i := 0; i < len(pairs); i += 2 {
 		levels = append(levels, config.ShutdownPriority{Priority: pairs[i], ShutdownGracePeriodSeconds: pairs[i+1]})
@@ -19,8 +19,8 @@ func levelsAt(pairs ...int32) (levels []config.ShutdownPriority) {
 	return levels
 }
 
-// TestShutdownRows: the kubelet's list on who ends when, and within how long,
-// for a shutdown: each pod as "seconds since it began, grace".
+// TestShutdownRows checks the kubelet's shutdown order and grace periods. Each pod's expectation is "seconds since the
+// shutdown began, grace period".
 func TestShutdownRows(t *testing.T) {
 	byPriority := func(pairs ...int32) func(*config.Configuration) {
 		return func(c *config.Configuration) { c.ShutdownGracePeriodByPodPriority = levelsAt(pairs...) }
@@ -38,10 +38,10 @@ func TestShutdownRows(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		by     func(*config.Configuration)
-		within time.Duration // of the machine; 0 is as long as it takes
+		within time.Duration // logind's maximum delay; 0 means unlimited
 		pods   []*corev1.Pod
 		want   map[string]string
-		over   int // seconds until the machine may go down
+		over   int // seconds until the inhibitor lock is released
 	}{
 		{name: "no pods", by: periods(30*time.Second, 10*time.Second), want: map[string]string{}, over: 0},
 		{
@@ -125,7 +125,7 @@ func TestShutdownRows(t *testing.T) {
 					s.after(time.Second)
 				}
 				require.Equal(t, tt.want, got)
-				require.InDelta(t, tt.over, over, 1, "the runtime takes a moment")
+				require.InDelta(t, tt.over, over, 1, "allow for runtime latency")
 				require.Empty(t, s.running())
 			})
 		})

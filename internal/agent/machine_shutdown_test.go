@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fakePower is a machine that goes down when the test says so.
+// fakePower is a shutdownWatcher that the test controls.
 type fakePower struct {
-	now      systemd.ShutdownSignal // what an agent finds that starts
+	now      systemd.ShutdownSignal // returned by Open
 	changes  chan systemd.ShutdownSignal
 	released atomic.Int32
 }
@@ -30,7 +30,7 @@ func (f *fakePower) Changes() <-chan systemd.ShutdownSignal      { return f.chan
 func (f *fakePower) Release()                                    { f.released.Add(1) }
 func (f *fakePower) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
 
-// down tells that the machine goes down, and up that it does not.
+// down signals a node shutdown.
 func (f *fakePower) down(within time.Duration) {
 	f.now = systemd.ShutdownSignal{Begins: true, Within: within}
 	f.changes <- f.now
@@ -41,7 +41,7 @@ func (f *fakePower) up() {
 	f.changes <- f.now
 }
 
-// stubborn is a pod that takes long to end, of a priority.
+// stubborn returns a pod with the given priority that is slow to terminate.
 func stubborn(name string, priority int32) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) {
 		p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"}
@@ -66,7 +66,7 @@ func onPowerWith(t *testing.T, source string, prepare func(c *config.Configurati
 	})
 }
 
-// TestShutdownOfMember: pods of a cluster go on after a shutdown, although the API server is away then.
+// Cluster pods resume after a node shutdown, even if the API server is unavailable.
 func TestShutdownOfMember(t *testing.T) {
 	onPowerWith(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		s.send(pod.ClusterSource, from(pod.ClusterSource, newPod("web")))
@@ -91,7 +91,7 @@ func periods(total, critical time.Duration) func(*config.Configuration) {
 	}
 }
 
-// notReady returns what the node's readiness lacks.
+// notReady returns the failing readiness checks.
 func (s *stage) notReady() []string {
 	var list []string
 	for _, c := range s.a.Checks(context.Background()) {
@@ -102,9 +102,8 @@ func (s *stage) notReady() []string {
 	return list
 }
 
-// TestShutdownLevels: ordinary pods end first and then critical ones, each level
-// within its own grace; nothing is started meanwhile, and all goes on when the
-// machine is up again.
+// Regular pods stop before critical ones, each level within its own grace period. No pod starts during the shutdown,
+// and all resume after the reboot.
 func TestShutdownLevels(t *testing.T) {
 	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		vital := stubborn("vital", 2_000_000_000)
@@ -117,7 +116,7 @@ func TestShutdownLevels(t *testing.T) {
 		power.down(time.Minute)
 		s.settle()
 		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "slow has not ended, and it is not yet the turn of vital")
-		require.Equal(t, []int64{20}, s.graces("slow"), "no more than its level has")
+		require.Equal(t, []int64{20}, s.graces("slow"), "capped at the level's grace period")
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
 		require.Contains(t, s.a.Status(s.Context()).Suspended, "The machine is shutting down")
 		web := s.shown("web")
@@ -135,18 +134,18 @@ func TestShutdownLevels(t *testing.T) {
 			require.Equal(t, corev1.PodPending, s.shown(name).Status.Phase)
 		}
 		s.after(17 * time.Second)
-		require.Empty(t, s.calls("StopContainer", "vital"), "its turn has not come")
+		require.Empty(t, s.calls("StopContainer", "vital"), "critical pods stop last")
 		s.after(4 * time.Second)
 		require.Equal(t, []string{"vital main"}, s.running())
 		require.Equal(t, []int64{10}, s.graces("vital"))
 		require.Zero(t, power.released.Load())
 		s.after(11 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 1, power.released.Load(), "the machine may go down")
+		require.EqualValues(t, 1, power.released.Load(), "the inhibitor lock is released")
 		began, ended := s.shutdownTimes()
 		require.InDelta(t, 31, ended-began, 1.5)
 
-		// The machine is up again.
+		// The node has rebooted.
 		power.now = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", pods...)
@@ -156,12 +155,11 @@ func TestShutdownLevels(t *testing.T) {
 		require.Empty(t, s.notReady())
 		require.Equal(t, corev1.PodFailed, s.shown("job").Status.Phase)
 		_, again := s.shutdownTimes()
-		require.InDelta(t, ended, again, 0, "the metrics tell of it still")
+		require.InDelta(t, ended, again, 0, "the metrics survive the reboot")
 	})
 }
 
-// TestShutdownByPriority: as many levels as are configured; the next one begins as
-// soon as the one before is down, or out of time.
+// Each configured priority level begins as soon as the previous one has stopped or timed out.
 func TestShutdownByPriority(t *testing.T) {
 	byPriority := func(c *config.Configuration) {
 		c.ShutdownGracePeriodByPodPriority = []config.ShutdownPriority{
@@ -175,7 +173,7 @@ func TestShutdownByPriority(t *testing.T) {
 		require.Len(t, s.running(), 4)
 		power.down(0)
 		s.settle()
-		require.Equal(t, []int64{3}, s.graces("brief"), "the level below had nothing to wait for, and its own grace is shorter")
+		require.Equal(t, []int64{3}, s.graces("brief"), "the lower level finished at once, and the pod's own grace period is shorter")
 		require.Equal(t, []int64{8}, s.graces("middle"))
 		require.Empty(t, s.calls("StopContainer", "last"))
 		s.after(9 * time.Second)
@@ -186,8 +184,8 @@ func TestShutdownByPriority(t *testing.T) {
 	})
 }
 
-// TestShutdownCalledOff: pods go on where they were, also one whose turn had not
-// come, and another shutdown is one like the first.
+// After a canceled shutdown all pods run again, whether or not they had been stopped. A second shutdown works like the
+// first.
 func TestShutdownCalledOff(t *testing.T) {
 	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		s.send("file", newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000))
@@ -213,8 +211,7 @@ func TestShutdownCalledOff(t *testing.T) {
 	})
 }
 
-// TestShutdownAndRestart: an agent that comes in the middle starts nothing, and goes
-// on ending what runs.
+// An agent that starts during a shutdown starts no pods, and continues to stop the running ones.
 func TestShutdownAndRestart(t *testing.T) {
 	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000)}
@@ -224,14 +221,14 @@ func TestShutdownAndRestart(t *testing.T) {
 		s.restart()
 		s.send("file", append(pods, newPod("new"))...)
 		require.Equal(t, []string{"slow main", "vital main"}, s.running())
-		require.Empty(t, s.calls("StopContainer", "vital"), "its turn has not come")
+		require.Empty(t, s.calls("StopContainer", "vital"), "critical pods stop last")
 		require.Zero(t, power.released.Load())
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
 		s.after(40 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 1, power.released.Load())
 
-		s.restart() // all is down, and nothing comes back
+		s.restart() // all pods have stopped, and none may resume
 		s.send("file", pods...)
 		s.after(5 * time.Second)
 		require.Empty(t, s.running())
@@ -243,8 +240,7 @@ func TestShutdownAndRestart(t *testing.T) {
 	})
 }
 
-// TestShutdownOutOfTime: the machine does not wait for what cannot be ended, and pods
-// that waited for something else say what they wait for now.
+// A pod that cannot be stopped does not block the shutdown, and pending pods report the shutdown as their reason.
 func TestShutdownOutOfTime(t *testing.T) {
 	one := func(c *config.Configuration) {
 		periods(30*time.Second, 10*time.Second)(c)
@@ -267,8 +263,7 @@ func TestShutdownOutOfTime(t *testing.T) {
 	})
 }
 
-// TestShutdownOfStopped: a pod that is stopped is not ended again, and stays stopped
-// when the machine is up.
+// A pod that the user stopped is not stopped again, and stays stopped after the reboot.
 func TestShutdownOfStopped(t *testing.T) {
 	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
 		s.send("file", newPod("web"), stubborn("slow", 0))
@@ -281,7 +276,7 @@ func TestShutdownOfStopped(t *testing.T) {
 		require.Equal(t, "Stopped", s.shown("web").Status.Reason)
 		require.Empty(t, condition(s.shown("web"), corev1.DisruptionTarget).Type)
 		s.after(22 * time.Second)
-		require.Empty(t, s.running(), "it had less time from then on")
+		require.Empty(t, s.running(), "the shutdown shortened the grace period")
 		require.EqualValues(t, 1, power.released.Load())
 		power.now = systemd.ShutdownSignal{}
 		s.restart()
@@ -294,8 +289,7 @@ func TestShutdownOfStopped(t *testing.T) {
 	})
 }
 
-// shutdownTimes are when pods last began to end for a shutdown and when they had, as the metrics
-// tell.
+// shutdownTimes returns the start and end time of the last shutdown from the metrics.
 func (s *stage) shutdownTimes() (began, ended float64) {
 	all := s.scraped()
 	return all["kubelet_graceful_shutdown_start_time_seconds"], all["kubelet_graceful_shutdown_end_time_seconds"]

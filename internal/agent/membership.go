@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,6 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -170,23 +170,22 @@ func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate)
 }
 
 // metaEvents is the store key for the revision of the last event sent to the cluster.
-const metaEvents = "clusterEvents"
+const metaEvents store.Value[uint64] = "clusterEvents"
 
 // sentEvents returns the revision of the last event sent to the cluster.
 func (m *membership) sentEvents() uint64 {
-	text, err := m.Store.Meta(metaEvents)
+	sent, err := metaEvents.Load(m.Store)
 	if err != nil {
-		klog.ErrorS(err, "Cannot load which events the cluster has")
+		klog.ErrorS(err, "Cannot determine the last event sent to the cluster; resending all events")
 	}
-	sent, err := strconv.ParseUint(string(text), 10, 64)
-	if _, newest, _ := m.Events.Since(math.MaxUint64); err != nil || sent > newest {
+	if _, newest, _ := m.Events.Since(math.MaxUint64); sent > newest {
 		return 0 // the revision does not belong to this event log
 	}
 	return sent
 }
 
 func (m *membership) saveSentEvents(revision uint64) {
-	if err := m.Store.Soon().PutMeta(metaEvents, []byte(strconv.FormatUint(revision, 10))); err != nil {
-		klog.ErrorS(err, "Cannot store which events the cluster has")
+	if err := metaEvents.Save(m.Store.Soon(), revision); err != nil {
+		klog.ErrorS(err, "Cannot store the revision of the last event sent to the cluster")
 	}
 }

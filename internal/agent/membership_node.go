@@ -104,7 +104,7 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 		in.Images, err = m.gauge.Runtime.Images(ctx)
 	}
 	if err != nil { // the checks below mark the node not ready
-		klog.V(3).InfoS("Cannot tell the cluster all of the container runtime", "err", err)
+		klog.V(3).InfoS("Cannot query the container runtime for the node status", "err", err)
 	}
 	in.Runtime = m.lastRuntime
 	in.Problems = nodeProblems(ctx, a)

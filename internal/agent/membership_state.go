@@ -33,7 +33,7 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 		return
 	}
 	if err := db.PutMeta(metaCluster, []byte(strings.Join(id, " "))); err != nil {
-		klog.ErrorS(err, "Cannot store which cluster the node belongs to")
+		klog.ErrorS(err, "Cannot store the cluster's identity")
 	}
 }
 
@@ -61,7 +61,7 @@ func discardPreviousCluster(db *store.Store, c *config.Configuration, node strin
 	if !current.Differs(storedCluster(db)) {
 		return nil
 	}
-	klog.InfoS("The kubeconfig has another CA; discarding the state of the previous cluster", "kubeconfig", c.Kubeconfig)
+	klog.InfoS("The kubeconfig has a different CA; discarding the state of the previous cluster", "kubeconfig", c.Kubeconfig)
 	err := os.Remove(filepath.Join(c.RootDirectory, registration.VersionFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

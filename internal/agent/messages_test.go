@@ -13,14 +13,12 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// tells makes the log of the main container its last words.
+// tells makes the main container's termination message fall back to its log.
 func tells(p *corev1.Pod) {
 	p.Spec.Containers[0].TerminationMessagePolicy = corev1.TerminationMessageFallbackToLogsOnError
 }
 
-// TestLastWordsOfCrashes: the message of each end through every layer, the one
-// before included, and as it was learned once: also after a restart of the agent
-// and when the log is gone.
+// The current and previous termination messages are read once, and survive an agent restart and the removal of the log.
 func TestLastWordsOfCrashes(t *testing.T) {
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
 		onStage(t, fakecri.Options{Flavor: flavor, LogFiles: true}, file, func(s *stage) {
@@ -39,12 +37,12 @@ func TestLastWordsOfCrashes(t *testing.T) {
 			s.restart()
 			s.send("file", changed(changed(newPod("a"), script), tells), changed(newPod("b"), script))
 			after := s.shown("a").Status.ContainerStatuses[0]
-			require.True(s, equality.Semantic.DeepEqual(before.LastTerminationState, after.LastTerminationState), "what is known is not read again: %+v", after)
+			require.True(s, equality.Semantic.DeepEqual(before.LastTerminationState, after.LastTerminationState), "a stored message is not read again: %+v", after)
 		})
 	}
 }
 
-// TestLastWordsUnseen: an end while no agent runs is read by the next one.
+// The termination message of a container that exited while the agent was down is read at startup.
 func TestLastWordsUnseen(t *testing.T) {
 	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
 		p := changed(changed(newPod("a"), runs("echo why; sleep 60; exit 3")), tells)

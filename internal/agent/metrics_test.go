@@ -40,7 +40,7 @@ func (s *stage) scrapedFrom(h http.Handler) map[string]float64 {
 	return out
 }
 
-// samples are those that a test names.
+// samples returns the named subset of all.
 func samples(all map[string]float64, names ...string) map[string]float64 {
 	out := map[string]float64{}
 	for _, name := range names {
@@ -49,8 +49,8 @@ func samples(all map[string]float64, names ...string) map[string]float64 {
 	return out
 }
 
-// TestMetricsOfLife: a pod with an init container and a slow pull starts, crashes
-// once, is swapped to an image that cannot be started, and leaves.
+// A pod with an init container and a slow pull starts, crashes once, is swapped to an image that cannot start, and is
+// deleted.
 func TestMetricsOfLife(t *testing.T) {
 	images := []fakecri.Image{{Ref: "app:1", PullLatency: 40 * time.Second, Size: 600 << 20}, {Ref: "init:1", Present: true}}
 	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
@@ -120,7 +120,7 @@ func TestMetricsOfLife(t *testing.T) {
 	})
 }
 
-// TestMetricsOfAdopted: a pod that ran before the agent did is no start.
+// An adopted pod does not count as a pod start.
 func TestMetricsOfAdopted(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("web"))
@@ -138,7 +138,7 @@ func TestMetricsOfAdopted(t *testing.T) {
 	})
 }
 
-// TestMetricsOfWaiting: pods without room and on their way out are told apart.
+// The metrics distinguish pods that wait for resources from terminating pods.
 func TestMetricsOfWaiting(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(maxPods(1))
@@ -154,8 +154,7 @@ func TestMetricsOfWaiting(t *testing.T) {
 	})
 }
 
-// TestMetricsOfProbes: runs are counted under the kubelet's labels, by result, and
-// nothing is left of a pod that went, nor of its instance before this one.
+// Probes are counted by result, with the kubelet's labels. The series of deleted and replaced pods are removed.
 func TestMetricsOfProbes(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", probedPod("a"), probedPod("b"))

@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestNoFieldIsIgnoredInSilence: what can make no difference on one node is told
-// by path, once for each version of the pod.
+// Fields that have no effect on a single node are reported by path, once per pod version.
 func TestNoFieldIsIgnoredInSilence(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		p := changed(newPod("web"), func(p *corev1.Pod) { p.Spec.NodeName = "other" })
@@ -22,6 +21,6 @@ func TestNoFieldIsIgnoredInSilence(t *testing.T) {
 		s.restart()
 		s.send("file", p)
 		s.settle()
-		require.Equal(s, 1, s.reasons("web")["WithoutEffect"], "an agent that starts again has nothing new to tell")
+		require.Equal(s, 1, s.reasons("web")["WithoutEffect"], "a restart does not repeat the event")
 	})
 }

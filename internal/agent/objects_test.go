@@ -15,8 +15,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestObjectsThatGoWithTheirPod: whoever removes a pod together with its objects misses
-// none of them; one that is removed under a running pod is told of.
+// Deleting a pod together with its objects causes no warning. Deleting an object that a running pod uses does.
 func TestObjectsThatGoWithTheirPod(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
@@ -33,7 +32,7 @@ func TestObjectsThatGoWithTheirPod(t *testing.T) {
 	})
 }
 
-// TestObjectsOfUnknownPods: a cluster that has not told yet what its pods refer to takes nothing from those that run.
+// Running pods keep their stored objects until the cluster source has fetched them.
 func TestObjectsOfUnknownPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *stage) {
 		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
@@ -56,6 +55,6 @@ func TestObjectsOfUnknownPods(t *testing.T) {
 		s.sendSet(objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 		s.after(time.Minute)
-		require.Empty(s, s.running(), "it is known to be gone")
+		require.Empty(s, s.running(), "the object is now known to be deleted")
 	})
 }

@@ -25,8 +25,7 @@ func (s *stage) pulled() []string {
 	return out
 }
 
-// TestPrepull: images of the configuration come before pods need them, after the
-// pods are known, follow a reload, and are never in the way of a pod.
+// Configured images are pre-pulled once the pods are known. Pre-pulls follow a reload and never delay a pod.
 func TestPrepull(t *testing.T) {
 	images := []fakecri.Image{{Ref: "docker.io/library/gone:1", PullError: status.Error(codes.NotFound, "no such tag")}, {Ref: "gone:1", PullError: status.Error(codes.NotFound, "no such tag")}}
 	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Minute}, Images: images}, file, func(s *stage) {
@@ -45,7 +44,7 @@ func TestPrepull(t *testing.T) {
 		require.Equal(s, []string{"ahead:1"}, s.pulled())
 		require.Equal(s, []agentapi.PrepullState{{Image: "ahead:1", State: "pulling"}, {Image: "gone:1", State: "waiting"}}, s.a.Status(s.Context()).Prepull)
 		s.send("file", newPod("a"))
-		require.Equal(s, []string{"ahead:1", "app:1"}, s.pulled(), "a pod does not wait, though one pull is all that may run")
+		require.Equal(s, []string{"ahead:1", "app:1"}, s.pulled(), "a pod's pull does not queue behind a pre-pull, despite the limit of one")
 		s.after(time.Minute)
 		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase)
 		s.after(2 * time.Minute)
@@ -70,8 +69,7 @@ func TestPrepull(t *testing.T) {
 	})
 }
 
-// TestPrepullSecrets: what pods are brought to is pulled with the Secrets that they will
-// have for it.
+// The images of an update are pre-pulled with the pull Secrets of the updated pod.
 func TestPrepullSecrets(t *testing.T) {
 	images := []fakecri.Image{{Ref: "r.example.com/log:2", Username: "bob", Password: "right"}}
 	onStage(t, fakecri.Options{Images: images}, []string{objects.FileName}, func(s *stage) {

@@ -41,7 +41,7 @@ func (s *stage) classed(classes []*schedulingv1.PriorityClass, pods ...*corev1.P
 	s.sendSet(objects.Set{Source: "file", Pods: pods, Objects: objects.Append(nil, classes...)})
 }
 
-// rank returns what a pod shows of its priority, -1 for none.
+// rank returns a pod's priority fields. The value is -1 if unset.
 func (s *stage) rank(name string) (class string, value int32, policy corev1.PreemptionPolicy) {
 	s.Helper()
 	spec := s.shown(name).Spec
@@ -54,7 +54,7 @@ func (s *stage) rank(name string) (class string, value int32, policy corev1.Pree
 	return spec.PriorityClassName, *spec.Priority, *spec.PreemptionPolicy
 }
 
-// ranks checks it.
+// ranks asserts a pod's priority class and value.
 func (s *stage) ranks(name, class string, value int32) {
 	s.Helper()
 	gotClass, gotValue, policy := s.rank(name)
@@ -65,8 +65,7 @@ func (s *stage) ranks(name, class string, value int32) {
 
 type priorityClasses = []*schedulingv1.PriorityClass
 
-// TestPriorityClass: a pod has the priority of its class, waits for a class that is not
-// there, and keeps what it was made with whatever becomes of the class.
+// A pod gets the priority of its class, waits if the class is missing, and keeps its priority when the class changes.
 func TestPriorityClass(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		gold := classOfValue("gold", 1000)
@@ -87,7 +86,7 @@ func TestPriorityClass(t *testing.T) {
 		require.Equal(s, []string{"a main", "late main", "plain main"}, s.running())
 		s.ranks("late", "silver", 500)
 
-		// Another value, a default, and no class any more: nobody is made anew.
+		// Changing the value, adding a default or deleting the class recreates no pod.
 		before := s.uid("a")
 		same := func() {
 			s.Helper()
@@ -111,11 +110,11 @@ func TestPriorityClass(t *testing.T) {
 		same()
 		require.Equal(s, "y", s.shown("a").Labels["x"])
 
-		// A pod that is made anew has what there is now.
+		// A recreated pod gets the current value.
 		other := changed(labelled, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
 		s.classed(nil, other, late, newPod("plain"))
 		same()
-		require.Equal(s, 1, s.reasons("a")["PriorityClassNotFound"], "what runs is not ended for a version that could not start")
+		require.Equal(s, 1, s.reasons("a")["PriorityClassNotFound"], "a running pod is not terminated for a version that cannot start")
 		s.classed(priorityClasses{classOfValue("gold", 6)}, other, late, newPod("plain"))
 		s.after(time.Minute)
 		require.NotEqual(s, before, s.uid("a"))
@@ -123,8 +122,7 @@ func TestPriorityClass(t *testing.T) {
 	})
 }
 
-// TestPriorityClassElsewhere: a class may come from another source than its pods, which
-// are looked at again when it comes.
+// A class may come from a different source than its pods, which are reevaluated when it arrives.
 func TestPriorityClassElsewhere(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file", "http"}, func(s *stage) {
 		a := ofClass("a", "gold")
@@ -141,13 +139,12 @@ func TestPriorityClassElsewhere(t *testing.T) {
 		s.send("file", changed(a, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} }))
 		require.Equal(s, before, s.uid("a"))
 		classes(classOfValue("gold", 6))
-		require.NotEqual(s, before, s.uid("a"), "it was kept for want of its class")
+		require.NotEqual(s, before, s.uid("a"), "the replacement was only waiting for its class")
 		s.ranks("a", "gold", 6)
 	})
 }
 
-// TestDefaultPriority: pods without a class and without a number get the default; of two
-// the least is it, which is told of the other.
+// Pods without a class or priority get the default class. Of two defaults the lower wins, and the other gets an event.
 func TestDefaultPriority(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		number := changed(newPod("number"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(3)) })
@@ -165,7 +162,7 @@ func TestDefaultPriority(t *testing.T) {
 		s.ranks("next", "high", 70)
 		require.Len(s, s.events("high"), 1)
 
-		// A source that has not spoken yet said what its classes are.
+		// Stored classes apply until their source delivers.
 		s.restart()
 		require.Len(s, s.a.components.Objects.PriorityClasses(), 2)
 		s.classed(priorityClasses{gold}, newPod("plain"), number, ofClass("a", "gold"), newPod("next"), newPod("last"))
@@ -174,8 +171,7 @@ func TestDefaultPriority(t *testing.T) {
 	})
 }
 
-// TestPriorityOrder: who waits for room starts by the value of its class, and ends for a
-// shutdown by the value that it was made with.
+// Pending pods are admitted by the current value of their class. A shutdown orders pods by their priority at creation.
 func TestPriorityOrder(t *testing.T) {
 	cpu := func(p *corev1.Pod) {
 		p.Spec.TerminationGracePeriodSeconds = new(int64(1))
@@ -210,8 +206,7 @@ func TestPriorityOrder(t *testing.T) {
 	})
 }
 
-// TestPriorityAdopted: a pod that runs and has no record has the priority of its class,
-// and runs on where there is no such class.
+// A pod adopted without a record gets the priority of its class, and keeps running if the class is missing.
 func TestPriorityAdopted(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		gold := priorityClasses{classOfValue("gold", 1000), classOfValue("gone", 5)}

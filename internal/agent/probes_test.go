@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// looks is a probe that succeeds while a file is there.
+// looks returns a probe that succeeds while a file exists.
 func looks(file string) *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"cat", file}}},
@@ -21,8 +21,7 @@ func looks(file string) *corev1.Probe {
 	}
 }
 
-// probedPod has a container that is up when it has /up, ready when it has /ready,
-// and alive unless it lacks /alive.
+// probedPod returns a pod whose startup, readiness and liveness probes check /up, /ready and /alive.
 func probedPod(name string) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) {
 		c := &p.Spec.Containers[0]
@@ -55,7 +54,7 @@ func (s *stage) remove(name, container, file string) {
 	require.NoError(s, s.cri.RemoveFile(s.containerID(name, container), file))
 }
 
-// execs counts the runs of a probe of a pod.
+// execs counts how often a pod's probe has run.
 func (s *stage) execs(name, file string) int {
 	n := 0
 	for _, c := range s.calls("ExecSync", name) {
@@ -76,7 +75,7 @@ func (s *stage) ready(name string) bool {
 	return false
 }
 
-// TestProbes: the three probes of a container from its start to a restart.
+// TestProbes follows all three probes from a container's start to its restart.
 func TestProbes(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", changed(probedPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe.TerminationGracePeriodSeconds = new(int64(7)) }))
@@ -89,7 +88,7 @@ func TestProbes(t *testing.T) {
 
 		s.touch("a", "main", "/up")
 		s.after(5 * time.Second)
-		require.True(s, s.ready("a"), "readiness is asked as soon as it has started")
+		require.True(s, s.ready("a"), "readiness is probed as soon as the startup probe passes")
 		s.remove("a", "main", "/ready")
 		s.after(10 * time.Second)
 		require.True(s, s.ready("a"), "two failures")
@@ -109,7 +108,7 @@ func TestProbes(t *testing.T) {
 		require.Contains(s, s.events("a"), `Unhealthy Liveness probe failed: cat: can't open '/alive': No such file or directory`+"\n")
 		st := s.shown("a").Status.ContainerStatuses[0]
 		require.EqualValues(s, 1, st.RestartCount)
-		require.False(s, *st.Started, "the next instance begins anew")
+		require.False(s, *st.Started, "a restarted container must pass the startup probe again")
 		require.False(s, st.Ready)
 
 		s.send("file")
@@ -119,9 +118,8 @@ func TestProbes(t *testing.T) {
 	})
 }
 
-// TestProbesAcrossRestarts: INV-10. An agent that comes back shows what its
-// predecessor knew, from the first moment; the start is not probed again; and what
-// happened meanwhile counts as ever.
+// A restarted agent reports the stored probe results immediately and does not repeat startup probes. It still detects
+// failures that began while it was down (INV-10).
 func TestProbesAcrossRestarts(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		pods := []*corev1.Pod{probedPod("well"), probedPod("sick"), probedPod("young")}
@@ -163,12 +161,11 @@ func TestProbesAcrossRestarts(t *testing.T) {
 		s.start()
 		s.remove("well", "main", "/alive")
 		s.after(21 * time.Second)
-		require.NotEqual(s, ids["well"], s.containerID("well", "main"), "it is still looked after")
+		require.NotEqual(s, ids["well"], s.containerID("well", "main"), "liveness is still probed")
 	})
 }
 
-// TestProbesWithoutRuntime: an outage of the runtime is no failure of a pod, also
-// when only commands are affected.
+// A runtime outage is not a probe failure, even if it affects only exec calls.
 func TestProbesWithoutRuntime(t *testing.T) {
 	for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.HangBefore} {
 		onStage(t, fakecri.Options{}, file, func(s *stage) {
@@ -194,8 +191,7 @@ func TestProbesWithoutRuntime(t *testing.T) {
 	}
 }
 
-// TestStuckProbe: a command that hangs is ended and counts as a failure, and there
-// is never more than one of it, however long that goes on.
+// A hung exec probe is killed and counts as a failure, and its processes never accumulate.
 func TestStuckProbe(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
@@ -220,8 +216,8 @@ func TestStuckProbe(t *testing.T) {
 	})
 }
 
-// TestSidecarStartup: what comes after a sidecar waits for its startup probe, and a
-// sidecar that fails it is started and probed again whatever the policy of the pod.
+// Later containers wait for a sidecar's startup probe. A sidecar that fails it is restarted regardless of the pod's
+// restart policy.
 func TestSidecarStartup(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
@@ -244,8 +240,7 @@ func TestSidecarStartup(t *testing.T) {
 	})
 }
 
-// TestProbeLoop: a container that fails its probe again and again is restarted
-// with growing delays.
+// A container that keeps failing its probe is restarted with back-off.
 func TestProbeLoop(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe = looks("/never") }))

@@ -5,5 +5,5 @@ package agent
 // weekDays is how long TestWeekOfRestarts lasts.
 const weekDays = 7
 
-// killEvery is at how many steps TestUpgradeKilledAtEveryStep kills: each n-th one.
+// killEvery makes TestUpgradeKilledAtEveryStep crash the agent at every nth step.
 const killEvery = 1

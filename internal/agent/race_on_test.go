@@ -2,9 +2,8 @@
 
 package agent
 
-// weekDays is how long TestWeekOfRestarts lasts under the race detector, which
-// makes each of its days ten times as dear; the real week runs without it.
+// weekDays shortens TestWeekOfRestarts, which is ten times slower under the race detector.
 const weekDays = 1
 
-// killEvery is at how many steps TestUpgradeKilledAtEveryStep kills: each n-th one.
+// killEvery makes TestUpgradeKilledAtEveryStep crash the agent at every nth step.
 const killEvery = 5

@@ -14,15 +14,15 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// metaBoot is the name under which the store keeps the ID of the last boot.
+// metaBoot is the store key for the last boot ID.
 const metaBoot = "bootID"
 
-// newEvents returns the events of the agents before this one, with those of its own start.
+// newEvents loads the stored event log and records the startup events.
 func newEvents(facts node.Facts, version string, db *store.Store, count func(kind, reason string)) *events.Log {
 	log := events.NewLog("nodelet", facts.Name)
 	log.Observe(count)
 	if err := log.Load(db); err != nil {
-		klog.ErrorS(err, "Cannot take up all events")
+		klog.ErrorS(err, "Cannot load some stored events")
 	}
 	log.Node(corev1.EventTypeNormal, "Starting", "Starting nodelet "+version)
 	boot, err := db.Meta(metaBoot)
@@ -33,24 +33,24 @@ func newEvents(facts node.Facts, version string, db *store.Store, count func(kin
 		err = db.Soon().PutMeta(metaBoot, []byte(facts.BootID))
 	}
 	if err != nil {
-		klog.ErrorS(err, "Cannot remember the boot of the machine")
+		klog.ErrorS(err, "Cannot load or store the boot ID")
 	}
 	recordSwap(log, facts.SwapBytes, volumes.KeepsFromSwap())
 	return log
 }
 
-// recordSwap warns where Secrets and other volumes in memory may be written to a disk.
+// recordSwap warns if Secrets and other memory-backed volumes can be swapped to disk.
 func recordSwap(log *events.Log, swapBytes int64, kept bool) {
 	if swapBytes > 0 && !kept {
 		log.Node(corev1.EventTypeWarning, "PossibleMemoryBackedVolumesOnDisk",
-			"The machine has swap, and its kernel cannot keep volumes in memory out of it: Secrets may be written to the disk; switch the swap "+
-				"off, or use Linux 6.4 or newer")
+			"Swap is enabled and the kernel lacks the tmpfs noswap option, so Secrets may be written to disk; "+
+				"disable swap, or use Linux 6.4 or newer")
 	}
 }
 
-// recordProblem records what a source could not accept, on the object that it is about.
+// recordProblem records a source's problem as an event on the affected object, or else on the node.
 func recordProblem(log *events.Log, p objects.Problem) {
-	kind, reason := corev1.EventTypeWarning, "FailedValidation" // upstream's word for whatever is wrong with an object
+	kind, reason := corev1.EventTypeWarning, "FailedValidation" // the kubelet's reason for any invalid object
 	if p.Note() && !p.Warning() {
 		kind = corev1.EventTypeNormal
 	}

@@ -12,15 +12,14 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// Refuse answers on the agent's socket why there is no agent, until ctx ends.
-// The pods run on without one, which beats a program that starts, fails and is
-// started again for ever. ready is called once the socket answers.
+// Refuse runs in place of an agent that cannot start, and serves the error on its socket until ctx is done. This avoids
+// a crash loop; the pods keep running. It calls ready once the socket is listening.
 func Refuse(ctx context.Context, cfg config.Configuration, version string, why error, ready func()) error {
 	listener, err := server.Listen(filepath.Join(cfg.RunDirectory, SocketName), SocketGroup)
 	if err != nil {
 		return err
 	}
-	klog.ErrorS(why, "The state cannot be used; the pods are left alone")
+	klog.ErrorS(why, "Cannot use the state file; running pods are left untouched")
 	ready()
 	r := introspection.NewRefusal(cfg, version, why)
 	parts, ctx := errgroup.WithContext(ctx)
@@ -33,8 +32,8 @@ func Refuse(ctx context.Context, cfg config.Configuration, version string, why e
 
 func logMetrics(err error) {
 	if err != nil {
-		klog.ErrorS(err, "The metrics are on the socket only")
+		klog.ErrorS(err, "Cannot listen on metricsBindAddress; metrics are served only on the agent's socket")
 		return
 	}
-	klog.InfoS("The metrics are served on their address")
+	klog.InfoS("Serving metrics on metricsBindAddress")
 }

@@ -37,7 +37,7 @@ import (
 type release struct {
 	name, format string
 	files        []string
-	kinds        string // all that the files hold
+	kinds        string // all kinds stored in the files
 }
 
 func releases() []release {

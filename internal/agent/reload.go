@@ -15,9 +15,9 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// reloader takes another configuration while the agent runs. It belongs to one goroutine.
+// reloader applies configuration changes to a running agent. It must be used from one goroutine.
 type reloader struct {
-	started config.Configuration // with which the agent was started
+	started config.Configuration // at startup
 	current *config.Current
 	facts   node.Facts
 	runtime *runtime.Client
@@ -28,10 +28,8 @@ type reloader struct {
 	shown   introspection.Reload
 }
 
-// Reload takes the outcome of loading the configuration again while Run runs. Of
-// a configuration that could be loaded the fields that can change live are
-// applied, and those that take a restart are named. One that could not be loaded
-// changes nothing. The sources look now in any case.
+// Reload handles the result of reloading the configuration. It applies the reloadable fields and reports those that
+// need a restart. An invalid configuration changes nothing. The sources are polled immediately in either case.
 func (r *reloader) Reload(l config.Loaded, err error) {
 	if err == nil {
 		err = r.applyLive(l.Config)
@@ -48,22 +46,22 @@ func (r *reloader) Reload(l config.Loaded, err error) {
 	}
 }
 
-// refuse keeps the configuration that is in force and says why.
+// refuse reports why a configuration is invalid.
 func (r *reloader) refuse(err error) {
 	faults, several := errors.AsType[config.Errors](err)
 	if several {
 		for _, fault := range faults {
-			klog.ErrorS(fault, "Cannot use the configuration; the old one stays in force")
+			klog.ErrorS(fault, "Invalid configuration; keeping the previous one")
 		}
 	} else {
-		klog.ErrorS(err, "Cannot use the configuration; the old one stays in force")
+		klog.ErrorS(err, "Invalid configuration; keeping the previous one")
 	}
-	r.events.Node(corev1.EventTypeWarning, "InvalidConfiguration", err.Error()+"; the old one stays in force")
+	r.events.Node(corev1.EventTypeWarning, "InvalidConfiguration", err.Error()+"; keeping the previous configuration")
 	r.shown.Problem = err.Error()
 	r.view.SetReload(r.shown)
 }
 
-// applyLive takes over what can change in a running agent.
+// applyLive applies the fields that can change without a restart.
 func (r *reloader) applyLive(next config.Configuration) error {
 	before := *r.current.Load()
 	live := config.Applied(r.started, next)
@@ -84,14 +82,14 @@ func (r *reloader) applyLive(next config.Configuration) error {
 	}
 	r.shown = introspection.Reload{}
 	for _, c := range waiting {
-		klog.InfoS("The configuration changed, and a restart of nodelet applies it", "field", c.Field, "old", c.Old, "new", c.New)
+		klog.InfoS("The configuration changed; restart nodelet to apply it", "field", c.Field, "old", c.Old, "new", c.New)
 		r.shown.NeedsRestart = append(r.shown.NeedsRestart, c.Field)
 	}
 	if len(r.shown.NeedsRestart) > 0 {
 		r.events.Node(corev1.EventTypeWarning, "ConfigurationNeedsRestart",
-			"A restart of nodelet applies what changed in "+strings.Join(r.shown.NeedsRestart, ", "))
+			"Restart nodelet to apply the changes to "+strings.Join(r.shown.NeedsRestart, ", "))
 	}
 	r.view.SetReload(r.shown)
-	klog.InfoS("The configuration was loaded again", "applied", len(applied), "needRestart", len(r.shown.NeedsRestart))
+	klog.InfoS("Reloaded the configuration", "applied", len(applied), "needRestart", len(r.shown.NeedsRestart))
 	return nil
 }

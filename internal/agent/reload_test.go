@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestReloadRefused: a broken configuration changes nothing, and everybody hears
-// of it until there is a good one.
+// An invalid configuration changes nothing, and is reported until a valid one is loaded.
 func TestReloadRefused(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(maxPods(1))
@@ -29,7 +28,7 @@ func TestReloadRefused(t *testing.T) {
 		for _, c := range s.a.Checks(s.Context()) {
 			require.NotContains(s, c.Name, "config")
 			if c.Name == "sources" {
-				continue // which have not delivered in this test
+				continue // the sources have not delivered in this test
 			}
 			require.NoError(s, c.Err, c.Name)
 		}
@@ -40,7 +39,7 @@ func TestReloadRefused(t *testing.T) {
 	})
 }
 
-// withReason returns the events of a reason about an object.
+// withReason returns an object's events with the given reason.
 func (s *stage) withReason(name, reason string) []string {
 	var out []string
 	for _, text := range s.events(name) {
@@ -51,8 +50,7 @@ func (s *stage) withReason(name, reason string) []string {
 	return out
 }
 
-// TestReloadNeedsRestart: what cannot be applied is named, compared with what the
-// agent was started with.
+// Fields that need a restart are reported while they differ from the startup configuration.
 func TestReloadNeedsRestart(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		before := s.cfg
@@ -69,8 +67,7 @@ func TestReloadNeedsRestart(t *testing.T) {
 	})
 }
 
-// TestReloadBackoff: the longest delay of restarts counts from the next restart
-// on.
+// A new maximum back-off applies from the next container restart.
 func TestReloadBackoff(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := newPod("a")
@@ -83,14 +80,14 @@ func TestReloadBackoff(t *testing.T) {
 		s.reloadWith(func(c *config.Configuration) {
 			c.CrashLoopBackOff.MaxContainerRestartPeriod = &metav1.Duration{Duration: 5 * time.Second}
 		})
-		s.after(6 * time.Minute) // the delay that runs is not cut short
+		s.after(6 * time.Minute) // the current back-off is not shortened
 		starts = len(s.calls("StartContainer", "a"))
 		s.after(2 * time.Minute)
 		require.GreaterOrEqual(s, len(s.calls("StartContainer", "a"))-starts, 6, "with the old delay it would be one")
 	})
 }
 
-// TestReloadPullRate: pulls begin as often as the live configuration says.
+// A reload changes the pull rate limit.
 func TestReloadPullRate(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(func(c *config.Configuration) { c.RegistryPullQPS, c.RegistryBurst = new(int32(1)), 1 })
@@ -110,7 +107,7 @@ func TestReloadPullRate(t *testing.T) {
 		}
 		require.GreaterOrEqual(s, pull("slow"), 4*time.Second)
 		s.reloadWith(func(c *config.Configuration) { c.RegistryBurst = 6 })
-		s.after(time.Minute) // which fills the burst
+		s.after(time.Minute) // refills the token bucket
 		require.Less(s, pull("burst"), time.Second)
 		s.reloadWith(func(c *config.Configuration) { c.RegistryBurst = 1 })
 		require.GreaterOrEqual(s, pull("again"), 4*time.Second)

@@ -17,8 +17,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// sized is a pod whose one container has requests and limits, such as
-// "100m/200m" and "64Mi/128Mi".
+// sized returns a single-container pod. cpu and memory are "request/limit", such as "100m/200m" and "64Mi/128Mi".
 func sized(name, cpu, memory string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) {
 		r := corev1.ResourceRequirements{Requests: corev1.ResourceList{}, Limits: corev1.ResourceList{}}
@@ -36,7 +35,7 @@ func sized(name, cpu, memory string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	})
 }
 
-// onNode is onStage on a node of four cores and eight gibibytes.
+// onNode is onStage on a node with 4 CPUs and 8Gi of memory.
 func onNode(t *testing.T, cri fakecri.Options, test func(s *stage)) {
 	t.Helper()
 	onStage(t, cri, file, func(s *stage) {
@@ -46,8 +45,7 @@ func onNode(t *testing.T, cri fakecri.Options, test func(s *stage)) {
 	})
 }
 
-// has returns what the first container of a pod is shown to have, and what it
-// was granted.
+// has returns the actual and allocated resources in the status of a pod's first container.
 func (s *stage) has(name string) (has, granted string) {
 	s.Helper()
 	st := s.shown(name).Status.ContainerStatuses[0]
@@ -65,7 +63,7 @@ func (s *stage) condition(name string, kind corev1.PodConditionType) *corev1.Pod
 	return &list[i]
 }
 
-// updates returns what the runtime was asked to give, "memory cpu-quota shares".
+// updates returns the resource updates sent to the runtime, as "memory cpu-quota shares".
 func (s *stage) updates(name string) []string {
 	var list []string
 	for _, c := range s.calls("UpdateContainerResources", name) {
@@ -75,8 +73,8 @@ func (s *stage) updates(name string) []string {
 	return list
 }
 
-// TestResizeByPolicy: without quotas, and with those for another time, a limit of
-// CPU time changes once too: what the runtime says does not tell it.
+// With CFS quota disabled or a custom period, the runtime's status does not reveal the CPU limit. A resize must still
+// be applied only once.
 func TestResizeByPolicy(t *testing.T) {
 	for _, tt := range []struct {
 		on      bool
@@ -100,8 +98,7 @@ func TestResizeByPolicy(t *testing.T) {
 	}
 }
 
-// TestResize: the container that runs gets more, and later less, and
-// nothing else happens to it.
+// A running container is resized up and down without a restart.
 func TestResize(t *testing.T) {
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
 		onNode(t, fakecri.Options{Flavor: flavor}, func(s *stage) {
@@ -130,7 +127,7 @@ func TestResize(t *testing.T) {
 			calls := len(s.cri.Calls())
 			s.restart()
 			s.after(time.Minute)
-			require.Len(s, s.updates("a"), 4, "what was done is not done again")
+			require.Len(s, s.updates("a"), 4, "a completed resize is not repeated")
 			require.Less(s, calls, len(s.cri.Calls()))
 		})
 	}
@@ -161,8 +158,8 @@ func TestResizeRestarts(t *testing.T) {
 	})
 }
 
-// TestResizeInfeasible: the pod runs on with what it has, says so, and an
-// edit back takes it away.
+// After an infeasible resize, the pod keeps its resources and gets a condition. Reverting the edit clears the
+// condition.
 func TestResizeInfeasible(t *testing.T) {
 	onNode(t, fakecri.Options{}, func(s *stage) {
 		s.send("file", sized("a", "100m", "64Mi"))
@@ -175,7 +172,7 @@ func TestResizeInfeasible(t *testing.T) {
 		require.EqualValues(s, 2, pending.ObservedGeneration)
 		require.Equal(s, 1, s.reasons("a")["ResizeInfeasible"], "it is told once")
 		require.Equal(s, "2", s.shown("a").Labels["edition"], "the rest is applied")
-		require.Equal(s, "5", s.shown("a").Spec.Containers[0].Resources.Requests.Cpu().String(), "the spec is what its author wants")
+		require.Equal(s, "5", s.shown("a").Spec.Containers[0].Resources.Requests.Cpu().String(), "the spec shows the desired resources")
 		has, granted := s.has("a")
 		require.Equal(s, []string{"cpu=100m memory=64Mi", "cpu=100m memory=64Mi"}, []string{has, granted})
 		require.Contains(s, s.shown("a").Status.Message, "the resize is infeasible")
@@ -187,7 +184,7 @@ func TestResizeInfeasible(t *testing.T) {
 		s.after(time.Minute)
 		again := s.condition("a", corev1.PodResizePending)
 		require.Equal(s, pending.Message, again.Message)
-		require.True(s, pending.LastTransitionTime.Time.Equal(again.LastTransitionTime.Time), "nothing of it is new to the next agent")
+		require.True(s, pending.LastTransitionTime.Time.Equal(again.LastTransitionTime.Time), "the condition survives an agent restart")
 		require.Equal(s, 1, s.reasons("a")["ResizeInfeasible"])
 
 		s.send("file", sized("a", "100m", "64Mi"))
@@ -198,8 +195,7 @@ func TestResizeInfeasible(t *testing.T) {
 	})
 }
 
-// TestResizeDeferred: it is granted when another pod has gone, or
-// gave something up.
+// A deferred resize is admitted when another pod is deleted or shrinks.
 func TestResizeDeferred(t *testing.T) {
 	onNode(t, fakecri.Options{}, func(s *stage) {
 		s.send("file", sized("a", "1", "64Mi"), sized("b", "2", "64Mi"), sized("c", "1", "64Mi"))
@@ -207,19 +203,19 @@ func TestResizeDeferred(t *testing.T) {
 		require.Equal(s, "The node has no room now: cpu: requested 3, other pods hold 3 of 4", s.condition("a", corev1.PodResizePending).Message)
 		require.Equal(s, "Deferred", s.condition("a", corev1.PodResizePending).Reason)
 		since := s.condition("a", corev1.PodResizePending).LastTransitionTime
-		// Another one goes, which is not enough; it still counts while it ends.
+		// Deleting one pod is not enough, and its resources count while it terminates.
 		s.send("file", sized("a", "3", "64Mi"), sized("b", "2", "64Mi"))
 		s.after(time.Minute)
 		require.Equal(s, "The node has no room now: cpu: requested 3, other pods hold 2 of 4", s.condition("a", corev1.PodResizePending).Message)
 		require.Equal(s, since, s.condition("a", corev1.PodResizePending).LastTransitionTime)
 		require.Equal(s, 1, s.reasons("a")["ResizeDeferred"])
 		require.Empty(s, s.updates("a"))
-		// One that gives up something makes room in the same round.
+		// Shrinking a pod frees its resources in the same pass.
 		s.send("file", sized("a", "3", "64Mi"), sized("b", "1", "64Mi"))
 		require.Nil(s, s.condition("a", corev1.PodResizePending))
 		has, _ := s.has("a")
 		require.Equal(s, "cpu=3 memory=64Mi", has)
-		// What was granted is taken.
+		// The allocated resources are no longer available to other pods.
 		s.send("file", sized("a", "3", "64Mi"), sized("b", "1500m", "64Mi"))
 		require.Equal(s, "Deferred", s.condition("b", corev1.PodResizePending).Reason)
 		s.send("file", sized("b", "1500m", "64Mi"))
@@ -231,7 +227,7 @@ func TestResizeDeferred(t *testing.T) {
 	})
 }
 
-// TestResizeInUse: a limit below what is in use waits until it fits.
+// A memory limit below the current usage is applied only once usage drops.
 func TestResizeInUse(t *testing.T) {
 	onNode(t, fakecri.Options{}, func(s *stage) {
 		s.send("file", sized("a", "100m/200m", "64Mi/128Mi"))
@@ -244,7 +240,7 @@ func TestResizeInUse(t *testing.T) {
 		require.Equal(s, "Error", progress.Reason)
 		require.Equal(s, "cannot lower the memory limit of container main of pod shop/a to 96Mi: memory limit (100663296) below current usage (104857600); it is tried again", progress.Message)
 		require.Positive(s, s.reasons("a")["ResizeError"])
-		require.Equal(s, []string{"0 40000 102"}, s.updates("a"), "the other resource does not wait, and the runtime is not even asked")
+		require.Equal(s, []string{"0 40000 102"}, s.updates("a"), "CPU is resized, and the memory limit is not sent to the runtime")
 		has, _ := s.has("a")
 		require.Equal(s, "cpu=100m/400m memory=64Mi/128Mi", has)
 		require.NoError(s, s.cri.UseMemory(id, 10<<20))
@@ -256,8 +252,7 @@ func TestResizeInUse(t *testing.T) {
 	})
 }
 
-// TestResizeFaults: INV-19. Each call of a resize fails once in each way, or the
-// agent goes in the middle: the container ends up with what its pod says.
+// A resize converges after any single fault in any of its calls, and after an agent restart (INV-19).
 func TestResizeFaults(t *testing.T) {
 	for _, rpc := range []string{"UpdateContainerResources", "UpdatePodSandboxResources", "ContainerStats"} {
 		for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.FailAfter, fakecri.HangBefore, fakecri.HangAfter, fakecri.Late} {
@@ -284,7 +279,7 @@ func TestResizeFaults(t *testing.T) {
 	}
 }
 
-// TestResizeAndSwap: one edit of both.
+// One edit changes both the resources and the image.
 func TestResizeAndSwap(t *testing.T) {
 	onNode(t, fakecri.Options{}, func(s *stage) {
 		s.send("file", sized("a", "100m/200m", "64Mi/128Mi"))
@@ -299,14 +294,14 @@ func TestResizeAndSwap(t *testing.T) {
 	})
 }
 
-// TestResizeReplaces: what no container can follow makes a new instance.
+// A resource change that cannot be applied in place replaces the pod.
 func TestResizeReplaces(t *testing.T) {
 	onNode(t, fakecri.Options{}, func(s *stage) {
 		s.send("file", sized("a", "100m/200m", "64Mi/128Mi"))
 		uid := s.uid("a")
 		s.send("file", sized("a", "100m/200m", "64Mi"))
 		s.after(time.Minute)
-		require.NotEqual(s, uid, s.uid("a"), "a limit is taken away")
+		require.NotEqual(s, uid, s.uid("a"), "a limit was removed")
 		require.Equal(s, 1, s.reasons("a")["Replacing"])
 		uid = s.uid("a")
 		s.send("file", sized("a", "200m/200m", "64Mi/64Mi"))

@@ -12,8 +12,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestResting: a stopped pod gives its room away and keeps its volumes, whoever takes its
-// place, and asks for room when it is to go on.
+// A stopped pod releases its resources but keeps its volumes, and must be admitted again to resume.
 func TestResting(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()
@@ -34,7 +33,7 @@ func TestResting(t *testing.T) {
 		s.send("file", a, b, critical)
 		s.after(15 * time.Second)
 		require.Equal(s, []string{"critical main"}, s.running())
-		require.FileExists(s, kept, "what is at rest does not end for anybody")
+		require.FileExists(s, kept, "a stopped pod is never preempted")
 
 		require.NoError(s, s.a.StartPod(s.Context(), "shop", "a"))
 		s.after(time.Minute)
@@ -55,8 +54,7 @@ func TestResting(t *testing.T) {
 	})
 }
 
-// TestRestingCritical: one that the node cannot do without has others make room when it is
-// started again, as when it came.
+// A critical pod preempts others when it resumes, as it does at first admission.
 func TestRestingCritical(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()
@@ -72,8 +70,8 @@ func TestRestingCritical(t *testing.T) {
 	})
 }
 
-// TestRestingOrder: one that is to go on takes its turn among those that wait, by priority. It
-// would end for the more important one else, and its volumes with it.
+// A resuming pod queues with the pending pods by priority. Otherwise a higher-priority pod would preempt it and delete
+// its volumes.
 func TestRestingOrder(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		a, b := s.crowdedOut()
@@ -85,11 +83,11 @@ func TestRestingOrder(t *testing.T) {
 		require.Equal(s, uid, s.uid("a"))
 		s.send("file", a, b)
 		s.after(15 * time.Second)
-		require.Equal(s, []string{"a main"}, s.running(), "it was there before the other waits")
+		require.Equal(s, []string{"a main"}, s.running(), "the resuming pod is older than the pending one")
 	})
 }
 
-// TestRestingDrained: that the node was drained, or went down, gives nobody room.
+// A drain or node shutdown does not release the pods' resources.
 func TestRestingDrained(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		a, b := s.crowdedOut()
@@ -107,7 +105,7 @@ func TestRestingDrained(t *testing.T) {
 	})
 }
 
-// crowdedOut is a pod that was stopped and started again, and one that took its room.
+// crowdedOut returns a pod that waits to resume, and the pod that took its resources while it was stopped.
 func (s *stage) crowdedOut() (a, b *corev1.Pod) {
 	s.threeCores()
 	a, b = asking("a", "2"), asking("b", "2")
@@ -120,8 +118,8 @@ func (s *stage) crowdedOut() (a, b *corev1.Pod) {
 	return a, b
 }
 
-// TestRestingResize: a pod that runs can grow into the room of one at rest, which may ask for
-// any size that the node has.
+// A running pod can grow into a stopped pod's resources. A stopped pod can be resized up to the node's allocatable
+// resources.
 func TestRestingResize(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()

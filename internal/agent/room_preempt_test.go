@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// asking is a pod that asks for so much CPU.
+// asking returns a pod with the given CPU request.
 func asking(name, cpu string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	p := newPod(name)
 	p.Spec.TerminationGracePeriodSeconds = new(int64(1))
@@ -24,7 +24,7 @@ func asking(name, cpu string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	return p
 }
 
-// threeCores reserves all but three cores of the stage's machine.
+// threeCores leaves three CPUs allocatable.
 func (s *stage) threeCores() {
 	cpu := resource.MustParse("3")
 	s.a.components.Facts.Allocatable = s.a.components.Facts.Allocatable.DeepCopy()
@@ -32,7 +32,7 @@ func (s *stage) threeCores() {
 	s.reconfigure()
 }
 
-// reconfigure has the agent look again at what the node has.
+// reconfigure makes the pod manager reread the node's configuration.
 func (s *stage) reconfigure() {
 	s.Helper()
 	facts := s.a.components.Facts
@@ -43,8 +43,8 @@ func (s *stage) reconfigure() {
 	}))
 }
 
-// TestRoom: a pod waits for room, says for what, and starts when there is some; who
-// is more important starts first, then who waits for longer.
+// A pod that does not fit reports the missing resource and starts when it is free. Pods are admitted by priority, then
+// by waiting time.
 func TestRoom(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()
@@ -54,7 +54,7 @@ func TestRoom(t *testing.T) {
 		require.Equal(s, "OutOfcpu", s.shown("c").Status.Reason)
 		require.Equal(s, "cannot start Pod shop/c: cpu: requested 2, other pods hold 2 of 3; it starts when there is room", s.shown("c").Status.Message)
 		s.send("file", a, c, d, asking("b", "2"), asking("z", "1"))
-		require.Equal(s, []string{"a main", "z main"}, s.running(), "one that does not fit holds up nobody")
+		require.Equal(s, []string{"a main", "z main"}, s.running(), "a pod that does not fit does not block others")
 		s.after(time.Minute)
 		require.Equal(s, 1, s.reasons("c")["OutOfcpu"])
 
@@ -72,7 +72,7 @@ func TestRoom(t *testing.T) {
 	})
 }
 
-// TestRoomLater: a pod that is there is never judged again.
+// An admitted pod is never reevaluated.
 func TestRoomLater(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		pods := []*corev1.Pod{asking("a", "1"), asking("b", "1", func(p *corev1.Pod) { p.Spec.NodeSelector = map[string]string{"disk": "ssd"} })}
@@ -91,8 +91,7 @@ func TestRoomLater(t *testing.T) {
 	})
 }
 
-// TestChangedForAnotherNode: what runs is not ended for a version that could never
-// start here.
+// A running pod is not terminated for a version that can never start on this node.
 func TestChangedForAnotherNode(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()
@@ -111,7 +110,7 @@ func TestChangedForAnotherNode(t *testing.T) {
 	})
 }
 
-// TestLabels: a pod for another kind of node waits until the node is of that kind.
+// A pod stays pending until the node's labels match its selector.
 func TestLabels(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := asking("a", "0", func(p *corev1.Pod) {
@@ -126,8 +125,7 @@ func TestLabels(t *testing.T) {
 	})
 }
 
-// TestPreemption: a pod that the node cannot do without ends others. They are not
-// lost: they wait, across a restart of the agent too, and start again.
+// A critical pod preempts others. The victims stay pending, across agent restarts, and start again later.
 func TestPreemption(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.threeCores()

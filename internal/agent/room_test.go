@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// reloadWith tells the agent a changed configuration.
+// reloadWith reloads the agent with a changed configuration.
 func (s *stage) reloadWith(change func(c *config.Configuration)) {
 	change(&s.cfg)
 	s.a.Reload(config.Loaded{Config: s.cfg}, nil)
@@ -24,8 +24,7 @@ func maxPods(n int32) func(*config.Configuration) {
 	return func(c *config.Configuration) { c.MaxPods = n }
 }
 
-// TestMaxPods: a pod beyond the limit waits, which is told once, and starts when
-// one has ended; the order is that of the names.
+// Pods beyond maxPods stay pending with one event, and start in name order as others terminate.
 func TestMaxPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(maxPods(2))
@@ -47,7 +46,7 @@ func TestMaxPods(t *testing.T) {
 		s.after(3 * time.Second)
 		require.Equal(s, []string{"b main", "c main"}, s.running())
 		require.Equal(s, corev1.PodRunning, s.shown("c").Status.Phase)
-		s.send("file", newPod("c"), newPod("b")) // d is not wanted any more
+		s.send("file", newPod("c"), newPod("b")) // deletes d
 		require.Len(s, s.a.Pods(s.Context()).Items, 2)
 		s.send("file", newPod("b"))
 		s.after(3 * time.Second)
@@ -55,7 +54,7 @@ func TestMaxPods(t *testing.T) {
 	})
 }
 
-// TestMaxPodsReplace: an instance that takes another's place is no newcomer.
+// A replacement inherits its predecessor's place under maxPods.
 func TestMaxPodsReplace(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(maxPods(1))
@@ -69,8 +68,7 @@ func TestMaxPodsReplace(t *testing.T) {
 	})
 }
 
-// TestMaxPodsChanged: more room is used at once; less ends nothing, not even
-// across a restart of the agent.
+// Raising maxPods admits pods immediately. Lowering it terminates none, even after an agent restart.
 func TestMaxPodsChanged(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		pods := []*corev1.Pod{newPod("a"), newPod("b"), newPod("c")}
@@ -91,7 +89,7 @@ func TestMaxPodsChanged(t *testing.T) {
 	})
 }
 
-// TestMaxPodsFinished: a pod that ran to its end takes no room.
+// A finished pod does not count toward maxPods.
 func TestMaxPodsFinished(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(maxPods(1))

@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestRuntimeClass: a pod of a class is run as the class says and takes what the class
-// says beside its own; one of a class that is not there waits and says so.
+// A pod gets the handler and overhead of its RuntimeClass. If the class is missing, the pod stays pending and reports
+// that.
 func TestRuntimeClass(t *testing.T) {
 	classes := []config.RuntimeClass{{Name: "vm", Handler: "other", Overhead: config.RuntimeOverhead{PodFixed: map[string]string{"cpu": "1500m"}}}}
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
@@ -34,7 +34,7 @@ func TestRuntimeClass(t *testing.T) {
 		require.NoError(s, err)
 		require.Equal(s, "other", status.GetItems()[0].GetRuntimeHandler())
 
-		// An edit in place keeps the overhead, and so does another agent.
+		// The overhead survives an in-place update and an agent restart.
 		s.send("file", changed(a, func(p *corev1.Pod) { p.Labels = map[string]string{"x": "y"} }))
 		s.restart()
 		s.after(time.Minute)

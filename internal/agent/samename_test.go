@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestSameName: INV-4. Under one name at
-// most one instance is at work; who waits is what is wanted last.
+// At most one instance of a name runs at a time, and only the latest version waits to replace it (INV-4).
 func TestSameName(t *testing.T) {
 	version := func(n string) *corev1.Pod {
 		return changed(deaf("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "V", Value: n}} })
@@ -28,7 +27,7 @@ func TestSameName(t *testing.T) {
 		name  string
 		steps func(s *stage)
 		want  string
-		boxes int // made in all
+		boxes int // total created
 	}{
 		{"nobody is there: it starts", func(s *stage) { s.send("file", version("1")) }, "1", 1},
 		{"one ends: the next waits for it", func(s *stage) {
@@ -37,28 +36,28 @@ func TestSameName(t *testing.T) {
 			s.after(15 * time.Second)
 			require.Equal(s, "1", value(s))
 		}, "2", 2},
-		{"who waited first is passed over by who is wanted now", func(s *stage) {
+		{"newer version supersedes the pending one", func(s *stage) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.send("file", version("3"))
 		}, "3", 2},
-		{"who waits and is wanted no more does not start", func(s *stage) {
+		{"deleted pending version does not start", func(s *stage) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.send("file")
 		}, "none", 1},
-		{"the first is wanted back: a new instance of it", func(s *stage) {
+		{"revert creates a new instance", func(s *stage) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.send("file", version("1"))
 		}, "1", 2},
-		{"the wait goes on under the next agent", func(s *stage) {
+		{"wait continues after an agent restart", func(s *stage) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.restart()
 			s.send("file", version("2"))
 		}, "2", 2},
-		{"one that never started is no reason to wait long", func(s *stage) {
+		{"unstarted predecessor causes no long wait", func(s *stage) {
 			remove := s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1})
 			s.send("file", version("1"))
 			s.after(time.Minute)
@@ -67,7 +66,7 @@ func TestSameName(t *testing.T) {
 			s.after(time.Second)
 			require.Equal(s, "2", value(s))
 		}, "2", 1},
-		{"one that ended by itself makes room at once", func(s *stage) {
+		{"finished predecessor is replaced immediately", func(s *stage) {
 			s.send("file", changed(version("1"), func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
 				p.Spec.Containers[0].Command = []string{"true"}
@@ -77,13 +76,13 @@ func TestSameName(t *testing.T) {
 			s.after(time.Second)
 			require.Equal(s, "2", value(s))
 		}, "2", 2},
-		{"another name waits for nobody", func(s *stage) {
+		{"pod with another name does not wait", func(s *stage) {
 			s.send("file", version("1"))
 			s.send("file", version("2"), newPod("b"))
 			require.Contains(s, s.running(), "b main")
 			s.send("file", version("2"))
 		}, "2", 3},
-		{"a pod of the same name in another namespace waits for nobody", func(s *stage) {
+		{"pod in another namespace does not wait", func(s *stage) {
 			s.send("file", version("1"))
 			other := changed(version("9"), func(p *corev1.Pod) { p.Namespace = "other" })
 			s.send("file", version("2"), other)

@@ -18,8 +18,8 @@ func enforce(level string) func(*config.Configuration) {
 
 func hostNetwork(p *corev1.Pod) { p.Spec.HostNetwork = true }
 
-// TestPodSecurity: a pod below the level waits and says why, starts when the level
-// is another one, and one that runs already is left alone, over restarts too.
+// A pod that violates the enforced level stays pending with a reason, and starts when the level is relaxed. Running
+// pods are unaffected, even after an agent restart.
 func TestPodSecurity(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		old, later := changed(newPod("old"), hostNetwork), changed(newPod("later"), hostNetwork)
@@ -44,8 +44,7 @@ func TestPodSecurity(t *testing.T) {
 	})
 }
 
-// TestPodSecurityChange: a version that is not let in does not end the one that
-// runs; it takes its place once the policy lets it.
+// A rejected version does not terminate the running one, and replaces it once the policy allows.
 func TestPodSecurityChange(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(enforce("baseline"))
@@ -67,8 +66,7 @@ func TestPodSecurityChange(t *testing.T) {
 	})
 }
 
-// TestPodSecurityInPlace: the same goes for what a running pod would take up as it is. One
-// from before the policy may go on breaking the rules that it breaks, and no others.
+// In-place updates are checked too. A pod that predates the policy may keep its violations, but not add new ones.
 func TestPodSecurityInPlace(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		old := changed(newPod("old"), hostNetwork)
@@ -96,7 +94,7 @@ func TestPodSecurityInPlace(t *testing.T) {
 	})
 }
 
-// TestPodSecurityWarns: what only warns lets in and tells.
+// The warn level admits the pod and records a warning.
 func TestPodSecurityWarns(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(func(c *config.Configuration) { c.PodSecurity.Warn = "baseline" })
@@ -107,7 +105,7 @@ func TestPodSecurityWarns(t *testing.T) {
 	})
 }
 
-// TestUnsafeSysctl: a sysctl that is not allowed holds the pod until it is.
+// A pod with an unsafe sysctl stays pending until the sysctl is allowed.
 func TestUnsafeSysctl(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
@@ -120,9 +118,8 @@ func TestUnsafeSysctl(t *testing.T) {
 	})
 }
 
-// TestUserNamespaceWaits: a pod with users of its own waits for a runtime that
-// offers them, keeps its users over a restart of the agent and of the pod's
-// sandbox, and gives them back.
+// A pod with a user namespace waits for runtime support. It keeps its ID range across agent and sandbox restarts, and
+// releases it on deletion.
 func TestUserNamespaceWaits(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		mapped := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.HostUsers = new(false) })
@@ -145,7 +142,7 @@ func TestUserNamespaceWaits(t *testing.T) {
 		for _, b := range s.cri.Snapshot().Sandboxes {
 			seen[b.Annotations["nodelet.dev/users"]] = true
 		}
-		require.Len(s, seen, 2, "no two pods have the same users")
+		require.Len(s, seen, 2, "each pod has its own ID range")
 		require.True(s, seen[users])
 
 		s.send("file")
@@ -157,8 +154,7 @@ func TestUserNamespaceWaits(t *testing.T) {
 	})
 }
 
-// TestPodSecuritySidecars: what a SidecarSet cannot bring to a running pod for the policy comes
-// with another policy.
+// A sidecar change that the policy blocks reaches the running pod once the policy is relaxed.
 func TestPodSecuritySidecars(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(enforce("baseline"))

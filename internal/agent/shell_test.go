@@ -31,8 +31,7 @@ func key(s *stage, name, container string) fakecri.ContainerKey {
 	return fakecri.ContainerKey{UID: string(s.uid(name)), Name: container}
 }
 
-// TestCrashLoop: through every layer: exact delays, and nothing is
-// asked of the runtime in between.
+// A crash loop has exact back-off delays, with no runtime calls in between.
 func TestCrashLoop(t *testing.T) {
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
 		onStage(t, fakecri.Options{Flavor: flavor}, file, func(s *stage) {
@@ -43,8 +42,7 @@ func TestCrashLoop(t *testing.T) {
 			for i := range starts[1:7] {
 				waits = append(waits, int((starts[i+1].Began.Sub(starts[i].Began) - time.Second).Round(time.Second).Seconds()))
 			}
-			// Without events an end is noticed by the relist, and the delay counts
-			// from the end all the same.
+			// Without events the relist detects the exit, but the delay still counts from the exit time.
 			require.InDelta(s, 0, waits[0], 1)
 			require.Equal(s, []int{10, 20, 40, 80, 160}, waits[1:], string(flavor))
 			require.Equal(s, "CrashLoopBackOff", s.shown("a").Status.ContainerStatuses[0].State.Waiting.Reason)
@@ -55,8 +53,7 @@ func TestCrashLoop(t *testing.T) {
 	}
 }
 
-// TestRestartAtOnce: the first restart after an exit does not wait for a relist
-// where there are events.
+// With runtime events, the first restart does not wait for a relist.
 func TestRestartAtOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -67,19 +64,19 @@ func TestRestartAtOnce(t *testing.T) {
 	})
 }
 
-// TestLostEvents: INV-22. Lost events delay and prevent nothing.
+// Lost runtime events can delay a sync, but never prevent it (INV-22).
 func TestLostEvents(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.cri.Inject(fakecri.Fault{RPC: "Event", Times: -1})
 		s.send("file", newPod("a"))
-		require.Equal(s, []string{"a main"}, s.running(), "the worker looks for itself")
+		require.Equal(s, []string{"a main"}, s.running(), "the worker inspects the pod itself")
 		require.NoError(s, s.cri.ExitNamed(key(s, "a", "main"), 1, ""))
 		s.after(time.Minute + time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 
-// TestStopDuringPull: a pull that nobody wants any more is given up.
+// Deleting a pod cancels its pull.
 func TestStopDuringPull(t *testing.T) {
 	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Hour}}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -92,8 +89,7 @@ func TestStopDuringPull(t *testing.T) {
 	})
 }
 
-// TestBadImage: the pod that runs is not hurt by an image that does not come,
-// and says why.
+// An update to an image that cannot be pulled leaves the pod running, and the error is reported.
 func TestBadImage(t *testing.T) {
 	onStage(t, fakecri.Options{Images: []fakecri.Image{{Ref: "app:2", PullError: status.Error(codes.NotFound, "no such tag")}}}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -112,8 +108,8 @@ func TestBadImage(t *testing.T) {
 	})
 }
 
-// TestFaultsAtEveryCall: each call that makes a pod or ends one fails once in
-// each way. The pod comes and goes all the same, and nothing runs twice.
+// Each CRI call of a pod's lifecycle fails once in each fault mode. The pod still starts and terminates, and no
+// container runs twice.
 func TestFaultsAtEveryCall(t *testing.T) {
 	modes := []fakecri.Mode{fakecri.FailBefore, fakecri.FailAfter, fakecri.HangBefore, fakecri.HangAfter, fakecri.Late}
 	for _, rpc := range []string{
@@ -122,7 +118,7 @@ func TestFaultsAtEveryCall(t *testing.T) {
 	} {
 		for _, mode := range modes {
 			if rpc == "PullImage" && mode != fakecri.FailBefore && mode != fakecri.FailAfter {
-				continue // a pull has no limit
+				continue // pulls have no timeout
 			}
 			t.Run(rpc+" "+mode.String(), func(t *testing.T) {
 				t.Parallel()
@@ -146,7 +142,7 @@ func TestFaultsAtEveryCall(t *testing.T) {
 	}
 }
 
-// job is a pod that does something once.
+// job returns a pod that runs to completion.
 func job(name string) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) {
 		p.Spec.RestartPolicy = corev1.RestartPolicyNever

@@ -2,8 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -39,11 +37,11 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 	return systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
 		case err == nil:
-			klog.InfoS("Pods end in order when the machine shuts down")
+			klog.InfoS("Graceful node shutdown is enabled")
 		case asked:
-			e.Node(corev1.EventTypeWarning, "GracefulShutdownUnavailable", "Pods may not end in order when the machine shuts down: "+err.Error())
+			e.Node(corev1.EventTypeWarning, "GracefulShutdownUnavailable", "Graceful node shutdown may not work: "+err.Error())
 		default:
-			klog.InfoS("Pods may not end in order when the machine shuts down", "why", err.Error())
+			klog.InfoS("Graceful node shutdown may not work", "err", err)
 		}
 	}})
 }
@@ -69,8 +67,8 @@ func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
 
 // Open restores the metrics of the last shutdown. It returns an event if a shutdown is already in progress, else nil.
 func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
-	if times, err := h.times(); err != nil {
-		klog.ErrorS(err, "Cannot load when the machine was last shut down")
+	if times, err := metaShutdown.Load(h.Store); err != nil {
+		klog.ErrorS(err, "Cannot restore the metrics of the last node shutdown")
 	} else {
 		h.Metrics.Shutdown(times.Start, times.End)
 	}
@@ -80,7 +78,7 @@ func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 	return h.Changed(h.Machine.Open(ctx), false)
 }
 
-// Changed returns the event for a signal, or nil. on is true if pods are already suspended for a shutdown.
+// Changed returns the event for a signal, or nil. suspended is true if pods are already suspended for a shutdown.
 func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.Event {
 	if s.Begins == on {
 		return nil
@@ -98,13 +96,13 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.E
 
 // PodsDown lets the shutdown proceed after the pods have stopped or timed out.
 func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
-	times, err := h.times()
+	times, err := metaShutdown.Load(h.Store)
 	if err != nil {
-		klog.ErrorS(err, "Cannot load when the pods began to end")
+		klog.ErrorS(err, "Cannot load the start time of the node shutdown")
 	}
 	times.End = time.Now()
 	h.saveTimes(times)
-	klog.InfoS("The pods have ended for the shutdown of the machine", "took", times.End.Sub(times.Start).Round(time.Millisecond), "left", left)
+	klog.InfoS("Stopped pods for the node shutdown", "took", times.End.Sub(times.Start).Round(time.Millisecond), "remaining", left)
 	h.Machine.Release()
 }
 
@@ -125,7 +123,7 @@ func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []p
 }
 
 // metaShutdown is the store key for the shutdownTimes, which are exported as metrics after the reboot.
-const metaShutdown = "shutdown"
+const metaShutdown store.Value[shutdownTimes] = "shutdown"
 
 // shutdownTimes records when pod termination for a shutdown started and finished.
 type shutdownTimes struct {
@@ -133,25 +131,9 @@ type shutdownTimes struct {
 	End   time.Time `json:"end,omitzero"`
 }
 
-func (h shutdownHandler) times() (shutdownTimes, error) {
-	var t shutdownTimes
-	raw, err := h.Store.Meta(metaShutdown)
-	if err != nil || len(raw) == 0 {
-		return t, err
-	}
-	if err := json.Unmarshal(raw, &t); err != nil {
-		return t, fmt.Errorf("cannot read it: %w", err)
-	}
-	return t, nil
-}
-
 func (h shutdownHandler) saveTimes(t shutdownTimes) {
 	h.Metrics.Shutdown(t.Start, t.End)
-	raw, err := json.Marshal(t)
-	if err == nil {
-		err = h.Store.PutMeta(metaShutdown, raw)
-	}
-	if err != nil {
-		klog.ErrorS(err, "Cannot remember when the machine was shut down")
+	if err := metaShutdown.Save(h.Store, t); err != nil {
+		klog.ErrorS(err, "Cannot store the times of the node shutdown")
 	}
 }

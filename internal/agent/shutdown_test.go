@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// TestShutdownGraces: where the machine waits for less than is configured, each level
-// gets its part.
+// If logind allows less time than configured, the grace periods shrink proportionally.
 func TestShutdownGraces(t *testing.T) {
 	configured := []config.ShutdownLevel{{Below: 10, Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second}}
 	require.Equal(t, 32*time.Second, config.ShutdownDelay(configured))

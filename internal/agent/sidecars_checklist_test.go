@@ -16,9 +16,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// The tests of this file are the scenarios that OpenKruise tests end to end, over its
-// checklist in section 6 of the SidecarSet reference, as far as no other test of this
-// package has them.
+// This file covers the scenarios of OpenKruise's SidecarSet end-to-end tests that no other test in this package covers.
 
 const rich = `
 selector: {matchLabels: {app: web}}
@@ -33,7 +31,7 @@ containers:
 - {name: early, image: "early:1"}
 `
 
-// richPod has something to share and to transfer.
+// richPod returns a pod with mounts to share and variables to transfer.
 func richPod(name string) *corev1.Pod {
 	return changed(labelled(name), func(p *corev1.Pod) {
 		p.Labels["from"] = "main"
@@ -45,8 +43,8 @@ func richPod(name string) *corev1.Pod {
 	})
 }
 
-// TestChecklistInjection: order, volumes of the set, shared mounts with the variables of
-// their paths, transferred variables by name, label and annotation.
+// Injection covers container order, the set's volumes, shared mounts with their path variables, and transferEnv by
+// name, label and annotation.
 func TestChecklistInjection(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("rich", rich)}, richPod("web"))
@@ -68,13 +66,12 @@ func TestChecklistInjection(t *testing.T) {
 		require.Equal(t, []string{"/info", "/data"}, paths)
 		require.Equal(t, []string{"SUB=s", "IS_INJECTED=true", "HOME=/home", "PORT=80", "ZONE=z"}, env)
 		require.Empty(t, p.Spec.Containers[0].VolumeMounts, "which does not share")
-		s.deliver(nil) // the volume is a mount
+		s.deliver(nil) // unmounts the volume
 		s.after(time.Minute)
 	})
 }
 
-// TestChecklistNative: a native sidecar is injected with NotUpdate, before the pod's own
-// containers start.
+// With the NotUpdate strategy, a native sidecar is injected and starts before the pod's own containers.
 func TestChecklistNative(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := s.setOf("native", "selector: {matchLabels: {app: web}}\ninitContainers: [{name: proxy, image: \"proxy:1\", restartPolicy: Always}]\nupdateStrategy: {type: NotUpdate}")
@@ -86,8 +83,7 @@ func TestChecklistNative(t *testing.T) {
 	})
 }
 
-// TestChecklistNamespaces: a selector of namespaces works on the labels in the
-// configuration; pods from before stay as they are, and new ones get the sidecars.
+// namespaceSelector matches the configured namespace labels. Only new pods get the sidecars.
 func TestChecklistNamespaces(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := []*kruise.SidecarSet{
@@ -109,7 +105,7 @@ func TestChecklistNamespaces(t *testing.T) {
 	})
 }
 
-// TestChecklistCanary: a pod that both match gets the canary alone (1.7).
+// A pod that matches both a canary set and its base gets only the canary.
 func TestChecklistCanary(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		base := s.setOf("base", coldSet("log:1"))
@@ -125,8 +121,8 @@ func TestChecklistCanary(t *testing.T) {
 	})
 }
 
-// TestChecklistTwoSets: one set of two that is not upgradable keeps the condition of the
-// pod False; the other one is updated all the same, and mending the first turns it True.
+// If one of two sets is not upgradable, the pod's condition is False but the other set is still updated. Fixing the
+// first set makes it True.
 func TestChecklistTwoSets(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		other := func(image string) *kruise.SidecarSet {
@@ -148,8 +144,7 @@ func TestChecklistTwoSets(t *testing.T) {
 	})
 }
 
-// TestChecklistCustomVersion: new pods get an older version by its name while updates are
-// suspended, and the newest one when they go on (2.7).
+// New pods get the named older version while updates are paused, and the latest one once they resume.
 func TestChecklistCustomVersion(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image, more string) []*kruise.SidecarSet {
@@ -170,8 +165,7 @@ func TestChecklistCustomVersion(t *testing.T) {
 	})
 }
 
-// TestChecklistPatches: annotations come with the injection, under the whitelist of the
-// ConfigMap where there is one (1.6).
+// Injection patches annotations, subject to the whitelist ConfigMap if it exists.
 func TestChecklistPatches(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		patched := func(key string) *kruise.SidecarSet {
@@ -190,7 +184,7 @@ func TestChecklistPatches(t *testing.T) {
 	})
 }
 
-// TestChecklistResources: resources of a sidecar follow from those of the pod (2.6).
+// resourcesPolicy derives a sidecar's resources from the pod's.
 func TestChecklistResources(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := s.setOf("logs", `
@@ -207,8 +201,7 @@ containers:
 	})
 }
 
-// TestLiveInjectionRefused: a running pod does not get what would change its sandbox; the
-// row says why.
+// A sidecar that would change the sandbox is not injected into a running pod, and the set's status gives the reason.
 func TestLiveInjectionRefused(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver(nil, labelled("web"))
@@ -224,8 +217,7 @@ containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shar
 	})
 }
 
-// TestCanaryOfExistingPods: 1.7. A pod that gets the canary does not get its base, neither
-// at first nor while it runs.
+// A pod with a canary set never gets the base set, at creation or by live injection.
 func TestCanaryOfExistingPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		base := s.setOf("base", coldSet("log:1"), "nodelet.dev/existing-pods: Inject")
@@ -241,8 +233,7 @@ func TestCanaryOfExistingPods(t *testing.T) {
 	})
 }
 
-// TestRoomForExistingPods: a running pod gets more containers only where the node has room
-// for them, as a new one would, and as soon as it has.
+// Live injection is subject to admission like a new pod, and proceeds as soon as the node has enough resources.
 func TestRoomForExistingPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.stop()

@@ -137,7 +137,7 @@ containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MO
 	f.after(wait)
 }
 
-// INV-41: whichever probe the old slot answers, and however long it drains.
+// The new slot must pass its probes alone, even if the old slot responds to them or drains for a long time (INV-41).
 func TestHotUpgradeMustPassAlone(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe, image string

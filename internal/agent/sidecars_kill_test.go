@@ -19,22 +19,21 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// reaper kills the agent at one moment: the disk stays as it was then, and no call of the
-// agent reaches the runtime any more.
+// reaper simulates an agent crash at one step: it freezes the state file and blocks all further runtime calls.
 type reaper struct {
 	s  *stage
-	at string // the step to die at; empty for never
+	at string // the step to crash at; empty for no crash
 
 	mu    sync.Mutex // guards the fields below
 	armed bool
-	steps []string // in the order in which they came
+	steps []string // in order of occurrence
 	seen  map[string]int
 	hit   bool
 	dead  bool
 	state []byte // the state file as of the last commit
 }
 
-// step counts one moment, and reports whether it is the one.
+// step records a step, and reports whether the agent crashes at it.
 func (r *reaper) step(what string) bool {
 	if !r.armed || r.dead {
 		return false
@@ -48,7 +47,7 @@ func (r *reaper) step(what string) bool {
 	return r.dead
 }
 
-// committed is told of each transaction.
+// committed is called after each store transaction.
 func (r *reaper) committed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -79,7 +78,7 @@ func (r *reaper) watch() {
 	r.s.cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.FailAfter, Match: strikes("after")})
 }
 
-// bury brings the next agent up if this one is dead, on the disk as it was left.
+// bury restarts a crashed agent from the frozen state file.
 func (r *reaper) bury() (buried bool) {
 	r.mu.Lock()
 	dead := r.dead
@@ -96,8 +95,8 @@ func (r *reaper) bury() (buried bool) {
 	return true
 }
 
-// upgradeKilled upgrades two pods, cold and hot, with an agent that dies at a step, and
-// returns what is there in the end, and the steps until it died.
+// upgradeKilled runs a cold and a hot upgrade of two pods, and crashes the agent at a step. It returns the final state,
+// and the injector with the steps before the crash.
 func upgradeKilled(t *testing.T, at string) (end string, r *reaper) {
 	t.Helper()
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
@@ -130,7 +129,7 @@ var (
 	timestamps = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
 )
 
-// upgradeEnd writes all that must be the same whatever happened on the way.
+// upgradeEnd renders the final state, which must not depend on crashes.
 func (s *stage) upgradeEnd() string {
 	s.Helper()
 	var out strings.Builder
@@ -166,9 +165,8 @@ func (s *stage) upgradeEnd() string {
 	return out.String()
 }
 
-// TestUpgradeKilledAtEveryStep: the agent dies before and after each call that
-// changes something, and after each write of an upgrade of two pods, cold and hot. The
-// end is that of an upgrade in which nothing happened, and nothing ran more often.
+// The agent crashes before and after each mutating call, and after each write, of a cold and a hot upgrade of two pods.
+// The final state and the container starts must equal those of an uninterrupted upgrade.
 func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	want, undisturbed := upgradeKilled(t, "")
 	require.Contains(t, want, "mesh-1=empty:1 mesh-2=mesh:2")
@@ -177,11 +175,11 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	kinds := map[string]int{}
 	for i, at := range undisturbed.steps {
 		if i%killEvery != 0 {
-			continue // the others run without
+			continue // covered by the run without the race detector
 		}
 		end, r := upgradeKilled(t, at)
 		require.Equal(t, want, end, "killed at: %s", at)
-		// Writes that meet share a transaction, so that there may be fewer of them.
+		// Concurrent writes share a transaction, so this run may have fewer write steps.
 		require.True(t, r.hit || strings.HasPrefix(at, "a write"), at)
 		kinds[strings.Join(strings.Fields(at)[:2], " ")]++
 	}

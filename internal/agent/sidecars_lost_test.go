@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestSidecarsOfLostState: section 5. What runs keeps its sidecars when the state file is
-// lost, whatever new pods get; what they become is for the strategy of the set to say.
+// After the state file is lost, running pods keep their sidecars, even if new pods get different ones. The set's update
+// strategy decides when they change.
 func TestSidecarsOfLostState(t *testing.T) {
 	tests := []struct {
 		name, before, after string
@@ -49,7 +49,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 				s.stop()
 				s.cfg.RootDirectory += "-other"
 				s.start()
-				for range 2 { // and what was adopted is on record
+				for range 2 { // the second pass uses the records stored at adoption
 					s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
 					s.after(time.Minute)
 					require.Equal(t, test.images, s.images("a"))
@@ -65,8 +65,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 	}
 }
 
-// TestUpgradeOfLostState: a hot upgrade that was under way when the state file was lost
-// goes on: neither side is ended before its time.
+// A hot upgrade continues after the state file is lost, and neither slot is stopped early.
 func TestUpgradeOfLostState(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image string) []*kruise.SidecarSet {

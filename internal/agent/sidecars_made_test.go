@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestMadeOnce: 2.5 and 2.6. What a sidecar gets from its pod does not follow the pod: not
-// when that is resized or gets another label, nor with another image or another agent.
+// The resources and variables that a sidecar derives from its pod are fixed at injection. Resizes, label changes, image
+// updates and agent restarts do not recompute them.
 func TestMadeOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image string) []*kruise.SidecarSet {

@@ -42,7 +42,7 @@ func (s *stage) setOf(name, spec string, annotations ...string) *kruise.SidecarS
 	return set
 }
 
-// decodeSet returns the one SidecarSet of a text, with its defaults.
+// decodeSet decodes a single SidecarSet and applies its defaults.
 func decodeSet(t require.TestingT, text string) *kruise.SidecarSet {
 	var found *kruise.SidecarSet
 	for d, err := range apis.Decode([]byte(text)) {
@@ -58,12 +58,12 @@ func indented(text string) string {
 	return "  " + strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n  ") + "\n"
 }
 
-// labelled is a pod that the sets of these tests are for.
+// labelled returns a pod that the test SidecarSets select.
 func labelled(name string) *corev1.Pod {
 	return changed(newPod(name), func(p *corev1.Pod) { p.Labels = map[string]string{"app": "web"} })
 }
 
-// images returns what runs of a pod, as "container=image".
+// images returns a pod's running containers as "container=image".
 func (s *stage) images(name string) string {
 	var out []string
 	snap := s.cri.Snapshot()
@@ -78,7 +78,7 @@ func (s *stage) images(name string) string {
 	return strings.Join(out, " ")
 }
 
-// set returns what is shown of a set.
+// set returns the reported state of a SidecarSet.
 func (s *stage) set(name string) agentapi.SidecarSetState {
 	s.Helper()
 	for _, set := range s.a.SidecarSets() {
@@ -107,8 +107,7 @@ func hotSet(image string) string {
 	return "selector: {matchLabels: {app: web}}\ncontainers: [{name: mesh, image: \"" + image + "\", upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: \"empty:1\"}}]"
 }
 
-// TestInjection: a pod starts with its sidecars, those of no set without; a restart of
-// the agent decides nothing again.
+// Only selected pods get sidecars, and an agent restart does not repeat the injection.
 func TestInjection(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := []*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}
@@ -123,10 +122,10 @@ func TestInjection(t *testing.T) {
 		require.Equal(t, corev1.ConditionTrue, cond.Status)
 		require.JSONEq(t, `{"logs":true}`, cond.Message)
 		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status))
-		require.NotContains(t, s.reasons("logs"), "WithoutEffect", "the generation is the agent's own")
+		require.NotContains(t, s.reasons("logs"), "WithoutEffect", "the agent set the generation itself")
 		before := len(s.calls("CreateContainer", ""))
 		s.restart()
-		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status), "what was in force is, before the sources speak")
+		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status), "stored sets apply until the sources deliver")
 		s.deliver(sets, labelled("web"), newPod("other"))
 		s.after(time.Minute)
 		require.Len(t, s.calls("CreateContainer", ""), before)
@@ -134,8 +133,7 @@ func TestInjection(t *testing.T) {
 	})
 }
 
-// TestInjectionFails: a pod that cannot get its sidecars waits, says why, and starts as
-// soon as it can.
+// If injection fails, the pod stays pending with a reason, and starts as soon as injection succeeds.
 func TestInjectionFails(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		clash := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
@@ -150,8 +148,7 @@ func TestInjectionFails(t *testing.T) {
 	})
 }
 
-// TestSetsBeforePods: a pod of another source waits until the machine's own manifests
-// are read.
+// A pod from another source waits until the local manifests, which may declare SidecarSets, are read.
 func TestSetsBeforePods(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
 		s.send(source.HTTPName, labelled("web"))
@@ -162,8 +159,8 @@ func TestSetsBeforePods(t *testing.T) {
 	})
 }
 
-// TestColdSwap: only the sidecar is swapped, one pod after the other, after its image was
-// pulled; the rest of the pod is not touched. An edit of the pod keeps its sidecars.
+// A cold upgrade pulls the image and then swaps only the sidecar, one pod at a time. Editing the pod keeps its
+// sidecars.
 func TestColdSwap(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
@@ -189,7 +186,7 @@ func TestColdSwap(t *testing.T) {
 	})
 }
 
-// reasons returns the first words.
+// reasons returns the reason of each "reason message" event.
 func reasons(events []string) []string {
 	var out []string
 	for _, e := range events {
@@ -198,8 +195,7 @@ func reasons(events []string) []string {
 	return out
 }
 
-// TestColdSwapFails: an image that cannot be pulled leaves what runs, stops the rollout,
-// and a better one heals.
+// A failed pull halts the rollout and leaves the old sidecar running. A valid image resumes the rollout.
 func TestColdSwapFails(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
@@ -208,7 +204,7 @@ func TestColdSwapFails(t *testing.T) {
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:bad", Times: -1, Err: status.Error(codes.NotFound, "no such tag")})
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:bad"))}, pods...)
 		s.after(5 * time.Minute)
-		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old one runs on")
+		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old sidecar keeps running")
 		set := s.set("logs")
 		require.Equal(t, "2/0/2/0", counts(set.Status))
 		require.Equal(t, "Old", set.Pods[0].State)
@@ -221,8 +217,7 @@ func TestColdSwapFails(t *testing.T) {
 	})
 }
 
-// TestNotUpgradableShown: what cannot come while the pod runs is named by condition and
-// event, and the condition is lifted when it is gone.
+// A change that cannot be applied in place causes a condition and an event. Reverting it clears the condition.
 func TestNotUpgradableShown(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
@@ -254,8 +249,8 @@ func (s *stage) sidecarCondition(name string, kind corev1.PodConditionType) core
 	return corev1.PodCondition{}
 }
 
-// TestHotSwap: the other slot takes over, then the first one is emptied; the pod is ready
-// all the time. A restart of the agent in the middle changes nothing.
+// The idle slot takes over, and then the old slot gets the empty image. The pod stays ready, even across an agent
+// restart.
 func TestHotSwap(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))}, labelled("a"))
@@ -263,7 +258,7 @@ func TestHotSwap(t *testing.T) {
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "StartContainer", Container: "mesh-2"})
 		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
-		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new side does not start")
+		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new slot does not start")
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", corev1.PodReady).Status)
 		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.set("mesh").Pods[0].Slots)
 		s.restart()
@@ -279,12 +274,12 @@ func TestHotSwap(t *testing.T) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:3"))}, labelled("a"))
 		s.after(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:3 mesh-2=empty:1", s.images("a"))
-		require.Greater(t, s.shown("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "no number is given twice")
+		require.Greater(t, s.shown("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "version numbers are never reused")
 	})
 }
 
-// TestSetGone: pods keep the sidecars of a set that is gone, as long as they run, and
-// new ones do not get them; or they lose them, where the set said so.
+// After a set is deleted, new pods do not get its sidecars. Running pods keep them, unless the set requested their
+// removal.
 func TestSetGone(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		keep, remove := s.setOf("keep", coldSet("log:1")), s.setOf("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
@@ -304,12 +299,11 @@ func TestSetGone(t *testing.T) {
 		s.deliver(nil, labelled("b"))
 		notes, err := s.a.store.LoadNotes(executor.NoteRevision)
 		require.NoError(t, err)
-		require.Empty(t, notes, "nobody needs the revisions any more")
+		require.Empty(t, notes, "unused revisions are deleted")
 	})
 }
 
-// TestSidecarsWithoutState: pods that run are adopted with their sidecars, and the slot that serves
-// is left alone.
+// After the state file is lost, running pods are adopted with their sidecars, and the active slot is not disturbed.
 func TestSidecarsWithoutState(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := func(image string) []*kruise.SidecarSet {
@@ -332,8 +326,7 @@ func TestSidecarsWithoutState(t *testing.T) {
 	})
 }
 
-// TestSetRefused: a set that does not go with another one is told of, and comes into
-// force when that is gone.
+// A set that conflicts with another is reported, and takes effect when the other is deleted.
 func TestSetRefused(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		a, b := s.setOf("a", coldSet("log:1")), s.setOf("b", coldSet("log:2"))
@@ -346,8 +339,7 @@ func TestSetRefused(t *testing.T) {
 	})
 }
 
-// TestPullsAhead: no pod is touched before the images of the newest version are here, or
-// cannot be had.
+// No pod is updated until the pulls for the latest revision have succeeded or failed.
 func TestPullsAhead(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
@@ -372,8 +364,7 @@ func TestPullsAhead(t *testing.T) {
 	})
 }
 
-// TestSilentSource: a source in the network that has been silent since the agent started
-// holds up no pod that runs.
+// A remote source that has not delivered since startup does not block updates of running pods.
 func TestSilentSource(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
 		s.cfg.PrepullImages = []string{"ahead:1"}

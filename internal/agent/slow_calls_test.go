@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestSlowCalls: while the runtime leaves a call unanswered the pod says what it waits for,
-// and since when.
+// During a slow runtime call, the pod's status names the call and its start time.
 func TestSlowCalls(t *testing.T) {
 	for rpc, c := range map[string]struct{ why, prefix string }{
 		"RunPodSandbox":   {"the container runtime to create the sandbox", "main: "},
@@ -31,7 +30,7 @@ func TestSlowCalls(t *testing.T) {
 			p := s.shown("a")
 			require.Equal(s, c.prefix+"waiting since "+began+" for "+c.why, status.RowOf(p).Why, rpc)
 			s.after(10 * time.Second)
-			require.Equal(s, p.Status, s.shown("a").Status, "it does not change all the time")
+			require.Equal(s, p.Status, s.shown("a").Status, "the status is stable")
 			remove()
 			s.after(5 * time.Minute)
 			if rpc != "StopPodSandbox" {

@@ -14,12 +14,11 @@ import (
 type podSource struct {
 	introspection.Source
 	run func(context.Context, chan<- objects.Set) error
-	// reload makes the source look now, with the configuration that is in force.
+	// reload applies a configuration and polls the source immediately.
 	reload func(config.Configuration)
 }
 
-// newSources returns the configured sources, each with what it delivered before, by name and
-// origin.
+// newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
 func newSources(c config.Configuration, good map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {

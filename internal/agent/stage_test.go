@@ -26,24 +26,23 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// stage is a whole agent in a bubble, over a runtime in memory. Only its socket
-// and the watching of files are missing, since both wait outside of the bubble.
+// stage runs a complete agent in a synctest bubble, against an in-memory runtime. It omits the socket and the file
+// watches, which would block outside the bubble.
 type stage struct {
-	testing.TB // of the bubble
+	testing.TB // the bubble's T
 	cri        *fakecri.Server
 	cfg        config.Configuration
-	names      []string // of the sources
+	names      []string
 	wires      map[string]chan objects.Set
-	power      *fakePower          // nil for a machine that tells nothing
-	node       corev1.ResourceList // what the node has, if not what the machine has
-	gauge      pressure.Gauge      // what the node has left, if anybody looks
+	power      *fakePower          // nil disables graceful shutdown
+	node       corev1.ResourceList // overrides the host's resources
+	gauge      pressure.Gauge      // nil unless the test simulates node pressure
 
 	clock *node.Clock
 	a     *Agent
 }
 
-// onStage runs a test with the agent started and the sources given, which have
-// not delivered yet.
+// onStage runs a test against a started agent whose sources have not delivered yet.
 func onStage(t *testing.T, cri fakecri.Options, sources []string, test func(s *stage)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -63,7 +62,7 @@ func onStage(t *testing.T, cri fakecri.Options, sources []string, test func(s *s
 
 func (s *stage) start() {
 	s.Helper()
-	if s.clock == nil { // the boot clock is outside of the bubble and stands nearly still
+	if s.clock == nil { // the real boot clock does not follow virtual time
 		facts, err := node.Read("")
 		require.NoError(s, err)
 		clock, err := node.NewClock(facts.BootID)
@@ -111,14 +110,14 @@ func (s *stage) stop() {
 	require.NoError(s, s.a.store.Close())
 }
 
-// restart is the end of one agent and the beginning of the next.
+// restart stops the agent and starts a new one on the same state.
 func (s *stage) restart() {
 	s.Helper()
 	s.stop()
 	s.start()
 }
 
-// check returns what one of the checks of readyz says.
+// check returns the result of the named readyz check.
 func (s *stage) check(name string) error {
 	s.Helper()
 	checks := s.a.Checks(s.Context())
@@ -127,7 +126,7 @@ func (s *stage) check(name string) error {
 	return checks[i].Err
 }
 
-// settle lets what can happen now happen.
+// settle waits until the agent is idle.
 func (s *stage) settle() {
 	time.Sleep(500 * time.Millisecond)
 	synctest.Wait()
@@ -138,7 +137,7 @@ func (s *stage) after(d time.Duration) {
 	synctest.Wait()
 }
 
-// send delivers the whole set of a source.
+// send delivers the complete desired state of a source.
 func (s *stage) send(name string, pods ...*corev1.Pod) {
 	s.sendSet(objects.Set{Source: name, Pods: pods})
 }
@@ -154,7 +153,7 @@ func (s *stage) sendSet(set objects.Set) {
 	s.settle()
 }
 
-// from marks a pod as one of a source.
+// from marks a pod as coming from the named source.
 func from(name string, p *corev1.Pod) *corev1.Pod {
 	p = p.DeepCopy()
 	if p.Annotations == nil {
@@ -167,7 +166,7 @@ func from(name string, p *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// newPod is a pod with one container that runs until it is told to end.
+// newPod returns a pod with one container that runs until it is stopped.
 func newPod(name string) *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
@@ -178,14 +177,14 @@ func newPod(name string) *corev1.Pod {
 	}
 }
 
-// changed returns the pod after a change.
+// changed returns an edited copy of a pod.
 func changed(p *corev1.Pod, change func(*corev1.Pod)) *corev1.Pod {
 	p = p.DeepCopy()
 	change(p)
 	return p
 }
 
-// running returns what runs, as "pod container image", in order.
+// running returns the running containers as "pod container", sorted.
 func (s *stage) running() []string {
 	var list []string
 	snap := s.cri.Snapshot()
@@ -206,7 +205,7 @@ func (s *stage) running() []string {
 	return list
 }
 
-// uid returns the UID of the pod that has a name, from what the agent shows.
+// uid returns the UID that the agent reports for the named pod.
 func (s *stage) uid(name string) types.UID {
 	s.Helper()
 	return s.shown(name).UID
@@ -225,7 +224,7 @@ func (s *stage) shown(name string) *corev1.Pod {
 	return found[0]
 }
 
-// calls returns the calls of a kind about a pod's name, or about all.
+// calls returns the calls of an RPC for the named pod, or for all pods if name is empty.
 func (s *stage) calls(rpc, name string) []fakecri.Call {
 	var list []fakecri.Call
 	for _, c := range s.cri.Calls() {
@@ -236,7 +235,7 @@ func (s *stage) calls(rpc, name string) []fakecri.Call {
 	return list
 }
 
-// graces returns the timeouts of the stops of a pod's containers.
+// graces returns the timeouts of a pod's StopContainer calls.
 func (s *stage) graces(name string) []int64 {
 	var list []int64
 	for _, c := range s.calls("StopContainer", name) {

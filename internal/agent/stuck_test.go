@@ -13,8 +13,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestStuckDirectory: INV-15. The directory of a vanished pod that is in use
-// is reported once, left as it is, and removed when it can be.
+// A busy orphaned pod directory is reported once, left intact, and removed when it is free (INV-15).
 func TestStuckDirectory(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file")
@@ -39,8 +38,8 @@ func TestStuckDirectory(t *testing.T) {
 	})
 }
 
-// TestManyLeftovers: what vanished pods left behind does not hold up the loop. What is not
-// removed in time is removed later, and that is no failure.
+// Cleaning up many orphaned directories does not block the sync loop. Those left at the deadline are removed later,
+// without an error.
 func TestManyLeftovers(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file")

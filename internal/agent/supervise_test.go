@@ -13,14 +13,14 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestStatusLine: the line follows what is known, asks the runtime six times a
-// minute at most, and its absence is logged once a minute.
+// The status line tracks the agent's state and queries the runtime at most six times a minute. A runtime outage is
+// logged once a minute.
 func TestStatusLine(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		var log logged
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
-		klog.SetOutputBySeverity("INFO", &log) // of all severities, once
+		klog.SetOutputBySeverity("INFO", &log) // INFO receives every severity exactly once
 		defer klog.SetOutput(io.Discard)
 		n := s.a.NewStatusLine()
 		line := func() string {
@@ -61,7 +61,7 @@ func TestStatusLine(t *testing.T) {
 			require.GreaterOrEqual(s, told, 3, log.String())
 			require.Contains(s, log.String(), `endpoint="memory"`)
 			remove()
-			s.after(3 * time.Minute) // the hanging calls have their bounds
+			s.after(3 * time.Minute) // the hung calls time out
 			require.Equal(s, "2 pods, runtime ready", line())
 			require.Equal(s, 1, strings.Count(log.String(), "The container runtime answers"))
 			if mode == fakecri.FailBefore {
@@ -72,7 +72,7 @@ func TestStatusLine(t *testing.T) {
 	})
 }
 
-// logged is a log that is written and read at the same time.
+// logged is a log buffer that is safe for concurrent use.
 type logged struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
@@ -96,8 +96,7 @@ func (l *logged) Reset() {
 	l.text.Reset()
 }
 
-// TestStalled: neither an idle node nor a runtime that hangs or has gone makes a
-// loop count as stuck; a loop that does not go round does.
+// A loop counts as stalled only if it stops iterating, not if the node is idle or the runtime is hung or unavailable.
 func TestStalled(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		alive := func(why string) {
@@ -119,7 +118,7 @@ func TestStalled(t *testing.T) {
 		s.after(10 * time.Minute)
 		alive("it is back")
 
-		require.NoError(s, s.a.inner.stop()) // no loop goes round any more
+		require.NoError(s, s.a.inner.stop()) // stops all loops
 		s.after(100 * time.Second)
 		alive("a long round")
 		s.after(time.Minute)

@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestEventsOutlive: what happened before is told by the next agent, which goes
-// on counting.
+// Events and their counts survive an agent restart.
 func TestEventsOutlive(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		s.send("file", newPod("web"))
@@ -30,11 +29,11 @@ func TestEventsOutlive(t *testing.T) {
 		s.a.components.Facts.BootID = "the one before"
 		require.NoError(t, os.Rename(filepath.Join(s.cfg.RootDirectory, stateFile), filepath.Join(s.cfg.RootDirectory, "kept")))
 		s.start()
-		require.Equal(t, 1, s.reasons("edge")["Starting"], "another state file has other events")
+		require.Equal(t, 1, s.reasons("edge")["Starting"], "a new state file starts a new event log")
 	})
 }
 
-// TestRebooted: that the machine was rebooted is told once.
+// A reboot causes exactly one event.
 func TestRebooted(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		require.NoError(t, s.a.store.PutMeta(metaBoot, []byte("the boot before")))
@@ -45,7 +44,7 @@ func TestRebooted(t *testing.T) {
 	})
 }
 
-// TestSwapIsTold: that Secrets may reach a disk is told, and nothing else.
+// The swap warning appears only if Secrets can be swapped to disk.
 func TestSwapIsTold(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		recordSwap(s.a.events, 0, false)
@@ -56,7 +55,7 @@ func TestSwapIsTold(t *testing.T) {
 	})
 }
 
-// TestWaitsAreTold: a pod says what it waits for, once.
+// Each reason for which a pod waits causes one event.
 func TestWaitsAreTold(t *testing.T) {
 	forever := func(ctx context.Context, p *fakecri.Process) int { <-ctx.Done(); return 0 }
 	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"prep": forever}}, []string{"file"}, func(s *stage) {
@@ -69,8 +68,7 @@ func TestWaitsAreTold(t *testing.T) {
 	})
 }
 
-// TestNodeReadiness: that pods cannot be looked after is an event on the node,
-// and so is that they can again.
+// The node gets an event when it becomes not ready, and another when it recovers.
 func TestNodeReadiness(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
 		s.after(time.Minute)
@@ -85,8 +83,8 @@ func TestNodeReadiness(t *testing.T) {
 	})
 }
 
-// TestWeekOfRestarts: a week of a crash loop and restarts of the agent, with a
-// failing pull at its beginning, leaves log, state file, goroutines and memory as they were.
+// A week of container crashes and agent restarts, after an initial pull failure, does not grow the event log, state
+// file, goroutine count or memory.
 func TestWeekOfRestarts(t *testing.T) {
 	t.Setenv("TMPDIR", "/dev/shm") // thousands of records are synced
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
@@ -116,7 +114,7 @@ func TestWeekOfRestarts(t *testing.T) {
 			s.after(12 * time.Hour)
 		}
 		require.LessOrEqual(t, len(s.a.events.List()), 100)
-		require.Greater(t, s.reasons("loop")["BackOff"], 5, "the last hour is told")
+		require.Greater(t, s.reasons("loop")["BackOff"], 5, "the events of the last hour are kept")
 		require.LessOrEqual(t, size(), 2*sizeBefore)
 		require.LessOrEqual(t, heap(), heapBefore+(8<<20))
 		require.LessOrEqual(t, goruntime.NumGoroutine(), routines+5)

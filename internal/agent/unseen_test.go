@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestUnseenPods: what an agent before this one knew is not shown as the present. While
-// the runtime does not answer nobody knows what runs, and the answer says since when.
+// A stored status is not reported as current. While the runtime is unavailable, the status says since when the pod's
+// state is unknown.
 func TestUnseenPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"))
@@ -23,7 +23,7 @@ func TestUnseenPods(t *testing.T) {
 		s.cri.Crash()
 		s.start()
 		p := s.shown("a")
-		require.GreaterOrEqual(s, time.Since(s.a.Status(s.Context()).Started), 5*time.Second, "the runtime had its time")
+		require.GreaterOrEqual(s, time.Since(s.a.Status(s.Context()).Started), 5*time.Second, "the agent waited for the runtime")
 		require.Equal(s, corev1.PodUnknown, p.Status.Phase)
 		require.Equal(s, corev1.ConditionUnknown, readyCondition(p).Status)
 		require.Contains(s, p.Status.Message, "not known whether the pod runs: the container runtime has not answered since nodelet started at "+s.a.Status(s.Context()).Started.UTC().Format(time.RFC3339))
@@ -36,7 +36,7 @@ func TestUnseenPods(t *testing.T) {
 		next, err := node.NewClock("another boot")
 		require.NoError(s, err)
 		s.clock = &next
-		for range 2 { // the second one starts in the same boot as the first
+		for range 2 { // the second agent starts without another reboot
 			s.start()
 			p = s.shown("a")
 			require.Equal(s, corev1.PodPending, p.Status.Phase)
@@ -52,14 +52,14 @@ func TestUnseenPods(t *testing.T) {
 	})
 }
 
-// TestFirstLook: a pod whose process ended while no agent ran is never shown as ready.
+// A pod whose container exited while the agent was down is never reported as ready.
 func TestFirstLook(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("a"), newPod("b"))
 		id := s.containerID("a", "main")
 		s.stop()
 		require.NoError(s, s.cri.Exit(id, 1, "Error"))
-		// The first look takes its time, and the answer waits for it.
+		// The first inspection is slow, and the response waits for it.
 		s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", Mode: fakecri.Slow, Delay: 2 * time.Second, Times: -1})
 		s.start()
 		require.False(s, s.ready("a"))

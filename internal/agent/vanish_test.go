@@ -9,11 +9,11 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestPodThatCameAndWent: without events, a pod that appears and vanishes between
-// two listings shows in none of them; its worker has seen it (INV-22).
+// Without events, a pod that appears and vanishes between two relists is seen only by its worker. The loss must still
+// be detected (INV-22).
 func TestPodThatCameAndWent(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
-		s.after(5 * time.Second) // the stream stands, the next listing is a minute away
+		s.after(5 * time.Second) // the event stream is connected, and the next relist is a minute away
 		s.cri.Inject(fakecri.Fault{RPC: "Event", Times: -1})
 		s.send("file", newPod("a"))
 		s.settle()

@@ -35,8 +35,7 @@ func jobOf(name, image string) apps.Object {
 	}}}})
 }
 
-// TestDeployment: the pods of a Deployment run under steady names, a new image reaches one after the
-// other in place, and what is too many ends.
+// A Deployment's pods have stable names, get a new image in place one at a time, and are terminated on scale-down.
 func TestDeployment(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
@@ -56,7 +55,7 @@ func TestDeployment(t *testing.T) {
 	})
 }
 
-// TestJob: a Job runs once, whatever becomes of the agent.
+// A Job runs once, even across agent restarts.
 func TestJobRunsOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
@@ -71,12 +70,11 @@ func TestJobRunsOnce(t *testing.T) {
 		require.Len(s, s.calls("CreateContainer", ""), 1)
 		want(jobOf("fill", "app:2"))
 		s.after(time.Minute)
-		require.Len(s, s.calls("CreateContainer", ""), 2, "another template is another Job")
+		require.Len(s, s.calls("CreateContainer", ""), 2, "a changed template runs the Job again")
 	})
 }
 
-// TestClaimsOfStatefulSet: each pod has a claim of its own, which outlives the pod, the StatefulSet
-// and the agent.
+// Each pod has its own claim, which outlives the pod, the StatefulSet and the agent.
 func TestClaimsOfStatefulSet(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		want := func(replicas int32) {

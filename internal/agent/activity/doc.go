@@ -1,3 +1,2 @@
-// Package activity follows what is being done to pods: for metrics and traces, and for users who
-// wait.
+// Package activity tracks the pod workers' in-flight actions, for metrics, traces and status messages.
 package activity

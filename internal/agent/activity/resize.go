@@ -6,7 +6,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// CountResize counts what is asked of each container, and of the pod as a whole.
+// CountResize counts the requested resource changes, per container and at pod level.
 func (t *Tracker) CountResize(before, after *corev1.Pod) {
 	if before.Spec.Resources != nil && after.Spec.Resources != nil {
 		t.countRequested(pod.ResourcesOf(before.Spec.Resources), pod.ResourcesOf(after.Spec.Resources))

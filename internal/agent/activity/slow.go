@@ -10,18 +10,17 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// slowCall is how long a call may take before the status of its pod tells of it.
+// slowCall is how long a call may take before the pod's status mentions it.
 const slowCall = 5 * time.Second
 
-// BeginCall notes an action that begins, and returns what notes its end.
+// BeginCall records the start of an action; done records its end.
 func (t *Tracker) BeginCall(p *corev1.Pod, a plan.Action) (done func()) {
 	t.change(p.UID, func(p *tracked) { p.calls[&a] = time.Now() })
 	return func() { t.change(p.UID, func(p *tracked) { delete(p.calls, &a) }) }
 }
 
-// Slow returns what has been under way for long in a pod, by container and under the empty
-// name for the pod as a whole. The runtime may leave a call unanswered until its timeout,
-// and nothing else would say what the pod waits for.
+// Slow describes a pod's long-running calls by container name, or under "" for the pod itself. A runtime call can hang
+// until its timeout, and nothing else would explain the delay.
 func (t *Tracker) Slow(uid types.UID) map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,15 +35,15 @@ func (t *Tracker) Slow(uid types.UID) map[string]string {
 			continue
 		}
 		text := fmt.Sprintf("waiting since %s for %s", since.UTC().Format(time.RFC3339), what)
-		if other := out[act.Container]; other == "" || text < other { // the one that began first
+		if other := out[act.Container]; other == "" || text < other { // the oldest call wins
 			out[act.Container] = text
 		}
 	}
 	return out
 }
 
-// inWords returns what is waited for while an operation runs; nothing for those that have a
-// reason of their own, such as a pull or a hook.
+// inWords completes "waiting for ..." for an operation. It returns "" for those with their own waiting reason, such as
+// pulls and hooks.
 func inWords(op plan.Op) string {
 	switch op {
 	case plan.OpSetUpVolumes:

@@ -22,31 +22,31 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Tracker follows the pods that have a worker. Its methods are safe for concurrent use.
+// Tracker tracks the pods that have a worker. It is safe for concurrent use.
 type Tracker struct {
 	metrics *metrics.Metrics
-	tracer  *telemetry.Tracer // nil when nothing is traced
+	tracer  *telemetry.Tracer // nil when tracing is off
 	events  *events.Log
 	now     func() pod.Timestamp
 
-	mu   sync.Mutex // guards the pods for a few lines at a time
+	mu   sync.Mutex // guards pods
 	pods map[types.UID]*tracked
 }
 
-// tracked is what is known of one pod.
+// tracked holds one pod's startup timing and in-flight actions.
 type tracked struct {
-	began time.Time // when this agent took it up
-	ran   bool      // its phase was Running
-	done  bool      // its start is not measured any more
+	began time.Time // when its worker started
+	ran   bool      // it has reached the Running phase
+	done  bool      // startup latency is no longer measured
 
-	initializes bool          // an init container runs that others wait for
-	excludedAt  time.Time     // since when it waits for that or for a registry; zero when it does not
-	excluded    time.Duration // for how long it did before
+	initializes bool          // a regular init container is running
+	excludedAt  time.Time     // start of the current init or pull interval, or zero
+	excluded    time.Duration // total of the earlier intervals
 
-	wave       []plan.Action // under way
+	wave       []plan.Action // in flight
 	waveAt     time.Time
-	background map[string]time.Time // hooks and stops under way, since when
-	pulling    map[string]time.Time // containers and images for which a registry is asked, since when
+	background map[string]time.Time // start times of in-flight hooks and stops
+	pulling    map[string]time.Time // start times of pulls, by container and image
 	calls      map[*plan.Action]time.Time
 }
 
@@ -55,8 +55,7 @@ func New(m *metrics.Metrics, t *telemetry.Tracer, log *events.Log, now func() po
 	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*tracked{}}
 }
 
-// Begin takes up a pod whose worker is about to start. How long it takes to start is measured
-// unless it is beyond that.
+// Begin tracks a pod whose worker is about to start. Startup latency is measured only if the pod is Pending.
 func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,14 +65,14 @@ func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
 	}
 }
 
-// Forget drops a pod of which nothing is left.
+// Forget stops tracking a removed pod.
 func (t *Tracker) Forget(uid types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.pods, uid)
 }
 
-// change changes what is known of a pod, and measures what is no part of its start.
+// change calls f on a tracked pod under the lock, and updates its excluded time.
 func (t *Tracker) change(uid types.UID, f func(*tracked)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -83,7 +82,7 @@ func (t *Tracker) change(uid types.UID, f func(*tracked)) {
 	}
 }
 
-// exclude sets the time aside that is not the agent's. Times that overlap count once.
+// exclude accumulates the time in init containers and pulls, which the startup SLI excludes. Overlaps count once.
 func (p *tracked) exclude(now time.Time) {
 	waits := p.initializes || len(p.pulling) > 0
 	switch {
@@ -95,7 +94,7 @@ func (p *tracked) exclude(now time.Time) {
 	}
 }
 
-// Report takes in what the worker of a pod says, after what it said before.
+// Report records the metrics and events for the changes between two worker reports.
 func (t *Tracker) Report(before, r podsync.Report) {
 	t.measureStart(r)
 	if was := before.Record.Resizing; was != nil && r.Record.Resizing == nil {
@@ -105,8 +104,8 @@ func (t *Tracker) Report(before, r podsync.Report) {
 	t.recordWaits(before.Waits, r)
 }
 
-// recordEnds counts the containers whose end a report tells first, and records an event for those
-// that nobody saw end: that they run again does not say why.
+// recordEnds counts new container exits. A container that vanished without an exit status also gets an event, to
+// explain its restart.
 func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
 	for name, c := range r.Record.Containers {
 		known := before.Containers[name].Exit
@@ -120,8 +119,7 @@ func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
 	}
 }
 
-// recordWaits records what a pod has begun to wait for, as far as that is no failure,
-// which has an event of its own for each try.
+// recordWaits records an event for each new PodInitializing wait. Failures already have an event per attempt.
 func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 	for _, w := range r.Waits {
 		if w.Reason == "PodInitializing" && !slices.Contains(before, w) {
@@ -130,7 +128,7 @@ func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 	}
 }
 
-// measureStart measures a pod when it has come to run and when all its containers have.
+// measureStart records the latency until a pod is Running, and until all its containers are.
 func (t *Tracker) measureStart(r podsync.Report) {
 	t.change(r.Pod.UID, func(p *tracked) {
 		if p.done {
@@ -145,7 +143,7 @@ func (t *Tracker) measureStart(r podsync.Report) {
 		p.exclude(now)
 		switch {
 		case status.Terminal(r.Status.Phase) || r.Deletion != nil:
-			p.done = true // it never had all of them
+			p.done = true // it never started completely
 		case p.ran && allRun(r):
 			p.done = true
 			t.metrics.PodStarted(now.Sub(p.began) - p.excluded)
@@ -153,7 +151,7 @@ func (t *Tracker) measureStart(r podsync.Report) {
 	})
 }
 
-// initializes reports whether an init container runs that others wait for.
+// initializes reports whether a regular init container is running.
 func initializes(r podsync.Report) bool {
 	return slices.ContainsFunc(r.Status.InitContainerStatuses, func(st corev1.ContainerStatus) bool {
 		return st.State.Running != nil && pod.KindOf(&r.Pod.Spec, st.Name) == pod.KindInit
@@ -165,8 +163,8 @@ func allRun(r podsync.Report) bool {
 		!slices.ContainsFunc(r.Status.ContainerStatuses, func(st corev1.ContainerStatus) bool { return st.State.Running == nil })
 }
 
-// BeginBatch follows a batch of actions, or a background action. Its calls get the context that it
-// returns, and how it ended is told to what it returns beside.
+// BeginBatch tracks a batch of actions, or a background action. The caller runs it with the returned context and passes
+// the results to end.
 func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
 	if len(w.Actions) == 0 {
 		return ctx, func([]plan.Result) {}
@@ -186,7 +184,7 @@ func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in contex
 	}
 }
 
-// beginActions returns what the kubelet would call what is being done.
+// beginActions marks a batch as in flight, and returns the kubelet's operation type for it.
 func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 	operation = metrics.WorkSync
 	t.change(w.Pod.UID, func(p *tracked) {
@@ -215,8 +213,8 @@ func (t *Tracker) endActions(w podworkers.Batch) {
 	})
 }
 
-// BeginPull follows the look for an image, and its pull if it comes to that: asking is called when
-// a registry is asked. The calls for it get the context that it returns.
+// BeginPull tracks an image lookup and its pull, if one is needed. The caller uses the returned context, and calls
+// pullStarted when it contacts a registry.
 func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (in context.Context, asking func(), end func(error)) {
 	in, endSpan := t.tracePull(ctx, p, c)
 	what := c.Name + " " + c.Image // a container may wait for several
@@ -228,7 +226,7 @@ func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Contai
 		}
 }
 
-// countResult counts the attempts to make sandboxes and containers, and the operations on volumes. took is the time of the batch.
+// countResult counts sandbox and container start attempts, and volume operations. took is the duration of the batch.
 func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) {
 	switch r.Action.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
@@ -242,7 +240,7 @@ func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) 
 	case plan.OpCreateSandbox:
 		t.metrics.SandboxTried(r.Err != nil)
 	case plan.OpCreateContainer:
-		// One that was made is going to be started, and counts then.
+		// A successful creation is counted when the container starts.
 		if r.Err != nil {
 			t.metrics.ContainerTried(containerType(p, r.Action.Container), pod.ReasonOf(r.Err, runtime.ReasonCreateContainer))
 		}
@@ -256,7 +254,7 @@ func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) 
 	}
 }
 
-// containerType returns the kubelet's word for a kind of container.
+// containerType returns the kubelet's container_type label.
 func containerType(p *corev1.Pod, name string) string {
 	switch pod.KindOf(&p.Spec, name) {
 	case pod.KindInit, pod.KindSidecar:
@@ -268,17 +266,17 @@ func containerType(p *corev1.Pod, name string) string {
 	return metrics.TypeContainer
 }
 
-// Doing is what is under way in a pod.
+// Doing lists a pod's in-flight actions.
 type Doing struct {
 	Wave  []string  `json:"wave,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// Beside are the hooks and stops under way, since when.
+	// Beside holds the start times of hooks and stops.
 	Beside map[string]time.Time `json:"beside,omitempty"`
-	// Pulling are the containers for which a registry is asked, since when.
+	// Pulling holds the start times of pulls, by container and image.
 	Pulling map[string]time.Time `json:"pulling,omitempty"`
 }
 
-// Doing returns what is under way in a pod.
+// Doing returns a pod's in-flight actions.
 func (t *Tracker) Doing(uid types.UID) Doing {
 	t.mu.Lock()
 	defer t.mu.Unlock()

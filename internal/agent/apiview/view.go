@@ -76,7 +76,7 @@ func (v *View) Project(in Input) []objects.Object {
 	p.addClaims()
 	p.addVolumes()
 	p.addPassive()
-	for _, o := range in.Objects { // those that have no status; add ignores the others by now
+	for _, o := range in.Objects { // objects without a status; add skips those already added
 		p.add(apis.VersionOf(o), apis.KindOf(o), objects.Copy(o))
 	}
 	p.addEvents()
@@ -111,7 +111,8 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 	}
 }
 
-// setCreated dates a new object by the earliest evidence of it: its manifest, or latest. The time stays while it exists.
+// setCreated sets a new object's creation time to its manifest's change time or latest, whichever is earlier. The time
+// is then stable.
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
 	m := p.memoryOf(o.GetUID())
 	if m.created.IsZero() {
@@ -167,7 +168,7 @@ func (p *projection) addPods() {
 	} {
 		for i := range slices.Backward(p.Pods) {
 			if o := &p.Pods[i]; eligible(o) && p.byKey[keyOf(apis.KindPod, o)] == nil {
-				if o = objects.Copy(o); o.UID == "" { // it waits for admission, and is still as its author wrote it
+				if o = objects.Copy(o); o.UID == "" { // pending admission, so not defaulted yet
 					o = o.DeepCopy()
 					corev1api.SetObjectDefaults_Pod(o)
 				}
@@ -190,7 +191,7 @@ func (p *projection) addEvents() {
 	}
 }
 
-// addNamespaces adds those that are configured or have an object. They are as old as the node.
+// addNamespaces adds the namespaces that are configured or contain an object, with the node's creation time.
 func (p *projection) addNamespaces() {
 	names := slices.AppendSeq([]string{corev1.NamespaceDefault}, maps.Keys(p.Namespaces))
 	for _, o := range p.out {

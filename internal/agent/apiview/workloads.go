@@ -122,7 +122,7 @@ func statefulSetStatus(o *appsv1.StatefulSet, w workload.Progress, n appsv1.Depl
 	return out
 }
 
-// setJobStatus also sets the selector that an API server generates, which leads clients to the pods.
+// setJobStatus also sets the selector that an API server generates, which clients use to find the pods.
 func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Status, ready int32) {
 	if !ptr.Deref(o.Spec.ManualSelector, false) {
 		o.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{batchv1.ControllerUidLabel: string(o.UID)}}

@@ -1,24 +1,22 @@
 package executor
 
 import (
-	"cmp"
-	"encoding/json"
-	"strconv"
-
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 // Keys of the pod manager's state in the state file. The kind of a suspension note is its reason.
 const (
-	NoteRevision    = "SidecarSetRevision"
-	NoteWorkload    = "WorkloadState"
-	MetaDrained     = "drained"
-	metaSlotVersion = "sidecarSlotVersion"
+	NoteRevision = "SidecarSetRevision"
+	NoteWorkload = "WorkloadState"
+	MetaDrained  = "drained"
+
+	metaSlotVersion store.Value[int64] = "sidecarSlotVersion"
 )
 
 // logStoreError logs a failed write. Only workers wait for the disk, before an irreversible action.
@@ -31,10 +29,10 @@ func logStoreError(uid types.UID, err error) {
 func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.SidecarSetsSaved {
 	err := x.Notes.SaveNotes(NoteRevision, e.Put, e.Drop)
 	if err == nil && e.SlotVersion > 0 {
-		err = x.Notes.PutMeta(metaSlotVersion, []byte(strconv.FormatInt(e.SlotVersion, 10)))
+		err = metaSlotVersion.Save(x.Notes, e.SlotVersion)
 	}
 	if err != nil {
-		klog.ErrorS(err, "Cannot store the revisions of SidecarSets; nothing is injected or updated before that works")
+		klog.ErrorS(err, "Cannot store SidecarSet revisions; injection and updates are paused until the write succeeds")
 	}
 	return podmanager.SidecarSetsSaved{Err: err}
 }
@@ -42,7 +40,7 @@ func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.Side
 func (x *Executor) saveWorkloads(e podmanager.SaveWorkloads) podmanager.WorkloadsSaved {
 	err := x.Notes.SaveNotes(NoteWorkload, e.Put, e.Drop)
 	if err != nil {
-		klog.ErrorS(err, "Cannot store the states of workloads; pods of finished Jobs stay until that works")
+		klog.ErrorS(err, "Cannot store workload states; pods of finished Jobs are kept until the write succeeds")
 	}
 	return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: err}
 }
@@ -55,9 +53,9 @@ func (x *Executor) forgetSuspension(e podmanager.ForgetSuspension) {
 
 // Recover loads the manager's stored state. Unreadable parts are logged and do not block the rest.
 func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.Recovered {
-	version, err := strconv.ParseInt(cmp.Or(LoadMeta(db, metaSlotVersion), "0"), 10, 64)
+	version, err := metaSlotVersion.Load(db)
 	if err != nil {
-		klog.ErrorS(err, "Cannot read the newest version number of a hot upgrade; continuing with the time")
+		klog.ErrorS(err, "Cannot load the last hot upgrade version; deriving the next one from the clock")
 	}
 	return podmanager.Recovered{
 		Pods:         pods,
@@ -87,12 +85,12 @@ func loadNotes(db NoteStore, kind string) map[string][]byte {
 }
 
 func loadSuspensions[T podmanager.Stopped | podmanager.Eviction](db NoteStore, reason string) map[types.NamespacedName]T {
+	stored, err := store.Notes[T](reason).Load(db)
+	if err != nil { // a pod with a damaged note stays suspended
+		klog.ErrorS(err, "Cannot load some pod suspensions", "reason", reason)
+	}
 	notes := map[types.NamespacedName]T{}
-	for name, text := range loadNotes(db, reason) {
-		var note T
-		if err := json.Unmarshal(text, &note); err != nil {
-			klog.ErrorS(err, "Cannot read why a pod is suspended", "pod", name, "reason", reason)
-		}
+	for name, note := range stored {
 		notes[pod.ParseKey(name)] = note
 	}
 	return notes
