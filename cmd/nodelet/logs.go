@@ -40,7 +40,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
   nodelet logs shop/web -c app -f --tail 20
   nodelet logs deploy/web -f
   nodelet logs -l app=web --all-containers --since 10m`,
-		Args: atMost(2),
+		Args: targetArgs(1),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.printer.Container, "container", "c", "", "container name, if the pod has several")
@@ -56,13 +56,17 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	flags.IntVar(&f.printer.MaxRequests, "max-log-requests", 100, "maximum number of logs to follow at once")
 	f.SidecarSets = true
 	f.add(cmd)
-	cmd.ValidArgsFunction = completeTargetAndContainer
+	cmd.ValidArgsFunction = f.completeWithContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		q, err := f.query(cmd, args[:min(1, len(args))])
+		names, rest := f.split(cmd, args)
+		if err := atMost(1)(cmd, rest); err != nil {
+			return err
+		}
+		q, err := f.query(cmd, names)
 		if err != nil {
 			return err
 		}
-		if err = f.takeContainer(args); err == nil {
+		if err = f.takeContainer(rest); err == nil {
 			f.printer.Query, err = f.parameters()
 		}
 		if err != nil {
@@ -77,20 +81,20 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	return cmd
 }
 
-// takeContainer accepts the container as the second argument, and checks the flags that exclude each other.
+// takeContainer accepts the container as an argument after the target, and checks for mutually exclusive flags.
 func (f *logFlags) takeContainer(args []string) error {
 	p := &f.printer
-	if len(args) == 2 {
+	if len(args) > 0 {
 		if p.Container != "" {
-			return fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[1], p.Container)
+			return fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[0], p.Container)
 		}
-		p.Container = args[1]
+		p.Container = args[0]
 	}
 	switch {
 	case p.AllContainers && p.Container != "":
-		return errors.New("cannot show logs: --all-containers and a container exclude each other")
+		return errors.New("cannot show logs: --all-containers and a container cannot be combined")
 	case f.follow && f.previous:
-		return errors.New("cannot show logs: --follow and --previous exclude each other: what has ended writes no more")
+		return errors.New("cannot show logs: --follow and --previous cannot be combined")
 	}
 	return nil
 }
@@ -107,21 +111,21 @@ func (f *logFlags) parameters() (url.Values, error) {
 	}
 	switch {
 	case f.tail < -1:
-		return nil, fmt.Errorf("cannot show logs: --tail %d is less than -1, which means all", f.tail)
+		return nil, fmt.Errorf("invalid --tail %d: must be a number of lines, or -1 for all", f.tail)
 	case f.tail >= 0:
 		q.Set("tailLines", strconv.FormatInt(f.tail, 10))
 	}
 	switch {
 	case f.limitBytes < 0:
-		return nil, fmt.Errorf("cannot show logs: --limit-bytes %d is less than 0", f.limitBytes)
+		return nil, fmt.Errorf("invalid --limit-bytes %d: must not be negative", f.limitBytes)
 	case f.limitBytes > 0:
 		q.Set("limitBytes", strconv.FormatInt(f.limitBytes, 10))
 	}
 	switch {
 	case f.since != 0 && f.sinceTime != "":
-		return nil, errors.New("cannot show logs: --since and --since-time exclude each other")
+		return nil, errors.New("cannot show logs: --since and --since-time cannot be combined")
 	case f.since < 0:
-		return nil, fmt.Errorf("cannot show logs: --since %s is not in the past", f.since)
+		return nil, fmt.Errorf("invalid --since %s: must not be negative", f.since)
 	case f.since > 0:
 		q.Set("sinceSeconds", strconv.FormatInt(int64((f.since+time.Second-1)/time.Second), 10))
 	case f.sinceTime != "":
@@ -134,7 +138,7 @@ func (f *logFlags) parameters() (url.Values, error) {
 }
 
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
-	ctx, c, p := cmd.Context(), agentOf(cmd), &f.printer
+	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
 	t, err := c.resolve(ctx, q)
 	if err != nil {
 		return err
@@ -152,7 +156,7 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 		return noPods
 	case !f.follow:
 		return p.Print(ctx, pods)
-	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // else the slot can change
+	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // a hot upgrade can change the slot
 		return p.FollowPod(ctx, pods[0])
 	case noPods != nil:
 		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)

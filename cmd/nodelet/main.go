@@ -6,22 +6,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-// Exit codes, as sysexits.h has them.
+// Exit codes. 69, 75 and 78 follow sysexits.h.
 const (
 	exitFailure     = 1
 	exitUsage       = 2
-	exitUnavailable = 69 // a one-shot command found no agent
-	exitTemporary   = 75 // another process holds the root directory or the manifest directory
-	exitConfig      = 78 // the configuration does not allow to start
+	exitUnavailable = 69 // the agent or the runtime is unreachable
+	exitTemporary   = 75 // another process has locked the root directory or the manifest directory
+	exitConfig      = 78 // the configuration is invalid
 
 	exitInterrupted = 130 // as shells report an interrupt
 )
@@ -38,7 +40,7 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", err)
+	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", withSudoHint(err, os.Geteuid()))
 	code := exitFailure
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code = e.code
@@ -46,17 +48,31 @@ func main() {
 	os.Exit(code)
 }
 
+// needsSudo reports whether err is a permission error that root would not get.
+func needsSudo(err error, uid int) bool { return uid != 0 && errors.Is(err, fs.ErrPermission) }
+
+// withSudoHint adds advice to the permission error of any command, unless the error has its own.
+func withSudoHint(err error, uid int) error {
+	if needsSudo(err, uid) && !strings.Contains(err.Error(), "with sudo") {
+		return fmt.Errorf("%w; run with sudo", err)
+	}
+	return err
+}
+
 // interruptGrace is how long a command may take to return after SIGINT or SIGTERM.
 const interruptGrace = time.Second
 
 var errInterrupted = errors.New("interrupted")
 
-// execute runs a command line. It abandons a command that is still blocked after an interrupt, as one is that reads or
-// writes a pipe, so the caller must exit.
+// execute runs a command line. After an interrupt it abandons a command that stays blocked, for example on a pipe, so
+// the caller must exit.
 func execute(ctx context.Context, args []string) error {
 	top := root()
 	top.SetArgs(args)
 	if cmd, rest, err := top.Find(args); err == nil {
+		if err := checkMissingDash(cmd, rest); err != nil {
+			return err
+		}
 		if err := checkRepeatedFlags(cmd, rest); err != nil {
 			return err
 		}
@@ -79,7 +95,7 @@ func execute(ctx context.Context, args []string) error {
 	}
 }
 
-// exitError is an error that decides how the program exits.
+// exitError is an error with an exit code.
 type exitError struct {
 	code int
 	err  error

@@ -17,11 +17,12 @@ func root() *cobra.Command {
 		Long:  "nodelet runs Kubernetes applications on one machine, standalone or as a node of a cluster.",
 		Example: `  sudo nodelet apply -f web.yaml
   sudo nodelet status`,
-		// Cobra's own check of names would not say that the usage is at fault.
+		// Cobra's own check for unknown commands would not exit with exitUsage.
 		Args: cobra.ArbitraryArgs,
-		RunE: onlyHelp,
+		RunE: runGroup,
 		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
-			// A log is shown as it is, like by kubectl, and a check has colours of its own.
+			// Control characters are escaped, except by logs, which prints raw output like kubectl, and check, which
+			// uses colors.
 			if cmd.Name() != "logs" && cmd.Name() != "check" {
 				cmd.SetOut(logging.Printable(cmd.OutOrStdout()))
 				cmd.SetErr(logging.Printable(cmd.ErrOrStderr()))
@@ -32,7 +33,7 @@ func root() *cobra.Command {
 		Version:       versionText(),
 	}
 	cmd.SetFlagErrorFunc(flagError)
-	cmd.CompletionOptions.DisableDefaultCmd = true // ours fits a screen
+	cmd.CompletionOptions.DisableDefaultCmd = true // see completionCommand
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
 	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand())
@@ -43,9 +44,9 @@ func root() *cobra.Command {
 	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand(),
 		kubeconfigCommand())
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
-	cmd.AddCommand(redirects()...)
+	addRedirects(cmd, rootRedirects())
 	cmd.SetHelpCommandGroupID("Other Commands")
-	noFiles(cmd)
+	disableFileCompletion(cmd)
 	return cmd
 }
 
@@ -58,48 +59,61 @@ func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
 	parent.AddCommand(commands...)
 }
 
-// onlyHelp runs a command that only groups subcommands.
-func onlyHelp(cmd *cobra.Command, args []string) error {
+// runGroup runs a command that only groups subcommands.
+func runGroup(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return unknown(cmd, "command", args[0])
+		return unknownError(cmd, "command", args[0])
 	}
 	return cmd.Help()
 }
 
-// noArgs refuses arguments that a command does not have.
+// noArgs rejects all positional arguments.
 func noArgs(cmd *cobra.Command, args []string) error { return atMost(0)(cmd, args) }
 
-// atMost refuses more arguments than a command has.
+// atMost rejects more than n positional arguments.
 func atMost(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {
-			return unknown(cmd, "argument", args[n])
+			return unknownError(cmd, "argument", args[n])
 		}
 		return nil
 	}
 }
 
-// redirects returns hidden commands for the verbs of kubectl and docker that nodelet lacks. Each names its equivalent.
-func redirects() (commands []*cobra.Command) {
+// rootRedirects maps the verbs of kubectl and docker that nodelet lacks to their equivalents.
+func rootRedirects() map[string]string {
 	const kubectl = "nodelet kubeconfig gives kubectl access"
-	for name, instead := range map[string]string{
+	const edit = "change the manifest and use nodelet apply -f FILE"
+	return map[string]string{
+		"create":   "write a manifest and use nodelet apply -f FILE",
+		"expose":   "write a Service manifest and use nodelet apply -f FILE",
+		"undo":     "apply the previous manifest, or use nodelet rollout undo APP",
+		"edit":     edit,
+		"patch":    edit,
+		"replace":  edit,
+		"label":    edit,
+		"annotate": edit,
 		"get":      "use nodelet status [TARGET] [-o yaml], or nodelet services, claims or events; for other kinds, " + kubectl,
 		"ps":       "use nodelet status for pods, nodelet status POD for containers, or nodelet top for their usage",
 		"describe": "use nodelet status TARGET and nodelet events TARGET, or kubectl describe; " + kubectl,
 		"scale":    "change spec.replicas in the manifest and use nodelet apply -f FILE",
 		"cp":       "use nodelet exec POD -- cat FILE > COPY, or kubectl cp; " + kubectl,
 		"rm":       "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE",
-	} {
-		answer := fmt.Errorf("there is no command %q: %s", name, instead)
-		commands = append(commands, &cobra.Command{
-			Use: name, Long: answer.Error(), Hidden: true, DisableFlagParsing: true,
-			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, answer} },
-		})
 	}
-	return commands
 }
 
-func unknown(cmd *cobra.Command, what, given string) error {
+// addRedirects adds hidden commands that fail with advice on what to use instead.
+func addRedirects(parent *cobra.Command, advice map[string]string) {
+	for name, instead := range advice {
+		err := fmt.Errorf("there is no command %q: %s", strings.TrimPrefix(parent.Name()+" "+name, "nodelet "), instead)
+		parent.AddCommand(&cobra.Command{
+			Use: name, Long: err.Error(), Hidden: true, DisableFlagParsing: true,
+			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, err} },
+		})
+	}
+}
+
+func unknownError(cmd *cobra.Command, what, given string) error {
 	err := fmt.Errorf("unknown %s %q for %q, see %s --help", what, given, cmd.CommandPath(), cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(given); len(near) > 0 {

@@ -7,16 +7,17 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"syscall"
 )
 
 // log is the log of one container.
 type log struct {
 	open   func(ctx context.Context, path string) (io.ReadCloser, error)
 	path   string
-	prefix string // in front of each line
+	prefix string // prepended to each line
 }
 
-// copy shows one log.
+// copy writes the log to w.
 func (l log) copy(ctx context.Context, w io.Writer) error {
 	if l.prefix != "" {
 		return l.copyLines(ctx, w)
@@ -26,30 +27,29 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	if _, err := io.Copy(w, body); err != nil {
-		return errors.Join(fmt.Errorf("the log ended before its end: %w", err), body.Close())
+		return errors.Join(copyError(err), body.Close())
 	}
 	return body.Close()
 }
 
-// copyLines shows one log line by line. What is longer than a buffer is shown as
-// it comes.
+// copyLines writes the log with one Write per line. A line that exceeds the buffer is written in parts.
 func (l log) copyLines(ctx context.Context, w io.Writer) error {
 	body, err := l.open(ctx, l.path)
 	if err != nil {
 		return err
 	}
 	lines := bufio.NewReaderSize(body, 1<<20)
-	inside := false // a line whose beginning is shown
+	midLine := false // part of the current line has been written
 	for {
 		text, err := lines.ReadSlice('\n')
 		if len(text) > 0 {
 			line := append([]byte(nil), text...)
-			if !inside {
+			if !midLine {
 				line = append([]byte(l.prefix), text...)
 			}
-			inside = errors.Is(err, bufio.ErrBufferFull)
-			if err != nil && !inside {
-				line = append(line, '\n') // the last line, which has no end
+			midLine = errors.Is(err, bufio.ErrBufferFull)
+			if err != nil && !midLine {
+				line = append(line, '\n') // the last line lacks a newline
 			}
 			if _, err := w.Write(line); err != nil {
 				return errors.Join(err, body.Close())
@@ -60,12 +60,20 @@ func (l log) copyLines(ctx context.Context, w io.Writer) error {
 			return body.Close()
 		case errors.Is(err, bufio.ErrBufferFull):
 		case err != nil:
-			return errors.Join(fmt.Errorf("the log ended before its end: %w", err), body.Close())
+			return errors.Join(copyError(err), body.Close())
 		}
 	}
 }
 
-// lineWriter lets several goroutines write, each its own lines.
+// copyError explains an incomplete log. The agent also aborts the response if it cannot read the log file.
+func copyError(err error) error {
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
+		return errors.New("lost the connection: the agent has stopped, or cannot read the log")
+	}
+	return fmt.Errorf("the log is incomplete: %w", err)
+}
+
+// lineWriter serializes writes, so that the lines of concurrent logs do not interleave.
 type lineWriter struct {
 	mu sync.Mutex // held while a line is written
 	w  io.Writer
