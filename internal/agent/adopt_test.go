@@ -21,34 +21,34 @@ import (
 )
 
 // loseState deletes the agent's stored state.
-func (s *stage) loseState() {
+func (s *testAgent) loseState() {
 	s.Helper()
 	require.NoError(s, os.RemoveAll(s.cfg.RootDirectory))
 }
 
 // A restarted agent adopts running pods without stopping or starting anything, or counting a restart (INV-10).
 func TestRestart(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		p := changed(newPod("a"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		p := editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: []string{"true"}}}
 		})
 		s.send("file", p)
-		s.after(time.Minute)
-		before, done := s.shown("a"), acts(s)
+		s.advance(time.Minute)
+		before, done := s.getPod("a"), countMutatingCalls(s)
 		for range 3 {
 			s.restart()
-			require.True(s, before.Status.StartTime.Equal(s.shown("a").Status.StartTime), "shown before anybody spoke")
+			require.True(s, before.Status.StartTime.Equal(s.getPod("a").Status.StartTime), "listed before any source has delivered")
 			s.send("file", p)
-			s.after(10 * time.Minute)
+			s.advance(10 * time.Minute)
 		}
-		require.Equal(s, done, acts(s))
-		after := s.shown("a")
+		require.Equal(s, done, countMutatingCalls(s))
+		after := s.getPod("a")
 		require.Equal(s, before.UID, after.UID)
 		require.True(s, equality.Semantic.DeepEqual(before.Status, after.Status))
 	})
 }
 
-func acts(s *stage) int {
+func countMutatingCalls(s *testAgent) int {
 	n := 0
 	for _, rpc := range []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemovePodSandbox", "PullImage"} {
 		n += len(s.calls(rpc, ""))
@@ -58,77 +58,77 @@ func acts(s *stage) int {
 
 // Losing the state file loses history, but never a pod.
 func TestLostState(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
-		uid, before := s.uid("a"), acts(s)
+		uid, before := s.uid("a"), countMutatingCalls(s)
 		s.stop()
 		s.loseState()
-		s.after(time.Hour)
+		s.advance(time.Hour)
 		s.start()
 		s.send("file", newPod("a"), newPod("b"), newPod("c"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
-		require.Equal(s, 3, acts(s)-before, "c alone was made")
-		require.EqualValues(s, 0, s.shown("a").Status.ContainerStatuses[0].RestartCount)
-		require.Equal(s, 1, s.reasons("a")["Adopted"])
-		require.Empty(s, s.reasons("c")["Adopted"])
-		require.Less(s, time.Since(s.shown("c").Status.StartTime.Time), 5*time.Minute)
-		require.Greater(s, time.Since(s.shown("a").Status.StartTime.Time), time.Hour, "the start time comes from the sandbox")
+		require.Equal(s, 3, countMutatingCalls(s)-before, "only c was created")
+		require.EqualValues(s, 0, s.getPod("a").Status.ContainerStatuses[0].RestartCount)
+		require.Equal(s, 1, s.eventCounts("a")["Adopted"])
+		require.Empty(s, s.eventCounts("c")["Adopted"])
+		require.Less(s, time.Since(s.getPod("c").Status.StartTime.Time), 5*time.Minute)
+		require.Greater(s, time.Since(s.getPod("a").Status.StartTime.Time), time.Hour, "the start time comes from the sandbox")
 	})
 }
 
 // A running pod with a different spec is terminated first, with the grace period from its labels. If only images
 // differ, they are swapped in place.
 func TestLostStateAndChange(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		deaf := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		deaf := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
 		s.send("file", deaf, newPod("b"))
 		a, b := s.uid("a"), s.uid("b")
 		s.stop()
 		s.loseState()
 		s.start()
 		s.send("file",
-			changed(deaf, func(p *corev1.Pod) {
+			editedPod(deaf, func(p *corev1.Pod) {
 				p.Spec.HostNetwork = true
 				p.Spec.TerminationGracePeriodSeconds = new(int64(1))
 			}),
-			changed(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
-		s.after(15 * time.Second)
+			editedPod(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
+		s.advance(15 * time.Second)
 		require.Equal(s, a, s.uid("a"))
-		s.after(15 * time.Second)
+		s.advance(15 * time.Second)
 		require.NotEqual(s, a, s.uid("a"))
-		require.Equal(s, []int64{20}, s.graces("a"))
+		require.Equal(s, []int64{20}, s.stopTimeouts("a"))
 		require.False(s, s.calls("RunPodSandbox", "a")[1].Began.Before(s.calls("RemovePodSandbox", "a")[0].Ended), "INV-4")
 		require.Equal(s, b, s.uid("b"))
 		require.Len(s, s.calls("RunPodSandbox", "b"), 1)
-		require.EqualValues(s, 1, s.shown("b").Status.ContainerStatuses[0].RestartCount)
+		require.EqualValues(s, 1, s.getPod("b").Status.ContainerStatuses[0].RestartCount)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
 	})
 }
 
 // The decision to replace an adopted pod survives an immediate agent restart.
-func TestChangeSurvivesTheAgent(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		deaf := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
+func TestReplacementSurvivesRestart(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		deaf := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
 		s.send("file", deaf)
 		s.stop()
 		s.loseState()
 		s.start()
-		next := changed(deaf, func(p *corev1.Pod) { p.Spec.HostNetwork = true })
-		s.wires["file"] <- objects.Set{Source: "file", Pods: []*corev1.Pod{from("file", next)}}
+		next := editedPod(deaf, func(p *corev1.Pod) { p.Spec.HostNetwork = true })
+		s.sourceChannels["file"] <- objects.Set{Source: "file", Pods: []*corev1.Pod{fromSource("file", next)}}
 		s.restart()
 		s.send("file", next)
-		s.after(time.Minute)
-		require.True(s, s.shown("a").Spec.HostNetwork)
+		s.advance(time.Minute)
+		require.True(s, s.getPod("a").Spec.HostNetwork)
 		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 
 // An orphaned pod is terminated with its own grace period, once its source has delivered.
-func TestStrays(t *testing.T) {
-	onStage(t, fakecri.Options{}, both, func(s *stage) {
-		deaf := changed(newPod("a"), func(p *corev1.Pod) {
+func TestOrphanedPods(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
+		deaf := editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"}
 			p.Spec.TerminationGracePeriodSeconds = new(int64(40))
 		})
@@ -138,39 +138,39 @@ func TestStrays(t *testing.T) {
 		s.loseState()
 		s.start()
 		s.send("http")
-		s.after(time.Hour)
-		require.Equal(s, []string{"a main", "b main"}, s.running(), "file has not spoken")
+		s.advance(time.Hour)
+		require.Equal(s, []string{"a main", "b main"}, s.running(), "the file source has not delivered")
 		s.send("file", newPod("b"))
-		s.after(39 * time.Second)
+		s.advance(39 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		require.NotNil(s, s.shown("a").DeletionTimestamp)
-		s.after(5 * time.Second)
+		require.NotNil(s, s.getPod("a").DeletionTimestamp)
+		s.advance(5 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
-		require.Equal(s, []int64{40}, s.graces("a"))
+		require.Equal(s, []int64{40}, s.stopTimeouts("a"))
 		require.Len(s, s.cri.Snapshot().Sandboxes, 1)
 		require.Len(s, s.a.Pods(s.Context()).Items, 1)
 	})
 }
 
 // INV-25 also holds without the pod's record, because the sandbox carries the pod's origin.
-func TestStrayOfUnknownOrigin(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestOrphanOfUnknownOrigin(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
 		s.stop()
 		s.loseState()
 		s.start()
 		s.sendSet(objects.Set{Source: "file", Unknown: []string{"/file/a"}})
-		s.after(time.Hour)
+		s.advance(time.Hour)
 		require.Equal(s, []string{"a main"}, s.running())
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.running())
 	})
 }
 
 // Sandboxes of other CRI clients are never touched, even if they resemble nodelet's.
 func TestForeignSandboxes(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		conn, err := s.cri.Dial()
 		require.NoError(s, err)
 		defer func() { require.NoError(s, conn.Close()) }()
@@ -186,7 +186,7 @@ func TestForeignSandboxes(t *testing.T) {
 		s.restart()
 		s.send("file", newPod("a"))
 		s.send("file")
-		s.after(time.Hour)
+		s.advance(time.Hour)
 		snap := s.cri.Snapshot()
 		require.Len(s, snap.Sandboxes, 2)
 		for _, b := range snap.Sandboxes {
@@ -197,14 +197,14 @@ func TestForeignSandboxes(t *testing.T) {
 }
 
 // A stored terminating instance is not mistaken for the desired one.
-func TestTwoInstancesOnRecord(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestTwoStoredInstances(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		uid := s.uid("a")
 		s.stop()
 		db, err := store.Open(filepath.Join(s.cfg.RootDirectory, stateFile))
 		require.NoError(s, err)
-		old := from("file", newPod("a"))
+		old := fromSource("file", newPod("a"))
 		for _, other := range []types.UID{"0", "z"} {
 			p := old.DeepCopy()
 			p.UID, p.CreationTimestamp = other, metav1.Now()
@@ -213,10 +213,10 @@ func TestTwoInstancesOnRecord(t *testing.T) {
 		require.NoError(s, db.Close())
 		s.start()
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
-		require.Empty(s, s.graces("a"))
+		require.Empty(s, s.stopTimeouts("a"))
 		instances, err := s.a.store.All()
 		require.NoError(s, err)
 		require.Len(s, instances, 1)
@@ -225,7 +225,7 @@ func TestTwoInstancesOnRecord(t *testing.T) {
 
 // A pod that cannot be inspected does not block other pods, and is not considered dead (INV-23).
 func TestInventoryWithAHungPod(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("stuck"), newPod("fine"))
 		stuck := string(s.uid("stuck"))
 		s.stop()
@@ -233,21 +233,21 @@ func TestInventoryWithAHungPod(t *testing.T) {
 		remove := s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: stuck, Mode: fakecri.HangBefore, Times: -1})
 		s.start()
 		s.send("file", newPod("stuck"), newPod("fine"), newPod("new"))
-		require.Equal(s, "RuntimeNotReady", s.shown("new").Status.Reason)
-		s.after(20 * time.Second)
+		require.Equal(s, "RuntimeNotReady", s.getPod("new").Status.Reason)
+		s.advance(20 * time.Second)
 		require.Equal(s, []string{"fine main", "new main", "stuck main"}, s.running())
-		s.after(2 * time.Minute)
+		s.advance(2 * time.Minute)
 		require.ErrorContains(s, s.check("pods"), "the inspection of pod "+stuck+" has been running for")
 		remove()
-		s.after(5 * time.Minute)
+		s.advance(5 * time.Minute)
 		require.NoError(s, s.check("pods"))
 		require.Len(s, s.calls("RunPodSandbox", "stuck"), 1)
-		require.Equal(s, corev1.PodRunning, s.shown("stuck").Status.Phase)
+		require.Equal(s, corev1.PodRunning, s.getPod("stuck").Status.Phase)
 	})
 }
 
-// remake creates a second sandbox for a pod, with a different UID.
-func (s *stage) remake(name, uid string) {
+// duplicateSandbox creates a second sandbox for a pod, with a different UID.
+func (s *testAgent) duplicateSandbox(name, uid string) {
 	s.Helper()
 	again := proto.CloneOf(s.calls("RunPodSandbox", name)[0].Request.(*runtimeapi.RunPodSandboxRequest))
 	again.Config.Metadata.Uid = uid
@@ -259,16 +259,16 @@ func (s *stage) remake(name, uid string) {
 // A sandbox requested just before a crash may appear after the restarted agent has created another. The sandbox with
 // containers is adopted, not the newer empty one.
 func TestLateSandbox(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		uid := s.uid("a")
 		s.stop()
 		s.loseState()
-		s.remake("a", "late")
+		s.duplicateSandbox("a", "late")
 		s.start()
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Len(s, s.calls("StartContainer", "a"), 1)
@@ -277,12 +277,12 @@ func TestLateSandbox(t *testing.T) {
 }
 
 // A desired pod without a record keeps running while its stored predecessor terminates, and is adopted afterwards.
-func TestAdoptedAfterTheOld(t *testing.T) {
-	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"StopPodSandbox": 5 * time.Second}}, file, func(s *stage) {
+func TestAdoptionWaitsForPredecessor(t *testing.T) {
+	withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"StopPodSandbox": 5 * time.Second}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		uid := s.uid("a")
-		s.remake("a", "old")
+		s.duplicateSandbox("a", "old")
 		s.stop()
 		db, err := store.Open(filepath.Join(s.cfg.RootDirectory, stateFile))
 		require.NoError(s, err)
@@ -295,7 +295,7 @@ func TestAdoptedAfterTheOld(t *testing.T) {
 		require.NoError(s, db.Close())
 		s.start()
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Len(s, s.calls("StartContainer", "a"), 1)

@@ -61,7 +61,7 @@ type Agent struct {
 // New builds an agent and locks its root directory. It fails rather than discard existing state; see package store
 // for the errors.
 func New(cfg config.Configuration, version string) (*Agent, error) {
-	return build(cfg, version, machine{})
+	return build(cfg, version, hostOverrides{})
 }
 
 // Run reconciles the pods with their sources until ctx is done, and leaves them running when it returns. It calls
@@ -97,7 +97,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	case <-a.outer.ctx.Done():
 	}
 	klog.InfoS("Stopping the agent; pods keep running", "uptime", a.Uptime().Round(time.Second))
-	return a.leave()
+	return a.stop()
 }
 
 // recordListening returns a function that records the event NAMEUnavailable when an endpoint fails, and NAMEAvailable when
@@ -133,8 +133,8 @@ func (a *Agent) start(loaded func()) {
 	loop.Handle(stored)
 	loop.publishSources() // stored objects apply until all sources have delivered
 	loaded()
-	if loop.power.Machine != nil {
-		outer.run("shutdown", loop.power.Machine.Run)
+	if loop.power.Watcher != nil {
+		outer.run("shutdown", loop.power.Watcher.Run)
 	}
 	for _, s := range a.sources {
 		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
@@ -161,11 +161,11 @@ func (a *Agent) start(loaded func()) {
 	inner.run("syncLoop", loop.run)
 }
 
-// leave stops all components in dependency order.
-func (a *Agent) leave() error {
+// stop stops all components in dependency order.
+func (a *Agent) stop() error {
 	failure := a.inner.stop()
-	bound, cancel := context.WithTimeout(a.outer.ctx, stopTimeout)
-	a.loop.workers.Stop(bound)
+	stopCtx, cancel := context.WithTimeout(a.outer.ctx, stopTimeout)
+	a.loop.workers.Stop(stopCtx)
 	cancel()
 	a.components.Close(a.outer.ctx)
 	return errors.Join(failure, a.outer.stop())

@@ -38,8 +38,8 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// machine lets tests replace or disable parts of the host. The zero value is the real machine.
-type machine struct {
+// hostOverrides lets tests replace or disable parts of the host. The zero value is the real machine.
+type hostOverrides struct {
 	// dial connects to an in-process runtime.
 	dial        func(context.Context, string) (net.Conn, error)
 	clock       *node.Clock
@@ -53,7 +53,7 @@ type machine struct {
 }
 
 // build is New with a replaceable host.
-func build(cfg config.Configuration, version string, m machine) (*Agent, error) {
+func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, error) {
 	facts, err := nodeFacts(cfg)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
 	a.components = newComponents(a.inner.ctx, shared{
-		Version: version, Started: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
+		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
 		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(),
 		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
 	}, m)
@@ -114,17 +114,17 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
+func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	r := a.components
 	gauge := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
 		Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
 	}
 	a.member = newMembership(r.shared, gauge)
-	kept := checkpoint.Open(a.store, r.Objects)
-	kept.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
+	checkpoints := checkpoint.Open(a.store, r.Objects)
+	checkpoints.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if m.sources == nil {
-		m.sources = newSources(a.cfg, kept.LastGood(a.instances))
+		m.sources = newSources(a.cfg, checkpoints.LastGood(a.instances))
 		if s, joins := a.member.Source(); joins {
 			m.sources = append(m.sources, podSource{Source: s, run: a.member.RunSource})
 		}
@@ -152,36 +152,36 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 	})
 	r.Metrics.Watch(view.Scrape)
 	power := shutdownHandler{
-		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
+		Watcher: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
-		nodeChanged: r.NodeChanged, podsDown: power.PodsDown,
+		nodeChanged: r.NodeChanged, podsStopped: power.PodsStopped,
 	}
 	workers, err := podworkers.Open(a.outer.ctx, r.workerConfig(host.ports))
 	if err != nil {
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
-		Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }, CheckObjects: r.checkObjects,
+		NodeName: r.Facts.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
+		Uses: func(p *corev1.Pod, container string) string { return r.hashUsedValues(p, container, "") }, CheckObjects: r.checkObjects,
 	})
-	a.loop = a.newSyncLoop(manager, workers, host, kept, power)
+	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, power)
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
+		Show: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}
 	a.reloader = &reloader{
-		started: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
+		startupConfig: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
 	}
 	return nil
 }
 
 func (a *Agent) newSyncLoop(
-	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, kept *checkpoint.Store, power shutdownHandler,
+	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, checkpoints *checkpoint.Store, power shutdownHandler,
 ) *syncLoop {
 	r, view := a.components, host.view
 	record := recorder{events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity}
@@ -195,8 +195,8 @@ func (a *Agent) newSyncLoop(
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
 			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, Adoption: r.Adoption,
 		}),
-		health: view.Health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
-		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
+		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
+		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), power: power,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
@@ -215,7 +215,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI, PLEG: r.PLEG, Adoption: r.Adoption,
 		},
 		Volumes: workerdeps.Volumes{
-			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.Started.ClusterDomain},
+			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.StartupConfig.ClusterDomain},
 			Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, DNS: r.PodDNS,
 		},
 		Hooks: &podworkers.HookRunner{Execer: r.Client, Event: func(p *corev1.Pod, e podworkers.Event) {
@@ -224,14 +224,14 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 		}},
 		ResetEmptyDir: r.Volumes.ResetEmptyDir,
 		Messages:      r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
-		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.Started.RuntimeRequestTimeout.Duration,
+		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.StartupConfig.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
-			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.usesLike, CurrentHostIPs: r.Network.NodeIPs,
+			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.hashUsedValues, CurrentHostIPs: r.Network.NodeIPs,
 		},
 	}
 }
 
-func names(sources []podSource) []string {
+func sourceNames(sources []podSource) []string {
 	out := make([]string, 0, len(sources))
 	for _, s := range sources {
 		out = append(out, s.Name)

@@ -22,7 +22,7 @@ import (
 func TestRenamedClaimTemplateIsRefused(t *testing.T) {
 	for _, from := range []string{objects.FileName, source.HTTPName} {
 		t.Run(from, func(t *testing.T) {
-			onStage(t, fakecri.Options{}, []string{from}, func(s *stage) {
+			withAgent(t, fakecri.Options{}, []string{from}, func(s *testAgent) {
 				deliver := func(template string) {
 					set := &appsv1.StatefulSet{ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 						Selector: &metav1.LabelSelector{}, Template: corev1.PodTemplateSpec{Spec: newPod("").Spec},
@@ -31,7 +31,7 @@ func TestRenamedClaimTemplateIsRefused(t *testing.T) {
 					set.Annotations[pod.SourceAnnotation] = from
 					set.Spec.Template.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: template, MountPath: "/data"}}
 					s.sendSet(objects.Set{Source: from, Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](set)}})
-					s.after(time.Minute)
+					s.advance(time.Minute)
 				}
 				problems := func() []string { return s.a.Status(s.Context()).Sources[0].Problems }
 				refused := func() {
@@ -54,7 +54,7 @@ func TestRenamedClaimTemplateIsRefused(t *testing.T) {
 				refused()
 
 				s.sendSet(objects.Set{Source: from})
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				deliver("pgdata")
 				require.Empty(s, problems())
 				require.Equal(s, agentapi.ClaimBound, claimStates(s)["pgdata-db-0"])

@@ -27,7 +27,7 @@ func podWithClaim(name string) objects.Set {
 	return objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
 }
 
-func claimStates(s *stage) map[string]string {
+func claimStates(s *testAgent) map[string]string {
 	s.Helper()
 	list, err := s.a.Claims(s.Context(), false)
 	require.NoError(s, err)
@@ -39,7 +39,7 @@ func claimStates(s *stage) map[string]string {
 }
 
 // writeBelowClaims creates a file below the claims of namespace shop.
-func writeBelowClaims(s *stage, name string) string {
+func writeBelowClaims(s *testAgent, name string) string {
 	s.Helper()
 	path := filepath.Join(s.cfg.RootDirectory, "claims", "shop", name)
 	require.NoError(s, os.MkdirAll(filepath.Dir(path), 0o700))
@@ -49,7 +49,7 @@ func writeBelowClaims(s *stage, name string) string {
 
 // Housekeeping must not delete a claim's data after any of these user mistakes (INV-25, INV-31).
 func TestOnlyCommandDeletesClaims(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		// A backup is restored before its manifest exists, next to other copies of the data.
 		files := []string{writeBelowClaims(s, "data/rows"), writeBelowClaims(s, "data.bak/rows"), writeBelowClaims(s, "data.tgz")}
 		broken := objects.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
@@ -64,24 +64,24 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 		} {
 			set.Source = "file"
 			s.sendSet(set)
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			s.restart()
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			s.sendSet(set)
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Equal(s, agentapi.ClaimReleased, claimStates(s)["data"])
 			s.sendSet(podWithClaim("data"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Equal(s, []string{"a main"}, s.running())
 			require.Equal(s, agentapi.ClaimBound, claimStates(s)["data"])
 			require.FileExists(s, files[0])
 		}
-		require.NotContains(s, s.reasons("edge"), "StateLost")
+		require.NotContains(s, s.eventCounts("edge"), "StateLost")
 		require.ErrorContains(s, s.a.DeleteClaim(s.Context(), dataKey), "in use by pod a")
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoError(s, s.a.DeleteClaim(s.Context(), dataKey))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoFileExists(s, files[0])
 		require.FileExists(s, files[1])
 		require.FileExists(s, files[2])
@@ -96,7 +96,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 		"truncated": func(path string) error { return os.Truncate(path, 5000) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onStage(t, fakecri.Options{}, file, func(s *stage) {
+			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 				s.sendSet(podWithClaim("data"))
 				rows := writeBelowClaims(s, "data/rows")
 				s.stop()
@@ -104,27 +104,27 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 				s.start()
 				require.ErrorContains(s, s.a.DeleteClaim(s.Context(), dataKey), "has not identified all running pods")
 				s.send("file")
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.FileExists(s, rows)
-				require.Equal(s, 1, s.reasons("edge")["StateLost"])
+				require.Equal(s, 1, s.eventCounts("edge")["StateLost"])
 			})
 		})
 	}
 }
 
 func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		set := podWithClaim("data")
 		objects.Of[*corev1.PersistentVolumeClaim](set.Objects)[0].Spec.VolumeName = "disk"
 		s.sendSet(set)
 		s.restart() // the stored claim gets no directory either
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.sendSet(set)
 		require.Empty(s, s.running())
 		require.Equal(s, agentapi.ClaimPending, claimStates(s)["data"])
 		writeBelowClaims(s, "data/rows")
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
-		require.Contains(s, s.reasons("data"), "VolumeMismatch")
+		require.Contains(s, s.eventCounts("data"), "VolumeMismatch")
 	})
 }

@@ -13,8 +13,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// node waits until the Node object satisfies a condition, and returns it.
-func (m *member) node(what string, holds func(*corev1.Node) bool) *corev1.Node {
+// waitForNode waits until the Node object satisfies a condition, and returns it.
+func (m *clusterNode) waitForNode(what string, holds func(*corev1.Node) bool) *corev1.Node {
 	m.Helper()
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}}
 	m.eventually(what, func() string {
@@ -33,9 +33,9 @@ func nodeReady(n *corev1.Node) bool {
 }
 
 func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.start()
-	n := m.node("the node is ready", nodeReady)
+	n := m.waitForNode("the node is ready", nodeReady)
 	dongles := corev1.ResourceList{"example.com/dongle": resource.MustParse("1")}
 	m.api.Update(n, func() {
 		n.Labels["disk"] = "ssd"
@@ -43,8 +43,8 @@ func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 	})
 	web := newPod("web")
 	web.Spec.NodeSelector, web.Spec.Containers[0].Resources.Limits = map[string]string{"disk": "ssd"}, dongles
-	m.place(web)
-	m.eventually("the pod runs", func() string { return m.different(1) })
+	m.createBoundPod(web)
+	m.eventually("the pod runs", func() string { return m.clusterMismatch(1) })
 
 	m.api.Stop()
 	m.stop()
@@ -52,11 +52,11 @@ func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 	require.NoError(t, m.cri.Resume())
 	m.start()
 	defer m.stop()
-	m.eventually("the pod runs again", func() string { return m.wrong(map[string]string{"web": "app:1"}) })
+	m.eventually("the pod runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
 }
 
 func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.api.Create(&corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},
 	})
@@ -65,7 +65,7 @@ func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
 	var sent []string
 	m.eventually("the runtime is called", func() string {
 		for _, c := range m.cri.Calls() {
-			if r, is := c.Request.(*runtimeapi.UpdateRuntimeConfigRequest); is {
+			if r, ok := c.Request.(*runtimeapi.UpdateRuntimeConfigRequest); ok {
 				sent = append(sent, r.GetRuntimeConfig().GetNetworkConfig().GetPodCidr())
 			}
 		}
@@ -78,12 +78,12 @@ func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
 }
 
 func TestMemberReportsDrainAtOnce(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.start()
 	defer m.stop()
-	m.node("the node is ready", nodeReady)
+	m.waitForNode("the node is ready", nodeReady)
 	began := time.Now()
 	require.NoError(t, m.a.Drain(t.Context()))
-	m.node("the node is not ready", func(n *corev1.Node) bool { return !nodeReady(n) })
+	m.waitForNode("the node is not ready", func(n *corev1.Node) bool { return !nodeReady(n) })
 	require.Less(t, time.Since(began), 8*time.Second, "the periodic update comes after 10 s")
 }

@@ -22,15 +22,15 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// member runs a complete agent as a cluster node, in real time.
-type member struct {
-	*fleet
+// clusterNode runs a complete agent as a cluster node, in real time.
+type clusterNode struct {
+	*liveAgent
 	api *fakeapi.Server
 }
 
-func newMember(t *testing.T) *member {
+func newClusterNode(t *testing.T) *clusterNode {
 	t.Helper()
-	m := &member{fleet: newFleet(t), api: fakeapi.New(t)}
+	m := &clusterNode{liveAgent: newLiveAgent(t), api: fakeapi.New(t)}
 	m.cfg.Kubeconfig, m.cfg.Address = m.api.Kubeconfig(), "127.0.0.1"
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -39,36 +39,36 @@ func newMember(t *testing.T) *member {
 	return m
 }
 
-// place creates a pod that is bound to the node.
-func (m *member) place(p *corev1.Pod) *corev1.Pod {
+// createBoundPod creates a pod that is bound to the node.
+func (m *clusterNode) createBoundPod(p *corev1.Pod) *corev1.Pod {
 	m.Helper()
 	p.Spec.NodeName = m.cfg.NodeName
 	m.api.Create(p)
 	return p
 }
 
-// amiss describes how a pod in the API server differs from its expected final state, or returns "".
-func amiss(p *corev1.Pod) string {
+// podMismatch describes how a pod in the API server differs from its expected final state, or returns "".
+func podMismatch(p *corev1.Pod) string {
 	ready := p.Status.Phase != corev1.PodRunning
 	for _, c := range p.Status.Conditions {
 		ready = ready || c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	}
-	if p.DeletionTimestamp == nil && p.Status.Phase == goal(p.Name) && ready {
+	if p.DeletionTimestamp == nil && p.Status.Phase == expectedPhase(p.Name) && ready {
 		return ""
 	}
 	return fmt.Sprintf("%s is %s %s %s, deleted %v\n", p.Name, p.Status.Phase, p.Status.Reason, p.Status.Message, p.DeletionTimestamp)
 }
 
-// different returns "" if the API server and the runtime have want pods, all in their final state, and otherwise the
+// clusterMismatch returns "" if the API server and the runtime have want pods, all in their final state, and otherwise the
 // mismatch.
-func (m *member) different(want int) string {
+func (m *clusterNode) clusterMismatch(want int) string {
 	m.Helper()
 	var list corev1.PodList
 	m.api.List(&list)
 	var text strings.Builder
 	has := map[string]bool{}
 	for i := range list.Items {
-		text.WriteString(amiss(&list.Items[i]))
+		text.WriteString(podMismatch(&list.Items[i]))
 		has[string(list.Items[i].UID)] = true
 		has[list.Items[i].Annotations[corev1.MirrorPodAnnotationKey]] = true
 	}
@@ -84,11 +84,11 @@ func (m *member) different(want int) string {
 }
 
 // env returns the environment of a pod's newest container.
-func (m *member) env(name string) map[string]string {
+func (m *clusterNode) env(name string) map[string]string {
 	m.Helper()
 	var out map[string]string
 	for _, c := range m.cri.Calls() {
-		if r, is := c.Request.(*runtimeapi.CreateContainerRequest); is && c.Pod == name {
+		if r, ok := c.Request.(*runtimeapi.CreateContainerRequest); ok && c.Pod == name {
 			out = map[string]string{}
 			for _, e := range r.GetConfig().GetEnvs() {
 				out[e.GetKey()] = string(e.GetValue())
@@ -98,8 +98,8 @@ func (m *member) env(name string) map[string]string {
 	return out
 }
 
-// compared reports whether the agent has fetched a pod from the API server. It skips the given number of requests.
-func (m *member) compared(p *corev1.Pod, after int) bool {
+// fetchedPod reports whether the agent has fetched a pod from the API server. It skips the given number of requests.
+func (m *clusterNode) fetchedPod(p *corev1.Pod, after int) bool {
 	return slices.ContainsFunc(m.api.Requests()[after:], func(r fakeapi.Request) bool {
 		return r.Method == http.MethodGet && strings.HasSuffix(r.Path, "/pods/"+p.Name)
 	})
@@ -107,37 +107,37 @@ func (m *member) compared(p *corev1.Pod, after int) bool {
 
 // Cluster pods start and terminate on the node, and local pods get mirror pods.
 func TestMember(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
 	web := newPod("web")
 	web.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 	}}}
-	m.place(web)
+	m.createBoundPod(web)
 	m.write(newPod("plain"))
 	m.start()
 	defer m.stop()
 	job := newPod("job")
 	job.Spec.RestartPolicy, job.Spec.Containers[0].Name = corev1.RestartPolicyNever, "once"
-	m.place(job)
-	m.eventually("all are reported", func() string { return m.different(3) })
+	m.createBoundPod(job)
+	m.eventually("all are reported", func() string { return m.clusterMismatch(3) })
 	require.Equal(t, "red", m.env("web")["color"])
 
 	m.api.Delete(web)
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain.yaml")))
-	m.eventually("two are gone", func() string { return m.different(1) })
+	m.eventually("two are gone", func() string { return m.clusterMismatch(1) })
 	m.api.Delete(job)
-	m.eventually("all are gone", func() string { return m.different(0) })
+	m.eventually("all are gone", func() string { return m.clusterMismatch(0) })
 	var events corev1.EventList
 	m.api.List(&events)
 	require.True(t, slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.UID == web.UID && e.Reason == "Killing" }))
 }
 
 // An agent that starts during an API server outage runs its stored pods, and reports their status later.
-func TestAPIServerAway(t *testing.T) {
-	m := newMember(t)
+func TestStartDuringAPIServerOutage(t *testing.T) {
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
-	steady, crashing, plain := m.place(newPod("steady")), newPod("crashing"), newPod("plain")
+	steady, crashing, plain := m.createBoundPod(newPod("steady")), newPod("crashing"), newPod("plain")
 	for _, p := range []*corev1.Pod{crashing, plain} {
 		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
@@ -147,9 +147,9 @@ func TestAPIServerAway(t *testing.T) {
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "blue"},
 	})
-	m.place(crashing)
+	m.createBoundPod(crashing)
 	m.start()
-	m.eventually("both run", func() string { return m.different(2) })
+	m.eventually("both run", func() string { return m.clusterMismatch(2) })
 	require.True(t, m.api.Get(steady))
 	m.api.Stop()
 	m.stop()
@@ -159,7 +159,7 @@ func TestAPIServerAway(t *testing.T) {
 	m.start()
 	defer m.stop()
 	m.eventually("all run", func() string {
-		return m.wrong(map[string]string{"steady": "app:1", "crashing": "app:1", "plain": "app:1"})
+		return m.statusMismatch(map[string]string{"steady": "app:1", "crashing": "app:1", "plain": "app:1"})
 	})
 	for _, c := range m.cri.Calls()[calls:] {
 		if c.Pod == "steady" {
@@ -170,26 +170,26 @@ func TestAPIServerAway(t *testing.T) {
 	require.Equal(t, "blue", m.env("plain-edge")["color"])
 
 	m.api.Start()
-	m.eventually("the cluster knows", func() string {
+	m.eventually("the status is reported", func() string {
 		require.True(t, m.api.Get(crashing))
 		if len(crashing.Status.ContainerStatuses) == 0 || crashing.Status.ContainerStatuses[0].RestartCount != 1 {
 			return "crashing was not restarted"
 		}
-		return m.different(3)
+		return m.clusterMismatch(3)
 	})
-	m.eventually("the state of steady is compared", func() string {
-		if m.compared(steady, requests) {
+	m.eventually("the agent fetches pod steady", func() string {
+		if m.fetchedPod(steady, requests) {
 			return ""
 		}
 		return "not yet"
 	})
 	version := steady.ResourceVersion
 	require.True(t, m.api.Get(steady))
-	require.Equal(t, version, steady.ResourceVersion, "nothing happened to it")
+	require.Equal(t, version, steady.ResourceVersion, "the pod is unchanged")
 }
 
-// giveAccess adds the projected service account volume to a pod.
-func giveAccess(p *corev1.Pod) {
+// addServiceAccountVolume adds the projected service account volume to a pod.
+func addServiceAccountVolume(p *corev1.Pod) {
 	p.Spec.ServiceAccountName = "default"
 	p.Spec.Volumes = []corev1.Volume{{Name: "access", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{
@@ -200,14 +200,14 @@ func giveAccess(p *corev1.Pod) {
 }
 
 // Cluster pods restart after a reboot, even if the API server is unavailable.
-func TestRebootAlone(t *testing.T) {
-	m := newMember(t)
+func TestRebootDuringAPIServerOutage(t *testing.T) {
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	web := newPod("web")
-	giveAccess(web)
-	m.place(web)
+	addServiceAccountVolume(web)
+	m.createBoundPod(web)
 	m.start()
-	m.eventually("it runs", func() string { return m.different(1) })
+	m.eventually("it runs", func() string { return m.clusterMismatch(1) })
 	m.api.Stop()
 	m.stop()
 	m.cri.Reboot()
@@ -216,14 +216,14 @@ func TestRebootAlone(t *testing.T) {
 	require.NoError(t, m.cri.Resume())
 	m.start()
 	defer m.stop()
-	m.eventually("it runs again", func() string { return m.wrong(map[string]string{"web": "app:1"}) })
+	m.eventually("it runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
 	m.api.Start()
 	m.api.Delete(web)
-	m.eventually("it is gone", func() string { return m.different(0) })
+	m.eventually("it is gone", func() string { return m.clusterMismatch(0) })
 }
 
-// spoil injects a random temporary fault between the agent and the API server.
-func (m *member) spoil(random *rand.Rand) {
+// injectAPIFault injects a random temporary fault between the agent and the API server.
+func (m *clusterNode) injectAPIFault(random *rand.Rand) {
 	m.api.Spoil(random, 2*time.Second, "", "/pods", "/status$", "/events", "/configmaps", "/token$", "/nodes", "/leases")
 }
 
@@ -232,24 +232,24 @@ func (m *member) spoil(random *rand.Rand) {
 func TestUnreliableCluster(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	m, random := newMember(t), rand.New(rand.NewPCG(seed, 0))
+	m, random := newClusterNode(t), rand.New(rand.NewPCG(seed, 0))
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	m.write(newPod("plain-local"))
 	m.start()
 	defer func() { m.stop() }()
 	var there []*corev1.Pod
 	for round := range 12 {
-		for i, p := range kinds() {
+		for i, p := range samplePods() {
 			if random.IntN(3) > 0 {
 				continue
 			}
 			p.Name = fmt.Sprintf(p.Name, round)
 			if i%2 == 1 {
-				giveAccess(p)
+				addServiceAccountVolume(p)
 			}
-			there = append(there, m.place(p))
+			there = append(there, m.createBoundPod(p))
 		}
-		m.spoil(random)
+		m.injectAPIFault(random)
 		time.Sleep(time.Duration(random.IntN(800)) * time.Millisecond)
 		if len(there) > 0 && random.IntN(2) == 0 {
 			i := random.IntN(len(there))
@@ -257,7 +257,7 @@ func TestUnreliableCluster(t *testing.T) {
 				m.api.DeleteNow(p)
 				p = p.DeepCopy() // as a StatefulSet does
 				p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}
-				there[i] = m.place(p)
+				there[i] = m.createBoundPod(p)
 			} else {
 				if m.api.Get(p) {
 					m.api.Delete(p)
@@ -267,17 +267,17 @@ func TestUnreliableCluster(t *testing.T) {
 		}
 		if round%5 == 4 {
 			m.stop()
-			m.spoil(random)
+			m.injectAPIFault(random)
 			m.start()
 		}
 	}
 	m.api.Heal()
-	m.eventually(fmt.Sprintf("seed %d: all are at their goals", seed), func() string { return m.different(len(there) + 1) })
-	m.check()
+	m.eventually(fmt.Sprintf("seed %d: all pods have converged", seed), func() string { return m.clusterMismatch(len(there) + 1) })
+	m.checkInvariants()
 
 	for _, p := range there {
 		m.api.Delete(p)
 	}
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain-local.yaml")))
-	m.eventually(fmt.Sprintf("seed %d: all are gone", seed), func() string { return m.different(0) })
+	m.eventually(fmt.Sprintf("seed %d: all are gone", seed), func() string { return m.clusterMismatch(0) })
 }

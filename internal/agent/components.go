@@ -44,20 +44,20 @@ import (
 
 // shared is the configuration and state that most components need.
 type shared struct {
-	Version string
-	Started config.Configuration // at startup
-	Current *config.Current      // after reloads
-	Facts   node.Facts
-	Network *hostnet.Monitor
-	Now     func() pod.Timestamp
-	Store   *store.Store
-	Events  *events.Log
-	Metrics *metrics.Metrics
-	Pods    *cache.Cache
-	Objects *objects.Holder
-	CSI     clusterCSI
-	Devices *devices.Manager
-	Names   workerdeps.Names
+	Version       string
+	StartupConfig config.Configuration // at startup
+	Current       *config.Current      // after reloads
+	Facts         node.Facts
+	Network       *hostnet.Monitor
+	Now           func() pod.Timestamp
+	Store         *store.Store
+	Events        *events.Log
+	Metrics       *metrics.Metrics
+	Pods          *cache.Cache
+	Objects       *objects.Holder
+	CSI           clusterCSI
+	Devices       *devices.Manager
+	Names         workerdeps.Names
 	// NodeChanged triggers an update of the cluster's Node object.
 	NodeChanged chan struct{}
 }
@@ -80,23 +80,23 @@ type components struct {
 	Probed   *metrics.Probes
 	PodAPI   *access.PodGate // nil without podAPIAccess, and in a cluster
 
-	usesKey convert.UsesKey
-	tracer  *telemetry.Tracer // nil when tracing is off
-	dead    *gc.Collector
+	usesKey     convert.UsesKey
+	tracer      *telemetry.Tracer // nil when tracing is off
+	containerGC *gc.Collector
 }
 
 // newComponents constructs the components. Probes stop when ctx is done.
-func newComponents(ctx context.Context, o shared, m machine) *components {
+func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	o.NodeChanged = make(chan struct{}, 1)
-	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.Started.Joins(), LogsDir: o.Started.PodLogsDir, Pods: o.Pods}
+	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.StartupConfig.Joins(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods}
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
-		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version), Adoption: housekeeping.NewAdoption(),
+		usesKey: usesKey(o.Store), tracer: newTracer(o.StartupConfig, o.Facts.Name, o.Version), Adoption: housekeeping.NewAdoption(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
-	if o.Started.PodAPIAccess && !o.Started.Joins() {
+	if o.StartupConfig.PodAPIAccess && !o.StartupConfig.Joins() {
 		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
 	}
 	r.Services = r.newServices(m)
@@ -104,25 +104,25 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
-	groups := cgroupOptions(o.Started, o.Facts, func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }, o.Events)
+	groups := cgroupOptions(o.StartupConfig, o.Facts, func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }, o.Events)
 	groups.Off = groups.Off || m.noCgroups
 	r.Cgroups = cgroups.New(groups)
 	r.Client = r.newClient(m, sources)
 	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
-	r.dead = &gc.Collector{
-		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
+	r.containerGC = &gc.Collector{
+		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started, PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
-	r.Logs = logs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
+	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
 	r.Logs.NodeName = o.Facts.Name
 	return r
 }
 
-func (r *components) newClient(m machine, sources *images.Sources) *runtime.Client {
-	o := runtimeOptions(r.Started, r.Facts)
+func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtime.Client {
+	o := runtimeOptions(r.StartupConfig, r.Facts)
 	o.Node.HostIPs = r.Network.NodeIPs() // followAddresses updates them
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.Arriving, sources, sources.PullBegins
@@ -135,11 +135,11 @@ func (r *components) newClient(m machine, sources *images.Sources) *runtime.Clie
 	return runtime.New(o)
 }
 
-func (r *components) newServices(m machine) *proxy.Proxy {
+func (r *components) newServices(m hostOverrides) *proxy.Proxy {
 	o := proxy.Options{
-		ClusterDomain: r.Started.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
+		ClusterDomain: r.StartupConfig.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := volumes.HostsText(r.Names.Inner(p), ips, names, r.Started.ClusterDomain)
+			text, err := volumes.HostsText(r.Names.Inner(p), ips, names, r.StartupConfig.ClusterDomain)
 			if err != nil {
 				return err
 			}
@@ -147,16 +147,16 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 		},
 	}
 	if r.PodAPI != nil {
-		o.APIPort = r.Started.Port
+		o.APIPort = r.StartupConfig.Port
 	}
-	if r.Started.Services.Off() {
+	if r.StartupConfig.Services.Off() {
 		o.Off = "Services are off: services.enabled is false in the configuration"
 	}
-	o.ClusterIPs, _ = netip.ParsePrefix(r.Started.Services.ClusterIPRange) // it was validated
+	o.ClusterIPs, _ = netip.ParsePrefix(r.StartupConfig.Services.ClusterIPRange) // it was validated
 	if !m.noNetfilter {
 		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
-		table := strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/")
-		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.Started, r.Facts, table)
+		table := strings.TrimPrefix(cgroups.DefaultRoot(r.StartupConfig.RootDirectory, config.Default().RootDirectory), "/")
+		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.StartupConfig, r.Facts, table)
 	}
 	return proxy.New(o)
 }
@@ -166,17 +166,17 @@ func (r *components) checkObjects(p *corev1.Pod) error {
 	return cmp.Or(r.Volumes.CheckSources(p), convert.CheckEnvSources(p, r.Objects))
 }
 
-// usesLike hashes the ConfigMap and Secret values that a container uses.
-func (r *components) usesLike(p *corev1.Pod, container, like string) string {
+// hashUsedValues hashes the ConfigMap and Secret values that a container uses.
+func (r *components) hashUsedValues(p *corev1.Pod, container, previousHash string) string {
 	c, _ := pod.Find(&p.Spec, container)
 	if c == nil {
 		return ""
 	}
-	return r.usesKey.Uses(p, c, r.Objects, like)
+	return r.usesKey.Uses(p, c, r.Objects, previousHash)
 }
 
 func newVolumes(o shared) *volumes.Manager {
-	c, facts := o.Started, o.Facts
+	c, facts := o.StartupConfig, o.Facts
 	return volumes.New(volumes.Options{
 		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
 		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.Inner,
@@ -189,29 +189,29 @@ func newVolumes(o shared) *volumes.Manager {
 // Connect maintains the connections to the runtime and the trace collector. It must outlive all callers of the runtime.
 func (r *components) Connect(ctx context.Context) error {
 	if err := r.tracer.Connect(ctx); err != nil { // without a collector, spans are only dropped
-		klog.ErrorS(err, "Cannot send traces", "endpoint", r.Started.Tracing.Endpoint)
+		klog.ErrorS(err, "Cannot send traces", "endpoint", r.StartupConfig.Tracing.Endpoint)
 	}
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return r.Client.Run(ctx) })
-	parts.Go(func() error { return r.Images.RunProgress(ctx) })
-	return parts.Wait()
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error { return r.Client.Run(ctx) })
+	tasks.Go(func() error { return r.Images.RunProgress(ctx) })
+	return tasks.Wait()
 }
 
 // Run runs the background loops until ctx is done.
 func (r *components) Run(ctx context.Context) error {
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error {
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error {
 		r.PLEG.Seed(r.Adoption.Wait(ctx))
 		r.PLEG.Run(ctx)
 		return nil
 	})
-	parts.Go(func() error { return r.Prober.Run(ctx) })
-	parts.Go(func() error { return r.Images.Run(ctx) })
-	parts.Go(func() error { return r.Services.Run(ctx) })
-	parts.Go(func() error { return r.Devices.Run(ctx) })
-	parts.Go(func() error { return r.dead.Run(ctx) })
-	parts.Go(func() error { return r.Logs.NewRotator(r.Current, r.Events, r.Client.ReopenContainerLog).Run(ctx) })
-	return parts.Wait()
+	tasks.Go(func() error { return r.Prober.Run(ctx) })
+	tasks.Go(func() error { return r.Images.Run(ctx) })
+	tasks.Go(func() error { return r.Services.Run(ctx) })
+	tasks.Go(func() error { return r.Devices.Run(ctx) })
+	tasks.Go(func() error { return r.containerGC.Run(ctx) })
+	tasks.Go(func() error { return r.Logs.NewRotator(r.Current, r.Events, r.Client.ReopenContainerLog).Run(ctx) })
+	return tasks.Wait()
 }
 
 // Close must be called after the workers have stopped and before Connect returns.
@@ -224,19 +224,19 @@ func (r *components) Close(ctx context.Context) {
 
 // RemoveDead removes as many dead containers as possible.
 func (r *components) RemoveDead(ctx context.Context) error {
-	c := *r.dead
-	c.Ended = func(uid types.UID) bool { return needsNoDead(r.Pods, uid) }
+	c := *r.containerGC
+	c.Ended = func(uid types.UID) bool { return canRemoveDeadContainers(r.Pods, uid) }
 	return c.Round(ctx)
 }
 
-// needsNoDead reports whether a pod's dead containers can be removed: their results are recorded, and none restarts.
-func needsNoDead(pods *cache.Cache, uid types.UID) bool {
+// canRemoveDeadContainers reports whether a pod's dead containers can be removed: their results are recorded, and none restarts.
+func canRemoveDeadContainers(pods *cache.Cache, uid types.UID) bool {
 	r, known := pods.Get(uid)
 	evicted := r.Record.Suspension != nil && r.Record.Suspension.Reason == podmanager.ReasonEvicted
 	return known && (status.Terminal(r.Status.Phase) || evicted && !r.Observed.Live())
 }
 
-// usesKey returns the secret key for usesLike.
+// usesKey returns the secret key for hashUsedValues.
 func usesKey(db *store.Store) convert.UsesKey {
 	key, err := db.RandomKey("usesKey")
 	if err != nil {
@@ -245,8 +245,8 @@ func usesKey(db *store.Store) convert.UsesKey {
 	return key
 }
 
-// collector is the kubelet's default tracing endpoint.
-const collector = "localhost:4317"
+// defaultTracingEndpoint is the kubelet's default tracing endpoint.
+const defaultTracingEndpoint = "localhost:4317"
 
 // newTracer returns the configured tracer, or nil. There are no parent spans, so a rate of zero samples nothing.
 func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
@@ -258,5 +258,5 @@ func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
 		klog.InfoS("Tracing is disabled because tracing.samplingRatePerMillion is 0")
 		return nil
 	}
-	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, collector), PerMillion: *rate, Node: node, Version: version})
+	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, defaultTracingEndpoint), PerMillion: *rate, Node: node, Version: version})
 }

@@ -21,35 +21,35 @@ func cgroupOptions(
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
 		Required: cfg.CgroupsPerQOS != nil,
-		Without: func(why error) {
+		Without: func(cause error) {
 			log.Node(corev1.EventTypeWarning, "CgroupsUnavailable",
-				why.Error()+"; pod-level limits are not enforced; set cgroupsPerQOS to false to accept this, or to "+
+				cause.Error()+"; pod-level limits are not enforced; set cgroupsPerQOS to false to accept this, or to "+
 					"true to keep pods from starting without them")
 		},
 		Driver: func(ctx context.Context) (cgroups.Driver, error) {
-			said, err := driver(ctx)
-			return chooseDriver(said, cfg.CgroupDriver), err
+			reported, err := driver(ctx)
+			return chooseDriver(reported, cfg.CgroupDriver), err
 		},
 		PodPidsLimit: int64(cfg.PodPidsLimit),
 		CPU:          cpuPolicy(cfg),
 		Memory:       memoryPolicy(cfg, facts),
-		Node:         podsTogether(cfg, facts),
+		Node:         allocatableCgroupLimits(cfg, facts),
 	}
 }
 
 // chooseDriver prefers the runtime's driver, because containers and their parent cgroups must use the same one.
 // The configured driver applies only if the runtime reports none.
-func chooseDriver(said, configured string) cgroups.Driver {
+func chooseDriver(reported, configured string) cgroups.Driver {
 	switch {
-	case said == "" && configured != "":
+	case reported == "" && configured != "":
 		return cgroups.Driver(configured)
-	case said == "":
+	case reported == "":
 		return cgroups.Cgroupfs
-	case configured != "" && configured != said:
+	case configured != "" && configured != reported:
 		klog.InfoS("Ignoring cgroupDriver because the container runtime uses a different driver",
-			"runtime", said, "cgroupDriver", configured)
+			"runtime", reported, "cgroupDriver", configured)
 	}
-	return cgroups.Driver(said)
+	return cgroups.Driver(reported)
 }
 
 func cgroupRoot(cfg config.Configuration) string {
@@ -59,12 +59,12 @@ func cgroupRoot(cfg config.Configuration) string {
 	return cgroups.DefaultRoot(cfg.RootDirectory, config.Default().RootDirectory)
 }
 
-// podsTogether returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are
+// allocatableCgroupLimits returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are
 // not subtracted, so that eviction starts before the OOM killer does.
-func podsTogether(cfg config.Configuration, facts node.Facts) cgroups.Values {
+func allocatableCgroupLimits(cfg config.Configuration, facts node.Facts) cgroups.Values {
 	if !cfg.EnforcesPods() {
 		return cgroups.Values{}
 	}
-	sizes := pod.ResourcesOf(&corev1.ResourceRequirements{Requests: node.Allocatable(facts.Capacity, cfg.Reserved()...)})
-	return cgroups.Values{Shares: convert.Shares(sizes.CPURequest), MemoryBytes: sizes.MemoryRequest}
+	resources := pod.ResourcesOf(&corev1.ResourceRequirements{Requests: node.Allocatable(facts.Capacity, cfg.Reserved()...)})
+	return cgroups.Values{Shares: convert.Shares(resources.CPURequest), MemoryBytes: resources.MemoryRequest}
 }

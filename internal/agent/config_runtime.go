@@ -93,17 +93,17 @@ func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
 
 // memoryPolicy returns the throttling, OOM, swap and reservation settings, restricted to what the kernel supports.
 func memoryPolicy(cfg config.Configuration, facts node.Facts) convert.MemoryPolicy {
-	can := cgroups.ReadFeatures()
+	features := cgroups.ReadFeatures()
 	single := cfg.SingleProcessOOMKill
 	factor := 0.0
-	if f := cfg.MemoryThrottlingFactor; f != nil && can.High {
+	if f := cfg.MemoryThrottlingFactor; f != nil && features.High {
 		factor = *f
 	}
 	return convert.MemoryPolicy{
 		ThrottlingFactor: factor,
-		OOMGroup:         can.OOMGroup && (single == nil || !*single), LimitsSwap: can.Swap,
+		OOMGroup:         features.OOMGroup && (single == nil || !*single), LimitsSwap: features.Swap,
 		LimitedSwap: cfg.MemorySwap.SwapBehavior == config.SwapLimited,
 		SwapBytes:   facts.SwapBytes,
-		Reserves:    can.Reserve, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
+		Reserves:    features.Reserve, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
 	}
 }

@@ -47,7 +47,7 @@ func connectPlugin(tb testing.TB, a *Agent, name string, options *pluginapi.Devi
 	return p
 }
 
-func (s *stage) plugin(ids ...string) *fakedevice.Plugin {
+func (s *testAgent) plugin(ids ...string) *fakedevice.Plugin {
 	s.Helper()
 	defer s.settle()
 	return connectPlugin(s, s.a, gpu, nil, ids...)
@@ -58,11 +58,11 @@ func gpus(n int64) corev1.ResourceRequirements {
 }
 
 func gpuPod(name string) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(1) })
+	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(1) })
 }
 
 // devicesInUse returns "pod container IDs" for each running container with devices.
-func (s *stage) devicesInUse() (out []string) {
+func (s *testAgent) devicesInUse() (out []string) {
 	s.Helper()
 	for _, c := range s.cri.Snapshot().Containers {
 		if text := c.Annotations[convert.AnnotationDevices]; text != "" && c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
@@ -75,29 +75,29 @@ func (s *stage) devicesInUse() (out []string) {
 	return out
 }
 
-func (s *stage) waitingReason(name string) string {
+func (s *testAgent) waitingReason(name string) string {
 	s.Helper()
-	waiting := s.shown(name).Status.ContainerStatuses[0].State.Waiting
+	waiting := s.getPod(name).Status.ContainerStatuses[0].State.Waiting
 	require.NotNil(s, waiting)
 	return waiting.Reason
 }
 
-func (s *stage) crash(name string) {
+func (s *testAgent) crash(name string) {
 	s.Helper()
 	require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid(name)), Name: "main"}, 1, "Error"))
-	s.after(time.Minute)
+	s.advance(time.Minute)
 }
 
-func (s *stage) handle(e podmanager.Event) {
+func (s *testAgent) handle(e podmanager.Event) {
 	s.Helper()
 	require.NoError(s, s.a.loop.Do(s.Context(), func(*podmanager.Manager) (podmanager.Event, error) { return e, nil }))
-	s.after(time.Minute)
+	s.advance(time.Minute)
 }
 
 func TestContainerGetsThePluginsEdits(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", gpuPod("a"))
-		require.Equal(s, pod.ReasonNoDevicePlugin, s.shown("a").Status.Reason)
+		require.Equal(s, pod.ReasonNoDevicePlugin, s.getPod("a").Status.Reason)
 		options := &pluginapi.DevicePluginOptions{PreStartRequired: true, GetPreferredAllocationAvailable: true}
 		plugin := connectPlugin(s, s.a, gpu, options, "x", "y", "z!")
 		s.settle()
@@ -114,7 +114,7 @@ func TestContainerGetsThePluginsEdits(t *testing.T) {
 
 		health := func() corev1.ResourceHealthStatus {
 			s.settle()
-			return s.shown("a").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources[0].Health
+			return s.getPod("a").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources[0].Health
 		}
 		require.Equal(s, corev1.ResourceHealthStatusHealthy, health())
 		plugin.List("x", "y!", "z!")
@@ -133,14 +133,14 @@ func TestContainerGetsThePluginsEdits(t *testing.T) {
 }
 
 func TestAssignmentsSurviveRestartsAndReboots(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("y")
 		a := gpuPod("a")
 		s.send("file", a)
 		s.restart()
 		a.Spec.Containers[0].Image = "app:2"
 		s.send("file", a)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.crash("a")
 		require.Len(s, s.calls("CreateContainer", "a"), 3)
 		require.Equal(s, []string{"a main y"}, s.devicesInUse(), "no plug-in is needed within one boot")
@@ -154,7 +154,7 @@ func TestAssignmentsSurviveRestartsAndReboots(t *testing.T) {
 			s.clock = &clock
 			s.start()
 			s.send("file", a)
-			s.after(time.Hour)
+			s.advance(time.Hour)
 			require.Equal(s, pod.ReasonNoDevicePlugin, s.waitingReason("a"))
 			sandboxes := len(s.calls("RunPodSandbox", "a"))
 			plugin := s.plugin("x", boot.second)
@@ -166,7 +166,7 @@ func TestAssignmentsSurviveRestartsAndReboots(t *testing.T) {
 }
 
 func TestLostStateDoesNotFreeDevicesInUse(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y")
 		s.send("file", gpuPod("b"))
 		s.stop()
@@ -179,29 +179,29 @@ func TestLostStateDoesNotFreeDevicesInUse(t *testing.T) {
 }
 
 func TestPodsTakeTurnsWithOneDevice(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x")
 		job := jobOf("once", "app:1").(*batchv1.Job)
 		job.Spec.Template.Spec.Containers[0].Resources = gpus(1)
 		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{job}})
-		s.after(time.Second)
+		s.advance(time.Second)
 		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{job}, Pods: []*corev1.Pod{gpuPod("a"), gpuPod("b")}})
 		require.Equal(s, []string{"a main x"}, s.devicesInUse(), "the Job has completed")
-		require.Equal(s, "OutOf"+gpu, s.shown("b").Status.Reason)
+		require.Equal(s, "OutOf"+gpu, s.getPod("b").Status.Reason)
 
 		s.handle(podmanager.Stop{Key: pod.KeyOf(newPod("a"))})
 		require.Equal(s, []string{"b main x"}, s.devicesInUse())
 		s.handle(podmanager.Resume{Key: pod.KeyOf(newPod("a"))})
 		require.Equal(s, []string{"b main x"}, s.devicesInUse())
 		s.send("file", gpuPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main x"}, s.devicesInUse())
 	})
 }
 
 func TestDeploymentRollsOutWithOneDevice(t *testing.T) {
 	for _, pluginFirst := range []bool{true, false} {
-		onStage(t, fakecri.Options{}, file, func(s *stage) {
+		withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 			deploy := func(version string) {
 				d := deploymentOf(1, "app:1").(*appsv1.Deployment)
 				c := &d.Spec.Template.Spec.Containers[0]
@@ -216,11 +216,11 @@ func TestDeploymentRollsOutWithOneDevice(t *testing.T) {
 			}
 			deploy("2")
 			if !pluginFirst {
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.Equal(s, []string{"web-0 main x"}, s.devicesInUse())
 				s.plugin("x")
 			}
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Equal(s, []string{"web-0 main x"}, s.devicesInUse())
 			require.Len(s, s.a.Pods(s.Context()).Items, 1)
 			calls := s.calls("CreateContainer", "")
@@ -232,7 +232,7 @@ func TestDeploymentRollsOutWithOneDevice(t *testing.T) {
 }
 
 func TestInitContainersPassOnTheirDevices(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y", "z")
 		p := gpuPod("a")
 		p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "second", Image: "app:1", Resources: gpus(1)})
@@ -241,19 +241,19 @@ func TestInitContainersPassOnTheirDevices(t *testing.T) {
 			{Name: "init", Image: "app:1", Resources: gpus(2), Command: []string{"true"}},
 		}
 		s.send("file", p)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Contains(s, [][]string{{"a main y", "a second z", "a sidecar x"}, {"a main z", "a second y", "a sidecar x"}}, s.devicesInUse())
 	})
 }
 
 func TestHotUpgradeKeepsTheDevicesOfBothSlots(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		plugin := s.plugin("x", "y")
 		deliver := func(image string) {
-			set := s.setOf("mesh", hotSet(image))
+			set := s.newSidecarSet("mesh", hotSet(image))
 			set.Spec.Containers[0].Resources = gpus(1)
-			s.deliver([]*kruise.SidecarSet{set}, labelled("a"))
-			s.after(5 * time.Minute)
+			s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("a"))
+			s.advance(5 * time.Minute)
 		}
 		deliver("proxy:1")
 		before := s.devicesInUse()
@@ -266,14 +266,14 @@ func TestHotUpgradeKeepsTheDevicesOfBothSlots(t *testing.T) {
 }
 
 func TestEmptySlotWithoutDevicesReleasesThem(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y")
 		deliver := func(image string, pods ...*corev1.Pod) {
-			set := s.setOf("mesh", hotSet(image))
+			set := s.newSidecarSet("mesh", hotSet(image))
 			set.Annotations["nodelet.dev/empty-slot"] = `{"mesh": {"resources": {}}}`
 			set.Spec.Containers[0].Resources = gpus(1)
-			s.deliver([]*kruise.SidecarSet{set}, append(pods, labelled("a"))...)
-			s.after(5 * time.Minute)
+			s.sendWithSets([]*kruise.SidecarSet{set}, append(pods, selectedPod("a"))...)
+			s.advance(5 * time.Minute)
 		}
 		deliver("proxy:1")
 		require.Equal(s, []string{"a mesh-1 x"}, s.devicesInUse())
@@ -284,36 +284,36 @@ func TestEmptySlotWithoutDevicesReleasesThem(t *testing.T) {
 }
 
 func TestFaultyPluginDelaysOnlyItsOwnPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		faulty := s.plugin("x", "y")
 		faulty.Hook(func(ctx context.Context, _ string) error { <-ctx.Done(); return ctx.Err() })
 		connectPlugin(s, s.a, "example.com/tpu", nil, "t")
-		other := changed(newPod("other"), func(p *corev1.Pod) {
+		other := editedPod(newPod("other"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{"example.com/tpu": resource.MustParse("1")}
 		})
 		s.send("file", gpuPod("a"), gpuPod("deleted"), other, newPod("plain"))
 		require.Equal(s, []string{"other main", "plain main"}, s.running())
 		s.send("file", gpuPod("a"), other, newPod("plain"))
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Len(s, s.a.Pods(s.Context()).Items, 3, "a deletion does not wait for the plug-in")
 
 		faulty.Hook(func(context.Context, string) error { return errors.New("no firmware") })
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, "DeviceAllocationFailed", s.waitingReason("a"))
-		require.Contains(s, s.shown("a").Status.ContainerStatuses[0].State.Waiting.Message,
+		require.Contains(s, s.getPod("a").Status.ContainerStatuses[0].State.Waiting.Message,
 			"cannot assign example.com/gpu to container main of pod shop/a: Allocate of the device plug-in failed: no firmware")
 		faulty.Hook(nil)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Contains(s, s.running(), "a main")
 	})
 }
 
 func TestMemberAdvertisesDevicesAndWaitsForTheirPlugin(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.start()
 	defer m.stop()
 	advertises := func(want string) {
-		m.node("the Node has "+want+" devices", func(n *corev1.Node) bool {
+		m.waitForNode("the Node has "+want+" devices", func(n *corev1.Node) bool {
 			return n.Status.Allocatable.Name(gpu, "").String()+"/"+n.Status.Capacity.Name(gpu, "").String() == want
 		})
 	}
@@ -324,27 +324,27 @@ func TestMemberAdvertisesDevicesAndWaitsForTheirPlugin(t *testing.T) {
 
 	m.stop()
 	m.start()
-	m.place(gpuPod("web"))
+	m.createBoundPod(gpuPod("web"))
 	m.eventually("the pod waits", func() string {
 		if r, _, _ := m.a.components.Pods.Find(pod.KeyOf(newPod("web"))); r.Status == nil || r.Status.Reason != pod.ReasonNoDevicePlugin {
-			return "it does not"
+			return "the pod is not waiting"
 		}
 		return ""
 	})
 	connectPlugin(t, m.a, gpu, nil, "x")
-	m.eventually("the pod runs", func() string { return m.different(1) })
+	m.eventually("the pod runs", func() string { return m.clusterMismatch(1) })
 	require.Equal(t, "x", m.env("web")["DEVICES"])
 	advertises("1/1")
 }
 
 func TestTensOfThousandsOfDevices(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		ids := make([]string, 24576)
 		for i := range ids {
 			ids[i] = "GPU-8a2f-" + strconv.Itoa(100000+i)
 		}
 		last := len(ids) - 1
-		large := changed(newPod("large"), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(int64(last)) })
+		large := editedPod(newPod("large"), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(int64(last)) })
 		s.plugin(ids...)
 		s.send("file", large)
 		require.Equal(s, []string{"large main"}, s.running())
@@ -359,15 +359,15 @@ func TestTensOfThousandsOfDevices(t *testing.T) {
 
 		ids[5000] += "!"
 		plugin.List(ids...)
-		s.after(time.Second)
-		shown := s.shown("large").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources
+		s.advance(time.Second)
+		shown := s.getPod("large").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources
 		require.Len(s, shown, 1024)
 		require.Equal(s, corev1.ResourceHealthStatusUnhealthy, shown[0].Health)
 	})
 }
 
 func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		plugin := connectPlugin(s, s.a, gpu, &pluginapi.DevicePluginOptions{PreStartRequired: true}, "x", "y")
 		s.settle()
 		p := gpuPod("a")
@@ -377,7 +377,7 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		require.Empty(s, s.cri.Snapshot().Sandboxes)
 		require.Equal(s, []string{"Allocate x,y", "Allocate x"}, plugin.Calls())
 		require.Len(s, s.a.components.activePods(), 1)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"PreStartContainer x,y", "PreStartContainer x"}, plugin.Calls()[2:])
 
 		repair := s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Mode: fakecri.FailAfter, Times: -1, Err: errors.New("CNI DEL failed")})
@@ -385,7 +385,7 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		require.Empty(s, s.running())
 		require.Len(s, s.a.components.Devices.Holders(), 1)
 		repair()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.a.components.Devices.Holders())
 	})
 }

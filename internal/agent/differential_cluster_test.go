@@ -54,7 +54,7 @@ func TestRealWorkloadControllers(t *testing.T) {
 	for i, sc := range loadScenarios(t) {
 		group.Go(func() error {
 			t.Run(sc.Kind+"/"+sc.Name, func(t *testing.T) {
-				(&clusterRun{T: t, sc: &sc, api: api, namespace: fmt.Sprint("scenario-", i)}).play()
+				(&clusterRun{T: t, sc: &sc, api: api, namespace: fmt.Sprint("scenario-", i)}).run()
 			})
 			return nil
 		})
@@ -79,7 +79,7 @@ type clusterRun struct {
 	history  []*lifespan
 }
 
-func (c *clusterRun) play() {
+func (c *clusterRun) run() {
 	c.do(c.api.Post().Resource("namespaces").Body(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: c.namespace}}))
 	c.do(c.api.Post().AbsPath(c.path("ServiceAccount")).Body(&corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}}))
 	w, err := c.api.Get().AbsPath(c.path("Pod")).Param("watch", "true").Param("resourceVersion", "0").Watch(c.Context())
@@ -108,7 +108,7 @@ func (c *clusterRun) play() {
 			c.do(c.api.Delete().AbsPath(c.path("Pod"), step.target(c, c.pods()).Name))
 		}
 		for {
-			pods := c.awaitRest()
+			pods := c.waitUntilIdle()
 			if !step.Hurry && c.advance(pods) {
 				continue
 			}
@@ -260,8 +260,8 @@ func (c *clusterRun) exit(p *corev1.Pod, code int32) {
 	require.NoError(c, c.patchStatus("Pod", metav1.ObjectMeta{Name: p.Name}, status))
 }
 
-// controlled is what the test reads of a workload of any kind.
-type controlled struct {
+// workloadObject is what the test reads of a workload of any kind.
+type workloadObject struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct{ Replicas int }
 	Status            struct {
@@ -273,15 +273,15 @@ type controlled struct {
 	}
 }
 
-func (c *clusterRun) list(kind string) []controlled {
+func (c *clusterRun) list(kind string) []workloadObject {
 	data, err := c.api.Get().AbsPath(c.path(kind)).SetHeader("Accept", "application/json").DoRaw(c.Context())
 	require.NoError(c, err)
-	var list struct{ Items []controlled }
+	var list struct{ Items []workloadObject }
 	require.NoError(c, json.Unmarshal(data, &list))
 	return list.Items
 }
 
-func (o *controlled) result() string {
+func (o *workloadObject) result() string {
 	for _, condition := range o.Status.Conditions {
 		switch {
 		case condition.Type == "Complete":
@@ -300,15 +300,15 @@ func (c *clusterRun) result() string {
 	return "Deleted"
 }
 
-// awaitRest returns the pods once the controllers have seen all of them, and have then synced without changing any.
-func (c *clusterRun) awaitRest() []corev1.Pod {
+// waitUntilIdle returns the pods once the controllers have seen all of them, and have then synced without changing any.
+func (c *clusterRun) waitUntilIdle() []corev1.Pod {
 	for {
 		pods := c.pods()
 		before := c.revision
 		if c.caughtUp(pods) && c.resync() && c.caughtUp(c.pods()) && c.revision == before {
 			return pods
 		}
-		c.pause("the controllers to come to rest")
+		c.pause("the controllers to become idle")
 	}
 }
 
@@ -332,7 +332,7 @@ func (c *clusterRun) caughtUp(pods []corev1.Pod) bool {
 }
 
 // reflects expects ready pods to be available, so minReadySeconds has passed when it returns true.
-func (o *controlled) reflects(kind string, pods []corev1.Pod) bool {
+func (o *workloadObject) reflects(kind string, pods []corev1.Pod) bool {
 	active, ready := 0, 0
 	for _, p := range pods {
 		countsTerminating := kind == "StatefulSet" || kind == "DaemonSet"
@@ -365,20 +365,20 @@ func (c *clusterRun) resync() bool {
 	if len(list) == 0 || c.sc.Kind == "Job" && list[0].result() != "" {
 		return true
 	}
-	patch, falsified := map[string]any{"observedGeneration": 0}, func(o controlled) bool { return o.Status.ObservedGeneration == 0 }
+	patch, falsified := map[string]any{"observedGeneration": 0}, func(o workloadObject) bool { return o.Status.ObservedGeneration == 0 }
 	switch c.sc.Kind {
 	case "Job":
-		patch, falsified = map[string]any{"terminating": 99}, func(o controlled) bool { return o.Status.Terminating == 99 }
+		patch, falsified = map[string]any{"terminating": 99}, func(o workloadObject) bool { return o.Status.Terminating == 99 }
 	case "CronJob":
 		active, _ := list[0].Status.Active.([]any)
 		if !strings.Contains(c.sc.Steps[c.step].Kubernetes, "started=0") {
 			// A write now could conflict with the controller's record of its new Job, which it would then lose track of.
-			return !slices.ContainsFunc(c.list("Job"), func(j controlled) bool {
+			return !slices.ContainsFunc(c.list("Job"), func(j workloadObject) bool {
 				return j.result() == "" && !strings.Contains(fmt.Sprint(active), string(j.UID))
 			})
 		}
 		patch = map[string]any{"active": append(active, corev1.ObjectReference{Namespace: c.namespace, Name: "ghost", UID: "ghost"})}
-		falsified = func(o controlled) bool { return strings.Contains(fmt.Sprint(o.Status.Active), "ghost") }
+		falsified = func(o workloadObject) bool { return strings.Contains(fmt.Sprint(o.Status.Active), "ghost") }
 	}
 	err := c.patchStatus(c.sc.Kind, list[0].ObjectMeta, patch)
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {

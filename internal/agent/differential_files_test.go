@@ -29,23 +29,23 @@ func TestWorkloadsMatchKubernetes(t *testing.T) {
 	for _, sc := range loadScenarios(t) {
 		t.Run(sc.Kind+"/"+sc.Name, func(t *testing.T) {
 			t.Parallel()
-			t.Run("image", func(t *testing.T) { playFromFiles(t, &sc, false) })
+			t.Run("image", func(t *testing.T) { runFromFiles(t, &sc, false) })
 			if !sc.batch() {
-				t.Run("annotation", func(t *testing.T) { playFromFiles(t, &sc, true) })
+				t.Run("annotation", func(t *testing.T) { runFromFiles(t, &sc, true) })
 			}
 		})
 	}
 }
 
-// playFromFiles runs a scenario on a complete agent in virtual time.
-func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
+// runFromFiles runs a scenario on a complete agent in virtual time.
+func runFromFiles(t *testing.T, sc *scenario, annotate bool) {
 	t.Helper()
 	write := manifestDirectory(t)
-	onStage(t, scenarioRuntime(), file, func(s *stage) {
+	withAgent(t, scenarioRuntime(), fileSource, func(s *testAgent) {
 		due := time.Now().Add(12 * time.Hour)
 		for i, step := range sc.Steps {
 			since := time.Now()
-			s.after(time.Millisecond)
+			s.advance(time.Millisecond)
 			if step.Due || step.Missed {
 				due = since.Add(70 * time.Second)
 			}
@@ -60,12 +60,12 @@ func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
 				require.NoError(s, s.a.DeletePod(s.Context(), pod.KeyOf(step.target(s, s.a.Pods(s.Context()).Items)), false))
 			case step.Missed:
 				s.stop()
-				s.after(15 * time.Minute)
+				s.advance(15 * time.Minute)
 				s.start()
 				s.sendSet(set)
 			}
 			if !step.Hurry {
-				s.after(90 * time.Second)
+				s.advance(90 * time.Second)
 			}
 			got := sc.observe(since, historyOf(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
 			if want := cmp.Or(step.Nodelet, step.Kubernetes); got != want {
@@ -150,7 +150,7 @@ func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
 	return history
 }
 
-func (s *stage) workloadResult(set objects.Set) string {
+func (s *testAgent) workloadResult(set objects.Set) string {
 	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.Note() }) {
 		return "Rejected"
 	}

@@ -17,20 +17,20 @@ import (
 // The dump has each pod's record, last plan, in-flight actions and wait reasons, and no sensitive values.
 func TestStateDump(t *testing.T) {
 	images := []fakecri.Image{{Ref: "slow:1", PullLatency: time.Hour}}
-	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
 		s.cfg.EnableStateDump = true
 		s.restart()
 		live := s.a.cfg
 		live.StaticPodURL = "https://user:hunter2@host/pods"
 		live.StaticPodURLHeader = map[string][]string{"Authorization": {"Bearer hunter2"}}
 		s.a.current.Store(live)
-		crash := changed(newPod("crash"), func(p *corev1.Pod) {
+		crash := editedPod(newPod("crash"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Command = []string{"sh", "-c", "sleep 1.3; exit 3"}
 			p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "PASSWORD", Value: "hunter2"}}
 		})
-		stuck := changed(newPod("stuck"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "slow:1" })
+		stuck := editedPod(newPod("stuck"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "slow:1" })
 		s.send("file", crash, stuck)
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		state := s.a.Debug().State
 		require.NotNil(s, state)
 		text, err := json.MarshalIndent(state(s.Context()), "", " ")
@@ -64,7 +64,7 @@ func TestStateDump(t *testing.T) {
 		p = d.Pods[1]
 		require.Equal(s, []string{"pull-image main slow:1 attempt=0"}, p.Plan.Beside)
 		require.Contains(s, p.Doing.Pulling, "main slow:1")
-		require.Empty(s, p.Doing.Wave)
+		require.Empty(s, p.Doing.Batch)
 
 		// A hung call appears immediately.
 		dumped := func() introspection.Dump { return state(s.Context()).(introspection.Dump) }
@@ -72,17 +72,17 @@ func TestStateDump(t *testing.T) {
 		s.send("file", crash, stuck, newPod("web"))
 		d = dumped()
 		require.Equal(s, "web", d.Pods[2].Name)
-		require.Contains(s, d.Pods[2].Doing.Wave, "create-sandbox attempt=0")
+		require.Contains(s, d.Pods[2].Doing.Batch, "create-sandbox attempt=0")
 		require.False(s, d.Pods[2].Doing.Since.IsZero())
-		s.after(2 * time.Minute)
-		require.Empty(s, dumped().Pods[2].Doing.Wave)
+		s.advance(2 * time.Minute)
+		require.Empty(s, dumped().Pods[2].Doing.Batch)
 	})
 }
 
 // Only the newest dump files are kept, and only their owner can read them.
 func TestWriteState(t *testing.T) {
 	run := t.TempDir()
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.cfg.RunDirectory = run
 		s.restart()
 		_, err := s.a.WriteState(s.Context())
@@ -95,7 +95,7 @@ func TestWriteState(t *testing.T) {
 		for range 7 {
 			newest, err = s.a.WriteState(s.Context())
 			require.NoError(s, err)
-			s.after(time.Second)
+			s.advance(time.Second)
 		}
 		left, err := filepath.Glob(filepath.Join(run, "*"))
 		require.NoError(s, err)

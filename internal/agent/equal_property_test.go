@@ -135,7 +135,7 @@ func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 			for g.IntN(5) < 2 {
 				r.begin("")
 				pause := time.Duration(g.IntN(3)*g.IntN(8)) * 600 * time.Millisecond
-				r.after(pause)
+				r.advance(pause)
 				history = append(history, "  interrupted after "+pause.String())
 				restart := g.IntN(3) == 0
 				if restart {
@@ -147,7 +147,7 @@ func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 				}
 			}
 			r.apply("")
-			results = append(results, rolloutResult{app.clone(), r.facts(), strings.Join(history, "\n"), uid == r.uid("web-0")})
+			results = append(results, rolloutResult{app.clone(), r.observedState(), strings.Join(history, "\n"), uid == r.uid("web-0")})
 		}
 	})
 	return results

@@ -176,14 +176,14 @@ func (w *webApp) mount(c *corev1.Container, path string, readOnly bool) {
 	})
 }
 
-func (w *webApp) manifests(s *stage) objects.Set {
+func (w *webApp) manifests(s *testAgent) objects.Set {
 	w = w.clone()
 	set := objects.Set{Source: "file", Objects: []objects.Object{
 		&corev1.ConfigMap{ObjectMeta: metaOf("settings"), Data: map[string]string{"value": w.value}},
 		&corev1.Secret{ObjectMeta: metaOf("settings"), Data: map[string][]byte{"value": []byte(w.value)}},
 		defaultClass("normal", w.priority),
 	}}
-	set.SidecarSets = append(set.SidecarSets, s.setOf("logs", w.sidecarSet))
+	set.SidecarSets = append(set.SidecarSets, s.newSidecarSet("logs", w.sidecarSet))
 	meta, template, selector := metaOf("web"), w.PodTemplateSpec, metav1.SetAsLabelSelector(map[string]string{"app": "web"})
 	var o apps.Object
 	switch w.kind {
@@ -204,7 +204,7 @@ func (w *webApp) manifests(s *stage) objects.Set {
 
 // webRig runs a webApp on a whole agent.
 type webRig struct {
-	*stage
+	*testAgent
 	app *webApp
 }
 
@@ -213,14 +213,14 @@ func withWebApp(t *testing.T, app *webApp, test func(r *webRig)) {
 	t.Helper()
 	r := &webRig{app: app}
 	programs := map[string]fakecri.Program{"init": r.program, "proxy": r.program, "main": r.program, "helper": r.program, "log": r.program}
-	onStage(t, fakecri.Options{Programs: programs}, file, func(s *stage) {
-		r.stage = s
-		defer func() { s.send("file"); s.after(20 * time.Second) }() // unmounts the volumes
+	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) {
+		r.testAgent = s
+		defer func() { s.send("file"); s.advance(20 * time.Second) }() // unmounts the volumes
 		if app.Spec.RuntimeClassName != nil {
 			r.configureRuntimeClass()
 		}
 		r.sendSet(app.manifests(s))
-		r.after(20 * time.Second)
+		r.advance(20 * time.Second)
 		test(r)
 	})
 }
@@ -232,11 +232,11 @@ func (r *webRig) configureRuntimeClass() {
 }
 
 // begin delivers edits without waiting for the rollout.
-func (r *webRig) begin(edits string) { r.sendSet(r.app.edit(edits).manifests(r.stage)) }
+func (r *webRig) begin(edits string) { r.sendSet(r.app.edit(edits).manifests(r.testAgent)) }
 
 func (r *webRig) apply(edits string) {
 	r.begin(edits)
-	r.after(90 * time.Second)
+	r.advance(90 * time.Second)
 }
 
 // program copies its image name and the input that is fixed at its start into each writable emptyDir, unless a copy is
@@ -301,8 +301,8 @@ func contentOf(path string) string {
 	return "{" + strings.Join(files, ", ") + "}"
 }
 
-// facts returns the state of all pods in the runtime and the file system, keyed by "POD CONTAINER ASPECT".
-func (r *webRig) facts() map[string]string {
+// observedState returns the state of all pods in the runtime and the file system, keyed by "POD CONTAINER ASPECT".
+func (r *webRig) observedState() map[string]string {
 	facts := map[string]string{}
 	for _, p := range r.a.Pods(r.Context()).Items {
 		facts[p.Name] = fmt.Sprint(p.Labels, p.Status.Phase, p.Status.QOSClass, *p.Spec.Priority, p.Spec.Overhead.Cpu())
@@ -317,7 +317,7 @@ func (r *webRig) facts() map[string]string {
 			facts[at+"$"+e.GetKey()] = string(e.GetValue())
 		}
 		for _, m := range created.GetMounts() {
-			r.addMountFacts(facts, at, m)
+			r.addMountState(facts, at, m)
 			m.HostPath = ""
 		}
 		if c.Name != "init" {
@@ -340,7 +340,7 @@ func (r *webRig) facts() map[string]string {
 	return facts
 }
 
-func (r *webRig) addMountFacts(facts map[string]string, at string, m *runtimeapi.Mount) {
+func (r *webRig) addMountState(facts map[string]string, at string, m *runtimeapi.Mount) {
 	path := m.GetContainerPath()
 	if path == "/etc/hosts" { // contains the IP address
 		return
@@ -359,7 +359,7 @@ func (r *webRig) addMountFacts(facts map[string]string, at string, m *runtimeapi
 func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history string) {
 	t.Helper()
 	var want map[string]string
-	withWebApp(t, app, func(r *webRig) { want = r.facts() })
+	withWebApp(t, app, func(r *webRig) { want = r.observedState() })
 	require.Equal(t, "CONTAINER_RUNNING", want["web-0 main state"], history)
 	all := maps.Clone(want)
 	maps.Copy(all, got)

@@ -67,9 +67,9 @@ func requireAction(t *testing.T, app *webApp, prepare func(r *webRig), edit, act
 		prepare(r)
 		require.Equal(r, action, r.actions(edit)["web-0"])
 		if action == "replace" {
-			require.Contains(r, strings.Join(r.withReason("web-0", "Replacing"), "\n"), why)
+			require.Contains(r, strings.Join(r.eventsWithReason("web-0", "Replacing"), "\n"), why)
 		}
-		facts = r.facts()
+		facts = r.observedState()
 	})
 	requireEqualToNew(t, app, facts, edit)
 }
@@ -114,8 +114,8 @@ func TestSwapKeepsEmptyDirs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWebApp(t, app, func(r *webRig) {
 				require.Equal(r, "start main", r.actions("image main 2")["web-0"])
-				require.Contains(r, r.facts()["web-0 main /disk-main"], "main=main:1")
-				require.Contains(r, r.facts()["web-0 main /disk"], "main=main:1")
+				require.Contains(r, r.observedState()["web-0 main /disk-main"], "main=main:1")
+				require.Contains(r, r.observedState()["web-0 main /disk"], "main=main:1")
 			})
 		})
 	}
@@ -123,7 +123,7 @@ func TestSwapKeepsEmptyDirs(t *testing.T) {
 		withWebApp(t, newWebApp("Deployment").edit("sidecar disk, label logs v2"), func(r *webRig) {
 			r.app.sidecarSet = strings.Replace(r.app.sidecarSet, "log:1", "log:2", 1)
 			require.Equal(r, map[string]string{"web-0": "start log"}, r.actions(""))
-			require.Contains(r, r.facts()["web-0 log /disk"], "log=log:1")
+			require.Contains(r, r.observedState()["web-0 log /disk"], "log=log:1")
 		})
 	})
 }
@@ -137,7 +137,7 @@ func TestRestartKeepsEmptyDirs(t *testing.T) {
 		require.NoError(r, err)
 		require.Contains(r, r.actions("")["web-0"], "start main")
 		require.Equal(r, "start main", r.actions("limit main memory 64Mi")["web-0"])
-		require.Contains(r, r.facts()["web-0 main /disk"], "cache=x")
+		require.Contains(r, r.observedState()["web-0 main /disk"], "cache=x")
 	})
 }
 
@@ -158,7 +158,7 @@ func TestFirstPodProvesLowerMemoryLimit(t *testing.T) {
 			withWebApp(t, app, func(r *webRig) {
 				require.Equal(r, want, r.actions("limit main memory 64Mi"))
 				require.Len(r, r.actions("limit main memory 20Mi"), 1, "the program can run with this limit, but not start")
-				require.Regexp(r, `memory_limit_in_bytes: ?67108864`, r.facts()["web-1 main resources"])
+				require.Regexp(r, `memory_limit_in_bytes: ?67108864`, r.observedState()["web-1 main resources"])
 			})
 		})
 	}
@@ -192,7 +192,7 @@ func TestSwapsFollowLaunchPriority(t *testing.T) {
 
 // restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier releases did not write.
 func (r *webRig) restartFromEarlierRelease() {
-	require.NoError(r, r.a.leave())
+	require.NoError(r, r.a.stop())
 	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
 		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
 	}
@@ -228,7 +228,7 @@ func TestUpgradeRemembersRollback(t *testing.T) {
 	app.Spec.HostNetwork = true // no surge pod
 	withWebApp(t, app, func(r *webRig) {
 		r.apply("image main bad")
-		r.after(11 * time.Minute)
+		r.advance(11 * time.Minute)
 		id := r.containerID("web-0", "main")
 		r.restartFromEarlierRelease()
 		r.apply("")
@@ -238,8 +238,8 @@ func TestUpgradeRemembersRollback(t *testing.T) {
 }
 
 func TestClusterPodKeepsEmptyDirs(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *stage) {
-		p := changed(newPod("web"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
+		p := editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.Annotations = map[string]string{pod.WorkloadAnnotation: "Deployment/web"} // means nothing in a cluster
 			p.Spec.Volumes = []corev1.Volume{{Name: "disk"}}
 			p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "disk", MountPath: "/disk"}}
@@ -248,7 +248,7 @@ func TestClusterPodKeepsEmptyDirs(t *testing.T) {
 		s.touch("web", "main", "/disk/cache")
 		p.Spec.Containers[0].Image = "app:2"
 		s.send(pod.ClusterSource, p)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, "main=app:2", s.images("web"))
 		swapped := s.calls("CreateContainer", "web")[1].Request.(*runtimeapi.CreateContainerRequest).GetConfig()
 		require.Equal(s, "{cache=x}", contentOf(swapped.GetMounts()[0].GetHostPath()))

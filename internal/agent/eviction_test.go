@@ -22,31 +22,31 @@ import (
 
 const gibi = 1 << 30
 
-// play is a pressure.Gauge whose readings the test sets.
-type play struct {
-	mu       sync.Mutex // guards the fields below
-	readings func() eviction.Readings
-	memory   eviction.Readings
-	pods     map[string]eviction.Pod // by name; the pod itself is filled in
-	endless  atomic.Bool             // simulates volumes with so many files that measuring them never finishes
+// fakeGauge is a pressure.Gauge whose readings the test sets.
+type fakeGauge struct {
+	mu           sync.Mutex // guards the fields below
+	readings     func() eviction.Readings
+	memory       eviction.Readings
+	pods         map[string]eviction.Pod // by name; the pod itself is filled in
+	measureHangs atomic.Bool             // simulates volumes with so many files that measuring them never finishes
 }
 
-func (g *play) Readings(context.Context) eviction.Readings {
+func (g *fakeGauge) Readings(context.Context) eviction.Readings {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.readings()
 }
 
-func (g *play) Memory(context.Context) eviction.Readings {
+func (g *fakeGauge) Memory(context.Context) eviction.Readings {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.memory
 }
 
-func (g *play) Split(context.Context) bool { return false }
+func (g *fakeGauge) Split(context.Context) bool { return false }
 
-func (g *play) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
-	if g.endless.Load() && (s == "" || s.OnDisk()) {
+func (g *fakeGauge) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
+	if g.measureHangs.Load() && (s == "" || s.OnDisk()) {
 		<-ctx.Done()
 		return nil
 	}
@@ -61,8 +61,8 @@ func (g *play) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signa
 	return out
 }
 
-// left sets the available amount of a signal, out of a capacity of 10Gi.
-func (g *play) left(s eviction.Signal, n int64) {
+// setAvailable sets the available amount of a signal, out of a capacity of 10Gi.
+func (g *fakeGauge) setAvailable(s eviction.Signal, n int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.readings = func() eviction.Readings {
@@ -71,17 +71,17 @@ func (g *play) left(s eviction.Signal, n int64) {
 	g.memory = g.readings()
 }
 
-func (g *play) uses(name string, m eviction.Pod) {
+func (g *fakeGauge) setUsage(name string, m eviction.Pod) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pods[name] = m
 }
 
-// onShortStage is onStage with a fake gauge for node pressure.
-func onShortStage(t *testing.T, test func(s *stage, g *play)) {
+// withPressure is withAgent with a fake gauge for node pressure.
+func withPressure(t *testing.T, test func(s *testAgent, g *fakeGauge)) {
 	t.Helper()
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		g := &play{readings: func() eviction.Readings { return nil }, pods: map[string]eviction.Pod{}}
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		g := &fakeGauge{readings: func() eviction.Readings { return nil }, pods: map[string]eviction.Pod{}}
 		s.gauge = g
 		s.restart()
 		test(s, g)
@@ -93,7 +93,7 @@ func withPriority(p *corev1.Pod, n int32) *corev1.Pod {
 	return p
 }
 
-func wantingMemory(p *corev1.Pod, memory string) *corev1.Pod {
+func withMemoryRequest(p *corev1.Pod, memory string) *corev1.Pod {
 	p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse(memory)}
 	return p
 }
@@ -101,126 +101,126 @@ func wantingMemory(p *corev1.Pod, memory string) *corev1.Pod {
 // Pods are evicted one at a time, starting with those that exceed their requests, and evictions survive an agent
 // restart. After the pressure transition period, pods resume one at a time, highest priority first.
 func TestEvictionCourse(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		pods := []*corev1.Pod{
-			newPod("greedy"), withPriority(newPod("important"), 10), wantingMemory(newPod("modest"), "1Gi"),
+			newPod("greedy"), withPriority(newPod("important"), 10), withMemoryRequest(newPod("modest"), "1Gi"),
 			withPriority(newPod("critical"), pod.CriticalPriority),
 		}
 		for name, bytes := range map[string]int64{"greedy": 3 * gibi, "important": 2 * gibi, "modest": gibi / 2, "critical": 4 * gibi} {
-			g.uses(name, eviction.Pod{MemoryBytes: bytes, Containers: []eviction.Container{{Name: "main", MemoryBytes: bytes}}})
+			g.setUsage(name, eviction.Pod{MemoryBytes: bytes, Containers: []eviction.Container{{Name: "main", MemoryBytes: bytes}}})
 		}
 		s.send("file", pods...)
 		require.Len(s, s.running(), 4)
-		g.left(eviction.Memory, gibi)
-		s.after(time.Minute)
+		g.setAvailable(eviction.Memory, gibi)
+		s.advance(time.Minute)
 		require.Len(s, s.running(), 4)
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
 
-		g.left(eviction.Memory, 1<<20)
-		s.after(3 * time.Second) // memory pressure is detected within a second
+		g.setAvailable(eviction.Memory, 1<<20)
+		s.advance(3 * time.Second) // memory pressure is detected within a second
 		require.Equal(s, []string{"critical main", "important main", "modest main"}, s.running())
-		require.Equal(s, []int64{2}, s.graces("greedy"), "the minimum grace period")
-		shown := s.shown("greedy").Status
+		require.Equal(s, []int64{2}, s.stopTimeouts("greedy"), "the minimum grace period")
+		shown := s.getPod("greedy").Status
 		require.Equal(s, corev1.PodPending, shown.Phase)
 		require.Equal(s, "Evicted", shown.Reason)
 		require.Equal(s, "The node was low on resource: memory. Threshold quantity: 100Mi, available: 1Mi. "+
 			"Container main was using 3Gi, request is 0, has larger consumption of memory.", shown.Message)
-		require.Equal(s, 1, s.reasons("greedy")["Evicted"])
+		require.Equal(s, 1, s.eventCounts("greedy")["Evicted"])
 		require.Equal(s, map[string]string{"starved_resource": "memory", "offending_containers": "main", "offending_containers_usage": "3Gi"}, s.annotations("greedy", "Evicted"))
-		require.Equal(s, 1, s.reasons("edge")["NodeHasInsufficientMemory"])
+		require.Equal(s, 1, s.eventCounts("edge")["NodeHasInsufficientMemory"])
 		require.Equal(s, "MemoryPressure", s.a.Status(s.Context()).Pressures[0].Condition)
 
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, []string{"critical main", "modest main"}, s.running())
 		s.restart()
 		s.send("file", pods...)
 		require.Equal(s, []string{"critical main", "modest main"}, s.running(), "evicted pods stay suspended")
 		require.Equal(s, "MemoryPressure", s.a.Status(s.Context()).Pressures[0].Condition)
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, []string{"critical main"}, s.running())
-		s.after(time.Minute)
-		require.Equal(s, []string{"critical main"}, s.running(), "it never gives way")
+		s.advance(time.Minute)
+		require.Equal(s, []string{"critical main"}, s.running(), "a critical pod is never evicted")
 
-		g.left(eviction.Memory, gibi)
-		s.after(4*time.Minute + 30*time.Second)
-		g.left(eviction.Memory, 1<<20) // not for long enough
-		s.after(15 * time.Second)
-		g.left(eviction.Memory, gibi)
-		s.after(4 * time.Minute)
+		g.setAvailable(eviction.Memory, gibi)
+		s.advance(4*time.Minute + 30*time.Second)
+		g.setAvailable(eviction.Memory, 1<<20) // not for long enough
+		s.advance(15 * time.Second)
+		g.setAvailable(eviction.Memory, gibi)
+		s.advance(4 * time.Minute)
 		s.restart()
 		s.send("file", pods...)
 		require.Equal(s, []string{"critical main"}, s.running())
-		s.after(75 * time.Second)
+		s.advance(75 * time.Second)
 		require.Equal(s, []string{"critical main", "important main"}, s.running())
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, []string{"critical main", "greedy main", "important main"}, s.running())
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Len(s, s.running(), 4)
-		require.Equal(s, 1, s.reasons("greedy")["Resumed"])
-		require.Equal(s, 1, s.reasons("edge")["NodeHasSufficientMemory"])
-		require.Empty(s, s.graces("critical"))
-		s.after(10 * time.Minute)
+		require.Equal(s, 1, s.eventCounts("greedy")["Resumed"])
+		require.Equal(s, 1, s.eventCounts("edge")["NodeHasSufficientMemory"])
+		require.Empty(s, s.stopTimeouts("critical"))
+		s.advance(10 * time.Minute)
 		s.restart()
 		s.send("file", pods...)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Len(s, s.running(), 4, "no eviction remains in effect")
 	})
 }
 
 // New pods stay pending under pressure, and start when it clears.
 func TestEvictionAdmission(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
-		running := wantingMemory(newPod("running"), "1Gi")
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
+		running := withMemoryRequest(newPod("running"), "1Gi")
 		s.send("file", running)
-		g.left(eviction.Memory, 1<<20)
-		s.after(11 * time.Second)
-		g.left(eviction.Memory, gibi)
-		s.send("file", running, newPod("late"), wantingMemory(newPod("asks"), "1Mi"), withPriority(newPod("critical"), pod.CriticalPriority))
+		g.setAvailable(eviction.Memory, 1<<20)
+		s.advance(11 * time.Second)
+		g.setAvailable(eviction.Memory, gibi)
+		s.send("file", running, newPod("late"), withMemoryRequest(newPod("asks"), "1Mi"), withPriority(newPod("critical"), pod.CriticalPriority))
 		require.Equal(s, []string{"asks main", "critical main"}, s.running())
-		late := s.shown("late").Status
+		late := s.getPod("late").Status
 		require.Equal(s, "Evicted", late.Reason)
 		require.Equal(s, "The node had condition: [MemoryPressure].", late.Message)
-		s.after(6 * time.Minute)
+		s.advance(6 * time.Minute)
 		require.Equal(s, []string{"asks main", "critical main", "late main", "running main"}, s.running())
 	})
 }
 
 // A soft threshold has a grace period, and also lets pods terminate gracefully.
 func TestEvictionSoft(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		s.reloadWith(func(c *config.Configuration) {
 			c.EvictionSoft = map[string]string{"memory.available": "1Gi"}
 			c.EvictionSoftGracePeriod = map[string]string{"memory.available": "30s"}
 			c.EvictionMaxPodGracePeriod = 7
 		})
 		s.send("file", newPod("a"))
-		g.left(eviction.Memory, gibi/2)
-		s.after(35 * time.Second)
+		g.setAvailable(eviction.Memory, gibi/2)
+		s.advance(35 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
-		s.after(20 * time.Second)
+		s.advance(20 * time.Second)
 		require.Empty(s, s.running())
-		require.Equal(s, []int64{7}, s.graces("a"))
+		require.Equal(s, []int64{7}, s.stopTimeouts("a"))
 	})
 }
 
 // An evicted pod with restartPolicy Never fails and is not resumed.
 func TestEvictionNever(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
-		job := changed(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
+		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
 		s.send("file", job)
-		g.left(eviction.PIDs, gibi)
+		g.setAvailable(eviction.PIDs, gibi)
 		s.reloadWith(func(c *config.Configuration) { c.EvictionHard = map[string]string{"pid.available": "20%"} })
-		s.after(15 * time.Second)
-		require.Equal(s, corev1.PodFailed, s.shown("job").Status.Phase)
-		require.Equal(s, "Evicted", s.shown("job").Status.Reason)
-		g.left(eviction.PIDs, 9*gibi)
-		s.after(10 * time.Minute)
-		require.Equal(s, corev1.PodFailed, s.shown("job").Status.Phase)
-		require.Zero(s, s.reasons("job")["Resumed"])
+		s.advance(15 * time.Second)
+		require.Equal(s, corev1.PodFailed, s.getPod("job").Status.Phase)
+		require.Equal(s, "Evicted", s.getPod("job").Status.Reason)
+		g.setAvailable(eviction.PIDs, 9*gibi)
+		s.advance(10 * time.Minute)
+		require.Equal(s, corev1.PodFailed, s.getPod("job").Status.Phase)
+		require.Zero(s, s.eventCounts("job")["Resumed"])
 		s.restart()
 		s.send("file", job)
-		s.after(10 * time.Minute)
-		require.Equal(s, corev1.PodFailed, s.shown("job").Status.Phase)
+		s.advance(10 * time.Minute)
+		require.Equal(s, corev1.PodFailed, s.getPod("job").Status.Phase)
 	})
 }
 
@@ -234,8 +234,8 @@ func withVolume(p *corev1.Pod, limit string) *corev1.Pod {
 	return p
 }
 
-// fill writes a file to a pod's volume and returns its path.
-func (s *stage) fill(name string) string {
+// writeToVolume writes a file to a pod's volume and returns its path.
+func (s *testAgent) writeToVolume(name string) string {
 	s.Helper()
 	path := filepath.Join(s.a.components.Volumes.PodDir(s.uid(name)), "volumes/kubernetes.io~empty-dir/scratch/file")
 	require.NoError(s, os.WriteFile(path, []byte("x"), 0o600))
@@ -245,49 +245,49 @@ func (s *stage) fill(name string) string {
 // Under disk pressure, garbage is collected first, then a pod is evicted. Its emptyDirs are cleared only if that is not
 // enough.
 func TestEvictionDisk(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		s.send("file", withVolume(newPod("a"), ""), newPod("b"))
-		kept := s.fill("a")
-		g.uses("a", eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi, Inodes: 1}}})
-		looks := 0
+		kept := s.writeToVolume("a")
+		g.setUsage("a", eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi, Inodes: 1}}})
+		polls := 0
 		script := func(low ...bool) { // the results of the next polls; the last one repeats
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			looks = 0
+			polls = 0
 			g.readings = func() eviction.Readings {
 				n := int64(5 * gibi)
-				if low[min(looks, len(low)-1)] {
+				if low[min(polls, len(low)-1)] {
 					n = 1
 				}
-				looks++
+				polls++
 				return eviction.Readings{eviction.NodeFS: {Available: n, Capacity: 10 * gibi}}
 			}
 		}
 		script(true, false)
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running(), "garbage collection was enough")
-		require.Equal(s, 1, s.reasons("edge")["EvictionThresholdMet"])
+		require.Equal(s, 1, s.eventCounts("edge")["EvictionThresholdMet"])
 
 		script(true, true, false) // evicting the pod is enough
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 		require.FileExists(s, kept)
 		require.Empty(s, s.cri.Snapshot().Containers[1:], "its dead containers are gone")
 
 		script(true, true, false) // clearing its emptyDirs is enough
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.NoFileExists(s, kept)
 		require.Equal(s, []string{"b main"}, s.running(), "no other pod was evicted")
-		require.Equal(s, 1, s.reasons("a")["VolumesEmptied"])
-		s.after(6 * time.Minute)
+		require.Equal(s, 1, s.eventCounts("a")["VolumesEmptied"])
+		s.advance(6 * time.Minute)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		require.Equal(s, int32(1), s.shown("a").Status.ContainerStatuses[0].RestartCount, "the restart count survives the removal of the dead container")
+		require.Equal(s, int32(1), s.getPod("a").Status.ContainerStatuses[0].RestartCount, "the restart count survives the removal of the dead container")
 	})
 }
 
 // All pods that exceed their own storage limits are evicted at once.
 func TestEvictionLimits(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		writes := newPod("writes")
 		writes.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceEphemeralStorage: resource.MustParse("1Mi")}
 		pods := []*corev1.Pod{withVolume(newPod("fills"), "1Mi"), writes, withVolume(withPriority(newPod("critical"), pod.CriticalPriority), "1Mi"), withVolume(newPod("within"), "1Mi")}
@@ -297,57 +297,57 @@ func TestEvictionLimits(t *testing.T) {
 			"fills": {Volumes: full}, "critical": {Volumes: full},
 			"writes": {Containers: []eviction.Container{{Name: "main", RootFS: eviction.Usage{Bytes: 1 << 20}, Logs: eviction.Usage{Bytes: 1}}}},
 		} {
-			g.uses(name, m)
+			g.setUsage(name, m)
 		}
-		gone, kept := s.fill("fills"), s.fill("within")
-		s.after(11 * time.Second)
+		gone, kept := s.writeToVolume("fills"), s.writeToVolume("within")
+		s.advance(11 * time.Second)
 		require.Equal(s, []string{"critical main", "within main"}, s.running())
-		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`, s.shown("fills").Status.Message)
-		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", s.shown("writes").Status.Message)
+		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`, s.getPod("fills").Status.Message)
+		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", s.getPod("writes").Status.Message)
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
 		require.FileExists(s, gone, "the data stays available for inspection")
-		g.uses("fills", eviction.Pod{})
-		g.uses("writes", eviction.Pod{})
+		g.setUsage("fills", eviction.Pod{})
+		g.setUsage("writes", eviction.Pod{})
 
 		// A new instance does not inherit its predecessor's eviction.
-		pods[1] = changed(pods[1], func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
+		pods[1] = editedPod(pods[1], func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
 		s.send("file", pods...)
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Equal(s, []string{"critical main", "within main", "writes main"}, s.running())
 
 		s.restart()
 		s.send("file", pods...)
-		s.after(4 * time.Minute)
+		s.advance(4 * time.Minute)
 		require.FileExists(s, gone)
-		s.after(80 * time.Second)
+		s.advance(80 * time.Second)
 		require.Equal(s, []string{"critical main", "fills main", "within main", "writes main"}, s.running())
 		require.NoFileExists(s, gone)
 		require.FileExists(s, kept)
-		require.Equal(s, 1, s.reasons("fills")["VolumesEmptied"])
+		require.Equal(s, 1, s.eventCounts("fills")["VolumesEmptied"])
 	})
 }
 
 // Deleting an evicted pod deletes its eviction record.
-func TestEvictionUnwanted(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+func TestDeletingEvictedPod(t *testing.T) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		s.send("file", newPod("a"))
-		g.left(eviction.Memory, 1)
-		s.after(11 * time.Second)
+		g.setAvailable(eviction.Memory, 1)
+		s.advance(11 * time.Second)
 		s.send("file")
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Empty(s, s.a.Pods(s.Context()).Items)
 		notes, err := s.a.store.LoadNotes(podmanager.ReasonEvicted)
 		require.NoError(s, err)
 		require.Empty(s, notes)
-		g.left(eviction.Memory, gibi)
-		s.after(6 * time.Minute)
+		g.setAvailable(eviction.Memory, gibi)
+		s.advance(6 * time.Minute)
 		s.send("file", newPod("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 
 // annotations returns the annotations of an object's newest event with the given reason.
-func (s *stage) annotations(name, reason string) map[string]string {
+func (s *testAgent) annotations(name, reason string) map[string]string {
 	var out map[string]string
 	for _, e := range s.a.events.List() {
 		if e.InvolvedObject.Name == name && e.Reason == reason {
@@ -359,34 +359,34 @@ func (s *stage) annotations(name, reason string) map[string]string {
 
 // A volume measurement that never finishes does not block memory eviction.
 func TestEvictionWhileMeasuring(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		limit := resource.MustParse("1Gi")
-		files := changed(newPod("files"), func(p *corev1.Pod) {
+		files := editedPod(newPod("files"), func(p *corev1.Pod) {
 			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: &limit}}}}
 		})
-		g.uses("greedy", eviction.Pod{MemoryBytes: 3 * gibi})
-		g.endless.Store(true)
+		g.setUsage("greedy", eviction.Pod{MemoryBytes: 3 * gibi})
+		g.measureHangs.Store(true)
 		s.send("file", files, newPod("greedy"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"files main", "greedy main"}, s.running())
-		g.left(eviction.Memory, 1<<20)
-		s.after(4 * time.Second)
+		g.setAvailable(eviction.Memory, 1<<20)
+		s.advance(4 * time.Second)
 		require.Equal(s, []string{"files main"}, s.running())
 	})
 }
 
 // TestEvictionReclaimsLogs: only the large log of an exited container is removed.
 func TestEvictionReclaimsLogs(t *testing.T) {
-	onShortStage(t, func(s *stage, g *play) {
+	withPressure(t, func(s *testAgent, g *fakeGauge) {
 		s.send("file", newPod("a"), newPod("b"), newPod("c"))
 		logs := map[string]string{}
 		for name, size := range map[string]int{"a": 2 << 20, "b": 100, "c": 2 << 20} {
-			logs[name] = filepath.Join(s.cfg.PodLogsDir, "shop_"+name+"_"+string(s.shown(name).UID), "main", "0.log")
+			logs[name] = filepath.Join(s.cfg.PodLogsDir, "shop_"+name+"_"+string(s.getPod(name).UID), "main", "0.log")
 			require.NoError(s, os.MkdirAll(filepath.Dir(logs[name]), 0o700))
 			require.NoError(s, os.WriteFile(logs[name], make([]byte, size), 0o600))
 		}
-		g.left(eviction.NodeFS, 1)
-		s.after(35 * time.Second) // c was running during the last reclaim
+		g.setAvailable(eviction.NodeFS, 1)
+		s.advance(35 * time.Second) // c was running during the last reclaim
 		require.Empty(s, s.running())
 		require.NoFileExists(s, logs["a"])
 		require.FileExists(s, logs["b"])

@@ -32,8 +32,8 @@ type hostNode struct {
 	view     *introspection.View
 	// nodeChanged triggers an update of the cluster's Node object.
 	nodeChanged chan struct{}
-	// podsDown is called when the pods have stopped for a shutdown, or their grace period has expired.
-	podsDown func(left []types.NamespacedName)
+	// podsStopped is called when the pods have stopped for a shutdown, or their grace period has expired.
+	podsStopped func(left []types.NamespacedName)
 }
 
 func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
@@ -58,12 +58,12 @@ func (n *hostNode) SetSuspended(reason string) {
 
 func (n *hostNode) PodsStopped(e podmanager.NodeDown) {
 	if e.Reason == podmanager.ReasonShutdown {
-		n.podsDown(e.Left)
+		n.podsStopped(e.Left)
 	}
 }
 
-// showPressures publishes the pressure conditions. Unlike the other methods, it runs on the evictor's goroutine.
-func (n *hostNode) showPressures(now []eviction.Pressure) {
+// publishPressures publishes the pressure conditions. Unlike the other methods, it runs on the evictor's goroutine.
+func (n *hostNode) publishPressures(now []eviction.Pressure) {
 	before := n.view.Holding()
 	n.view.SetPressures(now)
 	if !slices.EqualFunc(before, now, func(a, b eviction.Pressure) bool { return a.Condition == b.Condition }) {

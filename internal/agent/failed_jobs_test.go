@@ -28,30 +28,30 @@ func TestFailedJobKeepsItsLogs(t *testing.T) {
 			t.Run(kind+" "+name, func(t *testing.T) {
 				set := jobSet(t, kind, fmt.Sprintf(wrap, fmt.Sprintf(`{%s, template: {spec: {restartPolicy: %s,
   containers: [{name: main, image: "app:1", command: [sh, -c, "echo why; %s"]}]}}}`, c.limit, c.policy, c.script)))
-				onStage(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"StartContainer": 2 * time.Second}}, file, func(s *stage) {
+				withAgent(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"StartContainer": 2 * time.Second}}, fileSource, func(s *testAgent) {
 					s.sendSet(set)
-					s.after(3 * time.Minute)
+					s.advance(3 * time.Minute)
 					starts := s.calls("StartContainer", "")
 					name := starts[0].Pod
 					for _, disturb := range []func(){func() {}, s.restart, s.powerCycle} {
 						disturb()
 						s.sendSet(set)
-						s.after(6 * time.Minute) // beyond the longest back-off
+						s.advance(6 * time.Minute) // beyond the longest back-off
 						require.Empty(s, s.running())
 						require.Len(s, s.calls("StartContainer", ""), len(starts))
-						require.Equal(s, corev1.PodFailed, s.shown(name).Status.Phase)
-						require.Equal(s, c.reason, s.shown(name).Status.Reason)
-						log, err := s.log(asks(name))
+						require.Equal(s, corev1.PodFailed, s.getPod(name).Status.Phase)
+						require.Equal(s, c.reason, s.getPod(name).Status.Reason)
+						log, err := s.log(logRequest(name))
 						require.NoError(s, err)
 						require.Equal(s, "why\n", log)
 						if len(starts) > 1 {
-							log, err = s.log(asks(name, previous))
+							log, err = s.log(logRequest(name, previous))
 							require.NoError(s, err)
 							require.Equal(s, "why\n", log)
 						}
 					}
 					s.send("file")
-					s.after(time.Minute)
+					s.advance(time.Minute)
 					require.Empty(s, s.cri.Snapshot().Containers)
 				})
 			})
@@ -59,7 +59,7 @@ func TestFailedJobKeepsItsLogs(t *testing.T) {
 	}
 }
 
-func (s *stage) powerCycle() {
+func (s *testAgent) powerCycle() {
 	s.stop()
 	s.cri.Reboot()
 	require.NoError(s, s.cri.Resume())

@@ -14,20 +14,20 @@ import (
 // Flash storage is slow and wears out, and each commit syncs twice. The agent must commit rarely per pod, and never
 // while idle.
 func TestFewFlushes(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		var commits atomic.Int64
 		count := func(most int64, what string) {
 			s.Helper()
-			s.after(5 * time.Minute)
+			s.advance(5 * time.Minute)
 			n := commits.Swap(0)
 			s.Logf("%s: %d", what, n)
 			require.LessOrEqual(s, n, most+9, what)
 		}
 		first, second := newPod("first"), newPod("second")
 		s.send("file", first)
-		s.after(5 * time.Minute)
+		s.advance(5 * time.Minute)
 		s.a.store.Observe(func(time.Duration, error) { commits.Add(1) })
-		count(0, "at rest")
+		count(0, "idle")
 		s.send("file", first, second)
 		count(2, "a start")
 		probed := newPod("probed")
@@ -41,20 +41,20 @@ func TestFewFlushes(t *testing.T) {
 		require.NoError(s, s.cri.Exit(s.containerID("first", "main"), 1, "Error"))
 		count(3, "a restart")
 		s.send("file", first, probed, fresh)
-		count(4, "an end")
+		count(4, "a termination")
 	})
 }
 
 // A slow fsync does not delay pod startup.
 func TestSlowDisk(t *testing.T) {
 	took := func(flush time.Duration) (took time.Duration) {
-		onStage(t, fakecri.Options{Latency: map[string]time.Duration{"": 50 * time.Millisecond}}, file, func(s *stage) {
+		withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"": 50 * time.Millisecond}}, fileSource, func(s *testAgent) {
 			s.send("file", newPod("first"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			s.a.store.Observe(func(time.Duration, error) { time.Sleep(2 * flush) })
 			began := time.Now()
 			s.send("file", newPod("first"), newPod("second"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			started := s.calls("StartContainer", "second")
 			require.Len(s, started, 1)
 			took = started[0].Ended.Sub(began)

@@ -24,9 +24,9 @@ func newGroup() *group {
 }
 
 // run starts a goroutine. An error cancels the group.
-func (g *group) run(name string, part func(context.Context) error) {
+func (g *group) run(name string, task func(context.Context) error) {
 	g.wait.Go(func() {
-		if err := part(g.ctx); err != nil {
+		if err := task(g.ctx); err != nil {
 			g.mu.Lock()
 			g.failure = errors.Join(g.failure, fmt.Errorf("%s: %w", name, err))
 			g.mu.Unlock()

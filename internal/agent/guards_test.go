@@ -15,30 +15,30 @@ import (
 )
 
 // sendWith delivers pods with the objects of a manifest.
-func (s *stage) sendWith(manifest string, pods ...*corev1.Pod) {
+func (s *testAgent) sendWith(manifest string, pods ...*corev1.Pod) {
 	m := source.Parse("objects.yaml", []byte(manifest))
 	require.Empty(s, m.Broken())
 	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, Objects: slices.Concat(m.Objects, m.Passive)})
-	s.after(3 * time.Second)
+	s.advance(3 * time.Second)
 }
 
 func TestPodSecurityLabels(t *testing.T) {
 	namespace := func(level string) string {
 		return "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {pod-security.kubernetes.io/enforce: " + level + "}}}"
 	}
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		old, later := changed(newPod("old"), hostNetwork), changed(newPod("later"), hostNetwork)
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		old, later := editedPod(newPod("old"), hostNetwork), editedPod(newPod("later"), hostNetwork)
 		s.send("file", old)
 		s.sendWith(namespace("baseline"), old, later)
 		s.sendWith(namespace("baseline"), old, later)
-		require.Equal(s, "PodSecurity", s.shown("later").Status.Reason)
-		require.Equal(s, 1, s.reasons("old")["PodSecurity"])
-		s.sendWith(namespace("baseline"), changed(old, func(p *corev1.Pod) { p.Spec.HostPID = true }))
-		s.sendWith(namespace("baseline"), changed(old, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
-		require.Empty(s, s.graces(""), "a refused version stops nothing")
+		require.Equal(s, "PodSecurity", s.getPod("later").Status.Reason)
+		require.Equal(s, 1, s.eventCounts("old")["PodSecurity"])
+		s.sendWith(namespace("baseline"), editedPod(old, func(p *corev1.Pod) { p.Spec.HostPID = true }))
+		s.sendWith(namespace("baseline"), editedPod(old, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
+		require.Empty(s, s.stopTimeouts(""), "a refused version stops nothing")
 		s.powerCycle()
 		s.sendWith(namespace("typo"), old, newPod("plain"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"old main"}, s.running(), "an invalid level is restricted")
 		s.reloadWith(enforce("baseline"))
 		s.sendWith(namespace("privileged"), old, later, newPod("plain"))
@@ -51,37 +51,37 @@ func TestServiceAccountPullSecrets(t *testing.T) {
   stringData: {.dockerconfigjson: '{"auths": {"registry.test": {"username": "u", "password": "p"}}}'}}`
 	const account = "\n---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default, namespace: shop}, imagePullSecrets: [{name: registry}]}"
 	private := []fakecri.Image{{Ref: "registry.test/a:1", Username: "u", Password: "p"}, {Ref: "registry.test/a:2", Username: "u", Password: "p"}}
-	onStage(t, fakecri.Options{Images: private}, file, func(s *stage) {
-		a := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = private[0].Ref })
-		own := changed(a, func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{Images: private}, fileSource, func(s *testAgent) {
+		a := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = private[0].Ref })
+		own := editedPod(a, func(p *corev1.Pod) {
 			p.Name, p.Spec.ImagePullSecrets = "own", []corev1.LocalObjectReference{{Name: "other"}}
 		})
 		s.sendWith(secret, a, own)
-		s.after(3 * time.Minute)
+		s.advance(3 * time.Minute)
 		require.Empty(s, s.running())
 		s.sendWith(secret+account, a, own)
 		require.Equal(s, []string{"a main"}, s.running())
-		next := changed(a, func(p *corev1.Pod) { p.Spec.HostPID, p.Spec.Containers[0].Image = true, private[1].Ref })
+		next := editedPod(a, func(p *corev1.Pod) { p.Spec.HostPID, p.Spec.Containers[0].Image = true, private[1].Ref })
 		s.sendWith(secret, next)
-		s.after(3 * time.Minute)
-		require.Empty(s, s.graces("a"))
+		s.advance(3 * time.Minute)
+		require.Empty(s, s.stopTimeouts("a"))
 		s.sendWith(secret+account, next)
-		require.True(s, s.shown("a").Spec.HostPID, "the pre-pull of a successor is retried too")
+		require.True(s, s.getPod("a").Spec.HostPID, "the pre-pull of a successor is retried too")
 	})
 }
 
 func TestStoredOriginsAreMasked(t *testing.T) {
 	const origin = "https://host.test/a?b=1&token=SECRET"
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		m := source.Parse(origin, []byte(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: shop}}`))
-		a := changed(newPod("a"), func(p *corev1.Pod) { p.Annotations = m.Objects[0].GetAnnotations() })
+		a := editedPod(newPod("a"), func(p *corev1.Pod) { p.Annotations = m.Objects[0].GetAnnotations() })
 		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{a}, Objects: m.Objects})
-		s.a.events.Pod(s.shown("a"), "", corev1.EventTypeWarning, "FailedValidation", origin+": invalid")
-		s.after(time.Minute)
+		s.a.events.Pod(s.getPod("a"), "", corev1.EventTypeWarning, "FailedValidation", origin+": invalid")
+		s.advance(time.Minute)
 		s.restart()
-		shown := fmt.Sprint(s.shown("a"), s.events("a"), s.a.components.Objects.List(objects.ConfigMap))
+		shown := fmt.Sprint(s.getPod("a"), s.events("a"), s.a.components.Objects.List(objects.ConfigMap))
 		require.NotContains(s, shown, "SECRET")
 		require.Contains(s, shown, "https://host.test/a?xxxxx")
-		require.Empty(s, s.graces(""))
+		require.Empty(s, s.stopTimeouts(""))
 	})
 }

@@ -19,159 +19,159 @@ import (
 func TestHousekeeping(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		test func(s *stage)
+		test func(s *testAgent)
 	}{
-		{"deleted pod gets its full grace period", func(s *stage) {
+		{"deleted pod gets its full grace period", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.send("file")
-			s.after(time.Minute)
-			require.Equal(s, []int64{20}, s.graces("a"))
+			s.advance(time.Minute)
+			require.Equal(s, []int64{20}, s.stopTimeouts("a"))
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"terminating pod is not stopped again", func(s *stage) {
-			s.send("file", deaf("a"))
+		{"terminating pod is not stopped again", func(s *testAgent) {
+			s.send("file", podIgnoringTerm("a"))
 			for range 5 {
 				s.send("file")
 			}
-			s.after(time.Minute)
-			require.Equal(s, []int64{20}, s.graces("a"))
-			require.Equal(s, 1, s.reasons("a")["Killing"])
+			s.advance(time.Minute)
+			require.Equal(s, []int64{20}, s.stopTimeouts("a"))
+			require.Equal(s, 1, s.eventCounts("a")["Killing"])
 		}},
-		{"termination escalates when stop calls fail", func(s *stage) {
+		{"termination escalates when stop calls fail", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.cri.Inject(fakecri.Fault{RPC: "StopContainer", Times: 40})
 			s.send("file")
-			s.after(10 * time.Minute)
+			s.advance(10 * time.Minute)
 			require.Empty(s, s.running())
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"unstarted pod without a sandbox is removed", func(s *stage) {
+		{"unstarted pod without a sandbox is removed", func(s *testAgent) {
 			s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1})
 			s.send("file", newPod("a"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			s.send("file")
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 			instances, err := s.a.store.All()
 			require.NoError(s, err)
 			require.Empty(s, instances)
 		}},
-		{"pod with a missing image is removed with its sandbox", func(s *stage) {
+		{"pod with a missing image is removed with its sandbox", func(s *testAgent) {
 			s.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 			s.send("file", newPod("a"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Len(s, s.cri.Snapshot().Sandboxes, 1)
 			s.send("file")
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Empty(s, s.cri.Snapshot().Sandboxes)
 		}},
-		{"pod that reuses a terminating pod's UID starts after it", func(s *stage) {
-			p := changed(deaf("a"), func(p *corev1.Pod) { p.UID = "fixed" })
+		{"pod that reuses a terminating pod's UID starts after it", func(s *testAgent) {
+			p := editedPod(podIgnoringTerm("a"), func(p *corev1.Pod) { p.UID = "fixed" })
 			s.send("file", p)
 			s.send("file")
 			s.send("file", p)
-			s.after(10 * time.Second)
+			s.advance(10 * time.Second)
 			require.Len(s, s.calls("RunPodSandbox", "a"), 1)
-			s.after(15 * time.Second)
+			s.advance(15 * time.Second)
 			require.Equal(s, []string{"a main"}, s.running())
 			require.EqualValues(s, "fixed", s.uid("a"))
 			require.False(s, s.calls("RunPodSandbox", "a")[1].Began.Before(s.calls("RemovePodSandbox", "a")[0].Ended))
 		}},
-		{"pod that reuses a UID starts as soon as its predecessor finishes", func(s *stage) {
-			s.send("file", deaf("a"))
+		{"pod that reuses a UID starts as soon as its predecessor finishes", func(s *testAgent) {
+			s.send("file", podIgnoringTerm("a"))
 			s.send("file")
-			s.after(5 * time.Second)
+			s.advance(5 * time.Second)
 			s.send("file", newPod("a"))
-			s.after(20 * time.Second)
+			s.advance(20 * time.Second)
 			ended, began := s.calls("RemovePodSandbox", "a")[0].Ended, s.calls("RunPodSandbox", "a")[1].Began
 			require.Less(s, began.Sub(ended), time.Second)
 		}},
-		{"desired pod that vanished from the runtime is recreated", func(s *stage) {
+		{"desired pod that vanished from the runtime is recreated", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			uid := s.uid("a")
 			s.cri.Wipe()
-			s.after(2 * time.Minute)
+			s.advance(2 * time.Minute)
 			require.Equal(s, []string{"a main"}, s.running())
 			require.Equal(s, uid, s.uid("a"))
-			require.EqualValues(s, 1, s.shown("a").Status.ContainerStatuses[0].RestartCount, "INV-11")
+			require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount, "INV-11")
 		}},
-		{"deleted pod that vanished from the runtime is forgotten", func(s *stage) {
+		{"deleted pod that vanished from the runtime is forgotten", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.cri.Wipe()
 			s.send("file")
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"terminal pod is kept until it is deleted", func(s *stage) {
-			p := changed(newPod("a"), func(p *corev1.Pod) {
+		{"terminal pod is kept until it is deleted", func(s *testAgent) {
+			p := editedPod(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
 				p.Spec.Containers[0].Command = []string{"true"}
 			})
 			s.send("file", p)
-			s.after(time.Hour)
+			s.advance(time.Hour)
 			s.restart()
 			s.send("file", p)
-			s.after(time.Hour)
-			require.Equal(s, corev1.PodSucceeded, s.shown("a").Status.Phase)
+			s.advance(time.Hour)
+			require.Equal(s, corev1.PodSucceeded, s.getPod("a").Status.Phase)
 			require.Len(s, s.calls("StartContainer", "a"), 1)
 			s.send("file")
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Empty(s, s.a.Pods(s.Context()).Items)
 		}},
-		{"termination resumes after an agent restart with the remaining grace period", func(s *stage) {
-			s.send("file", deaf("a"))
+		{"termination resumes after an agent restart with the remaining grace period", func(s *testAgent) {
+			s.send("file", podIgnoringTerm("a"))
 			s.send("file")
-			s.after(3 * time.Second)
+			s.advance(3 * time.Second)
 			s.restart() // the agent stops within ten seconds
-			s.after(30 * time.Second)
+			s.advance(30 * time.Second)
 			require.Empty(s, s.running())
-			require.Equal(s, 2, len(s.graces("a")))
-			require.LessOrEqual(s, s.graces("a")[1], int64(17))
+			require.Equal(s, 2, len(s.stopTimeouts("a")))
+			require.LessOrEqual(s, s.stopTimeouts("a")[1], int64(17))
 		}},
-		{"only orphaned pod directories are removed", func(s *stage) {
+		{"only orphaned pod directories are removed", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.settle()
 			kept, left := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
 			require.NoError(s, os.MkdirAll(filepath.Join(left, "volumes"), 0o700))
-			s.after(15 * time.Second)
+			s.advance(15 * time.Second)
 			require.NoDirExists(s, left)
 			require.DirExists(s, kept)
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) { onStage(t, fakecri.Options{}, file, c.test) })
+		t.Run(c.name, func(t *testing.T) { withAgent(t, fakecri.Options{}, fileSource, c.test) })
 	}
 }
 
-// deaf returns a pod that ignores SIGTERM.
-func deaf(name string) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
+// podIgnoringTerm returns a pod that ignores SIGTERM.
+func podIgnoringTerm(name string) *corev1.Pod {
+	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
 }
 
 // Nothing is cleaned up before all sources have delivered.
 func TestHousekeepingWaits(t *testing.T) {
-	onStage(t, fakecri.Options{}, both, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		left := s.a.components.Volumes.PodDir("of-somebody")
 		require.NoError(s, os.MkdirAll(left, 0o700))
 		s.send("file")
-		s.after(time.Hour)
+		s.advance(time.Hour)
 		require.DirExists(s, left)
 		s.send("http")
-		s.after(15 * time.Second)
+		s.advance(15 * time.Second)
 		require.NoDirExists(s, left)
 	})
 }
 
 // Without a runtime, the agent starts and reports that it is waiting. Pods start once the runtime is available.
 func TestWithoutRuntime(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.stop()
 		s.cri.Crash()
 		s.start()
 		s.send("file", newPod("a"))
-		p := s.shown("a")
+		p := s.getPod("a")
 		require.Equal(s, corev1.PodPending, p.Status.Phase)
 		require.Equal(s, "RuntimeNotReady", p.Status.Reason)
-		s.after(10 * time.Minute)
+		s.advance(10 * time.Minute)
 		failed := map[string]string{}
 		for _, c := range s.a.Checks(context.Background()) {
 			if c.Err != nil {
@@ -185,7 +185,7 @@ func TestWithoutRuntime(t *testing.T) {
 		require.NotEmpty(s, s.a.Status(context.Background()).Runtime.Problem)
 		require.NoError(s, s.a.Live())
 		require.NoError(s, s.cri.Resume())
-		s.after(15 * time.Second)
+		s.advance(15 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
 		for _, c := range s.a.Checks(context.Background()) {
 			require.NoError(s, c.Err, c.Name)
@@ -201,31 +201,31 @@ func TestWithoutRuntime(t *testing.T) {
 
 // Running containers survive a runtime restart, and exits during the outage are detected soon after.
 func TestRuntimeRestarts(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
-		s.after(time.Minute)
-		before := acts(s)
+		s.advance(time.Minute)
+		before := countMutatingCalls(s)
 		s.cri.Crash()
-		s.after(10 * time.Minute)
-		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase, "an outage does not change the phase")
+		s.advance(10 * time.Minute)
+		require.Equal(s, corev1.PodRunning, s.getPod("a").Status.Phase, "an outage does not change the phase")
 		require.NoError(s, s.cri.Resume())
-		s.after(time.Minute)
-		require.Equal(s, before, acts(s))
+		s.advance(time.Minute)
+		require.Equal(s, before, countMutatingCalls(s))
 
 		s.cri.Crash()
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid("a")), Name: "main"}, 3, ""))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoError(s, s.cri.Resume())
-		s.after(15 * time.Second)
+		s.advance(15 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		require.EqualValues(s, 3, s.shown("a").Status.ContainerStatuses[0].LastTerminationState.Terminated.ExitCode)
+		require.EqualValues(s, 3, s.getPod("a").Status.ContainerStatuses[0].LastTerminationState.Terminated.ExitCode)
 	})
 }
 
 // After a reboot, every pod gets exactly one new sandbox, and its init containers run again.
 func TestReboot(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		p := changed(newPod("a"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		p := editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "first", Image: "app:1", Command: []string{"true"}}}
 		})
 		s.send("file", p)
@@ -235,18 +235,18 @@ func TestReboot(t *testing.T) {
 		require.NoError(s, s.cri.Resume())
 		s.start()
 		s.send("file", p)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Len(s, s.calls("RunPodSandbox", "a"), 2)
 		require.Equal(s, 2, s.cri.TotalStarts(fakecri.ContainerKey{UID: string(uid), Name: "first"}))
-		require.EqualValues(s, 1, s.shown("a").Status.ContainerStatuses[0].RestartCount)
+		require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount)
 	})
 }
 
 // An unusable state file is left untouched, and the error explains why it is unusable.
 func TestNewRefuses(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		_, err := New(s.cfg, "v0")
 		held := &store.LockedError{}
 		require.ErrorAs(s, err, &held)
@@ -272,16 +272,16 @@ func TestNewRefuses(t *testing.T) {
 		require.NoError(s, os.Truncate(path, 4096))
 		s.start()
 		s.send("file", newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Len(s, s.calls("StartContainer", "a"), 1)
-		require.Equal(s, 1, s.reasons("a")["Adopted"])
+		require.Equal(s, 1, s.eventCounts("a")["Adopted"])
 		aside, err := filepath.Glob(path + ".*")
 		require.NoError(s, err)
 		require.Len(s, aside, 1)
 	})
 }
 
-func setFormat(s *stage, path, format string) {
+func setFormat(s *testAgent, path, format string) {
 	s.Helper()
 	db, err := bbolt.Open(path, 0o600, nil)
 	require.NoError(s, err)

@@ -15,14 +15,14 @@ import (
 // reports that and removes nothing.
 func TestImageCollectionByDefault(t *testing.T) {
 	spare := []fakecri.Image{{Ref: "spare:1", Present: true}}
-	for dir, told := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
-		onStage(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, file, func(s *stage) {
+	for dir, wantEvents := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
+		withAgent(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, fileSource, func(s *testAgent) {
 			s.send("file", newPod("a"))
-			s.after(4 * images.GCPeriod)
+			s.advance(4 * images.GCPeriod)
 			require.Empty(s, s.calls("RemoveImage", ""))
-			require.Empty(s, s.withReason("edge", "FreeDiskSpaceFailed"))
-			require.Len(s, s.withReason("edge", "ImageGCFailed"), told, dir)
-			s.after(time.Second)
+			require.Empty(s, s.eventsWithReason("edge", "FreeDiskSpaceFailed"))
+			require.Len(s, s.eventsWithReason("edge", "ImageGCFailed"), wantEvents, dir)
+			s.advance(time.Second)
 		})
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // pulledImages counts the pulls by image.
-func (s *stage) pulledImages() map[string]int {
+func (s *testAgent) pulledImages() map[string]int {
 	out := map[string]int{}
 	for _, call := range s.cri.Calls() {
 		if r, ok := call.Request.(*runtimeapi.PullImageRequest); ok {
@@ -25,13 +25,13 @@ func (s *stage) pulledImages() map[string]int {
 }
 
 // The images of a container's volumes are pulled in parallel.
-func TestImageVolumesSideBySide(t *testing.T) {
+func TestImageVolumesPullInParallel(t *testing.T) {
 	const latency = 20 * time.Second
 	images := []fakecri.Image{{Ref: "registry.example.com/a:1", PullLatency: latency}, {Ref: "registry.example.com/b:1", PullLatency: latency}, {Ref: "registry.example.com/c:1", PullLatency: latency}}
-	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
-		p := asking("web", "0")
+	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
+		p := podWithCPU("web", "0")
 		for _, image := range images {
-			p = changed(changed(p, mountsImage(0, image.Ref, corev1.PullIfNotPresent)), func(p *corev1.Pod) {
+			p = editedPod(editedPod(p, mountsImage(0, image.Ref, corev1.PullIfNotPresent)), func(p *corev1.Pod) {
 				last := len(p.Spec.Volumes) - 1
 				p.Spec.Volumes[last].Name = image.Ref[len("registry.example.com/") : len(image.Ref)-2]
 				m := &p.Spec.Containers[0].VolumeMounts[last]
@@ -39,10 +39,10 @@ func TestImageVolumesSideBySide(t *testing.T) {
 			})
 		}
 		s.send("file", p)
-		s.after(2 * latency)
+		s.advance(2 * latency)
 		require.Equal(s, []string{"web main"}, s.running())
 		require.Equal(s, []string{"/a", "/b", "/c"}, s.imageMounts())
-		require.Equal(s, 3, s.reasons("web")["Pulling"]-1, "one pull per volume, besides the container image")
+		require.Equal(s, 3, s.eventCounts("web")["Pulling"]-1, "one pull per volume, besides the container image")
 	})
 }
 
@@ -51,26 +51,26 @@ func TestImageVolumesSideBySide(t *testing.T) {
 func TestImageVolumeRetried(t *testing.T) {
 	refused := status.Error(codes.NotFound, "no such image")
 	images := []fakecri.Image{{Ref: "registry.example.com/files:1", PullError: refused}, {Ref: "registry.example.com/web:1"}}
-	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
-		p := changed(changed(asking("web", "0"), mountsImage(0, "registry.example.com/files:1", corev1.PullAlways)), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
+		p := editedPod(editedPod(podWithCPU("web", "0"), mountsImage(0, "registry.example.com/files:1", corev1.PullAlways)), func(p *corev1.Pod) {
 			c := &p.Spec.Containers[0]
 			c.Image, c.ImagePullPolicy = "registry.example.com/web:1", corev1.PullAlways
 		})
 		s.send("file", p)
-		s.after(5 * time.Minute)
+		s.advance(5 * time.Minute)
 		require.Empty(s, s.running())
 		require.Greater(s, s.pulledImages()["registry.example.com/files:1"], 3)
 		require.Equal(s, 1, s.pulledImages()["registry.example.com/web:1"])
 
 		s.cri.SetImage(fakecri.Image{Ref: "registry.example.com/files:1"})
-		s.after(6 * time.Minute)
+		s.advance(6 * time.Minute)
 		require.Equal(s, []string{"web main"}, s.running())
 		before := s.pulledImages()
 		require.Equal(s, 1, before["registry.example.com/web:1"])
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid("web")), Name: "main"}, 1, "Error"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"web main"}, s.running())
-		require.Equal(s, 2, s.pulledImages()["registry.example.com/web:1"], "another start, and Always")
+		require.Equal(s, 2, s.pulledImages()["registry.example.com/web:1"], "the policy Always pulls again at the next start")
 		require.Equal(s, before["registry.example.com/files:1"]+1, s.pulledImages()["registry.example.com/files:1"])
 	})
 }

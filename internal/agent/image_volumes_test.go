@@ -29,16 +29,16 @@ func mountsImage(container int, reference string, policy corev1.PullPolicy) func
 func TestImageVolumes(t *testing.T) {
 	refused := status.Error(codes.NotFound, "no such image")
 	images := []fakecri.Image{{Ref: "registry.example.com/files:1", PullError: refused}}
-	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
-		p := changed(asking("web", "0"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
+		p := editedPod(podWithCPU("web", "0"), func(p *corev1.Pod) {
 			other := *p.Spec.Containers[0].DeepCopy()
 			other.Name = "other"
 			p.Spec.Containers = append(p.Spec.Containers, other)
 		})
-		p = changed(p, mountsImage(0, "registry.example.com/files:1", corev1.PullIfNotPresent))
+		p = editedPod(p, mountsImage(0, "registry.example.com/files:1", corev1.PullIfNotPresent))
 		s.send("file", p)
 		require.Equal(s, []string{"web other"}, s.running(), "it mounts no image")
-		waiting := s.shown("web").Status.ContainerStatuses[0].State.Waiting
+		waiting := s.getPod("web").Status.ContainerStatuses[0].State.Waiting
 		require.Equal(s, "ImagePullBackOff", waiting.Reason)
 		require.Contains(s, waiting.Message, `cannot mount volume "files" in container "main": cannot pull image "registry.example.com/files:1"`)
 		names, known := s.a.components.Images.NeededImages(s.Context())
@@ -46,7 +46,7 @@ func TestImageVolumes(t *testing.T) {
 		require.Contains(s, names, "registry.example.com/files:1", "it is not collected")
 
 		s.cri.SetImage(fakecri.Image{Ref: "registry.example.com/files:1", Present: true})
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.ElementsMatch(s, []string{"web main", "web other"}, s.running())
 		require.Equal(s, []string{"/files"}, s.imageMounts())
 
@@ -54,20 +54,20 @@ func TestImageVolumes(t *testing.T) {
 		s.cri.ForgetImage("registry.example.com/files:1")
 		s.cri.SetImage(fakecri.Image{Ref: "registry.example.com/files:1"})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: string(s.uid("web")), Name: "main"}, 1, "Error"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.ElementsMatch(s, []string{"web main", "web other"}, s.running())
 		require.Equal(s, []string{"/files", "/files"}, s.imageMounts())
 	})
-	onStage(t, fakecri.Options{Flavor: fakecri.Containerd16}, file, func(s *stage) {
-		s.send("file", changed(asking("web", "0"), mountsImage(0, "registry.example.com/files:1", "")))
+	withAgent(t, fakecri.Options{Flavor: fakecri.Containerd16}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(podWithCPU("web", "0"), mountsImage(0, "registry.example.com/files:1", "")))
 		require.Empty(s, s.running())
-		require.Equal(s, "ImageVolumesNotSupported", s.shown("web").Status.Reason)
+		require.Equal(s, "ImageVolumesNotSupported", s.getPod("web").Status.Reason)
 		require.Empty(s, s.calls("RunPodSandbox", "web"))
 	})
 }
 
 // imageMounts returns the image mounts of all created containers.
-func (s *stage) imageMounts() []string {
+func (s *testAgent) imageMounts() []string {
 	var paths []string
 	for _, call := range s.cri.Calls() {
 		if r, ok := call.Request.(*runtimeapi.CreateContainerRequest); ok {

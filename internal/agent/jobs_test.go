@@ -14,25 +14,25 @@ import (
 )
 
 func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		const day = 24 * time.Hour
 		job := jobOf("fill", "app:1")
 		runsAfterReturn := func() int {
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{job}})
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			return len(s.calls("CreateContainer", ""))
 		}
 		absentFor := func(d time.Duration) {
 			s.send("file")
 			s.stop()
-			s.after(d)
+			s.advance(d)
 			s.start()
 			s.send("file")
 		}
 		forget := func() agentapi.ForgottenJob {
-			answer, err := s.a.ForgetJob(s.Context(), pod.KeyOf(job))
+			response, err := s.a.ForgetJob(s.Context(), pod.KeyOf(job))
 			require.NoError(s, err)
-			return answer
+			return response
 		}
 		require.Equal(s, 1, runsAfterReturn())
 		s.send("file") // for half a second

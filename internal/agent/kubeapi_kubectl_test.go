@@ -35,13 +35,13 @@ func newKubectlRig(t *testing.T) *kubectlRig {
 	require.NoError(t, os.CopyFS(cfg.StaticPodPath, os.DirFS("testdata/kubeapi")))
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	t.Cleanup(cri.Close)
-	a, err := build(cfg, "v0", machine{
+	a, err := build(cfg, "v0", hostOverrides{
 		dial: cri.Bufconn(), noCgroups: true, noNetfilter: true, noContainerdAPI: true, noLogind: true, noHostGauge: true, noPlugins: true,
 	})
 	require.NoError(t, err)
 	a.start(func() {})
 	t.Cleanup(func() {
-		require.NoError(t, a.leave())
+		require.NoError(t, a.stop())
 		require.NoError(t, a.store.Close())
 	})
 	api := a.newKubeAPI(t.Context())

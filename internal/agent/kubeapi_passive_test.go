@@ -23,11 +23,11 @@ func TestKubeAPIServesPassiveObjectsAfterAnOfflineRestart(t *testing.T) {
 		r.sendSet(objects.Set{Source: "file", Objects: append(m.Objects, m.Passive...)})
 		r.restart()
 		api := r.a.newKubeAPI(r.Context())
-		ingress := apiGet[apis.Passive](r.stage, api, "/apis/networking.k8s.io/v1/namespaces/default/ingresses/web")
-		address := apiGet[corev1.NodeList](r.stage, api, "/api/v1/nodes").Items[0].Status.Addresses[0].Address
+		ingress := apiGet[apis.Passive](r.testAgent, api, "/apis/networking.k8s.io/v1/namespaces/default/ingresses/web")
+		address := apiGet[corev1.NodeList](r.testAgent, api, "/api/v1/nodes").Items[0].Status.Addresses[0].Address
 		require.JSONEq(r, `{"loadBalancer": {"ingress": [{"ip": "`+address+`"}]}}`, string(ingress.Fields["status"]))
-		require.Len(r, apiGet[corev1.ServiceAccount](r.stage, api, "/api/v1/namespaces/default/serviceaccounts/web").ImagePullSecrets, 1)
-		require.Equal(r, corev1.VolumeAvailable, apiGet[corev1.PersistentVolume](r.stage, api, "/api/v1/persistentvolumes/disk").Status.Phase)
+		require.Len(r, apiGet[corev1.ServiceAccount](r.testAgent, api, "/api/v1/namespaces/default/serviceaccounts/web").ImagePullSecrets, 1)
+		require.Equal(r, corev1.VolumeAvailable, apiGet[corev1.PersistentVolume](r.testAgent, api, "/api/v1/persistentvolumes/disk").Status.Phase)
 
 		r.sendSet(objects.Set{Source: "file", Objects: m.Passive})
 		r.sendSet(objects.Set{Source: "file", Objects: m.Passive[:1]})

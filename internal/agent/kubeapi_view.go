@@ -48,8 +48,8 @@ type kubeView struct {
 // newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
 func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
-	born, _ := fileTimes(a.cfg.RootDirectory)
-	k := &kubeView{a: a, created: metav1.NewTime(born)}
+	created, _ := fileTimes(a.cfg.RootDirectory)
+	k := &kubeView{a: a, created: metav1.NewTime(created)}
 	k.node.System, k.node.Port = registration.SystemInfo("/", a.Facts, version), a.services.APIPort
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
@@ -131,13 +131,13 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 }
 
 // fileTimes returns when a file was created and last changed. Unknown times, as for a URL, are zero.
-func fileTimes(path string) (born, changed time.Time) {
+func fileTimes(path string) (created, changed time.Time) {
 	var s unix.Statx_t
 	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_CTIME, &s) != nil {
-		return born, changed
+		return created, changed
 	}
 	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec > 0 {
-		born = time.Unix(s.Btime.Sec, 0)
+		created = time.Unix(s.Btime.Sec, 0)
 	}
-	return born, time.Unix(s.Ctime.Sec, 0)
+	return created, time.Unix(s.Ctime.Sec, 0)
 }

@@ -22,7 +22,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func apiGet[T any](s *stage, api http.Handler, path string) (out T) {
+func apiGet[T any](s *testAgent, api http.Handler, path string) (out T) {
 	s.Helper()
 	w := httptest.NewRecorder()
 	api.ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
@@ -35,18 +35,18 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 	template := func(image string) corev1.PodTemplateSpec { return *apis.TemplateOf(deploymentOf(1, image)) }
 	const prefix = "/apis/apps/v1/namespaces/shop/"
 	// The conditions are those of kubectl rollout status.
-	deployment := func(s *stage, api http.Handler) bool {
+	deployment := func(s *testAgent, api http.Handler) bool {
 		o := apiGet[appsv1.Deployment](s, api, prefix+"deployments/web")
 		st := o.Status
 		return st.UpdatedReplicas >= *o.Spec.Replicas && st.Replicas <= st.UpdatedReplicas && st.AvailableReplicas >= st.UpdatedReplicas
 	}
-	daemonSet := func(s *stage, api http.Handler) bool {
+	daemonSet := func(s *testAgent, api http.Handler) bool {
 		st := apiGet[appsv1.DaemonSet](s, api, prefix+"daemonsets/web").Status
 		return st.UpdatedNumberScheduled >= st.DesiredNumberScheduled && st.NumberAvailable >= st.DesiredNumberScheduled
 	}
 	for name, c := range map[string]struct {
 		object   func(image string) apps.Object
-		complete func(*stage, http.Handler) bool
+		complete func(*testAgent, http.Handler) bool
 	}{
 		"Deployment with a surge pod": {func(image string) apps.Object { return deploymentOf(1, image) }, deployment},
 		"Deployment in place":         {func(image string) apps.Object { return deploymentOf(4, image) }, deployment},
@@ -58,7 +58,7 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 		}, daemonSet},
 		"StatefulSet": {func(image string) apps.Object {
 			return &appsv1.StatefulSet{ObjectMeta: metaOf("web"), Spec: appsv1.StatefulSetSpec{Template: template(image)}}
-		}, func(s *stage, api http.Handler) bool {
+		}, func(s *testAgent, api http.Handler) bool {
 			st := apiGet[appsv1.StatefulSet](s, api, prefix+"statefulsets/web").Status
 			return st.ReadyReplicas >= 1 && st.UpdatedReplicas >= 1
 		}},
@@ -70,7 +70,7 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 					// The old container stays ready during the pull.
 					r.cri.Inject(fakecri.Fault{RPC: "PullImage", Mode: fakecri.Slow, Delay: 5 * time.Second})
 					r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(c.object("app:" + version))}})
-					for start := time.Now(); !c.complete(r.stage, api); r.after(100 * time.Millisecond) {
+					for start := time.Now(); !c.complete(r.testAgent, api); r.advance(100 * time.Millisecond) {
 						require.Less(r, time.Since(start), time.Minute)
 					}
 					r.mu.Lock()
@@ -80,7 +80,7 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 					for pod, serves := range serving {
 						require.Equal(r, version, serves, pod)
 					}
-					r.after(time.Minute)
+					r.advance(time.Minute)
 				}
 			})
 		})
@@ -91,7 +91,7 @@ func TestKubeAPIReportsMissedProgressDeadline(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		api := r.a.newKubeAPI(r.Context())
 		get := func() appsv1.Deployment {
-			return apiGet[appsv1.Deployment](r.stage, api, "/apis/apps/v1/namespaces/shop/deployments/web")
+			return apiGet[appsv1.Deployment](r.testAgent, api, "/apis/apps/v1/namespaces/shop/deployments/web")
 		}
 		r.web.Spec.ProgressDeadlineSeconds = new(int32(20))
 		r.apply()
@@ -109,18 +109,18 @@ func TestKubeAPIReportsMissedProgressDeadline(t *testing.T) {
 		api = r.a.newKubeAPI(r.Context())
 		go func() { time.Sleep(2 * time.Second); r.apply() }()
 		require.Equal(r, before.UID, get().UID, "a read waits for the manifests of a new agent")
-		r.after(time.Minute)
+		r.advance(time.Minute)
 	})
 }
 
 func TestKubeAPIShowsRunsOfCronJobAsJobs(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		api := s.a.newKubeAPI(s.Context())
 		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(&batchv1.CronJob{
 			ObjectMeta: metaOf("tick"),
 			Spec:       batchv1.CronJobSpec{Schedule: "* * * * *", JobTemplate: batchv1.JobTemplateSpec{Spec: jobOf("", "app:1").(*batchv1.Job).Spec}},
 		})}})
-		s.after(130 * time.Second)
+		s.advance(130 * time.Second)
 		cron := apiGet[batchv1.CronJob](s, api, "/apis/batch/v1/namespaces/shop/cronjobs/tick")
 		jobs := apiGet[batchv1.JobList](s, api, "/apis/batch/v1/jobs").Items
 		require.Len(s, jobs, 2)
@@ -136,13 +136,13 @@ func TestKubeAPIShowsRunsOfCronJobAsJobs(t *testing.T) {
 }
 
 func TestKubeAPIShowsJobConditions(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		api := s.a.newKubeAPI(s.Context())
 		failing, suspended, running := jobOf("a", "app:1").(*batchv1.Job), jobOf("b", "app:1").(*batchv1.Job), jobOf("c", "app:1").(*batchv1.Job)
 		failing.Spec.BackoffLimit, failing.Spec.Template.Spec.Containers[0].Command = new(int32(0)), []string{"false"}
 		suspended.Spec.Suspend, running.Spec.Template.Spec.Containers[0].Command = new(true), nil
 		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{failing, suspended, running}})
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		jobs := apiGet[batchv1.JobList](s, api, "/apis/batch/v1/jobs").Items
 		require.Equal(s, []any{batchv1.JobFailed, int32(1)}, []any{jobs[0].Status.Conditions[0].Type, jobs[0].Status.Failed})
 		require.Equal(s, batchv1.JobSuspended, jobs[1].Status.Conditions[0].Type)
@@ -151,7 +151,7 @@ func TestKubeAPIShowsJobConditions(t *testing.T) {
 }
 
 func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		api := s.a.newKubeAPI(s.Context())
 		ready, unready := newPod("ready"), newPod("unready")
 		ready.Labels, unready.Labels = map[string]string{"app": "web"}, map[string]string{"app": "web"}
@@ -159,7 +159,7 @@ func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
 		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{ready, unready}, Objects: []objects.Object{&corev1.Service{
 			ObjectMeta: metaOf("web"), Spec: corev1.ServiceSpec{Selector: ready.Labels, Ports: []corev1.ServicePort{{Port: 80}}},
 		}}})
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		got := map[string]bool{}
 		for _, e := range apiGet[discoveryv1.EndpointSliceList](s, api, "/apis/discovery.k8s.io/v1/endpointslices").Items[0].Endpoints {
 			got[e.TargetRef.Name] = *e.Conditions.Ready
@@ -169,13 +169,13 @@ func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
 }
 
 func TestIdleAgentDoesNotWakeWatches(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, "app:1")}})
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		wakes := 0
 		for range 600 {
 			next := s.a.Snapshot().Outdated
-			s.after(time.Second)
+			s.advance(time.Second)
 			select {
 			case <-next:
 				wakes++

@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// asks returns a log request for the container "main".
-func asks(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest {
+// logRequest returns a log request for the container "main".
+func logRequest(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest {
 	q := agentapi.LogRequest{Namespace: "shop", Pod: name, Container: "main"}
 	for _, c := range change {
 		c(&q)
@@ -27,12 +27,12 @@ func asks(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest
 	return q
 }
 
-func previous(q *agentapi.LogRequest)   { q.Options.Previous = true }
-func following(q *agentapi.LogRequest)  { q.Options.Follow = true }
-func restarting(q *agentapi.LogRequest) { q.Options.Follow, q.Restarts = true, true }
+func previous(q *agentapi.LogRequest)       { q.Options.Previous = true }
+func following(q *agentapi.LogRequest)      { q.Options.Follow = true }
+func followRestarts(q *agentapi.LogRequest) { q.Options.Follow, q.Restarts = true, true }
 
 // log returns the response to a log request.
-func (s *stage) log(q agentapi.LogRequest) (string, error) {
+func (s *testAgent) log(q agentapi.LogRequest) (string, error) {
 	stream, err := s.a.Logs(q)
 	if err != nil {
 		return "", err
@@ -42,7 +42,7 @@ func (s *stage) log(q agentapi.LogRequest) (string, error) {
 	return b.String(), err
 }
 
-func (s *stage) refuses(code int, text string, q agentapi.LogRequest) {
+func (s *testAgent) requireLogError(code int, text string, q agentapi.LogRequest) {
 	s.Helper()
 	_, err := s.log(q)
 	refusal, ok := errors.AsType[*agentapi.StatusError](err)
@@ -51,72 +51,72 @@ func (s *stage) refuses(code int, text string, q agentapi.LogRequest) {
 	require.Equal(s, code, refusal.Code)
 }
 
-func runs(script string) func(*corev1.Pod) {
+func withScript(script string) func(*corev1.Pod) {
 	return func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", script} }
 }
 
 func TestLogsRefused(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"PullImage": time.Hour}}, file, func(s *stage) {
-		s.refuses(http.StatusNotFound, `pod "a" does not exist in namespace "shop"`, asks("a"))
+	withAgent(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"PullImage": time.Hour}}, fileSource, func(s *testAgent) {
+		s.requireLogError(http.StatusNotFound, `pod "a" does not exist in namespace "shop"`, logRequest("a"))
 		s.send("file", newPod("a"))
-		s.refuses(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, asks("a"))
-		s.refuses(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, asks("a", following))
-		s.refuses(http.StatusBadRequest, `previous terminated container "main" in pod "a" not found`, asks("a", previous))
-		s.refuses(http.StatusNotFound, `container "side" not found in pod "a"`, asks("a", func(q *agentapi.LogRequest) { q.Container = "side" }))
+		s.requireLogError(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, logRequest("a"))
+		s.requireLogError(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, logRequest("a", following))
+		s.requireLogError(http.StatusBadRequest, `previous terminated container "main" in pod "a" not found`, logRequest("a", previous))
+		s.requireLogError(http.StatusNotFound, `container "side" not found in pod "a"`, logRequest("a", func(q *agentapi.LogRequest) { q.Container = "side" }))
 	})
 }
 
 func TestLogsOfInstances(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), runs("echo began; sleep 300; echo ended; exit 1")))
-		s.after(10 * time.Second)
-		text, err := s.log(asks("a"))
+	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), withScript("echo began; sleep 300; echo ended; exit 1")))
+		s.advance(10 * time.Second)
+		text, err := s.log(logRequest("a"))
 		require.NoError(s, err)
 		require.Equal(s, "began\n", text)
-		s.refuses(http.StatusBadRequest, `previous terminated container "main" in pod "a" not found`, asks("a", previous))
+		s.requireLogError(http.StatusBadRequest, `previous terminated container "main" in pod "a" not found`, logRequest("a", previous))
 		s.restart()
-		text, err = s.log(asks("a"))
+		text, err = s.log(logRequest("a"))
 		require.NoError(s, err)
-		require.Equal(s, "began\n", text, "before anybody has spoken")
-		s.send("file", changed(newPod("a"), runs("echo began; sleep 300; echo ended; exit 1")))
+		require.Equal(s, "began\n", text, "before any source has delivered")
+		s.send("file", editedPod(newPod("a"), withScript("echo began; sleep 300; echo ended; exit 1")))
 
-		s.after(305 * time.Second)
-		require.EqualValues(s, 1, s.shown("a").Status.ContainerStatuses[0].RestartCount)
-		text, err = s.log(asks("a"))
+		s.advance(305 * time.Second)
+		require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount)
+		text, err = s.log(logRequest("a"))
 		require.NoError(s, err)
 		require.Equal(s, "began\n", text)
-		text, err = s.log(asks("a", previous))
+		text, err = s.log(logRequest("a", previous))
 		require.NoError(s, err)
 		require.Equal(s, "began\nended\n", text)
 
 		// During back-off, the current and the previous log both belong to the last exited container, as in Kubernetes.
 		for range 310 {
-			if s.shown("a").Status.ContainerStatuses[0].State.Waiting != nil {
+			if s.getPod("a").Status.ContainerStatuses[0].State.Waiting != nil {
 				break
 			}
-			s.after(time.Second)
+			s.advance(time.Second)
 		}
-		require.NotNil(s, s.shown("a").Status.ContainerStatuses[0].State.Waiting)
-		for _, q := range []agentapi.LogRequest{asks("a"), asks("a", previous)} {
+		require.NotNil(s, s.getPod("a").Status.ContainerStatuses[0].State.Waiting)
+		for _, q := range []agentapi.LogRequest{logRequest("a"), logRequest("a", previous)} {
 			text, err = s.log(q)
 			require.NoError(s, err)
 			require.Equal(s, "began\nended\n", text)
 		}
 		require.NoError(s, os.RemoveAll(s.logDir("a")))
-		s.refuses(http.StatusBadRequest, `the log of container "main" in pod "a" is not there any more`, asks("a"))
+		s.requireLogError(http.StatusBadRequest, `the log of container "main" in pod "a" is not there any more`, logRequest("a"))
 	})
 }
 
 // Logs stay readable after a pod has finished, even if the runtime has removed its containers.
 func TestLogsOfFinishedPods(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
-			runs("echo done; sleep 1")(p)
+	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
+			withScript("echo done; sleep 1")(p)
 			p.Spec.RestartPolicy = corev1.RestartPolicyNever
 		}))
-		s.after(10 * time.Second)
-		require.Equal(s, corev1.PodSucceeded, s.shown("a").Status.Phase)
-		for _, q := range []agentapi.LogRequest{asks("a"), asks("a", following), asks("a", restarting)} {
+		s.advance(10 * time.Second)
+		require.Equal(s, corev1.PodSucceeded, s.getPod("a").Status.Phase)
+		for _, q := range []agentapi.LogRequest{logRequest("a"), logRequest("a", following), logRequest("a", followRestarts)} {
 			text, err := s.log(q)
 			require.NoError(s, err)
 			require.Equal(s, "done\n", text)
@@ -124,8 +124,8 @@ func TestLogsOfFinishedPods(t *testing.T) {
 		for _, c := range s.cri.Snapshot().Containers {
 			require.NoError(s, s.a.components.Client.RemoveContainer(s.Context(), c.ID))
 		}
-		s.after(5 * time.Minute)
-		text, err := s.log(asks("a"))
+		s.advance(5 * time.Minute)
+		text, err := s.log(logRequest("a"))
 		require.NoError(s, err)
 		require.Equal(s, "done\n", text)
 	})
@@ -134,7 +134,7 @@ func TestLogsOfFinishedPods(t *testing.T) {
 // As in the kubelet, a followed log ends when the container exits. With Restarts, it continues until the pod is
 // removed.
 func TestFollow(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true, Programs: map[string]fakecri.Program{"main": func(ctx context.Context, p *fakecri.Process) int {
+	withAgent(t, fakecri.Options{LogFiles: true, Programs: map[string]fakecri.Program{"main": func(ctx context.Context, p *fakecri.Process) int {
 		p.Stdout(fmt.Sprintf("instance %d\n", p.Attempt))
 		select {
 		case <-time.After(30 * time.Second):
@@ -143,29 +143,29 @@ func TestFollow(t *testing.T) {
 		}
 		p.Stdout("ends\n")
 		return 1
-	}}}, file, func(s *stage) {
+	}}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		type answer struct {
+		type response struct {
 			text string
 			err  error
 		}
-		ask := func(q agentapi.LogRequest) <-chan answer {
-			out := make(chan answer, 1)
+		request := func(q agentapi.LogRequest) <-chan response {
+			out := make(chan response, 1)
 			stream, err := s.a.Logs(q)
 			require.NoError(s, err)
 			go func() {
-				b := &text{}
+				b := &syncBuffer{}
 				err := stream(s.Context(), b, func() error { return nil })
-				out <- answer{b.String(), err}
+				out <- response{b.String(), err}
 			}()
 			return out
 		}
-		one, all := ask(asks("a", following)), ask(asks("a", restarting))
+		one, all := request(logRequest("a", following)), request(logRequest("a", followRestarts))
 		got := <-one
 		require.NoError(s, got.err)
 		require.Equal(s, "instance 0\nends\n", got.text)
-		s.after(3 * time.Minute)
-		restarts := s.shown("a").Status.ContainerStatuses[0].RestartCount
+		s.advance(3 * time.Minute)
+		restarts := s.getPod("a").Status.ContainerStatuses[0].RestartCount
 		require.GreaterOrEqual(s, restarts, int32(3))
 		s.send("file")
 		got = <-all
@@ -178,19 +178,19 @@ func TestFollow(t *testing.T) {
 	})
 }
 
-// text is a buffer that is safe for concurrent use.
-type text struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu sync.Mutex // guards b
 	b  strings.Builder
 }
 
-func (t *text) Write(p []byte) (int, error) {
+func (t *syncBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.b.Write(p)
 }
 
-func (t *text) String() string {
+func (t *syncBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.b.String()

@@ -43,7 +43,7 @@ type membership struct {
 // newMembership returns the configured membership. Nothing is sent before Run.
 func newMembership(r shared, gauge *stats.Machine) *membership {
 	m := &membership{shared: r, gauge: gauge}
-	if r.Started.Joins() {
+	if r.StartupConfig.Joins() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
 		r.Pods.OnUpdate(m.reporter.Put)
@@ -52,11 +52,11 @@ func newMembership(r shared, gauge *stats.Machine) *membership {
 }
 
 // Source describes the cluster source for status output. joins is false on a standalone node.
-func (m *membership) Source() (shown introspection.Source, joins bool) {
+func (m *membership) Source() (source introspection.Source, joins bool) {
 	if m.source == nil {
-		return shown, false
+		return source, false
 	}
-	return introspection.Source{Name: pod.ClusterSource, Origin: m.Started.Kubeconfig, Problems: m.source.Problems}, true
+	return introspection.Source{Name: pod.ClusterSource, Origin: m.StartupConfig.Kubeconfig, Problems: m.source.Problems}, true
 }
 
 // RunSource delivers the pods bound to this node until ctx is done.
@@ -94,7 +94,7 @@ func credentials(c *config.Configuration, node string) certificates.Credentials 
 func (m *membership) connect(ctx context.Context) *certificates.Connection {
 	report := m.reportOnce("Cannot join the cluster")
 	for {
-		conn, err := credentials(&m.Started, m.Facts.Name).Connect(ctx)
+		conn, err := credentials(&m.StartupConfig, m.Facts.Name).Connect(ctx)
 		if err == nil {
 			m.client, err = kubeclient.New(conn.Config(), "nodelet/"+m.Version)
 		}
@@ -104,20 +104,20 @@ func (m *membership) connect(ctx context.Context) *certificates.Connection {
 		if ctx.Err() == nil {
 			report(err)
 		}
-		if !host.Sleep(ctx, connectAgain) {
+		if !host.Sleep(ctx, joinRetryPeriod) {
 			return nil
 		}
 	}
 }
 
-// connectAgain is the delay between attempts to join.
-const connectAgain = 5 * time.Second
+// joinRetryPeriod is the delay between attempts to join.
+const joinRetryPeriod = 5 * time.Second
 
 // reportOnce returns a function that records an error unless it equals the previous one.
-func (m *membership) reportOnce(what string) func(error) {
+func (m *membership) reportOnce(message string) func(error) {
 	return host.OnNewError(func(err error) {
-		klog.ErrorS(err, what+"; trying again")
-		m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", what+": "+err.Error())
+		klog.ErrorS(err, message+"; trying again")
+		m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", message+": "+err.Error())
 	})
 }
 
@@ -139,29 +139,29 @@ func (m *membership) Run(ctx context.Context, a api) error {
 		return errors.New("the node has joined another cluster; exiting so that the next start discards the state of the previous one")
 	}
 	storeCluster(m.Store, conn.Cluster())
-	m.version = registration.LoadVersion(ctx, m.Started.RootDirectory, m.Version)
+	m.version = registration.LoadVersion(ctx, m.StartupConfig.RootDirectory, m.Version)
 	close(m.connected)
 	m.CSI.storage.Connect(m.client)
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
-	parts.Go(func() error {
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
+	tasks.Go(func() error {
 		answered := m.version.Refresh(ctx, m.client.Core) // first, so that the Node is created with the right version
-		parts.Go(func() error { m.version.Run(ctx, m.client.Core, answered); return nil })
+		tasks.Go(func() error { m.version.Run(ctx, m.client.Core, answered); return nil })
 		return m.register(ctx, a)
 	})
-	parts.Go(func() error { return m.serve(ctx, a) })
-	parts.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.sentEvents(), m.saveSentEvents) })
-	parts.Go(func() error { m.rotate(ctx, conn.Renewable()); return nil })
-	return parts.Wait()
+	tasks.Go(func() error { return m.serve(ctx, a) })
+	tasks.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.sentEvents(), m.saveSentEvents) })
+	tasks.Go(func() error { m.rotate(ctx, conn.Renewable()); return nil })
+	return tasks.Wait()
 }
 
 // rotate renews the client certificate, which may be nil, if that is configured.
 func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate) {
 	switch {
-	case !m.Started.RotateCertificates:
+	case !m.StartupConfig.RotateCertificates:
 	case cert == nil:
 		m.Events.Node(corev1.EventTypeWarning, "CertificateNotRotated", "rotateCertificates has no effect: kubeconfig "+
-			m.Started.Kubeconfig+" has no client certificate of user system:node:"+m.Facts.Name)
+			m.StartupConfig.Kubeconfig+" has no client certificate of user system:node:"+m.Facts.Name)
 	default:
 		m.Metrics.WatchCertificate(metrics.CertificateClient, cert.NotAfter)
 		cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateClient) }

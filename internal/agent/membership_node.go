@@ -16,7 +16,7 @@ import (
 
 // register maintains the Node object and its Lease until ctx is done.
 func (m *membership) register(ctx context.Context, a api) error {
-	c := m.Started
+	c := m.StartupConfig
 	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
 	network := podNetwork{runtime: a.client, events: m.Events}
 	return registration.New(registration.Options{
@@ -66,7 +66,7 @@ func (m *membership) Waiting(p *corev1.Pod, why pod.Wait) {
 func (m *membership) hosts() (out []string) {
 	node := m.reporter.Node()
 	switch {
-	case node == nil && m.Started.CloudProvider == config.CloudExternal:
+	case node == nil && m.StartupConfig.CloudProvider == config.CloudExternal:
 		return nil
 	case node == nil:
 		return append(slices.Clone(m.Network.NodeIPs()), m.Facts.Name)
@@ -95,7 +95,7 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 func (m *membership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
+		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.system(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
 	now, err := m.gauge.Runtime.Status(ctx)

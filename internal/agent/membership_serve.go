@@ -19,10 +19,10 @@ func (m *membership) serve(ctx context.Context, a api) error {
 		Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
 		HostIPs: m.Network.NodeIPs,
 	}
-	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
+	if !m.StartupConfig.ServerTLSBootstrap || m.StartupConfig.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}
-	cert := certificates.NewServing(m.Started.CertDir(), m.Facts.Name, m.hosts)
+	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.Facts.Name, m.hosts)
 	o.GetCertificate = cert.GetCertificate
 	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
 	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }

@@ -16,23 +16,23 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// placeWithSecret adds a pod to the cluster that has the Secret "key" in its environment.
-func (m *member) placeWithSecret(name string, optional bool) *corev1.Pod {
+// createPodWithSecret adds a pod to the cluster that has the Secret "key" in its environment.
+func (m *clusterNode) createPodWithSecret(name string, optional bool) *corev1.Pod {
 	m.Helper()
 	p := newPod(name)
 	p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "key"}, Optional: &optional,
 	}}}
-	return m.place(p)
+	return m.createBoundPod(p)
 }
 
-func (m *member) createSecret() {
+func (m *clusterNode) createSecret() {
 	m.Helper()
 	m.api.Create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "key"}, Data: map[string][]byte{"password": []byte("hunter2")}})
 }
 
 // secretOnDisk searches the whole state file, free pages included. The agent must be stopped.
-func (m *member) secretOnDisk() bool {
+func (m *clusterNode) secretOnDisk() bool {
 	m.Helper()
 	data, err := os.ReadFile(filepath.Join(m.cfg.RootDirectory, stateFile))
 	require.NoError(m.T, err)
@@ -47,12 +47,12 @@ func (m *member) secretOnDisk() bool {
 }
 
 func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.createSecret()
-	m.placeWithSecret("web", false)
+	m.createPodWithSecret("web", false)
 	m.write(newPod("plain"))
 	m.start()
-	m.eventually("both run", func() string { return m.different(2) })
+	m.eventually("both run", func() string { return m.clusterMismatch(2) })
 	m.stop()
 	require.True(t, m.secretOnDisk())
 	oldKey := filepath.Join(m.cfg.CertDir(), "kubelet-client-current.pem")
@@ -68,7 +68,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	m.start()
 	m.awaitCall(calls, "plain-edge", "StartContainer")
 	m.api.Start()
-	m.eventually("only the local pod is left", func() string { return m.different(1) })
+	m.eventually("only the local pod is left", func() string { return m.clusterMismatch(1) })
 	m.stop()
 	for _, c := range m.cri.Calls()[calls:] {
 		require.False(t, c.Pod == "web" && c.RPC == "RunPodSandbox", "a pod of the previous cluster was started")
@@ -78,12 +78,12 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 }
 
 func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.createSecret()
-	m.placeWithSecret("web", true)
-	m.place(newPod("plain"))
+	m.createPodWithSecret("web", true)
+	m.createBoundPod(newPod("plain"))
 	m.start()
-	m.eventually("both run", func() string { return m.different(2) })
+	m.eventually("both run", func() string { return m.clusterMismatch(2) })
 	m.stop()
 	require.True(t, m.secretOnDisk())
 
@@ -103,7 +103,7 @@ func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
 }
 
 // awaitCall waits until a pod has made a CRI call, not counting the first calls.
-func (m *member) awaitCall(after int, name, rpc string) {
+func (m *clusterNode) awaitCall(after int, name, rpc string) {
 	m.Helper()
 	m.eventually(rpc+" of "+name, func() string {
 		if slices.ContainsFunc(m.cri.Calls()[after:], func(c fakecri.Call) bool { return c.Pod == name && c.RPC == rpc }) {

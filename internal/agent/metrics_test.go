@@ -15,13 +15,13 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// scraped returns the samples of a scrape, by series.
-func (s *stage) scraped() map[string]float64 {
+// scrape returns the samples of a scrape, by series.
+func (s *testAgent) scrape() map[string]float64 {
 	s.Helper()
-	return s.scrapedFrom(s.a.Metrics())
+	return s.scrapeHandler(s.a.Metrics())
 }
 
-func (s *stage) scrapedFrom(h http.Handler) map[string]float64 {
+func (s *testAgent) scrapeHandler(h http.Handler) map[string]float64 {
 	s.Helper()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(s.Context(), http.MethodGet, "/metrics", http.NoBody))
@@ -51,15 +51,15 @@ func samples(all map[string]float64, names ...string) map[string]float64 {
 
 // A pod with an init container and a slow pull starts, crashes once, is swapped to an image that cannot start, and is
 // deleted.
-func TestMetricsOfLife(t *testing.T) {
+func TestPodLifecycleMetrics(t *testing.T) {
 	images := []fakecri.Image{{Ref: "app:1", PullLatency: 40 * time.Second, Size: 600 << 20}, {Ref: "init:1", Present: true}}
-	onStage(t, fakecri.Options{Images: images}, file, func(s *stage) {
-		web := changed(newPod("web"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
+		web := editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "prepare", Image: "init:1", Command: []string{"sh", "-c", "sleep 70"}}}
 		})
 		s.send("file", web)
-		s.after(5 * time.Second)
-		early := s.scraped()
+		s.advance(5 * time.Second)
+		early := s.scrape()
 		require.Equal(s, map[string]float64{
 			"kubelet_running_pods": 1, `kubelet_desired_pods{static="true"}`: 1, `kubelet_active_pods{static="true"}`: 1,
 			`kubelet_working_pods{config="desired",lifecycle="sync",static="true"}`: 1,
@@ -70,8 +70,8 @@ func TestMetricsOfLife(t *testing.T) {
 			"kubelet_pod_start_duration_seconds_count", `nodelet_source_pods{source="file"}`))
 		require.NotZero(s, early[`nodelet_pod_waits{reason="PodInitializing"}`])
 
-		s.after(2 * time.Minute)
-		ran := s.scraped()
+		s.advance(2 * time.Minute)
+		ran := s.scrape()
 		require.InDelta(s, 1, ran["kubelet_pod_start_duration_seconds_count"], 0)
 		require.Greater(s, ran["kubelet_pod_start_duration_seconds_sum"], 70.0)
 		require.InDelta(s, 1, ran["kubelet_pod_start_sli_duration_seconds_count"], 0)
@@ -81,14 +81,14 @@ func TestMetricsOfLife(t *testing.T) {
 		require.NotZero(s, ran[`kubelet_pod_worker_duration_seconds_count{operation_type="create"}`])
 		require.Zero(s, ran[`kubelet_pod_worker_duration_seconds_count{operation_type="sync"}`])
 
-		require.NoError(s, s.cri.ExitNamed(key(s, "web", "main"), 3, ""))
-		s.after(30 * time.Second)
+		require.NoError(s, s.cri.ExitNamed(containerKey(s, "web", "main"), 3, ""))
+		s.advance(30 * time.Second)
 		s.cri.Inject(fakecri.Fault{RPC: "CreateContainer", Times: 1})
-		require.NoError(s, s.cri.ExitNamed(key(s, "web", "main"), 3, ""))
-		s.after(time.Minute)
+		require.NoError(s, s.cri.ExitNamed(containerKey(s, "web", "main"), 3, ""))
+		s.advance(time.Minute)
 		s.send("file")
-		s.after(time.Minute)
-		last := s.scraped()
+		s.advance(time.Minute)
+		last := s.scrape()
 		require.Equal(s, map[string]float64{
 			"kubelet_started_pods_total":                                                                      1,
 			"kubelet_started_pods_errors_total":                                                               0,
@@ -122,14 +122,14 @@ func TestMetricsOfLife(t *testing.T) {
 
 // An adopted pod does not count as a pod start.
 func TestMetricsOfAdopted(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("web"))
-		s.after(10 * time.Second)
-		require.InDelta(s, 1, s.scraped()["kubelet_pod_start_sli_duration_seconds_count"], 0)
+		s.advance(10 * time.Second)
+		require.InDelta(s, 1, s.scrape()["kubelet_pod_start_sli_duration_seconds_count"], 0)
 		s.restart()
 		s.send("file", newPod("web"))
-		s.after(time.Minute)
-		all := s.scraped()
+		s.advance(time.Minute)
+		all := s.scrape()
 		require.Zero(s, all["kubelet_pod_start_duration_seconds_count"])
 		require.Zero(s, all["kubelet_pod_start_sli_duration_seconds_count"])
 		require.Zero(s, all["kubelet_started_pods_total"])
@@ -140,32 +140,32 @@ func TestMetricsOfAdopted(t *testing.T) {
 
 // The metrics distinguish pods that wait for resources from terminating pods.
 func TestMetricsOfWaiting(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))
-		slow := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 9999"} })
+		slow := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 9999"} })
 		s.send("file", slow, newPod("b"))
-		all := s.scraped()
+		all := s.scrape()
 		require.InDelta(s, 2, all[`kubelet_desired_pods{static="true"}`], 0)
 		require.InDelta(s, 1, all[`kubelet_active_pods{static="true"}`], 0)
 		require.InDelta(s, 1, all[`nodelet_pod_waits{reason="OutOfpods"}`], 0)
 		s.send("file", newPod("b"))
-		all = s.scraped()
+		all = s.scrape()
 		require.InDelta(s, 1, all[`kubelet_working_pods{config="orphan",lifecycle="terminating",static="true"}`], 0)
 	})
 }
 
 // Probes are counted by result, with the kubelet's labels. The series of deleted and replaced pods are removed.
 func TestMetricsOfProbes(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", probedPod("a"), probedPod("b"))
-		s.after(9 * time.Second)
+		s.advance(9 * time.Second)
 		s.touch("a", "main", "/up", "/alive")
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		series := func(name, kind, result string) string {
 			return `prober_probe_total{container="main",namespace="shop",pod="` + name + `",pod_uid="` + string(s.uid(name)) +
 				`",probe_type="` + kind + `",result="` + result + `"}`
 		}
-		all := s.scrapedFrom(s.a.ProbeMetrics())
+		all := s.scrapeHandler(s.a.ProbeMetrics())
 		require.InDelta(s, s.execs("a", "/up")-1, all[series("a", "Startup", "failed")], 0)
 		require.InDelta(s, 1, all[series("a", "Startup", "successful")], 0)
 		require.InDelta(s, s.execs("a", "/alive"), all[series("a", "Liveness", "successful")], 0)
@@ -174,18 +174,18 @@ func TestMetricsOfProbes(t *testing.T) {
 		require.InDelta(s, s.execs("a", "/up"), all[`prober_probe_duration_seconds_count{container="main",namespace="shop",pod="a",probe_type="Startup"}`], 0)
 
 		was := series("a", "Startup", "failed")
-		s.send("file", changed(probedPod("a"), func(p *corev1.Pod) { p.Spec.HostNetwork = true }))
-		s.after(time.Minute)
-		all = s.scrapedFrom(s.a.ProbeMetrics())
+		s.send("file", editedPod(probedPod("a"), func(p *corev1.Pod) { p.Spec.HostNetwork = true }))
+		s.advance(time.Minute)
+		all = s.scrapeHandler(s.a.ProbeMetrics())
 		require.NotContains(s, all, was)
 		require.InDelta(s, all[series("a", "Startup", "failed")],
-			all[`prober_probe_duration_seconds_count{container="main",namespace="shop",pod="a",probe_type="Startup"}`], 0, "of this instance alone")
+			all[`prober_probe_duration_seconds_count{container="main",namespace="shop",pod="a",probe_type="Startup"}`], 0, "only the current instance is counted")
 		require.NotZero(s, all[series("a", "Startup", "failed")])
 		for name := range all {
 			require.NotContains(s, name, `pod="b"`)
 		}
 		s.send("file")
-		s.after(time.Minute)
-		require.Empty(s, s.scrapedFrom(s.a.ProbeMetrics()))
+		s.advance(time.Minute)
+		require.Empty(s, s.scrapeHandler(s.a.ProbeMetrics()))
 	})
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // requireName waits until the only pod runs its nth container, and checks each place that shows the pod's name.
-func (m *member) requireName(n int, name string) *runtimeapi.CreateContainerRequest {
+func (m *clusterNode) requireName(n int, name string) *runtimeapi.CreateContainerRequest {
 	m.Helper()
 	var sandbox *runtimeapi.PodSandboxConfig
 	var created []*runtimeapi.CreateContainerRequest
@@ -32,7 +32,7 @@ func (m *member) requireName(n int, name string) *runtimeapi.CreateContainerRequ
 		if len(created) < n {
 			return "it is not created"
 		}
-		return m.wrong(map[string]string{"web": "app:1"})
+		return m.statusMismatch(map[string]string{"web": "app:1"})
 	})
 	require.Len(m, created, n)
 	r := created[n-1]
@@ -54,7 +54,7 @@ func (m *member) requireName(n int, name string) *runtimeapi.CreateContainerRequ
 }
 
 func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
-	m, p := newMember(t), newPod("web")
+	m, p := newClusterNode(t), newPod("web")
 	field := &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}
 	p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "NAME", ValueFrom: &corev1.EnvVarSource{FieldRef: field}}}
 	p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "info", MountPath: "/info"}}
@@ -86,7 +86,7 @@ func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
 	m.requireName(3, "web-edge")
 	var text strings.Builder
 	for _, q := range []bool{true, false} {
-		request := asks("web")
+		request := logRequest("web")
 		request.Options.Previous = q
 		stream, err := m.a.Logs(request)
 		require.NoError(t, err)
@@ -97,7 +97,7 @@ func TestStaticPodTakesTheMirrorsNameWithItsNextSandbox(t *testing.T) {
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "web.yaml")))
 	m.eventually("the pod and its logs are removed", func() string {
 		left, _ := filepath.Glob(filepath.Join(m.cfg.PodLogsDir, "*"))
-		return strings.Join(left, " ") + m.different(0)
+		return strings.Join(left, " ") + m.clusterMismatch(0)
 	})
 	m.stop()
 }

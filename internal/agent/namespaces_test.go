@@ -14,25 +14,25 @@ import (
 )
 
 func TestSidecarsFollowNamespaceManifests(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName, "http"}, func(s *stage) {
-		sets := []*kruise.SidecarSet{s.setOf("logs", "namespaceSelector: {matchLabels: {mesh: joined, team: red}}\n"+coldSet("log:1"),
+	withAgent(t, fakecri.Options{}, []string{objects.FileName, "http"}, func(s *testAgent) {
+		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {mesh: joined, team: red}}\n"+coldSet("log:1"),
 			"nodelet.dev/on-delete: Remove", "nodelet.dev/existing-pods: Inject")}
 		deliver := func(labelsByFile ...string) string {
-			set := objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{labelled("web")}, SidecarSets: sets}
+			set := objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{selectedPod("web")}, SidecarSets: sets}
 			for _, labels := range labelsByFile {
 				text := "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {" + labels + "}}}"
 				set.Objects = append(set.Objects, source.Parse(labels, []byte(text)).Objects...)
 			}
 			s.sendSet(set)
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			return s.images("web")
 		}
 		const with, without = "log=log:1 main=app:1", "main=app:1"
 		require.Equal(t, with, deliver("mesh: joined", "team: red"))
 		s.restart()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.send("http")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(t, with, s.images("web"), "stored labels apply until their source delivers")
 		require.Empty(t, s.calls("StopContainer", ""))
 		require.Equal(t, without, deliver("mesh: left", "team: red"))

@@ -16,17 +16,17 @@ import (
 )
 
 // Deleting a pod together with its objects causes no warning. Deleting an object that a running pod uses does.
-func TestObjectsThatGoWithTheirPod(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestObjectsDeletedWithTheirPod(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
-		user := changed(newPod("web"), func(p *corev1.Pod) {
+		user := editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 			p.Spec.Volumes = []corev1.Volume{{Name: "words", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}}
 		})
 		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{words}})
 		require.Equal(s, []string{"web main"}, s.running())
 		s.sendSet(objects.Set{Source: "file"})
-		s.after(30 * time.Second)
+		s.advance(30 * time.Second)
 		require.Empty(s, s.running())
 		require.NotContains(s, strings.Join(s.events("web"), "\n"), "is not there")
 	})
@@ -34,11 +34,11 @@ func TestObjectsThatGoWithTheirPod(t *testing.T) {
 
 // Running pods keep their stored objects until the cluster source has fetched them.
 func TestObjectsOfUnknownPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *stage) {
+	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
 		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
 		}}
-		user := from(pod.ClusterSource, apis.Default(changed(newPod("web"), func(p *corev1.Pod) {
+		user := fromSource(pod.ClusterSource, apis.Default(editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.UID = "web-1"
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 		})))
@@ -49,12 +49,12 @@ func TestObjectsOfUnknownPods(t *testing.T) {
 			s.restart()
 			s.sendSet(objects.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(user)}})
 			require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.Equal(s, []string{"web main"}, s.running())
 		}
 		s.sendSet(objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.running(), "the object is now known to be deleted")
 	})
 }

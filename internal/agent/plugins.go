@@ -25,12 +25,12 @@ type clusterCSI struct {
 }
 
 func newClusterCSI(o shared) clusterCSI {
-	if !o.Started.Joins() {
+	if !o.StartupConfig.Joins() {
 		return clusterCSI{}
 	}
 	storage := cluster.NewStorage(o.Facts.Name)
 	return clusterCSI{storage: storage, manager: csi.New(csi.Options{
-		Root: o.Started.RootDirectory, NodeName: o.Facts.Name, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events,
+		Root: o.StartupConfig.RootDirectory, NodeName: o.Facts.Name, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events,
 		ApplyFSGroup: volumes.Ownership{Events: o.Events}.Apply,
 		Accept:       func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
 		Changed:      func() { host.Notify(o.NodeChanged) },
@@ -52,8 +52,8 @@ func (r *components) watchPlugins(ctx context.Context) error {
 		}}
 		watchers.Go(func() { w.Run(ctx) })
 	}
-	own, kubelets := r.Started.RootDirectory, config.PluginRoot(r.Started.RootDirectory)
-	if own == kubelets || r.Started.Joins() { // a driver's chart has one setting for its socket and its mounts
+	own, kubelets := r.StartupConfig.RootDirectory, config.PluginRoot(r.StartupConfig.RootDirectory)
+	if own == kubelets || r.StartupConfig.Joins() { // a driver's chart has one setting for its socket and its mounts
 		watch(own)
 	}
 	if own != kubelets && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal

@@ -15,7 +15,7 @@ import (
 // The first status of a restarted agent must list a staged volume, although its driver has not registered.
 func TestMemberKeepsVolumesInUseAfterRestart(t *testing.T) {
 	const name = "kubernetes.io/csi/d^h"
-	m := newMember(t)
+	m := newClusterNode(t)
 	record := filepath.Join(m.cfg.RootDirectory, "csi-volumes", fmt.Sprintf("%x.json", sha256.Sum256([]byte(name))))
 	require.NoError(t, os.MkdirAll(filepath.Dir(record), 0o700))
 	require.NoError(t, os.WriteFile(record, fmt.Appendf(nil,
@@ -26,6 +26,6 @@ func TestMemberKeepsVolumesInUseAfterRestart(t *testing.T) {
 	})
 	m.start()
 	defer m.stop()
-	n := m.node("the first status is written", func(n *corev1.Node) bool { return len(n.Status.Conditions) > 0 })
+	n := m.waitForNode("the first status is written", func(n *corev1.Node) bool { return len(n.Status.Conditions) > 0 })
 	require.Equal(t, []corev1.UniqueVolumeName{name}, n.Status.VolumesInUse)
 }

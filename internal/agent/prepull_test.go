@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func (s *stage) pulled() []string {
+func (s *testAgent) pulled() []string {
 	var out []string
 	for _, c := range s.calls("PullImage", "") {
 		out = append(out, c.Image)
@@ -28,7 +28,7 @@ func (s *stage) pulled() []string {
 // Configured images are pre-pulled once the pods are known. Pre-pulls follow a reload and never delay a pod.
 func TestPrepull(t *testing.T) {
 	images := []fakecri.Image{{Ref: "docker.io/library/gone:1", PullError: status.Error(codes.NotFound, "no such tag")}, {Ref: "gone:1", PullError: status.Error(codes.NotFound, "no such tag")}}
-	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Minute}, Images: images}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Minute}, Images: images}, fileSource, func(s *testAgent) {
 		prepull := func(list ...string) {
 			s.reloadWith(func(c *config.Configuration) {
 				c.PrepullImages, c.SerializeImagePulls = list, true
@@ -37,46 +37,46 @@ func TestPrepull(t *testing.T) {
 		s.cfg.SerializeImagePulls = true
 		s.restart()
 		prepull("ahead:1", "gone:1")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.pulled(), "the pods are not known yet")
 		s.send("file")
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Equal(s, []string{"ahead:1"}, s.pulled())
 		require.Equal(s, []agentapi.PrepullState{{Image: "ahead:1", State: "pulling"}, {Image: "gone:1", State: "waiting"}}, s.a.Status(s.Context()).Prepull)
 		s.send("file", newPod("a"))
 		require.Equal(s, []string{"ahead:1", "app:1"}, s.pulled(), "a pod's pull does not queue behind a pre-pull, despite the limit of one")
-		s.after(time.Minute)
-		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase)
-		s.after(2 * time.Minute)
+		s.advance(time.Minute)
+		require.Equal(s, corev1.PodRunning, s.getPod("a").Status.Phase)
+		s.advance(2 * time.Minute)
 		states := s.a.Status(s.Context()).Prepull
 		require.Equal(s, agentapi.PrepullState{Image: "ahead:1", State: "pulled"}, states[0])
 		require.Equal(s, "failed", states[1].State)
 		require.Contains(s, states[1].Message, `cannot pull image "gone:1"`)
-		require.Equal(s, []string{`ImagePrepulled Pulled image "ahead:1" before it is needed`}, s.withReason("edge", "ImagePrepulled"))
-		require.Regexp(s, `^FailedImagePrepull Image "gone:1", which is to be here before it is needed: cannot pull image "gone:1": .*; it is tried again, after 5 minutes at most$`, s.withReason("edge", "FailedImagePrepull")[0])
+		require.Equal(s, []string{`ImagePrepulled Pulled image "ahead:1" before it is needed`}, s.eventsWithReason("edge", "ImagePrepulled"))
+		require.Regexp(s, `^FailedImagePrepull Image "gone:1", which is to be here before it is needed: cannot pull image "gone:1": .*; it is tried again, after 5 minutes at most$`, s.eventsWithReason("edge", "FailedImagePrepull")[0])
 
 		wanted, known := s.a.components.Images.NeededImages(s.Context())
 		require.True(s, known)
 		require.Contains(s, wanted, "ahead:1")
 		prepull("other:1")
-		s.after(2 * time.Minute)
+		s.advance(2 * time.Minute)
 		require.Equal(s, []agentapi.PrepullState{{Image: "other:1", State: "pulled"}}, s.a.Status(s.Context()).Prepull)
 		wanted, _ = s.a.components.Images.NeededImages(s.Context())
 		require.NotContains(s, wanted, "ahead:1")
-		s.send("file", newPod("a"), changed(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "other:1" }))
-		s.after(time.Second)
-		require.Equal(s, corev1.PodRunning, s.shown("b").Status.Phase, "nothing is left to pull")
+		s.send("file", newPod("a"), editedPod(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "other:1" }))
+		s.advance(time.Second)
+		require.Equal(s, corev1.PodRunning, s.getPod("b").Status.Phase, "nothing is left to pull")
 	})
 }
 
 // The images of an update are pre-pulled with the pull Secrets of the updated pod.
 func TestPrepullSecrets(t *testing.T) {
 	images := []fakecri.Image{{Ref: "r.example.com/log:2", Username: "bob", Password: "right"}}
-	onStage(t, fakecri.Options{Images: images}, []string{objects.FileName}, func(s *stage) {
+	withAgent(t, fakecri.Options{Images: images}, []string{objects.FileName}, func(s *testAgent) {
 		set := func(image string) objects.Set {
 			return objects.Set{
-				Source: objects.FileName, Pods: []*corev1.Pod{labelled("a")},
-				SidecarSets: []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
+				Source: objects.FileName, Pods: []*corev1.Pod{selectedPod("a")},
+				SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Objects: []objects.Object{&corev1.Secret{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,
 					Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths": {"r.example.com": {"username": "bob", "password": "right"}}}`)},
@@ -84,11 +84,11 @@ func TestPrepullSecrets(t *testing.T) {
 			}
 		}
 		s.sendSet(set("log:1"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.sendSet(set("r.example.com/log:2"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(t, "log=r.example.com/log:2 main=app:1", s.images("a"))
-		require.Empty(t, s.withReason("edge", "FailedImagePrepull"))
-		require.Equal(t, []string{"r.example.com/log:2"}, s.pulled()[2:], "the pod found it")
+		require.Empty(t, s.eventsWithReason("edge", "FailedImagePrepull"))
+		require.Equal(t, []string{"r.example.com/log:2"}, s.pulled()[2:], "the pod uses the pre-pulled image")
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// looks returns a probe that succeeds while a file exists.
-func looks(file string) *corev1.Probe {
+// fileProbe returns a probe that succeeds while a file exists.
+func fileProbe(file string) *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"cat", file}}},
 		PeriodSeconds: 5, TimeoutSeconds: 1, FailureThreshold: 3, SuccessThreshold: 1,
@@ -23,14 +23,14 @@ func looks(file string) *corev1.Probe {
 
 // probedPod returns a pod whose startup, readiness and liveness probes check /up, /ready and /alive.
 func probedPod(name string) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) {
+	return editedPod(newPod(name), func(p *corev1.Pod) {
 		c := &p.Spec.Containers[0]
-		c.StartupProbe, c.ReadinessProbe, c.LivenessProbe = looks("/up"), looks("/ready"), looks("/alive")
+		c.StartupProbe, c.ReadinessProbe, c.LivenessProbe = fileProbe("/up"), fileProbe("/ready"), fileProbe("/alive")
 		c.StartupProbe.FailureThreshold = 30
 	})
 }
 
-func (s *stage) containerID(name, container string) string {
+func (s *testAgent) containerID(name, container string) string {
 	s.Helper()
 	id := ""
 	for _, c := range s.cri.Snapshot().Containers {
@@ -42,20 +42,20 @@ func (s *stage) containerID(name, container string) string {
 	return id
 }
 
-func (s *stage) touch(name, container string, files ...string) {
+func (s *testAgent) touch(name, container string, files ...string) {
 	s.Helper()
 	for _, file := range files {
 		require.NoError(s, s.cri.WriteFile(s.containerID(name, container), file, "x"))
 	}
 }
 
-func (s *stage) remove(name, container, file string) {
+func (s *testAgent) remove(name, container, file string) {
 	s.Helper()
 	require.NoError(s, s.cri.RemoveFile(s.containerID(name, container), file))
 }
 
 // execs counts how often a pod's probe has run.
-func (s *stage) execs(name, file string) int {
+func (s *testAgent) execs(name, file string) int {
 	n := 0
 	for _, c := range s.calls("ExecSync", name) {
 		if c.Request.(*runtimeapi.ExecSyncRequest).GetCmd()[1] == file {
@@ -65,9 +65,9 @@ func (s *stage) execs(name, file string) int {
 	return n
 }
 
-func (s *stage) ready(name string) bool {
+func (s *testAgent) ready(name string) bool {
 	s.Helper()
-	for _, c := range s.shown(name).Status.Conditions {
+	for _, c := range s.getPod(name).Status.Conditions {
 		if c.Type == corev1.PodReady {
 			return c.Status == corev1.ConditionTrue
 		}
@@ -77,42 +77,42 @@ func (s *stage) ready(name string) bool {
 
 // TestProbes follows all three probes from a container's start to its restart.
 func TestProbes(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		s.send("file", changed(probedPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe.TerminationGracePeriodSeconds = new(int64(7)) }))
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(probedPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe.TerminationGracePeriodSeconds = new(int64(7)) }))
 		s.touch("a", "main", "/alive", "/ready")
-		s.after(20 * time.Second)
+		s.advance(20 * time.Second)
 		require.False(s, s.ready("a"), "it has not started")
 		require.Equal(s, 5, s.execs("a", "/up"))
 		require.Zero(s, s.execs("a", "/ready")+s.execs("a", "/alive"))
-		require.Equal(s, 5, s.reasons("a")["Unhealthy"])
+		require.Equal(s, 5, s.eventCounts("a")["Unhealthy"])
 
 		s.touch("a", "main", "/up")
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		require.True(s, s.ready("a"), "readiness is probed as soon as the startup probe passes")
 		s.remove("a", "main", "/ready")
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.True(s, s.ready("a"), "two failures")
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		require.False(s, s.ready("a"))
 		require.Equal(s, 6, s.execs("a", "/up"))
 		s.touch("a", "main", "/ready")
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		require.True(s, s.ready("a"))
 
 		before := s.containerID("a", "main")
 		s.remove("a", "main", "/alive")
-		s.after(16 * time.Second)
+		s.advance(16 * time.Second)
 		require.NotEqual(s, before, s.containerID("a", "main"))
-		require.Equal(s, []int64{7}, s.graces("a"))
+		require.Equal(s, []int64{7}, s.stopTimeouts("a"))
 		require.Contains(s, s.events("a"), "Killing Container main failed liveness probe, will be restarted")
 		require.Contains(s, s.events("a"), `Unhealthy Liveness probe failed: cat: can't open '/alive': No such file or directory`+"\n")
-		st := s.shown("a").Status.ContainerStatuses[0]
+		st := s.getPod("a").Status.ContainerStatuses[0]
 		require.EqualValues(s, 1, st.RestartCount)
 		require.False(s, *st.Started, "a restarted container must pass the startup probe again")
 		require.False(s, st.Ready)
 
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.a.Pods(s.Context()).Items)
 		require.Zero(s, s.a.components.Prober.Len())
 	})
@@ -121,7 +121,7 @@ func TestProbes(t *testing.T) {
 // A restarted agent reports the stored probe results immediately and does not repeat startup probes. It still detects
 // failures that began while it was down (INV-10).
 func TestProbesAcrossRestarts(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		pods := []*corev1.Pod{probedPod("well"), probedPod("sick"), probedPod("young")}
 		s.send("file", pods...)
 		for _, name := range []string{"well", "sick"} {
@@ -129,38 +129,38 @@ func TestProbesAcrossRestarts(t *testing.T) {
 		}
 		s.touch("well", "main", "/ready")
 		s.touch("young", "main", "/alive", "/ready")
-		s.after(30 * time.Second)
+		s.advance(30 * time.Second)
 		ids := map[string]string{}
 		for _, p := range pods {
 			ids[p.Name] = s.containerID(p.Name, "main")
 		}
-		look := func() {
+		checkStatus := func() {
 			require.True(s, s.ready("well"))
-			require.False(s, s.ready("sick"), "it never flashes")
+			require.False(s, s.ready("sick"), "readiness never flaps")
 			require.False(s, s.ready("young"))
-			require.True(s, *s.shown("well").Status.ContainerStatuses[0].Started)
-			require.False(s, *s.shown("young").Status.ContainerStatuses[0].Started)
+			require.True(s, *s.getPod("well").Status.ContainerStatuses[0].Started)
+			require.False(s, *s.getPod("young").Status.ContainerStatuses[0].Started)
 		}
-		look()
+		checkStatus()
 		for range 3 {
-			ups := s.execs("well", "/up")
+			startupProbes := s.execs("well", "/up")
 			s.stop()
 			time.Sleep(time.Minute)
 			s.start()
 			for range 200 {
-				look()
-				s.after(50 * time.Millisecond)
+				checkStatus()
+				s.advance(50 * time.Millisecond)
 			}
 			s.send("file", pods...)
-			look()
-			require.Equal(s, ups, s.execs("well", "/up"))
+			checkStatus()
+			require.Equal(s, startupProbes, s.execs("well", "/up"))
 			require.Equal(s, ids["well"], s.containerID("well", "main"))
-			require.Zero(s, s.shown("well").Status.ContainerStatuses[0].RestartCount)
+			require.Zero(s, s.getPod("well").Status.ContainerStatuses[0].RestartCount)
 		}
 		s.stop()
 		s.start()
 		s.remove("well", "main", "/alive")
-		s.after(21 * time.Second)
+		s.advance(21 * time.Second)
 		require.NotEqual(s, ids["well"], s.containerID("well", "main"), "liveness is still probed")
 	})
 }
@@ -168,24 +168,24 @@ func TestProbesAcrossRestarts(t *testing.T) {
 // A runtime outage is not a probe failure, even if it affects only exec calls.
 func TestProbesWithoutRuntime(t *testing.T) {
 	for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.HangBefore} {
-		onStage(t, fakecri.Options{}, file, func(s *stage) {
+		withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 			s.send("file", probedPod("a"))
 			s.touch("a", "main", "/up", "/alive", "/ready")
-			s.after(10 * time.Second)
+			s.advance(10 * time.Second)
 			require.True(s, s.ready("a"))
 			id := s.containerID("a", "main")
-			told := s.reasons("a")["Unhealthy"]
+			eventCount := s.eventCounts("a")["Unhealthy"]
 			s.cri.Inject(fakecri.Fault{Times: -1, Mode: mode})
 			for range 60 {
-				s.after(10 * time.Second)
+				s.advance(10 * time.Second)
 				require.True(s, s.ready("a"))
 			}
 			s.cri.ClearFaults()
-			s.after(3 * time.Minute)
+			s.advance(3 * time.Minute)
 			require.Equal(s, id, s.containerID("a", "main"))
-			require.Equal(s, told, s.reasons("a")["Unhealthy"])
+			require.Equal(s, eventCount, s.eventCounts("a")["Unhealthy"])
 			s.remove("a", "main", "/ready")
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			require.False(s, s.ready("a"), "the probes run again")
 		})
 	}
@@ -193,14 +193,14 @@ func TestProbesWithoutRuntime(t *testing.T) {
 
 // A hung exec probe is killed and counts as a failure, and its processes never accumulate.
 func TestStuckProbe(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
-			stuck := looks("")
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
+			stuck := fileProbe("")
 			stuck.Exec.Command = []string{"sleep", "100000"}
 			stuck.TimeoutSeconds, stuck.PeriodSeconds = 3, 1
 			p.Spec.Containers[0].ReadinessProbe = stuck
 		}))
-		s.after(10 * time.Minute)
+		s.advance(10 * time.Minute)
 		require.False(s, s.ready("a"))
 		var last time.Time
 		calls := s.calls("ExecSync", "a")
@@ -212,39 +212,39 @@ func TestStuckProbe(t *testing.T) {
 		}
 		require.Contains(s, s.events("a"), `Unhealthy Readiness probe failed: command timed out: "sleep 100000" timed out after 3s`)
 		late := `nodelet_probe_timeouts_total{container="main",namespace="shop",pod="a",pod_uid="` + string(s.uid("a")) + `",probe_type="Readiness"}`
-		require.InDelta(s, len(calls), s.scrapedFrom(s.a.ProbeMetrics())[late], 1)
+		require.InDelta(s, len(calls), s.scrapeHandler(s.a.ProbeMetrics())[late], 1)
 	})
 }
 
 // Later containers wait for a sidecar's startup probe. A sidecar that fails it is restarted regardless of the pod's
 // restart policy.
 func TestSidecarStartup(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
 			always := corev1.ContainerRestartPolicyAlways
-			side := corev1.Container{Name: "side", Image: "side:1", RestartPolicy: &always, StartupProbe: looks("/up"), ReadinessProbe: looks("/ready")}
+			side := corev1.Container{Name: "side", Image: "side:1", RestartPolicy: &always, StartupProbe: fileProbe("/up"), ReadinessProbe: fileProbe("/ready")}
 			p.Spec.RestartPolicy = corev1.RestartPolicyNever
 			p.Spec.InitContainers = []corev1.Container{side}
 		}))
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a side"}, s.running())
-		s.after(time.Second)
-		require.EqualValues(s, 1, s.shown("a").Status.InitContainerStatuses[0].RestartCount)
+		s.advance(time.Second)
+		require.EqualValues(s, 1, s.getPod("a").Status.InitContainerStatuses[0].RestartCount)
 		s.touch("a", "side", "/up")
-		s.after(6 * time.Second)
+		s.advance(6 * time.Second)
 		require.Equal(s, []string{"a main", "a side"}, s.running())
 		require.False(s, s.ready("a"), "a sidecar's readiness counts")
 		s.touch("a", "side", "/ready")
-		s.after(6 * time.Second)
+		s.advance(6 * time.Second)
 		require.True(s, s.ready("a"))
 	})
 }
 
 // A container that keeps failing its probe is restarted with back-off.
 func TestProbeLoop(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe = looks("/never") }))
-		s.after(10 * time.Minute)
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].LivenessProbe = fileProbe("/never") }))
+		s.advance(10 * time.Minute)
 		starts := s.calls("StartContainer", "a")
 		var waits []int
 		for i := range starts[1:6] {

@@ -70,11 +70,11 @@ func TestMigrationChangesOnlyTheFormat(t *testing.T) {
 // TestReleasedStateOpensWhole decodes every value of a released state file into today's types, and checks that no field is lost.
 func TestReleasedStateOpensWhole(t *testing.T) {
 	for _, r := range releases() {
-		t.Run(r.name, r.requireOpensWhole)
+		t.Run(r.name, r.requireLosslessDecode)
 	}
 }
 
-func (rel release) requireOpensWhole(t *testing.T) {
+func (rel release) requireLosslessDecode(t *testing.T) {
 	kinds := sets.New[string]()
 	for _, name := range rel.files {
 		db, path, released := openReleased(t, rel.name, name)

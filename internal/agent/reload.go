@@ -17,15 +17,15 @@ import (
 
 // reloader applies configuration changes to a running agent. It must be used from one goroutine.
 type reloader struct {
-	started config.Configuration // at startup
-	current *config.Current
-	facts   node.Facts
-	runtime *runtime.Client
-	sources []podSource
-	events  *events.Log
-	metrics *metrics.Metrics
-	view    *introspection.View
-	shown   introspection.Reload
+	startupConfig config.Configuration // at startup
+	current       *config.Current
+	facts         node.Facts
+	runtime       *runtime.Client
+	sources       []podSource
+	events        *events.Log
+	metrics       *metrics.Metrics
+	view          *introspection.View
+	status        introspection.Reload
 }
 
 // Reload handles the result of reloading the configuration. It applies the reloadable fields and reports those that
@@ -36,7 +36,7 @@ func (r *reloader) Reload(l config.Loaded, err error) {
 	}
 	r.metrics.Reloaded(err != nil)
 	if err != nil {
-		r.refuse(err)
+		r.reportInvalid(err)
 	}
 	live := *r.current.Load()
 	for _, s := range r.sources {
@@ -46,30 +46,30 @@ func (r *reloader) Reload(l config.Loaded, err error) {
 	}
 }
 
-// refuse reports why a configuration is invalid.
-func (r *reloader) refuse(err error) {
-	faults, several := errors.AsType[config.Errors](err)
-	if several {
-		for _, fault := range faults {
-			klog.ErrorS(fault, "Invalid configuration; keeping the previous one")
+// reportInvalid reports why a configuration is invalid.
+func (r *reloader) reportInvalid(err error) {
+	errs, isList := errors.AsType[config.Errors](err)
+	if isList {
+		for _, fieldErr := range errs {
+			klog.ErrorS(fieldErr, "Invalid configuration; keeping the previous one")
 		}
 	} else {
 		klog.ErrorS(err, "Invalid configuration; keeping the previous one")
 	}
 	r.events.Node(corev1.EventTypeWarning, "InvalidConfiguration", err.Error()+"; keeping the previous configuration")
-	r.shown.Problem = err.Error()
-	r.view.SetReload(r.shown)
+	r.status.Problem = err.Error()
+	r.view.SetReload(r.status)
 }
 
 // applyLive applies the fields that can change without a restart.
 func (r *reloader) applyLive(next config.Configuration) error {
 	before := *r.current.Load()
-	live := config.Applied(r.started, next)
+	live := config.Applied(r.startupConfig, next)
 	applied, err := config.Changes(before, live)
 	if err != nil {
 		return err
 	}
-	waiting, err := config.Changes(live, next)
+	needRestart, err := config.Changes(live, next)
 	if err != nil {
 		return err
 	}
@@ -80,16 +80,16 @@ func (r *reloader) applyLive(next config.Configuration) error {
 	for _, c := range applied {
 		klog.InfoS("The configuration changed", "field", c.Field, "old", c.Old, "new", c.New)
 	}
-	r.shown = introspection.Reload{}
-	for _, c := range waiting {
+	r.status = introspection.Reload{}
+	for _, c := range needRestart {
 		klog.InfoS("The configuration changed; restart nodelet to apply it", "field", c.Field, "old", c.Old, "new", c.New)
-		r.shown.NeedsRestart = append(r.shown.NeedsRestart, c.Field)
+		r.status.NeedsRestart = append(r.status.NeedsRestart, c.Field)
 	}
-	if len(r.shown.NeedsRestart) > 0 {
+	if len(r.status.NeedsRestart) > 0 {
 		r.events.Node(corev1.EventTypeWarning, "ConfigurationNeedsRestart",
-			"Restart nodelet to apply the changes to "+strings.Join(r.shown.NeedsRestart, ", "))
+			"Restart nodelet to apply the changes to "+strings.Join(r.status.NeedsRestart, ", "))
 	}
-	r.view.SetReload(r.shown)
-	klog.InfoS("Reloaded the configuration", "applied", len(applied), "needRestart", len(r.shown.NeedsRestart))
+	r.view.SetReload(r.status)
+	klog.InfoS("Reloaded the configuration", "applied", len(applied), "needRestart", len(r.status.NeedsRestart))
 	return nil
 }

@@ -16,14 +16,14 @@ import (
 
 // An invalid configuration changes nothing, and is reported until a valid one is loaded.
 func TestReloadRefused(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))
 		fault := config.Errors{{Origin: config.Origin{Kind: config.FromFile, Name: "/c.yaml", Line: 3, Column: 1}, Reason: `unknown field "x"`}}
 		s.a.Reload(config.Loaded{}, fault)
 		s.settle()
 		require.Equal(s, "cannot use the configuration: /c.yaml:3:1: unknown field \"x\"", s.a.Status(s.Context()).ConfigProblem)
 		require.Equal(s, []string{"InvalidConfiguration cannot use the configuration: /c.yaml:3:1: unknown field \"x\"; the old one stays in force"},
-			s.withReason("edge", "InvalidConfiguration"))
+			s.eventsWithReason("edge", "InvalidConfiguration"))
 		require.EqualValues(s, 1, s.a.current.Load().MaxPods)
 		for _, c := range s.a.Checks(s.Context()) {
 			require.NotContains(s, c.Name, "config")
@@ -39,8 +39,8 @@ func TestReloadRefused(t *testing.T) {
 	})
 }
 
-// withReason returns an object's events with the given reason.
-func (s *stage) withReason(name, reason string) []string {
+// eventsWithReason returns an object's events with the given reason.
+func (s *testAgent) eventsWithReason(name, reason string) []string {
 	var out []string
 	for _, text := range s.events(name) {
 		if len(text) > len(reason) && text[:len(reason)] == reason {
@@ -52,13 +52,13 @@ func (s *stage) withReason(name, reason string) []string {
 
 // Fields that need a restart are reported while they differ from the startup configuration.
 func TestReloadNeedsRestart(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		before := s.cfg
 		s.reloadWith(func(c *config.Configuration) {
 			c.PodLogsDir, c.MaxPods, c.ClusterDomain = "/elsewhere", 7, "example.com"
 		})
 		require.Equal(s, []string{"clusterDomain", "podLogsDir"}, s.a.Status(s.Context()).NeedsRestart)
-		require.Equal(s, []string{"ConfigurationNeedsRestart A restart of nodelet applies what changed in clusterDomain, podLogsDir"}, s.withReason("edge", "ConfigurationNeedsRestart"))
+		require.Equal(s, []string{"ConfigurationNeedsRestart A restart of nodelet applies what changed in clusterDomain, podLogsDir"}, s.eventsWithReason("edge", "ConfigurationNeedsRestart"))
 		require.Equal(s, before.PodLogsDir, s.a.current.Load().PodLogsDir)
 		require.EqualValues(s, 7, s.a.current.Load().MaxPods)
 		s.reloadWith(func(c *config.Configuration) { *c = before })
@@ -69,27 +69,27 @@ func TestReloadNeedsRestart(t *testing.T) {
 
 // A new maximum back-off applies from the next container restart.
 func TestReloadBackoff(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := newPod("a")
 		p.Spec.Containers[0].Command = []string{"sh", "-c", "exit 1"}
 		s.send("file", p)
-		s.after(12 * time.Minute) // the delay has grown to five minutes
+		s.advance(12 * time.Minute) // the delay has grown to five minutes
 		starts := len(s.calls("StartContainer", "a"))
-		s.after(10 * time.Minute)
+		s.advance(10 * time.Minute)
 		require.LessOrEqual(s, len(s.calls("StartContainer", "a"))-starts, 3)
 		s.reloadWith(func(c *config.Configuration) {
 			c.CrashLoopBackOff.MaxContainerRestartPeriod = &metav1.Duration{Duration: 5 * time.Second}
 		})
-		s.after(6 * time.Minute) // the current back-off is not shortened
+		s.advance(6 * time.Minute) // the current back-off is not shortened
 		starts = len(s.calls("StartContainer", "a"))
-		s.after(2 * time.Minute)
+		s.advance(2 * time.Minute)
 		require.GreaterOrEqual(s, len(s.calls("StartContainer", "a"))-starts, 6, "with the old delay it would be one")
 	})
 }
 
 // A reload changes the pull rate limit.
 func TestReloadPullRate(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.RegistryPullQPS, c.RegistryBurst = new(int32(1)), 1 })
 		var pods []*corev1.Pod
 		pull := func(round string) time.Duration {
@@ -100,14 +100,14 @@ func TestReloadPullRate(t *testing.T) {
 				pods = append(pods, p)
 			}
 			s.send("file", pods...)
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			calls := s.calls("PullImage", "")[from:]
 			require.Len(s, calls, 6)
 			return calls[5].Began.Sub(calls[0].Began)
 		}
 		require.GreaterOrEqual(s, pull("slow"), 4*time.Second)
 		s.reloadWith(func(c *config.Configuration) { c.RegistryBurst = 6 })
-		s.after(time.Minute) // refills the token bucket
+		s.advance(time.Minute) // refills the token bucket
 		require.Less(s, pull("burst"), time.Second)
 		s.reloadWith(func(c *config.Configuration) { c.RegistryBurst = 1 })
 		require.GreaterOrEqual(s, pull("again"), 4*time.Second)

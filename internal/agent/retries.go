@@ -58,7 +58,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 	})
 	appeared := func(image string, need pod.ImageNeed) bool {
 		waiting = true
-		if _, asked := seen[image]; !asked {
+		if _, checked := seen[image]; !checked {
 			ref, err := w.runtime.ImageRef(ctx, image)
 			if err != nil {
 				return false

@@ -22,7 +22,7 @@ import (
 
 // rolloutRig runs the Deployment web on a whole agent and records what its processes do.
 type rolloutRig struct {
-	*stage
+	*testAgent
 	web *appsv1.Deployment
 	set objects.Set // the other objects
 
@@ -61,7 +61,7 @@ func withRollouts(t *testing.T, replicas int32, test func(r *rolloutRig)) {
 	t.Helper()
 	r := &rolloutRig{web: deploymentOf(replicas, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
 	programs := map[string]fakecri.Program{"app:1": r.program("1"), "app:2": r.program("2"), "app:bad": r.program("bad")}
-	onStage(t, fakecri.Options{Programs: programs}, file, func(s *stage) { r.stage = s; test(r) })
+	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) { r.testAgent = s; test(r) })
 }
 
 func (r *rolloutRig) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
@@ -75,7 +75,7 @@ func (r *rolloutRig) apply() string {
 	set := r.set
 	set.Source, set.Workloads = "file", append([]apps.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
 	r.sendSet(set)
-	r.after(30 * time.Second)
+	r.advance(30 * time.Second)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	history := strings.Join(r.history, " ")
@@ -127,7 +127,7 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 		r.apply()
 		require.Equal(r, "-web-1", r.image("bad"))
 		r.reboot()
-		r.after(11 * time.Minute)
+		r.advance(11 * time.Minute)
 		r.expect(apps.ReasonStuck, "web-0=1")
 		require.Equal(r, "+web-1=1", r.image("1"), "a revert does not wait for the back-off")
 		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
@@ -143,7 +143,7 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 			list, err := r.a.Rollouts(r.Context(), false)
 			require.NoError(r, err)
 			require.NotEqual(r, apps.RolloutComplete, list.Items[0].Phase)
-			r.after(250 * time.Millisecond)
+			r.advance(250 * time.Millisecond)
 		}
 		r.expect(apps.ReasonStuck)
 	})
@@ -155,10 +155,10 @@ func TestSlowRuntimeLengthensProof(t *testing.T) {
 		Latency:  map[string]time.Duration{"StartContainer": 3 * time.Second},
 		Programs: map[string]fakecri.Program{"app:bad": func(_ context.Context, p *fakecri.Process) int { p.Sleep(5 * time.Second); return 1 }},
 	}
-	onStage(t, slow, file, func(s *stage) {
+	withAgent(t, slow, fileSource, func(s *testAgent) {
 		for _, image := range []string{"app:1", "app:bad"} {
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
-			s.after(time.Minute)
+			s.advance(time.Minute)
 		}
 		require.NotEmpty(s, s.calls("StartContainer", "web-surge"))
 		require.Empty(s, s.calls("StopContainer", "web-0"))
@@ -196,7 +196,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 			mount(r, corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}})
 		},
 		"does not fit": func(r *rolloutRig) {
-			r.node = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
+			r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
 			r.restart()
 			r.main().Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600m")}
 		},
@@ -207,7 +207,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 				prepare(r)
 				r.apply()
 				require.Equal(r, "-web-0", r.image("bad"))
-				require.Contains(r, r.withReason("web", "SurgeSkipped")[0], why)
+				require.Contains(r, r.eventsWithReason("web", "SurgeSkipped")[0], why)
 				r.restart()
 				require.Equal(r, "+web-0=1", r.apply())
 				r.reboot()
@@ -241,7 +241,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 		r.web.Spec.Template.Labels = map[string]string{"tier": "front"}
 		r.web.Annotations[pod.OriginAnnotation] = "/file/moved"
 		require.Empty(r, r.apply(), "labels and the file name need no restart")
-		require.Equal(r, "front", r.shown("web-0").Labels["tier"])
+		require.Equal(r, "front", r.getPod("web-0").Labels["tier"])
 		r.expect(apps.ReasonAvailable, "web-0=1b")
 	})
 }
@@ -257,7 +257,7 @@ func TestRestartOnChangeKeepsBudget(t *testing.T) {
 		r.budget(1)
 		for range 2 {
 			require.Equal(r, "-web-2", value("bad"))
-			r.after(3 * time.Minute)
+			r.advance(3 * time.Minute)
 			r.restart()
 			require.Equal(r, "+web-2=1b", value("b"))
 			r.expect(apps.ReasonAvailable, "web-0=1b", "web-1=1b", "web-2=1b")
@@ -288,7 +288,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				switch order {
 				case "objects first":
 					r.apply()
-					_, served := r.a.components.Objects.Secret(pod.RefKey(r.shown("web-0"), "env-a"))
+					_, served := r.a.components.Objects.Secret(pod.RefKey(r.getPod("web-0"), "env-a"))
 					require.False(r, served, "removing an object that the template names takes effect")
 				case "agent stopped":
 					r.restart()
@@ -302,7 +302,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				r.use("env-c")
 				r.apply()
 				r.expect(apps.ReasonAvailable, "web-0=1c")
-				r.after(time.Minute)
+				r.advance(time.Minute)
 				left, err := r.a.store.LoadNotes("RetiredObject")
 				require.NoError(r, err)
 				require.Empty(r, left)
@@ -332,13 +332,13 @@ func TestJobAndDeploymentShareName(t *testing.T) {
 		r.set.Workloads = job
 		r.apply()
 		r.expect(apps.ReasonAvailable, "web-0=1")
-		require.Equal(r, corev1.PodSucceeded, r.shown("web-job-0").Status.Phase)
+		require.Equal(r, corev1.PodSucceeded, r.getPod("web-job-0").Status.Phase)
 	})
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.sendSet(objects.Set{Source: "file", Workloads: job})
 		r.set.Workloads = job
 		require.Equal(r, "+web-deployment-0=1", r.apply())
-		require.Equal(r, corev1.PodSucceeded, r.shown("web-0").Status.Phase)
+		require.Equal(r, corev1.PodSucceeded, r.getPod("web-0").Status.Phase)
 		r.set.Workloads = nil
 		r.restart()
 		require.Empty(r, r.apply(), "existing pods keep their names")

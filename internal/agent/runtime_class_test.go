@@ -16,29 +16,29 @@ import (
 // that.
 func TestRuntimeClass(t *testing.T) {
 	classes := []config.RuntimeClass{{Name: "vm", Handler: "other", Overhead: config.RuntimeOverhead{PodFixed: map[string]string{"cpu": "1500m"}}}}
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.cfg.RuntimeClasses = classes
 		s.restart()
-		s.threeCores()
-		of := func(class string) func(*corev1.Pod) {
+		s.limitToThreeCPUs()
+		withClass := func(class string) func(*corev1.Pod) {
 			return func(p *corev1.Pod) { p.Spec.RuntimeClassName = &class }
 		}
-		a, b := asking("a", "1", of("vm")), asking("b", "1", of("vm"))
-		s.send("file", a, b, asking("c", "0", of("gone")))
+		a, b := podWithCPU("a", "1", withClass("vm")), podWithCPU("b", "1", withClass("vm"))
+		s.send("file", a, b, podWithCPU("c", "0", withClass("gone")))
 		require.Equal(s, []string{"a main"}, s.running())
-		require.Equal(s, "cannot start Pod shop/b: cpu: requested 2500m, other pods hold 2500m of 3; it starts when there is room", s.shown("b").Status.Message)
-		require.Equal(s, "RuntimeClassNotFound", s.shown("c").Status.Reason)
-		require.Equal(s, `cannot start Pod shop/c: spec.runtimeClassName asks for "gone", which runtimeClasses of the configuration does not have`, s.shown("c").Status.Message)
-		require.Equal(s, "1500m", s.shown("a").Spec.Overhead.Cpu().String())
+		require.Equal(s, "cannot start Pod shop/b: cpu: requested 2500m, other pods hold 2500m of 3; it starts when there is room", s.getPod("b").Status.Message)
+		require.Equal(s, "RuntimeClassNotFound", s.getPod("c").Status.Reason)
+		require.Equal(s, `cannot start Pod shop/c: spec.runtimeClassName asks for "gone", which runtimeClasses of the configuration does not have`, s.getPod("c").Status.Message)
+		require.Equal(s, "1500m", s.getPod("a").Spec.Overhead.Cpu().String())
 		status, err := s.cri.ListPodSandbox(t.Context(), &runtimeapi.ListPodSandboxRequest{})
 		require.NoError(s, err)
 		require.Equal(s, "other", status.GetItems()[0].GetRuntimeHandler())
 
 		// The overhead survives an in-place update and an agent restart.
-		s.send("file", changed(a, func(p *corev1.Pod) { p.Labels = map[string]string{"x": "y"} }))
+		s.send("file", editedPod(a, func(p *corev1.Pod) { p.Labels = map[string]string{"x": "y"} }))
 		s.restart()
-		s.after(time.Minute)
-		require.Equal(s, "1500m", s.shown("a").Spec.Overhead.Cpu().String())
-		require.Empty(s, s.graces(""))
+		s.advance(time.Minute)
+		require.Equal(s, "1500m", s.getPod("a").Spec.Overhead.Cpu().String())
+		require.Empty(s, s.stopTimeouts(""))
 	})
 }

@@ -21,22 +21,22 @@ func hostNetwork(p *corev1.Pod) { p.Spec.HostNetwork = true }
 // A pod that violates the enforced level stays pending with a reason, and starts when the level is relaxed. Running
 // pods are unaffected, even after an agent restart.
 func TestPodSecurity(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		old, later := changed(newPod("old"), hostNetwork), changed(newPod("later"), hostNetwork)
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		old, later := editedPod(newPod("old"), hostNetwork), editedPod(newPod("later"), hostNetwork)
 		s.send("file", old)
 		s.reloadWith(enforce("baseline"))
 		s.send("file", old, later, newPod("plain"))
 		require.Equal(s, []string{"old main", "plain main"}, s.running())
-		held := s.shown("later").Status
+		held := s.getPod("later").Status
 		require.Equal(s, corev1.PodPending, held.Phase)
 		require.Equal(s, "PodSecurity", held.Reason)
 		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which podSecurity.enforce of the node asks for: host namespaces (hostNetwork=true)", held.Message)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.restart()
 		s.send("file", old, later, newPod("plain"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"old main", "plain main"}, s.running())
-		require.Empty(s, s.graces(""))
+		require.Empty(s, s.stopTimeouts(""))
 		s.reloadWith(enforce("restricted"))
 		require.Len(s, s.running(), 2)
 		s.reloadWith(enforce(""))
@@ -46,30 +46,30 @@ func TestPodSecurity(t *testing.T) {
 
 // A rejected version does not terminate the running one, and replaces it once the policy allows.
 func TestPodSecurityChange(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(enforce("baseline"))
 		s.send("file", newPod("a"))
-		worse := changed(newPod("a"), hostNetwork)
-		s.send("file", worse)
-		s.after(time.Minute)
+		violating := editedPod(newPod("a"), hostNetwork)
+		s.send("file", violating)
+		s.advance(time.Minute)
 		s.restart()
-		s.send("file", worse)
-		s.after(time.Minute)
+		s.send("file", violating)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main"}, s.running())
-		require.False(s, s.shown("a").Spec.HostNetwork)
-		require.Empty(s, s.graces(""))
-		require.Equal(s, 2, s.reasons("a")["PodSecurity"], "once for each agent")
+		require.False(s, s.getPod("a").Spec.HostNetwork)
+		require.Empty(s, s.stopTimeouts(""))
+		require.Equal(s, 2, s.eventCounts("a")["PodSecurity"], "once for each agent")
 		s.reloadWith(enforce("privileged"))
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
-		require.True(s, s.shown("a").Spec.HostNetwork)
+		require.True(s, s.getPod("a").Spec.HostNetwork)
 	})
 }
 
 // In-place updates are checked too. A pod that predates the policy may keep its violations, but not add new ones.
 func TestPodSecurityInPlace(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		old := changed(newPod("old"), hostNetwork)
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		old := editedPod(newPod("old"), hostNetwork)
 		s.send("file", old)
 		s.reloadWith(enforce("baseline"))
 		s.send("file", old, newPod("a"))
@@ -80,39 +80,39 @@ func TestPodSecurityInPlace(t *testing.T) {
 				}})
 			}
 		}
-		old = changed(old, debug("plain", false))
+		old = editedPod(old, debug("plain", false))
 		s.send("file", old, newPod("a"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main", "old main", "old plain"}, s.running())
-		s.send("file", changed(old, debug("mighty", true)), changed(newPod("a"), debug("mighty", true)))
-		s.after(time.Minute)
+		s.send("file", editedPod(old, debug("mighty", true)), editedPod(newPod("a"), debug("mighty", true)))
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main", "old main", "old plain"}, s.running())
-		require.Equal(s, 1, s.reasons("a")["PodSecurity"])
+		require.Equal(s, 1, s.eventCounts("a")["PodSecurity"])
 		s.reloadWith(enforce(""))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main", "a mighty", "old main", "old mighty", "old plain"}, s.running())
 	})
 }
 
 // The warn level admits the pod and records a warning.
 func TestPodSecurityWarns(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.PodSecurity.Warn = "baseline" })
-		s.send("file", changed(newPod("a"), hostNetwork), newPod("b"))
+		s.send("file", editedPod(newPod("a"), hostNetwork), newPod("b"))
 		require.Len(s, s.running(), 2)
 		require.Contains(s, s.events("a"), "PodSecurity The pod would violate the Pod Security Standard baseline: host namespaces (hostNetwork=true)")
-		require.Zero(s, s.reasons("b")["PodSecurity"])
+		require.Zero(s, s.eventCounts("b")["PodSecurity"])
 	})
 }
 
 // A pod with an unsafe sysctl stays pending until the sysctl is allowed.
 func TestUnsafeSysctl(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.SecurityContext = &corev1.PodSecurityContext{Sysctls: []corev1.Sysctl{{Name: "net.core.somaxconn", Value: "99"}}}
 		}))
 		require.Empty(s, s.running())
-		require.Equal(s, "SysctlForbidden", s.shown("a").Status.Reason)
+		require.Equal(s, "SysctlForbidden", s.getPod("a").Status.Reason)
 		s.reloadWith(func(c *config.Configuration) { c.AllowedUnsafeSysctls = []string{"net.core.*"} })
 		require.Equal(s, []string{"a main"}, s.running())
 	})
@@ -121,22 +121,22 @@ func TestUnsafeSysctl(t *testing.T) {
 // A pod with a user namespace waits for runtime support. It keeps its ID range across agent and sandbox restarts, and
 // releases it on deletion.
 func TestUserNamespaceWaits(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		mapped := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.HostUsers = new(false) })
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		mapped := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.HostUsers = new(false) })
 		s.send("file", mapped)
-		s.after(time.Minute)
-		require.Empty(s, s.calls("RunPodSandbox", ""), "it never runs without")
+		s.advance(time.Minute)
+		require.Empty(s, s.calls("RunPodSandbox", ""), "the pod never runs without its user namespace")
 		require.Contains(s, s.events("a")[len(s.events("a"))-1], "cannot run pod shop/a: spec.hostUsers is false, and containerd")
 		s.cri.SetUserNamespaces(true)
-		s.after(31 * time.Second)
+		s.advance(31 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
 		users := s.cri.Snapshot().Sandboxes[0].Annotations["nodelet.dev/users"]
 		require.NotEmpty(s, users)
 
-		other := changed(newPod("b"), func(p *corev1.Pod) { p.Spec.HostUsers = new(false) })
+		other := editedPod(newPod("b"), func(p *corev1.Pod) { p.Spec.HostUsers = new(false) })
 		s.restart()
 		s.send("file", mapped, other)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
 		seen := map[string]bool{}
 		for _, b := range s.cri.Snapshot().Sandboxes {
@@ -146,7 +146,7 @@ func TestUserNamespaceWaits(t *testing.T) {
 		require.True(s, seen[users])
 
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.running())
 		left, err := s.a.store.Meta("userns")
 		require.NoError(s, err)
@@ -156,20 +156,20 @@ func TestUserNamespaceWaits(t *testing.T) {
 
 // A sidecar change that the policy blocks reaches the running pod once the policy is relaxed.
 func TestPodSecuritySidecars(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(enforce("baseline"))
-		set := []*kruise.SidecarSet{s.setOf("logs",
+		set := []*kruise.SidecarSet{s.newSidecarSet("logs",
 			"selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'log:1', securityContext: {privileged: true}}]", "nodelet.dev/existing-pods: Inject")}
-		s.deliver(nil, labelled("a"))
-		s.deliver(set, labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets(nil, selectedPod("a"))
+		s.sendWithSets(set, selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(s, "main=app:1", s.images("a"))
 		s.reloadWith(func(c *config.Configuration) { c.PodSecurity.Warn = "restricted" })
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, "main=app:1", s.images("a"))
-		require.Len(s, s.withReason("a", "InjectionFailed"), 1)
+		require.Len(s, s.eventsWithReason("a", "InjectionFailed"), 1)
 		s.reloadWith(enforce(""))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, "log=log:1 main=app:1", s.images("a"))
 	})
 }

@@ -19,7 +19,7 @@ import (
 
 func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		page := writeBelowClaims(r.stage, "data/index.html")
+		page := writeBelowClaims(r.testAgent, "data/index.html")
 		requireGroup := func(want uint32) {
 			r.Helper()
 			for _, path := range []string{page, filepath.Dir(page)} {
@@ -49,7 +49,7 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.apply()
 		r.touch("web-0", "main", "/sick")
-		r.after(10 * time.Second)
+		r.advance(10 * time.Second)
 		require.Equal(r, "-web-0", r.image("bad"), "the unready pod is updated first")
 		r.web.Spec.Replicas = new(int32(1))
 		r.apply()
@@ -91,7 +91,7 @@ func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
 		r.setValue("x")
 		r.apply()
 		heal()
-		r.after(5 * time.Minute)
+		r.advance(5 * time.Minute)
 		require.Equal(r, uid, r.uid("web-0"))
 		require.Equal(r, "main=app:1", r.images("web-0"))
 	})
@@ -153,7 +153,7 @@ func TestRelabelingKeepsUnreadyPodsProven(t *testing.T) {
 		r.apply()
 		r.touch("web-0", "main", "/sick")
 		r.touch("web-1", "main", "/sick")
-		r.after(10 * time.Second)
+		r.advance(10 * time.Second)
 		r.web.Spec.Template.Labels = map[string]string{"team": "shop"}
 		require.Empty(r, r.apply())
 		require.Equal(r, "-web-1", r.image("bad"))

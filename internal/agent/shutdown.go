@@ -33,12 +33,12 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 		return nil
 	}
 	// A missing or insufficient delay causes an event only if graceful shutdown was configured explicitly.
-	asked := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
+	explicit := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
 	return systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
 		case err == nil:
 			klog.InfoS("Graceful node shutdown is enabled")
-		case asked:
+		case explicit:
 			e.Node(corev1.EventTypeWarning, "GracefulShutdownUnavailable", "Graceful node shutdown may not work: "+err.Error())
 		default:
 			klog.InfoS("Graceful node shutdown may not work", "err", err)
@@ -49,7 +49,7 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 // shutdownHandler converts shutdown signals to pod manager events. It runs on the sync loop. All fields except
 // Machine are required.
 type shutdownHandler struct {
-	Machine shutdownWatcher // nil if graceful shutdown is disabled
+	Watcher shutdownWatcher // nil if graceful shutdown is disabled
 	Levels  []config.ShutdownLevel
 	Store   *store.Store
 	Events  *events.Log
@@ -59,10 +59,10 @@ type shutdownHandler struct {
 
 // Changes returns the channel of shutdown signals.
 func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
-	if h.Machine == nil {
+	if h.Watcher == nil {
 		return nil
 	}
-	return h.Machine.Changes()
+	return h.Watcher.Changes()
 }
 
 // Open restores the metrics of the last shutdown. It returns an event if a shutdown is already in progress, else nil.
@@ -72,15 +72,15 @@ func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 	} else {
 		h.Metrics.Shutdown(times.Start, times.End)
 	}
-	if h.Machine == nil {
+	if h.Watcher == nil {
 		return nil
 	}
-	return h.Changed(h.Machine.Open(ctx), false)
+	return h.Changed(h.Watcher.Open(ctx), false)
 }
 
 // Changed returns the event for a signal, or nil. suspended is true if pods are already suspended for a shutdown.
-func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.Event {
-	if s.Begins == on {
+func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podmanager.Event {
+	if s.Begins == suspended {
 		return nil
 	}
 	h.Health.SetShuttingDown(s.Begins)
@@ -94,28 +94,28 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.E
 	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.Within)}
 }
 
-// PodsDown lets the shutdown proceed after the pods have stopped or timed out.
-func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
+// PodsStopped lets the shutdown proceed after the pods have stopped or timed out.
+func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
 	times, err := metaShutdown.Load(h.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the start time of the node shutdown")
 	}
 	times.End = time.Now()
 	h.saveTimes(times)
-	klog.InfoS("Stopped pods for the node shutdown", "took", times.End.Sub(times.Start).Round(time.Millisecond), "remaining", left)
-	h.Machine.Release()
+	klog.InfoS("Stopped pods for the node shutdown", "took", times.End.Sub(times.Start).Round(time.Millisecond), "remaining", remaining)
+	h.Watcher.Release()
 }
 
 // shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
 // Otherwise the most important pods, which stop last, would get no time.
-func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
-	whole := config.ShutdownDelay(configured) - pod.ShutdownSlack
+func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.Level {
+	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.Level, 0, len(configured))
 	for _, l := range configured {
 		grace := l.Grace
-		if given := within - pod.ShutdownSlack; within > 0 && given < whole {
-			part := float64(grace) * float64(given) / float64(whole)
-			grace = max(time.Duration(part).Truncate(time.Second), time.Second)
+		if allowed := maxDelay - pod.ShutdownSlack; maxDelay > 0 && allowed < total {
+			scaled := float64(grace) * float64(allowed) / float64(total)
+			grace = max(time.Duration(scaled).Truncate(time.Second), time.Second)
 		}
 		levels = append(levels, podmanager.Level{Below: l.Below, Grace: grace})
 	}

@@ -20,7 +20,7 @@ import (
 
 // proxyFleet is pods with a proxy sidecar. The probe of a slot passes if any proxy of its pod listens.
 type proxyFleet struct {
-	*stage
+	*testAgent
 
 	fields            string // of the sidecar
 	key, watched      string // override the ConfigMap's key and restart-on-change
@@ -45,8 +45,8 @@ func withProxies(t *testing.T, f *proxyFleet, test func(f *proxyFleet)) {
 	for _, tag := range []string{"1", "2", "hang", "crash", "late"} {
 		programs["proxy:"+tag] = func(ctx context.Context, p *fakecri.Process) int { return f.proxy(ctx, p, tag+p.Env["MODE"]) }
 	}
-	onStage(t, fakecri.Options{Programs: programs, Exec: f.exec}, file, func(s *stage) {
-		f.stage = s
+	withAgent(t, fakecri.Options{Programs: programs, Exec: f.exec}, fileSource, func(s *testAgent) {
+		f.testAgent = s
 		f.apply("1", "good", 15*time.Second)
 		require.Equal(s, "Updated,Updated,Updated", f.states())
 		test(f)
@@ -108,7 +108,7 @@ func (f *proxyFleet) service() string {
 
 func (f *proxyFleet) states() string {
 	var out []string
-	for _, r := range f.set("mesh").Pods {
+	for _, r := range f.sidecarSetState("mesh").Pods {
 		out = append(out, r.State)
 	}
 	return strings.Join(out, ",")
@@ -118,14 +118,14 @@ func (f *proxyFleet) states() string {
 func (f *proxyFleet) apply(image, mode string, wait time.Duration) {
 	set := objects.Set{Source: objects.FileName}
 	if image != "" {
-		set.SidecarSets = []*kruise.SidecarSet{f.setOf("mesh", `
+		set.SidecarSets = []*kruise.SidecarSet{f.newSidecarSet("mesh", `
 selector: {matchLabels: {app: web}}
 patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: `+cmp.Or(f.watched, "proxy")+`}}]
 containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MODE, valueFrom: {configMapKeyRef: {name: conf, key: MODE}}}],
   transferEnv: [{sourceContainerName: main, envName: POD}]}]`, f.annotations...)}
 	}
 	for _, name := range f.pods {
-		p := labelled(name)
+		p := selectedPod(name)
 		p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "POD", Value: name}}
 		set.Pods = append(set.Pods, p)
 	}
@@ -134,7 +134,7 @@ containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MO
 		set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{cmp.Or(f.key, "MODE"): mode}}}
 	}
 	f.sendSet(set)
-	f.after(wait)
+	f.advance(wait)
 }
 
 // The new slot must pass its probes alone, even if the old slot responds to them or drains for a long time (INV-41).
@@ -153,15 +153,15 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 			withProxies(t, &proxyFleet{fields: hotProxy + c.probe, drain: c.drain}, func(f *proxyFleet) {
 				f.apply(c.image, "good", 10*time.Second)
 				require.Equal(f, "up/1,up/0,up/0", f.service())
-				require.Len(f, f.withReason("mesh", "SidecarUpgradeFailed"), 1)
+				require.Len(f, f.eventsWithReason("mesh", "SidecarUpgradeFailed"), 1)
 				f.restart()
 				f.apply(c.image, "good", 30*time.Second)
 				require.Equal(f, "RolledBack,Old,Old", f.states())
 				f.apply("2", "good", 20*time.Second+3*c.drain)
 				require.Equal(f, "Updated,Updated,Updated", f.states())
 				require.Equal(f, "up/1,up/0,up/0", f.service())
-				require.Len(f, f.withReason("mesh", "RolloutStarted"), 2)
-				require.Len(f, f.withReason("mesh", "RolloutComplete"), 1)
+				require.Len(f, f.eventsWithReason("mesh", "RolloutStarted"), 2)
+				require.Len(f, f.eventsWithReason("mesh", "RolloutComplete"), 1)
 			})
 		})
 	}
@@ -180,8 +180,8 @@ func TestOldSlotDrains(t *testing.T) {
 	withProxies(t, f, func(f *proxyFleet) {
 		f.apply("2", "good", 50*time.Second)
 		require.Equal(f, "main=app:1 proxy-1=proxy:1 proxy-2=proxy:2", f.images("a"))
-		require.Equal(f, "proxy-1 is draining, for at most 50 s", f.set("mesh").Pods[0].Error)
-		f.after(15 * time.Second)
+		require.Equal(f, "proxy-1 is draining, for at most 50 s", f.sidecarSetState("mesh").Pods[0].Error)
+		f.advance(15 * time.Second)
 		require.Equal(f, "Updated,Updating,Old", f.states())
 		f.powerCycle()
 		f.apply("2", "good", 15*time.Second)
@@ -193,13 +193,13 @@ func TestIdleSlotNeedsNoShell(t *testing.T) {
 	hooks := "lifecycle: {postStart: {exec: {command: [start]}}, preStop: {exec: {command: [stop]}}}, "
 	for command, restarts := range map[string]int32{"[/usr/sbin/proxy]": 0, "[sh, -c, 'exit 127']": 1} {
 		withProxies(t, &proxyFleet{fields: hotProxy + hooks + "command: " + command + ", "}, func(f *proxyFleet) {
-			idle := f.shown("a").Status.ContainerStatuses[2]
+			idle := f.getPod("a").Status.ContainerStatuses[2]
 			require.Equal(f, "proxy-2", idle.Name)
 			require.True(f, idle.Ready)
 			require.Equal(f, restarts, idle.RestartCount)
 			f.apply("2", "good", 30*time.Second)
 			require.Equal(f, "main=app:1 proxy-1=empty:1 proxy-2=proxy:2", f.images("c"))
-			require.Empty(f, f.withReason("a", "Failed"))
+			require.Empty(f, f.eventsWithReason("a", "Failed"))
 			require.Equal(f, strings.Repeat("start proxy-1,", 3)+strings.Repeat("start proxy-2,stop proxy-1,", 3), strings.Join(f.hooks, ",")+",")
 		})
 	}
@@ -220,7 +220,7 @@ func TestSidecarConfigurationRollsOut(t *testing.T) {
 				f.apply("1", "better", 30*time.Second)
 				require.Equal(f, c.fixed, f.service())
 				require.Equal(f, "Updated,Updated,Updated", f.states())
-				require.Len(f, f.withReason("c", "SidecarUpdate"), 1)
+				require.Len(f, f.eventsWithReason("c", "SidecarUpdate"), 1)
 			})
 		})
 	}
@@ -249,7 +249,7 @@ func TestBadHandoverWithRebootAndNewPod(t *testing.T) {
 		f.apply("hang", "good", 45*time.Second)
 		require.NotContains(f, f.service(), "down")
 		require.Equal(f, "RolledBack,Old,Old,RolledBack", f.states())
-		require.Contains(f, f.set("mesh").Pods[0].Error, "failed its probe after it took over")
+		require.Contains(f, f.sidecarSetState("mesh").Pods[0].Error, "failed its probe after it took over")
 	})
 }
 
@@ -258,7 +258,7 @@ func TestMissingKeyStopsNoSidecar(t *testing.T) {
 		f.key = "TYPO"
 		f.apply("1", "good", 15*time.Second)
 		require.Equal(f, "up/0,up/0,up/0", f.service())
-		require.Contains(f, f.set("mesh").Pods[0].Error, "MODE")
+		require.Contains(f, f.sidecarSetState("mesh").Pods[0].Error, "MODE")
 	})
 }
 

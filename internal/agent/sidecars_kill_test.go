@@ -19,9 +19,9 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// reaper simulates an agent crash at one step: it freezes the state file and blocks all further runtime calls.
-type reaper struct {
-	s  *stage
+// crashInjector simulates an agent crash at one step: it freezes the state file and blocks all further runtime calls.
+type crashInjector struct {
+	s  *testAgent
 	at string // the step to crash at; empty for no crash
 
 	mu    sync.Mutex // guards the fields below
@@ -34,7 +34,7 @@ type reaper struct {
 }
 
 // step records a step, and reports whether the agent crashes at it.
-func (r *reaper) step(what string) bool {
+func (r *crashInjector) step(what string) bool {
 	if !r.armed || r.dead {
 		return false
 	}
@@ -48,7 +48,7 @@ func (r *reaper) step(what string) bool {
 }
 
 // committed is called after each store transaction.
-func (r *reaper) committed() {
+func (r *crashInjector) committed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.dead {
@@ -62,9 +62,9 @@ func (r *reaper) committed() {
 	r.step("a write")
 }
 
-func (r *reaper) watch() {
+func (r *crashInjector) watch() {
 	changing := []string{"CreateContainer", "StartContainer", "StopContainer", "RemoveContainer", "PullImage", "RunPodSandbox", "StopPodSandbox"}
-	strikes := func(stage string) func(fakecri.Call) bool {
+	crashesAt := func(stage string) func(fakecri.Call) bool {
 		return func(c fakecri.Call) bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -74,12 +74,12 @@ func (r *reaper) watch() {
 			return slices.Contains(changing, c.RPC) && r.step(fmt.Sprintf("%s %s %s/%s%s", stage, c.RPC, c.Pod, c.Container, c.Image))
 		}
 	}
-	r.s.cri.Inject(fakecri.Fault{Times: -1, Match: strikes("before")})
-	r.s.cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.FailAfter, Match: strikes("after")})
+	r.s.cri.Inject(fakecri.Fault{Times: -1, Match: crashesAt("before")})
+	r.s.cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.FailAfter, Match: crashesAt("after")})
 }
 
-// bury restarts a crashed agent from the frozen state file.
-func (r *reaper) bury() (buried bool) {
+// restartIfCrashed restarts a crashed agent from the frozen state file.
+func (r *crashInjector) restartIfCrashed() (restarted bool) {
 	r.mu.Lock()
 	dead := r.dead
 	r.mu.Unlock()
@@ -95,31 +95,31 @@ func (r *reaper) bury() (buried bool) {
 	return true
 }
 
-// upgradeKilled runs a cold and a hot upgrade of two pods, and crashes the agent at a step. It returns the final state,
+// upgradeWithCrash runs a cold and a hot upgrade of two pods, and crashes the agent at a step. It returns the final state,
 // and the injector with the steps before the crash.
-func upgradeKilled(t *testing.T, at string) (end string, r *reaper) {
+func upgradeWithCrash(t *testing.T, at string) (end string, r *crashInjector) {
 	t.Helper()
-	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
-		r = &reaper{s: s, at: at, seen: map[string]int{}}
+	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
+		r = &crashInjector{s: s, at: at, seen: map[string]int{}}
 		r.watch()
-		pods := []*corev1.Pod{labelled("a"), labelled("b")}
+		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		sets := func(version string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.setOf("logs", coldSet("log:"+version)), s.setOf("mesh", hotSet("mesh:"+version))}
+			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:"+version)), s.newSidecarSet("mesh", hotSet("mesh:"+version))}
 		}
-		s.deliver(sets("1"), pods...)
-		s.after(2 * time.Minute)
+		s.sendWithSets(sets("1"), pods...)
+		s.advance(2 * time.Minute)
 		s.a.store.Observe(func(time.Duration, error) { r.committed() })
 		r.mu.Lock()
 		r.armed = true
 		r.mu.Unlock()
-		s.deliver(sets("2"), pods...)
+		s.sendWithSets(sets("2"), pods...)
 		for range 40 {
-			if r.bury() {
-				s.deliver(sets("2"), pods...)
+			if r.restartIfCrashed() {
+				s.sendWithSets(sets("2"), pods...)
 			}
-			s.after(10 * time.Second)
+			s.advance(10 * time.Second)
 		}
-		end = s.upgradeEnd()
+		end = s.finalUpgradeState()
 	})
 	return end, r
 }
@@ -129,12 +129,12 @@ var (
 	timestamps = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
 )
 
-// upgradeEnd renders the final state, which must not depend on crashes.
-func (s *stage) upgradeEnd() string {
+// finalUpgradeState renders the final state, which must not depend on crashes.
+func (s *testAgent) finalUpgradeState() string {
 	s.Helper()
 	var out strings.Builder
 	for _, name := range []string{"a", "b"} {
-		p := s.shown(name)
+		p := s.getPod(name)
 		fmt.Fprintf(&out, "%s: %s\n  Ready=%s\n", name, s.images(name), s.sidecarCondition(name, corev1.PodReady).Status)
 		for _, c := range p.Status.ContainerStatuses {
 			key := fakecri.ContainerKey{UID: string(p.UID), Name: c.Name}
@@ -155,7 +155,7 @@ func (s *stage) upgradeEnd() string {
 		fmt.Fprintf(&out, "  %s\n", text)
 	}
 	for _, name := range []string{"logs", "mesh"} {
-		set := s.set(name)
+		set := s.sidecarSetState(name)
 		fmt.Fprintf(&out, "%s: %s", name, counts(set.Status))
 		for _, p := range set.Pods {
 			fmt.Fprintf(&out, " %s=%s%v%s", p.Name, p.State, p.Slots, p.Error)
@@ -168,7 +168,7 @@ func (s *stage) upgradeEnd() string {
 // The agent crashes before and after each mutating call, and after each write, of a cold and a hot upgrade of two pods.
 // The final state and the container starts must equal those of an uninterrupted upgrade.
 func TestUpgradeKilledAtEveryStep(t *testing.T) {
-	want, undisturbed := upgradeKilled(t, "")
+	want, undisturbed := upgradeWithCrash(t, "")
 	require.Contains(t, want, "mesh-1=empty:1 mesh-2=mesh:2")
 	require.Contains(t, want, "mesh-2: started 2 times, at most 1 at once")
 	require.Contains(t, want, "main: started 1 times")
@@ -177,7 +177,7 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 		if i%killEvery != 0 {
 			continue // covered by the run without the race detector
 		}
-		end, r := upgradeKilled(t, at)
+		end, r := upgradeWithCrash(t, at)
 		require.Equal(t, want, end, "killed at: %s", at)
 		// Concurrent writes share a transaction, so this run may have fewer write steps.
 		require.True(t, r.hit || strings.HasPrefix(at, "a write"), at)

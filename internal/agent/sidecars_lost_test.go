@@ -20,7 +20,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 		state, images, end  string
 	}{
 		{
-			name: "nothing is injected any more", before: coldSet("log:1"), after: coldSet("log:1") + "\ninjectionStrategy: {paused: true}",
+			name: "injection is paused", before: coldSet("log:1"), after: coldSet("log:1") + "\ninjectionStrategy: {paused: true}",
 			state: "Updated", images: "log=log:1 main=app:1",
 		},
 		{
@@ -28,38 +28,38 @@ func TestSidecarsOfLostState(t *testing.T) {
 			state: "Old", images: "log=log:1 main=app:1",
 		},
 		{
-			name: "new pods get a version that is not known any more", before: coldSet("log:1") + "\ncustomVersion: one",
+			name: "pinned revision was lost", before: coldSet("log:1") + "\ncustomVersion: one",
 			after: coldSet("log:2") + "\ncustomVersion: two\nupdateStrategy: {paused: true}\ninjectionStrategy: {revision: {customVersion: one}}",
 			state: "Old", images: "log=log:1 main=app:1",
 		},
 		{
-			name: "the newest version has not come to it yet", before: hotSet("mesh:1"), after: hotSet("mesh:2") + "\nupdateStrategy: {paused: true}",
+			name: "pod is not updated yet", before: hotSet("mesh:1"), after: hotSet("mesh:2") + "\nupdateStrategy: {paused: true}",
 			state: "Old", images: "main=app:1 mesh-1=mesh:1 mesh-2=empty:1",
 		},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.before)}, labelled("a"))
-				s.after(time.Minute)
-				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
-				s.after(time.Minute)
+			withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.before)}, selectedPod("a"))
+				s.advance(time.Minute)
+				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
+				s.advance(time.Minute)
 				require.Equal(t, test.images, s.images("a"))
 				created := len(s.calls("CreateContainer", ""))
 				s.stop()
 				s.cfg.RootDirectory += "-other"
 				s.start()
 				for range 2 { // the second pass uses the records stored at adoption
-					s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
-					s.after(time.Minute)
+					s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
+					s.advance(time.Minute)
 					require.Equal(t, test.images, s.images("a"))
 					require.Len(t, s.calls("CreateContainer", ""), created)
-					require.Equal(t, test.state, s.set("logs").Pods[0].State)
+					require.Equal(t, test.state, s.sidecarSetState("logs").Pods[0].State)
 					s.restart()
 				}
-				s.deliver([]*kruise.SidecarSet{s.setOf("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, labelled("a"))
-				s.after(5 * time.Minute)
-				require.Equal(t, "Updated", s.set("logs").Pods[0].State)
+				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, selectedPod("a"))
+				s.advance(5 * time.Minute)
+				require.Equal(t, "Updated", s.sidecarSetState("logs").Pods[0].State)
 			})
 		})
 	}
@@ -67,25 +67,25 @@ func TestSidecarsOfLostState(t *testing.T) {
 
 // A hot upgrade continues after the state file is lost, and neither slot is stopped early.
 func TestUpgradeOfLostState(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
+			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}
-		s.deliver(set("mesh:1"), labelled("a"))
-		s.after(10 * time.Minute)
-		s.deliver(set("mesh:2"), labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets(set("mesh:1"), selectedPod("a"))
+		s.advance(10 * time.Minute)
+		s.sendWithSets(set("mesh:2"), selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=mesh:2", s.images("a"))
 		created := len(s.calls("CreateContainer", ""))
 		s.stop()
 		s.cfg.RootDirectory += "-other"
 		s.start()
-		s.deliver(set("mesh:2"), labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets(set("mesh:2"), selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=mesh:2", s.images("a"))
 		require.Len(t, s.calls("CreateContainer", ""), created)
-		s.after(10 * time.Minute)
+		s.advance(10 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
-		require.Equal(t, "1/1/1/1", counts(s.set("mesh").Status))
+		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("mesh").Status))
 	})
 }

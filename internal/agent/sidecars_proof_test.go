@@ -13,59 +13,59 @@ import (
 )
 
 // withCrashingSidecar starts the update of pod a, and not yet of b, to a sidecar that crashes before it is available.
-func withCrashingSidecar(t *testing.T, spec func(image string) string, test func(s *stage, deliver func(image string, pods ...string))) {
+func withCrashingSidecar(t *testing.T, spec func(image string) string, test func(s *testAgent, deliver func(image string, pods ...string))) {
 	t.Helper()
 	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
-	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": late}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": late}}, fileSource, func(s *testAgent) {
 		deliver := func(image string, names ...string) {
 			var pods []*corev1.Pod
 			for _, name := range names {
-				pods = append(pods, labelled(name))
+				pods = append(pods, selectedPod(name))
 			}
-			s.deliver([]*kruise.SidecarSet{s.setOf("logs", spec(image), `nodelet.dev/min-ready-seconds: "12"`)}, pods...)
+			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", spec(image), `nodelet.dev/min-ready-seconds: "12"`)}, pods...)
 		}
 		deliver("log:1", "a", "b")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		deliver("log:bad", "a", "b")
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Contains(s, s.images("a"), "=log:bad")
 		test(s, deliver)
 	})
 }
 
 func TestRuntimeOutageProvesNoSidecar(t *testing.T) {
-	withCrashingSidecar(t, coldSet, func(s *stage, _ func(string, ...string)) {
+	withCrashingSidecar(t, coldSet, func(s *testAgent, _ func(string, ...string)) {
 		s.cri.Crash()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoError(s, s.cri.Resume())
-		s.after(time.Minute)
-		require.Empty(s, s.withReason("b", "SidecarUpdate"))
+		s.advance(time.Minute)
+		require.Empty(s, s.eventsWithReason("b", "SidecarUpdate"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("b"))
 	})
 }
 
 func TestFailedSidecarRevisionOutlivesItsPod(t *testing.T) {
-	withCrashingSidecar(t, coldSet, func(s *stage, deliver func(string, ...string)) {
-		s.after(11 * time.Minute)
+	withCrashingSidecar(t, coldSet, func(s *testAgent, deliver func(string, ...string)) {
+		s.advance(11 * time.Minute)
 		for _, pods := range [][]string{{"b", "c"}, {"b", "c", "d"}} {
 			deliver("log:bad", pods...)
-			s.after(time.Minute)
+			s.advance(time.Minute)
 			for _, name := range pods {
 				require.Equal(s, "log=log:1 main=app:1", s.images(name), name)
 			}
 			s.restart()
 		}
 		deliver("log:2", "b")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, "log=log:2 main=app:1", s.images("b"))
 	})
 }
 
 // The first restart has no back-off, so no status may ever show the slot as unready.
 func TestQuickRestartProvesNoHotUpgrade(t *testing.T) {
-	withCrashingSidecar(t, hotSet, func(s *stage, _ func(string, ...string)) {
-		s.after(5 * time.Minute)
+	withCrashingSidecar(t, hotSet, func(s *testAgent, _ func(string, ...string)) {
+		s.advance(5 * time.Minute)
 		require.Contains(s, s.images("a"), "=log:1", "the old slot keeps serving")
-		require.Empty(s, s.withReason("b", "SidecarUpdate"))
+		require.Empty(s, s.eventsWithReason("b", "SidecarUpdate"))
 	})
 }

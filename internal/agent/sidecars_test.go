@@ -26,8 +26,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// setOf decodes a SidecarSet as a source would.
-func (s *stage) setOf(name, spec string, annotations ...string) *kruise.SidecarSet {
+// newSidecarSet decodes a SidecarSet as a source would.
+func (s *testAgent) newSidecarSet(name, spec string, annotations ...string) *kruise.SidecarSet {
 	s.Helper()
 	text := "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata:\n  name: " + name + "\n"
 	if len(annotations) > 0 {
@@ -58,13 +58,13 @@ func indented(text string) string {
 	return "  " + strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n  ") + "\n"
 }
 
-// labelled returns a pod that the test SidecarSets select.
-func labelled(name string) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) { p.Labels = map[string]string{"app": "web"} })
+// selectedPod returns a pod that the test SidecarSets select.
+func selectedPod(name string) *corev1.Pod {
+	return editedPod(newPod(name), func(p *corev1.Pod) { p.Labels = map[string]string{"app": "web"} })
 }
 
 // images returns a pod's running containers as "container=image".
-func (s *stage) images(name string) string {
+func (s *testAgent) images(name string) string {
 	var out []string
 	snap := s.cri.Snapshot()
 	for _, c := range snap.Containers {
@@ -78,8 +78,8 @@ func (s *stage) images(name string) string {
 	return strings.Join(out, " ")
 }
 
-// set returns the reported state of a SidecarSet.
-func (s *stage) set(name string) agentapi.SidecarSetState {
+// sidecarSetState returns the reported state of a SidecarSet.
+func (s *testAgent) sidecarSetState(name string) agentapi.SidecarSetState {
 	s.Helper()
 	for _, set := range s.a.SidecarSets() {
 		if set.Name == name {
@@ -94,8 +94,8 @@ func counts(st kruise.Status) string {
 	return fmt.Sprintf("%d/%d/%d/%d", st.MatchedPods, st.UpdatedPods, st.ReadyPods, st.UpdatedReadyPods)
 }
 
-// deliver sends the pods and sets of the file source.
-func (s *stage) deliver(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
+// sendWithSets sends the pods and sets of the file source.
+func (s *testAgent) sendWithSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
 	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, SidecarSets: sets})
 }
 
@@ -109,52 +109,52 @@ func hotSet(image string) string {
 
 // Only selected pods get sidecars, and an agent restart does not repeat the injection.
 func TestInjection(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		sets := []*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}
-		s.deliver(sets, labelled("web"), newPod("other"))
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}
+		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Equal(t, "main=app:1", s.images("other"))
-		p := s.shown("web")
+		p := s.getPod("web")
 		require.Equal(t, "logs", p.Annotations[sidecarset.AnnotationInjected])
 		require.Contains(t, p.Spec.Containers[0].Env, corev1.EnvVar{Name: "IS_INJECTED", Value: "true"})
 		cond := p.Status.Conditions[len(p.Status.Conditions)-1]
 		require.Equal(t, pod.ConditionSidecarSetUpgradable, cond.Type)
 		require.Equal(t, corev1.ConditionTrue, cond.Status)
 		require.JSONEq(t, `{"logs":true}`, cond.Message)
-		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status))
-		require.NotContains(t, s.reasons("logs"), "WithoutEffect", "the agent set the generation itself")
+		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("logs").Status))
+		require.NotContains(t, s.eventCounts("logs"), "WithoutEffect", "the agent set the generation itself")
 		before := len(s.calls("CreateContainer", ""))
 		s.restart()
-		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status), "stored sets apply until the sources deliver")
-		s.deliver(sets, labelled("web"), newPod("other"))
-		s.after(time.Minute)
+		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("logs").Status), "stored sets apply until the sources deliver")
+		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
+		s.advance(time.Minute)
 		require.Len(t, s.calls("CreateContainer", ""), before)
-		require.Equal(t, int64(1), s.set("logs").Status.ObservedGeneration)
+		require.Equal(t, int64(1), s.sidecarSetState("logs").Status.ObservedGeneration)
 	})
 }
 
 // If injection fails, the pod stays pending with a reason, and starts as soon as injection succeeds.
 func TestInjectionFails(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		clash := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
-		s.deliver([]*kruise.SidecarSet{clash}, labelled("web"))
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		clash := s.newSidecarSet("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
+		s.sendWithSets([]*kruise.SidecarSet{clash}, selectedPod("web"))
 		require.Empty(t, s.images("web"))
-		p := s.shown("web")
+		p := s.getPod("web")
 		require.Equal(t, "InjectionFailed", p.Status.Reason)
 		require.Contains(t, p.Status.Message, `cannot inject SidecarSet logs: spec.containers[0] of the pod has the name "main" of a sidecar`)
-		require.Len(t, s.withReason("web", "InjectionFailed"), 1)
-		s.deliver([]*kruise.SidecarSet{s.setOf("other", coldSet("log:1"))}, labelled("web"))
+		require.Len(t, s.eventsWithReason("web", "InjectionFailed"), 1)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("other", coldSet("log:1"))}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
 
 // A pod from another source waits until the local manifests, which may declare SidecarSets, are read.
 func TestSetsBeforePods(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
-		s.send(source.HTTPName, labelled("web"))
+	withAgent(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *testAgent) {
+		s.send(source.HTTPName, selectedPod("web"))
 		require.Empty(t, s.images("web"))
-		require.Equal(t, "SourcesNotReady", s.shown("web").Status.Reason)
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))})
+		require.Equal(t, "SourcesNotReady", s.getPod("web").Status.Reason)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))})
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -162,25 +162,25 @@ func TestSetsBeforePods(t *testing.T) {
 // A cold upgrade pulls the image and then swaps only the sidecar, one pod at a time. Editing the pod keeps its
 // sidecars.
 func TestColdSwap(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		pods := []*corev1.Pod{labelled("a"), labelled("b")}
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
-		s.after(time.Minute)
-		uid, restarts := s.uid("a"), s.shown("a").Status.ContainerStatuses
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, pods...)
-		s.after(2 * time.Minute)
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
+		s.advance(time.Minute)
+		uid, restarts := s.uid("a"), s.getPod("a").Status.ContainerStatuses
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, pods...)
+		s.advance(2 * time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("b"))
 		require.Equal(t, uid, s.uid("a"))
-		for _, st := range s.shown("a").Status.ContainerStatuses {
+		for _, st := range s.getPod("a").Status.ContainerStatuses {
 			at := slices.IndexFunc(restarts, func(o corev1.ContainerStatus) bool { return o.Name == st.Name })
 			require.Equal(t, st.Name == "main", st.ContainerID == restarts[at].ContainerID)
 		}
-		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
-		require.Equal(t, []string{"SidecarUpdate"}, reasons(s.withReason("a", "SidecarUpdate")))
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))},
-			changed(pods[0], func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }), pods[1])
-		s.after(time.Minute)
+		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, []string{"SidecarUpdate"}, reasons(s.eventsWithReason("a", "SidecarUpdate")))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))},
+			editedPod(pods[0], func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }), pods[1])
+		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:2", s.images("a"))
 		require.Equal(t, uid, s.uid("a"))
 	})
@@ -197,33 +197,33 @@ func reasons(events []string) []string {
 
 // A failed pull halts the rollout and leaves the old sidecar running. A valid image resumes the rollout.
 func TestColdSwapFails(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		pods := []*corev1.Pod{labelled("a"), labelled("b")}
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
-		s.after(time.Minute)
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
+		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:bad", Times: -1, Err: status.Error(codes.NotFound, "no such tag")})
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:bad"))}, pods...)
-		s.after(5 * time.Minute)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:bad"))}, pods...)
+		s.advance(5 * time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old sidecar keeps running")
-		set := s.set("logs")
+		set := s.sidecarSetState("logs")
 		require.Equal(t, "2/0/2/0", counts(set.Status))
 		require.Equal(t, "Old", set.Pods[0].State)
 		require.Contains(t, set.Pods[0].Error, "log: ErrImagePull: ")
 		require.Equal(t, "Old", set.Pods[1].State)
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:3"))}, pods...)
-		s.after(5 * time.Minute)
-		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:3"))}, pods...)
+		s.advance(5 * time.Minute)
+		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
 		require.Equal(t, "log=log:3 main=app:1", s.images("a"))
 	})
 }
 
 // A change that cannot be applied in place causes a condition and an event. Reverting it clears the condition.
 func TestNotUpgradableShown(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
-		s.after(time.Minute)
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
+		s.advance(time.Minute)
 		other := strings.Replace(coldSet("log:1"), "name: log,", "name: log, args: [x],", 1)
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", other)}, labelled("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", other)}, selectedPod("a"))
 		cond := s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.Equal(t, "UpdateImmutableField", cond.Reason)
@@ -231,17 +231,17 @@ func TestNotUpgradableShown(t *testing.T) {
 		why := s.sidecarCondition("a", pod.ConditionSidecarSetOutdated)
 		require.Equal(t, "SidecarSet logs cannot change spec.containers[log].args while the pod runs", why.Message)
 		require.Equal(t, cond.LastTransitionTime, why.LastTransitionTime)
-		require.Equal(t, "spec.containers[log].args", s.set("logs").Pods[0].Error)
-		require.Contains(t, s.withReason("a", "NotUpgradablePods")[0], "spec.containers[log].args cannot change")
-		require.Contains(t, s.withReason("logs", "NotUpgradablePods")[0], "Pod shop/a: SidecarSet logs cannot update")
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
+		require.Equal(t, "spec.containers[log].args", s.sidecarSetState("logs").Pods[0].Error)
+		require.Contains(t, s.eventsWithReason("a", "NotUpgradablePods")[0], "spec.containers[log].args cannot change")
+		require.Contains(t, s.eventsWithReason("logs", "NotUpgradablePods")[0], "Pod shop/a: SidecarSet logs cannot update")
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable).Status)
 		require.Empty(t, s.sidecarCondition("a", pod.ConditionSidecarSetOutdated))
 	})
 }
 
-func (s *stage) sidecarCondition(name string, kind corev1.PodConditionType) corev1.PodCondition {
-	for _, c := range s.shown(name).Status.Conditions {
+func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) corev1.PodCondition {
+	for _, c := range s.getPod(name).Status.Conditions {
 		if c.Type == kind {
 			return c
 		}
@@ -252,51 +252,51 @@ func (s *stage) sidecarCondition(name string, kind corev1.PodConditionType) core
 // The idle slot takes over, and then the old slot gets the empty image. The pod stays ready, even across an agent
 // restart.
 func TestHotSwap(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))}, labelled("a"))
-		s.after(time.Minute)
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))}, selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "StartContainer", Container: "mesh-2"})
-		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:2"))}, selectedPod("a"))
 		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new slot does not start")
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", corev1.PodReady).Status)
-		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.set("mesh").Pods[0].Slots)
+		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.sidecarSetState("mesh").Pods[0].Slots)
 		s.restart()
-		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
-		s.after(2 * time.Minute)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:2"))}, selectedPod("a"))
+		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
-		require.Equal(t, map[string]string{"mesh": "mesh-2"}, s.set("mesh").Pods[0].Slots)
-		require.Equal(t, "1/1/1/1", counts(s.set("mesh").Status))
-		started := s.shown("a")
+		require.Equal(t, map[string]string{"mesh": "mesh-2"}, s.sidecarSetState("mesh").Pods[0].Slots)
+		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("mesh").Status))
+		started := s.getPod("a")
 		require.JSONEq(t, `{"mesh":"mesh-2"}`, started.Annotations[sidecarset.AnnotationWorking])
 		version := started.Annotations["version.sidecarset.kruise.io/mesh-2"]
 		s.restart()
-		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:3"))}, labelled("a"))
-		s.after(2 * time.Minute)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:3"))}, selectedPod("a"))
+		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:3 mesh-2=empty:1", s.images("a"))
-		require.Greater(t, s.shown("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "version numbers are never reused")
+		require.Greater(t, s.getPod("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "version numbers are never reused")
 	})
 }
 
 // After a set is deleted, new pods do not get its sidecars. Running pods keep them, unless the set requested their
 // removal.
-func TestSetGone(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		keep, remove := s.setOf("keep", coldSet("log:1")), s.setOf("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
-		s.deliver([]*kruise.SidecarSet{keep, remove}, labelled("a"))
-		s.after(time.Minute)
+func TestSidecarSetDeleted(t *testing.T) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		keep, remove := s.newSidecarSet("keep", coldSet("log:1")), s.newSidecarSet("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
+		s.sendWithSets([]*kruise.SidecarSet{keep, remove}, selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
-		s.deliver(nil, labelled("a"), labelled("b"))
-		s.after(time.Minute)
+		s.sendWithSets(nil, selectedPod("a"), selectedPod("b"))
+		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"))
 		require.Equal(t, "main=app:1", s.images("b"))
 		s.restart()
-		s.deliver(nil, labelled("a"), labelled("b"))
+		s.sendWithSets(nil, selectedPod("a"), selectedPod("b"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"))
 		require.Empty(t, s.a.SidecarSets())
-		s.deliver(nil, labelled("b"))
-		s.after(time.Minute)
-		s.deliver(nil, labelled("b"))
+		s.sendWithSets(nil, selectedPod("b"))
+		s.advance(time.Minute)
+		s.sendWithSets(nil, selectedPod("b"))
 		notes, err := s.a.store.LoadNotes(executor.NoteRevision)
 		require.NoError(t, err)
 		require.Empty(t, notes, "unused revisions are deleted")
@@ -305,36 +305,36 @@ func TestSetGone(t *testing.T) {
 
 // After the state file is lost, running pods are adopted with their sidecars, and the active slot is not disturbed.
 func TestSidecarsWithoutState(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
 		sets := func(image string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image))}
+			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image))}
 		}
-		s.deliver(sets("mesh:1"), labelled("a"))
-		s.after(time.Minute)
-		s.deliver(sets("mesh:2"), labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets(sets("mesh:1"), selectedPod("a"))
+		s.advance(time.Minute)
+		s.sendWithSets(sets("mesh:2"), selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		before := len(s.calls("CreateContainer", ""))
 		s.stop()
 		s.cfg.RootDirectory += "-other"
 		s.start()
-		s.deliver(append(sets("mesh:2"), s.setOf("later", "selector: {matchLabels: {app: web}}\ncontainers: [{name: later, image: x}]")), labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets(append(sets("mesh:2"), s.newSidecarSet("later", "selector: {matchLabels: {app: web}}\ncontainers: [{name: later, image: x}]")), selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		require.Len(t, s.calls("CreateContainer", ""), before)
-		require.Equal(t, "NotInjected", s.set("later").Pods[0].State)
+		require.Equal(t, "NotInjected", s.sidecarSetState("later").Pods[0].State)
 	})
 }
 
 // A set that conflicts with another is reported, and takes effect when the other is deleted.
 func TestSetRefused(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
-		a, b := s.setOf("a", coldSet("log:1")), s.setOf("b", coldSet("log:2"))
-		s.deliver([]*kruise.SidecarSet{a, b}, labelled("web"))
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+		a, b := s.newSidecarSet("a", coldSet("log:1")), s.newSidecarSet("b", coldSet("log:2"))
+		s.sendWithSets([]*kruise.SidecarSet{a, b}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Len(t, s.a.SidecarSets(), 1)
-		require.Contains(t, strings.Join(s.withReason("b", "FailedValidation"), "\n"), "SidecarSet a, which may be for the same pods, has a container of this name")
-		s.deliver([]*kruise.SidecarSet{b}, labelled("new"))
+		require.Contains(t, strings.Join(s.eventsWithReason("b", "FailedValidation"), "\n"), "SidecarSet a, which may be for the same pods, has a container of this name")
+		s.sendWithSets([]*kruise.SidecarSet{b}, selectedPod("new"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("new"))
 	})
 }
@@ -343,22 +343,22 @@ func TestSetRefused(t *testing.T) {
 func TestPullsAhead(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
-	onStage(t, o, []string{objects.FileName}, func(s *stage) {
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"), labelled("b"))
-		s.after(time.Minute)
+	withAgent(t, o, []string{objects.FileName}, func(s *testAgent) {
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"), selectedPod("b"))
+		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"), labelled("b"))
-		s.after(30 * time.Second)
-		set := s.set("logs")
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, selectedPod("a"), selectedPod("b"))
+		s.advance(30 * time.Second)
+		set := s.sidecarSetState("logs")
 		require.Equal(t, "2/0/2/0", counts(set.Status))
 		require.Equal(t, []string{"Old", "Old"}, []string{set.Pods[0].State, set.Pods[1].State})
 		require.Equal(t, "the images of revision "+set.Status.LatestRevision+" are pulled first", set.Pods[0].Error)
-		require.Empty(t, s.withReason("a", "SidecarUpdate"))
-		s.after(2 * time.Minute)
-		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
-		require.Len(t, s.calls("PullImage", ""), 3, "the pods found it")
+		require.Empty(t, s.eventsWithReason("a", "SidecarUpdate"))
+		s.advance(2 * time.Minute)
+		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
+		require.Len(t, s.calls("PullImage", ""), 3, "the pods use the pre-pulled image")
 		var object kruise.SidecarSet
-		require.NoError(t, json.Unmarshal(s.set("logs").Object, &object))
+		require.NoError(t, json.Unmarshal(s.sidecarSetState("logs").Object, &object))
 		require.Equal(t, int32(2), object.Status.UpdatedReadyPods)
 		require.Equal(t, sidecarset.Hash(&object), object.Annotations[sidecarset.AnnotationHash])
 	})
@@ -366,14 +366,14 @@ func TestPullsAhead(t *testing.T) {
 
 // A remote source that has not delivered since startup does not block updates of running pods.
 func TestSilentSource(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *testAgent) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
-		s.after(time.Minute)
-		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"))
-		s.after(time.Minute)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
+		s.advance(time.Minute)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, selectedPod("a"))
+		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
-		require.NotContains(t, s.pulled(), "ahead:1", "its pods come first")
+		require.NotContains(t, s.pulled(), "ahead:1", "pre-pulls wait for the source's pods")
 	})
 }

@@ -19,23 +19,23 @@ func TestSlowCalls(t *testing.T) {
 		"StartContainer":  {"the container runtime to start the container", "main: "},
 		"StopPodSandbox":  {"the container runtime to stop the sandbox", ""},
 	} {
-		onStage(t, fakecri.Options{}, file, func(s *stage) {
+		withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 			remove := s.cri.Inject(fakecri.Fault{RPC: rpc, Mode: fakecri.HangBefore, Times: -1})
 			s.send("file", newPod("a"))
 			if rpc == "StopPodSandbox" {
 				s.send("file")
 			}
 			began := time.Now().Add(-500 * time.Millisecond).UTC().Format(time.RFC3339)
-			s.after(10 * time.Second)
-			p := s.shown("a")
+			s.advance(10 * time.Second)
+			p := s.getPod("a")
 			require.Equal(s, c.prefix+"waiting since "+began+" for "+c.why, status.RowOf(p).Why, rpc)
-			s.after(10 * time.Second)
-			require.Equal(s, p.Status, s.shown("a").Status, "the status is stable")
+			s.advance(10 * time.Second)
+			require.Equal(s, p.Status, s.getPod("a").Status, "the status is stable")
 			remove()
-			s.after(5 * time.Minute)
+			s.advance(5 * time.Minute)
 			if rpc != "StopPodSandbox" {
-				require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase)
-				require.Empty(s, status.RowOf(s.shown("a")).Why)
+				require.Equal(s, corev1.PodRunning, s.getPod("a").Status.Phase)
+				require.Empty(s, status.RowOf(s.getPod("a")).Why)
 			}
 		})
 	}

@@ -21,7 +21,7 @@ import (
 
 const webDeploymentPath = "/apis/apps/v1/namespaces/shop/deployments/web"
 
-func (s *stage) rollout(name string) agentapi.Rollout {
+func (s *testAgent) rollout(name string) agentapi.Rollout {
 	s.Helper()
 	list, err := s.a.Rollouts(s.Context(), true)
 	require.NoError(s, err)
@@ -35,11 +35,11 @@ func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
 		api, mostPods := r.a.newKubeAPI(r.Context()), 0
 		for _, image := range []string{"app:1", "app:2"} {
 			r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
-			for start, complete := time.Now(), false; !complete; r.after(500 * time.Millisecond) {
+			for start, complete := time.Now(), false; !complete; r.advance(500 * time.Millisecond) {
 				require.Less(r, time.Since(start), time.Minute)
-				rollout, status, gauges := r.rollout("web"), r.a.Status(r.Context()), r.scraped()
-				served := apiGet[appsv1.Deployment](r.stage, api, webDeploymentPath).Status
-				pods := len(apiGet[corev1.PodList](r.stage, api, "/api/v1/pods").Items)
+				rollout, status, gauges := r.rollout("web"), r.a.Status(r.Context()), r.scrape()
+				served := apiGet[appsv1.Deployment](r.testAgent, api, webDeploymentPath).Status
+				pods := len(apiGet[corev1.PodList](r.testAgent, api, "/api/v1/pods").Items)
 				complete, mostPods = rollout.Phase == apps.RolloutComplete, max(mostPods, pods)
 
 				require.Equal(r, complete, served.Conditions[1].Reason == "NewReplicaSetAvailable")
@@ -58,17 +58,17 @@ func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
 }
 
 func TestSnapshotReflectsDeliveryBeforeNextEvent(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		version := func(image string) objects.Set {
-			bare := changed(newPod("bare"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = image })
-			set := objects.Set{Source: "file", Pods: []*corev1.Pod{from("file", bare)}, Workloads: []apps.Object{deploymentOf(1, image)}}
-			set.SidecarSets = append(set.SidecarSets, s.setOf("mesh", `
+			bare := editedPod(newPod("bare"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = image })
+			set := objects.Set{Source: "file", Pods: []*corev1.Pod{fromSource("file", bare)}, Workloads: []apps.Object{deploymentOf(1, image)}}
+			set.SidecarSets = append(set.SidecarSets, s.newSidecarSet("mesh", `
 selector: {matchExpressions: [{key: none, operator: DoesNotExist}]}
 containers: [{name: proxy, image: "`+image+`"}]`))
 			return set
 		}
 		s.sendSet(version("app:1"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		before, next := s.a.Snapshot(), version("app:2")
 		var after []agentapi.Rollout
 		require.NoError(s, s.a.loop.call(s.Context(), func() error {
@@ -109,9 +109,9 @@ func TestSnapshotFailsBarredSidecarSetAtItsDeadline(t *testing.T) {
 	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
 		f.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 		f.apply("2", "good", time.Second)
-		f.after(kruise.ExtensionOf(f.a.Snapshot().SidecarSets[0].Set).Deadline - 3*time.Second)
+		f.advance(kruise.ExtensionOf(f.a.Snapshot().SidecarSets[0].Set).Deadline - 3*time.Second)
 		require.Equal(f, apps.RolloutProgressing, f.rollout("mesh").Phase)
-		f.after(4 * time.Second)
+		f.advance(4 * time.Second)
 		require.Equal(f, apps.RolloutFailed, f.rollout("mesh").Phase)
 	})
 }

@@ -19,11 +19,11 @@ type podSource struct {
 }
 
 // newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
-func newSources(c config.Configuration, good map[string]map[string][]objects.Object) []podSource {
+func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {
 		f := &source.File{
-			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName], PodAPIAccess: c.PodAPIAccess,
+			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileName], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -33,7 +33,7 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Every: c.HTTPCheckFrequency.Duration,
-			LastGood: good[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

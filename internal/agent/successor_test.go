@@ -31,7 +31,7 @@ func requestCPU(c *corev1.Container, cpu string) {
 
 // neighbor adds a bare pod to the manifests.
 func (r *rolloutRig) neighbor(name, cpu string) *corev1.Container {
-	p := from("file", newPod(name))
+	p := fromSource("file", newPod(name))
 	p.Spec.Containers[0].Image = "other:1"
 	requestCPU(&p.Spec.Containers[0], cpu)
 	r.set.Pods = append(r.set.Pods, p)
@@ -40,7 +40,7 @@ func (r *rolloutRig) neighbor(name, cpu string) *corev1.Container {
 
 // withCPUs restarts the agent on a node of that size.
 func (r *rolloutRig) withCPUs(cpu string) {
-	r.node = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
+	r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 	r.restart()
 }
 
@@ -49,7 +49,7 @@ func (r *rolloutRig) setValue(value string) {
 }
 
 func (r *rolloutRig) updatePending(name string) string {
-	for _, c := range r.shown(name).Status.Conditions {
+	for _, c := range r.getPod(name).Status.Conditions {
 		if c.Type == pod.ConditionUpdatePending {
 			return c.Reason
 		}
@@ -62,7 +62,7 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 	unreachable := func(r *rolloutRig, present bool) (fix func()) {
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
 		r.setValue("x")
-		return func() { r.cri.SetImage(fakecri.Image{Ref: "app:2"}); r.after(6 * time.Minute) }
+		return func() { r.cri.SetImage(fakecri.Image{Ref: "app:2"}); r.advance(6 * time.Minute) }
 	}
 	noNeighbor := func(r *rolloutRig) func() { return func() { r.set.Pods = nil } }
 	for name, c := range map[string]struct {
@@ -148,29 +148,29 @@ func TestSuccessorKeepsItsRoom(t *testing.T) {
 		r.setValue("x")
 		r.neighbor("newcomer", "1") // it fits while web-0 takes 7 s to stop
 		require.Equal(r, "-web-0 +web-0=1x", r.apply())
-		require.Equal(r, "OutOfcpu", r.shown("newcomer").Status.Reason)
+		require.Equal(r, "OutOfcpu", r.getPod("newcomer").Status.Reason)
 	})
 }
 
 // INV-32.
 func TestRuntimeOutageProvesNothing(t *testing.T) {
 	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
-	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": late}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": late}}, fileSource, func(s *testAgent) {
 		apply := func(image string) {
 			web := deploymentOf(1, image).(*appsv1.Deployment)
 			web.Spec.MinReadySeconds = 12
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{web}})
 		}
 		apply("app:1")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		apply("app:bad")
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.Contains(s, s.running(), "web-surge main")
 		s.cri.Crash()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoError(s, s.cri.Resume())
-		s.after(time.Minute)
-		require.Zero(s, s.reasons("web-0")["InPlaceUpdate"])
+		s.advance(time.Minute)
+		require.Zero(s, s.eventCounts("web-0")["InPlaceUpdate"])
 		require.Empty(s, s.calls("StopContainer", "web-0"))
 	})
 }
@@ -201,7 +201,7 @@ func TestProgressCountsSurgePod(t *testing.T) {
 			progress := r.a.Status(r.Context()).Workloads[0].Status
 			require.Equal(r, 1, progress.Available, progress.Message)
 			require.NotEqual(r, apps.ReasonStarting, progress.Reason)
-			r.after(250 * time.Millisecond)
+			r.advance(250 * time.Millisecond)
 		}
 		r.expect(apps.ReasonAvailable, "web-0=2")
 	})
@@ -212,12 +212,12 @@ func TestRevertHealsEvictedPod(t *testing.T) {
 		r.budget(1)
 		r.apply()
 		r.image("2")
-		evicted := r.shown("web-0")
+		evicted := r.getPod("web-0")
 		require.NoError(r, r.a.loop.Do(r.Context(), func(*podmanager.Manager) (podmanager.Event, error) {
 			why := podmanager.Eviction{UID: evicted.UID, Signal: eviction.EmptyDirLimit, At: r.a.loop.Now(), Message: "too big"}
 			return podmanager.Evict{Key: pod.KeyOf(evicted), Eviction: why}, nil
 		}))
-		r.after(time.Second)
+		r.advance(time.Second)
 		require.Equal(r, "-web-0 +web-0=1", r.image("1"))
 	})
 }
@@ -240,7 +240,7 @@ func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
 		require.NoError(r, os.WriteFile(path, old, 0o600))
 		r.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: string(uid), Mode: fakecri.Slow, Delay: 10 * time.Second, Times: 2})
 		r.start()
-		r.after(time.Minute)
+		r.advance(time.Minute)
 		require.Empty(r, r.apply())
 		require.Equal(r, uid, r.uid("web-0"), "the running pod is adopted")
 		r.expect(apps.ReasonAvailable, "web-0=1x")
@@ -260,7 +260,7 @@ func TestOldStateFileSwapsNoImageBack(t *testing.T) {
 		r.stop()
 		require.NoError(r, os.WriteFile(path, old, 0o600))
 		r.start()
-		r.after(time.Minute)
+		r.advance(time.Minute)
 		require.Empty(r, r.apply())
 		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
 	})
@@ -274,7 +274,7 @@ func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
 		require.Empty(r, r.image("bad"))
 		r.use("late")
 		require.Empty(r, r.image("2"))
-		r.after(5 * time.Minute)
+		r.advance(5 * time.Minute)
 		require.Empty(r, r.apply())
 
 		r.main().EnvFrom = nil
@@ -305,10 +305,10 @@ func TestImportEndsBackOffOfUpdate(t *testing.T) {
 		image := fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")}
 		r.cri.SetImage(image)
 		require.Empty(r, r.image("2"))
-		r.after(5 * time.Minute)
+		r.advance(5 * time.Minute)
 		image.Present = true
 		r.cri.SetImage(image)
-		r.after(20 * time.Second)
+		r.advance(20 * time.Second)
 		r.expect(apps.ReasonAvailable, "web-0=2")
 	})
 }
@@ -333,12 +333,12 @@ func TestSurgePodYieldsItsRoom(t *testing.T) {
 		r.web.Spec.MinReadySeconds = 45
 		requestCPU(r.main(), "500m")
 		r.apply()
-		r.after(time.Minute)
+		r.advance(time.Minute)
 		requestCPU(r.main(), "1")
 		require.Equal(r, "+web-surge=2", r.image("2"))
 		r.neighbor("newcomer", "500m")
 		r.apply()
-		r.after(2 * time.Minute)
+		r.advance(2 * time.Minute)
 		r.expect(apps.ReasonAvailable, "web-0=2")
 	})
 }
@@ -350,22 +350,22 @@ func TestRollbackAfterSecondBadEdit(t *testing.T) {
 		require.Equal(r, "-web-0", r.image("bad"))
 		r.setValue("x")
 		r.apply()
-		r.after(11 * time.Minute)
+		r.advance(11 * time.Minute)
 		r.expect(apps.ReasonRolledBack, "web-0=1")
 	})
 }
 
 func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
-	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": crash}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": crash}}, fileSource, func(s *testAgent) {
 		apply := func(image string, pods ...*corev1.Pod) {
-			s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet(image))}, pods...)
-			s.after(30 * time.Second)
+			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image))}, pods...)
+			s.advance(30 * time.Second)
 		}
-		apply("log:1", labelled("a"), labelled("b"))
-		apply("log:bad", labelled("a"), labelled("b"))
+		apply("log:1", selectedPod("a"), selectedPod("b"))
+		apply("log:bad", selectedPod("a"), selectedPod("b"))
 		require.Equal(s, "main=app:1", s.images("a"))
-		apply("log:bad", labelled("b"), labelled("c"))
+		apply("log:bad", selectedPod("b"), selectedPod("c"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("b"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("c"))
 	})
@@ -383,13 +383,13 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", PullError: status.Error(codes.Unavailable, "no route")})
 				for _, fields := range []string{`image: "log:1"`, next} {
 					spec := "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, " + fields + "}]"
-					r.set.SidecarSets = []*kruise.SidecarSet{r.setOf("logs", spec, "nodelet.dev/update-scope: Container")}
+					r.set.SidecarSets = []*kruise.SidecarSet{r.newSidecarSet("logs", spec, "nodelet.dev/update-scope: Container")}
 					r.apply()
 				}
 				r.reboot()
 				require.Equal(r, "log=log:1 main=app:1", r.images("web-0"))
-				require.Contains(r, r.stage.set("logs").Pods[0].Error, why)
-				r.after(10 * time.Minute)
+				require.Contains(r, r.testAgent.sidecarSetState("logs").Pods[0].Error, why)
+				r.advance(10 * time.Minute)
 				rollouts, err := r.a.Rollouts(r.Context(), false)
 				require.NoError(r, err)
 				require.True(r, slices.ContainsFunc(rollouts.Items, func(o agentapi.Rollout) bool { return o.Phase == apps.RolloutFailed }))
@@ -397,7 +397,7 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", Present: true})
 				r.config("late", "x")
 				r.apply()
-				require.Equal(r, "1/1/1/1", counts(r.stage.set("logs").Status))
+				require.Equal(r, "1/1/1/1", counts(r.testAgent.sidecarSetState("logs").Status))
 			})
 		})
 	}
@@ -412,7 +412,7 @@ func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
 				r.apply()
 				r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
 				r.image("2")
-				r.handle(podmanager.DeletePod{Key: pod.KeyOf(r.shown("web-0"))})
+				r.handle(podmanager.DeletePod{Key: pod.KeyOf(r.getPod("web-0"))})
 				require.Equal(r, "-web-0 +web-0=1", r.apply())
 				r.web.Spec.Replicas = new(int32(2))
 				require.Equal(r, "+web-1=1", r.apply())

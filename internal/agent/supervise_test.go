@@ -16,8 +16,8 @@ import (
 // The status line tracks the agent's state and queries the runtime at most six times a minute. A runtime outage is
 // logged once a minute.
 func TestStatusLine(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		var log logged
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		var log logBuffer
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
 		klog.SetOutputBySeverity("INFO", &log) // INFO receives every severity exactly once
@@ -36,61 +36,61 @@ func TestStatusLine(t *testing.T) {
 
 		before := len(s.calls("Status", ""))
 		for range 30 {
-			s.after(2 * time.Second)
+			s.advance(2 * time.Second)
 			require.Equal(s, "2 pods, runtime ready", line())
 		}
 		require.LessOrEqual(s, len(s.calls("Status", ""))-before, 6)
 
 		s.cri.SetReady(true, false, "no CNI configuration")
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, "2 pods, runtime ready, network not ready: no CNI configuration", line())
 		s.cri.SetReady(false, false, "starting")
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.Equal(s, "2 pods, runtime not ready: starting", line())
 		s.cri.SetReady(true, true, "")
 		require.NotContains(s, log.String(), "Waiting for")
 
 		for _, mode := range []fakecri.Mode{fakecri.FailBefore, fakecri.HangBefore} {
 			remove := s.cri.Inject(fakecri.Fault{Times: -1, Mode: mode})
-			s.after(10 * time.Second)
+			s.advance(10 * time.Second)
 			for range 150 {
 				require.Equal(s, "waiting for runtime at memory", line())
-				s.after(time.Second)
+				s.advance(time.Second)
 			}
-			told := strings.Count(log.String(), "Waiting for the container runtime")
-			require.GreaterOrEqual(s, told, 3, log.String())
+			logLines := strings.Count(log.String(), "Waiting for the container runtime")
+			require.GreaterOrEqual(s, logLines, 3, log.String())
 			require.Contains(s, log.String(), `endpoint="memory"`)
 			remove()
-			s.after(3 * time.Minute) // the hung calls time out
+			s.advance(3 * time.Minute) // the hung calls time out
 			require.Equal(s, "2 pods, runtime ready", line())
 			require.Equal(s, 1, strings.Count(log.String(), "The container runtime answers"))
 			if mode == fakecri.FailBefore {
-				require.Equal(s, 3, told, log.String())
+				require.Equal(s, 3, logLines, log.String())
 			}
 			log.Reset()
 		}
 	})
 }
 
-// logged is a log buffer that is safe for concurrent use.
-type logged struct {
+// logBuffer is a log buffer that is safe for concurrent use.
+type logBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *logged) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func (l *logged) Reset() {
+func (l *logBuffer) Reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.text.Reset()
@@ -98,30 +98,30 @@ func (l *logged) Reset() {
 
 // A loop counts as stalled only if it stops iterating, not if the node is idle or the runtime is hung or unavailable.
 func TestStalled(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		alive := func(why string) {
 			s.Helper()
 			loop, since := s.a.Stalled()
 			require.Empty(s, loop, "%s: %s", why, since)
 		}
 		s.send("file", newPod("a"))
-		s.after(time.Hour)
+		s.advance(time.Hour)
 		alive("an idle node")
 		for _, mode := range []fakecri.Mode{fakecri.HangBefore, fakecri.FailBefore} {
 			remove := s.cri.Inject(fakecri.Fault{Times: -1, Mode: mode})
 			for range 100 {
-				s.after(10 * time.Second)
-				alive("a runtime that does not answer")
+				s.advance(10 * time.Second)
+				alive("an unresponsive runtime")
 			}
 			remove()
 		}
-		s.after(10 * time.Minute)
-		alive("it is back")
+		s.advance(10 * time.Minute)
+		alive("a recovered runtime")
 
 		require.NoError(s, s.a.inner.stop()) // stops all loops
-		s.after(100 * time.Second)
-		alive("a long round")
-		s.after(time.Minute)
+		s.advance(100 * time.Second)
+		alive("a long iteration")
+		s.advance(time.Minute)
 		loop, since := s.a.Stalled()
 		require.Equal(s, "syncLoop", loop)
 		require.Greater(s, since, 2*time.Minute)

@@ -10,13 +10,13 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// slowCall is how long a call may take before the pod's status mentions it.
-const slowCall = 5 * time.Second
+// slowCallThreshold is how long a call may take before the pod's status mentions it.
+const slowCallThreshold = 5 * time.Second
 
 // BeginCall records the start of an action; done records its end.
 func (t *Tracker) BeginCall(p *corev1.Pod, a plan.Action) (done func()) {
-	t.change(p.UID, func(p *tracked) { p.calls[&a] = time.Now() })
-	return func() { t.change(p.UID, func(p *tracked) { delete(p.calls, &a) }) }
+	t.update(p.UID, func(p *podActivity) { p.calls[&a] = time.Now() })
+	return func() { t.update(p.UID, func(p *podActivity) { delete(p.calls, &a) }) }
 }
 
 // Slow describes a pod's long-running calls by container name, or under "" for the pod itself. A runtime call can hang
@@ -30,11 +30,11 @@ func (t *Tracker) Slow(uid types.UID) map[string]string {
 	}
 	out := map[string]string{}
 	for act, since := range p.calls {
-		what := inWords(act.Op)
-		if what == "" || time.Since(since) < slowCall {
+		description := describeOp(act.Op)
+		if description == "" || time.Since(since) < slowCallThreshold {
 			continue
 		}
-		text := fmt.Sprintf("waiting since %s for %s", since.UTC().Format(time.RFC3339), what)
+		text := fmt.Sprintf("waiting since %s for %s", since.UTC().Format(time.RFC3339), description)
 		if other := out[act.Container]; other == "" || text < other { // the oldest call wins
 			out[act.Container] = text
 		}
@@ -42,9 +42,9 @@ func (t *Tracker) Slow(uid types.UID) map[string]string {
 	return out
 }
 
-// inWords completes "waiting for ..." for an operation. It returns "" for those with their own waiting reason, such as
+// describeOp completes "waiting for ..." for an operation. It returns "" for those with their own waiting reason, such as
 // pulls and hooks.
-func inWords(op plan.Op) string {
+func describeOp(op plan.Op) string {
 	switch op {
 	case plan.OpSetUpVolumes:
 		return "the volumes to be set up"

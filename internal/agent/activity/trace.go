@@ -17,7 +17,7 @@ func podAttributes(p *corev1.Pod) []attribute.KeyValue {
 	}
 }
 
-func (t *Tracker) traceBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func(error)) {
+func (t *Tracker) traceBatch(ctx context.Context, w podworkers.Batch) (spanCtx context.Context, end func(error)) {
 	if t.tracer == nil {
 		return ctx, func(error) {}
 	}
@@ -26,7 +26,7 @@ func (t *Tracker) traceBatch(ctx context.Context, w podworkers.Batch) (in contex
 	return t.tracer.Start(ctx, "wave", attributes...)
 }
 
-func (t *Tracker) tracePull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (in context.Context, end func(error)) {
+func (t *Tracker) tracePull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (spanCtx context.Context, end func(error)) {
 	if t.tracer == nil {
 		return ctx, func(error) {}
 	}

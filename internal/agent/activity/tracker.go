@@ -30,21 +30,21 @@ type Tracker struct {
 	now     func() pod.Timestamp
 
 	mu   sync.Mutex // guards pods
-	pods map[types.UID]*tracked
+	pods map[types.UID]*podActivity
 }
 
-// tracked holds one pod's startup timing and in-flight actions.
-type tracked struct {
-	began time.Time // when its worker started
+// podActivity holds one pod's startup timing and in-flight actions.
+type podActivity struct {
+	start time.Time // when its worker started
 	ran   bool      // it has reached the Running phase
 	done  bool      // startup latency is no longer measured
 
-	initializes bool          // a regular init container is running
-	excludedAt  time.Time     // start of the current init or pull interval, or zero
-	excluded    time.Duration // total of the earlier intervals
+	initializing bool          // a regular init container is running
+	excludedAt   time.Time     // start of the current init or pull interval, or zero
+	excluded     time.Duration // total of the earlier intervals
 
-	wave       []plan.Action // in flight
-	waveAt     time.Time
+	batch      []plan.Action // in flight
+	batchStart time.Time
 	background map[string]time.Time // start times of in-flight hooks and stops
 	pulling    map[string]time.Time // start times of pulls, by container and image
 	calls      map[*plan.Action]time.Time
@@ -52,15 +52,15 @@ type tracked struct {
 
 // New returns a Tracker. The tracer may be nil.
 func New(m *metrics.Metrics, t *telemetry.Tracer, log *events.Log, now func() pod.Timestamp) *Tracker {
-	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*tracked{}}
+	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*podActivity{}}
 }
 
 // Begin tracks a pod whose worker is about to start. Startup latency is measured only if the pod is Pending.
 func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pods[uid] = &tracked{
-		began: time.Now(), ran: phase != corev1.PodPending, done: phase != corev1.PodPending,
+	t.pods[uid] = &podActivity{
+		start: time.Now(), ran: phase != corev1.PodPending, done: phase != corev1.PodPending,
 		background: map[string]time.Time{}, pulling: map[string]time.Time{}, calls: map[*plan.Action]time.Time{},
 	}
 }
@@ -72,19 +72,19 @@ func (t *Tracker) Forget(uid types.UID) {
 	delete(t.pods, uid)
 }
 
-// change calls f on a tracked pod under the lock, and updates its excluded time.
-func (t *Tracker) change(uid types.UID, f func(*tracked)) {
+// update calls f on a tracked pod under the lock, and updates its excluded time.
+func (t *Tracker) update(uid types.UID, f func(*podActivity)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.pods[uid]; p != nil {
 		f(p)
-		p.exclude(time.Now())
+		p.updateExcluded(time.Now())
 	}
 }
 
-// exclude accumulates the time in init containers and pulls, which the startup SLI excludes. Overlaps count once.
-func (p *tracked) exclude(now time.Time) {
-	waits := p.initializes || len(p.pulling) > 0
+// updateExcluded accumulates the time in init containers and pulls, which the startup SLI excludes. Overlaps count once.
+func (p *podActivity) updateExcluded(now time.Time) {
+	waits := p.initializing || len(p.pulling) > 0
 	switch {
 	case waits && p.excludedAt.IsZero():
 		p.excludedAt = now
@@ -100,13 +100,13 @@ func (t *Tracker) Report(before, r podsync.Report) {
 	if was := before.Record.Resizing; was != nil && r.Record.Resizing == nil {
 		t.metrics.Resized(was.Since.Since(t.now()), r.Record.Phase == pod.PhaseSyncing)
 	}
-	t.recordEnds(before.Record, r)
+	t.recordExits(before.Record, r)
 	t.recordWaits(before.Waits, r)
 }
 
-// recordEnds counts new container exits. A container that vanished without an exit status also gets an event, to
+// recordExits counts new container exits. A container that vanished without an exit status also gets an event, to
 // explain its restart.
-func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
+func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 	for name, c := range r.Record.Containers {
 		known := before.Containers[name].Exit
 		if c.Exit == nil || known != nil && known.ContainerID == c.Exit.ContainerID {
@@ -130,54 +130,54 @@ func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 
 // measureStart records the latency until a pod is Running, and until all its containers are.
 func (t *Tracker) measureStart(r podsync.Report) {
-	t.change(r.Pod.UID, func(p *tracked) {
+	t.update(r.Pod.UID, func(p *podActivity) {
 		if p.done {
 			return
 		}
 		now := time.Now()
 		if r.Status.Phase == corev1.PodRunning && !p.ran {
 			p.ran = true
-			t.metrics.PodRunning(now.Sub(p.began))
+			t.metrics.PodRunning(now.Sub(p.start))
 		}
-		p.initializes = initializes(r)
-		p.exclude(now)
+		p.initializing = initContainerRunning(r)
+		p.updateExcluded(now)
 		switch {
 		case status.Terminal(r.Status.Phase) || r.Deletion != nil:
 			p.done = true // it never started completely
-		case p.ran && allRun(r):
+		case p.ran && allContainersRunning(r):
 			p.done = true
-			t.metrics.PodStarted(now.Sub(p.began) - p.excluded)
+			t.metrics.PodStarted(now.Sub(p.start) - p.excluded)
 		}
 	})
 }
 
-// initializes reports whether a regular init container is running.
-func initializes(r podsync.Report) bool {
+// initContainerRunning reports whether a regular init container is running.
+func initContainerRunning(r podsync.Report) bool {
 	return slices.ContainsFunc(r.Status.InitContainerStatuses, func(st corev1.ContainerStatus) bool {
 		return st.State.Running != nil && pod.KindOf(&r.Pod.Spec, st.Name) == pod.KindInit
 	})
 }
 
-func allRun(r podsync.Report) bool {
+func allContainersRunning(r podsync.Report) bool {
 	return len(r.Status.ContainerStatuses) == len(r.Pod.Spec.Containers) &&
 		!slices.ContainsFunc(r.Status.ContainerStatuses, func(st corev1.ContainerStatus) bool { return st.State.Running == nil })
 }
 
 // BeginBatch tracks a batch of actions, or a background action. The caller runs it with the returned context and passes
 // the results to end.
-func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
+func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (spanCtx context.Context, end func([]plan.Result)) {
 	if len(w.Actions) == 0 {
 		return ctx, func([]plan.Result) {}
 	}
-	began := time.Now()
+	start := time.Now()
 	operation := t.beginActions(w)
-	in, endSpan := t.traceBatch(ctx, w)
-	return in, func(results []plan.Result) {
+	spanCtx, endSpan := t.traceBatch(ctx, w)
+	return spanCtx, func(results []plan.Result) {
 		t.endActions(w)
-		t.metrics.Work(operation, time.Since(began))
+		t.metrics.Work(operation, time.Since(start))
 		var failures []error
 		for _, r := range results {
-			t.countResult(w.Pod, r, time.Since(began))
+			t.countResult(w.Pod, r, time.Since(start))
 			failures = append(failures, r.Err)
 		}
 		endSpan(errors.Join(failures...))
@@ -187,11 +187,11 @@ func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in contex
 // beginActions marks a batch as in flight, and returns the kubelet's operation type for it.
 func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 	operation = metrics.WorkSync
-	t.change(w.Pod.UID, func(p *tracked) {
+	t.update(w.Pod.UID, func(p *podActivity) {
 		if w.Background {
 			p.background[w.Actions[0].String()] = time.Now()
 		} else {
-			p.wave, p.waveAt = w.Actions, time.Now()
+			p.batch, p.batchStart = w.Actions, time.Now()
 		}
 		if !p.ran {
 			operation = metrics.WorkCreate
@@ -204,24 +204,24 @@ func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 }
 
 func (t *Tracker) endActions(w podworkers.Batch) {
-	t.change(w.Pod.UID, func(p *tracked) {
+	t.update(w.Pod.UID, func(p *podActivity) {
 		if w.Background {
 			delete(p.background, w.Actions[0].String())
 		} else {
-			p.wave, p.waveAt = nil, time.Time{}
+			p.batch, p.batchStart = nil, time.Time{}
 		}
 	})
 }
 
 // BeginPull tracks an image lookup and its pull, if one is needed. The caller uses the returned context, and calls
 // pullStarted when it contacts a registry.
-func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (in context.Context, asking func(), end func(error)) {
-	in, endSpan := t.tracePull(ctx, p, c)
-	what := c.Name + " " + c.Image // a container may wait for several
-	return in, func() {
-			t.change(p.UID, func(p *tracked) { p.pulling[what] = time.Now() })
+func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (spanCtx context.Context, pullStarted func(), end func(error)) {
+	spanCtx, endSpan := t.tracePull(ctx, p, c)
+	key := c.Name + " " + c.Image // a container may wait for several
+	return spanCtx, func() {
+			t.update(p.UID, func(p *podActivity) { p.pulling[key] = time.Now() })
 		}, func(err error) {
-			t.change(p.UID, func(p *tracked) { delete(p.pulling, what) })
+			t.update(p.UID, func(p *podActivity) { delete(p.pulling, key) })
 			endSpan(err)
 		}
 }
@@ -266,23 +266,23 @@ func containerType(p *corev1.Pod, name string) string {
 	return metrics.TypeContainer
 }
 
-// Doing lists a pod's in-flight actions.
-type Doing struct {
-	Wave  []string  `json:"wave,omitempty"`
+// InFlight lists a pod's in-flight actions.
+type InFlight struct {
+	Batch []string  `json:"wave,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// Beside holds the start times of hooks and stops.
-	Beside map[string]time.Time `json:"beside,omitempty"`
+	// Background holds the start times of hooks and stops.
+	Background map[string]time.Time `json:"beside,omitempty"`
 	// Pulling holds the start times of pulls, by container and image.
 	Pulling map[string]time.Time `json:"pulling,omitempty"`
 }
 
-// Doing returns a pod's in-flight actions.
-func (t *Tracker) Doing(uid types.UID) Doing {
+// InFlight returns a pod's in-flight actions.
+func (t *Tracker) InFlight(uid types.UID) InFlight {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.pods[uid]
 	if p == nil {
-		return Doing{}
+		return InFlight{}
 	}
-	return Doing{Wave: plan.Strings(p.wave), Since: p.waveAt, Beside: maps.Clone(p.background), Pulling: maps.Clone(p.pulling)}
+	return InFlight{Batch: plan.Strings(p.batch), Since: p.batchStart, Background: maps.Clone(p.background), Pulling: maps.Clone(p.pulling)}
 }

@@ -28,7 +28,7 @@ func (p *projection) addPassive() {
 			o.Namespace = ""
 		}
 		p.add(o.APIVersion, o.Kind, o)
-		if m := p.memoryOf(o.UID); o.Fields["spec"] != nil { // controllers skip updates that keep the generation
+		if m := p.historyOf(o.UID); o.Fields["spec"] != nil { // controllers skip updates that keep the generation
 			if old, _ := m.spec.(json.RawMessage); !bytes.Equal(old, o.Fields["spec"]) {
 				m.generation++
 			}

@@ -42,9 +42,9 @@ type Input struct {
 }
 
 // View remembers what the agent does not record: creation times, generations and the transition times of conditions.
-type View struct{ known map[types.UID]*memory }
+type View struct{ known map[types.UID]*objectHistory }
 
-type memory struct {
+type objectHistory struct {
 	created    time.Time
 	generation int64
 	spec       any
@@ -59,14 +59,14 @@ type condition struct {
 // projection is one call of Project.
 type projection struct {
 	Input
-	before, known map[types.UID]*memory
+	before, known map[types.UID]*objectHistory
 	out           []objects.Object
 	byKey         map[apps.Key]objects.Object
 }
 
 // Project returns all objects of the API. They are shallow copies.
 func (v *View) Project(in Input) []objects.Object {
-	p := &projection{Input: in, before: v.known, known: map[types.UID]*memory{}, byKey: map[apps.Key]objects.Object{}}
+	p := &projection{Input: in, before: v.known, known: map[types.UID]*objectHistory{}, byKey: map[apps.Key]objects.Object{}}
 	p.addNode()
 	p.addPods()
 	for _, w := range in.Workloads {
@@ -114,7 +114,7 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 // setCreated sets a new object's creation time to its manifest's change time or latest, whichever is earlier. The time
 // is then stable.
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
-	m := p.memoryOf(o.GetUID())
+	m := p.historyOf(o.GetUID())
 	if m.created.IsZero() {
 		m.created = earliest(latest, p.Written(o.GetAnnotations()[pod.OriginAnnotation]))
 	}
@@ -128,17 +128,17 @@ func earliest(a, b time.Time) time.Time {
 	return b
 }
 
-func (p *projection) memoryOf(uid types.UID) *memory {
+func (p *projection) historyOf(uid types.UID) *objectHistory {
 	p.known[uid] = cmp.Or(p.known[uid], p.before[uid])
 	if p.known[uid] == nil {
-		p.known[uid] = &memory{}
+		p.known[uid] = &objectHistory{}
 	}
 	return p.known[uid]
 }
 
 // since returns when a condition was first seen with its current status.
 func (p *projection) since(uid types.UID, name string, status corev1.ConditionStatus) metav1.Time {
-	m := p.memoryOf(uid)
+	m := p.historyOf(uid)
 	if m.conditions == nil {
 		m.conditions = map[string]condition{}
 	}

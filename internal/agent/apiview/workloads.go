@@ -30,7 +30,7 @@ func (p *projection) addWorkload(w workload.Progress) {
 		latest = earliest(latest, m.Created.Wall)
 	}
 	p.setCreated(o, latest)
-	m := p.memoryOf(o.GetUID())
+	m := p.historyOf(o.GetUID())
 	if spec := reflect.ValueOf(w.Object).Elem().FieldByName("Spec").Addr().Interface(); !reflect.DeepEqual(spec, m.spec) {
 		m.spec, m.generation = spec, m.generation+1
 	}

@@ -54,7 +54,7 @@ type podDump struct {
 	Images    map[string]string `json:"images"`
 	Waits     []pod.Wait        `json:"waits,omitempty"`
 	Plan      planDump          `json:"plan"`
-	Doing     activity.Doing    `json:"doing"`
+	Doing     activity.InFlight `json:"doing"`
 	Observed  observedDump      `json:"observed"`
 	// Record is persisted. Memory is lost when the agent restarts.
 	Record pod.Record `json:"record"`
@@ -127,7 +127,7 @@ func (v *View) dump(ctx context.Context) Dump {
 	for _, r := range v.Snapshot().Pods.All() {
 		p := dumpOf(r)
 		p.HasWorker = v.Cache.Has(r.Pod.UID)
-		p.Doing = v.Activity.Doing(r.Pod.UID)
+		p.Doing = v.Activity.InFlight(r.Pod.UID)
 		d.Pods = append(d.Pods, p)
 	}
 	return d

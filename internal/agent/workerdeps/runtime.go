@@ -78,11 +78,11 @@ func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxReque
 }
 
 // ResizeSandbox resizes the pod's cgroup and notifies the runtime.
-func (r Runtime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, sizes pod.Resources) error {
-	if err := r.Cgroups.Set(ctx, p, sizes); err != nil {
+func (r Runtime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, resources pod.Resources) error {
+	if err := r.Cgroups.Set(ctx, p, resources); err != nil {
 		return err
 	}
-	return r.Client.ResizeSandbox(ctx, p, id, sizes)
+	return r.Client.ResizeSandbox(ctx, p, id, resources)
 }
 
 // PullImage pulls through the image manager, which checks access.

@@ -33,9 +33,9 @@ type Sink struct {
 func (s Sink) Publish(r podworkers.Report) {
 	// This precedes the report to the sync loop, so the devices are free when it admits a successor.
 	s.Devices.Observe(r.Pod, r.Observed, releasesDevices(r))
-	shown := r
-	shown.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
-	before := s.Pods.Put(shown)
+	published := r
+	published.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
+	before := s.Pods.Put(published)
 	s.Activity.Report(before, r)
 	s.Services.PodChanged(before, r)
 }

@@ -16,71 +16,71 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fakePower is a shutdownWatcher that the test controls.
-type fakePower struct {
-	now      systemd.ShutdownSignal // returned by Open
+// fakeLogind is a shutdownWatcher that the test controls.
+type fakeLogind struct {
+	current  systemd.ShutdownSignal // returned by Open
 	changes  chan systemd.ShutdownSignal
 	released atomic.Int32
 }
 
-func newFakePower() *fakePower { return &fakePower{changes: make(chan systemd.ShutdownSignal, 1)} }
+func newFakeLogind() *fakeLogind { return &fakeLogind{changes: make(chan systemd.ShutdownSignal, 1)} }
 
-func (f *fakePower) Open(context.Context) systemd.ShutdownSignal { return f.now }
-func (f *fakePower) Changes() <-chan systemd.ShutdownSignal      { return f.changes }
-func (f *fakePower) Release()                                    { f.released.Add(1) }
-func (f *fakePower) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
+func (f *fakeLogind) Open(context.Context) systemd.ShutdownSignal { return f.current }
+func (f *fakeLogind) Changes() <-chan systemd.ShutdownSignal      { return f.changes }
+func (f *fakeLogind) Release()                                    { f.released.Add(1) }
+func (f *fakeLogind) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
 
-// down signals a node shutdown.
-func (f *fakePower) down(within time.Duration) {
-	f.now = systemd.ShutdownSignal{Begins: true, Within: within}
-	f.changes <- f.now
+// beginShutdown signals a node shutdown.
+func (f *fakeLogind) beginShutdown(within time.Duration) {
+	f.current = systemd.ShutdownSignal{Begins: true, Within: within}
+	f.changes <- f.current
 }
 
-func (f *fakePower) up() {
-	f.now = systemd.ShutdownSignal{}
-	f.changes <- f.now
+func (f *fakeLogind) cancelShutdown() {
+	f.current = systemd.ShutdownSignal{}
+	f.changes <- f.current
 }
 
-// stubborn returns a pod with the given priority that is slow to terminate.
-func stubborn(name string, priority int32) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) {
+// slowStoppingPod returns a pod with the given priority that is slow to terminate.
+func slowStoppingPod(name string, priority int32) *corev1.Pod {
+	return editedPod(newPod(name), func(p *corev1.Pod) {
 		p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"}
 		p.Spec.Priority = &priority
 		p.Spec.TerminationGracePeriodSeconds = new(int64(60))
 	})
 }
 
-func onPower(t *testing.T, prepare func(c *config.Configuration), test func(s *stage, power *fakePower)) {
+func withShutdown(t *testing.T, prepare func(c *config.Configuration), test func(s *testAgent, power *fakeLogind)) {
 	t.Helper()
-	onPowerWith(t, "file", prepare, test)
+	withShutdownAndSource(t, "file", prepare, test)
 }
 
-func onPowerWith(t *testing.T, source string, prepare func(c *config.Configuration), test func(s *stage, power *fakePower)) {
+func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.Configuration), test func(s *testAgent, power *fakeLogind)) {
 	t.Helper()
-	onStage(t, fakecri.Options{}, []string{source}, func(s *stage) {
+	withAgent(t, fakecri.Options{}, []string{source}, func(s *testAgent) {
 		s.stop()
-		s.power = newFakePower()
+		s.logind = newFakeLogind()
 		prepare(&s.cfg)
 		s.start()
-		test(s, s.power)
+		test(s, s.logind)
 	})
 }
 
 // Cluster pods resume after a node shutdown, even if the API server is unavailable.
 func TestShutdownOfMember(t *testing.T) {
-	onPowerWith(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		s.send(pod.ClusterSource, from(pod.ClusterSource, newPod("web")))
+	withShutdownAndSource(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		s.send(pod.ClusterSource, fromSource(pod.ClusterSource, newPod("web")))
 		require.Equal(t, []string{"web main"}, s.running())
-		power.down(time.Minute)
-		s.after(time.Minute)
+		power.beginShutdown(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(t, s.running())
-		web := s.shown("web")
+		web := s.getPod("web")
 		require.Equal(t, "Terminated", web.Status.Reason)
 		require.Empty(t, condition(web, corev1.DisruptionTarget).Type, "it is not lost")
 
-		power.now = systemd.ShutdownSignal{}
+		power.current = systemd.ShutdownSignal{}
 		s.restart()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(t, []string{"web main"}, s.running())
 	})
 }
@@ -92,7 +92,7 @@ func periods(total, critical time.Duration) func(*config.Configuration) {
 }
 
 // notReady returns the failing readiness checks.
-func (s *stage) notReady() []string {
+func (s *testAgent) notReady() []string {
 	var list []string
 	for _, c := range s.a.Checks(context.Background()) {
 		if c.Err != nil {
@@ -105,55 +105,55 @@ func (s *stage) notReady() []string {
 // Regular pods stop before critical ones, each level within its own grace period. No pod starts during the shutdown,
 // and all resume after the reboot.
 func TestShutdownLevels(t *testing.T) {
-	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		vital := stubborn("vital", 2_000_000_000)
-		job := changed(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
-		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), vital, job}
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		vital := slowStoppingPod("vital", 2_000_000_000)
+		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), vital, job}
 		s.send("file", pods...)
 		require.Equal(t, []string{"job main", "slow main", "vital main", "web main"}, s.running())
 		require.Empty(t, s.notReady())
 
-		power.down(time.Minute)
+		power.beginShutdown(time.Minute)
 		s.settle()
-		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "slow has not ended, and it is not yet the turn of vital")
-		require.Equal(t, []int64{20}, s.graces("slow"), "capped at the level's grace period")
+		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "critical pods wait until slow has stopped")
+		require.Equal(t, []int64{20}, s.stopTimeouts("slow"), "capped at the level's grace period")
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
 		require.Contains(t, s.a.Status(s.Context()).Suspended, "The machine is shutting down")
-		web := s.shown("web")
+		web := s.getPod("web")
 		require.Equal(t, corev1.PodPending, web.Status.Phase)
 		require.Equal(t, "Terminated", web.Status.Reason)
 		require.Equal(t, "Pod was terminated in response to imminent node shutdown.", web.Status.Message)
 		require.Equal(t, corev1.PodReasonTerminationByKubelet, condition(web, corev1.DisruptionTarget).Reason)
-		require.Equal(t, corev1.PodFailed, s.shown("job").Status.Phase, "it never runs again")
-		require.Equal(t, "Terminated", s.shown("job").Status.Reason)
+		require.Equal(t, corev1.PodFailed, s.getPod("job").Status.Phase, "it never runs again")
+		require.Equal(t, "Terminated", s.getPod("job").Status.Reason)
 
-		pods = append(pods, newPod("new"), changed(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
+		pods = append(pods, newPod("new"), editedPod(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
 		s.send("file", pods...)
 		for _, name := range []string{"new", "vital-new"} {
-			require.Equal(t, "NodeShutdown", s.shown(name).Status.Reason, name)
-			require.Equal(t, corev1.PodPending, s.shown(name).Status.Phase)
+			require.Equal(t, "NodeShutdown", s.getPod(name).Status.Reason, name)
+			require.Equal(t, corev1.PodPending, s.getPod(name).Status.Phase)
 		}
-		s.after(17 * time.Second)
+		s.advance(17 * time.Second)
 		require.Empty(t, s.calls("StopContainer", "vital"), "critical pods stop last")
-		s.after(4 * time.Second)
+		s.advance(4 * time.Second)
 		require.Equal(t, []string{"vital main"}, s.running())
-		require.Equal(t, []int64{10}, s.graces("vital"))
+		require.Equal(t, []int64{10}, s.stopTimeouts("vital"))
 		require.Zero(t, power.released.Load())
-		s.after(11 * time.Second)
+		s.advance(11 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 1, power.released.Load(), "the inhibitor lock is released")
 		began, ended := s.shutdownTimes()
 		require.InDelta(t, 31, ended-began, 1.5)
 
 		// The node has rebooted.
-		power.now = systemd.ShutdownSignal{}
+		power.current = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", pods...)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(t, []string{"new main", "slow main", "vital main", "vital-new main", "web main"}, s.running())
-		require.Empty(t, condition(s.shown("web"), corev1.DisruptionTarget).Type)
+		require.Empty(t, condition(s.getPod("web"), corev1.DisruptionTarget).Type)
 		require.Empty(t, s.notReady())
-		require.Equal(t, corev1.PodFailed, s.shown("job").Status.Phase)
+		require.Equal(t, corev1.PodFailed, s.getPod("job").Status.Phase)
 		_, again := s.shutdownTimes()
 		require.InDelta(t, ended, again, 0, "the metrics survive the reboot")
 	})
@@ -166,19 +166,19 @@ func TestShutdownByPriority(t *testing.T) {
 			{Priority: 1000, ShutdownGracePeriodSeconds: 8}, {Priority: 10, ShutdownGracePeriodSeconds: 30}, {Priority: 5000, ShutdownGracePeriodSeconds: 5},
 		}
 	}
-	onPower(t, byPriority, func(s *stage, power *fakePower) {
-		brief := changed(stubborn("brief", 1000), func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = new(int64(3)) })
-		first := changed(newPod("first"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(-5)) })
-		s.send("file", first, brief, stubborn("middle", 4999), stubborn("last", 5000))
+	withShutdown(t, byPriority, func(s *testAgent, power *fakeLogind) {
+		brief := editedPod(slowStoppingPod("brief", 1000), func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = new(int64(3)) })
+		first := editedPod(newPod("first"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(-5)) })
+		s.send("file", first, brief, slowStoppingPod("middle", 4999), slowStoppingPod("last", 5000))
 		require.Len(t, s.running(), 4)
-		power.down(0)
+		power.beginShutdown(0)
 		s.settle()
-		require.Equal(t, []int64{3}, s.graces("brief"), "the lower level finished at once, and the pod's own grace period is shorter")
-		require.Equal(t, []int64{8}, s.graces("middle"))
+		require.Equal(t, []int64{3}, s.stopTimeouts("brief"), "the lower level finished at once, and the pod's own grace period is shorter")
+		require.Equal(t, []int64{8}, s.stopTimeouts("middle"))
 		require.Empty(t, s.calls("StopContainer", "last"))
-		s.after(9 * time.Second)
-		require.Equal(t, []int64{5}, s.graces("last"))
-		s.after(6 * time.Second)
+		s.advance(9 * time.Second)
+		require.Equal(t, []int64{5}, s.stopTimeouts("last"))
+		s.advance(6 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 1, power.released.Load())
 	})
@@ -186,37 +186,37 @@ func TestShutdownByPriority(t *testing.T) {
 
 // After a canceled shutdown all pods run again, whether or not they had been stopped. A second shutdown works like the
 // first.
-func TestShutdownCalledOff(t *testing.T) {
-	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		s.send("file", newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000))
+func TestShutdownCanceled(t *testing.T) {
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		s.send("file", newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000))
 		before := s.uid("web")
-		power.down(0)
+		power.beginShutdown(0)
 		s.settle()
 		require.Equal(t, []string{"slow main", "vital main"}, s.running())
-		power.up()
+		power.cancelShutdown()
 		s.settle()
 		require.Empty(t, s.notReady())
-		require.Equal(t, 1, s.reasons("edge")["ShutdownCancelled"])
-		s.after(time.Minute)
+		require.Equal(t, 1, s.eventCounts("edge")["ShutdownCancelled"])
+		s.advance(time.Minute)
 		require.Equal(t, []string{"slow main", "vital main", "web main"}, s.running())
 		require.Equal(t, before, s.uid("web"), "the same instance")
 		require.Empty(t, s.calls("StopContainer", "vital"))
-		require.Equal(t, 1, s.reasons("web")["Resumed"])
+		require.Equal(t, 1, s.eventCounts("web")["Resumed"])
 
-		power.down(0)
-		s.after(40 * time.Second)
+		power.beginShutdown(0)
+		s.advance(40 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 1, power.released.Load())
-		require.Equal(t, []int64{10}, s.graces("vital"))
+		require.Equal(t, []int64{10}, s.stopTimeouts("vital"))
 	})
 }
 
 // An agent that starts during a shutdown starts no pods, and continues to stop the running ones.
 func TestShutdownAndRestart(t *testing.T) {
-	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000)}
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
-		power.down(0)
+		power.beginShutdown(0)
 		s.settle()
 		s.restart()
 		s.send("file", append(pods, newPod("new"))...)
@@ -224,18 +224,18 @@ func TestShutdownAndRestart(t *testing.T) {
 		require.Empty(t, s.calls("StopContainer", "vital"), "critical pods stop last")
 		require.Zero(t, power.released.Load())
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
-		s.after(40 * time.Second)
+		s.advance(40 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 1, power.released.Load())
 
 		s.restart() // all pods have stopped, and none may resume
 		s.send("file", pods...)
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		require.Empty(t, s.running())
 		require.EqualValues(t, 2, power.released.Load())
-		require.Equal(t, 1, s.reasons("vital")["Terminated"], "it is told once")
-		power.up()
-		s.after(time.Minute)
+		require.Equal(t, 1, s.eventCounts("vital")["Terminated"], "reported once")
+		power.cancelShutdown()
+		s.advance(time.Minute)
 		require.Equal(t, []string{"slow main", "vital main", "web main"}, s.running())
 	})
 }
@@ -246,18 +246,18 @@ func TestShutdownOutOfTime(t *testing.T) {
 		periods(30*time.Second, 10*time.Second)(c)
 		c.MaxPods = 1
 	}
-	onPower(t, one, func(s *stage, power *fakePower) {
+	withShutdown(t, one, func(s *testAgent, power *fakeLogind) {
 		s.send("file", newPod("a-stuck"), newPod("b-waits"))
 		require.Equal(t, []string{"a-stuck main"}, s.running())
-		require.Equal(t, "OutOfpods", s.shown("b-waits").Status.Reason)
+		require.Equal(t, "OutOfpods", s.getPod("b-waits").Status.Reason)
 		remove := s.cri.Inject(fakecri.Fault{RPC: "StopContainer", Mode: fakecri.HangBefore, Times: -1})
 		defer remove()
-		power.down(0)
+		power.beginShutdown(0)
 		s.settle()
-		require.Equal(t, "NodeShutdown", s.shown("b-waits").Status.Reason)
-		s.after(31 * time.Second)
+		require.Equal(t, "NodeShutdown", s.getPod("b-waits").Status.Reason)
+		s.advance(31 * time.Second)
 		require.Zero(t, power.released.Load())
-		s.after(2 * time.Second)
+		s.advance(2 * time.Second)
 		require.EqualValues(t, 1, power.released.Load())
 		require.Equal(t, []string{"a-stuck main"}, s.running())
 	})
@@ -265,23 +265,23 @@ func TestShutdownOutOfTime(t *testing.T) {
 
 // A pod that the user stopped is not stopped again, and stays stopped after the reboot.
 func TestShutdownOfStopped(t *testing.T) {
-	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		s.send("file", newPod("web"), stubborn("slow", 0))
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		s.send("file", newPod("web"), slowStoppingPod("slow", 0))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "web", nil))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "slow", nil))
 		s.settle()
-		require.Equal(t, []int64{60}, s.graces("slow"))
-		power.down(0)
+		require.Equal(t, []int64{60}, s.stopTimeouts("slow"))
+		power.beginShutdown(0)
 		s.settle()
-		require.Equal(t, "Stopped", s.shown("web").Status.Reason)
-		require.Empty(t, condition(s.shown("web"), corev1.DisruptionTarget).Type)
-		s.after(22 * time.Second)
+		require.Equal(t, "Stopped", s.getPod("web").Status.Reason)
+		require.Empty(t, condition(s.getPod("web"), corev1.DisruptionTarget).Type)
+		s.advance(22 * time.Second)
 		require.Empty(t, s.running(), "the shutdown shortened the grace period")
 		require.EqualValues(t, 1, power.released.Load())
-		power.now = systemd.ShutdownSignal{}
+		power.current = systemd.ShutdownSignal{}
 		s.restart()
-		s.send("file", newPod("web"), stubborn("slow", 0))
-		s.after(time.Minute)
+		s.send("file", newPod("web"), slowStoppingPod("slow", 0))
+		s.advance(time.Minute)
 		require.Empty(t, s.running())
 		require.NoError(t, s.a.StartPod(s.Context(), "shop", "web"))
 		s.settle()
@@ -290,8 +290,8 @@ func TestShutdownOfStopped(t *testing.T) {
 }
 
 // shutdownTimes returns the start and end time of the last shutdown from the metrics.
-func (s *stage) shutdownTimes() (began, ended float64) {
-	all := s.scraped()
+func (s *testAgent) shutdownTimes() (began, ended float64) {
+	all := s.scrape()
 	return all["kubelet_graceful_shutdown_start_time_seconds"], all["kubelet_graceful_shutdown_end_time_seconds"]
 }
 

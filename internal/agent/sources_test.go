@@ -17,7 +17,7 @@ import (
 // Stored objects substitute for a manifest that is invalid at startup (INV-25), except for SidecarSets that were stored
 // without validation.
 func TestLastGoodObjects(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		mesh := decodeSet(s, "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: mesh}\nspec: {selector: {matchLabels: {a: b}}, containers: [{name: c, image: i}]}")
 		mesh.Annotations = map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/mesh.yaml"}
 		older, broken := mesh.DeepCopy(), mesh.DeepCopy()

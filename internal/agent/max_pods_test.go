@@ -14,7 +14,7 @@ import (
 )
 
 // reloadWith reloads the agent with a changed configuration.
-func (s *stage) reloadWith(change func(c *config.Configuration)) {
+func (s *testAgent) reloadWith(change func(c *config.Configuration)) {
 	change(&s.cfg)
 	s.a.Reload(config.Loaded{Config: s.cfg}, nil)
 	s.settle()
@@ -26,51 +26,51 @@ func maxPods(n int32) func(*config.Configuration) {
 
 // Pods beyond maxPods stay pending with one event, and start in name order as others terminate.
 func TestMaxPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(2))
 		s.send("file", newPod("d"), newPod("c"), newPod("b"), newPod("a"))
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		held := s.shown("c").Status
+		held := s.getPod("c").Status
 		require.Equal(s, corev1.PodPending, held.Phase)
 		require.Equal(s, "OutOfpods", held.Reason)
 		require.Equal(s, "cannot start Pod shop/c: maxPods is 2, and as many are there; it starts when one of them has ended", held.Message)
-		s.after(time.Minute)
-		require.GreaterOrEqual(s, time.Since(s.shown("c").CreationTimestamp.Time), time.Minute)
-		require.Equal(s, 1, s.reasons("c")["OutOfpods"])
+		s.advance(time.Minute)
+		require.GreaterOrEqual(s, time.Since(s.getPod("c").CreationTimestamp.Time), time.Minute)
+		require.Equal(s, 1, s.eventCounts("c")["OutOfpods"])
 		w := httptest.NewRecorder()
 		s.a.Metrics().ServeHTTP(w, httptest.NewRequestWithContext(s.Context(), http.MethodGet, "/metrics", http.NoBody))
 		require.Contains(s, w.Body.String(), `kubelet_admission_rejections_total{reason="OutOfpods"} 2`)
-		require.Equal(s, 1, s.reasons("d")["OutOfpods"])
+		require.Equal(s, 1, s.eventCounts("d")["OutOfpods"])
 
 		s.send("file", newPod("d"), newPod("c"), newPod("b"))
-		s.after(3 * time.Second)
+		s.advance(3 * time.Second)
 		require.Equal(s, []string{"b main", "c main"}, s.running())
-		require.Equal(s, corev1.PodRunning, s.shown("c").Status.Phase)
+		require.Equal(s, corev1.PodRunning, s.getPod("c").Status.Phase)
 		s.send("file", newPod("c"), newPod("b")) // deletes d
 		require.Len(s, s.a.Pods(s.Context()).Items, 2)
 		s.send("file", newPod("b"))
-		s.after(3 * time.Second)
+		s.advance(3 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 	})
 }
 
 // A replacement inherits its predecessor's place under maxPods.
 func TestMaxPodsReplace(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))
 		b := newPod("b")
 		s.send("file", b)
-		s.send("file", newPod("a"), changed(b, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} }))
-		s.after(10 * time.Second)
+		s.send("file", newPod("a"), editedPod(b, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} }))
+		s.advance(10 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
-		require.NotEmpty(s, s.shown("b").Spec.Containers[0].Env)
-		require.Equal(s, "OutOfpods", s.shown("a").Status.Reason)
+		require.NotEmpty(s, s.getPod("b").Spec.Containers[0].Env)
+		require.Equal(s, "OutOfpods", s.getPod("a").Status.Reason)
 	})
 }
 
 // Raising maxPods admits pods immediately. Lowering it terminates none, even after an agent restart.
 func TestMaxPodsChanged(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		pods := []*corev1.Pod{newPod("a"), newPod("b"), newPod("c")}
 		s.reloadWith(maxPods(1))
 		s.send("file", pods...)
@@ -78,28 +78,28 @@ func TestMaxPodsChanged(t *testing.T) {
 		s.reloadWith(maxPods(3))
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
 		s.reloadWith(maxPods(1))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Len(s, s.running(), 3)
 		s.restart()
 		s.send("file", append(pods, newPod("d"))...)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
-		require.Empty(s, s.graces(""))
-		require.Equal(s, "OutOfpods", s.shown("d").Status.Reason)
+		require.Empty(s, s.stopTimeouts(""))
+		require.Equal(s, "OutOfpods", s.getPod("d").Status.Reason)
 	})
 }
 
 // A finished pod does not count toward maxPods.
 func TestMaxPodsFinished(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))
 		job := newPod("a")
 		job.Spec.RestartPolicy = corev1.RestartPolicyNever
 		job.Spec.Containers[0].Command = []string{"sh", "-c", "sleep 20"}
 		s.send("file", job, newPod("b"))
 		require.Equal(s, []string{"a main"}, s.running())
-		s.after(time.Minute)
-		require.Equal(s, corev1.PodSucceeded, s.shown("a").Status.Phase)
+		s.advance(time.Minute)
+		require.Equal(s, corev1.PodSucceeded, s.getPod("a").Status.Phase)
 		require.Equal(s, []string{"b main"}, s.running())
 	})
 }

@@ -13,49 +13,49 @@ import (
 // A drain stops regular pods first, each with its own grace period, and then critical pods. New pods stay pending,
 // across agent restarts, until the node is undrained.
 func TestDrainLevels(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
-		vital := stubborn("vital", 2_000_000_000)
-		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), vital}
+	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
+		vital := slowStoppingPod("vital", 2_000_000_000)
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), vital}
 		s.send("file", pods...)
 		require.NoError(s, s.a.Drain(s.Context()))
 		require.NoError(s, s.a.Drain(s.Context()), "it is drained already")
 		s.settle()
 		require.Equal(s, []string{"slow main", "vital main"}, s.running())
-		require.Equal(s, []int64{60}, s.graces("slow"))
-		require.Equal(s, "Drained", s.shown("web").Status.Reason)
+		require.Equal(s, []int64{60}, s.stopTimeouts("slow"))
+		require.Equal(s, "Drained", s.getPod("web").Status.Reason)
 		state, err := s.a.Drained(s.Context())
 		require.NoError(s, err)
 		require.True(s, state.Drained)
 		require.Equal(s, []string{"shop/slow", "shop/vital"}, state.Left)
 		require.Empty(s, s.notReady(), "a drain does not fail the readiness checks")
 
-		pods = append(pods, newPod("new"), changed(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
+		pods = append(pods, newPod("new"), editedPod(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
 		s.send("file", pods...)
 		require.Equal(s, []string{"slow main", "vital main"}, s.running())
 		for _, name := range []string{"new", "vital-new"} {
-			require.Equal(s, "Drained", s.shown(name).Status.Reason)
+			require.Equal(s, "Drained", s.getPod(name).Status.Reason)
 		}
 
 		s.restart() // during the drain
 		s.send("file", pods...)
-		s.after(30 * time.Second)
+		s.advance(30 * time.Second)
 		require.Equal(s, []string{"slow main", "vital main"}, s.running(), "regular pods are still terminating")
 		require.Empty(s, s.calls("StopContainer", "vital"))
-		s.after(40 * time.Second)
+		s.advance(40 * time.Second)
 		require.Equal(s, []string{"vital main"}, s.running())
-		require.Equal(s, []int64{60}, s.graces("vital"))
-		s.after(61 * time.Second)
+		require.Equal(s, []int64{60}, s.stopTimeouts("vital"))
+		s.advance(61 * time.Second)
 		require.Empty(s, s.running())
 		state, err = s.a.Drained(s.Context())
 		require.NoError(s, err)
 		require.Empty(s, state.Left)
 
-		made := len(s.calls("CreateContainer", ""))
+		created := len(s.calls("CreateContainer", ""))
 		s.restart() // after the drain
 		s.send("file", pods...)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Empty(s, s.running())
-		require.Len(s, s.calls("CreateContainer", ""), made, "nothing was started in between")
+		require.Len(s, s.calls("CreateContainer", ""), created, "nothing was started in between")
 
 		require.NoError(s, s.a.Undrain(s.Context()))
 		s.settle()
@@ -69,18 +69,18 @@ func TestDrainLevels(t *testing.T) {
 
 // A node shutdown during a drain shortens the grace periods, and the node is still drained after the reboot.
 func TestDrainAndShutdown(t *testing.T) {
-	onPower(t, periods(30*time.Second, 10*time.Second), func(s *stage, power *fakePower) {
-		pods := []*corev1.Pod{newPod("web"), stubborn("slow", 0), stubborn("vital", 2_000_000_000)}
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
 		require.NoError(s, s.a.Drain(s.Context()))
 		s.settle()
-		power.down(0)
-		s.after(35 * time.Second)
+		power.beginShutdown(0)
+		s.advance(35 * time.Second)
 		require.Empty(s, s.running())
 		require.EqualValues(s, 1, power.released.Load())
-		require.Equal(s, "Drained", s.shown("slow").Status.Reason)
-		power.up()
-		s.after(time.Minute)
+		require.Equal(s, "Drained", s.getPod("slow").Status.Reason)
+		power.cancelShutdown()
+		s.advance(time.Minute)
 		require.Empty(s, s.running())
 		require.NoError(s, s.a.Undrain(s.Context()))
 		s.settle()

@@ -14,23 +14,23 @@ import (
 
 // Refuse runs in place of an agent that cannot start, and serves the error on its socket until ctx is done. This avoids
 // a crash loop; the pods keep running. It calls ready once the socket is listening.
-func Refuse(ctx context.Context, cfg config.Configuration, version string, why error, ready func()) error {
+func Refuse(ctx context.Context, cfg config.Configuration, version string, cause error, ready func()) error {
 	listener, err := server.Listen(filepath.Join(cfg.RunDirectory, SocketName), SocketGroup)
 	if err != nil {
 		return err
 	}
-	klog.ErrorS(why, "Cannot use the state file; running pods are left untouched")
+	klog.ErrorS(cause, "Cannot use the state file; running pods are left untouched")
 	ready()
-	r := introspection.NewRefusal(cfg, version, why)
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return server.Serve(ctx, listener, r) })
+	r := introspection.NewRefusal(cfg, version, cause)
+	tasks, ctx := errgroup.WithContext(ctx)
+	tasks.Go(func() error { return server.Serve(ctx, listener, r) })
 	if address := cfg.MetricsBindAddress; address != "" {
-		parts.Go(func() error { return server.ServeMetrics(ctx, address, r, logMetrics) })
+		tasks.Go(func() error { return server.ServeMetrics(ctx, address, r, logMetricsListener) })
 	}
-	return parts.Wait()
+	return tasks.Wait()
 }
 
-func logMetrics(err error) {
+func logMetricsListener(err error) {
 	if err != nil {
 		klog.ErrorS(err, "Cannot listen on metricsBindAddress; metrics are served only on the agent's socket")
 		return

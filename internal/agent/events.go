@@ -40,8 +40,8 @@ func newEvents(facts node.Facts, version string, db *store.Store, count func(kin
 }
 
 // recordSwap warns if Secrets and other memory-backed volumes can be swapped to disk.
-func recordSwap(log *events.Log, swapBytes int64, kept bool) {
-	if swapBytes > 0 && !kept {
+func recordSwap(log *events.Log, swapBytes int64, noswap bool) {
+	if swapBytes > 0 && !noswap {
 		log.Node(corev1.EventTypeWarning, "PossibleMemoryBackedVolumesOnDisk",
 			"Swap is enabled and the kernel lacks the tmpfs noswap option, so Secrets may be written to disk; "+
 				"disable swap, or use Linux 6.4 or newer")

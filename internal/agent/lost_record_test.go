@@ -13,20 +13,20 @@ import (
 )
 
 // A container that vanishes without an exit status is reported once, in its status and in an event.
-func TestLostEnd(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestUnknownExitStatus(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		s.cri.Reboot()
 		require.NoError(s, s.cri.Resume())
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.restart()
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		const why = "The container ended while the container runtime was down; its exit code is not known"
-		last := s.shown("a").Status.ContainerStatuses[0].LastTerminationState.Terminated
+		last := s.getPod("a").Status.ContainerStatuses[0].LastTerminationState.Terminated
 		require.Equal(s, "ContainerStatusUnknown", last.Reason)
 		require.Equal(s, why, last.Message)
 		require.Contains(s, s.events("a"), "ContainerStatusUnknown "+why)
-		require.Equal(s, 1, s.reasons("a")["ContainerStatusUnknown"])
+		require.Equal(s, 1, s.eventCounts("a")["ContainerStatusUnknown"])
 	})
 }
 
@@ -35,9 +35,9 @@ func withPort(p *corev1.Pod) {
 }
 
 // A pod keeps its host port even if the agent crashed before it stored the pod's start.
-func TestPortOfLostStart(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		first, second := changed(newPod("first"), withPort), changed(newPod("second"), withPort)
+func TestHostPortSurvivesLostRecord(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		first, second := editedPod(newPod("first"), withPort), editedPod(newPod("second"), withPort)
 		s.send("file", first)
 		s.send("file", first, second)
 		require.Equal(s, []string{"first main"}, s.running())
@@ -48,11 +48,11 @@ func TestPortOfLostStart(t *testing.T) {
 		require.NoError(s, os.WriteFile(path, state, 0o600))
 		s.start()
 		s.send("file", second, first)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"first main"}, s.running())
-		require.Contains(s, s.shown("second").Status.Message, "shop/first holds it")
+		require.Contains(s, s.getPod("second").Status.Message, "shop/first holds it")
 		s.send("file", second)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"second main"}, s.running())
 	})
 }
@@ -60,9 +60,9 @@ func TestPortOfLostStart(t *testing.T) {
 // TestAdoptionAfterEarlyCleanup: a pod that is cleaned up during the first listing must not hide another one, whose
 // record was lost in a crash.
 func TestAdoptionAfterEarlyCleanup(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("old"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		path := filepath.Join(s.cfg.RootDirectory, stateFile)
 		state, err := os.ReadFile(path)
 		require.NoError(s, err)
@@ -73,9 +73,9 @@ func TestAdoptionAfterEarlyCleanup(t *testing.T) {
 
 		s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: string(uid), Mode: fakecri.Slow, Delay: 10 * time.Second, Times: 2})
 		s.start()
-		s.after(time.Second)
+		s.advance(time.Second)
 		s.send("file", newPod("web"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"web main"}, s.running())
 		require.Equal(s, uid, s.uid("web"))
 		require.Equal(s, container, s.containerID("web", "main"))
@@ -84,43 +84,43 @@ func TestAdoptionAfterEarlyCleanup(t *testing.T) {
 
 // TestOutdatedRecordIsDropped: a running pod without a record takes precedence over a stored pod of its name (INV-4).
 func TestOutdatedRecordIsDropped(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("web"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		path := filepath.Join(s.cfg.RootDirectory, stateFile)
 		backup, err := os.ReadFile(path)
 		require.NoError(s, err)
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		s.send("file", newPod("web"))
 		running := s.uid("web")
 		s.stop()
 		require.NoError(s, os.WriteFile(path, backup, 0o600))
 		s.start()
 		s.send("file", newPod("web"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.Equal(s, []string{"web main"}, s.running())
 		require.Equal(s, running, s.uid("web"))
 	})
 }
 
 // A pod that terminates during the initial list holds no host port, although the list includes it.
-func TestPortOfEarlyEnd(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		first, stuck := changed(newPod("first"), withPort), newPod("stuck")
+func TestHostPortFreedDuringInitialList(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
+		first, stuck := editedPod(newPod("first"), withPort), newPod("stuck")
 		s.send("file", first, stuck)
 		uid := string(s.uid("stuck"))
 		s.stop()
 		remove := s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: uid, Mode: fakecri.HangBefore, Times: -1})
 		s.start()
 		s.send("file", stuck)
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		require.Equal(s, []string{"stuck main"}, s.running())
-		s.send("file", stuck, changed(newPod("second"), withPort))
-		require.Equal(s, "RuntimeNotReady", s.shown("second").Status.Reason)
-		s.after(time.Minute)
+		s.send("file", stuck, editedPod(newPod("second"), withPort))
+		require.Equal(s, "RuntimeNotReady", s.getPod("second").Status.Reason)
+		s.advance(time.Minute)
 		remove()
 		require.Equal(s, []string{"second main", "stuck main"}, s.running())
-		require.Zero(s, s.reasons("second")["FailedCreatePodSandBox"])
+		require.Zero(s, s.eventCounts("second")["FailedCreatePodSandBox"])
 	})
 }

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func key(s *stage, name, container string) fakecri.ContainerKey {
+func containerKey(s *testAgent, name, container string) fakecri.ContainerKey {
 	s.Helper()
 	return fakecri.ContainerKey{UID: string(s.uid(name)), Name: container}
 }
@@ -34,9 +34,9 @@ func key(s *stage, name, container string) fakecri.ContainerKey {
 // A crash loop has exact back-off delays, with no runtime calls in between.
 func TestCrashLoop(t *testing.T) {
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
-		onStage(t, fakecri.Options{Flavor: flavor}, file, func(s *stage) {
-			s.send("file", changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "sleep 1; exit 3"} }))
-			s.after(20 * time.Minute)
+		withAgent(t, fakecri.Options{Flavor: flavor}, fileSource, func(s *testAgent) {
+			s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "sleep 1; exit 3"} }))
+			s.advance(20 * time.Minute)
 			starts := s.calls("StartContainer", "a")
 			var waits []int
 			for i := range starts[1:7] {
@@ -45,44 +45,44 @@ func TestCrashLoop(t *testing.T) {
 			// Without events the relist detects the exit, but the delay still counts from the exit time.
 			require.InDelta(s, 0, waits[0], 1)
 			require.Equal(s, []int{10, 20, 40, 80, 160}, waits[1:], string(flavor))
-			require.Equal(s, "CrashLoopBackOff", s.shown("a").Status.ContainerStatuses[0].State.Waiting.Reason)
-			require.EqualValues(s, len(starts)-1, s.shown("a").Status.ContainerStatuses[0].RestartCount)
-			require.Equal(s, len(starts), s.reasons("a")["Started"])
-			require.Equal(s, 1, s.cri.MaxRunning(key(s, "a", "main")))
+			require.Equal(s, "CrashLoopBackOff", s.getPod("a").Status.ContainerStatuses[0].State.Waiting.Reason)
+			require.EqualValues(s, len(starts)-1, s.getPod("a").Status.ContainerStatuses[0].RestartCount)
+			require.Equal(s, len(starts), s.eventCounts("a")["Started"])
+			require.Equal(s, 1, s.cri.MaxRunning(containerKey(s, "a", "main")))
 		})
 	}
 }
 
 // With runtime events, the first restart does not wait for a relist.
 func TestRestartAtOnce(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		s.after(30 * time.Second)
-		require.NoError(s, s.cri.ExitNamed(key(s, "a", "main"), 1, ""))
-		s.after(100 * time.Millisecond)
+		s.advance(30 * time.Second)
+		require.NoError(s, s.cri.ExitNamed(containerKey(s, "a", "main"), 1, ""))
+		s.advance(100 * time.Millisecond)
 		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 
 // Lost runtime events can delay a sync, but never prevent it (INV-22).
 func TestLostEvents(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.cri.Inject(fakecri.Fault{RPC: "Event", Times: -1})
 		s.send("file", newPod("a"))
 		require.Equal(s, []string{"a main"}, s.running(), "the worker inspects the pod itself")
-		require.NoError(s, s.cri.ExitNamed(key(s, "a", "main"), 1, ""))
-		s.after(time.Minute + time.Second)
+		require.NoError(s, s.cri.ExitNamed(containerKey(s, "a", "main"), 1, ""))
+		s.advance(time.Minute + time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 
 // Deleting a pod cancels its pull.
 func TestStopDuringPull(t *testing.T) {
-	onStage(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Hour}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Hour}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		require.Len(s, s.calls("PullImage", ""), 1)
 		s.send("file")
-		s.after(time.Second)
+		s.advance(time.Second)
 		require.Equal(s, codes.Canceled, status.Code(s.calls("PullImage", "")[0].Err))
 		require.Empty(s, s.a.Pods(s.Context()).Items)
 		require.Empty(s, s.cri.Snapshot().Sandboxes)
@@ -91,13 +91,13 @@ func TestStopDuringPull(t *testing.T) {
 
 // An update to an image that cannot be pulled leaves the pod running, and the error is reported.
 func TestBadImage(t *testing.T) {
-	onStage(t, fakecri.Options{Images: []fakecri.Image{{Ref: "app:2", PullError: status.Error(codes.NotFound, "no such tag")}}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Images: []fakecri.Image{{Ref: "app:2", PullError: status.Error(codes.NotFound, "no such tag")}}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
-		s.after(time.Hour)
-		require.Empty(s, s.graces("a"))
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
+		s.advance(time.Hour)
+		require.Empty(s, s.stopTimeouts("a"))
 		require.Equal(s, []string{"a main"}, s.running())
-		require.Positive(s, s.reasons("a")["Failed"])
+		require.Positive(s, s.eventCounts("a")["Failed"])
 		pulls := 0
 		for _, c := range s.calls("PullImage", "") {
 			if c.Image == "app:2" {
@@ -122,16 +122,16 @@ func TestFaultsAtEveryCall(t *testing.T) {
 			}
 			t.Run(rpc+" "+mode.String(), func(t *testing.T) {
 				t.Parallel()
-				onStage(t, fakecri.Options{}, file, func(s *stage) {
+				withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 					s.cri.Inject(fakecri.Fault{RPC: rpc, Mode: mode, Delay: time.Second})
-					s.send("file", newPod("a"), job("b"))
-					s.after(10 * time.Minute)
+					s.send("file", newPod("a"), oneShotPod("b"))
+					s.advance(10 * time.Minute)
 					require.Equal(s, []string{"a main"}, s.running())
-					require.Equal(s, corev1.PodSucceeded, s.shown("b").Status.Phase)
-					main, once := key(s, "a", "main"), key(s, "b", "once")
+					require.Equal(s, corev1.PodSucceeded, s.getPod("b").Status.Phase)
+					main, once := containerKey(s, "a", "main"), containerKey(s, "b", "once")
 					require.Equal(s, 1, s.cri.TotalStarts(once), "INV-7")
 					s.send("file")
-					s.after(10 * time.Minute)
+					s.advance(10 * time.Minute)
 					require.Empty(s, s.a.Pods(s.Context()).Items)
 					require.Empty(s, s.cri.Snapshot().String())
 					require.Equal(s, 1, s.cri.MaxRunning(main), "INV-1")
@@ -142,9 +142,9 @@ func TestFaultsAtEveryCall(t *testing.T) {
 	}
 }
 
-// job returns a pod that runs to completion.
-func job(name string) *corev1.Pod {
-	return changed(newPod(name), func(p *corev1.Pod) {
+// oneShotPod returns a pod that runs to completion.
+func oneShotPod(name string) *corev1.Pod {
+	return editedPod(newPod(name), func(p *corev1.Pod) {
 		p.Spec.RestartPolicy = corev1.RestartPolicyNever
 		p.Spec.Containers[0] = corev1.Container{Name: "once", Image: "app:1", Command: []string{"sh", "-c", "sleep 2"}}
 	})

@@ -26,8 +26,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fleet runs a complete agent in real time, with a unix socket and a manifest directory.
-type fleet struct {
+// liveAgent runs a complete agent in real time, with a unix socket and a manifest directory.
+type liveAgent struct {
 	*testing.T
 	cri       *fakecri.Server
 	cfg       config.Configuration
@@ -35,22 +35,22 @@ type fleet struct {
 
 	a      *Agent
 	cancel context.CancelFunc
-	ended  chan error
+	exited chan error
 }
 
-func newFleet(t *testing.T) *fleet {
+func newLiveAgent(t *testing.T) *liveAgent {
 	t.Helper()
 	// Sockets live in it, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	f := &fleet{T: t, cri: fakecri.New(fakecri.Options{PullAny: true, Programs: programs()}), cfg: config.Default(), manifests: filepath.Join(dir, "manifests")}
+	f := &liveAgent{T: t, cri: fakecri.New(fakecri.Options{PullAny: true, Programs: programs()}), cfg: config.Default(), manifests: filepath.Join(dir, "manifests")}
 	socket := filepath.Join(dir, "cri.sock")
 	require.NoError(t, f.cri.Listen(socket))
 	t.Cleanup(func() {
 		if f.cancel != nil { // the test failed, and the runtime waits for its clients
 			f.cancel()
-			require.NoError(t, <-f.ended)
+			require.NoError(t, <-f.exited)
 		}
 		f.cri.Close()
 	})
@@ -82,7 +82,7 @@ func programs() map[string]fakecri.Program {
 	}
 }
 
-func (f *fleet) start() {
+func (f *liveAgent) start() {
 	f.Helper()
 	var a *Agent
 	// A child process forked by another test may hold the previous agent's lock until it calls exec.
@@ -92,26 +92,26 @@ func (f *fleet) start() {
 		return err == nil
 	}, time.Minute, 10*time.Millisecond)
 	ctx, cancel := context.WithCancel(context.Background())
-	f.a, f.cancel, f.ended = a, cancel, make(chan error, 1)
+	f.a, f.cancel, f.exited = a, cancel, make(chan error, 1)
 	ready := make(chan struct{})
-	go func() { f.ended <- a.Run(ctx, func() { close(ready) }) }()
+	go func() { f.exited <- a.Run(ctx, func() { close(ready) }) }()
 	<-ready
 }
 
-func (f *fleet) stop() {
+func (f *liveAgent) stop() {
 	f.Helper()
 	f.cancel()
 	f.cancel = nil
-	require.NoError(f, <-f.ended)
+	require.NoError(f, <-f.exited)
 }
 
-func (f *fleet) write(p *corev1.Pod) {
+func (f *liveAgent) write(p *corev1.Pod) {
 	f.Helper()
 	p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 	f.writeObject(p.Name, p)
 }
 
-func (f *fleet) writeObject(name string, o any) {
+func (f *liveAgent) writeObject(name string, o any) {
 	f.Helper()
 	text, err := yaml.Marshal(o)
 	require.NoError(f, err)
@@ -121,16 +121,16 @@ func (f *fleet) writeObject(name string, o any) {
 }
 
 // eventually waits until mismatch returns "".
-func (f *fleet) eventually(what string, wrong func() string) {
+func (f *liveAgent) eventually(what string, mismatch func() string) {
 	f.Helper()
 	var text string
-	if !testenv.Poll(3*time.Minute, 50*time.Millisecond, func() bool { text = wrong(); return text == "" }) {
+	if !testenv.Poll(3*time.Minute, 50*time.Millisecond, func() bool { text = mismatch(); return text == "" }) {
 		require.FailNow(f, "timed out: "+what, "%s\n%s", text, f.cri.Snapshot())
 	}
 }
 
-// kinds returns a variety of pods; %d in a name stands for a number.
-func kinds() []*corev1.Pod {
+// samplePods returns a variety of pods; %d in a name stands for a number.
+func samplePods() []*corev1.Pod {
 	long := func(names ...string) []corev1.Container {
 		var list []corev1.Container
 		for _, name := range names {
@@ -138,7 +138,7 @@ func kinds() []*corev1.Pod {
 		}
 		return list
 	}
-	made := func(name string, policy corev1.RestartPolicy, inits, mains []corev1.Container) *corev1.Pod {
+	buildPod := func(name string, policy corev1.RestartPolicy, inits, mains []corev1.Container) *corev1.Pod {
 		p := newPod(name + "-%d")
 		p.Spec.RestartPolicy, p.Spec.InitContainers, p.Spec.Containers = policy, inits, mains
 		p.Spec.TerminationGracePeriodSeconds = new(int64(2))
@@ -147,19 +147,19 @@ func kinds() []*corev1.Pod {
 	sidecar := long("proxy")
 	sidecar[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return []*corev1.Pod{
-		made("plain", corev1.RestartPolicyAlways, nil, long("main")),
-		made("pair", corev1.RestartPolicyAlways, nil, long("main", "side")),
-		made("init", corev1.RestartPolicyAlways, long("once"), long("main")),
-		made("sidecar", corev1.RestartPolicyAlways, append(sidecar, long("once")...), long("main")),
-		made("job", corev1.RestartPolicyNever, nil, long("once")),
-		made("lost", corev1.RestartPolicyNever, nil, long("fails")),
-		made("sidejob", corev1.RestartPolicyOnFailure, sidecar, long("once")),
-		made("flaky", corev1.RestartPolicyAlways, nil, long("flaky")),
+		buildPod("plain", corev1.RestartPolicyAlways, nil, long("main")),
+		buildPod("pair", corev1.RestartPolicyAlways, nil, long("main", "side")),
+		buildPod("init", corev1.RestartPolicyAlways, long("once"), long("main")),
+		buildPod("sidecar", corev1.RestartPolicyAlways, append(sidecar, long("once")...), long("main")),
+		buildPod("job", corev1.RestartPolicyNever, nil, long("once")),
+		buildPod("lost", corev1.RestartPolicyNever, nil, long("fails")),
+		buildPod("sidejob", corev1.RestartPolicyOnFailure, sidecar, long("once")),
+		buildPod("flaky", corev1.RestartPolicyAlways, nil, long("flaky")),
 	}
 }
 
-// goal returns the phase that the named sample pod should reach.
-func goal(name string) corev1.PodPhase {
+// expectedPhase returns the phase that the named sample pod should reach.
+func expectedPhase(name string) corev1.PodPhase {
 	switch kind, _, _ := strings.Cut(name, "-"); kind {
 	case "job", "sidejob":
 		return corev1.PodSucceeded
@@ -169,9 +169,9 @@ func goal(name string) corev1.PodPhase {
 	return corev1.PodRunning
 }
 
-// wrong describes a pod that is missing, unready, in the wrong phase, or whose first container has the wrong image. It
+// statusMismatch describes a pod that is missing, unready, in the wrong phase, or whose first container has the wrong image. It
 // returns "" if there is none.
-func (f *fleet) wrong(want map[string]string) string {
+func (f *liveAgent) statusMismatch(want map[string]string) string {
 	var text []string
 	left := maps.Clone(want)
 	list := f.a.Pods(f.Context())
@@ -185,7 +185,7 @@ func (f *fleet) wrong(want map[string]string) string {
 		for _, c := range p.Status.ContainerStatuses {
 			ready = ready && (c.Name != p.Spec.Containers[0].Name || strings.HasSuffix(c.Image, want[p.Name]))
 		}
-		if want[p.Name] == "" || p.DeletionTimestamp != nil || p.Status.Phase != goal(p.Name) || !ready {
+		if want[p.Name] == "" || p.DeletionTimestamp != nil || p.Status.Phase != expectedPhase(p.Name) || !ready {
 			text = append(text, fmt.Sprintf("%s is %s %s %s", p.Name, p.Status.Phase, p.Status.Reason, p.Status.Message))
 		}
 	}
@@ -195,8 +195,8 @@ func (f *fleet) wrong(want map[string]string) string {
 	return strings.Join(text, "\n")
 }
 
-// inject adds faults of all kinds, a different mix for each seed.
-func (f *fleet) inject(random *rand.Rand) {
+// injectFaults adds faults of all kinds, a different mix for each seed.
+func (f *liveAgent) injectFaults(random *rand.Rand) {
 	rpcs := []string{
 		"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemoveContainer", "RemovePodSandbox",
 		"ListPodSandbox", "ListContainers", "ContainerStatus", "PodSandboxStatus", "ImageStatus", "Event",
@@ -216,8 +216,8 @@ func (f *fleet) inject(random *rand.Rand) {
 	}
 }
 
-// check verifies the invariants against the runtime's call journal.
-func (f *fleet) check() {
+// checkInvariants verifies the invariants against the runtime's call journal.
+func (f *liveAgent) checkInvariants() {
 	f.Helper()
 	seen := map[fakecri.ContainerKey]string{}
 	for _, c := range f.cri.Calls() {
@@ -236,14 +236,14 @@ func (f *fleet) check() {
 
 // Many different pods run through runtime faults and agent restarts. Eventually all reach their expected state, and no
 // container has run twice.
-func TestFleet(t *testing.T) {
+func TestManyPodsConvergeUnderFaults(t *testing.T) {
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			f, random := newFleet(t), rand.New(rand.NewPCG(seed, 0))
+			f, random := newLiveAgent(t), rand.New(rand.NewPCG(seed, 0))
 			want := map[string]string{}
 			for i := range 5 {
-				for _, p := range kinds() {
+				for _, p := range samplePods() {
 					p.Name = fmt.Sprintf(p.Name, i)
 					want[p.Name] = "app:1"
 					f.write(p)
@@ -251,34 +251,34 @@ func TestFleet(t *testing.T) {
 			}
 			f.start()
 			for range 4 {
-				f.inject(random)
+				f.injectFaults(random)
 				time.Sleep(time.Duration(1000+random.IntN(2000)) * time.Millisecond)
 				f.stop()
 				f.start()
 			}
 			// Delete some pods and update others while the agent is busy.
-			for i, p := range kinds() {
+			for i, p := range samplePods() {
 				name := fmt.Sprintf(p.Name, 0)
 				require.NoError(t, os.Remove(filepath.Join(f.manifests, name+".yaml")))
 				delete(want, name)
-				if goal(p.Name) == corev1.PodRunning && i%2 == 0 {
+				if expectedPhase(p.Name) == corev1.PodRunning && i%2 == 0 {
 					p.Name = fmt.Sprintf(p.Name, 1)
 					p.Spec.Containers[0].Image = "app:2"
 					want[p.Name] = "app:2"
 					f.write(p)
 				}
 			}
-			f.inject(random)
+			f.injectFaults(random)
 			time.Sleep(3 * time.Second)
 			f.cri.ClearFaults()
-			f.eventually("the fleet is at its goals", func() string { return f.wrong(want) })
-			f.check()
+			f.eventually("all pods have converged", func() string { return f.statusMismatch(want) })
+			f.checkInvariants()
 			f.stop()
 
 			// A restarted agent changes nothing.
 			started := len(f.cri.Calls())
 			f.start()
-			f.eventually("the fleet is at its goals", func() string { return f.wrong(want) })
+			f.eventually("all pods have converged", func() string { return f.statusMismatch(want) })
 			time.Sleep(3 * time.Second)
 			for _, c := range f.cri.Calls()[started:] {
 				require.NotContains(t, []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox"}, c.RPC, c.Pod)
@@ -286,8 +286,8 @@ func TestFleet(t *testing.T) {
 			for name := range want {
 				require.NoError(t, os.Remove(filepath.Join(f.manifests, name+".yaml")))
 			}
-			f.eventually("the fleet is gone", func() string { return f.wrong(nil) + f.cri.Snapshot().String() })
-			f.check()
+			f.eventually("all pods are removed", func() string { return f.statusMismatch(nil) + f.cri.Snapshot().String() })
+			f.checkInvariants()
 			f.stop()
 			left, err := os.ReadDir(filepath.Join(f.cfg.RootDirectory, "pods"))
 			require.NoError(t, err)
@@ -298,29 +298,29 @@ func TestFleet(t *testing.T) {
 
 // A second agent on the same root directory fails to start, without disturbing the first.
 func TestSecondAgent(t *testing.T) {
-	f := newFleet(t)
+	f := newLiveAgent(t)
 	f.write(newPod("plain-0"))
 	f.start()
 	defer f.stop()
-	f.eventually("it runs", func() string { return f.wrong(map[string]string{"plain-0": "app:1"}) })
+	f.eventually("it runs", func() string { return f.statusMismatch(map[string]string{"plain-0": "app:1"}) })
 	_, err := New(f.cfg, "v0")
 	require.ErrorContains(t, err, strconv.Itoa(os.Getpid()))
-	require.Empty(t, f.wrong(map[string]string{"plain-0": "app:1"}))
+	require.Empty(t, f.statusMismatch(map[string]string{"plain-0": "app:1"}))
 	text, err := json.Marshal(f.a.Status(context.Background()))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"sources":[{"name":"file"`)
 }
 
 // The first response after a restart lists all stored pods.
-func TestFirstAnswer(t *testing.T) {
-	f, want := newFleet(t), map[string]string{}
+func TestFirstResponseListsStoredPods(t *testing.T) {
+	f, want := newLiveAgent(t), map[string]string{}
 	for i := range 20 {
 		p := newPod(fmt.Sprintf("plain-%d", i))
 		want[p.Name] = "app:1"
 		f.write(p)
 	}
 	f.start()
-	f.eventually("all run", func() string { return f.wrong(want) })
+	f.eventually("all run", func() string { return f.statusMismatch(want) })
 	f.stop()
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.cfg.RunDirectory, SocketName))

@@ -15,25 +15,25 @@ import (
 
 // A busy orphaned pod directory is reported once, left intact, and removed when it is free (INV-15).
 func TestStuckDirectory(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
 		dir := filepath.Join(s.cfg.RootDirectory, "pods", "gone", "volumes", "somebody~else", "v")
 		require.NoError(s, os.MkdirAll(dir, 0o750))
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "kept"), nil, 0o600))
 		require.NoError(s, unix.Mount(dir, dir, "", unix.MS_BIND, ""))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.FileExists(s, filepath.Join(dir, "kept"))
 		events, _, _ := s.a.EventsSince(0)
-		told := 0
+		reported := 0
 		for i := range events {
 			if events[i].Reason == "FailedUnMount" {
 				require.Contains(s, events[i].Message, "is mounted by someone else")
-				told += int(events[i].Count)
+				reported += int(events[i].Count)
 			}
 		}
-		require.Equal(s, 1, told)
+		require.Equal(s, 1, reported)
 		require.NoError(s, unix.Unmount(dir, 0))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))
 	})
 }
@@ -41,9 +41,9 @@ func TestStuckDirectory(t *testing.T) {
 // Cleaning up many orphaned directories does not block the sync loop. Those left at the deadline are removed later,
 // without an error.
 func TestManyLeftovers(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		dir := filepath.Join(s.cfg.RootDirectory, "pods", "gone", "volumes", "kubernetes.io~empty-dir", "v")
 		require.NoError(s, os.MkdirAll(dir, 0o750))
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "one-of-many"), nil, 0o600))
@@ -51,7 +51,7 @@ func TestManyLeftovers(t *testing.T) {
 		cancel()
 		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.Round(over, s.a.loop.manager); return nil }))
 		require.DirExists(s, dir)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))
 		events, _, _ := s.a.EventsSince(0)
 		for i := range events {

@@ -26,12 +26,12 @@ func TestImageCollectionKeepsNamedImages(t *testing.T) {
 	for _, ref := range slices.Concat(named, []string{"unused:1"}) {
 		present = append(present, fakecri.Image{Ref: ref, Present: true})
 	}
-	for name, collect := range map[string]func(s *stage){
-		"periodic":      func(s *stage) { s.after(3 * images.GCPeriod) },
-		"disk pressure": func(s *stage) { _ = s.a.components.Images.Purge(s.Context()) }, // it fails while the list is incomplete
+	for name, collect := range map[string]func(s *testAgent){
+		"periodic":      func(s *testAgent) { s.advance(3 * images.GCPeriod) },
+		"disk pressure": func(s *testAgent) { _ = s.a.components.Images.Purge(s.Context()) }, // it fails while the list is incomplete
 	} {
 		t.Run(name, func(t *testing.T) {
-			onStage(t, fakecri.Options{Images: present}, file, func(s *stage) {
+			withAgent(t, fakecri.Options{Images: present}, fileSource, func(s *testAgent) {
 				left := func() []string {
 					collect(s)
 					return slices.DeleteFunc(slices.Concat(named, []string{"unused:1"}), func(image string) bool {
@@ -51,7 +51,7 @@ func TestImageCollectionKeepsNamedImages(t *testing.T) {
 				}})
 				set := objects.Set{
 					Source: "file", Workloads: []apps.Object{cron, deploymentOf(0, "scaled:1"), suspended},
-					SidecarSets: []*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))},
+					SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))},
 				}
 				for _, before := range []int{len(named) + 1, len(named)} {
 					s.restart()
@@ -123,23 +123,23 @@ func TestRemovedClaimOfCurrentTemplateHoldsNewPods(t *testing.T) {
 
 // An old version that keeps running restarts with its Secret, which is forgotten when that version is gone.
 func TestOldVersionKeepsItsSecret(t *testing.T) {
-	for name, versions := range map[string]func(s *stage) (before, after objects.Set){
-		"postponed update of a bare pod": func(*stage) (before, after objects.Set) {
-			old := changed(newPod("a"), func(p *corev1.Pod) {
+	for name, versions := range map[string]func(s *testAgent) (before, after objects.Set){
+		"postponed update of a bare pod": func(*testAgent) (before, after objects.Set) {
+			old := editedPod(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}}}
 			})
-			next := changed(newPod("a"), func(p *corev1.Pod) {
+			next := editedPod(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.Hostname, p.Spec.Containers[0].Image, p.Spec.Containers[0].ImagePullPolicy = "other", "absent:1", corev1.PullNever
 			})
 			return objects.Set{Pods: []*corev1.Pod{old}}, objects.Set{Pods: []*corev1.Pod{next}}
 		},
-		"sidecar of a deleted set": func(s *stage) (before, after objects.Set) {
-			set := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: \"log:1\", envFrom: [{secretRef: {name: key}}]}]")
-			return objects.Set{Pods: []*corev1.Pod{labelled("a")}, SidecarSets: []*kruise.SidecarSet{set}}, objects.Set{Pods: []*corev1.Pod{labelled("a")}}
+		"sidecar of a deleted set": func(s *testAgent) (before, after objects.Set) {
+			set := s.newSidecarSet("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: \"log:1\", envFrom: [{secretRef: {name: key}}]}]")
+			return objects.Set{Pods: []*corev1.Pod{selectedPod("a")}, SidecarSets: []*kruise.SidecarSet{set}}, objects.Set{Pods: []*corev1.Pod{selectedPod("a")}}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onStage(t, fakecri.Options{}, file, func(s *stage) {
+			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 				before, after := versions(s)
 				secret := &corev1.Secret{ObjectMeta: metaOf("key")}
 				before.Source, after.Source, before.Objects = "file", "file", []objects.Object{secret}
@@ -147,18 +147,18 @@ func TestOldVersionKeepsItsSecret(t *testing.T) {
 				running := s.running()
 				require.NotEmpty(s, running)
 				s.sendSet(after)
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				s.stop()
 				s.cri.Reboot()
 				require.NoError(s, s.cri.Resume())
 				s.start()
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				s.sendSet(after)
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.Equal(s, running, s.running())
 
 				s.send("file")
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.Nil(s, s.a.components.Objects.Get(objects.Secret, pod.ObjectKey{NamespacedName: pod.KeyOf(secret)}))
 				left, err := s.a.store.LoadNotes("RetiredObject")
 				require.NoError(s, err)

@@ -15,10 +15,10 @@ import (
 
 // The resources and variables that a sidecar derives from its pod are fixed at injection. Resizes, label changes, image
 // updates and agent restarts do not recompute them.
-func TestMadeOnce(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
+func TestDerivedSidecarFieldsAreFixed(t *testing.T) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.setOf("logs", `
+			return []*kruise.SidecarSet{s.newSidecarSet("logs", `
 selector: {matchLabels: {app: web}}
 containers:
 - name: log
@@ -27,7 +27,7 @@ containers:
   transferEnv: [{sourceContainerNameFrom: {fieldRef: {fieldPath: "metadata.labels['from']"}}, envName: HOME}]`)}
 		}
 		web := func(cpu, memory, from string) *corev1.Pod {
-			return changed(labelled("a"), func(p *corev1.Pod) {
+			return editedPod(selectedPod("a"), func(p *corev1.Pod) {
 				p.Labels["from"] = from
 				p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "HOME", Value: "/h"}}
 				p.Spec.Containers[0].Resources = corev1.ResourceRequirements{
@@ -36,27 +36,27 @@ containers:
 				}
 			})
 		}
-		holds := func(image, cpu, memory string) {
+		requireSpec := func(image, cpu, memory string) {
 			t.Helper()
-			s.after(time.Minute)
-			spec := s.shown("a").Spec
+			s.advance(time.Minute)
+			spec := s.getPod("a").Spec
 			require.Equal(t, "log="+image+" main=app:1", s.images("a"))
 			require.Equal(t, "50m 100Mi", spec.Containers[0].Resources.Requests.Cpu().String()+" "+spec.Containers[0].Resources.Limits.Memory().String())
 			require.Contains(t, spec.Containers[0].Env, corev1.EnvVar{Name: "HOME", Value: "/h"})
 			require.Equal(t, cpu+" "+memory, spec.Containers[1].Resources.Requests.Cpu().String()+" "+spec.Containers[1].Resources.Limits.Memory().String())
 		}
-		s.deliver(set("log:1"), web("100m", "100Mi", "main"))
-		holds("log:1", "100m", "100Mi")
+		s.sendWithSets(set("log:1"), web("100m", "100Mi", "main"))
+		requireSpec("log:1", "100m", "100Mi")
 		created := len(s.calls("CreateContainer", ""))
-		s.deliver(set("log:1"), web("200m", "100Mi", "nobody"))
-		holds("log:1", "200m", "100Mi")
-		s.deliver(set("log:1"), web("200m", "300Mi", "nobody"))
-		holds("log:1", "200m", "300Mi")
+		s.sendWithSets(set("log:1"), web("200m", "100Mi", "nobody"))
+		requireSpec("log:1", "200m", "100Mi")
+		s.sendWithSets(set("log:1"), web("200m", "300Mi", "nobody"))
+		requireSpec("log:1", "200m", "300Mi")
 		s.restart()
-		s.deliver(set("log:1"), web("200m", "300Mi", "nobody"))
-		holds("log:1", "200m", "300Mi")
+		s.sendWithSets(set("log:1"), web("200m", "300Mi", "nobody"))
+		requireSpec("log:1", "200m", "300Mi")
 		require.Len(t, s.calls("CreateContainer", ""), created)
-		s.deliver(set("log:2"), web("200m", "300Mi", "nobody"))
-		holds("log:2", "200m", "300Mi")
+		s.sendWithSets(set("log:2"), web("200m", "300Mi", "nobody"))
+		requireSpec("log:2", "200m", "300Mi")
 	})
 }

@@ -26,30 +26,30 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// stage runs a complete agent in a synctest bubble, against an in-memory runtime. It omits the socket and the file
+// testAgent runs a complete agent in a synctest bubble, against an in-memory runtime. It omits the socket and the file
 // watches, which would block outside the bubble.
-type stage struct {
-	testing.TB // the bubble's T
-	cri        *fakecri.Server
-	cfg        config.Configuration
-	names      []string
-	wires      map[string]chan objects.Set
-	power      *fakePower          // nil disables graceful shutdown
-	node       corev1.ResourceList // overrides the host's resources
-	gauge      pressure.Gauge      // nil unless the test simulates node pressure
+type testAgent struct {
+	testing.TB     // the bubble's T
+	cri            *fakecri.Server
+	cfg            config.Configuration
+	sourceNames    []string
+	sourceChannels map[string]chan objects.Set
+	logind         *fakeLogind         // nil disables graceful shutdown
+	allocatable    corev1.ResourceList // overrides the host's resources
+	gauge          pressure.Gauge      // nil unless the test simulates node pressure
 
 	clock *node.Clock
 	a     *Agent
 }
 
-// onStage runs a test against a started agent whose sources have not delivered yet.
-func onStage(t *testing.T, cri fakecri.Options, sources []string, test func(s *stage)) {
+// withAgent runs a test against a started agent whose sources have not delivered yet.
+func withAgent(t *testing.T, cri fakecri.Options, sources []string, test func(s *testAgent)) {
 	t.Helper()
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
 		cri.PullAny = true
-		s := &stage{TB: t, cri: fakecri.New(cri), cfg: config.Default(), names: sources, wires: map[string]chan objects.Set{}}
+		s := &testAgent{TB: t, cri: fakecri.New(cri), cfg: config.Default(), sourceNames: sources, sourceChannels: map[string]chan objects.Set{}}
 		s.cfg.RootDirectory, s.cfg.PodLogsDir = filepath.Join(dir, "root"), filepath.Join(dir, "logs")
 		s.cfg.NodeName, s.cfg.RegistryPullQPS = "edge", new(int32(0))
 		s.cfg.ContainerRuntimeEndpoint = "memory"
@@ -60,7 +60,7 @@ func onStage(t *testing.T, cri fakecri.Options, sources []string, test func(s *s
 	})
 }
 
-func (s *stage) start() {
+func (s *testAgent) start() {
 	s.Helper()
 	if s.clock == nil { // the real boot clock does not follow virtual time
 		facts, err := node.Read("")
@@ -69,16 +69,16 @@ func (s *stage) start() {
 		require.NoError(s, err)
 		s.clock = &clock
 	}
-	m := machine{
-		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.node, gauge: s.gauge,
+	m := hostOverrides{
+		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, gauge: s.gauge,
 		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostGauge: true,
 	}
-	if s.power != nil {
-		m.power = s.power
+	if s.logind != nil {
+		m.power = s.logind
 	}
-	for _, name := range s.names {
-		wire := make(chan objects.Set)
-		s.wires[name] = wire
+	for _, name := range s.sourceNames {
+		updates := make(chan objects.Set)
+		s.sourceChannels[name] = updates
 		m.sources = append(m.sources, podSource{
 			Source: introspection.Source{Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil }},
 			run: func(ctx context.Context, out chan<- objects.Set) error {
@@ -86,7 +86,7 @@ func (s *stage) start() {
 					select {
 					case <-ctx.Done():
 						return nil
-					case set := <-wire:
+					case set := <-updates:
 						select {
 						case out <- set:
 						case <-ctx.Done():
@@ -104,21 +104,21 @@ func (s *stage) start() {
 	s.settle()
 }
 
-func (s *stage) stop() {
+func (s *testAgent) stop() {
 	s.Helper()
-	require.NoError(s, s.a.leave())
+	require.NoError(s, s.a.stop())
 	require.NoError(s, s.a.store.Close())
 }
 
 // restart stops the agent and starts a new one on the same state.
-func (s *stage) restart() {
+func (s *testAgent) restart() {
 	s.Helper()
 	s.stop()
 	s.start()
 }
 
 // check returns the result of the named readyz check.
-func (s *stage) check(name string) error {
+func (s *testAgent) check(name string) error {
 	s.Helper()
 	checks := s.a.Checks(s.Context())
 	i := slices.IndexFunc(checks, func(c server.Check) bool { return c.Name == name })
@@ -127,34 +127,34 @@ func (s *stage) check(name string) error {
 }
 
 // settle waits until the agent is idle.
-func (s *stage) settle() {
+func (s *testAgent) settle() {
 	time.Sleep(500 * time.Millisecond)
 	synctest.Wait()
 }
 
-func (s *stage) after(d time.Duration) {
+func (s *testAgent) advance(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
 
 // send delivers the complete desired state of a source.
-func (s *stage) send(name string, pods ...*corev1.Pod) {
+func (s *testAgent) send(name string, pods ...*corev1.Pod) {
 	s.sendSet(objects.Set{Source: name, Pods: pods})
 }
 
-func (s *stage) sendSet(set objects.Set) {
+func (s *testAgent) sendSet(set objects.Set) {
 	for i, p := range set.Pods {
-		set.Pods[i] = from(set.Source, p)
+		set.Pods[i] = fromSource(set.Source, p)
 	}
 	// A sent set is immutable, and tests reuse their slices.
 	set.Pods, set.Objects = slices.Clone(set.Pods), slices.Clone(set.Objects)
 	set.Workloads, set.SidecarSets = slices.Clone(set.Workloads), slices.Clone(set.SidecarSets)
-	s.wires[set.Source] <- set
+	s.sourceChannels[set.Source] <- set
 	s.settle()
 }
 
-// from marks a pod as coming from the named source.
-func from(name string, p *corev1.Pod) *corev1.Pod {
+// fromSource marks a pod as coming from the named source.
+func fromSource(name string, p *corev1.Pod) *corev1.Pod {
 	p = p.DeepCopy()
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
@@ -177,15 +177,15 @@ func newPod(name string) *corev1.Pod {
 	}
 }
 
-// changed returns an edited copy of a pod.
-func changed(p *corev1.Pod, change func(*corev1.Pod)) *corev1.Pod {
+// editedPod returns an edited copy of a pod.
+func editedPod(p *corev1.Pod, change func(*corev1.Pod)) *corev1.Pod {
 	p = p.DeepCopy()
 	change(p)
 	return p
 }
 
 // running returns the running containers as "pod container", sorted.
-func (s *stage) running() []string {
+func (s *testAgent) running() []string {
 	var list []string
 	snap := s.cri.Snapshot()
 	for _, c := range snap.Containers {
@@ -206,12 +206,12 @@ func (s *stage) running() []string {
 }
 
 // uid returns the UID that the agent reports for the named pod.
-func (s *stage) uid(name string) types.UID {
+func (s *testAgent) uid(name string) types.UID {
 	s.Helper()
-	return s.shown(name).UID
+	return s.getPod(name).UID
 }
 
-func (s *stage) shown(name string) *corev1.Pod {
+func (s *testAgent) getPod(name string) *corev1.Pod {
 	s.Helper()
 	var found []*corev1.Pod
 	list := s.a.Pods(s.Context())
@@ -225,7 +225,7 @@ func (s *stage) shown(name string) *corev1.Pod {
 }
 
 // calls returns the calls of an RPC for the named pod, or for all pods if name is empty.
-func (s *stage) calls(rpc, name string) []fakecri.Call {
+func (s *testAgent) calls(rpc, name string) []fakecri.Call {
 	var list []fakecri.Call
 	for _, c := range s.cri.Calls() {
 		if c.RPC == rpc && (name == "" || c.Pod == name) {
@@ -235,8 +235,8 @@ func (s *stage) calls(rpc, name string) []fakecri.Call {
 	return list
 }
 
-// graces returns the timeouts of a pod's StopContainer calls.
-func (s *stage) graces(name string) []int64 {
+// stopTimeouts returns the timeouts of a pod's StopContainer calls.
+func (s *testAgent) stopTimeouts(name string) []int64 {
 	var list []int64
 	for _, c := range s.calls("StopContainer", name) {
 		list = append(list, c.Request.(*runtimeapi.StopContainerRequest).GetTimeout())
@@ -245,7 +245,7 @@ func (s *stage) graces(name string) []int64 {
 }
 
 // events returns the events about an object, as "reason message".
-func (s *stage) events(name string) []string {
+func (s *testAgent) events(name string) []string {
 	var list []string
 	for _, e := range s.a.events.List() {
 		if e.InvolvedObject.Name == name {
@@ -255,7 +255,7 @@ func (s *stage) events(name string) []string {
 	return list
 }
 
-func (s *stage) reasons(name string) map[string]int {
+func (s *testAgent) eventCounts(name string) map[string]int {
 	out := map[string]int{}
 	for _, e := range s.a.events.List() {
 		if e.InvolvedObject.Name == name {

@@ -18,7 +18,7 @@ import (
 // version are present. Another edit cancels the wait.
 func TestReplaceLacksImage(t *testing.T) {
 	otherCommand := func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sleep", "100000"} }
-	for name, lacks := range map[string]func(p *corev1.Pod){
+	for name, addMissingImage := range map[string]func(p *corev1.Pod){
 		"a container": func(p *corev1.Pod) { p.Spec.Containers[0].Image = "typo:1" },
 		"an init container": func(p *corev1.Pod) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "typo:1", Command: []string{"true"}}}
@@ -26,35 +26,35 @@ func TestReplaceLacksImage(t *testing.T) {
 		"a volume": func(p *corev1.Pod) {
 			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "typo:1"}}}}
 		},
-		"nobody may pull": func(p *corev1.Pod) {
+		"pull policy Never": func(p *corev1.Pod) {
 			p.Spec.Containers[0].Image, p.Spec.Containers[0].ImagePullPolicy = "absent:1", corev1.PullNever
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
-			onStage(t, fakecri.Options{Images: []fakecri.Image{missing}}, file, func(s *stage) {
+			withAgent(t, fakecri.Options{Images: []fakecri.Image{missing}}, fileSource, func(s *testAgent) {
 				s.send("file", newPod("a"))
 				before := s.containerID("a", "main")
-				wrong := changed(changed(newPod("a"), otherCommand), lacks)
+				wrong := editedPod(editedPod(newPod("a"), otherCommand), addMissingImage)
 				s.send("file", wrong)
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				s.restart()
 				s.send("file", wrong)
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.Equal(s, before, s.containerID("a", "main"))
-				require.Empty(s, s.graces(""))
+				require.Empty(s, s.stopTimeouts(""))
 				pending := s.condition("a", pod.ConditionUpdatePending)
 				require.NotNil(s, pending)
 				require.Regexp(s, `cannot (pull|use) image "(typo|absent):1"`, pending.Message)
-				require.Equal(s, 2, s.reasons("a")["ErrImagePull"], "once for each agent")
+				require.Equal(s, 2, s.eventCounts("a")["ErrImagePull"], "once for each agent")
 
 				s.send("file", newPod("a"))
-				s.after(time.Minute)
+				s.advance(time.Minute)
 				require.Nil(s, s.condition("a", pod.ConditionUpdatePending))
 				require.Equal(s, before, s.containerID("a", "main"), "the container is unchanged")
 
-				s.send("file", changed(changed(newPod("a"), otherCommand), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "right:1" }))
-				s.after(time.Minute)
+				s.send("file", editedPod(editedPod(newPod("a"), otherCommand), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "right:1" }))
+				s.advance(time.Minute)
 				require.NotEqual(s, before, s.containerID("a", "main"))
 				require.Nil(s, s.condition("a", pod.ConditionUpdatePending))
 				require.Equal(s, []string{"a main"}, s.running())
@@ -68,26 +68,26 @@ func TestReplaceLacksImage(t *testing.T) {
 func TestReplaceWhileSwapPends(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
 	offline := fakecri.Image{Ref: "tool:latest", Present: true, PullError: status.Error(codes.Unknown, "dial tcp: no route to host")}
-	onStage(t, fakecri.Options{Images: []fakecri.Image{missing, offline}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Images: []fakecri.Image{missing, offline}}, fileSource, func(s *testAgent) {
 		image := func(name string) *corev1.Pod {
-			return changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = name })
+			return editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = name })
 		}
 		other := func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sleep", "100000"} }
 		s.send("file", newPod("a"))
 		before := s.containerID("a", "main")
 		s.send("file", image("typo:1"))
-		s.after(time.Minute)
-		s.send("file", changed(image("typo:1"), other))
-		s.after(time.Minute)
+		s.advance(time.Minute)
+		s.send("file", editedPod(image("typo:1"), other))
+		s.advance(time.Minute)
 		require.Equal(s, before, s.containerID("a", "main"))
 		uid := s.uid("a")
-		s.send("file", changed(image("tool:latest"), other))
-		s.after(time.Minute)
+		s.send("file", editedPod(image("tool:latest"), other))
+		s.advance(time.Minute)
 		require.Equal(s, before, s.containerID("a", "main"))
-		s.send("file", changed(changed(image("tool:latest"), other), func(p *corev1.Pod) {
+		s.send("file", editedPod(editedPod(image("tool:latest"), other), func(p *corev1.Pod) {
 			p.Annotations = map[string]string{apis.AnnotationPullFallback: apis.PullFallbackLocal}
 		}))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NotEqual(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 	})
@@ -97,31 +97,31 @@ func TestReplaceWhileSwapPends(t *testing.T) {
 func TestReplaceStuck(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
 	slow := fakecri.Image{Ref: "slow:1", PullLatency: time.Hour}
-	onStage(t, fakecri.Options{Images: []fakecri.Image{missing, slow}}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{Images: []fakecri.Image{missing, slow}}, fileSource, func(s *testAgent) {
 		image := func(name string) *corev1.Pod {
-			return changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image, p.Spec.Containers[0].Command = name, []string{name} })
+			return editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image, p.Spec.Containers[0].Command = name, []string{name} })
 		}
 		s.send("file", image("typo:1"))
 		before := s.uid("a")
 		s.send("file", image("slow:1"))
-		s.after(10 * time.Second)
+		s.advance(10 * time.Second)
 		require.NotEqual(s, before, s.uid("a"))
 	})
 }
 
 // A changed init container runs before the new version of the main container.
 func TestInitContainerChanges(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		version := func(image string) *corev1.Pod {
-			return changed(newPod("a"), func(p *corev1.Pod) {
+			return editedPod(newPod("a"), func(p *corev1.Pod) {
 				p.Spec.InitContainers = []corev1.Container{{Name: "schema", Image: image, Command: []string{"true"}}}
 				p.Spec.Containers[0].Image = image
 			})
 		}
 		s.send("file", version("app:1"))
-		s.after(time.Second) // the main container has started
+		s.advance(time.Second) // the main container has started
 		s.send("file", version("app:2"))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		var order, images []string
 		for _, c := range s.calls("CreateContainer", "a") {
 			order, images = append(order, c.Container), append(images, c.Image)
@@ -134,14 +134,14 @@ func TestInitContainerChanges(t *testing.T) {
 
 // The new version starts once both of its new images are present.
 func TestReplaceNeedsTwoImages(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		before := s.uid("a")
-		s.send("file", changed(newPod("a"), func(p *corev1.Pod) {
+		s.send("file", editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.InitContainers = []corev1.Container{{Name: "prep", Image: "prep:1", Command: []string{"true"}}}
 			p.Spec.Containers[0].Image, p.Spec.Containers[0].Command = "main:1", []string{"sleep", "100000"}
 		}))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NotEqual(s, before, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Less(s, len(s.calls("ImageStatus", "")), 20)

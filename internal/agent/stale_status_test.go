@@ -14,23 +14,23 @@ import (
 
 // A stored status is not reported as current. While the runtime is unavailable, the status says since when the pod's
 // state is unknown.
-func TestUnseenPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestStatusBeforeInspection(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		before := readyCondition(s.shown("a"))
+		before := readyCondition(s.getPod("a"))
 		require.Equal(s, corev1.ConditionTrue, before.Status)
 		s.stop()
 		s.cri.Crash()
 		s.start()
-		p := s.shown("a")
+		p := s.getPod("a")
 		require.GreaterOrEqual(s, time.Since(s.a.Status(s.Context()).Started), 5*time.Second, "the agent waited for the runtime")
 		require.Equal(s, corev1.PodUnknown, p.Status.Phase)
 		require.Equal(s, corev1.ConditionUnknown, readyCondition(p).Status)
 		require.Contains(s, p.Status.Message, "not known whether the pod runs: the container runtime has not answered since nodelet started at "+s.a.Status(s.Context()).Started.UTC().Format(time.RFC3339))
 		began := time.Now()
-		s.shown("a")
-		require.Zero(s, time.Since(began), "only the start waits")
-		require.NotContains(s, s.scraped(), "kubelet_running_pods")
+		s.getPod("a")
+		require.Zero(s, time.Since(began), "requests wait only at startup")
+		require.NotContains(s, s.scrape(), "kubelet_running_pods")
 
 		s.stop()
 		next, err := node.NewClock("another boot")
@@ -38,7 +38,7 @@ func TestUnseenPods(t *testing.T) {
 		s.clock = &next
 		for range 2 { // the second agent starts without another reboot
 			s.start()
-			p = s.shown("a")
+			p = s.getPod("a")
 			require.Equal(s, corev1.PodPending, p.Status.Phase)
 			require.Equal(s, corev1.ConditionFalse, readyCondition(p).Status)
 			require.Contains(s, p.Status.Message, "not started since the machine restarted: ")
@@ -46,15 +46,15 @@ func TestUnseenPods(t *testing.T) {
 		}
 		s.start()
 		require.NoError(s, s.cri.Resume())
-		s.after(15 * time.Second)
-		require.True(s, equality.Semantic.DeepEqual(before, readyCondition(s.shown("a"))), "it ran on, so nothing changed")
-		require.InDelta(s, 1, s.scraped()["kubelet_running_pods"], 0)
+		s.advance(15 * time.Second)
+		require.True(s, equality.Semantic.DeepEqual(before, readyCondition(s.getPod("a"))), "the pod kept running, so nothing changed")
+		require.InDelta(s, 1, s.scrape()["kubelet_running_pods"], 0)
 	})
 }
 
 // A pod whose container exited while the agent was down is never reported as ready.
-func TestFirstLook(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+func TestStatusWaitsForFirstInspection(t *testing.T) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
 		id := s.containerID("a", "main")
 		s.stop()

@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// chatty returns a program that logs a numbered 100-byte line every 100 ms until it is stopped.
-func chatty() map[string]fakecri.Program {
+// loggingPrograms returns a program that logs a numbered 100-byte line every 100 ms until it is stopped.
+func loggingPrograms() map[string]fakecri.Program {
 	return map[string]fakecri.Program{"main": func(ctx context.Context, p *fakecri.Process) int {
 		for n := 0; ; n++ {
 			p.Stdout(fmt.Sprintf("%05d %s\n", n, strings.Repeat("x", 60)))
@@ -37,14 +37,14 @@ func chatty() map[string]fakecri.Program {
 }
 
 // logDir returns the log directory of a pod's container.
-func (s *stage) logDir(name string) string {
+func (s *testAgent) logDir(name string) string {
 	s.Helper()
-	p := s.shown(name)
+	p := s.getPod(name)
 	return filepath.Join(s.cfg.PodLogsDir, fmt.Sprintf("%s_%s_%s", p.Namespace, p.Name, p.UID), "main")
 }
 
-// logged counts the log lines of a container attempt, and requires consecutive numbers.
-func (s *stage) logged(name string, attempt uint32) (lines int) {
+// countLogLines counts the log lines of a container attempt, and requires consecutive numbers.
+func (s *testAgent) countLogLines(name string, attempt uint32) (lines int) {
 	s.Helper()
 	var b strings.Builder
 	require.NoError(s, logfile.Read(logfile.NewOutput(&b, nil, logfile.Options{LimitBytes: -1}), logfile.Path(s.logDir(name), attempt), -1))
@@ -55,7 +55,7 @@ func (s *stage) logged(name string, attempt uint32) (lines int) {
 	return lines
 }
 
-func (s *stage) segments(name string) []string {
+func (s *testAgent) logFiles(name string) []string {
 	s.Helper()
 	entries, err := os.ReadDir(s.logDir(name))
 	require.NoError(s, err)
@@ -67,50 +67,50 @@ func (s *stage) segments(name string) []string {
 }
 
 func TestLogsAreRotated(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true, Programs: chatty()}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{LogFiles: true, Programs: loggingPrograms()}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize, c.ContainerLogMaxFiles = "5k", 100 })
 		s.send("file", newPod("a"))
-		s.after(65 * time.Second)
-		require.Len(s, s.segments("a"), 7, "every 10 s")
-		require.Greater(s, s.logged("a", 0), 600)
+		s.advance(65 * time.Second)
+		require.Len(s, s.logFiles("a"), 7, "every 10 s")
+		require.Greater(s, s.countLogLines("a", 0), 600)
 
 		s.reloadWith(func(c *config.Configuration) {
 			c.ContainerLogMaxFiles, c.ContainerLogMonitorInterval.Duration = 3, 5*time.Second
 		})
-		s.after(6 * time.Second)
-		require.Len(s, s.segments("a"), 3, "the new setting applies immediately")
+		s.advance(6 * time.Second)
+		require.Len(s, s.logFiles("a"), 3, "the new setting applies immediately")
 
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxFiles = 100 })
 		require.NoError(s, os.Remove(logfile.Path(s.logDir("a"), 0)))
-		s.after(6 * time.Second)
+		s.advance(6 * time.Second)
 		require.FileExists(s, logfile.Path(s.logDir("a"), 0))
 
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize = "-1" })
-		before := len(s.segments("a"))
-		s.after(time.Minute)
-		require.Len(s, s.segments("a"), before, "a negative size disables rotation")
+		before := len(s.logFiles("a"))
+		s.advance(time.Minute)
+		require.Len(s, s.logFiles("a"), before, "a negative size disables rotation")
 	})
 }
 
 func TestLogsThatCannotBeRotated(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true, Programs: chatty()}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{LogFiles: true, Programs: loggingPrograms()}, fileSource, func(s *testAgent) {
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize, c.ContainerLogMaxFiles = "1k", 100 })
 		s.send("file", newPod("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "ReopenContainerLog", Times: 10, Err: status.Error(codes.Unknown, "busy")})
-		s.after(95 * time.Second)
-		require.Equal(s, []string{"0.log"}, s.segments("a"), "the name goes back")
-		require.Equal(s, 1, s.reasons("a")["FailedLogRotation"], "it is told once")
-		s.after(30 * time.Second)
-		require.Greater(s, len(s.segments("a")), 1, "it is tried again")
-		require.Greater(s, s.logged("a", 0), 1200)
+		s.advance(95 * time.Second)
+		require.Equal(s, []string{"0.log"}, s.logFiles("a"), "the rename is reverted")
+		require.Equal(s, 1, s.eventCounts("a")["FailedLogRotation"], "reported once")
+		s.advance(30 * time.Second)
+		require.Greater(s, len(s.logFiles("a")), 1, "rotation is retried")
+		require.Greater(s, s.countLogLines("a", 0), 1200)
 	})
 }
 
 // A restarted agent completes an interrupted log rotation.
-func TestLogsOfDeadAgents(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true, Programs: chatty()}, file, func(s *stage) {
+func TestInterruptedLogRotation(t *testing.T) {
+	withAgent(t, fakecri.Options{LogFiles: true, Programs: loggingPrograms()}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
-		s.after(5 * time.Second)
+		s.advance(5 * time.Second)
 		dir := s.logDir("a")
 		s.stop()
 		require.NoError(s, os.Rename(logfile.Path(dir, 0), logfile.Path(dir, 0)+".20200101-000000"))
@@ -118,23 +118,23 @@ func TestLogsOfDeadAgents(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		s.start()
 		s.send("file", newPod("a"))
-		s.after(15 * time.Second)
-		require.Equal(s, []string{"0.log", "0.log.20200101-000000"}, s.segments("a"))
-		require.Greater(s, s.logged("a", 0), 200)
+		s.advance(15 * time.Second)
+		require.Equal(s, []string{"0.log", "0.log.20200101-000000"}, s.logFiles("a"))
+		require.Greater(s, s.countLogLines("a", 0), 200)
 	})
 }
 
 // A pod that returns with its old UID does not reuse a log file, even if the state file and the runtime have forgotten
 // it (INV-11).
 func TestNoLogIsWrittenTwice(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
-		p := changed(newPod("a"), func(p *corev1.Pod) {
+	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
+		p := editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.UID = types.UID("0b1c2d3e-0000-4000-8000-000000000001")
 			p.Spec.Containers[0].Command = []string{"sh", "-c", "echo hello; sleep 5; exit 1"}
 		})
 		s.send("file", p)
-		s.after(30 * time.Second)
-		logs := s.segments("a")
+		s.advance(30 * time.Second)
+		logs := s.logFiles("a")
 		require.Greater(s, len(logs), 1)
 		text, err := os.ReadFile(filepath.Join(s.logDir("a"), "0.log"))
 		require.NoError(s, err)
@@ -143,19 +143,19 @@ func TestNoLogIsWrittenTwice(t *testing.T) {
 		require.NoError(s, os.Remove(filepath.Join(s.cfg.RootDirectory, stateFile)))
 		s.start()
 		s.send("file", p)
-		require.Len(s, s.segments("a"), len(logs)+1, "the next number")
+		require.Len(s, s.logFiles("a"), len(logs)+1, "the next attempt number")
 		again, err := os.ReadFile(filepath.Join(s.logDir("a"), "0.log"))
 		require.NoError(s, err)
 		require.Equal(s, string(text), string(again))
-		require.EqualValues(s, len(logs), s.shown("a").Status.ContainerStatuses[0].RestartCount)
-		s.after(5 * time.Minute)
-		require.LessOrEqual(s, len(s.segments("a")), 3, "old logs are removed with their containers")
+		require.EqualValues(s, len(logs), s.getPod("a").Status.ContainerStatuses[0].RestartCount)
+		s.advance(5 * time.Minute)
+		require.LessOrEqual(s, len(s.logFiles("a")), 3, "old logs are removed with their containers")
 	})
 }
 
 // The logs of nodelet's orphaned pods are removed; other logs are kept.
 func TestLogsOfVanishedPods(t *testing.T) {
-	onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		dir := filepath.Dir(s.logDir("a"))
 		s.stop()
@@ -165,7 +165,7 @@ func TestLogsOfVanishedPods(t *testing.T) {
 		require.NoError(s, os.MkdirAll(foreign, 0o700))
 		s.start()
 		s.send("file")
-		s.after(30 * time.Second)
+		s.advance(30 * time.Second)
 		require.NoDirExists(s, dir)
 		require.DirExists(s, foreign)
 	})
