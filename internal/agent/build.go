@@ -170,7 +170,8 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		Show: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
+		Show: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
+		Disk: disk,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}
 	a.reloader = &reloader{

@@ -104,7 +104,8 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
-	groups := cgroupOptions(o.StartupConfig, o.Facts, func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }, o.Events)
+	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
+	groups := cgroupOptions(o.StartupConfig, o.Facts, driver, o.Events)
 	groups.Off = groups.Off || m.noCgroups
 	r.Cgroups = cgroups.New(groups)
 	r.Client = r.newClient(m, sources)
@@ -112,7 +113,8 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
 	r.containerGC = &gc.Collector{
-		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started, PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
+		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started,
+		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
@@ -258,5 +260,6 @@ func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
 		klog.InfoS("Tracing is disabled because tracing.samplingRatePerMillion is 0")
 		return nil
 	}
-	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, defaultTracingEndpoint), PerMillion: *rate, Node: node, Version: version})
+	endpoint := cmp.Or(c.Tracing.Endpoint, defaultTracingEndpoint)
+	return telemetry.New(telemetry.Options{Endpoint: endpoint, PerMillion: *rate, Node: node, Version: version})
 }

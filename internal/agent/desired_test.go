@@ -177,7 +177,7 @@ func TestSameNameInTwoSources(t *testing.T) {
 		}
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Empty(s, s.getPod("a").Labels)
-		require.Contains(s, s.events("a"), "Duplicate cannot use Pod shop/a of /http/a: /file/a already holds one of this name")
+		require.Contains(s, s.events("a"), "Duplicate cannot use Pod shop/a of /http/a: /file/a already defines a pod with this name")
 		require.Equal(s, 1, s.eventCounts("a")["Duplicate"])
 		s.send("http")
 		s.send("http", second) // again

@@ -26,7 +26,7 @@ func TestSmallestAction(t *testing.T) {
 	for _, c := range []struct{ name, shape, edit, action, why string }{
 		{"image", "env main tier, env helper config, mount main config, mount helper disk, label logs v2", image, "start main", ""},
 		{"image of a native sidecar", "mount proxy disk", "image proxy 2", "start proxy", ""},
-		{"image of an init container", "", "image init 2", "replace", "cannot be applied in place"},
+		{"image of an init container", "", "image init 2", "replace", "spec.initContainers[0].image changed"},
 		{"exclusive emptyDir", "mount main disk, mount main memory", image, "start main", ""},
 		{"subPath of an exclusive emptyDir", "mount main disk/sub", image, "start main", ""},
 		{"shared emptyDir", "mount main disk, mount helper disk ro", image, "replace", "can write emptyDir disk"},

@@ -179,7 +179,7 @@ func TestWithoutRuntime(t *testing.T) {
 			}
 		}
 		require.Contains(s, failed["runtime"], "waiting for the container runtime at memory: ")
-		require.Contains(s, failed["network"], "unknown while the runtime does not answer")
+		require.Contains(s, failed["network"], "unknown while the runtime is unreachable")
 		require.Contains(s, failed["pleg"], "pleg has not listed the pods yet")
 		require.Len(s, failed, 3)
 		require.NotEmpty(s, s.a.Status(context.Background()).Runtime.Problem)
@@ -192,7 +192,7 @@ func TestWithoutRuntime(t *testing.T) {
 		}
 		st := s.a.Status(context.Background())
 		require.Empty(s, st.Runtime.Problem)
-		require.Equal(s, "pods have none of their own: cgroupsPerQOS is false", st.Cgroups.Problem, "the test agent has cgroups disabled")
+		require.Equal(s, "pod cgroups are disabled: cgroupsPerQOS is false", st.Cgroups.Problem, "the test agent has cgroups disabled")
 		require.Equal(s, s.a.components.Facts.Capacity, st.Capacity)
 		require.Equal(s, int64(s.a.cfg.MaxPods), st.Allocatable.Pods().Value())
 		require.NotContains(s, s.a.components.Facts.Allocatable, corev1.ResourcePods, "the response is a copy")

@@ -103,7 +103,7 @@ func TestLogsOfInstances(t *testing.T) {
 			require.Equal(s, "began\nended\n", text)
 		}
 		require.NoError(s, os.RemoveAll(s.logDir("a")))
-		s.requireLogError(http.StatusBadRequest, `the log of container "main" in pod "a" is not there any more`, logRequest("a"))
+		s.requireLogError(http.StatusBadRequest, `the log of container "main" in pod "a" has been removed`, logRequest("a"))
 	})
 }
 

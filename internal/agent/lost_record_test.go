@@ -21,7 +21,7 @@ func TestUnknownExitStatus(t *testing.T) {
 		s.advance(time.Minute)
 		s.restart()
 		s.advance(time.Minute)
-		const why = "The container ended while the container runtime was down; its exit code is not known"
+		const why = "The container exited while the container runtime was down; its exit code is not known"
 		last := s.getPod("a").Status.ContainerStatuses[0].LastTerminationState.Terminated
 		require.Equal(s, "ContainerStatusUnknown", last.Reason)
 		require.Equal(s, why, last.Message)

@@ -33,7 +33,7 @@ func TestMaxPods(t *testing.T) {
 		held := s.getPod("c").Status
 		require.Equal(s, corev1.PodPending, held.Phase)
 		require.Equal(s, "OutOfpods", held.Reason)
-		require.Equal(s, "cannot start Pod shop/c: maxPods is 2, and as many are there; it starts when one of them has ended", held.Message)
+		require.Equal(s, "cannot start Pod shop/c: the node has reached maxPods (2); it starts when another pod terminates", held.Message)
 		s.advance(time.Minute)
 		require.GreaterOrEqual(s, time.Since(s.getPod("c").CreationTimestamp.Time), time.Minute)
 		require.Equal(s, 1, s.eventCounts("c")["OutOfpods"])

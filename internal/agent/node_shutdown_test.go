@@ -118,7 +118,7 @@ func TestShutdownLevels(t *testing.T) {
 		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "critical pods wait until slow has stopped")
 		require.Equal(t, []int64{20}, s.stopTimeouts("slow"), "capped at the level's grace period")
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
-		require.Contains(t, s.a.Status(s.Context()).Suspended, "The machine is shutting down")
+		require.Contains(t, s.a.Status(s.Context()).Suspended, "The node is shutting down")
 		web := s.getPod("web")
 		require.Equal(t, corev1.PodPending, web.Status.Phase)
 		require.Equal(t, "Terminated", web.Status.Reason)

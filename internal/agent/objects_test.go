@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// Deleting a pod together with its objects causes no warning. Deleting an object that a running pod uses does.
+// Deleting a pod together with its objects causes no warning.
 func TestObjectsDeletedWithTheirPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
@@ -28,7 +28,7 @@ func TestObjectsDeletedWithTheirPod(t *testing.T) {
 		s.sendSet(objects.Set{Source: "file"})
 		s.advance(30 * time.Second)
 		require.Empty(s, s.running())
-		require.NotContains(s, strings.Join(s.events("web"), "\n"), "is not there")
+		require.NotRegexp(s, "not found|does not exist", strings.Join(s.events("web"), "\n"))
 	})
 }
 

@@ -52,8 +52,8 @@ func TestPrepull(t *testing.T) {
 		require.Equal(s, agentapi.PrepullState{Image: "ahead:1", State: "pulled"}, states[0])
 		require.Equal(s, "failed", states[1].State)
 		require.Contains(s, states[1].Message, `cannot pull image "gone:1"`)
-		require.Equal(s, []string{`ImagePrepulled Pulled image "ahead:1" before it is needed`}, s.eventsWithReason("edge", "ImagePrepulled"))
-		require.Regexp(s, `^FailedImagePrepull Image "gone:1", which is to be here before it is needed: cannot pull image "gone:1": .*; it is tried again, after 5 minutes at most$`, s.eventsWithReason("edge", "FailedImagePrepull")[0])
+		require.Equal(s, []string{`ImagePrepulled Pre-pulled image "ahead:1"`}, s.eventsWithReason("edge", "ImagePrepulled"))
+		require.Regexp(s, `^FailedImagePrepull Failed to pre-pull image "gone:1": cannot pull image "gone:1": .*; retrying within 5 minutes$`, s.eventsWithReason("edge", "FailedImagePrepull")[0])
 
 		wanted, known := s.a.components.Images.NeededImages(s.Context())
 		require.True(s, known)

@@ -22,7 +22,7 @@ func TestReloadRefused(t *testing.T) {
 		s.a.Reload(config.Loaded{}, fault)
 		s.settle()
 		require.Equal(s, "cannot use the configuration: /c.yaml:3:1: unknown field \"x\"", s.a.Status(s.Context()).ConfigProblem)
-		require.Equal(s, []string{"InvalidConfiguration cannot use the configuration: /c.yaml:3:1: unknown field \"x\"; the old one stays in force"},
+		require.Equal(s, []string{"InvalidConfiguration cannot use the configuration: /c.yaml:3:1: unknown field \"x\"; keeping the previous configuration"},
 			s.eventsWithReason("edge", "InvalidConfiguration"))
 		require.EqualValues(s, 1, s.a.current.Load().MaxPods)
 		for _, c := range s.a.Checks(s.Context()) {
@@ -58,7 +58,7 @@ func TestReloadNeedsRestart(t *testing.T) {
 			c.PodLogsDir, c.MaxPods, c.ClusterDomain = "/elsewhere", 7, "example.com"
 		})
 		require.Equal(s, []string{"clusterDomain", "podLogsDir"}, s.a.Status(s.Context()).NeedsRestart)
-		require.Equal(s, []string{"ConfigurationNeedsRestart A restart of nodelet applies what changed in clusterDomain, podLogsDir"}, s.eventsWithReason("edge", "ConfigurationNeedsRestart"))
+		require.Equal(s, []string{"ConfigurationNeedsRestart Restart nodelet to apply the changes to clusterDomain, podLogsDir"}, s.eventsWithReason("edge", "ConfigurationNeedsRestart"))
 		require.Equal(s, before.PodLogsDir, s.a.current.Load().PodLogsDir)
 		require.EqualValues(s, 7, s.a.current.Load().MaxPods)
 		s.reloadWith(func(c *config.Configuration) { *c = before })

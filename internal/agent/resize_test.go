@@ -200,13 +200,13 @@ func TestResizeDeferred(t *testing.T) {
 	withSizedNode(t, fakecri.Options{}, func(s *testAgent) {
 		s.send("file", podWithResources("a", "1", "64Mi"), podWithResources("b", "2", "64Mi"), podWithResources("c", "1", "64Mi"))
 		s.send("file", podWithResources("a", "3", "64Mi"), podWithResources("b", "2", "64Mi"), podWithResources("c", "1", "64Mi"))
-		require.Equal(s, "The node has no room now: cpu: requested 3, other pods hold 3 of 4", s.condition("a", corev1.PodResizePending).Message)
+		require.Equal(s, "Not enough free resources on the node: cpu: requested 3, other pods hold 3 of 4", s.condition("a", corev1.PodResizePending).Message)
 		require.Equal(s, "Deferred", s.condition("a", corev1.PodResizePending).Reason)
 		since := s.condition("a", corev1.PodResizePending).LastTransitionTime
 		// Deleting one pod is not enough, and its resources count while it terminates.
 		s.send("file", podWithResources("a", "3", "64Mi"), podWithResources("b", "2", "64Mi"))
 		s.advance(time.Minute)
-		require.Equal(s, "The node has no room now: cpu: requested 3, other pods hold 2 of 4", s.condition("a", corev1.PodResizePending).Message)
+		require.Equal(s, "Not enough free resources on the node: cpu: requested 3, other pods hold 2 of 4", s.condition("a", corev1.PodResizePending).Message)
 		require.Equal(s, since, s.condition("a", corev1.PodResizePending).LastTransitionTime)
 		require.Equal(s, 1, s.eventCounts("a")["ResizeDeferred"])
 		require.Empty(s, s.resourceUpdates("a"))
@@ -238,7 +238,7 @@ func TestResizeInUse(t *testing.T) {
 		progress := s.condition("a", corev1.PodResizeInProgress)
 		require.NotNil(s, progress)
 		require.Equal(s, "Error", progress.Reason)
-		require.Equal(s, "cannot lower the memory limit of container main of pod shop/a to 96Mi: memory limit (100663296) below current usage (104857600); it is tried again", progress.Message)
+		require.Equal(s, "cannot lower the memory limit of container main of pod shop/a to 96Mi: memory limit (100663296) below current usage (104857600); will retry", progress.Message)
 		require.Positive(s, s.eventCounts("a")["ResizeError"])
 		require.Equal(s, []string{"0 40000 102"}, s.resourceUpdates("a"), "CPU is resized, and the memory limit is not sent to the runtime")
 		has, _ := s.statusResources("a")

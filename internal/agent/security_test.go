@@ -30,7 +30,7 @@ func TestPodSecurity(t *testing.T) {
 		held := s.getPod("later").Status
 		require.Equal(s, corev1.PodPending, held.Phase)
 		require.Equal(s, "PodSecurity", held.Reason)
-		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which podSecurity.enforce of the node asks for: host namespaces (hostNetwork=true)", held.Message)
+		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)", held.Message)
 		s.advance(time.Minute)
 		s.restart()
 		s.send("file", old, later, newPod("plain"))
@@ -126,7 +126,7 @@ func TestUserNamespaceWaits(t *testing.T) {
 		s.send("file", mapped)
 		s.advance(time.Minute)
 		require.Empty(s, s.calls("RunPodSandbox", ""), "the pod never runs without its user namespace")
-		require.Contains(s, s.events("a")[len(s.events("a"))-1], "cannot run pod shop/a: spec.hostUsers is false, and containerd")
+		require.Contains(s, s.events("a")[len(s.events("a"))-1], "cannot run pod shop/a: spec.hostUsers is false, but containerd")
 		s.cri.SetUserNamespaces(true)
 		s.advance(31 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())

@@ -161,7 +161,7 @@ func TestKruiseCustomVersion(t *testing.T) {
 		require.Equal(t, "log=log:2 main=app:1", s.images("web"))
 		s.sendWithSets(set("log:2", "injectionStrategy: {revision: {customVersion: gone}}"), selectedPod("web"), selectedPod("new"))
 		require.Equal(t, "InjectionFailed", s.getPod("new").Status.Reason)
-		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `there is no revision of version "gone"`)
+		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `no revision has version "gone"`)
 	})
 }
 
@@ -250,7 +250,7 @@ func TestLiveInjectionNeedsResources(t *testing.T) {
 		s.sendWithSets(set, withCPU(selectedPod("a"), "200m"), withCPU(newPod("b"), "500m"))
 		s.advance(5 * time.Minute)
 		require.Equal(t, "main=app:1", s.images("a"))
-		require.Contains(t, s.sidecarSetState("logs").Pods[0].Error, "The node has no room now: cpu: requested 900m, other pods hold 500m of 1")
+		require.Contains(t, s.sidecarSetState("logs").Pods[0].Error, "Not enough free resources on the node: cpu: requested 900m, other pods hold 500m of 1")
 		require.Len(t, s.eventsWithReason("a", "InjectionFailed"), 1)
 		s.sendWithSets(set, withCPU(selectedPod("a"), "200m"))
 		s.advance(time.Minute)

@@ -26,7 +26,7 @@ func TestStatusBeforeInspection(t *testing.T) {
 		require.GreaterOrEqual(s, time.Since(s.a.Status(s.Context()).Started), 5*time.Second, "the agent waited for the runtime")
 		require.Equal(s, corev1.PodUnknown, p.Status.Phase)
 		require.Equal(s, corev1.ConditionUnknown, readyCondition(p).Status)
-		require.Contains(s, p.Status.Message, "not known whether the pod runs: the container runtime has not answered since nodelet started at "+s.a.Status(s.Context()).Started.UTC().Format(time.RFC3339))
+		require.Contains(s, p.Status.Message, "the state of the pod is unknown: the container runtime has not responded since nodelet started at "+s.a.Status(s.Context()).Started.UTC().Format(time.RFC3339))
 		began := time.Now()
 		s.getPod("a")
 		require.Zero(s, time.Since(began), "requests wait only at startup")
@@ -41,7 +41,7 @@ func TestStatusBeforeInspection(t *testing.T) {
 			p = s.getPod("a")
 			require.Equal(s, corev1.PodPending, p.Status.Phase)
 			require.Equal(s, corev1.ConditionFalse, readyCondition(p).Status)
-			require.Contains(s, p.Status.Message, "not started since the machine restarted: ")
+			require.Contains(s, p.Status.Message, "not started since the node rebooted: ")
 			s.stop()
 		}
 		s.start()

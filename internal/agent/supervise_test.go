@@ -63,7 +63,7 @@ func TestStatusLine(t *testing.T) {
 			remove()
 			s.advance(3 * time.Minute) // the hung calls time out
 			require.Equal(s, "2 pods, runtime ready", line())
-			require.Equal(s, 1, strings.Count(log.String(), "The container runtime answers"))
+			require.Equal(s, 1, strings.Count(log.String(), "The container runtime is reachable again"))
 			if mode == fakecri.FailBefore {
 				require.Equal(s, 3, logLines, log.String())
 			}

@@ -215,7 +215,9 @@ func (t *Tracker) endActions(w podworkers.Batch) {
 
 // BeginPull tracks an image lookup and its pull, if one is needed. The caller uses the returned context, and calls
 // pullStarted when it contacts a registry.
-func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (spanCtx context.Context, pullStarted func(), end func(error)) {
+func (t *Tracker) BeginPull(
+	ctx context.Context, p *corev1.Pod, c *corev1.Container,
+) (spanCtx context.Context, pullStarted func(), end func(error)) {
 	spanCtx, endSpan := t.tracePull(ctx, p, c)
 	key := c.Name + " " + c.Image // a container may wait for several
 	return spanCtx, func() {
