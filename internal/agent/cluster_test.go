@@ -22,15 +22,15 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// member is a whole agent that is a node of a cluster, in real time.
-type member struct {
-	*fleet
+// clusterNode runs a complete agent as a cluster node, in real time.
+type clusterNode struct {
+	*liveAgent
 	api *fakeapi.Server
 }
 
-func newMember(t *testing.T) *member {
+func newClusterNode(t *testing.T) *clusterNode {
 	t.Helper()
-	m := &member{fleet: newFleet(t), api: fakeapi.New(t)}
+	m := &clusterNode{liveAgent: newLiveAgent(t), api: fakeapi.New(t)}
 	m.cfg.Kubeconfig, m.cfg.Address = m.api.Kubeconfig(), "127.0.0.1"
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -39,35 +39,36 @@ func newMember(t *testing.T) *member {
 	return m
 }
 
-// place makes a pod that the scheduler gave to the node.
-func (m *member) place(p *corev1.Pod) *corev1.Pod {
+// createBoundPod creates a pod that is bound to the node.
+func (m *clusterNode) createBoundPod(p *corev1.Pod) *corev1.Pod {
 	m.Helper()
 	p.Spec.NodeName = m.cfg.NodeName
 	m.api.Create(p)
 	return p
 }
 
-// amiss tells what the API server shows of a pod that is not as it should be in the end, and of one that should be gone.
-func amiss(p *corev1.Pod) string {
+// podMismatch describes how a pod in the API server differs from its expected final state, or returns "".
+func podMismatch(p *corev1.Pod) string {
 	ready := p.Status.Phase != corev1.PodRunning
 	for _, c := range p.Status.Conditions {
 		ready = ready || c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	}
-	if p.DeletionTimestamp == nil && p.Status.Phase == goal(p.Name) && ready {
+	if p.DeletionTimestamp == nil && p.Status.Phase == expectedPhase(p.Name) && ready {
 		return ""
 	}
 	return fmt.Sprintf("%s is %s %s %s, deleted %v\n", p.Name, p.Status.Phase, p.Status.Reason, p.Status.Message, p.DeletionTimestamp)
 }
 
-// different tells in what the API server and the runtime differ from the wanted number of pods, each at its goal.
-func (m *member) different(want int) string {
+// clusterMismatch returns "" if the API server and the runtime have want pods, all in their final state, and otherwise the
+// mismatch.
+func (m *clusterNode) clusterMismatch(want int) string {
 	m.Helper()
 	var list corev1.PodList
 	m.api.List(&list)
 	var text strings.Builder
 	has := map[string]bool{}
 	for i := range list.Items {
-		text.WriteString(amiss(&list.Items[i]))
+		text.WriteString(podMismatch(&list.Items[i]))
 		has[string(list.Items[i].UID)] = true
 		has[list.Items[i].Annotations[corev1.MirrorPodAnnotationKey]] = true
 	}
@@ -82,12 +83,12 @@ func (m *member) different(want int) string {
 	return text.String()
 }
 
-// env returns the environment that the newest container of a pod was made with.
-func (m *member) env(name string) map[string]string {
+// env returns the environment of a pod's newest container.
+func (m *clusterNode) env(name string) map[string]string {
 	m.Helper()
 	var out map[string]string
 	for _, c := range m.cri.Calls() {
-		if r, is := c.Request.(*runtimeapi.CreateContainerRequest); is && c.Pod == name {
+		if r, ok := c.Request.(*runtimeapi.CreateContainerRequest); ok && c.Pod == name {
 			out = map[string]string{}
 			for _, e := range r.GetConfig().GetEnvs() {
 				out[e.GetKey()] = string(e.GetValue())
@@ -97,58 +98,58 @@ func (m *member) env(name string) map[string]string {
 	return out
 }
 
-// compared reports whether the agent looked at what the API server has of a pod, after so many requests.
-func (m *member) compared(p *corev1.Pod, after int) bool {
+// fetchedPod reports whether the agent has fetched a pod from the API server. It skips the given number of requests.
+func (m *clusterNode) fetchedPod(p *corev1.Pod, after int) bool {
 	return slices.ContainsFunc(m.api.Requests()[after:], func(r fakeapi.Request) bool {
 		return r.Method == http.MethodGet && strings.HasSuffix(r.Path, "/pods/"+p.Name)
 	})
 }
 
-// TestMember: pods of the cluster run and end here, and the cluster sees the local ones.
+// Cluster pods start and terminate on the node, and local pods get mirror pods.
 func TestMember(t *testing.T) {
-	m := newMember(t)
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
 	web := newPod("web")
 	web.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 		LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 	}}}
-	m.place(web)
+	m.createBoundPod(web)
 	m.write(newPod("plain"))
 	m.start()
 	defer m.stop()
 	job := newPod("job")
 	job.Spec.RestartPolicy, job.Spec.Containers[0].Name = corev1.RestartPolicyNever, "once"
-	m.place(job)
-	m.eventually("all are reported", func() string { return m.different(3) })
+	m.createBoundPod(job)
+	m.eventually("all are reported", func() string { return m.clusterMismatch(3) })
 	require.Equal(t, "red", m.env("web")["color"])
 
 	m.api.Delete(web)
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain.yaml")))
-	m.eventually("two are gone", func() string { return m.different(1) })
+	m.eventually("two are gone", func() string { return m.clusterMismatch(1) })
 	m.api.Delete(job)
-	m.eventually("all are gone", func() string { return m.different(0) })
+	m.eventually("all are gone", func() string { return m.clusterMismatch(0) })
 	var events corev1.EventList
 	m.api.List(&events)
 	require.True(t, slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.UID == web.UID && e.Reason == "Killing" }))
 }
 
-// TestAPIServerAway: an agent that starts while the API server is away goes on with what it knows, and tells later.
-func TestAPIServerAway(t *testing.T) {
-	m := newMember(t)
+// An agent that starts during an API server outage runs its stored pods, and reports their status later.
+func TestStartDuringAPIServerOutage(t *testing.T) {
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
-	steady, crashing, plain := m.place(newPod("steady")), newPod("crashing"), newPod("plain")
+	steady, crashing, plain := m.createBoundPod(newPod("steady")), newPod("crashing"), newPod("plain")
 	for _, p := range []*corev1.Pod{crashing, plain} {
 		p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 		}}}
 	}
-	m.writeObject("settings", &corev1.ConfigMap{ // which only has the same name
+	m.writeObject("settings", &corev1.ConfigMap{ // an unrelated local object with the same name
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "blue"},
 	})
-	m.place(crashing)
+	m.createBoundPod(crashing)
 	m.start()
-	m.eventually("both run", func() string { return m.different(2) })
+	m.eventually("both run", func() string { return m.clusterMismatch(2) })
 	require.True(t, m.api.Get(steady))
 	m.api.Stop()
 	m.stop()
@@ -158,7 +159,7 @@ func TestAPIServerAway(t *testing.T) {
 	m.start()
 	defer m.stop()
 	m.eventually("all run", func() string {
-		return m.wrong(map[string]string{"steady": "app:1", "crashing": "app:1", "plain": "app:1"})
+		return m.statusMismatch(map[string]string{"steady": "app:1", "crashing": "app:1", "plain": "app:1"})
 	})
 	for _, c := range m.cri.Calls()[calls:] {
 		if c.Pod == "steady" {
@@ -169,26 +170,26 @@ func TestAPIServerAway(t *testing.T) {
 	require.Equal(t, "blue", m.env("plain-edge")["color"])
 
 	m.api.Start()
-	m.eventually("the cluster knows", func() string {
+	m.eventually("the status is reported", func() string {
 		require.True(t, m.api.Get(crashing))
 		if len(crashing.Status.ContainerStatuses) == 0 || crashing.Status.ContainerStatuses[0].RestartCount != 1 {
 			return "crashing was not restarted"
 		}
-		return m.different(3)
+		return m.clusterMismatch(3)
 	})
-	m.eventually("the state of steady is compared", func() string {
-		if m.compared(steady, requests) {
+	m.eventually("the agent fetches pod steady", func() string {
+		if m.fetchedPod(steady, requests) {
 			return ""
 		}
 		return "not yet"
 	})
 	version := steady.ResourceVersion
 	require.True(t, m.api.Get(steady))
-	require.Equal(t, version, steady.ResourceVersion, "nothing happened to it")
+	require.Equal(t, version, steady.ResourceVersion, "the pod is unchanged")
 }
 
-// giveAccess gives a pod the volume that the pods of a cluster have to speak to its API server.
-func giveAccess(p *corev1.Pod) {
+// addServiceAccountVolume adds the projected service account volume to a pod.
+func addServiceAccountVolume(p *corev1.Pod) {
 	p.Spec.ServiceAccountName = "default"
 	p.Spec.Volumes = []corev1.Volume{{Name: "access", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
 		Sources: []corev1.VolumeProjection{
@@ -198,57 +199,57 @@ func giveAccess(p *corev1.Pod) {
 	}}}}
 }
 
-// TestRebootAlone: the pods of the cluster start again after a reboot, although the API server is away.
-func TestRebootAlone(t *testing.T) {
-	m := newMember(t)
+// Cluster pods restart after a reboot, even if the API server is unavailable.
+func TestRebootDuringAPIServerOutage(t *testing.T) {
+	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	web := newPod("web")
-	giveAccess(web)
-	m.place(web)
+	addServiceAccountVolume(web)
+	m.createBoundPod(web)
 	m.start()
-	m.eventually("it runs", func() string { return m.different(1) })
+	m.eventually("it runs", func() string { return m.clusterMismatch(1) })
 	m.api.Stop()
 	m.stop()
 	m.cri.Reboot()
-	// With the memory of the machine, the token is gone that was in it.
+	// The token is on a tmpfs, so a reboot loses it.
 	require.NoError(t, unix.Unmount(filepath.Join(m.cfg.RootDirectory, "pods", string(web.UID), "volumes", "kubernetes.io~projected", "access"), 0))
 	require.NoError(t, m.cri.Resume())
 	m.start()
 	defer m.stop()
-	m.eventually("it runs again", func() string { return m.wrong(map[string]string{"web": "app:1"}) })
+	m.eventually("it runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
 	m.api.Start()
 	m.api.Delete(web)
-	m.eventually("it is gone", func() string { return m.different(0) })
+	m.eventually("it is gone", func() string { return m.clusterMismatch(0) })
 }
 
-// spoil makes something go wrong between the agent and the API server, for some time.
-func (m *member) spoil(random *rand.Rand) {
+// injectAPIFault injects a random temporary fault between the agent and the API server.
+func (m *clusterNode) injectAPIFault(random *rand.Rand) {
 	m.api.Spoil(random, 2*time.Second, "", "/pods", "/status$", "/events", "/configmaps", "/token$", "/nodes", "/leases")
 }
 
-// TestUnreliableCluster: pods come and go while the API server fails in every way and agents are replaced; in the end
-// every pod of the cluster is at its goal, nothing else is left, and nothing ran twice.
+// Pods are created and deleted during API server faults and agent restarts. Eventually every pod reaches its expected
+// state, nothing leaks, and no container has run twice.
 func TestUnreliableCluster(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	m, random := newMember(t), rand.New(rand.NewPCG(seed, 0))
+	m, random := newClusterNode(t), rand.New(rand.NewPCG(seed, 0))
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	m.write(newPod("plain-local"))
 	m.start()
 	defer func() { m.stop() }()
 	var there []*corev1.Pod
 	for round := range 12 {
-		for i, p := range kinds() {
+		for i, p := range samplePods() {
 			if random.IntN(3) > 0 {
 				continue
 			}
 			p.Name = fmt.Sprintf(p.Name, round)
 			if i%2 == 1 {
-				giveAccess(p)
+				addServiceAccountVolume(p)
 			}
-			there = append(there, m.place(p))
+			there = append(there, m.createBoundPod(p))
 		}
-		m.spoil(random)
+		m.injectAPIFault(random)
 		time.Sleep(time.Duration(random.IntN(800)) * time.Millisecond)
 		if len(there) > 0 && random.IntN(2) == 0 {
 			i := random.IntN(len(there))
@@ -256,7 +257,7 @@ func TestUnreliableCluster(t *testing.T) {
 				m.api.DeleteNow(p)
 				p = p.DeepCopy() // as a StatefulSet does
 				p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}
-				there[i] = m.place(p)
+				there[i] = m.createBoundPod(p)
 			} else {
 				if m.api.Get(p) {
 					m.api.Delete(p)
@@ -266,17 +267,17 @@ func TestUnreliableCluster(t *testing.T) {
 		}
 		if round%5 == 4 {
 			m.stop()
-			m.spoil(random)
+			m.injectAPIFault(random)
 			m.start()
 		}
 	}
 	m.api.Heal()
-	m.eventually(fmt.Sprintf("seed %d: all are at their goals", seed), func() string { return m.different(len(there) + 1) })
-	m.check()
+	m.eventually(fmt.Sprintf("seed %d: all pods have converged", seed), func() string { return m.clusterMismatch(len(there) + 1) })
+	m.checkInvariants()
 
 	for _, p := range there {
 		m.api.Delete(p)
 	}
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain-local.yaml")))
-	m.eventually(fmt.Sprintf("seed %d: all are gone", seed), func() string { return m.different(0) })
+	m.eventually(fmt.Sprintf("seed %d: all are gone", seed), func() string { return m.clusterMismatch(0) })
 }

@@ -11,19 +11,18 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestImageCollectionByDefault: a disk that is next to empty takes no image
-// away, whatever disk the test runs on; one whose size cannot be told is no reason
-// to remove any either, and is told.
+// Image GC removes nothing from a nearly empty disk, regardless of the test host's disk. If the capacity is unknown, it
+// reports that and removes nothing.
 func TestImageCollectionByDefault(t *testing.T) {
 	spare := []fakecri.Image{{Ref: "spare:1", Present: true}}
-	for dir, told := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
-		onStage(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, file, func(s *stage) {
+	for dir, wantEvents := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
+		withAgent(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, fileSource, func(s *testAgent) {
 			s.send("file", newPod("a"))
-			s.after(4 * images.GCPeriod)
+			s.advance(4 * images.GCPeriod)
 			require.Empty(s, s.calls("RemoveImage", ""))
-			require.Empty(s, s.withReason("edge", "FreeDiskSpaceFailed"))
-			require.Len(s, s.withReason("edge", "ImageGCFailed"), told, dir)
-			s.after(time.Second)
+			require.Empty(s, s.eventsWithReason("edge", "FreeDiskSpaceFailed"))
+			require.Len(s, s.eventsWithReason("edge", "ImageGCFailed"), wantEvents, dir)
+			s.advance(time.Second)
 		})
 	}
 }

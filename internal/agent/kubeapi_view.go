@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// startupWait is how long a new agent delays reads until it knows all objects. Informers would take a missing
-	// object for deleted.
+	// startupWait is how long a new agent delays reads until it knows all objects. Informers would treat a missing
+	// object as deleted.
 	startupWait = 5 * time.Second
 	// readSyncTimeout limits the wait for the manifest directory. After a timeout, reads do not wait for readSyncPause.
 	readSyncTimeout, readSyncPause = 3 * time.Second, time.Minute
@@ -48,8 +48,8 @@ type kubeView struct {
 // newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
 func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
-	born, _ := fileTimes(a.cfg.RootDirectory)
-	k := &kubeView{a: a, created: metav1.NewTime(born)}
+	created, _ := fileTimes(a.cfg.RootDirectory)
+	k := &kubeView{a: a, created: metav1.NewTime(created)}
 	k.node.System, k.node.Port = registration.SystemInfo("/", a.Facts, version), a.services.APIPort
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
@@ -116,7 +116,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 		if status, err := a.client.Status(bounded); err == nil {
 			in.Runtime = status
 		}
-		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client that hangs up is no problem of the node
+		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client disconnect is not a node problem
 			in.Problems, k.checked = problems, time.Now()
 		}
 	}
@@ -130,14 +130,14 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 }
 
-// fileTimes returns when a file was created and last changed. What is unknown, as for a URL, is zero.
-func fileTimes(path string) (born, changed time.Time) {
+// fileTimes returns when a file was created and last changed. Unknown times, as for a URL, are zero.
+func fileTimes(path string) (created, changed time.Time) {
 	var s unix.Statx_t
 	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_CTIME, &s) != nil {
-		return born, changed
+		return created, changed
 	}
 	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec > 0 {
-		born = time.Unix(s.Btime.Sec, 0)
+		created = time.Unix(s.Btime.Sec, 0)
 	}
-	return born, time.Unix(s.Ctime.Sec, 0)
+	return created, time.Unix(s.Ctime.Sec, 0)
 }

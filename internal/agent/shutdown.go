@@ -2,8 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -35,15 +33,15 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 		return nil
 	}
 	// A missing or insufficient delay causes an event only if graceful shutdown was configured explicitly.
-	asked := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
+	explicit := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
 	return systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
 		case err == nil:
-			klog.InfoS("Pods end in order when the machine shuts down")
-		case asked:
-			e.Node(corev1.EventTypeWarning, "GracefulShutdownUnavailable", "Pods may not end in order when the machine shuts down: "+err.Error())
+			klog.InfoS("Graceful node shutdown is enabled")
+		case explicit:
+			e.Node(corev1.EventTypeWarning, "GracefulShutdownUnavailable", "Graceful node shutdown may not work: "+err.Error())
 		default:
-			klog.InfoS("Pods may not end in order when the machine shuts down", "why", err.Error())
+			klog.InfoS("Graceful node shutdown may not work", "err", err)
 		}
 	}})
 }
@@ -51,7 +49,7 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 // shutdownHandler converts shutdown signals to pod manager events. It runs on the sync loop. All fields except
 // Machine are required.
 type shutdownHandler struct {
-	Machine shutdownWatcher // nil if graceful shutdown is disabled
+	Watcher shutdownWatcher // nil if graceful shutdown is disabled
 	Levels  []config.ShutdownLevel
 	Store   *store.Store
 	Events  *events.Log
@@ -61,28 +59,28 @@ type shutdownHandler struct {
 
 // Changes returns the channel of shutdown signals.
 func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
-	if h.Machine == nil {
+	if h.Watcher == nil {
 		return nil
 	}
-	return h.Machine.Changes()
+	return h.Watcher.Changes()
 }
 
 // Open restores the metrics of the last shutdown. It returns an event if a shutdown is already in progress, else nil.
 func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
-	if times, err := h.times(); err != nil {
-		klog.ErrorS(err, "Cannot load when the machine was last shut down")
+	if times, err := metaShutdown.Load(h.Store); err != nil {
+		klog.ErrorS(err, "Cannot restore the metrics of the last node shutdown")
 	} else {
 		h.Metrics.Shutdown(times.Start, times.End)
 	}
-	if h.Machine == nil {
+	if h.Watcher == nil {
 		return nil
 	}
-	return h.Changed(h.Machine.Open(ctx), false)
+	return h.Changed(h.Watcher.Open(ctx), false)
 }
 
-// Changed returns the event for a signal, or nil. on is true if pods are already suspended for a shutdown.
-func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.Event {
-	if s.Begins == on {
+// Changed returns the event for a signal, or nil. suspended is true if pods are already suspended for a shutdown.
+func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podmanager.Event {
+	if s.Begins == suspended {
 		return nil
 	}
 	h.Health.SetShuttingDown(s.Begins)
@@ -96,28 +94,28 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.E
 	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.Within)}
 }
 
-// PodsDown lets the shutdown proceed after the pods have stopped or timed out.
-func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
-	times, err := h.times()
+// PodsStopped lets the shutdown proceed after the pods have stopped or timed out.
+func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
+	times, err := metaShutdown.Load(h.Store)
 	if err != nil {
-		klog.ErrorS(err, "Cannot load when the pods began to end")
+		klog.ErrorS(err, "Cannot load the start time of the node shutdown")
 	}
 	times.End = time.Now()
 	h.saveTimes(times)
-	klog.InfoS("The pods have ended for the shutdown of the machine", "took", times.End.Sub(times.Start).Round(time.Millisecond), "left", left)
-	h.Machine.Release()
+	klog.InfoS("Stopped pods for the node shutdown", "took", times.End.Sub(times.Start).Round(time.Millisecond), "remaining", remaining)
+	h.Watcher.Release()
 }
 
 // shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
 // Otherwise the most important pods, which stop last, would get no time.
-func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
-	whole := config.ShutdownDelay(configured) - pod.ShutdownSlack
+func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.Level {
+	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.Level, 0, len(configured))
 	for _, l := range configured {
 		grace := l.Grace
-		if given := within - pod.ShutdownSlack; within > 0 && given < whole {
-			part := float64(grace) * float64(given) / float64(whole)
-			grace = max(time.Duration(part).Truncate(time.Second), time.Second)
+		if allowed := maxDelay - pod.ShutdownSlack; maxDelay > 0 && allowed < total {
+			scaled := float64(grace) * float64(allowed) / float64(total)
+			grace = max(time.Duration(scaled).Truncate(time.Second), time.Second)
 		}
 		levels = append(levels, podmanager.Level{Below: l.Below, Grace: grace})
 	}
@@ -125,7 +123,7 @@ func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []p
 }
 
 // metaShutdown is the store key for the shutdownTimes, which are exported as metrics after the reboot.
-const metaShutdown = "shutdown"
+const metaShutdown store.Value[shutdownTimes] = "shutdown"
 
 // shutdownTimes records when pod termination for a shutdown started and finished.
 type shutdownTimes struct {
@@ -133,25 +131,9 @@ type shutdownTimes struct {
 	End   time.Time `json:"end,omitzero"`
 }
 
-func (h shutdownHandler) times() (shutdownTimes, error) {
-	var t shutdownTimes
-	raw, err := h.Store.Meta(metaShutdown)
-	if err != nil || len(raw) == 0 {
-		return t, err
-	}
-	if err := json.Unmarshal(raw, &t); err != nil {
-		return t, fmt.Errorf("cannot read it: %w", err)
-	}
-	return t, nil
-}
-
 func (h shutdownHandler) saveTimes(t shutdownTimes) {
 	h.Metrics.Shutdown(t.Start, t.End)
-	raw, err := json.Marshal(t)
-	if err == nil {
-		err = h.Store.PutMeta(metaShutdown, raw)
-	}
-	if err != nil {
-		klog.ErrorS(err, "Cannot remember when the machine was shut down")
+	if err := metaShutdown.Save(h.Store, t); err != nil {
+		klog.ErrorS(err, "Cannot store the times of the node shutdown")
 	}
 }

@@ -19,23 +19,22 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// reaper kills the agent at one moment: the disk stays as it was then, and no call of the
-// agent reaches the runtime any more.
-type reaper struct {
-	s  *stage
-	at string // the step to die at; empty for never
+// crashInjector simulates an agent crash at one step: it freezes the state file and blocks all further runtime calls.
+type crashInjector struct {
+	s  *testAgent
+	at string // the step to crash at; empty for no crash
 
 	mu    sync.Mutex // guards the fields below
 	armed bool
-	steps []string // in the order in which they came
+	steps []string // in order of occurrence
 	seen  map[string]int
 	hit   bool
 	dead  bool
 	state []byte // the state file as of the last commit
 }
 
-// step counts one moment, and reports whether it is the one.
-func (r *reaper) step(what string) bool {
+// step records a step, and reports whether the agent crashes at it.
+func (r *crashInjector) step(what string) bool {
 	if !r.armed || r.dead {
 		return false
 	}
@@ -48,8 +47,8 @@ func (r *reaper) step(what string) bool {
 	return r.dead
 }
 
-// committed is told of each transaction.
-func (r *reaper) committed() {
+// committed is called after each store transaction.
+func (r *crashInjector) committed() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.dead {
@@ -63,9 +62,9 @@ func (r *reaper) committed() {
 	r.step("a write")
 }
 
-func (r *reaper) watch() {
+func (r *crashInjector) watch() {
 	changing := []string{"CreateContainer", "StartContainer", "StopContainer", "RemoveContainer", "PullImage", "RunPodSandbox", "StopPodSandbox"}
-	strikes := func(stage string) func(fakecri.Call) bool {
+	crashesAt := func(stage string) func(fakecri.Call) bool {
 		return func(c fakecri.Call) bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -75,12 +74,12 @@ func (r *reaper) watch() {
 			return slices.Contains(changing, c.RPC) && r.step(fmt.Sprintf("%s %s %s/%s%s", stage, c.RPC, c.Pod, c.Container, c.Image))
 		}
 	}
-	r.s.cri.Inject(fakecri.Fault{Times: -1, Match: strikes("before")})
-	r.s.cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.FailAfter, Match: strikes("after")})
+	r.s.cri.Inject(fakecri.Fault{Times: -1, Match: crashesAt("before")})
+	r.s.cri.Inject(fakecri.Fault{Times: -1, Mode: fakecri.FailAfter, Match: crashesAt("after")})
 }
 
-// bury brings the next agent up if this one is dead, on the disk as it was left.
-func (r *reaper) bury() (buried bool) {
+// restartIfCrashed restarts a crashed agent from the frozen state file.
+func (r *crashInjector) restartIfCrashed() (restarted bool) {
 	r.mu.Lock()
 	dead := r.dead
 	r.mu.Unlock()
@@ -96,31 +95,31 @@ func (r *reaper) bury() (buried bool) {
 	return true
 }
 
-// upgradeKilled upgrades two pods, cold and hot, with an agent that dies at a step, and
-// returns what is there in the end, and the steps until it died.
-func upgradeKilled(t *testing.T, at string) (end string, r *reaper) {
+// upgradeWithCrash runs a cold and a hot upgrade of two pods, and crashes the agent at a step. It returns the final state,
+// and the injector with the steps before the crash.
+func upgradeWithCrash(t *testing.T, at string) (end string, r *crashInjector) {
 	t.Helper()
-	onStage(t, fakecri.Options{}, []string{"file"}, func(s *stage) {
-		r = &reaper{s: s, at: at, seen: map[string]int{}}
+	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
+		r = &crashInjector{s: s, at: at, seen: map[string]int{}}
 		r.watch()
-		pods := []*corev1.Pod{labelled("a"), labelled("b")}
+		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		sets := func(version string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.setOf("logs", coldSet("log:"+version)), s.setOf("mesh", hotSet("mesh:"+version))}
+			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:"+version)), s.newSidecarSet("mesh", hotSet("mesh:"+version))}
 		}
-		s.deliver(sets("1"), pods...)
-		s.after(2 * time.Minute)
+		s.sendWithSets(sets("1"), pods...)
+		s.advance(2 * time.Minute)
 		s.a.store.Observe(func(time.Duration, error) { r.committed() })
 		r.mu.Lock()
 		r.armed = true
 		r.mu.Unlock()
-		s.deliver(sets("2"), pods...)
+		s.sendWithSets(sets("2"), pods...)
 		for range 40 {
-			if r.bury() {
-				s.deliver(sets("2"), pods...)
+			if r.restartIfCrashed() {
+				s.sendWithSets(sets("2"), pods...)
 			}
-			s.after(10 * time.Second)
+			s.advance(10 * time.Second)
 		}
-		end = s.upgradeEnd()
+		end = s.finalUpgradeState()
 	})
 	return end, r
 }
@@ -130,12 +129,12 @@ var (
 	timestamps = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
 )
 
-// upgradeEnd writes all that must be the same whatever happened on the way.
-func (s *stage) upgradeEnd() string {
+// finalUpgradeState renders the final state, which must not depend on crashes.
+func (s *testAgent) finalUpgradeState() string {
 	s.Helper()
 	var out strings.Builder
 	for _, name := range []string{"a", "b"} {
-		p := s.shown(name)
+		p := s.getPod(name)
 		fmt.Fprintf(&out, "%s: %s\n  Ready=%s\n", name, s.images(name), s.sidecarCondition(name, corev1.PodReady).Status)
 		for _, c := range p.Status.ContainerStatuses {
 			key := fakecri.ContainerKey{UID: string(p.UID), Name: c.Name}
@@ -156,7 +155,7 @@ func (s *stage) upgradeEnd() string {
 		fmt.Fprintf(&out, "  %s\n", text)
 	}
 	for _, name := range []string{"logs", "mesh"} {
-		set := s.set(name)
+		set := s.sidecarSetState(name)
 		fmt.Fprintf(&out, "%s: %s", name, counts(set.Status))
 		for _, p := range set.Pods {
 			fmt.Fprintf(&out, " %s=%s%v%s", p.Name, p.State, p.Slots, p.Error)
@@ -166,22 +165,21 @@ func (s *stage) upgradeEnd() string {
 	return out.String()
 }
 
-// TestUpgradeKilledAtEveryStep: the agent dies before and after each call that
-// changes something, and after each write of an upgrade of two pods, cold and hot. The
-// end is that of an upgrade in which nothing happened, and nothing ran more often.
+// The agent crashes before and after each mutating call, and after each write, of a cold and a hot upgrade of two pods.
+// The final state and the container starts must equal those of an uninterrupted upgrade.
 func TestUpgradeKilledAtEveryStep(t *testing.T) {
-	want, undisturbed := upgradeKilled(t, "")
+	want, undisturbed := upgradeWithCrash(t, "")
 	require.Contains(t, want, "mesh-1=empty:1 mesh-2=mesh:2")
 	require.Contains(t, want, "mesh-2: started 2 times, at most 1 at once")
 	require.Contains(t, want, "main: started 1 times")
 	kinds := map[string]int{}
 	for i, at := range undisturbed.steps {
 		if i%killEvery != 0 {
-			continue // the others run without
+			continue // covered by the run without the race detector
 		}
-		end, r := upgradeKilled(t, at)
+		end, r := upgradeWithCrash(t, at)
 		require.Equal(t, want, end, "killed at: %s", at)
-		// Writes that meet share a transaction, so that there may be fewer of them.
+		// Concurrent writes share a transaction, so this run may have fewer write steps.
 		require.True(t, r.hit || strings.HasPrefix(at, "a write"), at)
 		kinds[strings.Join(strings.Fields(at)[:2], " ")]++
 	}

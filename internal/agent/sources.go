@@ -14,17 +14,16 @@ import (
 type podSource struct {
 	introspection.Source
 	run func(context.Context, chan<- objects.Set) error
-	// reload makes the source look now, with the configuration that is in force.
+	// reload applies a configuration and polls the source immediately.
 	reload func(config.Configuration)
 }
 
-// newSources returns the configured sources, each with what it delivered before, by name and
-// origin.
-func newSources(c config.Configuration, good map[string]map[string][]objects.Object) []podSource {
+// newSources returns the configured sources. lastGood holds their last valid objects, by source name and origin.
+func newSources(c config.Configuration, lastGood map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {
 		f := &source.File{
-			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName], PodAPIAccess: c.PodAPIAccess,
+			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileName], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
@@ -34,7 +33,7 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Every: c.HTTPCheckFrequency.Duration,
-			LastGood: good[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
+			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,

@@ -22,70 +22,69 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Tracker follows the pods that have a worker. Its methods are safe for concurrent use.
+// Tracker tracks the pods that have a worker. It is safe for concurrent use.
 type Tracker struct {
 	metrics *metrics.Metrics
-	tracer  *telemetry.Tracer // nil when nothing is traced
+	tracer  *telemetry.Tracer // nil when tracing is off
 	events  *events.Log
 	now     func() pod.Timestamp
 
-	mu   sync.Mutex // guards the pods for a few lines at a time
-	pods map[types.UID]*tracked
+	mu   sync.Mutex // guards pods
+	pods map[types.UID]*podActivity
 }
 
-// tracked is what is known of one pod.
-type tracked struct {
-	began time.Time // when this agent took it up
-	ran   bool      // its phase was Running
-	done  bool      // its start is not measured any more
+// podActivity holds one pod's startup timing and in-flight actions.
+type podActivity struct {
+	start time.Time // when its worker started
+	ran   bool      // it has reached the Running phase
+	done  bool      // startup latency is no longer measured
 
-	initializes bool          // an init container runs that others wait for
-	excludedAt  time.Time     // since when it waits for that or for a registry; zero when it does not
-	excluded    time.Duration // for how long it did before
+	initializing bool          // a regular init container is running
+	excludedAt   time.Time     // start of the current init or pull interval, or zero
+	excluded     time.Duration // total of the earlier intervals
 
-	wave       []plan.Action // under way
-	waveAt     time.Time
-	background map[string]time.Time // hooks and stops under way, since when
-	pulling    map[string]time.Time // containers and images for which a registry is asked, since when
+	batch      []plan.Action // in flight
+	batchStart time.Time
+	background map[string]time.Time // start times of in-flight hooks and stops
+	pulling    map[string]time.Time // start times of pulls, by container and image
 	calls      map[*plan.Action]time.Time
 }
 
 // New returns a Tracker. The tracer may be nil.
 func New(m *metrics.Metrics, t *telemetry.Tracer, log *events.Log, now func() pod.Timestamp) *Tracker {
-	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*tracked{}}
+	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*podActivity{}}
 }
 
-// Begin takes up a pod whose worker is about to start. How long it takes to start is measured
-// unless it is beyond that.
+// Begin tracks a pod whose worker is about to start. Startup latency is measured only if the pod is Pending.
 func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.pods[uid] = &tracked{
-		began: time.Now(), ran: phase != corev1.PodPending, done: phase != corev1.PodPending,
+	t.pods[uid] = &podActivity{
+		start: time.Now(), ran: phase != corev1.PodPending, done: phase != corev1.PodPending,
 		background: map[string]time.Time{}, pulling: map[string]time.Time{}, calls: map[*plan.Action]time.Time{},
 	}
 }
 
-// Forget drops a pod of which nothing is left.
+// Forget stops tracking a removed pod.
 func (t *Tracker) Forget(uid types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.pods, uid)
 }
 
-// change changes what is known of a pod, and measures what is no part of its start.
-func (t *Tracker) change(uid types.UID, f func(*tracked)) {
+// update calls f on a tracked pod under the lock, and updates its excluded time.
+func (t *Tracker) update(uid types.UID, f func(*podActivity)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.pods[uid]; p != nil {
 		f(p)
-		p.exclude(time.Now())
+		p.updateExcluded(time.Now())
 	}
 }
 
-// exclude sets the time aside that is not the agent's. Times that overlap count once.
-func (p *tracked) exclude(now time.Time) {
-	waits := p.initializes || len(p.pulling) > 0
+// updateExcluded accumulates the time in init containers and pulls, which the startup SLI excludes. Overlaps count once.
+func (p *podActivity) updateExcluded(now time.Time) {
+	waits := p.initializing || len(p.pulling) > 0
 	switch {
 	case waits && p.excludedAt.IsZero():
 		p.excludedAt = now
@@ -95,19 +94,19 @@ func (p *tracked) exclude(now time.Time) {
 	}
 }
 
-// Report takes in what the worker of a pod says, after what it said before.
+// Report records the metrics and events for the changes between two worker reports.
 func (t *Tracker) Report(before, r podsync.Report) {
 	t.measureStart(r)
 	if was := before.Record.Resizing; was != nil && r.Record.Resizing == nil {
 		t.metrics.Resized(was.Since.Since(t.now()), r.Record.Phase == pod.PhaseSyncing)
 	}
-	t.recordEnds(before.Record, r)
+	t.recordExits(before.Record, r)
 	t.recordWaits(before.Waits, r)
 }
 
-// recordEnds counts the containers whose end a report tells first, and records an event for those
-// that nobody saw end: that they run again does not say why.
-func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
+// recordExits counts new container exits. A container that vanished without an exit status also gets an event, to
+// explain its restart.
+func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 	for name, c := range r.Record.Containers {
 		known := before.Containers[name].Exit
 		if c.Exit == nil || known != nil && known.ContainerID == c.Exit.ContainerID {
@@ -120,8 +119,7 @@ func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
 	}
 }
 
-// recordWaits records what a pod has begun to wait for, as far as that is no failure,
-// which has an event of its own for each try.
+// recordWaits records an event for each new PodInitializing wait. Failures already have an event per attempt.
 func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 	for _, w := range r.Waits {
 		if w.Reason == "PodInitializing" && !slices.Contains(before, w) {
@@ -130,70 +128,70 @@ func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 	}
 }
 
-// measureStart measures a pod when it has come to run and when all its containers have.
+// measureStart records the latency until a pod is Running, and until all its containers are.
 func (t *Tracker) measureStart(r podsync.Report) {
-	t.change(r.Pod.UID, func(p *tracked) {
+	t.update(r.Pod.UID, func(p *podActivity) {
 		if p.done {
 			return
 		}
 		now := time.Now()
 		if r.Status.Phase == corev1.PodRunning && !p.ran {
 			p.ran = true
-			t.metrics.PodRunning(now.Sub(p.began))
+			t.metrics.PodRunning(now.Sub(p.start))
 		}
-		p.initializes = initializes(r)
-		p.exclude(now)
+		p.initializing = initContainerRunning(r)
+		p.updateExcluded(now)
 		switch {
 		case status.Terminal(r.Status.Phase) || r.Deletion != nil:
-			p.done = true // it never had all of them
-		case p.ran && allRun(r):
+			p.done = true // it never started completely
+		case p.ran && allContainersRunning(r):
 			p.done = true
-			t.metrics.PodStarted(now.Sub(p.began) - p.excluded)
+			t.metrics.PodStarted(now.Sub(p.start) - p.excluded)
 		}
 	})
 }
 
-// initializes reports whether an init container runs that others wait for.
-func initializes(r podsync.Report) bool {
+// initContainerRunning reports whether a regular init container is running.
+func initContainerRunning(r podsync.Report) bool {
 	return slices.ContainsFunc(r.Status.InitContainerStatuses, func(st corev1.ContainerStatus) bool {
 		return st.State.Running != nil && pod.KindOf(&r.Pod.Spec, st.Name) == pod.KindInit
 	})
 }
 
-func allRun(r podsync.Report) bool {
+func allContainersRunning(r podsync.Report) bool {
 	return len(r.Status.ContainerStatuses) == len(r.Pod.Spec.Containers) &&
 		!slices.ContainsFunc(r.Status.ContainerStatuses, func(st corev1.ContainerStatus) bool { return st.State.Running == nil })
 }
 
-// BeginBatch follows a batch of actions, or a background action. Its calls get the context that it
-// returns, and how it ended is told to what it returns beside.
-func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
+// BeginBatch tracks a batch of actions, or a background action. The caller runs it with the returned context and passes
+// the results to end.
+func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (spanCtx context.Context, end func([]plan.Result)) {
 	if len(w.Actions) == 0 {
 		return ctx, func([]plan.Result) {}
 	}
-	began := time.Now()
+	start := time.Now()
 	operation := t.beginActions(w)
-	in, endSpan := t.traceBatch(ctx, w)
-	return in, func(results []plan.Result) {
+	spanCtx, endSpan := t.traceBatch(ctx, w)
+	return spanCtx, func(results []plan.Result) {
 		t.endActions(w)
-		t.metrics.Work(operation, time.Since(began))
+		t.metrics.Work(operation, time.Since(start))
 		var failures []error
 		for _, r := range results {
-			t.countResult(w.Pod, r, time.Since(began))
+			t.countResult(w.Pod, r, time.Since(start))
 			failures = append(failures, r.Err)
 		}
 		endSpan(errors.Join(failures...))
 	}
 }
 
-// beginActions returns what the kubelet would call what is being done.
+// beginActions marks a batch as in flight, and returns the kubelet's operation type for it.
 func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 	operation = metrics.WorkSync
-	t.change(w.Pod.UID, func(p *tracked) {
+	t.update(w.Pod.UID, func(p *podActivity) {
 		if w.Background {
 			p.background[w.Actions[0].String()] = time.Now()
 		} else {
-			p.wave, p.waveAt = w.Actions, time.Now()
+			p.batch, p.batchStart = w.Actions, time.Now()
 		}
 		if !p.ran {
 			operation = metrics.WorkCreate
@@ -206,29 +204,31 @@ func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 }
 
 func (t *Tracker) endActions(w podworkers.Batch) {
-	t.change(w.Pod.UID, func(p *tracked) {
+	t.update(w.Pod.UID, func(p *podActivity) {
 		if w.Background {
 			delete(p.background, w.Actions[0].String())
 		} else {
-			p.wave, p.waveAt = nil, time.Time{}
+			p.batch, p.batchStart = nil, time.Time{}
 		}
 	})
 }
 
-// BeginPull follows the look for an image, and its pull if it comes to that: asking is called when
-// a registry is asked. The calls for it get the context that it returns.
-func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (in context.Context, asking func(), end func(error)) {
-	in, endSpan := t.tracePull(ctx, p, c)
-	what := c.Name + " " + c.Image // a container may wait for several
-	return in, func() {
-			t.change(p.UID, func(p *tracked) { p.pulling[what] = time.Now() })
+// BeginPull tracks an image lookup and its pull, if one is needed. The caller uses the returned context, and calls
+// pullStarted when it contacts a registry.
+func (t *Tracker) BeginPull(
+	ctx context.Context, p *corev1.Pod, c *corev1.Container,
+) (spanCtx context.Context, pullStarted func(), end func(error)) {
+	spanCtx, endSpan := t.tracePull(ctx, p, c)
+	key := c.Name + " " + c.Image // a container may wait for several
+	return spanCtx, func() {
+			t.update(p.UID, func(p *podActivity) { p.pulling[key] = time.Now() })
 		}, func(err error) {
-			t.change(p.UID, func(p *tracked) { delete(p.pulling, what) })
+			t.update(p.UID, func(p *podActivity) { delete(p.pulling, key) })
 			endSpan(err)
 		}
 }
 
-// countResult counts the attempts to make sandboxes and containers, and the operations on volumes. took is the time of the batch.
+// countResult counts sandbox and container start attempts, and volume operations. took is the duration of the batch.
 func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) {
 	switch r.Action.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
@@ -242,7 +242,7 @@ func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) 
 	case plan.OpCreateSandbox:
 		t.metrics.SandboxTried(r.Err != nil)
 	case plan.OpCreateContainer:
-		// One that was made is going to be started, and counts then.
+		// A successful creation is counted when the container starts.
 		if r.Err != nil {
 			t.metrics.ContainerTried(containerType(p, r.Action.Container), pod.ReasonOf(r.Err, runtime.ReasonCreateContainer))
 		}
@@ -256,7 +256,7 @@ func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) 
 	}
 }
 
-// containerType returns the kubelet's word for a kind of container.
+// containerType returns the kubelet's container_type label.
 func containerType(p *corev1.Pod, name string) string {
 	switch pod.KindOf(&p.Spec, name) {
 	case pod.KindInit, pod.KindSidecar:
@@ -268,23 +268,23 @@ func containerType(p *corev1.Pod, name string) string {
 	return metrics.TypeContainer
 }
 
-// Doing is what is under way in a pod.
-type Doing struct {
-	Wave  []string  `json:"wave,omitempty"`
+// InFlight lists a pod's in-flight actions.
+type InFlight struct {
+	Batch []string  `json:"wave,omitempty"`
 	Since time.Time `json:"since,omitzero"`
-	// Beside are the hooks and stops under way, since when.
-	Beside map[string]time.Time `json:"beside,omitempty"`
-	// Pulling are the containers for which a registry is asked, since when.
+	// Background holds the start times of hooks and stops.
+	Background map[string]time.Time `json:"beside,omitempty"`
+	// Pulling holds the start times of pulls, by container and image.
 	Pulling map[string]time.Time `json:"pulling,omitempty"`
 }
 
-// Doing returns what is under way in a pod.
-func (t *Tracker) Doing(uid types.UID) Doing {
+// InFlight returns a pod's in-flight actions.
+func (t *Tracker) InFlight(uid types.UID) InFlight {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.pods[uid]
 	if p == nil {
-		return Doing{}
+		return InFlight{}
 	}
-	return Doing{Wave: plan.Strings(p.wave), Since: p.waveAt, Beside: maps.Clone(p.background), Pulling: maps.Clone(p.pulling)}
+	return InFlight{Batch: plan.Strings(p.batch), Since: p.batchStart, Background: maps.Clone(p.background), Pulling: maps.Clone(p.pulling)}
 }

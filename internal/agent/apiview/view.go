@@ -42,9 +42,9 @@ type Input struct {
 }
 
 // View remembers what the agent does not record: creation times, generations and the transition times of conditions.
-type View struct{ known map[types.UID]*memory }
+type View struct{ known map[types.UID]*objectHistory }
 
-type memory struct {
+type objectHistory struct {
 	created    time.Time
 	generation int64
 	spec       any
@@ -59,14 +59,14 @@ type condition struct {
 // projection is one call of Project.
 type projection struct {
 	Input
-	before, known map[types.UID]*memory
+	before, known map[types.UID]*objectHistory
 	out           []objects.Object
 	byKey         map[apps.Key]objects.Object
 }
 
 // Project returns all objects of the API. They are shallow copies.
 func (v *View) Project(in Input) []objects.Object {
-	p := &projection{Input: in, before: v.known, known: map[types.UID]*memory{}, byKey: map[apps.Key]objects.Object{}}
+	p := &projection{Input: in, before: v.known, known: map[types.UID]*objectHistory{}, byKey: map[apps.Key]objects.Object{}}
 	p.addNode()
 	p.addPods()
 	for _, w := range in.Workloads {
@@ -76,7 +76,7 @@ func (v *View) Project(in Input) []objects.Object {
 	p.addClaims()
 	p.addVolumes()
 	p.addPassive()
-	for _, o := range in.Objects { // those that have no status; add ignores the others by now
+	for _, o := range in.Objects { // objects without a status; add skips those already added
 		p.add(apis.VersionOf(o), apis.KindOf(o), objects.Copy(o))
 	}
 	p.addEvents()
@@ -111,9 +111,10 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 	}
 }
 
-// setCreated dates a new object by the earliest evidence of it: its manifest, or latest. The time stays while it exists.
+// setCreated sets a new object's creation time to its manifest's change time or latest, whichever is earlier. The time
+// is then stable.
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
-	m := p.memoryOf(o.GetUID())
+	m := p.historyOf(o.GetUID())
 	if m.created.IsZero() {
 		m.created = earliest(latest, p.Written(o.GetAnnotations()[pod.OriginAnnotation]))
 	}
@@ -127,17 +128,17 @@ func earliest(a, b time.Time) time.Time {
 	return b
 }
 
-func (p *projection) memoryOf(uid types.UID) *memory {
+func (p *projection) historyOf(uid types.UID) *objectHistory {
 	p.known[uid] = cmp.Or(p.known[uid], p.before[uid])
 	if p.known[uid] == nil {
-		p.known[uid] = &memory{}
+		p.known[uid] = &objectHistory{}
 	}
 	return p.known[uid]
 }
 
 // since returns when a condition was first seen with its current status.
 func (p *projection) since(uid types.UID, name string, status corev1.ConditionStatus) metav1.Time {
-	m := p.memoryOf(uid)
+	m := p.historyOf(uid)
 	if m.conditions == nil {
 		m.conditions = map[string]condition{}
 	}
@@ -167,7 +168,7 @@ func (p *projection) addPods() {
 	} {
 		for i := range slices.Backward(p.Pods) {
 			if o := &p.Pods[i]; eligible(o) && p.byKey[keyOf(apis.KindPod, o)] == nil {
-				if o = objects.Copy(o); o.UID == "" { // it waits for admission, and is still as its author wrote it
+				if o = objects.Copy(o); o.UID == "" { // pending admission, so not defaulted yet
 					o = o.DeepCopy()
 					corev1api.SetObjectDefaults_Pod(o)
 				}
@@ -190,7 +191,7 @@ func (p *projection) addEvents() {
 	}
 }
 
-// addNamespaces adds those that are configured or have an object. They are as old as the node.
+// addNamespaces adds the namespaces that are configured or contain an object, with the node's creation time.
 func (p *projection) addNamespaces() {
 	names := slices.AppendSeq([]string{corev1.NamespaceDefault}, maps.Keys(p.Namespaces))
 	for _, o := range p.out {

@@ -26,8 +26,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fleet is a whole agent over a unix socket, with files and all, in real time.
-type fleet struct {
+// liveAgent runs a complete agent in real time, with a unix socket and a manifest directory.
+type liveAgent struct {
 	*testing.T
 	cri       *fakecri.Server
 	cfg       config.Configuration
@@ -35,22 +35,22 @@ type fleet struct {
 
 	a      *Agent
 	cancel context.CancelFunc
-	ended  chan error
+	exited chan error
 }
 
-func newFleet(t *testing.T) *fleet {
+func newLiveAgent(t *testing.T) *liveAgent {
 	t.Helper()
 	// Sockets live in it, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	f := &fleet{T: t, cri: fakecri.New(fakecri.Options{PullAny: true, Programs: programs()}), cfg: config.Default(), manifests: filepath.Join(dir, "manifests")}
+	f := &liveAgent{T: t, cri: fakecri.New(fakecri.Options{PullAny: true, Programs: programs()}), cfg: config.Default(), manifests: filepath.Join(dir, "manifests")}
 	socket := filepath.Join(dir, "cri.sock")
 	require.NoError(t, f.cri.Listen(socket))
 	t.Cleanup(func() {
 		if f.cancel != nil { // the test failed, and the runtime waits for its clients
 			f.cancel()
-			require.NoError(t, <-f.ended)
+			require.NoError(t, <-f.exited)
 		}
 		f.cri.Close()
 	})
@@ -59,11 +59,11 @@ func newFleet(t *testing.T) *fleet {
 	f.cfg.StaticPodPath, f.cfg.ContainerRuntimeEndpoint = f.manifests, "unix://"+socket
 	f.cfg.NodeName, f.cfg.RegistryPullQPS = "edge", new(int32(0))
 	f.cfg.RuntimeRequestTimeout = metav1.Duration{Duration: 2 * time.Second}
-	f.cfg.ShutdownGracePeriod = &metav1.Duration{} // a test leaves the machine alone
+	f.cfg.ShutdownGracePeriod = &metav1.Duration{} // do not take a logind inhibitor lock on the host
 	return f
 }
 
-// programs are what containers run, by name.
+// programs returns the fake container processes by name.
 func programs() map[string]fakecri.Program {
 	flaky := func(ctx context.Context, p *fakecri.Process) int {
 		if p.Attempt == 0 {
@@ -82,37 +82,36 @@ func programs() map[string]fakecri.Program {
 	}
 }
 
-func (f *fleet) start() {
+func (f *liveAgent) start() {
 	f.Helper()
 	var a *Agent
-	// A process that another test starts at this moment may have the last agent's
-	// lock open for as long as it takes to become another program.
+	// A child process forked by another test may hold the previous agent's lock until it calls exec.
 	require.Eventually(f, func() bool {
 		var err error
 		a, err = New(f.cfg, "v0")
 		return err == nil
 	}, time.Minute, 10*time.Millisecond)
 	ctx, cancel := context.WithCancel(context.Background())
-	f.a, f.cancel, f.ended = a, cancel, make(chan error, 1)
+	f.a, f.cancel, f.exited = a, cancel, make(chan error, 1)
 	ready := make(chan struct{})
-	go func() { f.ended <- a.Run(ctx, func() { close(ready) }) }()
+	go func() { f.exited <- a.Run(ctx, func() { close(ready) }) }()
 	<-ready
 }
 
-func (f *fleet) stop() {
+func (f *liveAgent) stop() {
 	f.Helper()
 	f.cancel()
 	f.cancel = nil
-	require.NoError(f, <-f.ended)
+	require.NoError(f, <-f.exited)
 }
 
-func (f *fleet) write(p *corev1.Pod) {
+func (f *liveAgent) write(p *corev1.Pod) {
 	f.Helper()
 	p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 	f.writeObject(p.Name, p)
 }
 
-func (f *fleet) writeObject(name string, o any) {
+func (f *liveAgent) writeObject(name string, o any) {
 	f.Helper()
 	text, err := yaml.Marshal(o)
 	require.NoError(f, err)
@@ -121,17 +120,17 @@ func (f *fleet) writeObject(name string, o any) {
 	require.NoError(f, os.Rename(temp, filepath.Join(f.manifests, name+".yaml")))
 }
 
-// eventually waits until every pod is where it should be.
-func (f *fleet) eventually(what string, wrong func() string) {
+// eventually waits until mismatch returns "".
+func (f *liveAgent) eventually(what string, mismatch func() string) {
 	f.Helper()
 	var text string
-	if !testenv.Poll(3*time.Minute, 50*time.Millisecond, func() bool { text = wrong(); return text == "" }) {
+	if !testenv.Poll(3*time.Minute, 50*time.Millisecond, func() bool { text = mismatch(); return text == "" }) {
 		require.FailNow(f, "timed out: "+what, "%s\n%s", text, f.cri.Snapshot())
 	}
 }
 
-// kinds are what the pods of the fleet are like; %d in a name is a number.
-func kinds() []*corev1.Pod {
+// samplePods returns a variety of pods; %d in a name stands for a number.
+func samplePods() []*corev1.Pod {
 	long := func(names ...string) []corev1.Container {
 		var list []corev1.Container
 		for _, name := range names {
@@ -139,7 +138,7 @@ func kinds() []*corev1.Pod {
 		}
 		return list
 	}
-	made := func(name string, policy corev1.RestartPolicy, inits, mains []corev1.Container) *corev1.Pod {
+	buildPod := func(name string, policy corev1.RestartPolicy, inits, mains []corev1.Container) *corev1.Pod {
 		p := newPod(name + "-%d")
 		p.Spec.RestartPolicy, p.Spec.InitContainers, p.Spec.Containers = policy, inits, mains
 		p.Spec.TerminationGracePeriodSeconds = new(int64(2))
@@ -148,19 +147,19 @@ func kinds() []*corev1.Pod {
 	sidecar := long("proxy")
 	sidecar[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return []*corev1.Pod{
-		made("plain", corev1.RestartPolicyAlways, nil, long("main")),
-		made("pair", corev1.RestartPolicyAlways, nil, long("main", "side")),
-		made("init", corev1.RestartPolicyAlways, long("once"), long("main")),
-		made("sidecar", corev1.RestartPolicyAlways, append(sidecar, long("once")...), long("main")),
-		made("job", corev1.RestartPolicyNever, nil, long("once")),
-		made("lost", corev1.RestartPolicyNever, nil, long("fails")),
-		made("sidejob", corev1.RestartPolicyOnFailure, sidecar, long("once")),
-		made("flaky", corev1.RestartPolicyAlways, nil, long("flaky")),
+		buildPod("plain", corev1.RestartPolicyAlways, nil, long("main")),
+		buildPod("pair", corev1.RestartPolicyAlways, nil, long("main", "side")),
+		buildPod("init", corev1.RestartPolicyAlways, long("once"), long("main")),
+		buildPod("sidecar", corev1.RestartPolicyAlways, append(sidecar, long("once")...), long("main")),
+		buildPod("job", corev1.RestartPolicyNever, nil, long("once")),
+		buildPod("lost", corev1.RestartPolicyNever, nil, long("fails")),
+		buildPod("sidejob", corev1.RestartPolicyOnFailure, sidecar, long("once")),
+		buildPod("flaky", corev1.RestartPolicyAlways, nil, long("flaky")),
 	}
 }
 
-// goal returns the phase that a pod of a kind comes to.
-func goal(name string) corev1.PodPhase {
+// expectedPhase returns the phase that the named sample pod should reach.
+func expectedPhase(name string) corev1.PodPhase {
 	switch kind, _, _ := strings.Cut(name, "-"); kind {
 	case "job", "sidejob":
 		return corev1.PodSucceeded
@@ -170,9 +169,9 @@ func goal(name string) corev1.PodPhase {
 	return corev1.PodRunning
 }
 
-// wrong tells which pod is not where it should be: there, in its phase, ready, and
-// with the image that its first container should have by now.
-func (f *fleet) wrong(want map[string]string) string {
+// statusMismatch describes a pod that is missing, unready, in the wrong phase, or whose first container has the wrong image. It
+// returns "" if there is none.
+func (f *liveAgent) statusMismatch(want map[string]string) string {
 	var text []string
 	left := maps.Clone(want)
 	list := f.a.Pods(f.Context())
@@ -186,7 +185,7 @@ func (f *fleet) wrong(want map[string]string) string {
 		for _, c := range p.Status.ContainerStatuses {
 			ready = ready && (c.Name != p.Spec.Containers[0].Name || strings.HasSuffix(c.Image, want[p.Name]))
 		}
-		if want[p.Name] == "" || p.DeletionTimestamp != nil || p.Status.Phase != goal(p.Name) || !ready {
+		if want[p.Name] == "" || p.DeletionTimestamp != nil || p.Status.Phase != expectedPhase(p.Name) || !ready {
 			text = append(text, fmt.Sprintf("%s is %s %s %s", p.Name, p.Status.Phase, p.Status.Reason, p.Status.Message))
 		}
 	}
@@ -196,8 +195,8 @@ func (f *fleet) wrong(want map[string]string) string {
 	return strings.Join(text, "\n")
 }
 
-// inject adds faults of all kinds, a different mix for each seed.
-func (f *fleet) inject(random *rand.Rand) {
+// injectFaults adds faults of all kinds, a different mix for each seed.
+func (f *liveAgent) injectFaults(random *rand.Rand) {
 	rpcs := []string{
 		"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox", "RemoveContainer", "RemovePodSandbox",
 		"ListPodSandbox", "ListContainers", "ContainerStatus", "PodSandboxStatus", "ImageStatus", "Event",
@@ -217,9 +216,8 @@ func (f *fleet) inject(random *rand.Rand) {
 	}
 }
 
-// check holds the journal of the runtime against what must be true at every
-// moment.
-func (f *fleet) check() {
+// checkInvariants verifies the invariants against the runtime's call journal.
+func (f *liveAgent) checkInvariants() {
 	f.Helper()
 	seen := map[fakecri.ContainerKey]string{}
 	for _, c := range f.cri.Calls() {
@@ -236,16 +234,16 @@ func (f *fleet) check() {
 	}
 }
 
-// TestFleet: many pods of many kinds through faults of every kind and agents that
-// come and go; in the end all are where they should be, and nothing ran twice.
-func TestFleet(t *testing.T) {
+// Many different pods run through runtime faults and agent restarts. Eventually all reach their expected state, and no
+// container has run twice.
+func TestManyPodsConvergeUnderFaults(t *testing.T) {
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			f, random := newFleet(t), rand.New(rand.NewPCG(seed, 0))
+			f, random := newLiveAgent(t), rand.New(rand.NewPCG(seed, 0))
 			want := map[string]string{}
 			for i := range 5 {
-				for _, p := range kinds() {
+				for _, p := range samplePods() {
 					p.Name = fmt.Sprintf(p.Name, i)
 					want[p.Name] = "app:1"
 					f.write(p)
@@ -253,34 +251,34 @@ func TestFleet(t *testing.T) {
 			}
 			f.start()
 			for range 4 {
-				f.inject(random)
+				f.injectFaults(random)
 				time.Sleep(time.Duration(1000+random.IntN(2000)) * time.Millisecond)
 				f.stop()
 				f.start()
 			}
-			// Some leave and some are changed while the agent is busy.
-			for i, p := range kinds() {
+			// Delete some pods and update others while the agent is busy.
+			for i, p := range samplePods() {
 				name := fmt.Sprintf(p.Name, 0)
 				require.NoError(t, os.Remove(filepath.Join(f.manifests, name+".yaml")))
 				delete(want, name)
-				if goal(p.Name) == corev1.PodRunning && i%2 == 0 {
+				if expectedPhase(p.Name) == corev1.PodRunning && i%2 == 0 {
 					p.Name = fmt.Sprintf(p.Name, 1)
 					p.Spec.Containers[0].Image = "app:2"
 					want[p.Name] = "app:2"
 					f.write(p)
 				}
 			}
-			f.inject(random)
+			f.injectFaults(random)
 			time.Sleep(3 * time.Second)
 			f.cri.ClearFaults()
-			f.eventually("the fleet is at its goals", func() string { return f.wrong(want) })
-			f.check()
+			f.eventually("all pods have converged", func() string { return f.statusMismatch(want) })
+			f.checkInvariants()
 			f.stop()
 
-			// Another one finds all as it is and changes nothing.
+			// A restarted agent changes nothing.
 			started := len(f.cri.Calls())
 			f.start()
-			f.eventually("the fleet is at its goals", func() string { return f.wrong(want) })
+			f.eventually("all pods have converged", func() string { return f.statusMismatch(want) })
 			time.Sleep(3 * time.Second)
 			for _, c := range f.cri.Calls()[started:] {
 				require.NotContains(t, []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "StopPodSandbox"}, c.RPC, c.Pod)
@@ -288,8 +286,8 @@ func TestFleet(t *testing.T) {
 			for name := range want {
 				require.NoError(t, os.Remove(filepath.Join(f.manifests, name+".yaml")))
 			}
-			f.eventually("the fleet is gone", func() string { return f.wrong(nil) + f.cri.Snapshot().String() })
-			f.check()
+			f.eventually("all pods are removed", func() string { return f.statusMismatch(nil) + f.cri.Snapshot().String() })
+			f.checkInvariants()
 			f.stop()
 			left, err := os.ReadDir(filepath.Join(f.cfg.RootDirectory, "pods"))
 			require.NoError(t, err)
@@ -298,32 +296,31 @@ func TestFleet(t *testing.T) {
 	}
 }
 
-// TestSecondAgent: an agent on the same root is refused while another
-// works, and nothing is disturbed.
+// A second agent on the same root directory fails to start, without disturbing the first.
 func TestSecondAgent(t *testing.T) {
-	f := newFleet(t)
+	f := newLiveAgent(t)
 	f.write(newPod("plain-0"))
 	f.start()
 	defer f.stop()
-	f.eventually("it runs", func() string { return f.wrong(map[string]string{"plain-0": "app:1"}) })
+	f.eventually("it runs", func() string { return f.statusMismatch(map[string]string{"plain-0": "app:1"}) })
 	_, err := New(f.cfg, "v0")
 	require.ErrorContains(t, err, strconv.Itoa(os.Getpid()))
-	require.Empty(t, f.wrong(map[string]string{"plain-0": "app:1"}))
+	require.Empty(t, f.statusMismatch(map[string]string{"plain-0": "app:1"}))
 	text, err := json.Marshal(f.a.Status(context.Background()))
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"sources":[{"name":"file"`)
 }
 
-// TestFirstAnswer: an agent that answers shows every pod that it had before.
-func TestFirstAnswer(t *testing.T) {
-	f, want := newFleet(t), map[string]string{}
+// The first response after a restart lists all stored pods.
+func TestFirstResponseListsStoredPods(t *testing.T) {
+	f, want := newLiveAgent(t), map[string]string{}
 	for i := range 20 {
 		p := newPod(fmt.Sprintf("plain-%d", i))
 		want[p.Name] = "app:1"
 		f.write(p)
 	}
 	f.start()
-	f.eventually("all run", func() string { return f.wrong(want) })
+	f.eventually("all run", func() string { return f.statusMismatch(want) })
 	f.stop()
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.cfg.RunDirectory, SocketName))
@@ -334,7 +331,7 @@ func TestFirstAnswer(t *testing.T) {
 		for {
 			resp, err := client.Get("http://agent/pods")
 			if err != nil {
-				continue // not there yet
+				continue // not listening yet
 			}
 			var list corev1.PodList
 			err = errors.Join(json.NewDecoder(resp.Body).Decode(&list), resp.Body.Close())

@@ -13,38 +13,37 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestStuckDirectory: INV-15. The directory of a vanished pod that is in use
-// is reported once, left as it is, and removed when it can be.
+// A busy orphaned pod directory is reported once, left intact, and removed when it is free (INV-15).
 func TestStuckDirectory(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
 		dir := filepath.Join(s.cfg.RootDirectory, "pods", "gone", "volumes", "somebody~else", "v")
 		require.NoError(s, os.MkdirAll(dir, 0o750))
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "kept"), nil, 0o600))
 		require.NoError(s, unix.Mount(dir, dir, "", unix.MS_BIND, ""))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.FileExists(s, filepath.Join(dir, "kept"))
 		events, _, _ := s.a.EventsSince(0)
-		told := 0
+		reported := 0
 		for i := range events {
 			if events[i].Reason == "FailedUnMount" {
 				require.Contains(s, events[i].Message, "is mounted by someone else")
-				told += int(events[i].Count)
+				reported += int(events[i].Count)
 			}
 		}
-		require.Equal(s, 1, told)
+		require.Equal(s, 1, reported)
 		require.NoError(s, unix.Unmount(dir, 0))
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))
 	})
 }
 
-// TestManyLeftovers: what vanished pods left behind does not hold up the loop. What is not
-// removed in time is removed later, and that is no failure.
+// Cleaning up many orphaned directories does not block the sync loop. Those left at the deadline are removed later,
+// without an error.
 func TestManyLeftovers(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
+	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		dir := filepath.Join(s.cfg.RootDirectory, "pods", "gone", "volumes", "kubernetes.io~empty-dir", "v")
 		require.NoError(s, os.MkdirAll(dir, 0o750))
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "one-of-many"), nil, 0o600))
@@ -52,7 +51,7 @@ func TestManyLeftovers(t *testing.T) {
 		cancel()
 		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.Round(over, s.a.loop.manager); return nil }))
 		require.DirExists(s, dir)
-		s.after(time.Minute)
+		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))
 		events, _, _ := s.a.EventsSince(0)
 		for i := range events {
