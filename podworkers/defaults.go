@@ -65,7 +65,7 @@ func (d *defaults) open(ctx context.Context, c *Config) error {
 		if salvage != nil {
 			klog.ErrorS(salvage.Cause, "The state file is damaged; pods are adopted when they are next updated", "movedTo", salvage.MovedTo)
 		}
-		d.store, c.Store = file, file.Soon()
+		d.store, c.Store = file, file.Async()
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (d *defaults) forget(p *corev1.Pod) {
 		d.logs.Remove(p.UID, pod.KeyOf(p))
 	}
 	if d.store != nil {
-		if err := d.store.Soon().Delete(p.UID); err != nil {
+		if err := d.store.Async().Delete(p.UID); err != nil {
 			klog.ErrorS(err, "Cannot remove a pod from the state file", "pod", klog.KObj(p))
 		}
 	}

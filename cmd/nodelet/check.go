@@ -33,7 +33,7 @@ It exits with 1 if a check fails; warnings do not affect the exit code.`,
 	addConfigFlags(cmd.Flags())
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		machine, err := preflight.This("")
+		machine, err := preflight.LocalMachine("")
 		if err != nil {
 			return err
 		}

@@ -64,7 +64,7 @@ Each change is shown first. --undo restores the files that setup changed.
 		if err != nil {
 			return err
 		}
-		machine, err := preflight.This(o.root)
+		machine, err := preflight.LocalMachine(o.root)
 		if err != nil {
 			return err
 		}
@@ -173,7 +173,7 @@ func (s *setupRun) undo(ctx context.Context) error {
 func (s *setupRun) awaitNoPods(ctx context.Context) error {
 	var pods []string
 	err := waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		pods = preflight.Running(ctx, s.host, &s.loaded.Config)
+		pods = preflight.RunningPods(ctx, s.host, &s.loaded.Config)
 		return len(pods) == 0, nil
 	})
 	if err != nil && len(pods) > 0 {

@@ -63,5 +63,5 @@ func runStubAgent(ctx context.Context, n *systemd.Notifier, c config.Configurati
 		stalled: func() (string, time.Duration) { return "", 0 }, // it has no loop
 		line:    func(context.Context) string { return "not managing pods: " + why.Error() },
 	}
-	return supervise(ctx, n, s, func(ready func()) error { return agent.Refuse(ctx, c, shortVersion(), why, ready) })
+	return supervise(ctx, n, s, func(ready func()) error { return agent.ServeStartupError(ctx, c, shortVersion(), why, ready) })
 }

@@ -123,7 +123,7 @@ func (a *Agent) start(loaded func()) {
 	if !a.noPlugins { // it stops with the cluster client, so that a shutdown removes no driver from the CSINode
 		outer.run("plugins", a.components.watchPlugins)
 	}
-	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Soon()) })
+	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
 	loop.updateServices()
 	loop.Handle(podmanager.Configured{Config: loop.config()})
 	loop.Handle(loop.power.Open(outer.ctx))

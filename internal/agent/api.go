@@ -31,10 +31,10 @@ import (
 // api implements the agent's socket API. Requests that change pods run on the sync loop.
 type api struct {
 	*introspection.View
-	loop     *syncLoop
-	client   *runtime.Client
-	services *proxy.Proxy
-	gauge    *stats.Machine
+	loop      *syncLoop
+	client    *runtime.Client
+	services  *proxy.Proxy
+	nodeStats *stats.Machine
 	// stateLost is the warning to show if the agent found claim data but no state file.
 	stateLost string
 	logs      *logs.Manager
@@ -68,9 +68,9 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 		p := m.Find(key)
 		switch {
 		case p.Desired == nil:
-			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case p.Ended:
-			return nil, agentapi.Refuse(http.StatusConflict, "pod %q has terminated", name)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q has terminated", name)
 		}
 		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds, Cluster: new(pod.FromCluster(p.Desired))}
 		if err := a.Store.PutNote(podmanager.ReasonStopped, key.String(), stopped); err != nil {
@@ -86,12 +86,12 @@ func (a api) StartPod(ctx context.Context, namespace, name string) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch p := m.Find(key); {
 		case p.Desired == nil:
-			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case !p.Stopped && pod.Stopped(p.Desired):
-			return nil, agentapi.Refuse(http.StatusConflict, "pod %q is stopped by its annotation %s: change its manifest",
+			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is stopped by its annotation %s: change its manifest",
 				name, pod.StoppedAnnotation)
 		case !p.Stopped:
-			return nil, agentapi.Refuse(http.StatusConflict, "pod %q is not stopped", name)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is not stopped", name)
 		}
 		if err := a.Store.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}); err != nil {
 			return nil, err
@@ -115,7 +115,7 @@ func (a api) Drain(ctx context.Context) error {
 func (a api) Undrain(ctx context.Context) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if !m.Suspended(podmanager.ReasonDrained) {
-			return nil, agentapi.Refuse(http.StatusConflict, "the node is not drained")
+			return nil, agentapi.NewStatusError(http.StatusConflict, "the node is not drained")
 		}
 		return podmanager.Undrain{}, a.Store.PutMeta(executor.MetaDrained, nil)
 	})
@@ -139,27 +139,27 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	r, started, found := a.Cache.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	switch {
 	case !found:
-		return "", agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+		return "", agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 	case !started:
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q has not started: %s", name, r.Status.Message)
+		return "", agentapi.NewStatusError(http.StatusConflict, "pod %q has not started: %s", name, r.Status.Message)
 	case r.Deletion != nil:
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q is being deleted", name)
+		return "", agentapi.NewStatusError(http.StatusConflict, "pod %q is being deleted", name)
 	case r.Record.Suspension != nil:
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q is not running: %s", name, r.Record.Suspension.Message)
+		return "", agentapi.NewStatusError(http.StatusConflict, "pod %q is not running: %s", name, r.Record.Suspension.Message)
 	case status.Terminal(r.Status.Phase):
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q has terminated with phase %s", name, r.Status.Phase)
+		return "", agentapi.NewStatusError(http.StatusConflict, "pod %q has terminated with phase %s", name, r.Status.Phase)
 	}
 	containers = slices.Clone(containers)
 	for i, c := range containers {
 		containers[i] = sidecarset.ServingContainer(r.Pod, c)
 		if why := plan.CannotRestart(&r.Pod.Spec, containers[i]); why != "" {
-			return "", agentapi.Refuse(http.StatusBadRequest, "container %q of pod %q cannot be restarted: %s", c, name, why)
+			return "", agentapi.NewStatusError(http.StatusBadRequest, "container %q of pod %q cannot be restarted: %s", c, name, why)
 		}
 	}
 	req := pod.RestartRequest{Token: newToken(), Containers: containers}
 	return req.Token, a.loop.call(ctx, func() error {
 		if !a.loop.workers.Dispatch(r.Pod.UID, podworkers.Update{Restart: &req}) {
-			return agentapi.Refuse(http.StatusConflict, "pod %q has just terminated", name)
+			return agentapi.NewStatusError(http.StatusConflict, "pod %q has just terminated", name)
 		}
 		return nil
 	})
@@ -172,10 +172,10 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)
 		if o == nil {
-			return nil, agentapi.Refuse(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
 		}
 		if why := workload.CannotRestart(o); why != "" {
-			return nil, agentapi.Refuse(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
 		}
 		return podmanager.RestartWorkload{Key: key, Token: token}, nil
 	})

@@ -24,7 +24,7 @@ func (a api) Inspection() server.Inspection { return inspector{a} }
 // Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
 // covers pods that have just started.
 func (a inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
-	provider, err := a.gauge.NewProvider(a.Facts.Name)
+	provider, err := a.nodeStats.NewProvider(a.Facts.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (a inspector) Service(_ context.Context, key types.NamespacedName) (*corev1
 			return s, nil
 		}
 	}
-	return nil, agentapi.Refuse(http.StatusNotFound, "Service %q does not exist in namespace %q", key.Name, key.Namespace)
+	return nil, agentapi.NewStatusError(http.StatusNotFound, "Service %q does not exist in namespace %q", key.Name, key.Namespace)
 }
 
 // AddDebugContainer implements server.Inspection.
@@ -51,7 +51,7 @@ func (a inspector) AddDebugContainer(ctx context.Context, uid types.UID, c corev
 	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		add := podmanager.AddDebugContainer{UID: uid, Container: c}
 		if err := add.Check(m); err != nil {
-			return nil, agentapi.Refuse(http.StatusConflict, "%v", err)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%v", err)
 		}
 		return add, nil
 	})

@@ -29,7 +29,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 	if !snapshot.Known {
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	return agentapi.RolloutList{ManifestDir: a.Started.StaticPodPath, Partial: !snapshot.Complete, Items: a.RolloutsOf(snapshot)}, nil
+	return agentapi.RolloutList{ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.Complete, Items: a.RolloutsOf(snapshot)}, nil
 }
 
 // waitForLoop waits until the sync loop has handled and published the source updates that it has received.
@@ -52,14 +52,14 @@ func (a api) syncSources(ctx context.Context) bool {
 // DeletePod implements server.Workloads.
 func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error {
 	if !a.syncSources(ctx) { // the replacement must get a template that was just applied
-		return agentapi.Refuse(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+		return agentapi.NewStatusError(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
 	}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch owned, err := m.CheckDelete(key); {
 		case err != nil:
-			return nil, agentapi.Refuse(http.StatusConflict, "%v", err)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "%v", err)
 		case !owned:
-			return nil, agentapi.Refuse(http.StatusNotFound, "no workload has a pod %q in namespace %q", key.Name, key.Namespace)
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "no workload has a pod %q in namespace %q", key.Name, key.Namespace)
 		case dryRun:
 			return nil, nil
 		}
@@ -70,15 +70,15 @@ func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun boo
 // RestartSidecarSet implements server.Workloads.
 func (a api) RestartSidecarSet(ctx context.Context, name string) (token string, err error) {
 	if !a.syncSources(ctx) { // the set may have just been paused or resumed
-		return "", agentapi.Refuse(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+		return "", agentapi.NewStatusError(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
 	}
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch found, err := m.CheckSidecarSetRestart(name); {
 		case err != nil:
-			return nil, agentapi.Refuse(http.StatusConflict, "SidecarSet %q: %v", name, err)
+			return nil, agentapi.NewStatusError(http.StatusConflict, "SidecarSet %q: %v", name, err)
 		case !found:
-			return nil, agentapi.Refuse(http.StatusNotFound, "SidecarSet %q not found", name)
+			return nil, agentapi.NewStatusError(http.StatusNotFound, "SidecarSet %q not found", name)
 		}
 		return podmanager.RestartSidecarSet{Name: name, Token: token}, nil
 	})

@@ -17,10 +17,10 @@ import (
 func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	report, started, found := a.Cache.Find(types.NamespacedName{Namespace: q.Namespace, Name: q.Pod})
 	if !found || (q.UID != "" && q.UID != report.Pod.UID) {
-		return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
+		return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
-		return nil, agentapi.Refuse(http.StatusBadRequest, "pod %q has not started yet", q.Pod)
+		return nil, agentapi.NewStatusError(http.StatusBadRequest, "pod %q has not started yet", q.Pod)
 	}
 	text, err := a.streamURL(ctx, q, report)
 	if err != nil {
@@ -33,17 +33,17 @@ func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report pod
 	if q.Kind == agentapi.StreamPortForward {
 		sandbox, _ := report.Observed.Newest()
 		if !sandbox.Ready {
-			return "", agentapi.Refuse(http.StatusBadRequest, "pod %q is not running", q.Pod)
+			return "", agentapi.NewStatusError(http.StatusBadRequest, "pod %q is not running", q.Pod)
 		}
 		return a.client.PortForward(ctx, sandbox.ID, q.Ports)
 	}
 	spec, kind := pod.Find(&report.Pod.Spec, q.Container)
 	if kind == pod.KindUnknown {
-		return "", agentapi.Refuse(http.StatusNotFound, "container %q not found in pod %q", q.Container, q.Pod)
+		return "", agentapi.NewStatusError(http.StatusNotFound, "container %q not found in pod %q", q.Container, q.Pod)
 	}
 	inst, _ := report.Observed.Latest(q.Container)
 	if inst.State != pod.StateRunning {
-		return "", agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is not running", q.Container, q.Pod)
+		return "", agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is not running", q.Container, q.Pod)
 	}
 	s := runtime.Streams{Stdin: q.Stdin, Stdout: q.Stdout, Stderr: q.Stderr, TTY: q.TTY}
 	if q.Kind == agentapi.StreamExec {

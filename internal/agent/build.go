@@ -80,10 +80,10 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 		return nil, errors.Join(err, db.Close())
 	}
 	counts := metrics.New(metrics.Options{Node: facts.Name, Version: version})
-	db.Observe(func(took time.Duration, err error) { counts.Written(took, err != nil) })
+	db.Observe(func(took time.Duration, err error) { counts.StateCommitted(took, err != nil) })
 	fresh := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
-	a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(facts.Name) })
+	a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(facts.Name) })
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
@@ -147,7 +147,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		health.Sources = append(health.Sources, s.Source)
 	}
 	view := introspection.NewView(health, introspection.ViewOptions{
-		Version: r.Version, Started: a.cfg, Current: r.Current, Facts: r.Facts, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
+		Version: r.Version, StartupConfig: a.cfg, Current: r.Current, Facts: r.Facts, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
@@ -170,10 +170,10 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		Show: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
+		SetConditions: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
 		Disk: disk,
 	})
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: gauge, logs: r.Logs}
 	a.reloader = &reloader{
 		startupConfig: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
@@ -188,7 +188,7 @@ func (a *Agent) newSyncLoop(
 	record := recorder{events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity}
 	return &syncLoop{
 		Executor: &executor.Executor{
-			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Soon(), Notes: a.store,
+			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Async(), Notes: a.store,
 			Node: host, Pods: r.Pods, View: view, Cluster: a.member, Recorder: record,
 		},
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
@@ -224,7 +224,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 			sink.Event(p, e)
 		}},
 		ResetEmptyDir: r.Volumes.ResetEmptyDir,
-		Messages:      r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
+		Messages:      r.Logs, Ports: ports, Store: r.Store.Async(), Sink: sink, Prober: r.Prober, Now: r.Now,
 		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.StartupConfig.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
 			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.hashUsedValues, CurrentHostIPs: r.Network.NodeIPs,

@@ -20,7 +20,7 @@ import (
 
 // TestRenamedClaimTemplateIsRefused checks that a database keeps its claim (INV-31), whenever the edit is made.
 func TestRenamedClaimTemplateIsRefused(t *testing.T) {
-	for _, from := range []string{objects.FileName, source.HTTPName} {
+	for _, from := range []string{objects.FileSource, source.HTTPName} {
 		t.Run(from, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, []string{from}, func(s *testAgent) {
 				deliver := func(template string) {

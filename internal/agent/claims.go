@@ -157,19 +157,20 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		needed := l.manager.Needed()
 		switch pods, owners := needed.ClaimUsers(key); {
 		case !found:
-			return agentapi.Refuse(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
+			return agentapi.NewStatusError(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
 		case len(pods) > 0:
-			return agentapi.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(pods, ", "))
+			return agentapi.NewStatusError(http.StatusConflict, "it is in use by pod %s", strings.Join(pods, ", "))
 		case len(owners) > 0:
-			return agentapi.Refuse(http.StatusConflict, "it is in use by %s, in its manifest or in a revision that may be restored",
+			return agentapi.NewStatusError(http.StatusConflict, "it is in use by %s, in its manifest or in a revision that may be restored",
 				strings.Join(owners, ", "))
 		case !needed.PodsKnown():
-			return agentapi.Refuse(http.StatusConflict, "it may be in use: the agent has not identified all running pods; see nodelet status")
+			return agentapi.NewStatusError(http.StatusConflict,
+				"it may be in use: the agent has not identified all running pods; see nodelet status")
 		case undelivered(needed) != "":
-			return agentapi.Refuse(http.StatusConflict, "it may be in use: %s", undelivered(needed))
+			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", undelivered(needed))
 		}
 		if err := store.Delete(c); err != nil {
-			return agentapi.Refuse(http.StatusConflict, "%v", err)
+			return agentapi.NewStatusError(http.StatusConflict, "%v", err)
 		}
 		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
 		l.housekeeper.SweepClaims(ctx)

@@ -224,7 +224,7 @@ func TestRebootDuringAPIServerOutage(t *testing.T) {
 
 // injectAPIFault injects a random temporary fault between the agent and the API server.
 func (m *clusterNode) injectAPIFault(random *rand.Rand) {
-	m.api.Spoil(random, 2*time.Second, "", "/pods", "/status$", "/events", "/configmaps", "/token$", "/nodes", "/leases")
+	m.api.InjectRandomFault(random, 2*time.Second, "", "/pods", "/status$", "/events", "/configmaps", "/token$", "/nodes", "/leases")
 }
 
 // Pods are created and deleted during API server faults and agent restarts. Eventually every pod reaches its expected

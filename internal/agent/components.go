@@ -88,7 +88,7 @@ type components struct {
 // newComponents constructs the components. Probes stop when ctx is done.
 func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	o.NodeChanged = make(chan struct{}, 1)
-	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.StartupConfig.Joins(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods}
+	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.StartupConfig.JoinsCluster(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods}
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
@@ -96,7 +96,7 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
-	if o.StartupConfig.PodAPIAccess && !o.StartupConfig.Joins() {
+	if o.StartupConfig.PodAPIAccess && !o.StartupConfig.JoinsCluster() {
 		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
 	}
 	r.Services = r.newServices(m)
@@ -113,7 +113,7 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
 	r.containerGC = &gc.Collector{
-		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started,
+		Runtime: r.Client, HasWorker: o.Pods.Has, Reports: o.Pods.Started,
 		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
@@ -127,7 +127,7 @@ func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtim
 	o := runtimeOptions(r.StartupConfig, r.Facts)
 	o.Node.HostIPs = r.Network.NodeIPs() // followAddresses updates them
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
-	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.Arriving, sources, sources.PullBegins
+	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.AwaitImport, sources, sources.BeginPull
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
 	o.Pulled = r.Metrics.Pulled
@@ -227,7 +227,7 @@ func (r *components) Close(ctx context.Context) {
 // RemoveDead removes as many dead containers as possible.
 func (r *components) RemoveDead(ctx context.Context) error {
 	c := *r.containerGC
-	c.Ended = func(uid types.UID) bool { return canRemoveDeadContainers(r.Pods, uid) }
+	c.Completed = func(uid types.UID) bool { return canRemoveDeadContainers(r.Pods, uid) }
 	return c.Round(ctx)
 }
 

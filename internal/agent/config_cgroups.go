@@ -21,7 +21,7 @@ func cgroupOptions(
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
 		Required: cfg.CgroupsPerQOS != nil,
-		Without: func(cause error) {
+		OnUnavailable: func(cause error) {
 			log.Node(corev1.EventTypeWarning, "CgroupsUnavailable",
 				cause.Error()+"; pod-level limits are not enforced; set cgroupsPerQOS to false to accept this, or to "+
 					"true to keep pods from starting without them")

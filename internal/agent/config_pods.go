@@ -31,7 +31,7 @@ func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Config {
 	classes := map[string]corev1.ResourceList{}
 	for _, class := range c.RuntimeClasses {
-		classes[class.Name] = class.Overhead.Amounts()
+		classes[class.Name] = class.Overhead.ResourceList()
 	}
 	return podmanager.Config{
 		Labels: nodeLabels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),

@@ -44,7 +44,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 	if c.ResolvConf != nil {
 		o.ResolvConf = *c.ResolvConf
 	}
-	o.MaxParallelPulls = c.Pulls()
+	o.MaxParallelPulls = c.ParallelPulls()
 	if c.RegistryPullQPS != nil {
 		o.PullQPS = float64(*c.RegistryPullQPS)
 	}
@@ -54,7 +54,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 // dnsOptions configures the DNS server of the agent that owns an nftables table.
 func dnsOptions(c config.Configuration, facts node.Facts, table string) proxy.DNSOptions {
 	return proxy.DNSOptions{
-		Serve: !c.Joins() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
+		Serve: !c.JoinsCluster() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
 		Agent: strings.TrimPrefix(table, "nodelet"), BootID: facts.BootID,
 	}
 }

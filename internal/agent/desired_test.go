@@ -15,8 +15,8 @@ import (
 )
 
 var (
-	fileSource         = []string{objects.FileName}
-	fileAndHTTPSources = []string{objects.FileName, source.HTTPName}
+	fileSource         = []string{objects.FileSource}
+	fileAndHTTPSources = []string{objects.FileSource, source.HTTPName}
 )
 
 // A pod starts when its source declares it, and is removed when the source drops it.

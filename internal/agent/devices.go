@@ -14,7 +14,7 @@ import (
 // newDevices returns the device manager. It serves its sockets only if listen is set.
 func newDevices(o shared, listen bool) *devices.Manager {
 	options := devices.Options{
-		BootID: o.Now().BootID, Cluster: o.StartupConfig.Joins(), Store: o.Store, Event: o.Events.Node,
+		BootID: o.Now().BootID, Cluster: o.StartupConfig.JoinsCluster(), Store: o.Store, Event: o.Events.Node,
 		Pods: o.activePods,
 	}
 	if listen {

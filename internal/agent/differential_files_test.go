@@ -151,7 +151,7 @@ func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
 }
 
 func (s *testAgent) workloadResult(set objects.Set) string {
-	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.Note() }) {
+	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.IsInformational() }) {
 		return "Rejected"
 	}
 	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {

@@ -30,12 +30,12 @@ func newEvents(facts node.Facts, version string, db *store.Store, count func(kin
 		log.Node(corev1.EventTypeWarning, "Rebooted", fmt.Sprintf("The machine has been rebooted, boot id: %s", facts.BootID))
 	}
 	if err == nil && string(boot) != facts.BootID {
-		err = db.Soon().PutMeta(metaBoot, []byte(facts.BootID))
+		err = db.Async().PutMeta(metaBoot, []byte(facts.BootID))
 	}
 	if err != nil {
 		klog.ErrorS(err, "Cannot load or store the boot ID")
 	}
-	recordSwap(log, facts.SwapBytes, volumes.KeepsFromSwap())
+	recordSwap(log, facts.SwapBytes, volumes.SupportsNoSwap())
 	return log
 }
 
@@ -51,10 +51,10 @@ func recordSwap(log *events.Log, swapBytes int64, noswap bool) {
 // recordProblem records a source's problem as an event on the affected object, or else on the node.
 func recordProblem(log *events.Log, p objects.Problem) {
 	kind, reason := corev1.EventTypeWarning, "FailedValidation" // the kubelet's reason for any invalid object
-	if p.Note() && !p.Warning() {
+	if p.IsInformational() && !p.Warning() {
 		kind = corev1.EventTypeNormal
 	}
-	if p.Note() || p.Reason == objects.ReasonDuplicate { // nothing is wrong with the object itself
+	if p.IsInformational() || p.Reason == objects.ReasonDuplicate { // nothing is wrong with the object itself
 		reason = p.Reason
 	}
 	if p.Object.Name == "" {

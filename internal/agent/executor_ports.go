@@ -49,7 +49,7 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
 
-func (n *hostNode) PullImages(needed map[string]pod.ImageNeed) { n.images.PullAhead(needed) }
+func (n *hostNode) PullImages(needed map[string]pod.ImageNeed) { n.images.SetUpdateImages(needed) }
 
 func (n *hostNode) SetSuspended(reason string) {
 	n.view.SetSuspended(reason)
@@ -64,7 +64,7 @@ func (n *hostNode) PodsStopped(e podmanager.NodeDown) {
 
 // publishPressures publishes the pressure conditions. Unlike the other methods, it runs on the evictor's goroutine.
 func (n *hostNode) publishPressures(now []eviction.Pressure) {
-	before := n.view.Holding()
+	before := n.view.Pressures()
 	n.view.SetPressures(now)
 	if !slices.EqualFunc(before, now, func(a, b eviction.Pressure) bool { return a.Condition == b.Condition }) {
 		host.Notify(n.nodeChanged)

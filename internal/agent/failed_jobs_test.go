@@ -69,6 +69,6 @@ func (s *testAgent) powerCycle() {
 func jobSet(t *testing.T, kind, spec string) objects.Set {
 	t.Helper()
 	m := source.Parse("/file/job", fmt.Appendf(nil, "apiVersion: batch/v1\nkind: %s\nmetadata: {name: job, namespace: shop}\nspec: %s", kind, spec))
-	require.Empty(t, m.Broken())
+	require.Empty(t, m.Errors())
 	return objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(m.Objects[0])}}
 }

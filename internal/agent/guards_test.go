@@ -17,8 +17,8 @@ import (
 // sendWith delivers pods with the objects of a manifest.
 func (s *testAgent) sendWith(manifest string, pods ...*corev1.Pod) {
 	m := source.Parse("objects.yaml", []byte(manifest))
-	require.Empty(s, m.Broken())
-	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, Objects: slices.Concat(m.Objects, m.Passive)})
+	require.Empty(s, m.Errors())
+	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, Objects: slices.Concat(m.Objects, m.Passive)})
 	s.advance(3 * time.Second)
 }
 
@@ -75,7 +75,7 @@ func TestStoredOriginsAreMasked(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		m := source.Parse(origin, []byte(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: shop}}`))
 		a := editedPod(newPod("a"), func(p *corev1.Pod) { p.Annotations = m.Objects[0].GetAnnotations() })
-		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{a}, Objects: m.Objects})
+		s.sendSet(objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{a}, Objects: m.Objects})
 		s.a.events.Pod(s.getPod("a"), "", corev1.EventTypeWarning, "FailedValidation", origin+": invalid")
 		s.advance(time.Minute)
 		s.restart()

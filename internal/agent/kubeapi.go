@@ -14,7 +14,7 @@ import (
 
 // openKubeAPI serves the read-only Kubernetes API whenever it is enabled. A cluster has an API server of its own.
 func (a *Agent) openKubeAPI() {
-	if a.cfg.Joins() {
+	if a.cfg.JoinsCluster() {
 		return
 	}
 	a.gate = access.Open(a.outer.ctx, access.Options{
@@ -84,5 +84,6 @@ func (a *Agent) DisableKubeAPI() error {
 }
 
 func inCluster() error {
-	return agentapi.Refuse(http.StatusConflict, "this node belongs to a cluster and serves no Kubernetes API; use the cluster's kubeconfig")
+	return agentapi.NewStatusError(http.StatusConflict,
+		"this node belongs to a cluster and serves no Kubernetes API; use the cluster's kubeconfig")
 }

@@ -122,7 +122,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 	c := a.Current.Load()
 	in.HostIPs = a.components.Network.NodeIPs()
-	in.Facts, in.MaxPods, in.Pressures = a.NodeFacts(), c.MaxPods, a.Holding()
+	in.Facts, in.MaxPods, in.Pressures = a.NodeFacts(), c.MaxPods, a.Pressures()
 	return corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: a.Facts.Name, Labels: nodeLabels(c.NodeLabels, a.Facts.Name), CreationTimestamp: k.created},
 		Spec:       corev1.NodeSpec{Unschedulable: a.Suspended() != ""},

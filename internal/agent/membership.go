@@ -43,7 +43,7 @@ type membership struct {
 // newMembership returns the configured membership. Nothing is sent before Run.
 func newMembership(r shared, gauge *stats.Machine) *membership {
 	m := &membership{shared: r, gauge: gauge}
-	if r.StartupConfig.Joins() {
+	if r.StartupConfig.JoinsCluster() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
 		r.Pods.OnUpdate(m.reporter.Put)
@@ -185,7 +185,7 @@ func (m *membership) sentEvents() uint64 {
 }
 
 func (m *membership) saveSentEvents(revision uint64) {
-	if err := metaEvents.Save(m.Store.Soon(), revision); err != nil {
+	if err := metaEvents.Save(m.Store.Async(), revision); err != nil {
 		klog.ErrorS(err, "Cannot store the revision of the last event sent to the cluster")
 	}
 }

@@ -22,7 +22,7 @@ func (m *membership) register(ctx context.Context, a api) error {
 	return registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
-		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
+		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportPeriod: c.NodeStatusReportFrequency.Duration, Describe: describe,
 		Changed: m.NodeChanged, Flush: m.CSI.storage.Flush,
 		Observe: func(ctx context.Context, node *corev1.Node) {
 			m.reporter.SetNode(node)
@@ -96,7 +96,7 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 	c := m.Current.Load()
 	in := registration.Input{
 		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.system(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
-		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
+		Pressures: a.Pressures(), DeclaredFeatures: declaredFeatures(),
 	}
 	now, err := m.gauge.Runtime.Status(ctx)
 	if err == nil {

@@ -47,7 +47,7 @@ func discardClusterState(db *store.Store, c *config.Configuration, node string) 
 			return fmt.Errorf("cannot delete the cached Secrets of the cluster: %w", err)
 		}
 	}
-	if !c.Joins() {
+	if !c.JoinsCluster() {
 		return nil
 	}
 	return discardPreviousCluster(db, c, node)

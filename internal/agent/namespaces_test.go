@@ -14,11 +14,11 @@ import (
 )
 
 func TestSidecarsFollowNamespaceManifests(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName, "http"}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource, "http"}, func(s *testAgent) {
 		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {mesh: joined, team: red}}\n"+coldSet("log:1"),
 			"nodelet.dev/on-delete: Remove", "nodelet.dev/existing-pods: Inject")}
 		deliver := func(labelsByFile ...string) string {
-			set := objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{selectedPod("web")}, SidecarSets: sets}
+			set := objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{selectedPod("web")}, SidecarSets: sets}
 			for _, labels := range labelsByFile {
 				text := "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {" + labels + "}}}"
 				set.Objects = append(set.Objects, source.Parse(labels, []byte(text)).Objects...)

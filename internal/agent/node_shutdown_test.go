@@ -32,7 +32,7 @@ func (f *fakeLogind) Run(ctx context.Context) error               { <-ctx.Done()
 
 // beginShutdown signals a node shutdown.
 func (f *fakeLogind) beginShutdown(within time.Duration) {
-	f.current = systemd.ShutdownSignal{Begins: true, Within: within}
+	f.current = systemd.ShutdownSignal{Active: true, MaxDelay: within}
 	f.changes <- f.current
 }
 

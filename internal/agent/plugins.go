@@ -25,7 +25,7 @@ type clusterCSI struct {
 }
 
 func newClusterCSI(o shared) clusterCSI {
-	if !o.StartupConfig.Joins() {
+	if !o.StartupConfig.JoinsCluster() {
 		return clusterCSI{}
 	}
 	storage := cluster.NewStorage(o.Facts.Name)
@@ -53,7 +53,7 @@ func (r *components) watchPlugins(ctx context.Context) error {
 		watchers.Go(func() { w.Run(ctx) })
 	}
 	own, kubelets := r.StartupConfig.RootDirectory, config.PluginRoot(r.StartupConfig.RootDirectory)
-	if own == kubelets || r.StartupConfig.Joins() { // a driver's chart has one setting for its socket and its mounts
+	if own == kubelets || r.StartupConfig.JoinsCluster() { // a driver's chart has one setting for its socket and its mounts
 		watch(own)
 	}
 	if own != kubelets && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal

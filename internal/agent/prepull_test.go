@@ -72,10 +72,10 @@ func TestPrepull(t *testing.T) {
 // The images of an update are pre-pulled with the pull Secrets of the updated pod.
 func TestPrepullSecrets(t *testing.T) {
 	images := []fakecri.Image{{Ref: "r.example.com/log:2", Username: "bob", Password: "right"}}
-	withAgent(t, fakecri.Options{Images: images}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{Images: images}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) objects.Set {
 			return objects.Set{
-				Source: objects.FileName, Pods: []*corev1.Pod{selectedPod("a")},
+				Source: objects.FileSource, Pods: []*corev1.Pod{selectedPod("a")},
 				SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Objects: []objects.Object{&corev1.Secret{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,

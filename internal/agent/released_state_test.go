@@ -130,7 +130,7 @@ func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
 
 // storedType returns a pointer to the type of a stored kind, or nil if it is not JSON or its type is unexported.
 func storedType(kind string) any {
-	if kind := apis.KindCalled(strings.TrimPrefix(kind, "cluster/")); kind != "" {
+	if kind := apis.ResolveKind(strings.TrimPrefix(kind, "cluster/")); kind != "" {
 		return apis.New(kind)
 	}
 	return map[string]any{

@@ -80,18 +80,18 @@ func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 
 // Changed returns the event for a signal, or nil. suspended is true if pods are already suspended for a shutdown.
 func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podmanager.Event {
-	if s.Begins == suspended {
+	if s.Active == suspended {
 		return nil
 	}
-	h.Health.SetShuttingDown(s.Begins)
-	if !s.Begins {
+	h.Health.SetShuttingDown(s.Active)
+	if !s.Active {
 		h.Events.Node(corev1.EventTypeNormal, "ShutdownCancelled", "Shutdown of the machine was cancelled; resuming pods")
 		h.saveTimes(shutdownTimes{})
 		return podmanager.ShutdownCancelled{}
 	}
 	h.Events.Node(corev1.EventTypeWarning, podmanager.ReasonShutdown, "Node is shutting down; stopping pods")
 	h.saveTimes(shutdownTimes{Start: time.Now()})
-	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.Within)}
+	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.MaxDelay)}
 }
 
 // PodsStopped lets the shutdown proceed after the pods have stopped or timed out.

@@ -16,7 +16,7 @@ import (
 // The resources and variables that a sidecar derives from its pod are fixed at injection. Resizes, label changes, image
 // updates and agent restarts do not recompute them.
 func TestDerivedSidecarFieldsAreFixed(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("logs", `
 selector: {matchLabels: {app: web}}

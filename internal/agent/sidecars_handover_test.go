@@ -116,7 +116,7 @@ func (f *proxyFleet) states() string {
 
 // apply delivers the manifests and waits. An empty mode deletes the ConfigMap, and an empty image the set.
 func (f *proxyFleet) apply(image, mode string, wait time.Duration) {
-	set := objects.Set{Source: objects.FileName}
+	set := objects.Set{Source: objects.FileSource}
 	if image != "" {
 		set.SidecarSets = []*kruise.SidecarSet{f.newSidecarSet("mesh", `
 selector: {matchLabels: {app: web}}

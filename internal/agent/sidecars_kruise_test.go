@@ -46,7 +46,7 @@ func podWithMountsAndEnv(name string) *corev1.Pod {
 // Injection covers container order, the set's volumes, shared mounts with their path variables, and transferEnv by
 // name, label and annotation.
 func TestKruiseInjection(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("rich", fullSidecarSpec)}, podWithMountsAndEnv("web"))
 		require.Equal(t, "early=early:1 late=late:1 main=app:1", s.images("web"))
 		p := s.getPod("web")
@@ -73,7 +73,7 @@ func TestKruiseInjection(t *testing.T) {
 
 // With the NotUpdate strategy, a native sidecar is injected and starts before the pod's own containers.
 func TestKruiseNative(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := s.newSidecarSet("native", "selector: {matchLabels: {app: web}}\ninitContainers: [{name: proxy, image: \"proxy:1\", restartPolicy: Always}]\nupdateStrategy: {type: NotUpdate}")
 		s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("web"))
 		require.Equal(t, "main=app:1 proxy=proxy:1", s.images("web"))
@@ -85,7 +85,7 @@ func TestKruiseNative(t *testing.T) {
 
 // namespaceSelector matches the configured namespace labels. Only new pods get the sidecars.
 func TestKruiseNamespaces(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := []*kruise.SidecarSet{
 			s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldSet("log:1")),
 			s.newSidecarSet("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldSet("log:2"), "name: log,", "name: own,", 1)),
@@ -107,7 +107,7 @@ func TestKruiseNamespaces(t *testing.T) {
 
 // A pod that matches both a canary set and its base gets only the canary.
 func TestKruiseCanary(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		base := s.newSidecarSet("base", coldSet("log:1"))
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {app: web, canary: \"yes\"}}\ncontainers: [{name: log, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
@@ -124,7 +124,7 @@ func TestKruiseCanary(t *testing.T) {
 // If one of two sets is not upgradable, the pod's condition is False but the other set is still updated. Fixing the
 // first set makes it True.
 func TestKruiseTwoSets(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		other := func(image string) *kruise.SidecarSet {
 			return s.newSidecarSet("other", strings.Replace(coldSet(image), "name: log,", "name: other,", 1))
 		}
@@ -146,7 +146,7 @@ func TestKruiseTwoSets(t *testing.T) {
 
 // New pods get the named older version while updates are paused, and the latest one once they resume.
 func TestKruiseCustomVersion(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image, more string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image)+"\n"+more)}
 		}
@@ -167,17 +167,17 @@ func TestKruiseCustomVersion(t *testing.T) {
 
 // Injection patches annotations, subject to the whitelist ConfigMap if it exists.
 func TestKruisePatches(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		patched := func(key string) *kruise.SidecarSet {
 			return s.newSidecarSet("patch-"+key, strings.Replace(coldSet("log:1"), "name: log,", "name: log-"+key+",", 1)+
 				"\npatchPodMetadata: [{annotations: {"+key+": '{\"b\":2}'}, patchPolicy: MergePatchJson}]")
 		}
 		list := &corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource}},
 			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
 		user := editedPod(selectedPod("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
-		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{user}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
+		s.sendSet(objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{user}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
 		require.JSONEq(t, `{"a":1,"b":2}`, s.getPod("web").Annotations["mine"])
 		require.Empty(t, s.getPod("web").Annotations["other"])
 		require.NotEmpty(t, s.eventsWithReason("patch-other", "FailedValidation"))
@@ -186,7 +186,7 @@ func TestKruisePatches(t *testing.T) {
 
 // resourcesPolicy derives a sidecar's resources from the pod's.
 func TestKruiseResources(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := s.newSidecarSet("logs", `
 selector: {matchLabels: {app: web}}
 containers:
@@ -203,7 +203,7 @@ containers:
 
 // A sidecar that would change the sandbox is not injected into a running pod, and the set's status gives the reason.
 func TestLiveInjectionRefused(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets(nil, selectedPod("web"))
 		set := s.newSidecarSet("logs", `
 selector: {matchLabels: {app: web}}
@@ -219,7 +219,7 @@ containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shar
 
 // A pod with a canary set never gets the base set, at creation or by live injection.
 func TestCanaryOfExistingPods(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		base := s.newSidecarSet("base", coldSet("log:1"), "nodelet.dev/existing-pods: Inject")
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {canary: 'yes'}}\ncontainers: [{name: new, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
@@ -235,7 +235,7 @@ func TestCanaryOfExistingPods(t *testing.T) {
 
 // Live injection is subject to admission like a new pod, and proceeds as soon as the node has enough resources.
 func TestLiveInjectionNeedsResources(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.stop()
 		s.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1"), corev1.ResourceMemory: resource.MustParse("1Gi")}
 		s.start()

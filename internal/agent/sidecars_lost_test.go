@@ -39,7 +39,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+			withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.before)}, selectedPod("a"))
 				s.advance(time.Minute)
 				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
@@ -67,7 +67,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 
 // A hot upgrade continues after the state file is lost, and neither slot is stopped early.
 func TestUpgradeOfLostState(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}

@@ -38,7 +38,7 @@ func (s *testAgent) newSidecarSet(name, spec string, annotations ...string) *kru
 	if set.Annotations == nil {
 		set.Annotations = map[string]string{}
 	}
-	set.Annotations[pod.SourceAnnotation], set.Annotations[pod.OriginAnnotation] = objects.FileName, "/sets/"+name
+	set.Annotations[pod.SourceAnnotation], set.Annotations[pod.OriginAnnotation] = objects.FileSource, "/sets/"+name
 	return set
 }
 
@@ -96,7 +96,7 @@ func counts(st kruise.Status) string {
 
 // sendWithSets sends the pods and sets of the file source.
 func (s *testAgent) sendWithSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
-	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, SidecarSets: sets})
+	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, SidecarSets: sets})
 }
 
 func coldSet(image string) string {
@@ -109,7 +109,7 @@ func hotSet(image string) string {
 
 // Only selected pods get sidecars, and an agent restart does not repeat the injection.
 func TestInjection(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}
 		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
@@ -135,7 +135,7 @@ func TestInjection(t *testing.T) {
 
 // If injection fails, the pod stays pending with a reason, and starts as soon as injection succeeds.
 func TestInjectionFails(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		clash := s.newSidecarSet("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
 		s.sendWithSets([]*kruise.SidecarSet{clash}, selectedPod("web"))
 		require.Empty(t, s.images("web"))
@@ -150,7 +150,7 @@ func TestInjectionFails(t *testing.T) {
 
 // A pod from another source waits until the local manifests, which may declare SidecarSets, are read.
 func TestSetsBeforePods(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource, source.HTTPName}, func(s *testAgent) {
 		s.send(source.HTTPName, selectedPod("web"))
 		require.Empty(t, s.images("web"))
 		require.Equal(t, "SourcesNotReady", s.getPod("web").Status.Reason)
@@ -162,7 +162,7 @@ func TestSetsBeforePods(t *testing.T) {
 // A cold upgrade pulls the image and then swaps only the sidecar, one pod at a time. Editing the pod keeps its
 // sidecars.
 func TestColdSwap(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
 		s.advance(time.Minute)
@@ -197,7 +197,7 @@ func reasons(events []string) []string {
 
 // A failed pull halts the rollout and leaves the old sidecar running. A valid image resumes the rollout.
 func TestColdSwapFails(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
 		s.advance(time.Minute)
@@ -219,7 +219,7 @@ func TestColdSwapFails(t *testing.T) {
 
 // A change that cannot be applied in place causes a condition and an event. Reverting it clears the condition.
 func TestNotUpgradableShown(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		other := strings.Replace(coldSet("log:1"), "name: log,", "name: log, args: [x],", 1)
@@ -252,7 +252,7 @@ func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) 
 // The idle slot takes over, and then the old slot gets the empty image. The pod stays ready, even across an agent
 // restart.
 func TestHotSwap(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
@@ -281,7 +281,7 @@ func TestHotSwap(t *testing.T) {
 // After a set is deleted, new pods do not get its sidecars. Running pods keep them, unless the set requested their
 // removal.
 func TestSidecarSetDeleted(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		keep, remove := s.newSidecarSet("keep", coldSet("log:1")), s.newSidecarSet("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
 		s.sendWithSets([]*kruise.SidecarSet{keep, remove}, selectedPod("a"))
 		s.advance(time.Minute)
@@ -305,7 +305,7 @@ func TestSidecarSetDeleted(t *testing.T) {
 
 // After the state file is lost, running pods are adopted with their sidecars, and the active slot is not disturbed.
 func TestSidecarsWithoutState(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image))}
 		}
@@ -328,7 +328,7 @@ func TestSidecarsWithoutState(t *testing.T) {
 
 // A set that conflicts with another is reported, and takes effect when the other is deleted.
 func TestSetRefused(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		a, b := s.newSidecarSet("a", coldSet("log:1")), s.newSidecarSet("b", coldSet("log:2"))
 		s.sendWithSets([]*kruise.SidecarSet{a, b}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
@@ -343,7 +343,7 @@ func TestSetRefused(t *testing.T) {
 func TestPullsAhead(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
-	withAgent(t, o, []string{objects.FileName}, func(s *testAgent) {
+	withAgent(t, o, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"), selectedPod("b"))
 		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
@@ -366,7 +366,7 @@ func TestPullsAhead(t *testing.T) {
 
 // A remote source that has not delivered since startup does not block updates of running pods.
 func TestSilentSource(t *testing.T) {
-	withAgent(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *testAgent) {
+	withAgent(t, fakecri.Options{}, []string{objects.FileSource, source.HTTPName}, func(s *testAgent) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))

@@ -23,16 +23,16 @@ func newSources(c config.Configuration, lastGood map[string]map[string][]objects
 	var list []podSource
 	if c.StaticPodPath != "" {
 		f := &source.File{
-			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileName], PodAPIAccess: c.PodAPIAccess,
+			Path: c.StaticPodPath, ScanPeriod: c.FileCheckFrequency.Duration, LastGood: lastGood[objects.FileSource], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{
-			Source: introspection.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
+			Source: introspection.Source{Name: objects.FileSource, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
 		})
 	}
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
-			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Every: c.HTTPCheckFrequency.Duration,
+			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Period: c.HTTPCheckFrequency.Duration,
 			LastGood: lastGood[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
 		}
 		list = append(list, podSource{

@@ -12,16 +12,16 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// Refuse runs in place of an agent that cannot start, and serves the error on its socket until ctx is done. This avoids
+// ServeStartupError runs in place of an agent that cannot start, and serves the error on its socket until ctx is done. This avoids
 // a crash loop; the pods keep running. It calls ready once the socket is listening.
-func Refuse(ctx context.Context, cfg config.Configuration, version string, cause error, ready func()) error {
+func ServeStartupError(ctx context.Context, cfg config.Configuration, version string, cause error, ready func()) error {
 	listener, err := server.Listen(filepath.Join(cfg.RunDirectory, SocketName), SocketGroup)
 	if err != nil {
 		return err
 	}
 	klog.ErrorS(cause, "Cannot use the state file; running pods are left untouched")
 	ready()
-	r := introspection.NewRefusal(cfg, version, cause)
+	r := introspection.NewStubAgent(cfg, version, cause)
 	tasks, ctx := errgroup.WithContext(ctx)
 	tasks.Go(func() error { return server.Serve(ctx, listener, r) })
 	if address := cfg.MetricsBindAddress; address != "" {

@@ -56,7 +56,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 			r.done <- r.fn()
 		case <-deadline.C:
 			l.Handle(podmanager.Tick{DiskErr: l.store.Check()})
-		case <-l.images.PulledAhead():
+		case <-l.images.StatesChanged():
 			l.Handle(podmanager.ImagesPulled{States: l.images.States()})
 		case <-l.devices.Changes():
 			l.handleDevices()
@@ -124,7 +124,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
 	needed := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
-	kept, changed := l.objects.Keep(set, len(others) == 0, needed)
+	kept, changed := l.objects.Update(set, len(others) == 0, needed)
 	if changed.Storage || set.Source != pod.ClusterSource && l.keepsClaims {
 		changed.Objects = append(changed.Objects, l.bindClaims(needed())...)
 	}

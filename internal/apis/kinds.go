@@ -94,8 +94,8 @@ func kindNamed(name string) kind {
 	return kind{}
 }
 
-// KindCalled resolves a kind, plural or short name as kubectl does. It returns "" for an unknown name.
-func KindCalled(name string) string { return findKind(name).name }
+// ResolveKind resolves a kind, plural or short name as kubectl does. It returns "" for an unknown name.
+func ResolveKind(name string) string { return findKind(name).name }
 
 // findKind looks up a kind by name or alias, ignoring case. It returns the zero value for an unknown name.
 func findKind(name string) kind {
@@ -122,5 +122,5 @@ func VersionOf(o runtime.Object) string {
 	return versions[len(versions)-1]
 }
 
-// OfNode reports whether the objects of a kind have no namespace.
-func OfNode(kind string) bool { return kindNamed(kind).clusterScoped }
+// IsClusterScoped reports whether the objects of a kind have no namespace.
+func IsClusterScoped(kind string) bool { return kindNamed(kind).clusterScoped }

@@ -39,7 +39,7 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if advice := KruiseAdvice(groupOf(h.apiVersion), h.kind); advice != "" {
 		unknown = "ignored: " + advice
 	}
-	near := cmp.Or(KindCalled(h.kind), spelling.Nearest(h.kind, Kinds()))
+	near := cmp.Or(ResolveKind(h.kind), spelling.Nearest(h.kind, Kinds()))
 	_, builtin := BuiltinResource(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind})
 	switch group := groupOf(h.apiVersion); {
 	case h.kind == "Status" && group == "":

@@ -72,10 +72,10 @@ func FuzzSidecarSetShapes(f *testing.F) {
 		full := as[*kruise.SidecarSet](t, DefaultObject(set.DeepCopy()))
 		ValidateObject(full)
 		sidecarset.Hash(full)
-		sidecarset.Settle([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{full}, &corev1.ConfigMap{})
+		sidecarset.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{full}, &corev1.ConfigMap{})
 		for _, s := range []*kruise.SidecarSet{set, full} {
 			sidecarset.Matches(s, p, nil)
-			has := sidecarset.Begin([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
+			has := sidecarset.NewInjections([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
 			if _, err := sidecarset.Inject(p, has, sidecarset.Library{"r": s}); err != nil {
 				require.ErrorContains(t, err, "cannot inject SidecarSet s: ")
 			}
@@ -116,7 +116,7 @@ func FuzzInject(f *testing.F) {
 			return
 		}
 		before := p.DeepCopy()
-		out, err := sidecarset.Inject(p, sidecarset.Begin([]sidecarset.Version{{Set: set, Revision: "r"}}, pod.Timestamp{}), sidecarset.Library{"r": set})
+		out, err := sidecarset.Inject(p, sidecarset.NewInjections([]sidecarset.Version{{Set: set, Revision: "r"}}, pod.Timestamp{}), sidecarset.Library{"r": set})
 		require.Equal(t, before, p, "the input must not be modified")
 		if err != nil {
 			require.ErrorContains(t, err, "cannot inject SidecarSet "+set.Name+": ")

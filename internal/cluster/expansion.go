@@ -22,7 +22,7 @@ func (s *Storage) RecordExpansion(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, step csi.Expansion, size resource.Quantity, failure error,
 ) error {
 	// A patch keeps the fields of a newer API, which an update would drop and NodeRestriction then refuse.
-	fields, err := kubeclient.Difference(claim.Status, expansionStatus(claim, step, size, failure, metav1.Now()))
+	fields, err := kubeclient.MergePatch(claim.Status, expansionStatus(claim, step, size, failure, metav1.Now()))
 	if err != nil || len(fields) == 0 {
 		return err
 	}

@@ -90,7 +90,7 @@ func statusPatch(existing *corev1.Pod, desired corev1.PodStatus) ([]byte, error)
 	desired.NominatedNodeName, desired.ResourceClaimStatuses = has.NominatedNodeName, has.ResourceClaimStatuses
 	desired.ExtendedResourceClaimStatus = has.ExtendedResourceClaimStatus
 	has.Conditions, desired.Conditions = nil, nil
-	fields, err := kubeclient.Difference(has, desired)
+	fields, err := kubeclient.MergePatch(has, desired)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func changedConditions(has, desired []corev1.PodCondition) (items []any, err err
 		if i := slices.IndexFunc(has, ofType(c.Type)); i >= 0 {
 			before = has[i]
 		}
-		fields, err := kubeclient.Difference(before, c)
+		fields, err := kubeclient.MergePatch(before, c)
 		if err != nil {
 			return nil, err
 		}

@@ -22,7 +22,7 @@ func (s *fixture) injectFault(random *rand.Rand) {
 		s.api.Fail(fakeapi.Fault{Hang: true, Method: http.MethodPatch, Times: 1 + random.IntN(5)})
 		return
 	}
-	s.api.Spoil(random, 5*time.Second, "", "/pods", "/status$", "/configmaps", "/token$")
+	s.api.InjectRandomFault(random, 5*time.Second, "", "/pods", "/status$", "/configmaps", "/token$")
 }
 
 // TestUnreliable checks that pods and statuses converge under random faults.

@@ -18,7 +18,7 @@ import (
 // newCollector returns the image garbage collector. A configuration change triggers it at once.
 func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *garbageCollector {
 	return &garbageCollector{
-		Runtime: m.runtime, Store: m.Store.Soon(), DiskUsage: m.diskUsage, Protected: m.protectedImages,
+		Runtime: m.runtime, Store: m.Store.Async(), DiskUsage: m.diskUsage, Protected: m.protectedImages,
 		Needed: m.NeededImages, RemoveDead: removeDead,
 		Now: m.Now, Trigger: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
 		Limits: func() gcLimits { return limits(m.Config.Load()) },

@@ -43,7 +43,7 @@ type Manager struct {
 	// updates are the images that pending pod updates need.
 	updates            atomic.Pointer[map[string]pod.ImageNeed]
 	prepullListChanged chan struct{} // signals a change of the pre-pull list
-	pulled             chan struct{} // see PulledAhead
+	pulled             chan struct{} // see StatesChanged
 
 	// PrepullsChanged is notified when the set of pre-pulled images or their state changes.
 	PrepullsChanged host.Broadcast

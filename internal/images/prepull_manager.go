@@ -82,8 +82,8 @@ func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) b
 	}
 }
 
-// PullAhead sets the images that pending pod updates need.
-func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
+// SetUpdateImages sets the images that pending pod updates need.
+func (m *Manager) SetUpdateImages(images map[string]pod.ImageNeed) {
 	same := func(a, b pod.ImageNeed) bool {
 		return a.Never == b.Never && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
 			(!a.Always || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
@@ -95,8 +95,8 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	}
 }
 
-// PulledAhead signals that the result of States may have changed.
-func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
+// StatesChanged signals that the result of States may have changed.
+func (m *Manager) StatesChanged() <-chan struct{} { return m.pulled }
 
 // Prepulls returns the state of each pre-pulled image.
 func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }

@@ -57,7 +57,7 @@ func NewSources(o Options) *Sources {
 		ProviderConfigFile: c.ImageCredentialProviderConfigFile, ProviderBinDir: c.ImageCredentialProviderBinDir,
 		Warn: func(reason, message string) { o.Events.Node(corev1.EventTypeWarning, reason, message) },
 	})
-	records, err := pullrecords.Open(o.Store, o.Store.Soon(), o.Now)
+	records, err := pullrecords.Open(o.Store, o.Store.Async(), o.Now)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load all image pull records; the affected images will be pulled again")
 	}
@@ -129,13 +129,13 @@ func runtimeAuths(found []credentials.Auth, of runtime.SecretID) []runtime.Auth 
 	return out
 }
 
-// Arriving waits for the next archive. It returns false when none is being imported.
-func (s *Sources) Arriving(ctx context.Context) bool {
+// AwaitImport waits for the next archive. It returns false when none is being imported.
+func (s *Sources) AwaitImport(ctx context.Context) bool {
 	return s.archives != nil && s.archives.Await(ctx)
 }
 
-// PullBegins starts tracking a pull. stalled is called if the registry stops sending data.
-func (s *Sources) PullBegins(image string, stalled func()) (end func()) {
+// BeginPull starts tracking a pull. stalled is called if the registry stops sending data.
+func (s *Sources) BeginPull(image string, stalled func()) (end func()) {
 	return s.progress.Begin(image, stalled)
 }
 

@@ -59,5 +59,5 @@ func TestImageSources(t *testing.T) {
 		require.ErrorContains(t, err, "none.yaml")
 		require.Equal(t, []runtime.Auth{want}, found)
 	}
-	require.False(t, s.Arriving(t.Context()))
+	require.False(t, s.AwaitImport(t.Context()))
 }

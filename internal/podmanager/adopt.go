@@ -117,7 +117,7 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
 	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: has}, o)
-	c.resize.wanted = pod.WithResources(c.pod, p)
+	c.resize.desired = pod.WithResources(c.pod, p)
 	m.due.resources = m.due.resources || c.resizes()
 	m.do(ClaimPorts{c.pod})
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))

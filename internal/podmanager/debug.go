@@ -37,7 +37,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 		return errors.New("the pod is terminating")
 	case c.suspended != nil:
 		return fmt.Errorf("the pod is not running: %s", c.suspended.Message)
-	case c.ended():
+	case c.terminated():
 		return fmt.Errorf("the pod has terminated with phase %s", c.report.Status.Phase)
 	case len(c.debugContainers()) >= debugContainersMax:
 		return fmt.Errorf("the pod has %d debug containers, which is the limit; they are removed when the pod is replaced",
@@ -48,7 +48,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 	if pod.KindOf(&c.pod.Spec, name) != pod.KindUnknown || c.report.Record.Container(name).Exit != nil {
 		return fmt.Errorf("the container name %q is already used in the pod", name)
 	}
-	next := e.addTo(c.resize.wanted)
+	next := e.addTo(c.resize.desired)
 	// The rest of the pod is admitted already, and has fields that only the node may set.
 	errs := slices.DeleteFunc(append(apis.Validate(next), apis.Unsupported(next)...), func(err *field.Error) bool {
 		return !strings.HasPrefix(err.Field, "spec.ephemeralContainers")
@@ -56,7 +56,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 	if len(errs) > 0 {
 		return errs.ToAggregate()
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.wanted, next, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.Guard.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
 		return fmt.Errorf("%s; choose another --profile", strings.TrimPrefix(why.Message, "cannot start pod "+pod.KeyOf(next).String()+": "))
 	}
 	return nil
@@ -64,7 +64,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 
 func (e AddDebugContainer) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
-	m.do(c.setVersion(e.addTo(c.resize.wanted), m.now)...)
+	m.do(c.setVersion(e.addTo(c.resize.desired), m.now)...)
 	m.pods.reindex(c.key)
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
 		fmt.Sprintf("Added debug container %s with image %s", e.Container.Name, e.Container.Image)))
@@ -92,7 +92,7 @@ func (m *Manager) removeFailedDebugContainers(c *instance) {
 		if i < 0 || c.deleting || pod.FromCluster(c.pod) {
 			continue
 		}
-		failure, next := c.report.Waits[i], c.resize.wanted.DeepCopy()
+		failure, next := c.report.Waits[i], c.resize.desired.DeepCopy()
 		next.Spec.EphemeralContainers = slices.DeleteFunc(next.Spec.EphemeralContainers,
 			func(e corev1.EphemeralContainer) bool { return e.Name == debug.Name })
 		m.do(c.setVersion(next, m.now)...)

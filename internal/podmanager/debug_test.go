@@ -15,7 +15,7 @@ import (
 func recoveredWith(t *testing.T, in pod.Instance) *Manager {
 	t.Helper()
 	n := testNode(t)
-	n.Sources = []string{objects.FileName}
+	n.Sources = []string{objects.FileSource}
 	m := New(n.Settings)
 	m.Handle(t0, Configured{n.Config})
 	m.Handle(t0, Recovered{Pods: []pod.Instance{in}})
@@ -41,7 +41,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 
 	m = recoveredWith(t, saved)
 	deliver := func(edits ...func(*corev1.Pod)) (images []string) {
-		effects := m.Handle(t0, Delivered{Set: objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{testPod("web", edits...)}}})
+		effects := m.Handle(t0, Delivered{Set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
 		require.NotContains(t, summary(effects), "StopPod")
 		for _, c := range m.pods.instances["web"].pod.Spec.EphemeralContainers {
 			images = append(images, c.Image)

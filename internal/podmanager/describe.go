@@ -20,7 +20,7 @@ import (
 func (c *instance) describe() Describe {
 	var d pod.Description
 	if c.resizes() {
-		d.Resized = c.resize.wanted
+		d.Resized = c.resize.desired
 	}
 	if len(c.sidecars) > 0 {
 		d.Conditions = append([]corev1.PodCondition{upgradable(c.sidecars)}, outdated(c.sidecars)...)

@@ -33,7 +33,7 @@ func testPod(name string, edits ...func(*corev1.Pod)) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: "default", Name: name, UID: types.UID(name), Labels: map[string]string{"app": name},
-			Annotations: map[string]string{pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: name + ".yaml"},
+			Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: name + ".yaml"},
 		},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}

@@ -47,11 +47,11 @@ func (c *instance) down() bool {
 	return r.Phase >= pod.PhaseTerminated || r.Record.Suspension != nil && !r.Observed.Live() && r.Status.Phase != corev1.PodRunning
 }
 
-// ended reports whether the pod has succeeded or failed.
-func (c *instance) ended() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
+// terminated reports whether the pod has succeeded or failed.
+func (c *instance) terminated() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
 
 // holds reports whether the pod holds node resources. A terminating pod still does (INV-20).
-func (c *instance) holds() bool { return !c.ended() && (!c.released || !c.down()) }
+func (c *instance) holds() bool { return !c.terminated() && (!c.released || !c.down()) }
 
 // asHolder describes the pod to admission, which compares each new pod with all others.
 func (c *instance) asHolder(leaving bool) admission.Holder {
@@ -63,7 +63,7 @@ func (c *instance) asHolder(leaving bool) admission.Holder {
 }
 
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
-func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.ended() }
+func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.terminated() }
 
 // freesName reports whether a successor may start. One that requests the same UID must wait for cleanup.
 func (c *instance) freesName(e *entry) bool {
@@ -183,7 +183,7 @@ func (c *instance) recordTimes(now pod.Timestamp) {
 		if podutil.IsPodReadyConditionTrue(*st) {
 			ready = c.readyTime(st)
 		}
-		if c.ended() {
+		if c.terminated() {
 			ended = now.Wall
 			for _, s := range st.ContainerStatuses {
 				if t := s.State.Terminated; t != nil && !t.FinishedAt.IsZero() {
@@ -253,7 +253,7 @@ func (c *instance) settled(desired *corev1.Pod) bool {
 	if !c.compared.takenAt.Equal(r.Observed.TakenAt) || c.compared.pod != c.pod || c.compared.status != r.Status {
 		c.compared = comparison{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
 	}
-	return c.compared.same && pod.SameResources(c.resize.wanted, c.pod)
+	return c.compared.same && pod.SameResources(c.resize.desired, c.pod)
 }
 
 // comparison caches the result of runsVersion.

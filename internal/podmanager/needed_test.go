@@ -168,10 +168,10 @@ func TestNeeded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, set := listedManager(objects.FileName), objects.Set{Source: objects.FileName}
+			m, set := listedManager(objects.FileSource), objects.Set{Source: objects.FileSource}
 			tt.prepare(m, &set)
 			needed := m.NeededWith(set)
-			require.Equal(t, objects.FileName, m.Needed().UndeliveredLocal(), "the query delivers nothing")
+			require.Equal(t, objects.FileSource, m.Needed().UndeliveredLocal(), "the query delivers nothing")
 			m.sources.put(set)
 			require.Equal(t, needed, m.Needed())
 			require.Len(t, needed.Images, len(tt.want))
@@ -204,7 +204,7 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 		Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
 	}}
 	m.sources.put(objects.Set{Source: pod.ClusterSource, Blocked: []objects.Blocked{{Pod: blocked}}})
-	m.sources.put(objects.Set{Source: objects.FileName, SidecarSets: []*kruise.SidecarSet{set}, Objects: []objects.Object{&corev1.Secret{ObjectMeta: webMeta}}})
+	m.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}, Objects: []objects.Object{&corev1.Secret{ObjectMeta: webMeta}}})
 	require.ElementsMatch(t, strings.Fields("main init debug volume blocked sidecar sidecar-init empty web:3 sha256:3 web:1 sha256:1"),
 		slices.Collect(maps.Keys(m.Needed().Images)))
 	require.Empty(t, m.Needed().Objects)
@@ -222,7 +222,7 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 			Spec: corev1.PodSpec{Hostname: "web-0", Volumes: []corev1.Volume{claimVolume("old", "old-web-0")}},
 		}}}
 		var got []string
-		for ref := range m.NeededWith(objects.Set{Source: objects.FileName, Workloads: []apps.Object{o}}).Objects {
+		for ref := range m.NeededWith(objects.Set{Source: objects.FileSource, Workloads: []apps.Object{o}}).Objects {
 			got = append(got, ref.Name)
 		}
 		require.ElementsMatch(t, strings.Fields(want), got)

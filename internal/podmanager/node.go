@@ -73,7 +73,7 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 	if why := n.Guard.Forbids(p, n.policyFor(p)); why != nil {
 		return p, rejected(why.Reason, why.Message)
 	}
-	if why := eviction.Refuses(n.pressures, p); why != "" {
+	if why := eviction.RejectionMessage(n.pressures, p); why != "" {
 		return p, rejected(ReasonEvicted, why)
 	}
 	if name, known := n.runtimeClass(p); !known {

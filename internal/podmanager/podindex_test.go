@@ -18,8 +18,8 @@ import (
 func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
 	allocations := func(n int) float64 {
 		settings, uids := testNode(t).Settings, 0
-		settings.Sources, settings.NewUID = []string{objects.FileName}, func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) }
-		m, set := New(settings), objects.Set{Source: objects.FileName}
+		settings.Sources, settings.NewUID = []string{objects.FileSource}, func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) }
+		m, set := New(settings), objects.Set{Source: objects.FileSource}
 		for i := range n {
 			p := testPod(fmt.Sprint("pod", i))
 			set.Pods = append(set.Pods, p)

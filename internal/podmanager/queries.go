@@ -33,7 +33,7 @@ func (m *Manager) Find(name types.NamespacedName) Found {
 		return Found{}
 	}
 	_, stopped := m.suspensions.stopped[key]
-	return Found{Desired: e.desired, Ended: e.active != nil && e.active.ended(), Stopped: stopped}
+	return Found{Desired: e.desired, Ended: e.active != nil && e.active.terminated(), Stopped: stopped}
 }
 
 // Knows reports whether a pod has a worker, or runs without one.
@@ -146,7 +146,7 @@ func (m *Manager) NextRestored(
 		}
 		waiting = append(waiting, eviction.Evicted{Pod: p, Signal: why.Signal, At: why.At})
 	}
-	next, found := eviction.Next(waiting, m.node.pressures, now, hold)
+	next, found := eviction.NextToRestore(waiting, m.node.pressures, now, hold)
 	if !found {
 		return key, why, nil, false
 	}
@@ -166,7 +166,7 @@ func (m *Manager) Holding(s eviction.Signal) []*corev1.Pod {
 		if e == nil || e.active == nil || e.active.pod.UID != why.UID || why.Emptied || why.Signal.Condition() != s.Condition() || !e.down() {
 			continue
 		}
-		if len(eviction.Holds(e.active.pod, s)) > 0 {
+		if len(eviction.ReclaimableVolumes(e.active.pod, s)) > 0 {
 			out = append(out, e.active.pod)
 		}
 	}

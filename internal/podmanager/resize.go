@@ -11,14 +11,14 @@ import (
 
 // resize holds the requested resources. The granted ones are in instance.pod, the applied ones in the worker's record.
 type resize struct {
-	wanted  *corev1.Pod // the pod with the requested resources
+	desired *corev1.Pod // the pod with the requested resources
 	since   pod.Timestamp
 	pending *pod.PendingResize // the last refusal; nil once granted
 }
 
 // resizes reports whether the requested resources differ from the granted ones.
 func (c *instance) resizes() bool {
-	return !c.deleting && !pod.SameResources(c.resize.wanted, c.pod)
+	return !c.deleting && !pod.SameResources(c.resize.desired, c.pod)
 }
 
 // recoverResize restores the resize request of a stored pod.
@@ -28,7 +28,7 @@ func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
 	if !pod.SameResources(wanted, c.pod) {
-		c.resize.wanted = wanted
+		c.resize.desired = wanted
 	}
 	if p := rec.PendingResize; p != nil {
 		c.resize.pending, c.resize.since = p, p.Since
@@ -43,7 +43,7 @@ func (q *queue) grantResizes() (out []Effect) {
 		if !c.resizes() {
 			continue
 		}
-		request := admission.NewResize(c.pod, c.resize.wanted, c.resize.since)
+		request := admission.NewResize(c.pod, c.resize.desired, c.resize.since)
 		if c.holds() {
 			requests = append(requests, request)
 			continue
@@ -66,7 +66,7 @@ func (q *queue) grant(v admission.ResizeResult) (out []Effect) {
 	old := c.resize.pending
 	switch {
 	case v.Reason == "":
-		c.pod, c.resize.pending = c.resize.wanted, nil
+		c.pod, c.resize.pending = c.resize.desired, nil
 		q.pods.reindex(c.key)
 		return []Effect{Save{c.spec()}, Resize{c.pod, nil}, c.describe()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:

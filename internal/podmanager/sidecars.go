@@ -120,7 +120,7 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 			desired = append(desired, set)
 		}
 	}
-	accepted, refusals := sidecarset.Settle(s.active, desired, whitelist)
+	accepted, refusals := sidecarset.Resolve(s.active, desired, whitelist)
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
 		accepted[i] = inheritGeneration(set, before.Set)
@@ -246,7 +246,7 @@ func (s *sidecars) finishSave(err error) {
 }
 
 // problems explains why sets are not active as declared.
-func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Problem) {
+func (s *sidecars) problems(refusals []sidecarset.Rejection) (out []objects.Problem) {
 	for _, r := range refusals {
 		stays := ""
 		if r.Kept {
@@ -302,7 +302,7 @@ func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars,
 		}
 		versions = append(versions, v)
 	}
-	return sidecarset.DeriveValues(desired, sidecarset.Begin(versions, now), s.library), nil
+	return sidecarset.DeriveValues(desired, sidecarset.NewInjections(versions, now), s.library), nil
 }
 
 // diffFromNewPod returns how the sidecars of a running pod differ from those of a new one, or "". It ignores what a set's own

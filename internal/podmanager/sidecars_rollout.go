@@ -134,7 +134,7 @@ func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) stri
 func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarset.Member {
 	r := &c.report
 	out := sidecarset.Member{
-		Pod: c.desired, Terminated: c.ended() || r.Record.Stop != nil, Suspended: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
+		Pod: c.desired, Terminated: c.terminated() || r.Record.Stop != nil, Suspended: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
 		// A report is stale if it is for another version or precedes the first observation.
 		BlockReason: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
 	}

@@ -23,7 +23,7 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 		Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}}},
 	}})
 	s := newSidecars(testNode(t), newSources(nil), tableOf(running...))
-	s.sources.put(objects.Set{Source: objects.FileName, SidecarSets: []*kruise.SidecarSet{set}})
+	s.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}})
 	_, refused := s.settle(nil, t0)
 	require.Empty(t, refused)
 	return s
@@ -79,7 +79,7 @@ func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
 	c.sidecars = has
 	s.save()
 	s.finishSave(nil)
-	s.sources.put(objects.Set{Source: objects.FileName})
+	s.sources.put(objects.Set{Source: objects.FileSource})
 	s.settle(nil, t0)
 	require.Nil(t, s.save())
 

@@ -130,7 +130,7 @@ func (s *sources) dropped(p *corev1.Pod) bool { return s.decided(p) && !s.declar
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
 // sources can be unreachable for days, so their stored sets apply instead.
-func (s *sources) sidecarSetsKnown() bool { return !s.pending(objects.FileName) }
+func (s *sources) sidecarSetsKnown() bool { return !s.pending(objects.FileSource) }
 
 // deletionGrace returns the grace period that the source sets for deleting current, or nil. desired may be nil.
 func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
@@ -189,7 +189,7 @@ func (ps problems) report(topic string, current []objects.Problem) (out []Effect
 func (ps problems) sorted() (out []objects.Problem) {
 	for _, current := range ps {
 		for p := range current {
-			if !p.Note() {
+			if !p.IsInformational() {
 				out = append(out, p)
 			}
 		}

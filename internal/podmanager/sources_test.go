@@ -18,13 +18,13 @@ func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
 		duplicates      int
 	}{
 		"undecided until its source delivers": {set: objects.Set{Source: "http"}},
-		"unwanted if absent":                  {set: objects.Set{Source: objects.FileName}, decided: true},
-		"wanted if declared":                  {set: objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{web}}, decided: true, wanted: true},
-		"wanted if its file is unreadable":    {set: objects.Set{Source: objects.FileName, Unknown: []string{"web.yaml"}}, decided: true, wanted: true},
-		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileName}, generated: []*corev1.Pod{web, web}, decided: true, wanted: true, duplicates: 1},
+		"unwanted if absent":                  {set: objects.Set{Source: objects.FileSource}, decided: true},
+		"wanted if declared":                  {set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, decided: true, wanted: true},
+		"wanted if its file is unreadable":    {set: objects.Set{Source: objects.FileSource, Unknown: []string{"web.yaml"}}, decided: true, wanted: true},
+		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, decided: true, wanted: true, duplicates: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := New(Settings{Sources: []string{objects.FileName, "http"}})
+			m := New(Settings{Sources: []string{objects.FileSource, "http"}})
 			s := m.sources
 			s.put(tt.set)
 			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)

@@ -138,7 +138,7 @@ func (e *entry) progress(uses pod.ConfigHashFunc) PodProgress {
 	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
 		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !c.hasStaleValues(uses)
-		out.Outdated = c.ended() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
+		out.Outdated = c.terminated() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
 			ran := c.report.Record.Container(spec.Name).Exit
 			return ran != nil && ran.Hash != "" && !pod.SameHash(ran.Hash, pod.ContainerHash(&spec))
 		})

@@ -85,7 +85,7 @@ func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.
 		u.why = err.Error() // admission reports it for the replacement
 		return
 	}
-	running := specdiff.Running{Pod: c.resize.wanted, Observed: c.report.Observed, Uses: s.node.Uses}
+	running := specdiff.Running{Pod: c.resize.desired, Observed: c.report.Observed, Uses: s.node.Uses}
 	u.swaps = running.Swaps(u.next)
 	u.why = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected), running.Leftover(u.next, apis.Default(s.node.withClasses(fresh))))
 }
@@ -148,7 +148,7 @@ func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
 // fix or a revert applies at once.
 func (s *successors) worthKeeping(e *entry) bool {
 	c := e.active
-	if c.ended() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
+	if c.terminated() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
 		return false
 	}
 	owner, owned := apps.OwnerOf(c.desired)

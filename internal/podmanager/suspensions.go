@@ -81,7 +81,7 @@ func (s Stopped) request(key pod.ObjectKey) *pod.SuspendRequest {
 
 func (e Eviction) request() *pod.SuspendRequest {
 	return &pod.SuspendRequest{
-		Reason: ReasonEvicted, Message: e.Message, Disrupts: !e.Signal.Own(), GraceSeconds: &e.GraceSeconds,
+		Reason: ReasonEvicted, Message: e.Message, Disrupts: !e.Signal.IsPodLimit(), GraceSeconds: &e.GraceSeconds,
 		Annotations: e.Annotations,
 	}
 }
@@ -185,7 +185,7 @@ func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 func (s *suspensions) podDown(c *instance) (out []Effect) {
 	why, evicted := s.evicted[c.key]
 	applies := s.pods.activeAt(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
-	if evicted && applies && c.down() && c.ended() {
+	if evicted && applies && c.down() && c.terminated() {
 		out = s.forgetEviction(c.key)
 		c.suspended = s.reason(cmp.Or(s.pods.entries[c.key].desired, c.desired), c) // the manifest may be gone
 	}
@@ -194,7 +194,7 @@ func (s *suspensions) podDown(c *instance) (out []Effect) {
 
 // podRemoved drops an eviction that concerns only this instance: that of a cluster pod, or for exceeding its own limit.
 func (s *suspensions) podRemoved(c *instance) []Effect {
-	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && (c.key.Cluster || why.Signal.Own()) {
+	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && (c.key.Cluster || why.Signal.IsPodLimit()) {
 		return s.forgetEviction(c.key)
 	}
 	return nil

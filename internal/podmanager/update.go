@@ -73,14 +73,14 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Side
 	if err != nil {
 		return err
 	}
-	if err := specdiff.ValidateUpdate(c.resize.wanted, next); err != nil {
+	if err := specdiff.ValidateUpdate(c.resize.desired, next); err != nil {
 		return err
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.wanted, next, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.Guard.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
 	c.desired, c.sidecars = desired, injections
-	if apiequality.Semantic.DeepEqual(next, c.resize.wanted) {
+	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
 		m.do(Save{c.spec()}, c.describe())
 		m.pods.reindex(c.key)
 		return nil
@@ -159,12 +159,12 @@ func (m *Manager) move(set string, move sidecarset.Move) {
 
 // setVersion applies next, except for its resources, which become a resize request.
 func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
-	resized := !pod.SameResources(c.resize.wanted, next)
+	resized := !pod.SameResources(c.resize.desired, next)
 	if resized {
-		out = append(out, ResizeRequested{c.resize.wanted, next})
+		out = append(out, ResizeRequested{c.resize.desired, next})
 		c.resize = resize{since: now}
 	}
-	c.resize.wanted = next
+	c.resize.desired = next
 	c.pod = pod.WithResources(next, c.pod)
 	out = append(out, Save{c.spec()})
 	switch {

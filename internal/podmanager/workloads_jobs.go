@@ -54,7 +54,7 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
 	for _, owner := range among {
 		for _, c := range w.pods.liveAt(sortedKeys(w.pods.byOwner[owner])) {
-			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.ended() {
+			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.terminated() {
 				c.failing, c.released = true, false // a suspended pod no longer waits for admission
 				w.pods.reindex(c.key)
 				out = append(out, StopPod{c.pod.UID, request})

@@ -69,7 +69,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		}
 		return out
 	case "want": // delivers the file source's pods, one per line
-		return w.deliver(t, objects.FileName, d.Input)
+		return w.deliver(t, objects.FileSource, d.Input)
 	case "cluster": // delivers the cluster's pods
 		return w.deliver(t, pod.ClusterSource, d.Input)
 	case "object": // the Node object, for the next deliveries of the cluster
@@ -305,7 +305,7 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 	grace := int64(30)
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: fields[0], Annotations: map[string]string{
-			pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: "file " + fields[0] + ".yaml",
+			pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: "file " + fields[0] + ".yaml",
 		}},
 		Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}
@@ -398,9 +398,9 @@ func TestTranscripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			if d.Cmd == "begin" {
-				w = newWorld(t, objects.FileName)
+				w = newWorld(t, objects.FileSource)
 				if d.HasArg("cluster") { // the node belongs to a cluster
-					w = newWorld(t, pod.ClusterSource, objects.FileName)
+					w = newWorld(t, pod.ClusterSource, objects.FileSource)
 				}
 				return ""
 			}

@@ -28,7 +28,7 @@ func commandRoutes(mux *http.ServeMux, a Commands) {
 	mux.HandleFunc("POST /restart/{namespace}/{pod}", jsonHandler(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		containers := r.URL.Query()["container"]
 		if slices.Contains(containers, "") {
-			return agentapi.RestartAccepted{}, agentapi.Refuse(http.StatusBadRequest, "the parameter container is empty")
+			return agentapi.RestartAccepted{}, agentapi.NewStatusError(http.StatusBadRequest, "the parameter container is empty")
 		}
 		token, err := a.Restart(r.Context(), r.PathValue("namespace"), r.PathValue("pod"), containers)
 		return agentapi.RestartAccepted{Token: token}, err
@@ -42,7 +42,7 @@ func commandRoutes(mux *http.ServeMux, a Commands) {
 		if text := r.URL.Query().Get("graceSeconds"); text != "" {
 			n, err := strconv.ParseInt(text, 10, 32)
 			if err != nil || n < 0 {
-				return emptyResponse{}, agentapi.Refuse(http.StatusBadRequest, "invalid graceSeconds %q: must be a non-negative integer", text)
+				return emptyResponse{}, agentapi.NewStatusError(http.StatusBadRequest, "invalid graceSeconds %q: must be a non-negative integer", text)
 			}
 			grace = &n
 		}

@@ -13,6 +13,6 @@ func ServeHealth(ctx context.Context, address string, a Health, report func(erro
 	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "ok") })
 	return Endpoint{
 		Name: "the health endpoint", Setting: "healthzBindAddress and healthzPort", Address: address, Handler: mux,
-		MaxConnections: maxScrapers, AnswerTimeout: idleTimeout,
+		MaxConnections: maxScrapers, WriteTimeout: idleTimeout,
 	}.Serve(ctx, report)
 }

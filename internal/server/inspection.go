@@ -38,7 +38,7 @@ func inspectionRoutes(mux *http.ServeMux, a Inspection) {
 			err = json.Unmarshal(body, &c)
 		}
 		if err != nil {
-			return emptyResponse{}, agentapi.Refuse(http.StatusBadRequest, "cannot read the container: %v", err)
+			return emptyResponse{}, agentapi.NewStatusError(http.StatusBadRequest, "cannot read the container: %v", err)
 		}
 		return emptyResponse{}, a.AddDebugContainer(r.Context(), types.UID(r.PathValue("uid")), c)
 	}))

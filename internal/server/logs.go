@@ -48,7 +48,7 @@ func containerLogs(a Streams) http.HandlerFunc {
 // writeError writes an error response, with the code of an agentapi.StatusError or else 500.
 func writeError(w http.ResponseWriter, err error) {
 	if errors.Is(err, context.Canceled) { // the only other cause is a disconnected client, which reads no response
-		err = agentapi.Refuse(http.StatusServiceUnavailable, "the agent is stopping; try again when it is running")
+		err = agentapi.NewStatusError(http.StatusServiceUnavailable, "the agent is stopping; try again when it is running")
 	}
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*agentapi.StatusError](err); ok {
@@ -61,7 +61,7 @@ func logRequest(r *http.Request) (agentapi.LogRequest, error) {
 	q := agentapi.LogRequest{Namespace: r.PathValue("namespace"), Pod: r.PathValue("pod"), Container: r.PathValue("container")}
 	v, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
+		return q, agentapi.NewStatusError(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
 	p := queryParser{values: v}
 	o := &q.Options
@@ -87,7 +87,7 @@ type queryParser struct {
 
 func (p *queryParser) fail(code int, format string, args ...any) {
 	if p.err == nil {
-		p.err = agentapi.Refuse(code, "invalid query: "+format, args...)
+		p.err = agentapi.NewStatusError(code, "invalid query: "+format, args...)
 	}
 }
 

@@ -58,7 +58,7 @@ func TestContainerLogsRefused(t *testing.T) {
 		require.Equal(t, want.code, code, query)
 		require.Equal(t, "invalid query: "+want.text+"\n", body)
 	}
-	code, _, body := get(t, &fakeAgent{err: agentapi.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
+	code, _, body := get(t, &fakeAgent{err: agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Equal(t, "pod \"web\" does not exist\n", body)
 	code, _, _ = get(t, &fakeAgent{err: errors.New("the disk is gone")}, "/containerLogs/shop/web/app")

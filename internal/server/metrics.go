@@ -15,7 +15,7 @@ func ServeMetrics(ctx context.Context, address string, a Health, report func(err
 	mux.HandleFunc("GET /healthz", live(a))
 	return Endpoint{
 		Name: "the metrics", Setting: "metricsBindAddress", Address: address, Handler: mux,
-		MaxConnections: maxScrapers, AnswerTimeout: idleTimeout,
+		MaxConnections: maxScrapers, WriteTimeout: idleTimeout,
 	}.Serve(ctx, report)
 }
 

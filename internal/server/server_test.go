@@ -53,14 +53,14 @@ func (*fakeAgent) Inspection() server.Inspection { return nil } // tested with t
 
 func (a *fakeAgent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {
-		return "", agentapi.Refuse(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)
+		return "", agentapi.NewStatusError(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)
 	}
 	return "abc", nil
 }
 
 func (a *fakeAgent) Restart(_ context.Context, namespace, name string, containers []string) (token string, err error) {
 	if name == "nope" {
-		return "", agentapi.Refuse(http.StatusNotFound, "no such pod")
+		return "", agentapi.NewStatusError(http.StatusNotFound, "no such pod")
 	}
 	a.restarted = append([]string{namespace, name}, containers...)
 	return "t1", nil
@@ -76,7 +76,7 @@ func (a *fakeAgent) StopPod(_ context.Context, namespace, name string, graceSeco
 
 func (a *fakeAgent) StartPod(_ context.Context, namespace, name string) error {
 	if name == "nope" {
-		return agentapi.Refuse(http.StatusConflict, "it is not stopped")
+		return agentapi.NewStatusError(http.StatusConflict, "it is not stopped")
 	}
 	a.calls = append(a.calls, "start "+namespace+"/"+name)
 	return nil

@@ -109,7 +109,7 @@ func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRe
 	}
 	v, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
+		return q, agentapi.NewStatusError(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
 	if kind == agentapi.StreamPortForward {
 		q.Ports, err = parsePorts(v["port"])
@@ -121,11 +121,11 @@ func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRe
 	q.Stderr, q.TTY = set(corev1.ExecStderrParam), set(corev1.ExecTTYParam)
 	switch {
 	case kind == agentapi.StreamExec && len(q.Command) == 0:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot exec: no command specified")
+		return q, agentapi.NewStatusError(http.StatusBadRequest, "cannot exec: no command specified")
 	case !q.Stdin && !q.Stdout && !q.Stderr:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: at least one of input, output and error is required", kind)
+		return q, agentapi.NewStatusError(http.StatusBadRequest, "cannot %s: at least one of input, output and error is required", kind)
 	case q.TTY && q.Stderr:
-		return q, agentapi.Refuse(http.StatusBadRequest,
+		return q, agentapi.NewStatusError(http.StatusBadRequest,
 			"cannot %s: tty and error cannot be combined, because a terminal has one output stream", kind)
 	}
 	return q, nil
@@ -136,7 +136,7 @@ func parsePorts(texts []string) ([]int32, error) {
 	for _, text := range texts {
 		n, err := strconv.ParseUint(text, 10, 16)
 		if err != nil || n == 0 {
-			return nil, agentapi.Refuse(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
+			return nil, agentapi.NewStatusError(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
 		}
 		out = append(out, int32(n)) //nolint:gosec // parsed as 16 bits
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 func TestStreamRequest(t *testing.T) {
-	refusal := agentapi.Refuse(http.StatusNotFound, "not there")
+	refusal := agentapi.NewStatusError(http.StatusNotFound, "not there")
 	for path, want := range map[string]agentapi.StreamRequest{
 		"/exec/shop/web/app?command=sh&command=-c&input=1&output=1&tty=1": {
 			Kind: agentapi.StreamExec, Namespace: "shop", Pod: "web", Container: "app", Command: []string{"sh", "-c"}, Stdin: true, Stdout: true, TTY: true,

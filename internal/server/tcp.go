@@ -35,8 +35,8 @@ type Endpoint struct {
 	MaxConnections int
 	// Limit, if set, wraps the listener in place of MaxConnections.
 	Limit func(net.Listener) net.Listener
-	// AnswerTimeout limits the time to write a response. Zero means no limit.
-	AnswerTimeout time.Duration
+	// WriteTimeout limits the time to write a response. Zero means no limit.
+	WriteTimeout time.Duration
 }
 
 // Serve serves until ctx is canceled. It retries if it cannot listen, because a busy port must not keep pods from
@@ -61,7 +61,7 @@ func (e Endpoint) Serve(ctx context.Context, report func(error)) error {
 	if e.TLS != nil {
 		l = tls.NewListener(l, e.TLS)
 	}
-	return serve(ctx, l, e.Handler, e.AnswerTimeout)
+	return serve(ctx, l, e.Handler, e.WriteTimeout)
 }
 
 // retryListen retries until it can listen. It returns nil if ctx is canceled.

@@ -22,7 +22,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 		document("v1", "Pod", "c", "containers: [{name: c, image: i, ports: [{containerPort: 80}]}]"),
 		"---\n" + manifest("a-0, ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: a, uid: u, controller: true}]", "1"),
 	}
-	rng, h := rand.New(rand.NewPCG(1, 2)), newLastGoodStore(objects.FileName, nil)
+	rng, h := rand.New(rand.NewPCG(1, 2)), newLastGoodStore(objects.FileSource, nil)
 	for step := range 1000 {
 		for range 1 + rng.IntN(2) {
 			switch name := fmt.Sprint("/", rng.IntN(5)); rng.IntN(8) {
@@ -32,10 +32,10 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 				h.fail(name, name)
 			default:
 				text := documents[rng.IntN(len(documents))] + documents[rng.IntN(len(documents))]
-				h.replace(name, parse(objects.FileName, name, []byte(text)))
+				h.replace(name, parse(objects.FileSource, name, []byte(text)))
 			}
 		}
-		fresh := newLastGoodStore(objects.FileName, nil)
+		fresh := newLastGoodStore(objects.FileSource, nil)
 		fresh.owner, fresh.budget.stored = maps.Clone(h.owner), maps.Clone(h.budget.admitted) // the only history that counts
 		for name, o := range h.origins {
 			fresh.put(name, o)

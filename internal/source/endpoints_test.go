@@ -32,7 +32,7 @@ func TestInvalidEndpointsKeepLastGoodVersion(t *testing.T) {
 		{"endpoints", endpointSlice(strings.Repeat(endpoint, 1001), port)},
 		{"ports[0].port", endpointSlice(endpoint, "{port: 65616}")},
 	} {
-		h := newLastGoodStore(objects.FileName, nil)
+		h := newLastGoodStore(objects.FileSource, nil)
 		require.Empty(t, deliver(h, "/m", endpoints("db", address, port)+endpointSlice(endpoint, port)).Problems)
 		s := deliver(h, "/m", c.text)
 		require.NotEmpty(t, s.Problems, c.field)

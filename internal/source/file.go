@@ -15,8 +15,8 @@ import (
 type File struct {
 	// Path is an absolute path.
 	Path string
-	// ScanEvery is the period of the full directory listing. The default is 20 s.
-	ScanEvery time.Duration
+	// ScanPeriod is the period of the full directory listing. The default is 20 s.
+	ScanPeriod time.Duration
 	// LastGood are the objects delivered before the agent restarted, by origin. They are used in place of broken files.
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
@@ -67,7 +67,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.period, s.lastGood.podAPIAccess = f.ScanEvery, f.PodAPIAccess
+	s.period, s.lastGood.podAPIAccess = f.ScanPeriod, f.PodAPIAccess
 	if f.parse != nil {
 		s.parse = f.parse
 	}

@@ -125,7 +125,7 @@ func TestDirectory(t *testing.T) {
 	require.Equal(t, "b=i c=i etcd=i plain=i upper=i a=i"+strings.Repeat(" !Ignored", len(copies)), summary(s))
 	for i, name := range copies {
 		require.Equal(t, "ignoring "+filepath.Join(dir, name)+": its name indicates a backup", s.Problems[i].Message)
-		require.True(t, s.Problems[i].Note())
+		require.True(t, s.Problems[i].IsInformational())
 	}
 	require.Equal(t, "file", s.Source)
 	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)
@@ -182,7 +182,7 @@ func TestOtherKinds(t *testing.T) {
 	s := waitForSet(t, out, "a=i !NeedsCluster !WithoutEffect")
 	require.Equal(t, file+`: no effect on one node: Namespace old, PodDisruptionBudget reader`, s.Problems[1].Message)
 	require.Contains(t, s.Problems[0].Message, file+": Ingress web: ignored")
-	require.True(t, s.Problems[0].Note())
+	require.True(t, s.Problems[0].IsInformational())
 	require.Empty(t, s.Unknown)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))
 	waitForSet(t, out, "a=i !Kind")
@@ -303,7 +303,7 @@ func TestDataSwap(t *testing.T) {
 	}
 	version("..1", "one")
 	require.NoError(t, os.Symlink("..data/a.yaml", filepath.Join(dir, "a.yaml")))
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "p=one")
 	version("..2", "two")
 	waitForSet(t, out, "p=two")
@@ -314,7 +314,7 @@ func TestLinkTarget(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "p=one")
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "two"))
 	waitForSet(t, out, "p=two")
@@ -325,7 +325,7 @@ func TestLinkTarget(t *testing.T) {
 // A path that does not exist is an empty set; it may appear later.
 func TestMissing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "manifests")
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "!Missing")
 	next := filepath.Join(filepath.Dir(dir), "next")
 	require.NoError(t, os.Mkdir(next, 0o700))
@@ -340,7 +340,7 @@ func TestMissing(t *testing.T) {
 
 func TestMissingAncestors(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b", "c")
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "!Missing")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "one"))
@@ -352,7 +352,7 @@ func TestMissingAncestors(t *testing.T) {
 // A symlink that is created later is followed too.
 func TestLaterLink(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "")
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
@@ -364,7 +364,7 @@ func TestLaterLink(t *testing.T) {
 func TestSingleFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pods")
 	write(t, file, manifest("p", "one"))
-	out := start(t, &File{Path: file, ScanEvery: time.Hour})
+	out := start(t, &File{Path: file, ScanPeriod: time.Hour})
 	waitForSet(t, out, "p=one")
 	write(t, file, manifest("p", "two"))
 	waitForSet(t, out, "p=two")
@@ -374,7 +374,7 @@ func TestSingleFile(t *testing.T) {
 func TestUnreadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "m")
 	require.NoError(t, os.Symlink("m", dir))
-	f := &File{Path: dir, ScanEvery: 20 * time.Millisecond}
+	f := &File{Path: dir, ScanPeriod: 20 * time.Millisecond}
 	out := start(t, f)
 	requireNoSet(t, out, 300*time.Millisecond, anySet)
 	require.Equal(t, "Unreadable", f.Problems()[0].Reason)
@@ -406,10 +406,10 @@ func TestUnreadableFileTypes(t *testing.T) {
 func TestLastGoodAcrossRestart(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
-	good := parse(objects.FileName, file, []byte(manifest("p", "old")))
-	other := parse(objects.FileName, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
+	good := parse(objects.FileSource, file, []byte(manifest("p", "old")))
+	other := parse(objects.FileSource, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
 	set := filepath.Join(dir, "set.yaml")
-	sets := parse(objects.FileName, set, []byte(setManifest("mesh", "proxy", "old")))
+	sets := parse(objects.FileSource, set, []byte(setManifest("mesh", "proxy", "old")))
 	lastOf := func(p parsed) (all []objects.Object) {
 		for _, it := range p.items {
 			o, ok := it.value.(objects.Object)
@@ -422,7 +422,7 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	const words = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: words}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
 		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n"
 	beside := filepath.Join(dir, "words.yaml")
-	held := parse(objects.FileName, beside, []byte(words))
+	held := parse(objects.FileSource, beside, []byte(words))
 	require.Len(t, held.items, 2)
 	write(t, beside, "{{{")
 	write(t, file, "{{{")
@@ -450,7 +450,7 @@ func TestInotifyLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			out := start(t, &File{Path: dir, ScanEvery: time.Hour, newWatcher: open})
+			out := start(t, &File{Path: dir, ScanPeriod: time.Hour, newWatcher: open})
 			s := waitForSet(t, out, "!NoEvents")
 			require.Contains(t, s.Problems[0].Message, "an inotify limit is reached")
 			write(t, filepath.Join(dir, "a.yaml"), manifest("p", "i"))

@@ -37,7 +37,7 @@ func statefulSet(name, more string, claims ...string) string {
 }
 
 func deliver(h *lastGoodStore, origin, text string) objects.Set {
-	h.replace(origin, parse(objects.FileName, origin, []byte(text)))
+	h.replace(origin, parse(objects.FileSource, origin, []byte(text)))
 	return h.set()
 }
 
@@ -58,7 +58,7 @@ func restarted(t *testing.T, s objects.Set) *lastGoodStore {
 	for _, o := range s.Objects {
 		add(o)
 	}
-	return newLastGoodStore(objects.FileName, map[string][]objects.Object{"/m": stored})
+	return newLastGoodStore(objects.FileSource, map[string][]objects.Object{"/m": stored})
 }
 
 func names[T objects.Object](objects []T) []string {

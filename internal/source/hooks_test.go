@@ -18,7 +18,7 @@ func TestHelmHooks(t *testing.T) {
 	installed := []string{"post-install.post-upgrade", "pre-install"}
 	upgraded := append([]string{"post-upgrade.pre-rollback", "pre-upgrade"}, installed...)
 
-	h := newLastGoodStore(objects.FileName, nil)
+	h := newLastGoodStore(objects.FileSource, nil)
 	s := deliver(h, "/m", chart("a:1"))
 	require.ElementsMatch(t, installed, names(objects.Of[*corev1.ConfigMap](s.Objects)))
 	require.Equal(t, "!Skipped !Skipped", summary(s))
@@ -36,10 +36,10 @@ func TestInstallHookKeepsFirstVersion(t *testing.T) {
 		return "{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: pre-install}}, data: {k: " + value + "}}"
 	}
 	for origin, want := range map[string]string{"/m": "one", "http://host/shop" + AppSuffix: "one", "/shop" + AppSuffix: "two"} {
-		s := deliver(newLastGoodStore(objects.FileName, nil), origin, chart("one"))
-		require.Empty(t, deliver(newLastGoodStore(objects.FileName, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
+		s := deliver(newLastGoodStore(objects.FileSource, nil), origin, chart("one"))
+		require.Empty(t, deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
 		for range 2 {
-			s = deliver(newLastGoodStore(objects.FileName, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
+			s = deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
 			require.Equal(t, want, objects.Of[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
 		}
 	}

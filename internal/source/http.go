@@ -27,8 +27,8 @@ const (
 type HTTP struct {
 	URL    string
 	Header http.Header
-	// Every is the polling period. The default is 20 s.
-	Every time.Duration
+	// Period is the polling period. The default is 20 s.
+	Period time.Duration
 	// LastGood are the objects delivered before the agent restarted, keyed by the masked URL.
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
@@ -52,7 +52,7 @@ func (h *HTTP) Fetch(header http.Header, period time.Duration) {
 // Run sends the set after each change until ctx is done. It sends nothing before the first successful fetch, and keeps
 // the last set while the URL is unreachable.
 func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
-	settings := fetchSettings{h.Header, h.Every}
+	settings := fetchSettings{h.Header, h.Period}
 	if _, err := url.Parse(h.URL); err != nil { // the error quotes the URL
 		return errors.New("cannot use the URL of the HTTP source: it is invalid; correct staticPodURL")
 	}
@@ -119,7 +119,7 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 		content := parse(HTTPName, f.origin, body)
 		f.lastGood.replace(f.origin, content)
 		f.accepted = nil
-		if !slices.ContainsFunc(content.problems, func(p objects.Problem) bool { return !p.Note() }) {
+		if !slices.ContainsFunc(content.problems, func(p objects.Problem) bool { return !p.IsInformational() }) {
 			f.accepted = body
 		}
 	} else {

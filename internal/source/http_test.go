@@ -42,7 +42,7 @@ func TestHTTP(t *testing.T) {
 	p := &page{status: http.StatusServiceUnavailable}
 	server := httptest.NewServer(p)
 	defer server.Close()
-	h := &HTTP{URL: server.URL, Every: 10 * time.Millisecond, Header: http.Header{"x-token": {"secret"}}}
+	h := &HTTP{URL: server.URL, Period: 10 * time.Millisecond, Header: http.Header{"x-token": {"secret"}}}
 	out := start(t, h)
 	requireNoSet(t, out, 200*time.Millisecond, anySet)
 	require.Contains(t, h.Problems()[0].Message, "503")
@@ -73,7 +73,7 @@ func TestHTTP(t *testing.T) {
 
 // A password in the URL is never shown.
 func TestHTTPRedacted(t *testing.T) {
-	h := &HTTP{URL: "http://user:hunter2@127.0.0.1:1/", Every: 10 * time.Millisecond}
+	h := &HTTP{URL: "http://user:hunter2@127.0.0.1:1/", Period: 10 * time.Millisecond}
 	start(t, h)
 	require.Eventually(t, func() bool { return len(h.Problems()) > 0 }, testTimeout, time.Millisecond)
 	require.NotContains(t, h.Problems()[0].Message, "hunter2")
@@ -90,7 +90,7 @@ func TestHTTPRedirect(t *testing.T) {
 	defer first.Close()
 	defer secure.Close()
 
-	waitForSet(t, start(t, &HTTP{URL: first.URL, Every: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
+	waitForSet(t, start(t, &HTTP{URL: first.URL, Period: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
 	elsewhere.mu.Lock()
 	require.Empty(t, elsewhere.header.Get("X-Token"))
 	elsewhere.mu.Unlock()

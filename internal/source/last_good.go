@@ -105,7 +105,7 @@ func (h *lastGoodStore) replace(name string, content parsed) {
 		if p.Object == (types.NamespacedName{}) {
 			kept = content.unknown && len(o.items) > 0
 		}
-		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.Note() {
+		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.IsInformational() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}

@@ -21,7 +21,7 @@ func TestLastGoodProperties(t *testing.T) {
 		return id{kind: apis.KindPod, key: types.NamespacedName{Namespace: "default", Name: name}}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		h := newLastGoodStore(objects.FileName, nil)
+		h := newLastGoodStore(objects.FileSource, nil)
 		had := map[string]string{} // pod name -> origin
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			origin := rapid.SampledFrom(origins).Draw(t, "origin")

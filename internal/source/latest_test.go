@@ -13,7 +13,7 @@ import (
 // TestRescan checks that Rescan triggers a scan and changes the period.
 func TestRescan(t *testing.T) {
 	dir := t.TempDir()
-	f := &File{Path: dir, ScanEvery: time.Hour, newWatcher: func() (watcher, error) { return noWatcher{}, nil }}
+	f := &File{Path: dir, ScanPeriod: time.Hour, newWatcher: func() (watcher, error) { return noWatcher{}, nil }}
 	out := start(t, f)
 	require.Equal(t, "", summary(<-out))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("a", "one"))
@@ -30,7 +30,7 @@ func TestFetch(t *testing.T) {
 	p := &page{status: http.StatusOK, body: manifest("a", "one")}
 	server := httptest.NewServer(p)
 	defer server.Close()
-	h := &HTTP{URL: server.URL, Every: time.Hour, Header: http.Header{"X-Token": {"old"}}}
+	h := &HTTP{URL: server.URL, Period: time.Hour, Header: http.Header{"X-Token": {"old"}}}
 	out := start(t, h)
 	waitForSet(t, out, "a=one")
 	p.set(http.StatusOK, manifest("a", "two"))

@@ -19,7 +19,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 	for i := range 4 {
 		full.WriteString(deployment(fmt.Sprint("w", i), 1000, "i"))
 	}
-	h := newLastGoodStore(objects.FileName, nil)
+	h := newLastGoodStore(objects.FileSource, nil)
 	with := func(b, z int) string { return full.String() + deployment("b", b, "i") + deployment("z", z, "i") }
 	require.Empty(t, deliver(h, "/m", with(400, 600)).Problems)
 	require.Empty(t, deliver(h, "/m", with(600, 400)).Problems, "one shrinks as the other grows")
@@ -36,7 +36,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 }
 
 func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
-	s := deliver(newLastGoodStore(objects.FileName, nil), "/m", deployment("web", 1, "i")+document("batch/v1", "Job", "j", jobTemplate))
+	s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", deployment("web", 1, "i")+document("batch/v1", "Job", "j", jobTemplate))
 	s.Workloads[0].(*appsv1.Deployment).Spec.Replicas = new(int32(math.MaxInt32))
 	s.Workloads[1].SetNamespace("../up")
 	for _, text := range []string{deployment("web", math.MaxInt32, "i"), "{broken"} {

@@ -114,7 +114,7 @@ type candidate struct {
 func (p *parsed) add(origin string, c candidate, seen map[id]int) {
 	first, duplicate := seen[c.id]
 	switch namespace, _ := c.value.(*corev1.Namespace); {
-	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.Note() }):
+	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.IsInformational() }):
 		p.broken = append(p.broken, c.id)
 		// An earlier release may have started pods for an oversized workload. Keep them.
 		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
@@ -139,7 +139,7 @@ func (p *parsed) add(origin string, c candidate, seen map[id]int) {
 func idOf(e *apis.Error) id {
 	key := types.NamespacedName{Namespace: e.Namespace, Name: e.Name}
 	switch {
-	case apis.OfNode(e.Kind):
+	case apis.IsClusterScoped(e.Kind):
 		key.Namespace = ""
 	case key.Namespace == "":
 		key.Namespace = corev1.NamespaceDefault
@@ -243,7 +243,7 @@ func ignoredFields(origin string, i id, d apis.Document) []objects.Problem {
 // because manifests are often exported from a cluster.
 func normalize(object metav1.Object, kind, source, origin string) {
 	switch {
-	case apis.OfNode(kind): // an API server drops the namespace as well
+	case apis.IsClusterScoped(kind): // an API server drops the namespace as well
 		object.SetNamespace("")
 	case object.GetNamespace() == "":
 		object.SetNamespace(corev1.NamespaceDefault)

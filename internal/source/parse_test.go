@@ -44,7 +44,7 @@ func TestCostOfParsing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cost := func(n int) float64 {
 				data := []byte(text(n))
-				return testing.AllocsPerRun(1, func() { parse(objects.FileName, "/m", data) })
+				return testing.AllocsPerRun(1, func() { parse(objects.FileSource, "/m", data) })
 			}
 			require.Less(t, cost(800), 8*cost(200))
 		})
@@ -53,13 +53,13 @@ func TestCostOfParsing(t *testing.T) {
 
 // TestManyProblems checks that problems beyond the limit are only counted.
 func TestManyProblems(t *testing.T) {
-	out := parse(objects.FileName, "/m", []byte(strings.Repeat("{}\n", 300)))
+	out := parse(objects.FileSource, "/m", []byte(strings.Repeat("{}\n", 300)))
 	require.Len(t, out.problems, 101)
 	require.Equal(t, "/m: cannot decode object 1 of the file at line 1: kind: must be set, for example to Pod", out.problems[0].Message)
 	require.Equal(t, 100, out.problems[99].Line)
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
 	require.True(t, out.unknown, "any pod may be among them")
-	services := parse(objects.FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
+	services := parse(objects.FileSource, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
 	require.Len(t, services.problems, 1, "one line names them")
 	require.Contains(t, services.problems[0].Message, ", LimitRange web and 280 more")
 	require.False(t, services.unknown)
@@ -118,10 +118,10 @@ status:
 
 // TestExportedPod checks that the token volume of an exported pod is dropped.
 func TestExportedPod(t *testing.T) {
-	out := parse(objects.FileName, "/m", []byte(exported))
+	out := parse(objects.FileSource, "/m", []byte(exported))
 	var messages []string
 	for _, p := range out.problems {
-		require.True(t, p.Note(), p.Message)
+		require.True(t, p.IsInformational(), p.Message)
 		messages = append(messages, p.Message)
 	}
 	require.Len(t, out.items, 1)

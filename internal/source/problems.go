@@ -31,7 +31,7 @@ func (p *parsed) report(problems ...objects.Problem) {
 		t := &p.errors
 		if problem.Warning() {
 			t = &p.warnings
-		} else if problem.Note() {
+		} else if problem.IsInformational() {
 			t = &p.notes
 		}
 		if t.listed >= problemsMax && !p.refusesAnotherVolume(problem) {
@@ -47,7 +47,8 @@ func (p *parsed) report(problems ...objects.Problem) {
 // from the limit, because it keeps the volume's claim from getting an empty directory.
 func (p *parsed) refusesAnotherVolume(problem objects.Problem) bool {
 	last := p.problems[len(p.problems)-1]
-	return problem.Kind == apis.KindPersistentVolume && !problem.Note() && (last.Kind != problem.Kind || last.Object != problem.Object)
+	return problem.Kind == apis.KindPersistentVolume && !problem.IsInformational() &&
+		(last.Kind != problem.Kind || last.Object != problem.Object)
 }
 
 // skipGroup is the objects of an origin that are skipped for the same cause. They share one message,

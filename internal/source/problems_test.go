@@ -69,7 +69,7 @@ func TestSeverities(t *testing.T) {
 			m, severity := Parse("/m", []byte(tt.text)), ""
 			m.Problems = append(m.Problems, Review(append(m.Objects, m.Passive...), false)...)
 			switch {
-			case len(m.Broken()) > 0:
+			case len(m.Errors()) > 0:
 				severity = "error"
 			case slices.ContainsFunc(m.Problems, objects.Problem.Warning):
 				severity = "warning"
@@ -84,7 +84,7 @@ func TestSeverities(t *testing.T) {
 
 func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
-	s := deliver(newLastGoodStore(objects.FileName, nil), "/m", text+"status: {phase: Bound}\n")
+	s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
 	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Namespace)
 	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Status)

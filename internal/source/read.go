@@ -24,14 +24,14 @@ type Manifest struct {
 	Problems []objects.Problem
 }
 
-// Broken returns only the errors.
-func (m *Manifest) Broken() []objects.Problem {
-	return slices.DeleteFunc(slices.Clone(m.Problems), objects.Problem.Note)
+// Errors returns only the errors.
+func (m *Manifest) Errors() []objects.Problem {
+	return slices.DeleteFunc(slices.Clone(m.Problems), objects.Problem.IsInformational)
 }
 
 // Parse reads a manifest as the agent does.
 func Parse(origin string, data []byte) Manifest {
-	in := parse(objects.FileName, origin, data)
+	in := parse(objects.FileSource, origin, data)
 	return Manifest{
 		Data: data, Problems: in.problems, Objects: valuesOf(in.items), Passive: valuesOf(in.passive), UpgradeHooks: valuesOf(in.upgradeHooks),
 	}

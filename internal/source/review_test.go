@@ -46,7 +46,7 @@ func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 		{text: policy("ingress: [{ports: [{port: 80}], from: [{podSelector: {}}]}]"), want: "not enforced"},
 		{text: policy("policyTypes: [Ingress, Egress], ingress: [{}]"), want: "not enforced"},
 	} {
-		h := newLastGoodStore(objects.FileName, nil)
+		h := newLastGoodStore(objects.FileSource, nil)
 		h.podAPIAccess = tt.access
 		deliver(h, "/pod", document("v1", "Pod", "p", "containers: [{name: c, image: i, ports: [{name: http, containerPort: 80}]}]"))
 		problems := deliver(h, "/m", tt.text).Problems
@@ -57,7 +57,7 @@ func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 }
 
 func TestApplicationsMayRepeatAPassiveObject(t *testing.T) {
-	h := newLastGoodStore(objects.FileName, nil)
+	h := newLastGoodStore(objects.FileSource, nil)
 	first := deliver(h, "/b", role("r", "verbs: [get], resources: [pods]")).Objects
 	require.Len(t, first, 1)
 	require.Empty(t, deliver(h, "/a", role("r", "resources: [pods], verbs: [get]")).Problems)

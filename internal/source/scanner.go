@@ -55,7 +55,7 @@ type fileState struct {
 
 func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
 	s := &scanner{
-		path: path, lastGood: newLastGoodStore(objects.FileName, lastGood), files: map[string]*fileState{}, parse: parse,
+		path: path, lastGood: newLastGoodStore(objects.FileSource, lastGood), files: map[string]*fileState{}, parse: parse,
 		changed: map[string]bool{}, unsettled: map[string]bool{}, relist: true,
 	}
 	for origin := range lastGood {
@@ -188,7 +188,7 @@ func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
 	}
 	result := make(chan parsed, 1)
 	s.parsers.Go(func() error {
-		result <- s.parse(objects.FileName, name, data)
+		result <- s.parse(objects.FileSource, name, data)
 		return nil
 	})
 	state.parseResult = result

@@ -42,7 +42,7 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "a.yaml")
 	write(t, outside, manifest("a", "1"))
 	require.NoError(t, os.Link(outside, filepath.Join(dir, "a.yaml")))
-	out := start(t, &File{Path: dir, ScanEvery: 200 * time.Millisecond})
+	out := start(t, &File{Path: dir, ScanPeriod: 200 * time.Millisecond})
 	waitForSet(t, out, "a=1")
 	time.Sleep(3 * mtimeGranularity)
 	require.NoError(t, os.WriteFile(outside, []byte(manifest("a", "2")), 0o600)) // causes no event in dir
@@ -57,7 +57,7 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 
 func TestWatchSurvivesDirectoryThatReturns(t *testing.T) {
 	dir := t.TempDir()
-	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	for _, image := range []string{"1", "2", "3"} {
 		write(t, filepath.Join(dir, "a.yaml"), manifest("a", image))
 		waitForSet(t, out, "a="+image)

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSyncWaitsForDelivery(t *testing.T) {
-	f := &File{Path: t.TempDir(), ScanEvery: time.Hour}
+	f := &File{Path: t.TempDir(), ScanPeriod: time.Hour}
 	out := start(t, f)
 	sync := func(timeout time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)

@@ -23,7 +23,7 @@ func TestCompactErasesDeletedValuesAndKeepsTheRest(t *testing.T) {
 		return strings.Contains(string(data), "hunter2")
 	}
 	require.True(t, inFile())
-	require.NoError(t, s.Soon().Put(instance("pending")))
+	require.NoError(t, s.Async().Put(instance("pending")))
 
 	require.NoError(t, s.Compact())
 	require.False(t, inFile())

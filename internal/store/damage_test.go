@@ -115,7 +115,7 @@ func TestAsyncOnFullDisk(t *testing.T) {
 		filler := filepath.Join(dir, "filler")
 		require.ErrorIs(t, os.WriteFile(filler, make([]byte, 1<<20), 0o600), syscall.ENOSPC)
 		for i := range 100 {
-			require.NoError(t, s.Soon().Put(instance(strconv.Itoa(i))))
+			require.NoError(t, s.Async().Put(instance(strconv.Itoa(i))))
 		}
 		require.NoError(t, s.Check())
 		time.Sleep(time.Hour)

@@ -51,15 +51,15 @@ func (e *CorruptError) Unwrap() error { return e.Err }
 
 // FullError means that the disk or the quota is full. The write had no effect, and earlier data is intact.
 type FullError struct {
-	Path string
-	Left string // describes the free space, if known
-	Err  error
+	Path      string
+	FreeSpace string // describes the free space, if known
+	Err       error
 }
 
 func newFullError(path string, err error) *FullError {
 	e := &FullError{Path: path, Err: err}
 	if fs, statErr := host.FileSystemOf(filepath.Dir(path)); statErr == nil {
-		e.Left = fs.String()
+		e.FreeSpace = fs.String()
 	}
 	return e
 }
@@ -67,8 +67,8 @@ func newFullError(path string, err error) *FullError {
 // Error names the file and the free space of its file system.
 func (e *FullError) Error() string {
 	text := fmt.Sprintf("cannot write %s: the disk is full", e.Path)
-	if e.Left != "" {
-		text += ": " + e.Left
+	if e.FreeSpace != "" {
+		text += ": " + e.FreeSpace
 	}
 	return fmt.Sprintf("%s: %v; free some space", text, e.Err)
 }

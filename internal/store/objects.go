@@ -38,8 +38,8 @@ func (s *Store) Objects(kind string) ([]Object, error) {
 	return objects, nil
 }
 
-// KeepObjects replaces a source's stored objects of one kind, keyed by namespace/name. It writes only the differences.
-func (s *Store) KeepObjects(kind, source string, objects map[string][]byte) error {
+// ReplaceObjects replaces a source's stored objects of one kind, keyed by namespace/name. It writes only the differences.
+func (s *Store) ReplaceObjects(kind, source string, objects map[string][]byte) error {
 	stored, err := s.Objects(kind)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func (s *Store) KeepObjects(kind, source string, objects map[string][]byte) erro
 	return s.changeObjects(kind, source, left, gone)
 }
 
-// UpdateObjects is KeepObjects for a caller that knows the difference: it reads only the objects to put.
+// UpdateObjects is ReplaceObjects for a caller that knows the difference: it reads only the objects to put.
 func (s *Store) UpdateObjects(kind, source string, put map[string][]byte, drop []string) error {
 	put = maps.Clone(put)
 	maps.DeleteFunc(put, func(key string, raw []byte) bool {

@@ -23,9 +23,9 @@ type Store struct {
 	async bool
 }
 
-// Soon returns a view of the store whose writes do not wait for the disk, so a crash can lose them. They are committed
+// Async returns a view of the store whose writes do not wait for the disk, so a crash can lose them. They are committed
 // with the next synchronous write, or within flushDelay. Failed commits are retried, and reported by Check.
-func (s *Store) Soon() *Store { return &Store{file: s.file, async: true} }
+func (s *Store) Async() *Store { return &Store{file: s.file, async: true} }
 
 // Observe registers f to be called after each commit, before the writers are released. f must not use the store.
 func (s *Store) Observe(f func(took time.Duration, err error)) {

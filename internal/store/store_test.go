@@ -101,8 +101,8 @@ func TestInstances(t *testing.T) {
 
 func TestObjects(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
-	require.NoError(t, s.KeepObjects("ConfigMap", "/a.yaml", map[string][]byte{"n/b": []byte("{}"), "n/a": []byte("{1}")}))
-	require.NoError(t, s.KeepObjects("SidecarSet", "/s.yaml", map[string][]byte{"/wide": []byte("s")}))
+	require.NoError(t, s.ReplaceObjects("ConfigMap", "/a.yaml", map[string][]byte{"n/b": []byte("{}"), "n/a": []byte("{1}")}))
+	require.NoError(t, s.ReplaceObjects("SidecarSet", "/s.yaml", map[string][]byte{"/wide": []byte("s")}))
 	got, err := s.Objects("ConfigMap")
 	require.NoError(t, err)
 	require.Equal(t, []Object{
@@ -135,11 +135,11 @@ func TestNotes(t *testing.T) {
 }
 
 // Replacing one source's objects leaves those of other sources.
-func TestKeepObjects(t *testing.T) {
+func TestReplaceObjects(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
-	require.NoError(t, s.KeepObjects("Secret", "file", map[string][]byte{"n/a": []byte("1"), "n/b": []byte("1")}))
-	require.NoError(t, s.KeepObjects("Secret", "http", map[string][]byte{"n/c": []byte("1")}))
-	require.NoError(t, s.KeepObjects("Secret", "file", map[string][]byte{"n/b": []byte("2")}))
+	require.NoError(t, s.ReplaceObjects("Secret", "file", map[string][]byte{"n/a": []byte("1"), "n/b": []byte("1")}))
+	require.NoError(t, s.ReplaceObjects("Secret", "http", map[string][]byte{"n/c": []byte("1")}))
+	require.NoError(t, s.ReplaceObjects("Secret", "file", map[string][]byte{"n/b": []byte("2")}))
 	got, err := s.Objects("Secret")
 	require.NoError(t, err)
 	require.Equal(t, []Object{
@@ -294,7 +294,7 @@ func TestAsync(t *testing.T) {
 		s, err := Open(path)
 		require.NoError(t, err)
 		n := commits(s)
-		async := s.Soon()
+		async := s.Async()
 		on := func() (found []string) { // the disk, as a crash would leave it
 			image, err := os.ReadFile(path)
 			require.NoError(t, err)

@@ -59,7 +59,7 @@ func installedIn(t *testing.T, dir string) (objects []objects.Object) {
 	files, err := source.ReadDir(filepath.Join(dir, "m"))
 	require.NoError(t, err)
 	for _, f := range files {
-		require.Empty(t, f.Broken())
+		require.Empty(t, f.Errors())
 		objects = append(objects, f.Objects...)
 	}
 	return objects

@@ -100,7 +100,7 @@ func TestRealPrepull(t *testing.T) {
 		require.Regexp(t, `^Failed to pre-pull image "`+prefix+`one:1": cannot pull image "`+prefix+`one:1": registry unreachable.*; retrying within 5 minutes$`, n.nodeEvents("FailedImagePrepull")[0])
 		require.Regexp(t, `(?m)^not prepulled: `+prefix+`one:1: cannot pull image .*registry unreachable.*; retrying in \d+s$`, n.images("ls"))
 
-		require.NoError(t, registry.Plug(t.Context()))
+		require.NoError(t, registry.Restart(t.Context()))
 		defer func() { require.NoError(t, registry.Close()) }()
 		n.eventually("the image is pulled once the registry is back", func() bool { return row("one") != "" })
 		n.eventually("the pull is reported", func() bool { return len(n.nodeEvents("ImagePrepulled")) == 1 })

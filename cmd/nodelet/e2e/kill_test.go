@@ -211,7 +211,7 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 		}
 		proxy.Hook(func(string, testenv.Stage) error { return nil }) // the last hook is still armed
 		stop()
-		require.NoError(t, client.Met().Failure)
+		require.NoError(t, client.Stats().Failure)
 		after := n.awaitReady("web")
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
 		require.Equal(t, readySince(&before), readySince(&after), "the pod stayed ready")

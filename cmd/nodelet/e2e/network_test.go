@@ -135,7 +135,7 @@ const nodePortServices = `
 // checkResult returns one result of nodelet check, or the zero value.
 func (n *node) checkResult(name string) preflight.Result {
 	n.t.Helper()
-	m, err := preflight.This("")
+	m, err := preflight.LocalMachine("")
 	require.NoError(n.t, err)
 	cfg := config.Default()
 	cfg.ContainerRuntimeEndpoint, cfg.RootDirectory = n.endpoint, filepath.Join(n.dir, "root")

@@ -54,7 +54,7 @@ func TestRealShutdown(t *testing.T) {
 		first := n.awaitReady("web")
 		n.awaitTrace("log", "vital-start", "web-start")
 
-		require.NoError(t, logind.Prepare(true))
+		require.NoError(t, logind.PrepareForShutdown(true))
 		n.eventually("the lock is released", func() bool { return logind.Locks() == 0 })
 		require.Equal(t, []string{"vital-start", "web-start", "web-end", "vital-end"}, n.trace("log"))
 		require.Contains(t, n.output("status"), "The node is shutting down")
@@ -72,7 +72,7 @@ func TestRealShutdown(t *testing.T) {
 		require.Len(t, n.trace("log"), 4)
 		require.Zero(t, logind.Locks(), "logind grants no lock during a shutdown")
 
-		require.NoError(t, logind.Prepare(false))
+		require.NoError(t, logind.PrepareForShutdown(false))
 		again := n.awaitReady("web")
 		n.awaitReady("vital")
 		n.awaitReady("late")

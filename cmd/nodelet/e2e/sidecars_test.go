@@ -120,8 +120,8 @@ func TestRealHotUpgrade(t *testing.T) {
 		require.Equal(t, "front", before.Annotations["kruise.io/sidecarset-injected-list"])
 
 		client, stop := startClient(t, before.Status.PodIP)
-		n.eventually("the client gets a response", func() bool { return client.Met().Answered > 0 })
-		require.Contains(t, client.Met().Last, "version a, number 1\n")
+		n.eventually("the client gets a response", func() bool { return client.Stats().Answered > 0 })
+		require.Contains(t, client.Stats().Last, "version a, number 1\n")
 		for i, version := range []string{"b", "a", "b", "a", "b", "a"} {
 			n.apply("front", frontSet(version))
 			switch i {
@@ -133,13 +133,13 @@ func TestRealHotUpgrade(t *testing.T) {
 				require.NoError(t, c.Kill9(t.Context()))
 				require.NoError(t, c.Restart(t.Context()))
 			}
-			n.eventually("the new version responds", func() bool { return strings.HasPrefix(client.Met().Last, "version "+version+",") })
+			n.eventually("the new version responds", func() bool { return strings.HasPrefix(client.Stats().Last, "version "+version+",") })
 			set := n.awaitSet("front", 1)
 			require.Equal(t, map[string]string{"front": fmt.Sprintf("front-%d", 2-i%2)}, set.Pods[0].Slots)
 		}
 		stop()
-		require.NoError(t, client.Met().Failure)
-		t.Logf("%d requests, the longest pause was %s", client.Met().Answered, client.Met().Longest)
+		require.NoError(t, client.Stats().Failure)
+		t.Logf("%d requests, the longest pause was %s", client.Stats().Answered, client.Stats().Longest)
 		after := n.awaitReady("web")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))

@@ -112,7 +112,7 @@ func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 		if c.Exit == nil || known != nil && known.ContainerID == c.Exit.ContainerID {
 			continue
 		}
-		t.metrics.ContainerEnded(containerType(r.Pod, name), c.Exit.ExitCode)
+		t.metrics.ContainerTerminated(containerType(r.Pod, name), c.Exit.ExitCode)
 		if c.Exit.Reason == pod.ReasonStatusUnknown {
 			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonStatusUnknown, c.Exit.Message)
 		}
@@ -240,18 +240,18 @@ func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) 
 			t.metrics.StorageOperation(metrics.VolumeUnmount, took, r.Err != nil)
 		}
 	case plan.OpCreateSandbox:
-		t.metrics.SandboxTried(r.Err != nil)
+		t.metrics.SandboxAttempted(r.Err != nil)
 	case plan.OpCreateContainer:
 		// A successful creation is counted when the container starts.
 		if r.Err != nil {
-			t.metrics.ContainerTried(containerType(p, r.Action.Container), pod.ReasonOf(r.Err, runtime.ReasonCreateContainer))
+			t.metrics.ContainerAttempted(containerType(p, r.Action.Container), pod.ReasonOf(r.Err, runtime.ReasonCreateContainer))
 		}
 	case plan.OpStartContainer:
 		failure := ""
 		if r.Err != nil {
 			failure = pod.ReasonOf(r.Err, runtime.ReasonRunContainer)
 		}
-		t.metrics.ContainerTried(containerType(p, r.Action.Container), failure)
+		t.metrics.ContainerAttempted(containerType(p, r.Action.Container), failure)
 	default:
 	}
 }

@@ -106,8 +106,8 @@ type memoryDump struct {
 
 // Debug implements server.Agent.
 func (v *View) Debug() server.Debug {
-	d := server.Debug{Profiling: v.Started.EnableProfilingHandler}
-	if v.Started.EnableStateDump {
+	d := server.Debug{Profiling: v.StartupConfig.EnableProfilingHandler}
+	if v.StartupConfig.EnableStateDump {
 		d.State = func(ctx context.Context) any { return v.dump(ctx) }
 	}
 	return d
@@ -183,18 +183,18 @@ const maxDumpFiles = 5
 // WriteState writes a Dump to a file in the run directory and returns its path. The agent must be running. The dump is
 // not logged, because it is large and only root should read it.
 func (v *View) WriteState(ctx context.Context) (path string, err error) {
-	if !v.Started.EnableStateDump {
+	if !v.StartupConfig.EnableStateDump {
 		return "", errors.New("cannot write the state: set enableStateDump: true in the configuration and restart nodelet")
 	}
 	text, err := json.MarshalIndent(v.dump(ctx), "", "  ")
 	if err != nil {
 		return "", fmt.Errorf("cannot write the state: %w", err)
 	}
-	path = filepath.Join(v.Started.RunDirectory, "state-"+time.Now().UTC().Format("20060102T150405.000000000")+".json")
+	path = filepath.Join(v.StartupConfig.RunDirectory, "state-"+time.Now().UTC().Format("20060102T150405.000000000")+".json")
 	if err := os.WriteFile(path, append(text, '\n'), 0o600); err != nil {
 		return "", fmt.Errorf("cannot write the state: %w", err)
 	}
-	all, err := filepath.Glob(filepath.Join(v.Started.RunDirectory, "state-*.json"))
+	all, err := filepath.Glob(filepath.Join(v.StartupConfig.RunDirectory, "state-*.json"))
 	if err != nil {
 		return path, fmt.Errorf("cannot list old state dumps: %w", err)
 	}

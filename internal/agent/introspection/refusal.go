@@ -15,9 +15,9 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// Refusal is a stub server.Agent for when the state file has an unsupported format. It leaves the pods untouched and
+// StubAgent is a stub server.Agent for when the state file has an unsupported format. It leaves the pods untouched and
 // only reports the reason.
-type Refusal struct {
+type StubAgent struct {
 	refuser
 	config    config.Configuration
 	version   string
@@ -25,34 +25,34 @@ type Refusal struct {
 	metrics   *metrics.Metrics
 }
 
-var _ server.Agent = &Refusal{}
+var _ server.Agent = &StubAgent{}
 
-// NewRefusal returns a Refusal.
-func NewRefusal(c config.Configuration, version string, why error) *Refusal {
-	return &Refusal{
+// NewStubAgent returns a Refusal.
+func NewStubAgent(c config.Configuration, version string, why error) *StubAgent {
+	return &StubAgent{
 		config: c, version: version, startedAt: time.Now(), refuser: refuser{why},
 		metrics: metrics.New(metrics.Options{Node: c.NodeName, Version: version}),
 	}
 }
 
 // SidecarSets implements server.Agent.
-func (*Refusal) SidecarSets() []agentapi.SidecarSetState { return []agentapi.SidecarSetState{} }
+func (*StubAgent) SidecarSets() []agentapi.SidecarSetState { return []agentapi.SidecarSetState{} }
 
 // Services implements server.Agent.
-func (*Refusal) Services() agentapi.ServiceList {
+func (*StubAgent) Services() agentapi.ServiceList {
 	return agentapi.ServiceList{Items: []agentapi.ServiceState{}}
 }
 
 // Metrics implements server.Agent. It serves only process metrics.
-func (r *Refusal) Metrics() http.Handler { return r.metrics.Handler() }
+func (r *StubAgent) Metrics() http.Handler { return r.metrics.Handler() }
 
 // ProbeMetrics implements server.Agent.
-func (*Refusal) ProbeMetrics() http.Handler {
+func (*StubAgent) ProbeMetrics() http.Handler {
 	return metrics.NewProbes(func(types.UID) bool { return false }).Handler()
 }
 
 // Debug implements server.Agent.
-func (r *Refusal) Debug() server.Debug {
+func (r *StubAgent) Debug() server.Debug {
 	d := server.Debug{Profiling: r.config.EnableProfilingHandler}
 	if r.config.EnableStateDump {
 		d.State = func(ctx context.Context) any {
@@ -63,25 +63,25 @@ func (r *Refusal) Debug() server.Debug {
 }
 
 // Live implements server.Agent. It succeeds, because a restart would not help.
-func (*Refusal) Live() error { return nil }
+func (*StubAgent) Live() error { return nil }
 
 // Checks implements server.Agent.
-func (r *Refusal) Checks(context.Context) []server.Check {
+func (r *StubAgent) Checks(context.Context) []server.Check {
 	return []server.Check{{Name: "ping"}, {Name: "state", Err: r.cause}}
 }
 
 // Pods implements server.Agent.
-func (*Refusal) Pods(context.Context) *corev1.PodList {
+func (*StubAgent) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 }
 
 // EventsSince implements server.Agent.
-func (*Refusal) EventsSince(uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
+func (*StubAgent) EventsSince(uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	return nil, 0, nil
 }
 
 // Status implements server.Agent.
-func (r *Refusal) Status(context.Context) agentapi.Status {
+func (r *StubAgent) Status(context.Context) agentapi.Status {
 	return agentapi.Status{
 		Version: r.version, Node: r.config.NodeName, Started: r.startedAt, RootDir: r.config.RootDirectory, Problem: r.cause.Error(),
 		Runtime: agentapi.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []agentapi.SourceState{},

@@ -36,7 +36,7 @@ func (r refuser) Stream(context.Context, agentapi.StreamRequest) (*url.URL, erro
 }
 
 func (r refuser) unavailable() error {
-	return agentapi.Refuse(http.StatusServiceUnavailable, "the agent is not managing pods: %v", r.cause)
+	return agentapi.NewStatusError(http.StatusServiceUnavailable, "the agent is not managing pods: %v", r.cause)
 }
 
 // StopPod implements server.Agent.

@@ -30,14 +30,14 @@ const startupSyncTimeout = 5 * time.Second
 // ViewOptions are the dependencies of a View, in addition to those of Health.
 type ViewOptions struct {
 	Version string
-	// Started is the configuration at startup, and Current the one after the latest reload.
-	Started  config.Configuration
-	Current  *config.Current
-	Facts    node.Facts
-	Now      func() pod.Timestamp
-	Cgroups  *cgroups.Manager
-	Images   *images.Manager
-	Activity *activity.Tracker
+	// StartupConfig is the configuration at startup, and Current the one after the latest reload.
+	StartupConfig config.Configuration
+	Current       *config.Current
+	Facts         node.Facts
+	Now           func() pod.Timestamp
+	Cgroups       *cgroups.Manager
+	Images        *images.Manager
+	Activity      *activity.Tracker
 }
 
 // View serves the state of the node and its pods. Its methods are safe for concurrent use.
@@ -97,14 +97,14 @@ func (v *View) SetPressures(p []eviction.Pressure) { v.pressures.Store(&p) }
 // Suspended returns why all pods are suspended, or "".
 func (v *View) Suspended() string { return *v.suspended.Load() }
 
-// Holding returns the active pressure conditions.
-func (v *View) Holding() []eviction.Pressure { return *v.pressures.Load() }
+// Pressures returns the active pressure conditions.
+func (v *View) Pressures() []eviction.Pressure { return *v.pressures.Load() }
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
 	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeFacts()
 	out := agentapi.Status{
-		Version: v.Version, Node: v.Facts.Name, Started: v.startedAt, RootDir: v.Started.RootDirectory,
+		Version: v.Version, Node: v.Facts.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
 		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
 		Sources: v.sourceStates(snapshot),
@@ -167,7 +167,7 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 		for _, p := range s.Problems() {
 			if p.Warning() {
 				state.Warnings = append(state.Warnings, p.Message)
-			} else if !p.Note() {
+			} else if !p.IsInformational() {
 				state.Problems = append(state.Problems, p.Message)
 			}
 		}

@@ -54,8 +54,8 @@ type Options struct {
 	Volumes *volumes.Manager
 	Now     func() pod.Timestamp
 	Loop    Loop
-	// Show publishes the node's active pressure conditions.
-	Show func([]eviction.Pressure)
+	// SetConditions publishes the node's active pressure conditions.
+	SetConditions func([]eviction.Pressure)
 	// Gauge measures the node. It is nil with a fake runtime.
 	Gauge Gauge
 	// RemoveDead removes as many dead containers as possible, and PurgeImages all unused images.
@@ -90,14 +90,14 @@ func New(o Options) *Evictor {
 	v := e.evaluate(nil)
 	e.history = v.History
 	e.pressures = v.Pressures
-	o.Show(v.Pressures)
+	o.SetConditions(v.Pressures)
 	return e
 }
 
 // evaluate compares readings with the configured thresholds.
-func (e *Evictor) evaluate(readings eviction.Readings) eviction.Verdict {
+func (e *Evictor) evaluate(readings eviction.Readings) eviction.Result {
 	c := e.Config.Load()
-	return eviction.Judge(e.history, thresholdsOf(c), readings, e.Now(), c.EvictionPressureTransitionPeriod.Duration)
+	return eviction.Evaluate(e.history, thresholdsOf(c), readings, e.Now(), c.EvictionPressureTransitionPeriod.Duration)
 }
 
 // Pressures returns the conditions restored at startup. It must be called before Run.
@@ -129,7 +129,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 		case <-memoryPoll.C:
 			readings := e.Gauge.Memory(ctx)
 			next := memoryPollPeriod
-			if eviction.Plenty(readings) {
+			if eviction.HasHeadroom(readings) {
 				next = slowPollPeriod
 			}
 			memoryPoll.Reset(next)
@@ -146,7 +146,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 
 // memoryCritical reports whether a hard memory threshold was just crossed, which starts a round immediately.
 func (e *Evictor) memoryCritical(readings eviction.Readings) bool {
-	return eviction.Sudden(e.history, thresholdsOf(e.Config.Load()), readings)
+	return eviction.MemoryCritical(e.history, thresholdsOf(e.Config.Load()), readings)
 }
 
 // errLowMemory means that slow work was canceled to handle memory pressure.
@@ -203,21 +203,21 @@ func (e *Evictor) round(ctx context.Context) error {
 }
 
 // updateConditions measures the node, and stores and publishes changes of its pressure conditions.
-func (e *Evictor) updateConditions(ctx context.Context) (eviction.Verdict, sample, error) {
+func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample, error) {
 	m := sample{at: time.Now()}
 	if len(thresholdsOf(e.Config.Load())) > 0 {
 		m.Readings = e.Gauge.Readings(ctx)
 	}
 	v := e.evaluate(m.Readings)
 	if v.Changed {
-		if err := metaPressure.Save(e.Store.Soon(), v.History); err != nil {
+		if err := metaPressure.Save(e.Store.Async(), v.History); err != nil {
 			klog.ErrorS(err, "Cannot store the node pressure history")
 		}
 	}
 	e.history = v.History
 	before := e.pressures
 	e.pressures = v.Pressures
-	e.Show(v.Pressures)
+	e.SetConditions(v.Pressures)
 	if e.recordChanges(before, v.Pressures) {
 		return v, m, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
 			return podmanager.Pressured{Pressures: v.Pressures}, nil
@@ -298,7 +298,7 @@ func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, record podmanager.Ev
 func (e *Evictor) storeEviction(key types.NamespacedName, record podmanager.Eviction) error {
 	err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), record)
 	if errors.As(err, new(*store.FullError)) {
-		return e.Store.Soon().PutNote(podmanager.ReasonEvicted, key.String(), record)
+		return e.Store.Async().PutNote(podmanager.ReasonEvicted, key.String(), record)
 	}
 	return err
 }
@@ -344,7 +344,7 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 	}
 	var out []*corev1.Pod
 	for _, m := range all {
-		over := eviction.Over(m)
+		over := eviction.ExceededLimit(m)
 		if over == nil {
 			continue
 		}

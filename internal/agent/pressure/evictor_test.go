@@ -44,7 +44,7 @@ type fakeNode struct {
 
 func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
 	if n.calls++; n.calls == n.removeAt {
-		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileName}})
+		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileSource}})
 		for _, p := range n.running {
 			n.manager.Handle(n.now(), podmanager.Finished{UID: p.UID})
 		}
@@ -98,7 +98,7 @@ func (n *fakeNode) Measure(_ context.Context, pods []*corev1.Pod, _ eviction.Sig
 
 func testPod(name string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{pod.SourceAnnotation: objects.FileName},
+		Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource},
 	}}
 }
 
@@ -115,17 +115,17 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		}
 		guard, err := admission.NewGuard()
 		require.NoError(t, err)
-		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileName}})
+		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileSource}})
 		var stored podmanager.Recovered
 		for _, p := range n.running {
 			stored.Pods = append(stored.Pods, pod.Instance{User: p, Pod: p})
 		}
 		n.manager.Handle(n.now(), stored)
 		n.manager.Handle(n.now(), podmanager.Listed{})
-		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileName, Pods: n.running}})
+		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileSource, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
-			Loop: n, Gauge: n, Show: func([]eviction.Pressure) {},
+			Loop: n, Gauge: n, SetConditions: func([]eviction.Pressure) {},
 			Now:        n.now,
 			RemoveDead: func(context.Context) error { return nil },
 			PurgeImages: func(context.Context) error {

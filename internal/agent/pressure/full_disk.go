@@ -126,7 +126,7 @@ func (d *DiskRecovery) refill(ctx context.Context) {
 		dir, err := d.Runtime.ImageFilesystem(ctx)
 		if d.located = err == nil; d.located && dir != string(stored) {
 			d.setImagesDir(dir)
-			_ = d.Store.Soon().PutMeta(metaImagesDir, []byte(dir)) // it fails only after Close
+			_ = d.Store.Async().PutMeta(metaImagesDir, []byte(dir)) // it fails only after Close
 		}
 	}
 	var errs []error
@@ -152,7 +152,7 @@ func (d *DiskRecovery) unblock(ctx context.Context, full []string) {
 	}
 	// The reserve did not suffice. These volumes can be emptied without the runtime (the exception to INV-15).
 	for _, p := range exited {
-		for _, name := range eviction.Holds(p, eviction.NodeFS) {
+		for _, name := range eviction.ReclaimableVolumes(p, eviction.NodeFS) {
 			if !reserve.DiskFull(d.Root) {
 				return
 			}

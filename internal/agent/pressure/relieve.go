@@ -139,7 +139,7 @@ func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, sp
 		if still, _, err := e.met(ctx, t); !still || err != nil {
 			return err
 		}
-		volumes := eviction.Holds(p, t.Signal)
+		volumes := eviction.ReclaimableVolumes(p, t.Signal)
 		if err := e.empty(ctx, p, volumes); err != nil {
 			return err
 		}

@@ -24,7 +24,8 @@ func NewProber(ctx context.Context, client *runtime.Client, version string, log 
 			if result == probes.Warning {
 				result = probes.Success
 			}
-			counts.Ran(metrics.Probe{Namespace: p.Namespace, Pod: p.Name, Container: container, UID: p.UID, Type: kind.String()}, result.String(),
+			counts.Observe(metrics.Probe{Namespace: p.Namespace, Pod: p.Name, Container: container, UID: p.UID, Type: kind.String()},
+				result.String(),
 				result == probes.Timeout, took)
 		},
 	})

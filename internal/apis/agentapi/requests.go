@@ -18,8 +18,8 @@ type StatusError struct {
 // Error implements error.
 func (e *StatusError) Error() string { return e.Message }
 
-// Refuse returns a StatusError.
-func Refuse(code int, format string, args ...any) error {
+// NewStatusError returns a StatusError.
+func NewStatusError(code int, format string, args ...any) error {
 	return &StatusError{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 

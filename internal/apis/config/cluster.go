@@ -46,8 +46,8 @@ type WebhookAuthentication struct {
 // CloudExternal is the only cloud provider: a cloud controller manager in the cluster.
 const CloudExternal = "external"
 
-// Joins reports whether the machine is, or becomes, a node of a cluster.
-func (c *Configuration) Joins() bool { return c.Kubeconfig != "" }
+// JoinsCluster reports whether the machine is, or becomes, a node of a cluster.
+func (c *Configuration) JoinsCluster() bool { return c.Kubeconfig != "" }
 
 // CertDir returns the directory of the node's certificates.
 func (c *Configuration) CertDir() string {

@@ -34,7 +34,7 @@ func TestDefault(t *testing.T) {
 	require.EqualValues(t, 5, *c.RegistryPullQPS)
 	require.EqualValues(t, 10, c.RegistryBurst)
 	require.EqualValues(t, 110, c.MaxPods)
-	require.Equal(t, 4, c.Pulls())
+	require.Equal(t, 4, c.ParallelPulls())
 	require.Equal(t, config.Logging{Format: config.LogText}, c.Logging)
 	require.Nil(t, c.Tracing)
 	require.False(t, c.EnableProfilingHandler || c.EnableStateDump)
@@ -191,9 +191,9 @@ func TestNoStaticPods(t *testing.T) {
 func TestPulls(t *testing.T) {
 	c, err := load(t, head+"serializeImagePulls: true\nmaxParallelImagePulls: 7\n")
 	require.NoError(t, err)
-	require.Equal(t, 1, c.Pulls())
+	require.Equal(t, 1, c.ParallelPulls())
 	c, err = load(t, head+"maxParallelImagePulls: 7\n")
 	require.NoError(t, err)
-	require.Equal(t, 7, c.Pulls())
-	require.Zero(t, (&config.Configuration{}).Pulls())
+	require.Equal(t, 7, c.ParallelPulls())
+	require.Zero(t, (&config.Configuration{}).ParallelPulls())
 }

@@ -87,14 +87,14 @@ func TestEverySetting(t *testing.T) {
 			}
 			return nil
 		}
-		s := config.Sources{Environ: []string{config.Variable(set.Flag) + "=" + pair[0]}}
+		s := config.Sources{Environ: []string{config.EnvVar(set.Flag) + "=" + pair[0]}}
 		if set.Field == "bootstrapKubeconfig" { // requires kubeconfig
 			s.Environ = append(s.Environ, "NODELET_KUBECONFIG=/kubeconfig")
 		}
 		l, err := config.Load(s)
 		require.NoError(t, err, set.Flag)
 		require.EqualValues(t, pair[0], toText(value(l)), set.Flag)
-		require.Equal(t, config.Origin{Kind: config.FromEnvironment, Name: config.Variable(set.Flag)}, l.Origins[set.Field])
+		require.Equal(t, config.Origin{Kind: config.FromEnvironment, Name: config.EnvVar(set.Flag)}, l.Origins[set.Field])
 		s.Flags = map[string]string{set.Flag: pair[1]}
 		l, err = config.Load(s)
 		require.NoError(t, err, set.Flag)

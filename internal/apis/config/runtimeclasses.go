@@ -35,8 +35,8 @@ func (c *Configuration) RuntimeClass(name string) (RuntimeClass, bool) {
 	return c.RuntimeClasses[i], true
 }
 
-// Amounts returns the value for spec.overhead, or nil if there is no overhead.
-func (o RuntimeOverhead) Amounts() corev1.ResourceList {
+// ResourceList returns the value for spec.overhead, or nil if there is no overhead.
+func (o RuntimeOverhead) ResourceList() corev1.ResourceList {
 	if len(o.PodFixed) == 0 {
 		return nil
 	}

@@ -57,9 +57,9 @@ const (
 
 const envPrefix = "NODELET_"
 
-// Variable returns the environment variable of a flag: NODELET_ROOT_DIR for
+// EnvVar returns the environment variable of a flag: NODELET_ROOT_DIR for
 // root-dir.
-func Variable(flag string) string {
+func EnvVar(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
@@ -102,7 +102,7 @@ func named(flag string, env, flags map[string]string) (string, bool) {
 	if path, given := flags[flag]; given {
 		return path, true
 	}
-	path := env[Variable(flag)]
+	path := env[EnvVar(flag)]
 	return path, path != ""
 }
 
@@ -137,7 +137,7 @@ func (s Sources) overrides(own *schema) (env, flags *value, errs []*Error) {
 		tree.set(set.Field, &value{origin: origin, scalar: v})
 	}
 	for _, set := range Settings() {
-		name := Variable(set.Flag)
+		name := EnvVar(set.Flag)
 		if set.Field == "containerRuntimeEndpoint" && variables[name] == "" {
 			name = endpointVariable
 		}
@@ -153,9 +153,9 @@ func (s Sources) overrides(own *schema) (env, flags *value, errs []*Error) {
 
 // unknownVariableWarnings returns a warning for each unknown NODELET_ variable.
 func (s Sources) unknownVariableWarnings() []string {
-	known := []string{Variable(FlagConfig), Variable(FlagConfigDir)}
+	known := []string{EnvVar(FlagConfig), EnvVar(FlagConfigDir)}
 	for _, set := range Settings() {
-		known = append(known, Variable(set.Flag))
+		known = append(known, EnvVar(set.Flag))
 	}
 	var out []string
 	for name := range variables(s.Environ) {

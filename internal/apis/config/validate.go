@@ -245,8 +245,8 @@ func (c *Configuration) ImageThresholds() (high, low int) {
 	return high, low
 }
 
-// Pulls returns the limit on parallel image pulls, or zero if it is unset.
-func (c *Configuration) Pulls() int {
+// ParallelPulls returns the limit on parallel image pulls, or zero if it is unset.
+func (c *Configuration) ParallelPulls() int {
 	switch {
 	case c.SerializeImagePulls:
 		return 1

@@ -7,8 +7,8 @@ import (
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 )
 
-// Difference returns the JSON merge patch from current to desired: lists are replaced, and removed fields are nil.
-func Difference[T any](current, desired T) (map[string]any, error) {
+// MergePatch returns the JSON merge patch from current to desired: lists are replaced, and removed fields are nil.
+func MergePatch[T any](current, desired T) (map[string]any, error) {
 	from, err := json.Marshal(current)
 	if err != nil {
 		return nil, fmt.Errorf("cannot encode the current object: %w", err)

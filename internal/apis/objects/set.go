@@ -22,8 +22,8 @@ type Object interface {
 	runtime.Object
 }
 
-// FileName is the name of the file source in pod.SourceAnnotation.
-const FileName = "file"
+// FileSource is the name of the file source in pod.SourceAnnotation.
+const FileSource = "file"
 
 // Set is the complete desired state of one source. It is immutable once sent, and shares its unchanged objects with the
 // previous set.
@@ -120,8 +120,8 @@ type Problem struct {
 	KeptLastGood bool
 }
 
-// Note reports whether the problem is only informational.
-func (p Problem) Note() bool {
+// IsInformational reports whether the problem is only informational.
+func (p Problem) IsInformational() bool {
 	return p.Warning() || p.Reason == apis.ReasonSkipped || p.Reason == apis.ReasonWithoutEffect || p.Reason == ReasonIgnored
 }
 

@@ -19,7 +19,7 @@ const (
 	updatePeriod = 10 * time.Second
 	// startupPeriod is how long a node that has never been ready is checked more often, so that pods start sooner.
 	startupPeriod = 2 * time.Minute
-	// reportJitter spreads the reports of nodes that started together, as a share of Options.ReportEvery.
+	// reportJitter spreads the reports of nodes that started together, as a share of Options.ReportPeriod.
 	reportJitter = 0.1
 	// callTimeout limits each request and each callback.
 	callTimeout = 10 * time.Second
@@ -42,8 +42,8 @@ type Options struct {
 	NodeIPs       []string
 	// LeaseSeconds is the Lease duration, and must be positive.
 	LeaseSeconds int32
-	// ReportEvery is how often an unchanged status is written.
-	ReportEvery time.Duration
+	// ReportPeriod is how often an unchanged status is written.
+	ReportPeriod time.Duration
 	// Describe returns the node's current state. It may block, but must return when ctx is done.
 	Describe func(ctx context.Context) Description
 	// Observe receives the Node after each update. It must return when ctx is done.

@@ -58,7 +58,7 @@ func inCluster(t *testing.T, prepare func(c *cluster), test func(c *cluster)) {
 		client, err := kubeclient.New(&rest.Config{Host: "http://api", Transport: c.apiServer}, "nodelet/test")
 		require.NoError(t, err)
 		c.controller = New(Options{
-			Client: client, Events: c.log, Name: "edge", ProviderID: "metal://7", LeaseSeconds: 40, ReportEvery: 5 * time.Minute,
+			Client: client, Events: c.log, Name: "edge", ProviderID: "metal://7", LeaseSeconds: 40, ReportPeriod: 5 * time.Minute,
 			Taints:   []corev1.Taint{{Key: "edge", Effect: corev1.TaintEffectNoSchedule}},
 			Describe: func(context.Context) Description { return *c.self.Load() },
 			Observe:  func(_ context.Context, node *corev1.Node) { c.observed.Store(node) }, Changed: c.changed,

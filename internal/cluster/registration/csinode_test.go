@@ -50,7 +50,7 @@ func (r *csiRig) restart() {
 	client, err := kubeclient.New(r.api.Config(), "nodelet/test")
 	require.NoError(r, err)
 	c := New(Options{
-		Client: client, Events: r.log, Name: "edge", LeaseSeconds: 40, ReportEvery: 5 * time.Minute, Flush: r.flush,
+		Client: client, Events: r.log, Name: "edge", LeaseSeconds: 40, ReportPeriod: 5 * time.Minute, Flush: r.flush,
 		Describe: func(context.Context) Description { return *r.self.Load() }, Observe: func(context.Context, *corev1.Node) {},
 	})
 	ctx, cancel := context.WithCancel(r.Context())

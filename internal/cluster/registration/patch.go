@@ -17,7 +17,7 @@ import (
 func statusChanges(has, desired corev1.NodeStatus) (map[string]any, error) {
 	desired = withForeign(has, desired)
 	has.Conditions, desired.Conditions = nil, nil
-	fields, err := kubeclient.Difference(has, desired)
+	fields, err := kubeclient.MergePatch(has, desired)
 	if err != nil {
 		return nil, fmt.Errorf("cannot compare the status of the Node: %w", err)
 	}

@@ -105,7 +105,7 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 
 // afterWrite schedules the next report, and records an event if readiness has changed.
 func (c *Controller) afterWrite(before, after *corev1.Node) (ready bool) {
-	c.reportAt = time.Now().Add(wait.Jitter(c.o.ReportEvery, reportJitter))
+	c.reportAt = time.Now().Add(wait.Jitter(c.o.ReportPeriod, reportJitter))
 	was, is := readiness(before), readiness(after)
 	switch {
 	case was == is:

@@ -26,10 +26,10 @@ const openTimeout = 5 * time.Second
 
 // ShutdownSignal reports the start or the cancellation of a shutdown.
 type ShutdownSignal struct {
-	// Begins is true for a start and false for a cancellation.
-	Begins bool
-	// Within is how long logind waits for inhibitor locks.
-	Within time.Duration
+	// Active is true for a start and false for a cancellation.
+	Active bool
+	// MaxDelay is how long logind waits for inhibitor locks.
+	MaxDelay time.Duration
 }
 
 // ShutdownOptions configures a ShutdownWatcher.
@@ -76,7 +76,7 @@ func (w *ShutdownWatcher) Open(ctx context.Context) (now ShutdownSignal) {
 		return ShutdownSignal{} // Run retries and reports the error
 	}
 	w.initial = l
-	return ShutdownSignal{Begins: l.preparing, Within: l.delay}
+	return ShutdownSignal{Active: l.preparing, MaxDelay: l.delay}
 }
 
 // Release releases the lock so that the shutdown proceeds. It does nothing if the shutdown was cancelled.
@@ -102,7 +102,7 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 		if l == nil {
 			l, err = w.connect(ctx, ctx)
 			if err == nil && l.preparing {
-				w.publish(ShutdownSignal{Begins: true, Within: l.delay})
+				w.publish(ShutdownSignal{Active: true, MaxDelay: l.delay})
 			}
 		}
 		if err == nil {
@@ -143,7 +143,7 @@ func (w *ShutdownWatcher) connect(connCtx, ctx context.Context) (*logindConn, er
 		return nil, lockErr
 	}
 	if was && !l.preparing {
-		w.publish(ShutdownSignal{Within: l.delay}) // cancelled while disconnected
+		w.publish(ShutdownSignal{MaxDelay: l.delay}) // cancelled while disconnected
 	}
 	return l, nil
 }
@@ -168,12 +168,12 @@ func (w *ShutdownWatcher) forwardSignals(ctx context.Context, l *logindConn) err
 			if !begins {
 				lock, err := l.inhibit(ctx)
 				if err != nil {
-					w.publish(ShutdownSignal{Within: l.delay})
+					w.publish(ShutdownSignal{MaxDelay: l.delay})
 					return err
 				}
 				w.setLock(lock)
 			}
-			w.publish(ShutdownSignal{Begins: begins, Within: l.delay})
+			w.publish(ShutdownSignal{Active: begins, MaxDelay: l.delay})
 		}
 	}
 }

@@ -91,18 +91,18 @@ func (m *fixture) locks(n int) {
 // TestShutdown checks that the lock is held until Release, and taken again after a cancellation.
 func TestShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), 40*time.Second)
-	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{MaxDelay: time.Minute}, m.now)
 	m.locks(1)
 	m.w.Release()
 	require.Equal(t, 1, m.logind.Locks(), "nothing goes on")
-	require.NoError(t, m.logind.Prepare(true))
-	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.next())
+	require.NoError(t, m.logind.PrepareForShutdown(true))
+	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next())
 	require.Equal(t, 1, m.logind.Locks(), "the pods must terminate first")
 	m.w.Release()
 	m.locks(0)
 	m.w.Release()
-	require.NoError(t, m.logind.Prepare(false))
-	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.next())
+	require.NoError(t, m.logind.PrepareForShutdown(false))
+	require.Equal(t, systemd.ShutdownSignal{MaxDelay: time.Minute}, m.next())
 	m.locks(1)
 	m.w.Release()
 	require.Equal(t, 1, m.logind.Locks(), "Release has no effect after a cancellation")
@@ -114,13 +114,13 @@ func TestShutdown(t *testing.T) {
 // TestCancelledShutdown checks that a lock remains after a cancellation that precedes Release.
 func TestCancelledShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), time.Second)
-	require.NoError(t, m.logind.Prepare(true))
-	require.True(t, m.next().Begins)
-	require.NoError(t, m.logind.Prepare(false))
-	require.False(t, m.next().Begins)
+	require.NoError(t, m.logind.PrepareForShutdown(true))
+	require.True(t, m.next().Active)
+	require.NoError(t, m.logind.PrepareForShutdown(false))
+	require.False(t, m.next().Active)
 	m.locks(1)
-	require.NoError(t, m.logind.Prepare(true))
-	require.True(t, m.next().Begins)
+	require.NoError(t, m.logind.PrepareForShutdown(true))
+	require.True(t, m.next().Active)
 	m.w.Release()
 	m.locks(0)
 }
@@ -133,8 +133,8 @@ func TestDelay(t *testing.T) {
 		text, err := os.ReadFile(filepath.Join(m.logind.DropIns(), "99-nodelet.conf"))
 		require.NoError(t, err)
 		require.Contains(t, string(text), "\n[Login]\nInhibitDelayMaxSec=34\n")
-		require.NoError(t, m.logind.Prepare(true))
-		require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: 34 * time.Second}, m.next())
+		require.NoError(t, m.logind.PrepareForShutdown(true))
+		require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: 34 * time.Second}, m.next())
 		delay, err := systemd.MaxShutdownDelay(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 34*time.Second, delay)
@@ -143,11 +143,11 @@ func TestDelay(t *testing.T) {
 	})
 	t.Run("not taken over", func(t *testing.T) {
 		l := logind(t, 5*time.Second)
-		l.Refuse()
+		l.IgnoreDropIns()
 		m := watch(t, l, 33*time.Second)
 		require.EqualError(t, m.report(), "cannot raise systemd-logind's shutdown delay to 33s from 5s: the drop-in had no effect; set InhibitDelayMaxSec in logind.conf")
-		require.NoError(t, m.logind.Prepare(true))
-		require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: 5 * time.Second}, m.next())
+		require.NoError(t, m.logind.PrepareForShutdown(true))
+		require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: 5 * time.Second}, m.next())
 	})
 	t.Run("unwritable directory", func(t *testing.T) {
 		l := logind(t, 5*time.Second)
@@ -168,16 +168,16 @@ func TestReconnect(t *testing.T) {
 	require.NoError(t, m.report(), "it is back")
 	m.locks(1)
 
-	require.NoError(t, m.logind.Prepare(true))
-	require.True(t, m.next().Begins)
+	require.NoError(t, m.logind.PrepareForShutdown(true))
+	require.True(t, m.next().Active)
 	m.logind.Drop()
 	require.Error(t, m.report())
-	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.next(), "told again: it may have been called off")
+	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next(), "told again: it may have been called off")
 	require.NoError(t, m.report())
 	m.locks(1)
 	m.logind.Drop()
-	require.NoError(t, m.logind.Prepare(false)) // the watcher may or may not have reconnected
-	for m.next().Begins {
+	require.NoError(t, m.logind.PrepareForShutdown(false)) // the watcher may or may not have reconnected
+	for m.next().Active {
 		continue
 	}
 	m.locks(1)
@@ -186,12 +186,12 @@ func TestReconnect(t *testing.T) {
 // TestStartDuringShutdown checks that an agent that starts during a shutdown detects it, although it gets no lock.
 func TestStartDuringShutdown(t *testing.T) {
 	l := logind(t, time.Minute)
-	require.NoError(t, l.Prepare(true))
+	require.NoError(t, l.PrepareForShutdown(true))
 	m := watch(t, l, time.Second)
-	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.now)
 	require.Zero(t, l.Locks())
-	require.NoError(t, l.Prepare(false))
-	require.False(t, m.next().Begins)
+	require.NoError(t, l.PrepareForShutdown(false))
+	require.False(t, m.next().Active)
 	m.locks(1)
 }
 

@@ -34,7 +34,7 @@ type Access struct {
 // closesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
 func (p *Proxy) closesPods() bool {
 	c := p.Config.Load()
-	return c.RoutedAccess == config.RoutedNone && !c.Joins()
+	return c.RoutedAccess == config.RoutedNone && !c.JoinsCluster()
 }
 
 // tracksPods reports whether the rules depend on the addresses of all pods.

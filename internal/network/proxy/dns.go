@@ -148,7 +148,7 @@ func (n *nameserver) setAddress(address netip.Addr) {
 // store saves the address, or that there is none.
 func (n *nameserver) store() {
 	var err error
-	if db := n.proxy.Store.Soon(); n.route.Address.IsValid() {
+	if db := n.proxy.Store.Async(); n.route.Address.IsValid() {
 		err = metaDNS.Save(db, dnsRecord{n.route.Address, n.proxy.DNS.BootID})
 	} else {
 		err = metaDNS.Delete(db)

@@ -142,7 +142,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 			drop = append(drop, key.String())
 		}
 	}
-	if err := p.Store.Soon().SaveNotes(noteAllocation, put, drop); err != nil {
+	if err := p.Store.Async().SaveNotes(noteAllocation, put, drop); err != nil {
 		klog.ErrorS(err, "Cannot store the Service allocations")
 	}
 	p.services.Store(&next)

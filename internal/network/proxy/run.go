@@ -240,7 +240,7 @@ func (l *loop) setActive(active bool) {
 	if active {
 		value = []byte("true")
 	}
-	if err := l.Store.Soon().PutMeta(metaActive, value); err != nil {
+	if err := l.Store.Async().PutMeta(metaActive, value); err != nil {
 		klog.ErrorS(err, "Cannot store whether there are Services")
 	}
 	l.active = active

@@ -44,7 +44,7 @@ func read(t *testing.T, l *linux, group, v1, v2 string) string {
 func TestKernel(t *testing.T) {
 	l := newLinux()
 	root := ownRoot(t, l)
-	o := Options{Root: root, PodPidsLimit: 50, Driver: func(context.Context) (Driver, error) { return Cgroupfs, nil }, Without: func(err error) { require.NoError(t, err) }}
+	o := Options{Root: root, PodPidsLimit: 50, Driver: func(context.Context) (Driver, error) { return Cgroupfs, nil }, OnUnavailable: func(err error) { require.NoError(t, err) }}
 	m := newManager(o, l)
 	p := sized("11-22", requirements("250m", "500m", "32Mi", "64Mi"))
 	require.Empty(t, m.Parent(p), "nothing is known yet")

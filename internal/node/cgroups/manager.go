@@ -30,8 +30,8 @@ type Options struct {
 	Off bool
 	// Required makes pods wait if cgroups cannot be created. Otherwise they run in the runtime's default cgroup, and
 	// Without receives the cause.
-	Required bool
-	Without  func(why error)
+	Required      bool
+	OnUnavailable func(why error)
 	// Driver returns the runtime's cgroup driver. It is retried until it succeeds.
 	Driver func(ctx context.Context) (Driver, error)
 	// PodPidsLimit is each pod's PID limit. Zero or less means unlimited.
@@ -71,8 +71,8 @@ type podCgroup struct {
 func New(o Options) *Manager { return newManager(o, newLinux()) }
 
 func newManager(o Options, k kernel) *Manager {
-	if o.Without == nil {
-		o.Without = func(error) {}
+	if o.OnUnavailable == nil {
+		o.OnUnavailable = func(error) {}
 	}
 	m := &Manager{o: o, root: RootName(o.Root), qosLock: make(chan struct{}, 1), pods: map[types.UID]podCgroup{}}
 	m.kernel = timed{k, &m.observer}
@@ -96,8 +96,8 @@ func (m *Manager) activeDriver() Driver {
 	return m.driver
 }
 
-// Without returns why cgroups are unavailable, or nil if they work or are disabled.
-func (m *Manager) Without() error {
+// Unavailable returns why cgroups are unavailable, or nil if they work or are disabled.
+func (m *Manager) Unavailable() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.off
@@ -161,14 +161,14 @@ func (m *Manager) open(ctx context.Context) (Driver, error) {
 	if m.o.Off {
 		return "", nil
 	}
-	if d := m.activeDriver(); d != "" || m.Without() != nil {
+	if d := m.activeDriver(); d != "" || m.Unavailable() != nil {
 		return d, nil
 	}
 	if err := m.lockQoS(ctx); err != nil {
 		return "", err
 	}
 	defer m.unlockQoS()
-	if d := m.activeDriver(); d != "" || m.Without() != nil {
+	if d := m.activeDriver(); d != "" || m.Unavailable() != nil {
 		return d, nil // initialized concurrently
 	}
 	d, err := m.o.Driver(ctx)
@@ -191,7 +191,7 @@ func (m *Manager) open(ctx context.Context) (Driver, error) {
 		m.mu.Lock()
 		m.off = why
 		m.mu.Unlock()
-		m.o.Without(why)
+		m.o.OnUnavailable(why)
 		return "", nil
 	}
 	klog.V(1).InfoS("Initialized pod cgroups", "root", m.root.Path(d), "driver", d, "v2", m.kernel.machine().V2)
@@ -227,10 +227,10 @@ func (m *Manager) createQoSCgroups(d Driver) error {
 	if err := m.claim(d); err != nil {
 		return err
 	}
-	if err := m.kernel.apply(m.root.Below(bestEffort), d, Values{Shares: convert.Shares(0)}); err != nil {
+	if err := m.kernel.apply(m.root.Child(bestEffort), d, Values{Shares: convert.Shares(0)}); err != nil {
 		return err
 	}
-	return m.kernel.apply(m.root.Below(burstable), d, sum.burstable())
+	return m.kernel.apply(m.root.Child(burstable), d, sum.burstable())
 }
 
 // pruneAdopted drops adopted pods without a cgroup, which ran before a reboot or before cgroups were enabled.
@@ -265,7 +265,7 @@ func (m *Manager) updateQoS(ctx context.Context, d Driver) error {
 			return wrapError("cannot reserve the memory of pods in the control group %s", err, m.root.Path(d))
 		}
 	}
-	if err := m.kernel.set(m.root.Below(burstable), d, sum.burstable()); err != nil {
+	if err := m.kernel.set(m.root.Child(burstable), d, sum.burstable()); err != nil {
 		return wrapError("cannot update the control group of burstable pods", err)
 	}
 	m.mu.Lock()

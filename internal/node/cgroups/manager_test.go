@@ -131,7 +131,7 @@ func TestImpossible(t *testing.T) {
 		var applied []string
 		m := newManager(Options{
 			Root: "/nodelet", Driver: always(Cgroupfs), Required: required,
-			Without: func(err error) { applied = append(applied, err.Error()) },
+			OnUnavailable: func(err error) { applied = append(applied, err.Error()) },
 		}, k)
 		p := sized("a", requirements("1", "", "", ""))
 		first, second := m.Ensure(t.Context(), p), m.Ensure(t.Context(), p)
@@ -139,8 +139,8 @@ func TestImpossible(t *testing.T) {
 		if !required {
 			require.NoError(t, errors.Join(first, second))
 			require.Equal(t, []string{"cannot create the control groups of pods below /nodelet: read-only file system"}, applied)
-			require.EqualError(t, m.Without(), applied[0])
-			require.Equal(t, State{Root: "/nodelet", Why: m.Without()}, m.State())
+			require.EqualError(t, m.Unavailable(), applied[0])
+			require.Equal(t, State{Root: "/nodelet", Why: m.Unavailable()}, m.State())
 			continue
 		}
 		require.EqualError(t, first, "cannot create the control groups of pods below /nodelet, and cgroupsPerQOS is true: read-only file system")
@@ -196,7 +196,7 @@ func TestDriver(t *testing.T) {
 	m := newManager(Options{Root: "/nodelet", Driver: func(context.Context) (Driver, error) { return Cgroupfs, answer }}, k)
 	p := sized("a", requirements("1", "", "", ""))
 	require.ErrorIs(t, m.Ensure(t.Context(), p), answer)
-	require.NoError(t, m.Without())
+	require.NoError(t, m.Unavailable())
 	answer = nil
 	require.NoError(t, m.Ensure(t.Context(), p))
 	require.Equal(t, "/nodelet/burstable/poda", m.Parent(p))

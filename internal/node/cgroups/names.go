@@ -50,8 +50,8 @@ func DefaultRoot(rootDirectory, usual string) string {
 	return "/nodelet_" + hex.EncodeToString(sum[:4])
 }
 
-// Below returns the name of a child cgroup.
-func (n Name) Below(last string) Name { return append(slices.Clip(n), last) }
+// Child returns the name of a child cgroup.
+func (n Name) Child(last string) Name { return append(slices.Clip(n), last) }
 
 // Path returns the cgroupfs path, which is also passed to the runtime. Slice names include their parents.
 func (n Name) Path(d Driver) string {
@@ -82,14 +82,14 @@ func (n Name) last(d Driver) string { return path.Base(n.Path(d)) }
 
 // PodName returns a pod's cgroup.
 func PodName(root Name, p *corev1.Pod) Name {
-	return classNames(root)[qos.GetPodQOS(p)].Below(podPrefix + string(p.UID))
+	return classNames(root)[qos.GetPodQOS(p)].Child(podPrefix + string(p.UID))
 }
 
 // podNames returns a pod's possible cgroups, since a UID does not identify the QoS class.
 func podNames(root Name, uid types.UID) []Name {
 	var names []Name
 	for _, class := range classNames(root) {
-		names = append(names, class.Below(podPrefix+string(uid)))
+		names = append(names, class.Child(podPrefix+string(uid)))
 	}
 	return names
 }
@@ -98,8 +98,8 @@ func podNames(root Name, uid types.UID) []Name {
 func classNames(root Name) map[corev1.PodQOSClass]Name {
 	return map[corev1.PodQOSClass]Name{
 		corev1.PodQOSGuaranteed: root,
-		corev1.PodQOSBurstable:  root.Below(burstable),
-		corev1.PodQOSBestEffort: root.Below(bestEffort),
+		corev1.PodQOSBurstable:  root.Child(burstable),
+		corev1.PodQOSBestEffort: root.Child(bestEffort),
 	}
 }
 

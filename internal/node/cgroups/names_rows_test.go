@@ -35,14 +35,14 @@ func TestIsPodRows(t *testing.T) {
 	root := RootName("/nodelet")
 	for _, uid := range []string{"123", "1-2", "pod", "this-uid-has-pod-in-it", "pod-1"} {
 		for quality, class := range classNames(root) {
-			name := class.Below(podPrefix + uid)
+			name := class.Child(podPrefix + uid)
 			for _, d := range []Driver{Cgroupfs, Systemd} {
 				require.True(t, isPod(class, name.last(d), d), "%s %s %s", quality, uid, d)
 				if quality != corev1.PodQOSGuaranteed {
 					require.False(t, isPod(root, class.last(d), d), "a class is no pod")
 				}
 			}
-			require.False(t, isPod(class, name.Below("container.scope").last(Cgroupfs), Cgroupfs))
+			require.False(t, isPod(class, name.Child("container.scope").last(Cgroupfs), Cgroupfs))
 		}
 	}
 	for _, dir := range []string{"", "system", "kubelet", "besteffort", "init.scope", "cri-containerd-0123.scope"} {
@@ -51,7 +51,7 @@ func TestIsPodRows(t *testing.T) {
 	for _, dir := range []string{"", "system.slice", "pod1.slice", "nodelet.slice", "nodelet-burstable.slice", "nodelet-pod1.scope", "other-pod1.slice", "nodelet-burstable-pod1.slice"} {
 		require.False(t, isPod(root, dir, Systemd), dir)
 	}
-	require.True(t, isPod(root.Below(burstable), "nodelet-burstable-pod1.slice", Systemd))
+	require.True(t, isPod(root.Child(burstable), "nodelet-burstable-pod1.slice", Systemd))
 }
 
 // TestPodValueRows covers the kubelet's cases for pod limits in each QoS class.

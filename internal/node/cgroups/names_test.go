@@ -39,17 +39,17 @@ func TestSlices(t *testing.T) {
 		root := Name(rapid.SliceOfN(part, 1, 3).Draw(t, "root"))
 		uid := part.Draw(t, "uid")
 		for _, class := range classNames(root) {
-			name := class.Below(podPrefix + uid)
+			name := class.Child(podPrefix + uid)
 			path, err := systemd.ExpandSlice(name.unit())
 			require.NoError(t, err)
 			require.Equal(t, path, name.Path(Systemd))
 			for _, d := range []Driver{Cgroupfs, Systemd} {
 				require.True(t, isPod(class, name.last(d), d))
-				require.Equal(t, name.Path(d), class.Below(podOf(class, name.last(d), d)).Path(d))
+				require.Equal(t, name.Path(d), class.Child(podOf(class, name.last(d), d)).Path(d))
 			}
 		}
-		require.False(t, isPod(root, root.Below(burstable).last(Systemd), Systemd))
-		require.False(t, isPod(root, root.Below(burstable).last(Cgroupfs), Cgroupfs))
+		require.False(t, isPod(root, root.Child(burstable).last(Systemd), Systemd))
+		require.False(t, isPod(root, root.Child(burstable).last(Cgroupfs), Cgroupfs))
 	})
 }
 

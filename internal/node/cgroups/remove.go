@@ -104,7 +104,7 @@ func (m *Manager) Sweep(ctx context.Context, known func(yield func(types.UID) bo
 				continue
 			}
 			klog.InfoS("Removing the control group of a pod that is gone", "cgroup", class.Path(d), "group", dir)
-			if err := m.removeOne(ctx, class.Below(podOf(class, dir, d)), d); err != nil {
+			if err := m.removeOne(ctx, class.Child(podOf(class, dir, d)), d); err != nil {
 				failures = append(failures, fmt.Errorf("cannot remove the control group %s of a pod that is gone: %w", dir, err))
 			}
 		}
@@ -145,15 +145,15 @@ func (m *Manager) Close() {
 			continue // the next agent cleans up
 		}
 		for _, dir := range dirs {
-			if name := class.Below(dir); isPod(class, dir, d) {
+			if name := class.Child(dir); isPod(class, dir, d) {
 				if pids, err := m.kernel.pids(name, d); err == nil && len(pids) == 0 {
 					_ = m.kernel.remove(name, d) // likewise
 				}
 			}
 		}
 	}
-	m.kernel.removeEmpty(m.root.Below(burstable), d)
-	m.kernel.removeEmpty(m.root.Below(bestEffort), d)
+	m.kernel.removeEmpty(m.root.Child(burstable), d)
+	m.kernel.removeEmpty(m.root.Child(bestEffort), d)
 	if !m.o.KeepRoot {
 		m.kernel.removeEmpty(m.root, d)
 	}

@@ -70,7 +70,7 @@ func TestSlicesOverTheBus(t *testing.T) {
 			require.NoError(t, cgroups.RemovePath(dir))
 		}
 	})
-	o := Options{Root: "/" + root, PodPidsLimit: 50, Driver: always(Systemd), Without: func(err error) { require.NoError(t, err) }}
+	o := Options{Root: "/" + root, PodPidsLimit: 50, Driver: always(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}
 	m := newManager(o, l)
 	p := sized("1-2", requirements("250m", "500m", "32Mi", "64Mi"))
 	require.NoError(t, m.Ensure(t.Context(), p))
@@ -133,9 +133,9 @@ func TestSystemdErrors(t *testing.T) {
 		require.Equal(t, class, pod.ClassOf(err), name)
 	}
 	b.RefuseUnits("", "")
-	b.EndJobs("failed")
+	b.SetJobResult("failed")
 	require.ErrorContains(t, m.Ensure(t.Context(), p), "got `failed`")
-	b.EndJobs("")
+	b.SetJobResult("")
 	require.NoError(t, m.Ensure(t.Context(), p), "it is tried again")
 
 	// The manager reconnects after losing the bus.
@@ -152,11 +152,11 @@ func TestNoBus(t *testing.T) {
 	b, l := bus(t), systemdKernel(t)
 	b.Drop()
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
-	m := newManager(Options{Root: "/nodelettest", Driver: always(Systemd), Without: func(err error) { require.NoError(t, err) }}, l)
+	m := newManager(Options{Root: "/nodelettest", Driver: always(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}, l)
 	err := m.Ensure(t.Context(), sized("1", requirements("1", "", "", "")))
 	require.ErrorContains(t, err, "cannot create the control groups of pods below /nodelettest.slice: systemd cannot be reached over the system bus: ")
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
-	require.NoError(t, m.Without())
+	require.NoError(t, m.Unavailable())
 }
 
 // TestUnifiedOverTheBus checks slice properties against a cgroup v2 fixture.

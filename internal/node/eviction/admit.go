@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Refuses returns why node pressure blocks a pod's admission, or "" if it does not.
-func Refuses(pressures []Pressure, p *corev1.Pod) string {
+// RejectionMessage returns why node pressure blocks a pod's admission, or "" if it does not.
+func RejectionMessage(pressures []Pressure, p *corev1.Pod) string {
 	if len(pressures) == 0 || pod.Critical(p) {
 		return ""
 	}
@@ -44,11 +44,11 @@ type Evicted struct {
 	At     pod.Timestamp
 }
 
-// Next selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited for hold,
+// NextToRestore selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited for hold,
 // the pressure that evicted it has cleared, and it would be admitted.
-func Next(waiting []Evicted, pressures []Pressure, now pod.Timestamp, hold time.Duration) (Evicted, bool) {
+func NextToRestore(waiting []Evicted, pressures []Pressure, now pod.Timestamp, hold time.Duration) (Evicted, bool) {
 	eligible := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
-		if e.At.Age(now) < hold || Refuses(pressures, e.Pod) != "" {
+		if e.At.Age(now) < hold || RejectionMessage(pressures, e.Pod) != "" {
 			return true
 		}
 		return slices.ContainsFunc(pressures, func(p Pressure) bool { return e.Signal == "" || p.Condition == e.Signal.Condition() })

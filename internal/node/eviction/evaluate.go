@@ -16,8 +16,8 @@ type Reading struct{ Available, Capacity int64 }
 // Readings are simultaneous measurements. A signal that could not be measured is absent and keeps its previous state.
 type Readings map[Signal]Reading
 
-// Mark is the stored state of a threshold.
-type Mark struct {
+// ThresholdState is the stored state of a threshold.
+type ThresholdState struct {
 	// On is true while the threshold is met, and Since is when that began.
 	On    bool          `json:"on,omitempty"`
 	Since pod.Timestamp `json:"since"`
@@ -28,7 +28,7 @@ type Mark struct {
 }
 
 // History is the state of each threshold by ID.
-type History map[string]Mark
+type History map[string]ThresholdState
 
 // Pressure is an active node condition and its cause.
 type Pressure struct {
@@ -36,8 +36,8 @@ type Pressure struct {
 	Message   string
 }
 
-// Verdict is the result of evaluating the thresholds.
-type Verdict struct {
+// Result is the result of evaluating the thresholds.
+type Result struct {
 	History History
 	// Changed means that History has a transition and must be stored.
 	Changed bool
@@ -47,10 +47,10 @@ type Verdict struct {
 	Pressures []Pressure
 }
 
-// Judge compares readings with thresholds. A condition stays active for the duration hold after a threshold was last
+// Evaluate compares readings with thresholds. A condition stays active for the duration hold after a threshold was last
 // met.
-func Judge(before History, thresholds []Threshold, readings Readings, now pod.Timestamp, hold time.Duration) Verdict {
-	v := Verdict{History: History{}}
+func Evaluate(before History, thresholds []Threshold, readings Readings, now pod.Timestamp, hold time.Duration) Result {
+	v := Result{History: History{}}
 	why := map[corev1.NodeConditionType]string{}
 	for _, t := range sorted(thresholds) {
 		old, known := before[t.id()]
@@ -84,8 +84,8 @@ func Judge(before History, thresholds []Threshold, readings Readings, now pod.Ti
 	return v
 }
 
-// Sudden reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next round.
-func Sudden(before History, thresholds []Threshold, readings Readings) bool {
+// MemoryCritical reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next round.
+func MemoryCritical(before History, thresholds []Threshold, readings Readings) bool {
 	return slices.ContainsFunc(thresholds, func(t Threshold) bool {
 		r, measured := readings[t.Signal]
 		return t.Hard && measured && t.Signal.Condition() == corev1.NodeMemoryPressure && !before[t.id()].On &&
@@ -93,8 +93,8 @@ func Sudden(before History, thresholds []Threshold, readings Readings) bool {
 	})
 }
 
-// Plenty reports whether every signal has more than a quarter of its capacity available.
-func Plenty(readings Readings) bool {
+// HasHeadroom reports whether every signal has more than a quarter of its capacity available.
+func HasHeadroom(readings Readings) bool {
 	const parts = 4
 	for _, r := range readings {
 		if r.Available <= r.Capacity/parts {
@@ -116,7 +116,7 @@ func pressures(why map[corev1.NodeConditionType]string) []Pressure {
 }
 
 // mark returns the threshold's state after a reading.
-func (t Threshold) mark(old Mark, r Reading, now pod.Timestamp) Mark {
+func (t Threshold) mark(old ThresholdState, r Reading, now pod.Timestamp) ThresholdState {
 	goal := t.Below.of(r.Capacity)
 	if old.On {
 		goal += t.Reclaim.of(r.Capacity)
@@ -128,7 +128,7 @@ func (t Threshold) mark(old Mark, r Reading, now pod.Timestamp) Mark {
 		old.On = false
 		return old
 	}
-	m := Mark{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
+	m := ThresholdState{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
 		t.Signal, t.Signal.format(r.Available), t.Signal.format(r.Capacity), t.Signal.format(goal))}
 	if old.On {
 		m.Since = old.Since

@@ -29,19 +29,19 @@ func left(n, of int64) eviction.Reading { return eviction.Reading{Available: n, 
 // watch evaluates successive readings.
 type watch struct {
 	thresholds []eviction.Threshold
-	last       eviction.Verdict
+	last       eviction.Result
 }
 
-func (w *watch) observe(d time.Duration, r eviction.Readings) eviction.Verdict {
-	w.last = eviction.Judge(w.last.History, w.thresholds, r, at(d), hold)
+func (w *watch) observe(d time.Duration, r eviction.Readings) eviction.Result {
+	w.last = eviction.Evaluate(w.last.History, w.thresholds, r, at(d), hold)
 	return w.last
 }
 
-func (w *watch) memory(d time.Duration, available int64) eviction.Verdict {
+func (w *watch) memory(d time.Duration, available int64) eviction.Result {
 	return w.observe(d, eviction.Readings{eviction.Memory: left(available, 10*gi)})
 }
 
-func conditions(v eviction.Verdict) []corev1.NodeConditionType {
+func conditions(v eviction.Result) []corev1.NodeConditionType {
 	var out []corev1.NodeConditionType
 	for _, p := range v.Pressures {
 		out = append(out, p.Condition)
@@ -49,7 +49,7 @@ func conditions(v eviction.Verdict) []corev1.NodeConditionType {
 	return out
 }
 
-func signals(v eviction.Verdict) []eviction.Signal {
+func signals(v eviction.Result) []eviction.Signal {
 	var out []eviction.Signal
 	for _, t := range v.Met {
 		out = append(out, t.Signal)
@@ -159,9 +159,9 @@ func TestRemembered(t *testing.T) {
 	w.memory(0, 1)
 	w.memory(time.Minute, gi)
 	booted := pod.Timestamp{Wall: at(time.Minute + hold - time.Second).Wall, Boot: time.Second, BootID: "next"}
-	v := eviction.Judge(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: left(gi, 10*gi)}, booted, hold)
+	v := eviction.Evaluate(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: left(gi, 10*gi)}, booted, hold)
 	require.NotEmpty(t, v.Pressures)
-	v = eviction.Judge(v.History, w.thresholds, nil, booted.Add(time.Second), hold)
+	v = eviction.Evaluate(v.History, w.thresholds, nil, booted.Add(time.Second), hold)
 	require.Empty(t, v.Pressures)
 }
 
@@ -181,8 +181,8 @@ func TestSudden(t *testing.T) {
 	all := eviction.WithAllocatable(hard)
 	soft := []eviction.Threshold{{Signal: eviction.Memory, Below: bytes(100 * mi)}}
 	low, enough := left(99*mi, gi), left(100*mi, gi)
-	known := eviction.Judge(nil, all, eviction.Readings{eviction.Memory: low}, pod.Timestamp{}, time.Minute).History
-	over := eviction.Judge(known, all, eviction.Readings{eviction.Memory: enough}, pod.Timestamp{}, time.Minute).History
+	known := eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low}, pod.Timestamp{}, time.Minute).History
+	over := eviction.Evaluate(known, all, eviction.Readings{eviction.Memory: enough}, pod.Timestamp{}, time.Minute).History
 	for name, c := range map[string]struct {
 		before     eviction.History
 		thresholds []eviction.Threshold
@@ -199,13 +199,13 @@ func TestSudden(t *testing.T) {
 		"not measured":         {nil, all, nil, false},
 		"nothing is watched":   {nil, nil, eviction.Readings{eviction.Memory: low}, false},
 		"the other is known":   {known, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, true},
-		"both, and both known": {eviction.Judge(nil, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, pod.Timestamp{}, time.Minute).History, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, false},
+		"both, and both known": {eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, pod.Timestamp{}, time.Minute).History, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, false},
 	} {
-		require.Equal(t, c.want, eviction.Sudden(c.before, c.thresholds, c.readings), name)
+		require.Equal(t, c.want, eviction.MemoryCritical(c.before, c.thresholds, c.readings), name)
 	}
 }
 
 func TestPlenty(t *testing.T) {
-	require.True(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi)}))
-	require.False(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi), eviction.AllocatableMemory: left(gi, 4*gi)}))
+	require.True(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: left(gi, 3*gi)}))
+	require.False(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: left(gi, 3*gi), eviction.AllocatableMemory: left(gi, 4*gi)}))
 }

@@ -49,8 +49,8 @@ func OnDisk(v *corev1.Volume) bool {
 	return v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumDefault
 }
 
-// Holds returns the emptyDirs that still consume a signal's resource after the pod has stopped.
-func Holds(p *corev1.Pod, s Signal) []string {
+// ReclaimableVolumes returns the emptyDirs that still consume a signal's resource after the pod has stopped.
+func ReclaimableVolumes(p *corev1.Pod, s Signal) []string {
 	var names []string
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
@@ -62,8 +62,8 @@ func Holds(p *corev1.Pod, s Signal) []string {
 	return names
 }
 
-// Over returns the emptyDir, pod or container storage limit that a pod exceeds, or nil.
-func Over(p Pod) *Excess {
+// ExceededLimit returns the emptyDir, pod or container storage limit that a pod exceeds, or nil.
+func ExceededLimit(p Pod) *Excess {
 	var onDisk []string
 	for i := range p.Pod.Spec.Volumes {
 		v := &p.Pod.Spec.Volumes[i]

@@ -181,7 +181,7 @@ func TestOver(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.Equal(t, c.limited, eviction.Limited(c.p.Pod))
-			require.Equal(t, c.want, eviction.Over(c.p))
+			require.Equal(t, c.want, eviction.ExceededLimit(c.p))
 		})
 	}
 }
@@ -197,7 +197,7 @@ func TestHolds(t *testing.T) {
 		eviction.Memory: {"m"}, eviction.AllocatableMemory: {"m"}, eviction.NodeFS: {"d"}, eviction.NodeFSInodes: {"d"}, eviction.ImageFS: {"d"},
 		eviction.PIDs: nil, eviction.EmptyDirLimit: nil,
 	} {
-		require.Equal(t, want, eviction.Holds(p, s), s)
+		require.Equal(t, want, eviction.ReclaimableVolumes(p, s), s)
 	}
 }
 
@@ -214,15 +214,15 @@ func TestRefuses(t *testing.T) {
 	critical := ofPriority("c", pod.CriticalPriority, "", "")
 	tolerant := ofPriority("d", 0, "", "")
 	tolerant.Spec.Tolerations = []corev1.Toleration{{Key: corev1.TaintNodeMemoryPressure, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}}
-	require.Empty(t, eviction.Refuses(nil, bestEffort))
-	require.Equal(t, "The node had condition: [MemoryPressure].", eviction.Refuses(memory, bestEffort))
-	require.Empty(t, eviction.Refuses(memory, burstable))
-	require.Empty(t, eviction.Refuses(memory, tolerant))
-	require.Empty(t, eviction.Refuses(memory, critical))
-	require.Equal(t, "The node had condition: [DiskPressure].", eviction.Refuses(disk, burstable))
-	require.NotEmpty(t, eviction.Refuses(disk, tolerant))
-	require.Empty(t, eviction.Refuses(disk, critical))
-	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.Refuses(under(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
+	require.Empty(t, eviction.RejectionMessage(nil, bestEffort))
+	require.Equal(t, "The node had condition: [MemoryPressure].", eviction.RejectionMessage(memory, bestEffort))
+	require.Empty(t, eviction.RejectionMessage(memory, burstable))
+	require.Empty(t, eviction.RejectionMessage(memory, tolerant))
+	require.Empty(t, eviction.RejectionMessage(memory, critical))
+	require.Equal(t, "The node had condition: [DiskPressure].", eviction.RejectionMessage(disk, burstable))
+	require.NotEmpty(t, eviction.RejectionMessage(disk, tolerant))
+	require.Empty(t, eviction.RejectionMessage(disk, critical))
+	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.RejectionMessage(under(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
 }
 
 // Pods are restored one at a time, and only when eligible.
@@ -232,7 +232,7 @@ func TestNext(t *testing.T) {
 	}
 	now := at(time.Hour)
 	next := func(pressures []eviction.Pressure, waiting ...eviction.Evicted) string {
-		e, found := eviction.Next(waiting, pressures, now, hold)
+		e, found := eviction.NextToRestore(waiting, pressures, now, hold)
 		if !found {
 			return ""
 		}

@@ -54,8 +54,8 @@ func (s Signal) Condition() corev1.NodeConditionType {
 // OnDisk reports whether s is a disk pressure signal.
 func (s Signal) OnDisk() bool { return s.Condition() == corev1.NodeDiskPressure }
 
-// Own reports whether s is a pod limit rather than a node signal.
-func (s Signal) Own() bool { return s == EmptyDirLimit || s == PodLimit || s == ContainerLimit }
+// IsPodLimit reports whether s is a pod limit rather than a node signal.
+func (s Signal) IsPodLimit() bool { return s == EmptyDirLimit || s == PodLimit || s == ContainerLimit }
 
 // Resource returns the kubelet's name for the starved resource.
 func (s Signal) Resource() string {

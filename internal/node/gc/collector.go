@@ -28,13 +28,13 @@ type Runtime interface {
 // Collector removes dead containers, sandboxes and their logs. It is stateless.
 type Collector struct {
 	Runtime Runtime
-	// Worked reports whether a pod has a worker.
-	Worked func(types.UID) bool
+	// HasWorker reports whether a pod has a worker.
+	HasWorker func(types.UID) bool
 	// Reports returns the latest reports of the workers. With it, Run lists the runtime only if they show garbage.
 	Reports func() []*podsync.Report
-	// Ended reports whether a pod has completed, so that all its dead containers can be removed. If nil, the newest are
+	// Completed reports whether a pod has completed, so that all its dead containers can be removed. If nil, the newest are
 	// kept for debugging.
-	Ended func(types.UID) bool
+	Completed func(types.UID) bool
 	// PodLogsDir holds the logs, LinksDir the links to them; empty for none.
 	PodLogsDir string
 	LinksDir   string
@@ -68,7 +68,7 @@ func (c *Collector) periodicRound(ctx context.Context) error {
 	for _, r := range c.Reports() {
 		pods[r.Pod.UID] = r.Observed
 	}
-	if victims := Victims(pods, c.Worked, c.Ended); len(victims.Containers)+len(victims.Sandboxes) > 0 {
+	if victims := Victims(pods, c.HasWorker, c.Completed); len(victims.Containers)+len(victims.Sandboxes) > 0 {
 		return c.Round(ctx)
 	}
 	return errors.Join(c.removeLogs(pods, nil), removeDeadLinks(c.LinksDir, c.PodLogsDir))
@@ -80,7 +80,7 @@ func (c *Collector) Round(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot list pods: %w", err)
 	}
-	victims := Victims(pods, c.Worked, c.Ended)
+	victims := Victims(pods, c.HasWorker, c.Completed)
 	var failed []error
 	removed := map[string]bool{}
 	for _, id := range victims.Containers {

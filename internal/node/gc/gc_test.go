@@ -188,7 +188,7 @@ func TestRoundGoesOnAfterFailure(t *testing.T) {
 	require.NoError(t, os.Symlink(filepath.Join(logs, "0.log"), filepath.Join(links, "good.log")))
 	require.NoError(t, os.Symlink(filepath.Join(logs, "1.log"), filepath.Join(links, "dead.log")))
 	require.NoError(t, os.Symlink("/nowhere/1.log", filepath.Join(links, "foreign.log")))
-	c := Collector{Runtime: rt, Worked: all, PodLogsDir: logs, LinksDir: links}
+	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs, LinksDir: links}
 	require.ErrorContains(t, c.Round(t.Context()), "cannot remove a0")
 	require.Equal(t, []string{"a0", "s0"}, rt.removed)
 	left, err := os.ReadDir(links)

@@ -34,7 +34,7 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 	failed := []error{err}
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
 		identity, known := pods[uid].Identity()
-		if !known || !c.Worked(uid) || hasFewAttempts(pods[uid]) {
+		if !known || !c.HasWorker(uid) || hasFewAttempts(pods[uid]) {
 			continue
 		}
 		present := map[string][]uint32{}

@@ -42,7 +42,7 @@ func TestLogsGoWithTheirContainers(t *testing.T) {
 		write(name)
 	}
 	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": o}, fail: "a1"}
-	c := Collector{Runtime: rt, Worked: all, PodLogsDir: logs}
+	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs}
 	require.ErrorContains(t, c.Round(t.Context()), "cannot remove a1")
 	require.NoFileExists(t, filepath.Join(logs, "shop_web_u/a/0.log"), "its container was already removed")
 	require.FileExists(t, filepath.Join(logs, "shop_web_u/a/1.log"), "the container is still there")
@@ -81,7 +81,7 @@ func TestLogsAreCollectedUnderEveryNameOfAPod(t *testing.T) {
 		files = append(files, path)
 	}
 	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": {Sandboxes: []pod.Sandbox{box("s", 0, true)}}}}
-	c := Collector{Runtime: rt, Worked: all, PodLogsDir: logs}
+	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs}
 	require.NoError(t, c.Round(t.Context()))
 	left, err := filepath.Glob(filepath.Join(logs, "*/*/*"))
 	require.NoError(t, err)

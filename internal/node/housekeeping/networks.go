@@ -69,7 +69,7 @@ func (h *Housekeeper) release(ctx context.Context, sandboxes []string) ([]string
 	if err := all.Wait(); err != nil {
 		return slices.DeleteFunc(failed, func(id string) bool { return id == "" }), err
 	}
-	if err := h.Store.Soon().PutMeta(metaReleased, []byte(h.Now().BootID)); err != nil {
+	if err := h.Store.Async().PutMeta(metaReleased, []byte(h.Now().BootID)); err != nil {
 		klog.ErrorS(err, "Cannot store that the networks of earlier boots are released")
 	}
 	return nil, nil

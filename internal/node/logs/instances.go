@@ -71,7 +71,7 @@ func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (ui
 	// An instance that is no longer recorded may still have a log.
 	older := slices.DeleteFunc(slices.Clone(logs), func(n uint32) bool { return ran && n >= newest })
 	if len(older) == 0 {
-		return 0, agentapi.Refuse(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
+		return 0, agentapi.NewStatusError(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
 	}
 	return slices.Max(older), nil
 }
@@ -86,9 +86,9 @@ func waitingToStart(r podsync.Report, name string) error {
 		reason = r.Waits[0].Reason
 	}
 	if reason == "" {
-		return agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start - no logs yet", name, r.Pod.Name)
+		return agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is waiting to start - no logs yet", name, r.Pod.Name)
 	}
-	return agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
+	return agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
 }
 
 // instanceExited reports whether an instance has ended, as far as is known.

@@ -41,7 +41,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	}
 	followRestarts := q.Options.Follow && q.Restarts
 	if !followRestarts && !slices.Contains(logs, attempt) && instanceExited(r, q.Container, attempt) {
-		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
+		return nil, agentapi.NewStatusError(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
 		return l.send(ctx, logfile.NewOutput(w, flush, outputOptions(&q.Options, time.Now())), q, attempt, l.file(index, attempt))
@@ -52,10 +52,10 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 func (m *Manager) podOf(namespace, name, container string) (podsync.Report, error) {
 	r, started, found := m.pods.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	if !found {
-		return r, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+		return r, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 	}
 	if pod.KindOf(&r.Pod.Spec, container) == pod.KindUnknown {
-		return r, agentapi.Refuse(http.StatusNotFound, "container %q not found in pod %q", container, name)
+		return r, agentapi.NewStatusError(http.StatusNotFound, "container %q not found in pod %q", container, name)
 	}
 	if !started {
 		return r, waitingToStart(r, container)

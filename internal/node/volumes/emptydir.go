@@ -157,8 +157,8 @@ func mountHugePages(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	return nil
 }
 
-// KeepsFromSwap reports whether tmpfs supports the noswap option.
-func KeepsFromSwap() bool {
+// SupportsNoSwap reports whether tmpfs supports the noswap option.
+func SupportsNoSwap() bool {
 	fd, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return false // a kernel without fsopen also lacks noswap

@@ -355,6 +355,6 @@ func TestKeepsFromSwap(t *testing.T) {
 	infos, err := mountinfo.GetMounts(mountinfo.SingleEntryFilter(m.emptyDir(uid, "e")))
 	require.NoError(t, err)
 	require.Len(t, infos, 1)
-	require.Equal(t, strings.Contains(infos[0].VFSOptions, "noswap"), KeepsFromSwap())
+	require.Equal(t, strings.Contains(infos[0].VFSOptions, "noswap"), SupportsNoSwap())
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }

@@ -74,7 +74,7 @@ func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injecti
 			h = h.Revise(s, now.Wall).Revise(latest.Set, now.Wall)
 		}
 	}
-	inj := Begin([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
+	inj := NewInjections([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
 	for base, s := range inj.Hot {
 		_, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, base))
 		if serving == 1 {

@@ -258,7 +258,7 @@ func (h *chaosWorld) addPod() {
 	if !h.deleted && h.chance(0.8) { // otherwise the pod predates the set
 		version, err := h.history.Choose(p.user)
 		require.NoError(h.t, err)
-		p.sidecars = sidecarset.Begin([]sidecarset.Version{version}, h.now)
+		p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, h.now)
 		h.compose(p)
 	}
 	if h.chance(0.2) {

@@ -31,8 +31,8 @@ func (l Library) keeps(base, from, to string) bool {
 	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (sum == "" || sum == valuesOf(from)[base])
 }
 
-// Begin returns the initial injection state of a new pod.
-func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
+// NewInjections returns the initial injection state of a new pod.
+func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 	if len(versions) == 0 {
 		return nil
 	}
@@ -243,7 +243,7 @@ func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.C
 		}
 		kruise.ApplyEmptySlot(set, definition.Name, &p.Container)
 	case state.Again != 0:
-		p.Env = append(p.Env, corev1.EnvVar{Name: EnvAgain, Value: strconv.FormatInt(state.Again, 10)})
+		p.Env = append(p.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.Again, 10)})
 	}
 	from := func(key string) *corev1.EnvVarSource {
 		return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{

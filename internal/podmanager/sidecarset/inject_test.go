@@ -62,7 +62,7 @@ func injectNew(p *corev1.Pod, versions ...sidecarset.Version) (*corev1.Pod, erro
 		versions[i].Revision = cmp.Or(versions[i].Revision, versions[i].Set.Name)
 		library[versions[i].Revision] = versions[i].Set
 	}
-	return sidecarset.Inject(p, sidecarset.Begin(versions, pod.Timestamp{Wall: startTime}), library)
+	return sidecarset.Inject(p, sidecarset.NewInjections(versions, pod.Timestamp{Wall: startTime}), library)
 }
 
 func containerNames(list []corev1.Container) string {

@@ -28,9 +28,9 @@ const (
 	EnvInjected   = pod.InjectedEnv
 	EnvVersion    = "SIDECARSET_VERSION"
 	EnvVersionAlt = "SIDECARSET_VERSION_ALT"
-	// EnvAgain distinguishes a slot's container from an earlier one with the same image. It is set only to force a new
+	// EnvForceRestart distinguishes a slot's container from an earlier one with the same image. It is set only to force a new
 	// instance.
-	EnvAgain = "NODELET_SLOT_AGAIN"
+	EnvForceRestart = "NODELET_SLOT_AGAIN"
 	// EnvRestart holds the token of the set's latest restart.
 	EnvRestart = "NODELET_RESTART"
 )

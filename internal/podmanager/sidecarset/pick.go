@@ -38,7 +38,7 @@ func (d *decider) pick(matched []Matched) {
 	for _, key := range Pick(u, matched) {
 		m := members[key]
 		if m.Injection == nil {
-			inj := Begin([]Version{{Set: d.latest.Set, Revision: d.target(m)}}, d.Now)[d.latest.Set.Name]
+			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.target(m)}}, d.Now)[d.latest.Set.Name]
 			inj.Live = true
 			message := "Adding the containers of SidecarSet " + d.Name + " to the running pod"
 			d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})

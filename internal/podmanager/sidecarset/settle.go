@@ -22,8 +22,8 @@ const (
 	RefusedConflict  = "Conflict"  // it conflicts with another active set
 )
 
-// Refusal explains why a declared set was rejected.
-type Refusal struct {
+// Rejection explains why a declared set was rejected.
+type Rejection struct {
 	Set    *kruise.SidecarSet
 	Reason string          // one of the constants above
 	Errors field.ErrorList // field paths are relative to the set
@@ -31,13 +31,13 @@ type Refusal struct {
 	Kept bool
 }
 
-// Settle returns the new active sets and the rejected ones, both sorted by name. The desired sets must be validated,
+// Resolve returns the new active sets and the rejected ones, both sorted by name. The desired sets must be validated,
 // defaulted and annotated with their source. config is the whitelist ConfigMap, or nil; changing it does not affect
 // active sets. Each call retries the rejected sets.
 //
 // In a conflict, an active set wins over a new one, and otherwise the first by name. Changes to several sets are
 // accepted together if their combined result has no conflict.
-func Settle(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (accepted []*kruise.SidecarSet, refused []Refusal) {
+func Resolve(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (accepted []*kruise.SidecarSet, refused []Rejection) {
 	s := resolver{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, active: map[string]*kruise.SidecarSet{}}
 	for _, set := range active {
 		s.before[set.Name] = set
@@ -62,7 +62,7 @@ type resolver struct {
 	next   map[string]*kruise.SidecarSet // valid in isolation
 	active map[string]*kruise.SidecarSet // active after the call
 
-	refused []Refusal
+	refused []Rejection
 }
 
 // deduplicate picks one set per name: that from the source of the active set, or else from the first source by name.
@@ -77,7 +77,7 @@ func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
 			s.next[set.Name] = set
 			continue
 		}
-		s.refused = append(s.refused, Refusal{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
+		s.refused = append(s.refused, Rejection{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
 			field.Forbidden(field.NewPath("metadata", "name"),
 				holder.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
@@ -96,7 +96,7 @@ func sourceOf(s *kruise.SidecarSet) string { return s.Annotations[pod.SourceAnno
 // validateUpdate validates a set in isolation and against its active version, which remains if the update is rejected.
 func (s *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	before, next := s.before[name], s.next[name]
-	r := Refusal{Set: next, Kept: before != nil}
+	r := Rejection{Set: next, Kept: before != nil}
 	if before != nil {
 		s.active[name] = before
 		if r.Errors = ValidateEdit(before, next); len(r.Errors) > 0 {
@@ -151,7 +151,7 @@ func (s *resolver) acceptIndividually() {
 	}
 	for _, names := range [][]string{edited, added} {
 		for _, name := range s.accept(names) {
-			s.refused = append(s.refused, Refusal{
+			s.refused = append(s.refused, Rejection{
 				Set: s.next[name], Reason: RefusedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
 			})
 		}

@@ -46,7 +46,7 @@ func versions(sets []*kruise.SidecarSet) string {
 }
 
 // refusals formats rejected sets as name:Reason, with "(kept)" if the previous version remains active.
-func refusals(list []sidecarset.Refusal) string {
+func refusals(list []sidecarset.Rejection) string {
 	var out []string
 	for _, r := range list {
 		kept := ""
@@ -90,18 +90,18 @@ func TestSettle(t *testing.T) {
 		"another base":                              {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Settle(c.active, c.wanted, nil)
+			now, refused := sidecarset.Resolve(c.active, c.wanted, nil)
 			require.Equal(t, c.now, versions(now))
 			require.Equal(t, c.refused, refusals(refused))
 			for _, r := range refused {
 				require.NotEmpty(t, r.Errors)
 			}
-			again, same := sidecarset.Settle(now, c.wanted, nil)
+			again, same := sidecarset.Resolve(now, c.wanted, nil)
 			require.Equal(t, now, again, "a second call changes nothing")
 			require.Equal(t, refusals(refused), refusals(same))
 		})
 	}
-	_, refused := sidecarset.Settle(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil)
+	_, refused := sidecarset.Resolve(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil)
 	require.Equal(t, "metadata.name: Forbidden: /file/a already defines a SidecarSet with this name", errorLines(refused[0].Errors))
 	require.Equal(t, "/http/a", refused[0].Set.Annotations[pod.OriginAnnotation])
 }
@@ -125,7 +125,7 @@ func TestSettleWhitelist(t *testing.T) {
 		"before there was a list": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Settle(c.active, c.wanted, list)
+			now, refused := sidecarset.Resolve(c.active, c.wanted, list)
 			require.Equal(t, c.now, versions(now))
 			require.Equal(t, c.refused, refusals(refused))
 		})
@@ -149,7 +149,7 @@ func TestSettleAlways(t *testing.T) {
 					wanted = append(wanted, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
 				}
 			}
-			now, refused := sidecarset.Settle(active, wanted, nil)
+			now, refused := sidecarset.Resolve(active, wanted, nil)
 			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
 			for _, s := range active {
 				was[s.Name] = s
@@ -171,7 +171,7 @@ func TestSettleAlways(t *testing.T) {
 			}
 			for _, s := range wanted {
 				if is[s.Name] != s {
-					require.True(rt, slices.ContainsFunc(refused, func(r sidecarset.Refusal) bool { return r.Set == s }), s.Name)
+					require.True(rt, slices.ContainsFunc(refused, func(r sidecarset.Rejection) bool { return r.Set == s }), s.Name)
 				}
 			}
 			active = now

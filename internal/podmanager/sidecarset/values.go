@@ -72,7 +72,7 @@ func describe(name string) string {
 
 // ValuesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
 func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, hashConfig pod.ConfigHashFunc) Values {
-	next := Begin([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
+	next := NewInjections([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, existing := range inj {
 		if name == to.Set.Name {
 			existing.Revision, existing.Hot = to.Name, next[name].Hot

@@ -109,7 +109,7 @@ func (w *world) add(name string) *fakePod {
 	p := w.admit(name)
 	version, err := w.history.Choose(p.user)
 	require.NoError(w.t, err)
-	p.sidecars = sidecarset.Begin([]sidecarset.Version{version}, w.now)
+	p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, w.now)
 	w.compose(p)
 	w.runPod(name)
 	return p

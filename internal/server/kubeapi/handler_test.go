@@ -81,11 +81,11 @@ func (*fakeAgent) ProbeMetrics() http.Handler { return http.NotFoundHandler() }
 
 func (*fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	text, _ := json.Marshal(q.Options)
-	return nil, agentapi.Refuse(http.StatusConflict, "%s", text)
+	return nil, agentapi.NewStatusError(http.StatusConflict, "%s", text)
 }
 
 func (*fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	return nil, agentapi.Refuse(http.StatusConflict, "%+v", q)
+	return nil, agentapi.NewStatusError(http.StatusConflict, "%+v", q)
 }
 
 // ServeHTTP serves the administrator.

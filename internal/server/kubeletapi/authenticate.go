@@ -77,7 +77,7 @@ func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo
 	if why == nil {
 		why = errors.New("a client certificate or a bearer token is needed")
 	}
-	return authenticationv1.UserInfo{}, agentapi.Refuse(http.StatusUnauthorized, "Unauthorized: %v", why)
+	return authenticationv1.UserInfo{}, agentapi.NewStatusError(http.StatusUnauthorized, "Unauthorized: %v", why)
 }
 
 // userOf verifies a client certificate. Its common name is the user, and its organizations are the groups.

@@ -96,7 +96,7 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 	}
 	verb, subresources := attributesOf(r)
 	if verb == "" {
-		return agentapi.Refuse(http.StatusMethodNotAllowed, "method %s is not served", r.Method)
+		return agentapi.NewStatusError(http.StatusMethodNotAllowed, "method %s is not served", r.Method)
 	}
 	var unknown error
 	for _, subresource := range subresources {
@@ -118,7 +118,7 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 	if unknown != nil {
 		return unknown
 	}
-	return agentapi.Refuse(http.StatusForbidden,
+	return agentapi.NewStatusError(http.StatusForbidden,
 		"user %q cannot %s nodes/%s of node %q: grant it by a ClusterRole with verb %[2]s on nodes/%[3]s",
 		user.Username, verb, subresources[0], a.node)
 }

@@ -143,7 +143,7 @@ func (a *agent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	a.streamed = q
 	if a.runtime == nil {
-		return nil, agentapi.Refuse(http.StatusNotFound, "no such pod")
+		return nil, agentapi.NewStatusError(http.StatusNotFound, "no such pod")
 	}
 	return a.runtime, nil
 }

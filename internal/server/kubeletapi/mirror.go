@@ -76,9 +76,9 @@ func (a clusterAgent) resolve(ctx context.Context, namespace, name string) (stri
 	case cluster != nil:
 		return name, nil
 	case a.bound(types.NamespacedName{Namespace: namespace, Name: name}):
-		return "", agentapi.Refuse(http.StatusBadRequest, "pod %q has no containers on this node", name)
+		return "", agentapi.NewStatusError(http.StatusBadRequest, "pod %q has no containers on this node", name)
 	case mirrored && local[short]:
 		return short, nil
 	}
-	return "", agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+	return "", agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 }

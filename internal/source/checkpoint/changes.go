@@ -103,9 +103,9 @@ func (s *Store) save(set objects.Set) {
 	for kind := range put {
 		var err error
 		if known {
-			err = s.disk.Soon().UpdateObjects(storageKind(kind, set.Source), set.Source, put[kind], drop[kind])
+			err = s.disk.Async().UpdateObjects(storageKind(kind, set.Source), set.Source, put[kind], drop[kind])
 		} else {
-			err = s.disk.Soon().KeepObjects(storageKind(kind, set.Source), set.Source, put[kind])
+			err = s.disk.Async().ReplaceObjects(storageKind(kind, set.Source), set.Source, put[kind])
 		}
 		if err != nil {
 			klog.ErrorS(err, "Cannot store objects", "kind", kind, "source", set.Source)

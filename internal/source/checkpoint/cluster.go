@@ -20,11 +20,11 @@ func ForgetCluster(disk *store.Store) error {
 	var failures []error
 	for _, in := range instances {
 		if pod.FromCluster(in.Pod) {
-			failures = append(failures, disk.Soon().Delete(in.UID()))
+			failures = append(failures, disk.Async().Delete(in.UID()))
 		}
 	}
 	for _, kind := range storedKinds() {
-		failures = append(failures, disk.Soon().KeepObjects(storageKind(kind, pod.ClusterSource), pod.ClusterSource, nil))
+		failures = append(failures, disk.Async().ReplaceObjects(storageKind(kind, pod.ClusterSource), pod.ClusterSource, nil))
 	}
 	return errors.Join(failures...)
 }
@@ -34,7 +34,7 @@ func WithholdSecrets(disk *store.Store) error {
 	const kind = apis.KindSecret
 	stored := map[string]map[string][]byte{kind: {}}
 	encode(stored, withheld(load[objects.Object](disk, kind, func(o store.Object) bool { return o.Origin == pod.ClusterSource })))
-	return disk.Soon().KeepObjects(storageKind(kind, pod.ClusterSource), pod.ClusterSource, stored[kind])
+	return disk.Async().ReplaceObjects(storageKind(kind, pod.ClusterSource), pod.ClusterSource, stored[kind])
 }
 
 // withheld replaces each Secret with its marker. Even annotations are dropped, because kubectl apply copies the data there.

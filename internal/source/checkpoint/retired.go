@@ -60,7 +60,7 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		}
 		if r.Served = served(users, r.Served); r != s.retired[ref] {
 			s.retired[ref] = r
-			if err := s.disk.Soon().PutNote(noteRetired, noteKey(ref), r); err != nil {
+			if err := s.disk.Async().PutNote(noteRetired, noteKey(ref), r); err != nil {
 				klog.ErrorS(err, "Cannot store an object of an old revision", "object", noteKey(ref))
 			}
 		}
@@ -115,7 +115,7 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 			delete(s.retired, ref)
 		}
 	}
-	if err := s.disk.Soon().SaveNotes(noteRetired, nil, keys); err != nil {
+	if err := s.disk.Async().SaveNotes(noteRetired, nil, keys); err != nil {
 		klog.ErrorS(err, "Cannot forget the objects of old revisions")
 	}
 	s.serveRetired()

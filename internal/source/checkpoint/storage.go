@@ -35,7 +35,7 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 		out.Volumes = append(out.Volumes, defaulted(objects.Of[*corev1.PersistentVolume](set.Objects))...)
 		templated = append(templated, templateClaims(set.Workloads)...)
 		for _, p := range set.Problems {
-			if p.Kind == apis.KindPersistentVolume && !p.Note() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {
+			if p.Kind == apis.KindPersistentVolume && !p.IsInformational() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {
 				out.Refused = append(out.Refused, claims.Refused{Name: p.Object.Name, Origin: p.Origin})
 			}
 		}

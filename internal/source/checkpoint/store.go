@@ -198,12 +198,12 @@ func unusable(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
-// Keep stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
+// Update stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
 // sources have delivered. It returns the set with changes to immutable objects reverted, and what has changed.
 // needed must already reflect the set. It visits all pods, so it is called only if a local object may have to be retired.
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
-func (s *Store) Keep(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
+func (s *Store) Update(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
 	set = s.revertImmutable(set)
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
@@ -272,7 +272,7 @@ func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	const kind = apis.KindPersistentVolumeClaim
 	all, stored := slices.Collect(maps.Values(s.retained)), map[string]map[string][]byte{kind: {}}
 	encode(stored, all)
-	if err := s.disk.Soon().KeepObjects(kind, retainedSource, stored[kind]); err != nil {
+	if err := s.disk.Async().ReplaceObjects(kind, retainedSource, stored[kind]); err != nil {
 		klog.ErrorS(err, "Cannot store the claims of StatefulSets")
 	}
 	return s.cache.Replace(retainedSource, all...)

@@ -52,7 +52,7 @@ func (d *Dir) Applications() []Application {
 		if info, err := os.Stat(f.name); err == nil {
 			app.Updated = info.ModTime().Truncate(time.Second)
 		}
-		if broken := f.Broken(); len(broken) > 0 {
+		if broken := f.Errors(); len(broken) > 0 {
 			app.Problem = broken[0].Message
 		}
 		all = append(all, app)

@@ -56,7 +56,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	for _, f := range d.files {
 		if a.match(f) {
 			a.replaced = append(a.replaced, f)
-		} else if broken := f.Broken(); len(broken) > 0 {
+		} else if broken := f.Errors(); len(broken) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf(
 				"%s is left untouched, and its last good objects take precedence until it is corrected or removed: %s", f.name, broken[0].Message))
 		}

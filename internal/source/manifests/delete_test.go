@@ -62,7 +62,7 @@ func TestDeleteRememberedJob(t *testing.T) {
 	require.ErrorContains(t, err, "only the record of the finished job/done was removed")
 }
 
-func TestKindCalled(t *testing.T) {
+func TestResolveKind(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, planApply(t, path, map[string]string{
 		"a.yaml": "{apiVersion: serving.knative.dev/v1, kind: Service, metadata: {name: web}}",
@@ -72,7 +72,7 @@ func TestKindCalled(t *testing.T) {
 		"service": "Service", "services.serving.knative.dev": "Service.serving.knative.dev", "services.example.com": "",
 		"deployments.v1.apps": "Deployment", "Gateways": "Gateway", "networkpolicies": "NetworkPolicy", "all": "",
 	} {
-		require.Equal(t, want, open(t, path).KindCalled(name), name)
+		require.Equal(t, want, open(t, path).ResolveKind(name), name)
 	}
 }
 

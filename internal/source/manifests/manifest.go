@@ -39,7 +39,7 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 			m.refs, m.byRef[ref] = append(m.refs, ref), &m.parts[i]
 		}
 	}
-	for _, p := range m.Broken() {
+	for _, p := range m.Errors() {
 		if p.Object.Name != "" {
 			m.active[NewRef(p.Kind, p.Object.Namespace, p.Object.Name)] = nil
 		}
@@ -84,7 +84,7 @@ func (m *Manifest) runs(ref Ref) bool {
 // err returns all errors of the manifest.
 func (m *Manifest) err() error {
 	var errs []error
-	for _, p := range m.Broken() {
+	for _, p := range m.Errors() {
 		errs = append(errs, errors.New(p.Message))
 	}
 	if len(errs) == 0 && m.partsErr != nil {
@@ -96,7 +96,7 @@ func (m *Manifest) err() error {
 // unconfinedError returns the first error that is not confined to an object which the user named. A file with such an error
 // may hold anything: a duplicate field, for example, can be a second object that lost its "---".
 func (m *Manifest) unconfinedError(named func(Ref) bool) error {
-	for _, p := range m.Broken() {
+	for _, p := range m.Errors() {
 		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""
 		if !confined || !named(NewRef(p.Kind, p.Object.Namespace, p.Object.Name)) {
 			return errors.New(p.Message)
@@ -180,7 +180,7 @@ func (m *Manifest) namespaced(p *apis.Part) bool {
 			return !crd.Defines.ClusterScoped
 		}
 	}
-	custom := apis.IsCustomGroup(p.Group) && !strings.HasSuffix(p.Group, ".k8s.io") && !apis.OfNode(p.Kind)
+	custom := apis.IsCustomGroup(p.Group) && !strings.HasSuffix(p.Group, ".k8s.io") && !apis.IsClusterScoped(p.Kind)
 	return p.Kind != "" && (custom || !clusterScoped(p.Kind))
 }
 

@@ -56,18 +56,18 @@ func formatRefs(refs []Ref) string {
 // it relies on naming conventions.
 func clusterScoped(kind string) bool {
 	unserved := []string{"ComponentStatus", "CSINode", "IPAddress", "Node", "PodSecurityPolicy", "ResourceSlice", "ServiceCIDR"}
-	return apis.OfNode(kind) || slices.Contains(unserved, kind) || strings.HasPrefix(kind, "Cluster") && kind != "Cluster" ||
+	return apis.IsClusterScoped(kind) || slices.Contains(unserved, kind) || strings.HasPrefix(kind, "Cluster") && kind != "Cluster" ||
 		strings.HasSuffix(kind, "Class") || strings.HasPrefix(kind, "Validating") || strings.HasPrefix(kind, "Mutating") ||
 		slices.ContainsFunc(apis.BuiltinResources(), func(r apis.Resource) bool { return r.ClusterScoped && r.Kind == kind })
 }
 
-// KindCalled resolves a resource name as kubectl takes it, such as cm, ingresses or deployments.apps. It knows the kinds
+// ResolveKind resolves a resource name as kubectl takes it, such as cm, ingresses or deployments.apps. It knows the kinds
 // that nodelet runs, common built-in ones, and those in the directory. It returns "" for any other.
-func (d *Dir) KindCalled(text string) string {
+func (d *Dir) ResolveKind(text string) string {
 	name, group, _ := strings.Cut(strings.ToLower(text), ".")
 	group = strings.TrimPrefix(group, "v1.")
 	groups := []string{"", "apps", "batch", "discovery.k8s.io", "scheduling.k8s.io", "apps.kruise.io"}
-	if kind := apis.KindCalled(name); kind != "" && slices.Contains(groups, group) && d.customKind(name, group) == "" {
+	if kind := apis.ResolveKind(name); kind != "" && slices.Contains(groups, group) && d.customKind(name, group) == "" {
 		return kind
 	}
 	for short, kind := range map[string]string{
@@ -88,7 +88,7 @@ func (d *Dir) customKind(name, group string) string {
 	for _, f := range d.files {
 		for _, ref := range f.refs {
 			kind, _, qualified := strings.Cut(ref.kind, ".")
-			if (group == f.byRef[ref].Group || group == "" && !qualified) && isNameOf(name, kind) && apis.KindCalled(ref.kind) == "" {
+			if (group == f.byRef[ref].Group || group == "" && !qualified) && isNameOf(name, kind) && apis.ResolveKind(ref.kind) == "" {
 				return ref.kind
 			}
 		}

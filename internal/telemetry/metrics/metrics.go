@@ -216,24 +216,24 @@ func (m *Metrics) Work(operation string, took time.Duration) {
 	m.workTime.WithLabelValues(operation).Observe(took.Seconds())
 }
 
-// SandboxTried counts an attempt to create a sandbox.
-func (m *Metrics) SandboxTried(failed bool) {
+// SandboxAttempted counts an attempt to create a sandbox.
+func (m *Metrics) SandboxAttempted(failed bool) {
 	m.pods.Inc()
 	if failed {
 		m.podErrors.Inc()
 	}
 }
 
-// ContainerTried counts an attempt to create and start a container. failure is the status reason, or "" for success.
-func (m *Metrics) ContainerTried(containerType, failure string) {
+// ContainerAttempted counts an attempt to create and start a container. failure is the status reason, or "" for success.
+func (m *Metrics) ContainerAttempted(containerType, failure string) {
 	m.containers.WithLabelValues(containerType).Inc()
 	if failure != "" {
 		m.containerErrors.WithLabelValues(containerType, failure).Inc()
 	}
 }
 
-// ContainerEnded counts a container's termination.
-func (m *Metrics) ContainerEnded(containerType string, exitCode int32) {
+// ContainerTerminated counts a container's termination.
+func (m *Metrics) ContainerTerminated(containerType string, exitCode int32) {
 	m.terminated.WithLabelValues(containerType, exitCodeLabel(exitCode)).Inc()
 }
 
@@ -295,8 +295,8 @@ func (m *Metrics) Shutdown(start, end time.Time) {
 	}
 }
 
-// Written records a commit of the state file.
-func (m *Metrics) Written(took time.Duration, failed bool) {
+// StateCommitted records a commit of the state file.
+func (m *Metrics) StateCommitted(took time.Duration, failed bool) {
 	m.writes.time.Observe(took.Seconds())
 	if failed {
 		m.writes.errors.Inc()

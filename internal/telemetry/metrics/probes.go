@@ -78,8 +78,8 @@ func renamePod(labels []*dto.LabelPair, names map[types.NamespacedName]string) [
 	return out
 }
 
-// Ran records a probe's result: successful, failed or unknown.
-func (p *Probes) Ran(labels Probe, result string, timedOut bool, took time.Duration) {
+// Observe records a probe's result: successful, failed or unknown.
+func (p *Probes) Observe(labels Probe, result string, timedOut bool, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.known(labels.UID) {

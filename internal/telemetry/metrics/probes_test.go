@@ -58,10 +58,10 @@ func lines(found map[string]*dto.MetricFamily) []string {
 func TestProbesValues(t *testing.T) {
 	p := metrics.NewProbes(known{"u1": true}.has)
 	require.Empty(t, scrapeFamilies(t, p))
-	p.Ran(web("u1", "Liveness"), "successful", false, 20*time.Millisecond)
-	p.Ran(web("u1", "Liveness"), "successful", false, 2*time.Second)
-	p.Ran(web("u1", "Readiness"), "failed", true, time.Second)
-	p.Ran(web("u1", "Readiness"), "unknown", false, time.Second)
+	p.Observe(web("u1", "Liveness"), "successful", false, 20*time.Millisecond)
+	p.Observe(web("u1", "Liveness"), "successful", false, 2*time.Second)
+	p.Observe(web("u1", "Readiness"), "failed", true, time.Second)
+	p.Observe(web("u1", "Readiness"), "unknown", false, time.Second)
 	found := scrapeFamilies(t, p)
 	require.Len(t, found, 3)
 	late := found["nodelet_probe_timeouts_total"].GetMetric()
@@ -91,13 +91,13 @@ func TestProbesForgotten(t *testing.T) {
 		uid := types.UID(fmt.Sprint("u", i))
 		pods[uid] = true
 		for _, kind := range []string{"Liveness", "Readiness", "Startup"} {
-			p.Ran(web(uid, kind), "failed", true, time.Second)
-			p.Ran(web(uid, kind), "successful", false, time.Second)
+			p.Observe(web(uid, kind), "failed", true, time.Second)
+			p.Observe(web(uid, kind), "successful", false, time.Second)
 		}
 		require.Len(t, lines(scrapeFamilies(t, p)), 6)
 		delete(pods, uid)
 		p.Forget("shop", "web", uid)
-		p.Ran(web(uid, "Liveness"), "failed", false, time.Second)
+		p.Observe(web(uid, "Liveness"), "failed", false, time.Second)
 	}
 	require.Empty(t, scrapeFamilies(t, p))
 }
@@ -106,9 +106,9 @@ func TestProbesForgotten(t *testing.T) {
 func TestProbesApart(t *testing.T) {
 	pods := known{"u1": true, "u2": true}
 	p := metrics.NewProbes(pods.has)
-	p.Ran(web("u1", "Liveness"), "failed", false, time.Second)
+	p.Observe(web("u1", "Liveness"), "failed", false, time.Second)
 	other := metrics.Probe{Namespace: "other", Pod: "web", Container: "main", UID: "u2", Type: "Liveness"}
-	p.Ran(other, "failed", false, time.Second)
+	p.Observe(other, "failed", false, time.Second)
 	delete(pods, "u1")
 	p.Forget("shop", "web", "u1")
 	require.Equal(t, []string{"container=main namespace=other pod=web pod_uid=u2 probe_type=Liveness result=failed 1"}, lines(scrapeFamilies(t, p)))
@@ -117,7 +117,7 @@ func TestProbesApart(t *testing.T) {
 
 func TestRenamedPodsLeaveTheRegistryUnchanged(t *testing.T) {
 	p := metrics.NewProbes(known{"1": true}.has)
-	p.Ran(web("1", "Liveness"), "failed", true, time.Second)
+	p.Observe(web("1", "Liveness"), "failed", true, time.Second)
 	w := httptest.NewRecorder()
 	p.HandlerWithNames(func() map[types.NamespacedName]string {
 		return map[types.NamespacedName]string{{Namespace: "shop", Name: "web"}: "web-edge"}

@@ -124,7 +124,7 @@ spec:
 // row holds the results for one upgrade type.
 type row struct {
 	kind         string
-	stats        testenv.Met
+	stats        testenv.ClientStats
 	meanDuration time.Duration // mean duration of an upgrade
 }
 
@@ -158,7 +158,7 @@ func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (row, error) {
 			return r, err
 		}
 		err := wait(ctx, func() bool {
-			return strings.HasPrefix(client.Met().Last, "version "+version+",") && d.isUpdated(ctx, name)
+			return strings.HasPrefix(client.Stats().Last, "version "+version+",") && d.isUpdated(ctx, name)
 		})
 		if err != nil {
 			return r, fmt.Errorf("upgrade %d did not complete: %w; see %s", i+1, err, d.path("nodelet.log"))
@@ -167,7 +167,7 @@ func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (row, error) {
 	r.meanDuration = time.Since(began) / upgrades
 	stop()
 	running.Wait()
-	r.stats = client.Met()
+	r.stats = client.Stats()
 	return r, os.Remove(d.path("manifests", "pod-"+name+".yaml"))
 }
 

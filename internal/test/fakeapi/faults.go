@@ -58,9 +58,9 @@ func (s *Server) DropWatches() {
 // Compact discards the history: a watch that resumes from before now fails with 410 Gone.
 func (s *Server) Compact() { s.api.store.compact() }
 
-// Spoil injects a random fault: dropped watches, a server outage, or failing requests to one of the paths. Outages and
+// InjectRandomFault injects a random fault: dropped watches, a server outage, or failing requests to one of the paths. Outages and
 // delays last up to longest.
-func (s *Server) Spoil(random *rand.Rand, longest time.Duration, paths ...string) {
+func (s *Server) InjectRandomFault(random *rand.Rand, longest time.Duration, paths ...string) {
 	wait := time.Duration(random.Int64N(int64(longest)))
 	methods := []string{"", http.MethodGet, http.MethodPost, http.MethodPatch, http.MethodDelete}
 	codes := []int{

@@ -88,7 +88,7 @@ func (w *world) startAgent() {
 	w.storage.agentStarts()
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.gen)
-	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()}
+	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, Guard: guard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
 		allocatable[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
@@ -140,7 +140,7 @@ func (a *agent) deliver() {
 	if !a.alive() {
 		return
 	}
-	set := objects.Set{Source: objects.FileName, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
+	set := objects.Set{Source: objects.FileSource, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
 	for _, key := range sortedByKey(a.w.user.desired) {
 		set.Pods = append(set.Pods, a.w.user.desired[key].pod)
 	}

@@ -134,7 +134,7 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 		return nil
 	}
 	meta := func(name string) (metav1.ObjectMeta, bool) {
-		marks := map[string]string{pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: s.file}
+		marks := map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: s.file}
 		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.removed && !s.absent[name]
 	}
 	for _, name := range volumeNames {

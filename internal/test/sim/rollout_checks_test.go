@@ -282,8 +282,8 @@ func (r *rollouts) checkOthersUnchanged(p *rolloutPod, before, user *corev1.Pod)
 			}
 			return
 		}
-		again, _ := pod.Env(c, sidecarset.EnvAgain)
-		had, _ := pod.Env(was, sidecarset.EnvAgain)
+		again, _ := pod.Env(c, sidecarset.EnvForceRestart)
+		had, _ := pod.Env(was, sidecarset.EnvForceRestart)
 		if was.Image == c.Image && slices.Equal(was.Args, c.Args) && again == had {
 			r.w.violate("SidecarSets", "%s: the hash of %s changed although its image and args did not", p.uid, c.Name)
 		}

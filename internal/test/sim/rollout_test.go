@@ -307,7 +307,7 @@ func (r *rollouts) manifests() []*kruise.SidecarSet {
 
 func (s *desiredSet) manifest() *kruise.SidecarSet {
 	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.annotations)}}
-	set.Annotations[pod.SourceAnnotation] = objects.FileName
+	set.Annotations[pod.SourceAnnotation] = objects.FileSource
 	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
 	set.Spec.UpdateStrategy = s.strategy
 	for _, c := range s.containers {

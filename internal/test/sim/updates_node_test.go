@@ -79,7 +79,7 @@ func (n *updateNode) housekeep(a *agent) {
 // storeObjects stores the objects of a set and binds its claims, as the sync loop does.
 func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
 	needed := n.w.agent.manager.NeededWith(*set)
-	accepted, changes := n.objects.Keep(*set, true, func() objects.Needed { return needed })
+	accepted, changes := n.objects.Update(*set, true, func() objects.Needed { return needed })
 	*set, changed = accepted, changes.Objects
 	set.Problems = slices.DeleteFunc(slices.Clone(set.Problems), func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
 	kept := n.volumes.Claims.KeepFor(needed.SupersededClaims())

@@ -270,7 +270,7 @@ func (u *updates) repair() {
 }
 
 func fileMeta(name string) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}}
+	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource}}
 }
 
 func plainTemplate(image string, milliCPU int64) corev1.PodTemplateSpec {

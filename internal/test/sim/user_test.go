@@ -49,7 +49,7 @@ func (u *user) apply(p *corev1.Pod) {
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
 	}
-	p.Annotations[pod.SourceAnnotation] = objects.FileName
+	p.Annotations[pod.SourceAnnotation] = objects.FileSource
 	u.desired[key] = &manifest{pod: p, since: u.w.now}
 	u.w.logf("user applies %s: %s", key, describe(p))
 	u.notifyAgent()

@@ -19,11 +19,11 @@ const (
 // Client sends closed-loop requests to a twoslot server, one connection each, and records statistics.
 type Client struct {
 	mu    sync.Mutex // guards stats
-	stats Met
+	stats ClientStats
 }
 
-// Met holds a Client's request statistics.
-type Met struct {
+// ClientStats holds a Client's request statistics.
+type ClientStats struct {
 	Answered, Failed int64
 	// Last is the latest response, and Failure the latest error.
 	Last    string
@@ -32,8 +32,8 @@ type Met struct {
 	Longest time.Duration
 }
 
-// Met returns the statistics so far.
-func (c *Client) Met() Met {
+// Stats returns the statistics so far.
+func (c *Client) Stats() ClientStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stats

@@ -70,15 +70,15 @@ func (d *Logind) Reloads() int {
 	return d.reloads
 }
 
-// Refuse makes later reloads ignore the drop-ins.
-func (d *Logind) Refuse() {
+// IgnoreDropIns makes later reloads ignore the drop-ins.
+func (d *Logind) IgnoreDropIns() {
 	d.mu.Lock()
 	d.ignoresDropIns = true
 	d.mu.Unlock()
 }
 
-// Prepare emits PrepareForShutdown: true when a shutdown starts, false when it is canceled.
-func (d *Logind) Prepare(begins bool) error {
+// PrepareForShutdown emits PrepareForShutdown: true when a shutdown starts, false when it is canceled.
+func (d *Logind) PrepareForShutdown(begins bool) error {
 	d.mu.Lock()
 	d.preparing = begins
 	d.mu.Unlock()

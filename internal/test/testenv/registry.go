@@ -67,8 +67,8 @@ func (r *Registry) serve(listener net.Listener) {
 	}()
 }
 
-// Plug restarts a closed registry with the same address and images.
-func (r *Registry) Plug(ctx context.Context) error {
+// Restart restarts a closed registry with the same address and images.
+func (r *Registry) Restart(ctx context.Context) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", r.address)
 	if err != nil {
 		return fmt.Errorf("cannot start the registry again: %w", err)

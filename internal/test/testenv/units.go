@@ -47,8 +47,8 @@ func (d *Logind) RefuseUnits(name, text string) {
 	d.mu.Unlock()
 }
 
-// EndJobs sets the result of later jobs, such as "failed".
-func (d *Logind) EndJobs(result string) {
+// SetJobResult sets the result of later jobs, such as "failed".
+func (d *Logind) SetJobResult(result string) {
 	d.mu.Lock()
 	d.units.result = result
 	d.mu.Unlock()

@@ -128,8 +128,8 @@ func abbreviate(list []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(list[:most], ", "), len(list)-most)
 }
 
-// Running returns all pods with a ready sandbox, including those of other agents, or nil if the runtime is unavailable.
-func Running(ctx context.Context, m Machine, c *config.Configuration) []string {
+// RunningPods returns all pods with a ready sandbox, including those of other agents, or nil if the runtime is unavailable.
+func RunningPods(ctx context.Context, m Machine, c *config.Configuration) []string {
 	path := socketPath(c.ContainerRuntimeEndpoint)
 	cri, err := m.Runtime(path, path)
 	if err != nil {

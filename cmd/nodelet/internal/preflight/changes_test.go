@@ -140,13 +140,13 @@ func TestOtherChanges(t *testing.T) {
 	require.Contains(t, strings.Join(problems(results), "\n"), "| stop the pods first: nodelet drain; then run nodelet setup, or set SystemdCgroup = true")
 
 	r.sandboxes[0].Metadata = &runtimeapi.PodSandboxMetadata{Namespace: "default", Name: "web"}
-	require.Equal(t, []string{"default/web"}, Running(t.Context(), m, defaultConfig()))
+	require.Equal(t, []string{"default/web"}, RunningPods(t.Context(), m, defaultConfig()))
 	r.sandboxes[0].State = runtimeapi.PodSandboxState_SANDBOX_NOTREADY
 	files, _, err = applyChanges(m, Run(t.Context(), m, defaultConfig()))
 	require.NoError(t, err)
 	require.Contains(t, files[containerdToml], "SystemdCgroup = true", "a stopped pod has no cgroup")
 	r.fails = map[string]error{"Sandboxes": errTest}
-	require.Empty(t, Running(t.Context(), m, defaultConfig()))
+	require.Empty(t, RunningPods(t.Context(), m, defaultConfig()))
 }
 
 // The pod subnet must not overlap an existing route.

@@ -35,7 +35,7 @@ const (
 // checkCluster checks that the host can join the configured cluster.
 func checkCluster(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	const name = "kubeconfig"
-	if !c.Joins() {
+	if !c.JoinsCluster() {
 		return nil
 	}
 	node := c.NodeName

@@ -40,7 +40,7 @@ func checkClock(m Machine) Result {
 		return fail(name, "set the clock: timedatectl set-ntp true, or date -s; until then, registry certificates are rejected",
 			"the clock shows %s and was never set", now)
 	}
-	switch synced, err := m.Synchronised(); {
+	switch synced, err := m.ClockSynchronized(); {
 	case err != nil:
 		return warn(name, "check the time: date -u", "%s; %v", now, err)
 	case !synced:

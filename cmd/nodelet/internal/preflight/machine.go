@@ -28,8 +28,8 @@ type Machine struct {
 	// Kernel is the release, such as 6.1.0-18-amd64.
 	Kernel string
 	Now    time.Time
-	// Synchronised reports whether the clock is synchronized, for example by NTP.
-	Synchronised func() (bool, error)
+	// ClockSynchronized reports whether the clock is synchronized, for example by NTP.
+	ClockSynchronized func() (bool, error)
 	// FileSystem returns the usage of the file system that holds a path.
 	FileSystem func(path string) (host.FileSystem, error)
 	// Dial connects to a unix socket and returns the listener's PID, or zero if it is unknown.
@@ -42,15 +42,15 @@ type Machine struct {
 	Config func(ctx context.Context, pid int, file string) string
 }
 
-// This returns the local host, with root as the prefix of all paths.
-func This(root string) (Machine, error) {
+// LocalMachine returns the local host, with root as the prefix of all paths.
+func LocalMachine(root string) (Machine, error) {
 	var name unix.Utsname
 	if err := unix.Uname(&name); err != nil {
 		return Machine{}, fmt.Errorf("cannot read the release of the kernel: %w", err)
 	}
 	m := Machine{
 		Root: root, UID: os.Geteuid(), PID: os.Getpid(), Kernel: unix.ByteSliceToString(name.Release[:]), Now: time.Now(),
-		Synchronised: clockSynchronized, ShutdownDelay: systemd.MaxShutdownDelay, Config: dumpConfig,
+		ClockSynchronized: clockSynchronized, ShutdownDelay: systemd.MaxShutdownDelay, Config: dumpConfig,
 	}
 	m.FileSystem = func(path string) (host.FileSystem, error) { return host.FileSystemOf(m.path(path)) }
 	m.Dial = func(ctx context.Context, path string) (int, error) { return dial(ctx, m.path(path)) }

@@ -99,7 +99,7 @@ func (f files) machine(t *testing.T) Machine {
 	}
 	return Machine{
 		Root: root, PID: 4000, Kernel: "6.1.0-18-amd64", Now: time.Date(2026, time.June, 1, 12, 0, 0, 0, time.UTC),
-		Synchronised: func() (bool, error) { return true, nil },
+		ClockSynchronized: func() (bool, error) { return true, nil },
 		FileSystem: func(string) (host.FileSystem, error) {
 			return host.FileSystem{Mount: "/", Total: 100 << 30, Free: 60 << 30, Inodes: 1000, InodesFree: 900}, nil
 		},

@@ -237,11 +237,11 @@ func TestSystem(t *testing.T) {
 			[]string{"fail clock: the clock shows 1970-01-01 00:00:05 UTC and was never set | set the clock: timedatectl set-ntp true, or date -s; until then, registry certificates are rejected"},
 		},
 		"unsynchronized clock": {
-			func(m *Machine) { m.Synchronised = func() (bool, error) { return false, nil } },
+			func(m *Machine) { m.ClockSynchronized = func() (bool, error) { return false, nil } },
 			[]string{"warn clock: 2026-06-01 12:00:00 UTC; the clock is not synchronized | enable time synchronization: timedatectl set-ntp true, or install chrony"},
 		},
 		"unreadable clock state": {
-			func(m *Machine) { m.Synchronised = func() (bool, error) { return false, errTest } },
+			func(m *Machine) { m.ClockSynchronized = func() (bool, error) { return false, errTest } },
 			[]string{"warn clock: 2026-06-01 12:00:00 UTC; it broke | check the time: date -u"},
 		},
 		"disks nearly full": {
@@ -479,12 +479,12 @@ func TestTwoSockets(t *testing.T) {
 }
 
 func TestLocalHost(t *testing.T) {
-	m, err := This("")
+	m, err := LocalMachine("")
 	require.NoError(t, err)
 	for _, r := range Run(t.Context(), m, nil) {
 		require.NotEmpty(t, r.Message, r.Name)
 		require.Equal(t, r.Status == OK, r.Fix == "", "every problem has a fix: %s", r.Name)
 	}
-	_, err = m.Synchronised()
+	_, err = m.ClockSynchronized()
 	require.NoError(t, err)
 }

@@ -20,7 +20,7 @@ kind: NodeletConfiguration
 // AddDefaults adds a drop-in with the settings for a new standalone machine to a plan. They are not nodelet's
 // defaults, because they would change the behaviour of existing machines. Explicit settings are kept.
 func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error {
-	if dropInDir == "" || l.Config.Joins() || !m.isNew(p) {
+	if dropInDir == "" || l.Config.JoinsCluster() || !m.isNew(p) {
 		return nil
 	}
 	var text string

@@ -140,7 +140,7 @@ func parseName(text string, o Options) (Query, error) {
 
 // KindFor returns the kind for a resource name or short name, such as "deploy", or "" if it is unknown.
 func (o Options) KindFor(resource string) string {
-	kind := cmp.Or(o.Dir, new(manifests.Dir)).KindCalled(resource)
+	kind := cmp.Or(o.Dir, new(manifests.Dir)).ResolveKind(resource)
 	if kind == "" && slices.Contains([]string{"node", "nodes", "no"}, strings.ToLower(resource)) {
 		return kindNode
 	}

@@ -93,7 +93,8 @@ func (g *Gate) Enable(address string, view bool) (*clientcmdv1.Config, error) {
 		return nil, err
 	}
 	if s.Address, err = netip.ParseAddrPort(cmp.Or(address, defaultAddress)); err != nil {
-		return nil, agentapi.Refuse(http.StatusBadRequest, "--address %q: must be an IP address and a port, such as %s", address, defaultAddress)
+		return nil, agentapi.NewStatusError(http.StatusBadRequest, "--address %q: must be an IP address and a port, such as %s",
+			address, defaultAddress)
 	}
 	if old == nil || old.Address != s.Address || !g.listening.Load() {
 		g.stop() // the new address may overlap the old one
@@ -138,7 +139,7 @@ func (g *Gate) load() (*settings, error) {
 func (g *Gate) listen(s *settings) error {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(s.Address))
 	if err != nil {
-		return agentapi.Refuse(http.StatusConflict, "%v; choose another address with --address", err)
+		return agentapi.NewStatusError(http.StatusConflict, "%v; choose another address with --address", err)
 	}
 	s.Address = netip.AddrPortFrom(s.Address.Addr(), netip.MustParseAddrPort(l.Addr().String()).Port())
 	if err := storedSettings.Save(g.o.Store, s); err != nil {
