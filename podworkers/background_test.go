@@ -65,7 +65,7 @@ func TestHookTimesOut(t *testing.T) {
 		require.InDelta(b, 5, b.callTimes("stop")[0].Sub(startedAt).Seconds(), 0.1)
 		require.Equal(b, []string{"main 2s"}, b.stopCalls())
 		require.Equal(b, pod.ClassCancelled, pod.ClassOf(b.errs("hook")[0]))
-		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook did not end within the grace period and was ended")
+		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook did not finish within the grace period and was canceled")
 	})
 }
 
@@ -173,7 +173,7 @@ func TestShutdownDuringHook(t *testing.T) {
 		b.settle()
 		require.Equal(b, []string{"main 9m50s"}, b.stopCalls())
 		require.Equal(b, 1, b.callCount("hook"))
-		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook was cut off when nodelet ended; it is not run again")
+		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook was interrupted when nodelet exited, and is not run again")
 	})
 }
 

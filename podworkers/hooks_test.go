@@ -165,7 +165,7 @@ func TestHookTCP(t *testing.T) {
 	require.NoError(t, l.Close())
 	require.ErrorContains(t, r.Run(t.Context(), request(h)), "connection refused")
 	h.TCPSocket.Port = intstr.FromString("grpc")
-	require.ErrorContains(t, r.Run(t.Context(), request(h)), `no port that is called "grpc"`)
+	require.ErrorContains(t, r.Run(t.Context(), request(h)), `no port named "grpc"`)
 }
 
 func TestHookSleep(t *testing.T) {

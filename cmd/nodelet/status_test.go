@@ -43,7 +43,7 @@ func TestPrintStatus(t *testing.T) {
 	well.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 2, Driver: "systemd"}
 	waiting.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 1}
 	noNetwork := well
-	noNetwork.Cgroups.Problem = "cannot make the control groups of pods below /nodelet: read-only file system"
+	noNetwork.Cgroups.Problem = "cannot create the pod cgroups under /nodelet: read-only file system"
 	noNetwork.Runtime.Problem = "network not ready: cni plugin not initialized"
 	for _, c := range []struct {
 		name string

@@ -31,7 +31,7 @@ func TestPullFallback(t *testing.T) {
 func TestVariables(t *testing.T) {
 	env := func(name, value string) corev1.EnvVar { return corev1.EnvVar{Name: name, Value: value} }
 	from := corev1.EnvVar{Name: "KRUISE_CONTAINER_PRIORITY", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}}
-	const wrong = "want a whole number in the variable KRUISE_CONTAINER_PRIORITY, such as 10"
+	const wrong = "the environment variable KRUISE_CONTAINER_PRIORITY must be an integer, such as 10"
 	for _, tc := range []struct {
 		env  corev1.EnvVar
 		want string
@@ -102,8 +102,8 @@ func TestOwnAnnotations(t *testing.T) {
 		{"nodelet.dev/swap-order", "parallel", `metadata.annotations[nodelet.dev/swap-order]: Unsupported value: "parallel": supported values: "serial"`},
 		{"nodelet.dev/restart", "7 *", ""},
 		{"nodelet.dev/restart", "2026-11-30 web,db", ""},
-		{"nodelet.dev/restart", "web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "web": want a token and the names of containers, such as "2 web,db", or "2 *" for all`},
-		{"nodelet.dev/restart", "1 web, db", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web, db": want a token and the names of containers, such as "2 web,db", or "2 *" for all`},
+		{"nodelet.dev/restart", "web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "web": must be a token followed by container names, such as "2 web,db", or "2 *" for all`},
+		{"nodelet.dev/restart", "1 web, db", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web, db": must be a token followed by container names, such as "2 web,db", or "2 *" for all`},
 		{"nodelet.dev/restart", "1 web,web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,web": each container is named once, separated by commas and without spaces`},
 		{"nodelet.dev/restart", "1 web,", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,": each container is named once, separated by commas and without spaces`},
 		{"nodelet.dev/restart-on-change", "true", ""},

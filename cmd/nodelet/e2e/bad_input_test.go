@@ -279,7 +279,7 @@ func hangingRuntime(t *testing.T, bin string) {
 	p := n.awaitReady("web")
 	require.Zero(t, restarts(&p, "main"), "an unresponsive runtime must not cause a restart")
 	n.stop()
-	require.Contains(t, n.log(), "Leaving; the pods run on")
+	require.Contains(t, n.log(), "Stopping the agent; pods keep running")
 	n.start()
 	cri.ClearFaults()
 	n.awaitReady("late")

@@ -211,7 +211,7 @@ func TestChanges(t *testing.T) {
 		ready := condition(c.T, node, corev1.NodeReady)
 		require.Equal(c, corev1.ConditionFalse, ready.Status)
 		require.True(c, ready.LastTransitionTime.Time.Equal(before))
-		require.Equal(c, "Node edge is not ready, the cluster sends no pods: node is shutting down", c.message("NodeNotReady"))
+		require.Equal(c, "Node edge is not ready: node is shutting down", c.message("NodeNotReady"))
 		c.takeCounts()
 
 		c.self.Store(described(nil))

@@ -68,7 +68,7 @@ func TestHard(t *testing.T) {
 	v = w.memory(10*time.Second, 100*mi-1)
 	require.Len(t, v.Met, 1)
 	require.Equal(t, []eviction.Pressure{{
-		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 104857599 of 10Gi, below the threshold of 100Mi",
+		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 100.0 MiB of 10.0 GiB, below the threshold of 100.0 MiB",
 	}}, v.Pressures)
 	require.True(t, v.Changed)
 	require.False(t, w.memory(20*time.Second, mi).Changed, "it lasts")

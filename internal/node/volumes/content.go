@@ -27,7 +27,7 @@ func (c contentPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	case kept:
 		return nil // Refresh reports the error
 	case pod.ClassOf(err) == pod.ClassMissing:
-		return fmt.Errorf("%w; the pod starts when it is", err)
+		return fmt.Errorf("%w; the pod starts once it exists", err)
 	}
 	return err
 }

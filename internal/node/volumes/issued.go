@@ -21,7 +21,7 @@ func (f *payloadBuilder) issued(s *corev1.VolumeProjection) error {
 		return f.fail(pod.ClassMissing, "the token of service account %s/%s is unavailable: %w",
 			f.pod.Namespace, f.pod.Spec.ServiceAccountName, errUndelivered)
 	case !ok:
-		return f.fail(pod.ClassMissing, "its certificates are not there: %w", errUndelivered)
+		return f.fail(pod.ClassMissing, "its certificates are unavailable: %w", errUndelivered)
 	case o.Annotations[pod.VolumeProblemAnnotation] != "":
 		return f.fail(pod.ClassMissing, "%s", o.Annotations[pod.VolumeProblemAnnotation])
 	}

@@ -35,7 +35,7 @@ func TestValidateCanary(t *testing.T) {
 		"none":                    {"", "", kruise.RollingUpdate, ""},
 		"explicitly not a canary": {"false", "mesh", kruise.RollingUpdate, ""},
 		"neither":                 {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
-		"without a base":          {"true", "", kruise.NotUpdate, path + "base]: Required value: a canary has a base"},
+		"without a base":          {"true", "", kruise.NotUpdate, path + "base]: Required value: must name the canary's base SidecarSet"},
 		"its own base":            {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
 		"with a rolling update":   {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
 	} {

@@ -29,7 +29,8 @@ var floors = map[string]int{
 	"podmanager": 4, "server": 4, "cluster": 4, "podworkers": 4,
 	"source": 3, "node": 3, "images": 3, "network": 3,
 	"podsync": 2, "apis": 2, "store": 2, "runtime": 2, "pleg": 2, "probes": 2,
-	"pod": 1, "host": 1, "telemetry": 1,
+	"pod": 1, "telemetry": 1,
+	"host": 0,
 }
 
 func folderOf(pkg string) string {
