@@ -210,7 +210,7 @@ func TestSandboxGone(t *testing.T) {
 		require.Equal(b, 1, b.callCount("stop-sandbox", "sandbox-0"))
 		n := 0
 		for _, e := range b.sink.take() {
-			if e == "Normal SandboxChanged : Pod sandbox changed, it will be killed and re-created: it is not ready any more." {
+			if e == "Normal SandboxChanged : Pod sandbox changed, it will be killed and re-created: it is no longer ready." {
 				n++
 			}
 		}

@@ -334,7 +334,7 @@ func TestBadProbes(t *testing.T) {
 	for want, one := range map[string]*pod.ProbeTarget{
 		"the probe has no handler":                                target(corev1.ProbeHandler{}),
 		"the pod has no address":                                  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(1)}}, func(t *pod.ProbeTarget) { t.IP = "" }),
-		`container main has no port named "web"`:         target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("web")}}),
+		`container main has no port named "web"`:                  target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("web")}}),
 		"70000 is not a port":                                     target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 70000}}),
 		"the request cannot be made: parse \"http://a%20b:80/x\"": target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Host: "a b", Path: "/x", Port: intstr.FromInt(80)}}),
 	} {

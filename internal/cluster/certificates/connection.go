@@ -74,8 +74,10 @@ func (c *Connection) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // use switches to other credentials. It closes the open connections, which would keep presenting the old certificate.
 func (c *Connection) use(restConfig *rest.Config) error {
-	next := &link{restConfig: restConfig, dialer: connrotation.NewDialer((&net.Dialer{Timeout: dialTimeout,
-		KeepAlive: dialTimeout}).DialContext)}
+	next := &link{restConfig: restConfig, dialer: connrotation.NewDialer((&net.Dialer{
+		Timeout:   dialTimeout,
+		KeepAlive: dialTimeout,
+	}).DialContext)}
 	fixed := rest.CopyConfig(restConfig)
 	fixed.CAFile, fixed.CertFile, fixed.KeyFile, fixed.Dial = "", "", "", next.dialer.DialContext // Run reloads the files
 	var err error

@@ -57,8 +57,10 @@ type subscriber struct {
 
 // New returns a Watcher. connect is called at the first poll; nil disables polling.
 func New(connect func(context.Context) (Source, error)) *Watcher {
-	return &Watcher{connect: connect, wake: make(chan struct{}, 1), pulls: map[string]*activePull{},
-		subscribers: map[string]map[*subscriber]bool{}}
+	return &Watcher{
+		connect: connect, wake: make(chan struct{}, 1), pulls: map[string]*activePull{},
+		subscribers: map[string]map[*subscriber]bool{},
+	}
 }
 
 // Begin tracks a pull until end is called. stalled is called once if no data arrives for StallAfter.

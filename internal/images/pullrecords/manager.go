@@ -55,8 +55,10 @@ type Manager struct {
 // Open loads the records. A crash may lose the most recent writes to async, but must not reorder them. Open always
 // returns a usable Manager. It fails closed: an image whose record is unreadable must be pulled again.
 func Open(s, async Store, now func() pod.Timestamp) (*Manager, error) {
-	k := &Manager{store: s, async: async, now: now, writeLock: make(chan struct{}, 1), intents: map[string]intent{},
-		records: map[string]Record{}}
+	k := &Manager{
+		store: s, async: async, now: now, writeLock: make(chan struct{}, 1), intents: map[string]intent{},
+		records: map[string]Record{},
+	}
 	var failed error
 	if k.salt, failed = s.RandomKey(metaSalt); failed != nil {
 		failed = fmt.Errorf("cannot store the key for credential hashes: %w", failed)

@@ -15,15 +15,20 @@ import (
 func TestAdoption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pods := map[types.UID]pod.Observation{"a": {TakenAt: time.Now()}}
+		publishLater := func(a *Adoption) {
+			time.Sleep(adoptionWait / 2)
+			a.publish(pods)
+		}
 		running := NewAdoption()
 		running.steps.Add(1)
-		time.AfterFunc(adoptionWait/2, func() { running.publish(pods) })
+		go publishLater(running)
 		require.Equal(t, pods, running.Wait(t.Context()), "a worker may start after the inventory")
 		require.Nil(t, running.Wait(t.Context()))
 
 		stalled := NewAdoption()
 		require.Nil(t, stalled.Wait(t.Context()))
-		defer time.AfterFunc(adoptionWait/2, func() { stalled.publish(pods) }).Stop()
+		go publishLater(stalled)
+		defer time.Sleep(adoptionWait)
 		require.Nil(t, stalled.Wait(t.Context()))
 	})
 }

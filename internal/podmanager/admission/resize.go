@@ -97,7 +97,8 @@ func decideResize(node, used Amounts, r Resize) ResizeResult {
 	return ResizeResult{UID: r.UID}
 }
 
-func cpuQuantity(n int64) *resource.Quantity    { return resource.NewMilliQuantity(n, resource.DecimalSI) }
+func cpuQuantity(n int64) *resource.Quantity { return resource.NewMilliQuantity(n, resource.DecimalSI) }
+
 func memoryQuantity(n int64) *resource.Quantity { return resource.NewQuantity(n, resource.BinarySI) }
 
 // grows reports whether a resize increases any resource.
