@@ -132,9 +132,10 @@ func (h resolverHost) output(command string) string {
 	return out
 }
 
+// nameserver returns the first nameserver, or "": a read that overlaps an update can return only the start of the new content.
 func (h resolverHost) nameserver() string {
 	h.t.Helper()
-	return regexp.MustCompile(`nameserver (\S+)`).FindStringSubmatch(h.output("cat /etc/resolv.conf"))[1]
+	return strings.TrimPrefix(regexp.MustCompile(`nameserver \S+`).FindString(h.output("cat /etc/resolv.conf")), "nameserver ")
 }
 
 // dig sends a single query, so that a lost one fails the test.

@@ -54,6 +54,7 @@ func TestRealLateNetwork(t *testing.T) {
 		}
 		first, inherits := start("first", ""), start("inherits", "dnsPolicy: Default,")
 		server := first.nameserver()
+		require.NotEmpty(t, server)
 		require.Equal(t, server, inherits.nameserver(), "the node's DNS server is used while the host has no resolvers")
 
 		for _, step := range []struct{ script, address string }{
