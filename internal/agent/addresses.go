@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// followAddresses passes each change of the node's IPs to the components that act on it, until ctx is done.
-func (a *Agent) followAddresses(ctx context.Context, known []string) error {
+// watchAddresses passes each change of the node's IPs to the components that act on it, until ctx is done.
+func (a *Agent) watchAddresses(ctx context.Context, known []string) error {
 	r := a.components
 	changed := r.Network.NotifyAddresses(make(chan struct{}, 1))
 	for reported := []netip.Prefix(nil); ; {

@@ -39,23 +39,23 @@ const stopTimeout = 10 * time.Second
 type Agent struct {
 	api
 	*reloader
-	cfg        config.Configuration // at startup
-	store      *store.Store
-	events     *events.Log
-	components *components
-	rules      *network.RuleWatcher // nil without netfilter
-	evictor    *pressure.Evictor
-	loop       *syncLoop
-	member     *membership
-	gate       *access.Gate                    // nil in a cluster; set before the socket is served
-	meter      func() (*stats.Provider, error) // created on first use
+	cfg         config.Configuration // at startup
+	store       *store.Store
+	events      *events.Log
+	components  *components
+	ruleWatcher *network.RuleWatcher // nil without netfilter
+	evictor     *pressure.Evictor
+	loop        *syncLoop
+	membership  *membership
+	kubeAPIGate *access.Gate                    // nil in a cluster; set before the socket is served
+	meter       func() (*stats.Provider, error) // created on first use
 	// instances are the pods that the previous agent stored.
 	instances            []pod.Instance
 	noPlugins, noInotify bool // in tests
 
-	// Callers stop before their dependencies: first inner (sources, PLEG and the sync loop), then the workers, then
-	// outer, which the workers call.
-	outer, inner *group
+	// Callers stop before their dependencies: first controlLoops (sources, PLEG and the sync loop), then the workers,
+	// then backends, which the workers call.
+	backends, controlLoops *group
 }
 
 // New builds an agent and locks its root directory. It fails rather than discard existing state; see package store
@@ -76,25 +76,25 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, a.inner.cancel)
+	stop := context.AfterFunc(ctx, a.controlLoops.cancel)
 	defer stop()
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
 		a.openKubeAPI()
-		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
+		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			record := a.recordListening("Metrics", "The metrics are served on "+address)
-			a.outer.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })
+			a.backends.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })
 		}
 		if address := a.cfg.HealthzAddress(); address != "" {
 			record := a.recordListening("Healthz", "The health endpoint is served on "+address)
-			a.outer.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, record) })
+			a.backends.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, record) })
 		}
 		ready()
 	})
 	select {
-	case <-a.inner.ctx.Done():
-	case <-a.outer.ctx.Done():
+	case <-a.controlLoops.ctx.Done():
+	case <-a.backends.ctx.Done():
 	}
 	klog.InfoS("Stopping the agent; pods keep running", "uptime", a.Uptime().Round(time.Second))
 	return a.stop()
@@ -114,59 +114,59 @@ func (a *Agent) recordListening(name, recovered string) func(error) {
 
 // start starts everything except the servers. It calls loaded to start those once every stored pod has a worker.
 func (a *Agent) start(loaded func()) {
-	outer, inner, loop := a.outer, a.inner, a.loop
-	outer.run("runtime", a.components.Connect)
-	outer.run("cluster", func(ctx context.Context) error { return a.member.Run(ctx, a.api) })
+	backends, controlLoops, loop := a.backends, a.controlLoops, a.loop
+	backends.run("runtime", a.components.Connect)
+	backends.run("cluster", func(ctx context.Context) error { return a.membership.Run(ctx, a.api) })
 	if volumes := a.components.CSI.manager; volumes != nil {
-		outer.run("csi", volumes.Run)
+		backends.run("csi", volumes.Run)
 	}
 	if !a.noPlugins { // it stops with the cluster client, so that a shutdown removes no driver from the CSINode
-		outer.run("plugins", a.components.watchPlugins)
+		backends.run("plugins", a.components.watchPlugins)
 	}
-	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
+	backends.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
 	loop.updateServices()
 	loop.Handle(podmanager.Configured{Config: loop.config()})
-	loop.Handle(loop.power.Open(outer.ctx))
+	loop.Handle(loop.shutdown.Open(backends.ctx))
 	loop.Handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
 	stored := executor.Recover(a.store, a.instances, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
 	loop.Handle(stored)
 	loop.publishSources() // stored objects apply until all sources have delivered
 	loaded()
-	if loop.power.Watcher != nil {
-		outer.run("shutdown", loop.power.Watcher.Run)
+	if loop.shutdown.Watcher != nil {
+		backends.run("shutdown", loop.shutdown.Watcher.Run)
 	}
 	for _, s := range a.sources {
-		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
+		controlLoops.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
 	}
-	inner.run("pods", a.components.Run)
+	controlLoops.run("pods", a.components.Run)
 	if !a.noInotify {
 		initial := a.components.Network.NodeIPs()
-		inner.run("host network", a.components.Network.Run)
-		inner.run("addresses", func(ctx context.Context) error { return a.followAddresses(ctx, initial) })
-		inner.run("clock", loop.followClock)
-		inner.run("pod DNS", a.components.PodDNS.Run)
+		controlLoops.run("host network", a.components.Network.Run)
+		controlLoops.run("addresses", func(ctx context.Context) error { return a.watchAddresses(ctx, initial) })
+		controlLoops.run("clock", loop.watchClock)
+		controlLoops.run("pod DNS", a.components.PodDNS.Run)
 	}
 	retries := &retrier{runtime: a.components.Client, images: a.components.Images, pods: a.components.Pods}
-	inner.run("retries", func(ctx context.Context) error { return retries.run(ctx, loop.retry) })
-	inner.run("inventory", loop.takeInventory)
-	inner.run("networks", func(ctx context.Context) error { loop.housekeeper.ReleaseNetworks(ctx); return nil })
-	if a.rules != nil {
-		inner.run("rules", a.rules.Run)
+	controlLoops.run("retries", func(ctx context.Context) error { return retries.run(ctx, loop.retry) })
+	controlLoops.run("inventory", loop.listRuntimePods)
+	controlLoops.run("networks", func(ctx context.Context) error { loop.housekeeper.ReleaseNetworks(ctx); return nil })
+	if a.ruleWatcher != nil {
+		controlLoops.run("rules", a.ruleWatcher.Run)
 	}
-	inner.run("eviction", a.evictor.Run)
+	controlLoops.run("eviction", a.evictor.Run)
 	if disk := a.evictor.Disk; disk != nil {
-		inner.run("disk", disk.Run)
+		controlLoops.run("disk", disk.Run)
 	}
-	inner.run("syncLoop", loop.run)
+	controlLoops.run("syncLoop", loop.run)
 }
 
 // stop stops all components in dependency order.
 func (a *Agent) stop() error {
-	failure := a.inner.stop()
-	stopCtx, cancel := context.WithTimeout(a.outer.ctx, stopTimeout)
+	failure := a.controlLoops.stop()
+	stopCtx, cancel := context.WithTimeout(a.backends.ctx, stopTimeout)
 	a.loop.workers.Stop(stopCtx)
 	cancel()
-	a.components.Close(a.outer.ctx)
-	return errors.Join(failure, a.outer.stop())
+	a.components.Close(a.backends.ctx)
+	return errors.Join(failure, a.backends.stop())
 }

@@ -41,15 +41,15 @@ import (
 // hostOverrides lets tests replace or disable parts of the host. The zero value is the real machine.
 type hostOverrides struct {
 	// dial connects to an in-process runtime.
-	dial        func(context.Context, string) (net.Conn, error)
-	clock       *node.Clock
-	allocatable corev1.ResourceList
-	power       shutdownWatcher
-	gauge       pressure.Gauge
-	sources     []podSource
+	dial            func(context.Context, string) (net.Conn, error)
+	clock           *node.Clock
+	allocatable     corev1.ResourceList
+	shutdownWatcher shutdownWatcher
+	statsSource     pressure.StatsSource
+	sources         []podSource
 
 	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
-	noLogind, noHostGauge                                         bool // use power and gauge instead
+	noLogind, noHostStats                                         bool // use the shutdownWatcher and statsSource fields instead
 }
 
 // build is New with a replaceable host.
@@ -79,10 +79,10 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 	if err := discardClusterState(db, &cfg, facts.Name); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	counts := metrics.New(metrics.Options{Node: facts.Name, Version: version})
-	db.Observe(func(took time.Duration, err error) { counts.StateCommitted(took, err != nil) })
-	fresh := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
-	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
+	agentMetrics := metrics.New(metrics.Options{Node: facts.Name, Version: version})
+	db.Observe(func(took time.Duration, err error) { agentMetrics.StateCommitted(took, err != nil) })
+	newState := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
+	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, agentMetrics.Event), backends: newGroup(), controlLoops: newGroup()}
 	a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(facts.Name) })
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
@@ -95,19 +95,19 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 		// Pods with unreadable state are adopted from the runtime; the others keep their state.
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
-	a.components = newComponents(a.inner.ctx, shared{
+	a.components = newComponents(a.controlLoops.ctx, shared{
 		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
-		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(),
+		Metrics: agentMetrics, Pods: cache.New(), Objects: objects.NewHolder(),
 		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
 	}, m)
 	if !m.noNetfilter {
-		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
+		a.ruleWatcher = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
 	a.noPlugins, a.noInotify = m.noPlugins, m.noInotify
 	if err := a.buildLoop(m, guard); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	if fresh {
+	if newState {
 		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)
 	}
 	return a, nil
@@ -116,25 +116,25 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 // buildLoop wires the sync loop, eviction and the API.
 func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	r := a.components
-	gauge := &stats.Machine{
+	statsSource := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
 		Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
 	}
-	a.member = newMembership(r.shared, gauge)
+	a.membership = newMembership(r.shared, statsSource)
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if m.sources == nil {
 		m.sources = newSources(a.cfg, checkpoints.LastGood(a.instances))
-		if s, joins := a.member.Source(); joins {
-			m.sources = append(m.sources, podSource{Source: s, run: a.member.RunSource})
+		if s, joins := a.membership.Source(); joins {
+			m.sources = append(m.sources, podSource{Source: s, run: a.membership.RunSource})
 		}
 	}
 	if !m.noLogind {
-		m.power = newShutdownWatcher(a.cfg, a.events)
+		m.shutdownWatcher = newShutdownWatcher(a.cfg, a.events)
 	}
 	var disk *pressure.DiskRecovery
-	if !m.noHostGauge {
-		m.gauge = gauge
+	if !m.noHostStats {
+		m.statsSource = statsSource
 		disk = &pressure.DiskRecovery{
 			Root: a.cfg.RootDirectory, Runtime: r.Client, Pods: r.Pods, Volumes: r.Volumes, Store: a.store, Events: a.events, Now: r.Now,
 		}
@@ -151,14 +151,14 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
-	power := shutdownHandler{
-		Watcher: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
+	shutdown := shutdownHandler{
+		Watcher: m.shutdownWatcher, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
-		nodeChanged: r.NodeChanged, podsStopped: power.PodsStopped,
+		nodeChanged: r.NodeChanged, podsStopped: shutdown.PodsStopped,
 	}
-	workers, err := podworkers.Open(a.outer.ctx, r.workerConfig(host.ports))
+	workers, err := podworkers.Open(a.backends.ctx, r.workerConfig(host.ports))
 	if err != nil {
 		return err
 	}
@@ -166,14 +166,15 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		NodeName: r.Facts.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
 		Uses: func(p *corev1.Pod, container string) string { return r.hashUsedValues(p, container, "") }, CheckObjects: r.checkObjects,
 	})
-	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, power)
+	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		SetConditions: host.publishPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
+		SetConditions: host.publishPressures, Stats: m.statsSource, RemoveDead: r.RemoveDead,
+		PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
 		Disk: disk,
 	})
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: gauge, logs: r.Logs}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
 	a.reloader = &reloader{
 		startupConfig: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
@@ -182,14 +183,14 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 }
 
 func (a *Agent) newSyncLoop(
-	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, checkpoints *checkpoint.Store, power shutdownHandler,
+	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, checkpoints *checkpoint.Store, shutdown shutdownHandler,
 ) *syncLoop {
 	r, view := a.components, host.view
-	record := recorder{events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity}
+	record := recorder{events: a.events, metrics: r.Metrics, probed: r.ProbeMetrics, activity: r.Activity}
 	return &syncLoop{
 		Executor: &executor.Executor{
 			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Async(), Notes: a.store,
-			Node: host, Pods: r.Pods, View: view, Cluster: a.member, Recorder: record,
+			Node: host, Pods: r.Pods, View: view, Cluster: a.membership, Recorder: record,
 		},
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
 		housekeeper: housekeeping.New(housekeeping.Options{
@@ -199,7 +200,7 @@ func (a *Agent) newSyncLoop(
 		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
-		configCh:       make(chan objects.Set), requestCh: make(chan request), power: power,
+		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 }

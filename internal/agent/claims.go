@@ -105,7 +105,7 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 	if err != nil {
 		return out, err
 	}
-	if why := undelivered(needed); why != "" {
+	if why := unsyncedSourceReason(needed); why != "" {
 		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
 	}
 	list, err := a.loop.claims.List()
@@ -141,8 +141,8 @@ func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
 	return &size
 }
 
-// undelivered names a standalone source whose claims and pods are still unknown, or returns "".
-func undelivered(needed objects.Needed) string {
+// unsyncedSourceReason names a standalone source whose claims and pods are still unknown, or returns "".
+func unsyncedSourceReason(needed objects.Needed) string {
 	if name := needed.UndeliveredLocal(); name != "" {
 		return "the " + name + " source has not been read yet"
 	}
@@ -166,8 +166,8 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		case !needed.PodsKnown():
 			return agentapi.NewStatusError(http.StatusConflict,
 				"it may be in use: the agent has not identified all running pods; see nodelet status")
-		case undelivered(needed) != "":
-			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", undelivered(needed))
+		case unsyncedSourceReason(needed) != "":
+			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", unsyncedSourceReason(needed))
 		}
 		if err := store.Delete(c); err != nil {
 			return agentapi.NewStatusError(http.StatusConflict, "%v", err)

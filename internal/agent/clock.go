@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// followClock updates schedules and stored times after each step of the wall clock, which Go's timers do not notice.
-func (l *syncLoop) followClock(ctx context.Context) error {
+// watchClock updates schedules and stored times after each step of the wall clock, which Go's timers do not notice.
+func (l *syncLoop) watchClock(ctx context.Context) error {
 	last := l.Now()
 	err := node.WatchClockSteps(ctx, func() {
 		_ = l.call(ctx, func() error { // fails only at shutdown

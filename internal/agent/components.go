@@ -65,20 +65,20 @@ type shared struct {
 // components constructs, starts and stops the node's managers. Other types receive only the ones that they call.
 type components struct {
 	shared
-	Client   *runtime.Client
-	PLEG     *pleg.PLEG
-	Adoption *housekeeping.Adoption
-	Images   *images.Manager
-	Logs     *logs.Manager
-	Activity *activity.Tracker
-	Volumes  *volumes.Manager
-	Cgroups  *cgroups.Manager
-	Users    *node.UserRanges
-	Prober   *probes.Manager
-	Services *proxy.Proxy
-	PodDNS   *poddns.Manager
-	Probed   *metrics.Probes
-	PodAPI   *access.PodGate // nil without podAPIAccess, and in a cluster
+	Client       *runtime.Client
+	PLEG         *pleg.PLEG
+	Adoption     *housekeeping.Adoption
+	Images       *images.Manager
+	Logs         *logs.Manager
+	Activity     *activity.Tracker
+	Volumes      *volumes.Manager
+	Cgroups      *cgroups.Manager
+	Users        *node.UserRanges
+	Prober       *probes.Manager
+	Services     *proxy.Proxy
+	PodDNS       *poddns.Manager
+	ProbeMetrics *metrics.Probes
+	PodAPI       *access.PodGate // nil without podAPIAccess, and in a cluster
 
 	usesKey     convert.UsesKey
 	tracer      *telemetry.Tracer // nil when tracing is off
@@ -91,7 +91,7 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.StartupConfig.JoinsCluster(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods}
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
-		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
+		shared: o, Users: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.StartupConfig, o.Facts.Name, o.Version), Adoption: housekeeping.NewAdoption(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
@@ -105,13 +105,13 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
 	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
-	groups := cgroupOptions(o.StartupConfig, o.Facts, driver, o.Events)
-	groups.Off = groups.Off || m.noCgroups
-	r.Cgroups = cgroups.New(groups)
+	cgroupOpts := cgroupOptions(o.StartupConfig, o.Facts, driver, o.Events)
+	cgroupOpts.Off = cgroupOpts.Off || m.noCgroups
+	r.Cgroups = cgroups.New(cgroupOpts)
 	r.Client = r.newClient(m, sources)
 	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
-	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
+	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.ProbeMetrics)
 	r.containerGC = &gc.Collector{
 		Runtime: r.Client, HasWorker: o.Pods.Has, Reports: o.Pods.Started,
 		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
@@ -125,7 +125,7 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 
 func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtime.Client {
 	o := runtimeOptions(r.StartupConfig, r.Facts)
-	o.Node.HostIPs = r.Network.NodeIPs() // followAddresses updates them
+	o.Node.HostIPs = r.Network.NodeIPs() // watchAddresses updates them
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.AwaitImport, sources, sources.BeginPull
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey

@@ -22,8 +22,8 @@ import (
 
 const gibi = 1 << 30
 
-// fakeGauge is a pressure.Gauge whose readings the test sets.
-type fakeGauge struct {
+// fakeStats is a pressure.StatsSource whose readings the test sets.
+type fakeStats struct {
 	mu           sync.Mutex // guards the fields below
 	readings     func() eviction.Readings
 	memory       eviction.Readings
@@ -31,21 +31,21 @@ type fakeGauge struct {
 	measureHangs atomic.Bool             // simulates volumes with so many files that measuring them never finishes
 }
 
-func (g *fakeGauge) Readings(context.Context) eviction.Readings {
+func (g *fakeStats) Readings(context.Context) eviction.Readings {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.readings()
 }
 
-func (g *fakeGauge) Memory(context.Context) eviction.Readings {
+func (g *fakeStats) Memory(context.Context) eviction.Readings {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.memory
 }
 
-func (g *fakeGauge) Split(context.Context) bool { return false }
+func (g *fakeStats) Split(context.Context) bool { return false }
 
-func (g *fakeGauge) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
+func (g *fakeStats) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
 	if g.measureHangs.Load() && (s == "" || s.OnDisk()) {
 		<-ctx.Done()
 		return nil
@@ -62,7 +62,7 @@ func (g *fakeGauge) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.
 }
 
 // setAvailable sets the available amount of a signal, out of a capacity of 10Gi.
-func (g *fakeGauge) setAvailable(s eviction.Signal, n int64) {
+func (g *fakeStats) setAvailable(s eviction.Signal, n int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.readings = func() eviction.Readings {
@@ -71,18 +71,18 @@ func (g *fakeGauge) setAvailable(s eviction.Signal, n int64) {
 	g.memory = g.readings()
 }
 
-func (g *fakeGauge) setUsage(name string, m eviction.Pod) {
+func (g *fakeStats) setUsage(name string, m eviction.Pod) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.pods[name] = m
 }
 
-// withPressure is withAgent with a fake gauge for node pressure.
-func withPressure(t *testing.T, test func(s *testAgent, g *fakeGauge)) {
+// withPressure is withAgent with a fake stats source for node pressure.
+func withPressure(t *testing.T, test func(s *testAgent, g *fakeStats)) {
 	t.Helper()
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		g := &fakeGauge{readings: func() eviction.Readings { return nil }, pods: map[string]eviction.Pod{}}
-		s.gauge = g
+		g := &fakeStats{readings: func() eviction.Readings { return nil }, pods: map[string]eviction.Pod{}}
+		s.statsSource = g
 		s.restart()
 		test(s, g)
 	})
@@ -101,7 +101,7 @@ func withMemoryRequest(p *corev1.Pod, memory string) *corev1.Pod {
 // Pods are evicted one at a time, starting with those that exceed their requests, and evictions survive an agent
 // restart. After the pressure transition period, pods resume one at a time, highest priority first.
 func TestEvictionCourse(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		pods := []*corev1.Pod{
 			newPod("greedy"), withPriority(newPod("important"), 10), withMemoryRequest(newPod("modest"), "1Gi"),
 			withPriority(newPod("critical"), pod.CriticalPriority),
@@ -169,7 +169,7 @@ func TestEvictionCourse(t *testing.T) {
 
 // New pods stay pending under pressure, and start when it clears.
 func TestEvictionAdmission(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		running := withMemoryRequest(newPod("running"), "1Gi")
 		s.send("file", running)
 		g.setAvailable(eviction.Memory, 1<<20)
@@ -187,7 +187,7 @@ func TestEvictionAdmission(t *testing.T) {
 
 // A soft threshold has a grace period, and also lets pods terminate gracefully.
 func TestEvictionSoft(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		s.reloadWith(func(c *config.Configuration) {
 			c.EvictionSoft = map[string]string{"memory.available": "1Gi"}
 			c.EvictionSoftGracePeriod = map[string]string{"memory.available": "30s"}
@@ -205,7 +205,7 @@ func TestEvictionSoft(t *testing.T) {
 
 // An evicted pod with restartPolicy Never fails and is not resumed.
 func TestEvictionNever(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
 		s.send("file", job)
 		g.setAvailable(eviction.PIDs, gibi)
@@ -245,7 +245,7 @@ func (s *testAgent) writeToVolume(name string) string {
 // Under disk pressure, garbage is collected first, then a pod is evicted. Its emptyDirs are cleared only if that is not
 // enough.
 func TestEvictionDisk(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		s.send("file", withVolume(newPod("a"), ""), newPod("b"))
 		kept := s.writeToVolume("a")
 		g.setUsage("a", eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi, Inodes: 1}}})
@@ -287,7 +287,7 @@ func TestEvictionDisk(t *testing.T) {
 
 // All pods that exceed their own storage limits are evicted at once.
 func TestEvictionLimits(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		writes := newPod("writes")
 		writes.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceEphemeralStorage: resource.MustParse("1Mi")}
 		pods := []*corev1.Pod{withVolume(newPod("fills"), "1Mi"), writes, withVolume(withPriority(newPod("critical"), pod.CriticalPriority), "1Mi"), withVolume(newPod("within"), "1Mi")}
@@ -329,7 +329,7 @@ func TestEvictionLimits(t *testing.T) {
 
 // Deleting an evicted pod deletes its eviction record.
 func TestDeletingEvictedPod(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		s.send("file", newPod("a"))
 		g.setAvailable(eviction.Memory, 1)
 		s.advance(11 * time.Second)
@@ -359,7 +359,7 @@ func (s *testAgent) annotations(name, reason string) map[string]string {
 
 // A volume measurement that never finishes does not block memory eviction.
 func TestEvictionWhileMeasuring(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		limit := resource.MustParse("1Gi")
 		files := editedPod(newPod("files"), func(p *corev1.Pod) {
 			p.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: &limit}}}}
@@ -377,7 +377,7 @@ func TestEvictionWhileMeasuring(t *testing.T) {
 
 // TestEvictionReclaimsLogs: only the large log of an exited container is removed.
 func TestEvictionReclaimsLogs(t *testing.T) {
-	withPressure(t, func(s *testAgent, g *fakeGauge) {
+	withPressure(t, func(s *testAgent, g *fakeStats) {
 		s.send("file", newPod("a"), newPod("b"), newPod("c"))
 		logs := map[string]string{}
 		for name, size := range map[string]int{"a": 2 << 20, "b": 100, "c": 2 << 20} {

@@ -34,9 +34,9 @@ type testAgent struct {
 	cfg            config.Configuration
 	sourceNames    []string
 	sourceChannels map[string]chan objects.Set
-	logind         *fakeLogind         // nil disables graceful shutdown
-	allocatable    corev1.ResourceList // overrides the host's resources
-	gauge          pressure.Gauge      // nil unless the test simulates node pressure
+	logind         *fakeLogind          // nil disables graceful shutdown
+	allocatable    corev1.ResourceList  // overrides the host's resources
+	statsSource    pressure.StatsSource // nil unless the test simulates node pressure
 
 	clock *node.Clock
 	a     *Agent
@@ -70,11 +70,11 @@ func (s *testAgent) start() {
 		s.clock = &clock
 	}
 	m := hostOverrides{
-		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, gauge: s.gauge,
-		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostGauge: true,
+		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.allocatable, statsSource: s.statsSource,
+		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostStats: true,
 	}
 	if s.logind != nil {
-		m.power = s.logind
+		m.shutdownWatcher = s.logind
 	}
 	for _, name := range s.sourceNames {
 		updates := make(chan objects.Set)

@@ -17,17 +17,17 @@ func (a *Agent) openKubeAPI() {
 	if a.cfg.JoinsCluster() {
 		return
 	}
-	a.gate = access.Open(a.outer.ctx, access.Options{
+	a.kubeAPIGate = access.Open(a.backends.ctx, access.Options{
 		Store: a.store, NodeName: a.components.Facts.Name, HostIPs: a.components.Network.NodeIPs, NewHandler: a.newKubeAPI,
 		Report: a.recordListening("KubeAPI", "The Kubernetes API is served"),
 	})
-	a.outer.run("kubeapi", func(ctx context.Context) error {
+	a.backends.run("kubeapi", func(ctx context.Context) error {
 		<-ctx.Done()
-		a.gate.Close()
+		a.kubeAPIGate.Close()
 		return nil
 	})
 	if gate := a.components.PodAPI; gate != nil {
-		a.outer.run("pod API", func(ctx context.Context) error {
+		a.backends.run("pod API", func(ctx context.Context) error {
 			// The node's addresses change, so the listener binds all and checks the client's instead.
 			gate.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
 				a.recordListening("PodAPI", "The Kubernetes API is served to pods"))
@@ -47,8 +47,8 @@ func (a *Agent) podAPIHosts() []string {
 // Status adds the listeners of the Kubernetes API to the agent's status.
 func (a *Agent) Status(ctx context.Context) agentapi.Status {
 	out := a.api.Status(ctx)
-	if a.gate != nil {
-		out.KubeAPI = agentapi.ListenerState{Address: a.gate.Address(), Problem: a.gate.Problem()}
+	if a.kubeAPIGate != nil {
+		out.KubeAPI = agentapi.ListenerState{Address: a.kubeAPIGate.Address(), Problem: a.kubeAPIGate.Problem()}
 	}
 	if gate := a.components.PodAPI; gate != nil {
 		service := a.services.APIService().Spec
@@ -69,21 +69,21 @@ func (a *Agent) Status(ctx context.Context) agentapi.Status {
 
 // EnableKubeAPI implements server.Credentials.
 func (a *Agent) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, error) {
-	if a.gate == nil {
-		return nil, inCluster()
+	if a.kubeAPIGate == nil {
+		return nil, clusterNodeError()
 	}
-	return a.gate.Enable(address, view)
+	return a.kubeAPIGate.Enable(address, view)
 }
 
 // DisableKubeAPI implements server.Credentials.
 func (a *Agent) DisableKubeAPI() error {
-	if a.gate == nil {
-		return inCluster()
+	if a.kubeAPIGate == nil {
+		return clusterNodeError()
 	}
-	return a.gate.Disable()
+	return a.kubeAPIGate.Disable()
 }
 
-func inCluster() error {
+func clusterNodeError() error {
 	return agentapi.NewStatusError(http.StatusConflict,
 		"this node belongs to a cluster and serves no Kubernetes API; use the cluster's kubeconfig")
 }

@@ -36,7 +36,7 @@ func newKubectlRig(t *testing.T) *kubectlRig {
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	t.Cleanup(cri.Close)
 	a, err := build(cfg, "v0", hostOverrides{
-		dial: cri.Bufconn(), noCgroups: true, noNetfilter: true, noContainerdAPI: true, noLogind: true, noHostGauge: true, noPlugins: true,
+		dial: cri.Bufconn(), noCgroups: true, noNetfilter: true, noContainerdAPI: true, noLogind: true, noHostStats: true, noPlugins: true,
 	})
 	require.NoError(t, err)
 	a.start(func() {})

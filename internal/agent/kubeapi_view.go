@@ -39,10 +39,10 @@ type kubeView struct {
 	syncAfter atomic.Int64
 
 	// Only snapshot uses the remaining fields.
-	view    apiview.View
-	node    registration.Input
-	checked time.Time
-	created metav1.Time
+	view            apiview.View
+	node            registration.Input
+	healthCheckedAt time.Time
+	created         metav1.Time
 }
 
 // newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
@@ -66,9 +66,9 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 // sync keeps `kubectl rollout status` after `nodelet apply` from reporting on the previous version.
 func (k *kubeView) sync(ctx context.Context) error {
 	if k.a.Uptime() >= time.Duration(k.syncAfter.Load()) {
-		bounded, cancel := context.WithTimeout(ctx, readSyncTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, readSyncTimeout)
 		defer cancel()
-		if !k.a.syncSources(bounded) && ctx.Err() == nil {
+		if !k.a.syncSources(callCtx) && ctx.Err() == nil {
 			k.syncAfter.Store(int64(k.a.Uptime() + readSyncPause))
 		}
 	}
@@ -110,14 +110,14 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 
 func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	a, in := k.a, &k.node
-	if time.Since(k.checked) >= healthMaxAge {
-		bounded, cancel := context.WithTimeout(ctx, healthTimeout)
+	if time.Since(k.healthCheckedAt) >= healthMaxAge {
+		callCtx, cancel := context.WithTimeout(ctx, healthTimeout)
 		defer cancel()
-		if status, err := a.client.Status(bounded); err == nil {
+		if status, err := a.client.Status(callCtx); err == nil {
 			in.Runtime = status
 		}
-		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client disconnect is not a node problem
-			in.Problems, k.checked = problems, time.Now()
+		if problems := nodeProblems(callCtx, a.api); ctx.Err() == nil { // a client disconnect is not a node problem
+			in.Problems, k.healthCheckedAt = problems, time.Now()
 		}
 	}
 	c := a.Current.Load()

@@ -29,9 +29,9 @@ import (
 // membership connects the node to a cluster. On a standalone node, source is nil and it does nothing.
 type membership struct {
 	shared
-	gauge    *stats.Machine
-	source   *cluster.Source
-	reporter *cluster.Reporter
+	statsSource *stats.Machine
+	source      *cluster.Source
+	reporter    *cluster.Reporter
 	// connected is closed once client is set. A new node first waits for its certificate.
 	connected chan struct{}
 	client    *kubeclient.Client
@@ -41,8 +41,8 @@ type membership struct {
 }
 
 // newMembership returns the configured membership. Nothing is sent before Run.
-func newMembership(r shared, gauge *stats.Machine) *membership {
-	m := &membership{shared: r, gauge: gauge}
+func newMembership(r shared, statsSource *stats.Machine) *membership {
+	m := &membership{shared: r, statsSource: statsSource}
 	if r.StartupConfig.JoinsCluster() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
@@ -92,7 +92,7 @@ func credentials(c *config.Configuration, node string) certificates.Credentials 
 
 // connect retries until the node has credentials and a client. It returns nil if ctx is done first.
 func (m *membership) connect(ctx context.Context) *certificates.Connection {
-	report := m.reportOnce("Cannot join the cluster")
+	report := m.newErrorReporter("Cannot join the cluster")
 	for {
 		conn, err := credentials(&m.StartupConfig, m.Facts.Name).Connect(ctx)
 		if err == nil {
@@ -113,16 +113,16 @@ func (m *membership) connect(ctx context.Context) *certificates.Connection {
 // joinRetryPeriod is the delay between attempts to join.
 const joinRetryPeriod = 5 * time.Second
 
-// reportOnce returns a function that records an error unless it equals the previous one.
-func (m *membership) reportOnce(message string) func(error) {
+// newErrorReporter returns a function that records an error unless it equals the previous one.
+func (m *membership) newErrorReporter(message string) func(error) {
 	return host.OnNewError(func(err error) {
 		klog.ErrorS(err, message+"; trying again")
 		m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", message+": "+err.Error())
 	})
 }
 
-// system returns the names and versions of the machine and its software.
-func (m *membership) system() corev1.NodeSystemInfo {
+// systemInfo returns the names and versions of the machine and its software.
+func (m *membership) systemInfo() corev1.NodeSystemInfo {
 	return registration.SystemInfo("/", m.Facts, m.version.String())
 }
 
@@ -143,20 +143,20 @@ func (m *membership) Run(ctx context.Context, a api) error {
 	close(m.connected)
 	m.CSI.storage.Connect(m.client)
 	tasks, ctx := errgroup.WithContext(ctx)
-	tasks.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
+	tasks.Go(func() error { return conn.Run(ctx, m.newErrorReporter("Cannot reload the node's credentials")) })
 	tasks.Go(func() error {
-		answered := m.version.Refresh(ctx, m.client.Core) // first, so that the Node is created with the right version
-		tasks.Go(func() error { m.version.Run(ctx, m.client.Core, answered); return nil })
+		refreshed := m.version.Refresh(ctx, m.client.Core) // first, so that the Node is created with the right version
+		tasks.Go(func() error { m.version.Run(ctx, m.client.Core, refreshed); return nil })
 		return m.register(ctx, a)
 	})
 	tasks.Go(func() error { return m.serve(ctx, a) })
-	tasks.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.sentEvents(), m.saveSentEvents) })
-	tasks.Go(func() error { m.rotate(ctx, conn.Renewable()); return nil })
+	tasks.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.lastSentRevision(), m.saveSentRevision) })
+	tasks.Go(func() error { m.rotateClientCertificate(ctx, conn.Renewable()); return nil })
 	return tasks.Wait()
 }
 
-// rotate renews the client certificate, which may be nil, if that is configured.
-func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate) {
+// rotateClientCertificate renews the client certificate, which may be nil, if that is configured.
+func (m *membership) rotateClientCertificate(ctx context.Context, cert *certificates.Certificate) {
 	switch {
 	case !m.StartupConfig.RotateCertificates:
 	case cert == nil:
@@ -172,8 +172,8 @@ func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate)
 // metaEvents is the store key for the revision of the last event sent to the cluster.
 const metaEvents store.Value[uint64] = "clusterEvents"
 
-// sentEvents returns the revision of the last event sent to the cluster.
-func (m *membership) sentEvents() uint64 {
+// lastSentRevision returns the revision of the last event sent to the cluster.
+func (m *membership) lastSentRevision() uint64 {
 	sent, err := metaEvents.Load(m.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot determine the last event sent to the cluster; resending all events")
@@ -184,7 +184,7 @@ func (m *membership) sentEvents() uint64 {
 	return sent
 }
 
-func (m *membership) saveSentEvents(revision uint64) {
+func (m *membership) saveSentRevision(revision uint64) {
 	if err := metaEvents.Save(m.Store.Async(), revision); err != nil {
 		klog.ErrorS(err, "Cannot store the revision of the last event sent to the cluster")
 	}

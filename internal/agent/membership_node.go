@@ -61,9 +61,9 @@ func (m *membership) Waiting(p *corev1.Pod, why pod.Wait) {
 	}
 }
 
-// hosts returns the addresses and names of the node, for its serving certificate. The API server connects to those in the
+// certificateHosts returns the addresses and names of the node, for its serving certificate. The API server connects to those in the
 // Node object, which a cloud provider may have set.
-func (m *membership) hosts() (out []string) {
+func (m *membership) certificateHosts() (out []string) {
 	node := m.reporter.Node()
 	switch {
 	case node == nil && m.StartupConfig.CloudProvider == config.CloudExternal:
@@ -95,13 +95,13 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 func (m *membership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.system(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
+		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
 		Pressures: a.Pressures(), DeclaredFeatures: declaredFeatures(),
 	}
-	now, err := m.gauge.Runtime.Status(ctx)
+	now, err := m.statsSource.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now
-		in.Images, err = m.gauge.Runtime.Images(ctx)
+		in.Images, err = m.statsSource.Runtime.Images(ctx)
 	}
 	if err != nil { // the checks below mark the node not ready
 		klog.V(3).InfoS("Cannot query the container runtime for the node status", "err", err)
@@ -115,7 +115,8 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 // nodeProblems returns why the node is not ready.
 func nodeProblems(ctx context.Context, a api) (problems []string) {
 	for _, check := range a.Checks(ctx) {
-		// A late source, or a runtime failure that affects one pod, does not prevent other pods from running.
+		// A source that has not synced yet, or a runtime failure that affects one pod, does not prevent other pods from
+		// running.
 		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
 			problems = append(problems, check.Err.Error())
 		}

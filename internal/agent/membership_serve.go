@@ -10,7 +10,7 @@ import (
 
 // serve serves the kubelet API.
 func (m *membership) serve(ctx context.Context, a api) error {
-	usage, err := m.gauge.NewProvider(m.Facts.Name)
+	usage, err := m.statsSource.NewProvider(m.Facts.Name)
 	if err != nil {
 		return err
 	}
@@ -22,7 +22,7 @@ func (m *membership) serve(ctx context.Context, a api) error {
 	if !m.StartupConfig.ServerTLSBootstrap || m.StartupConfig.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}
-	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.Facts.Name, m.hosts)
+	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.Facts.Name, m.certificateHosts)
 	o.GetCertificate = cert.GetCertificate
 	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
 	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }

@@ -56,8 +56,8 @@ func discardClusterState(db *store.Store, c *config.Configuration, node string) 
 // discardPreviousCluster deletes the pods, Secrets and keys of the stored cluster if the node now belongs to another one.
 // A missing kubeconfig deletes nothing: its disk may be mounted late.
 func discardPreviousCluster(db *store.Store, c *config.Configuration, node string) error {
-	own := credentials(c, node)
-	current := own.Cluster()
+	creds := credentials(c, node)
+	current := creds.Cluster()
 	if !current.Differs(storedCluster(db)) {
 		return nil
 	}
@@ -66,7 +66,7 @@ func discardPreviousCluster(db *store.Store, c *config.Configuration, node strin
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	if err := errors.Join(err, own.RemoveIssued(), checkpoint.ForgetCluster(db), db.Compact()); err != nil {
+	if err := errors.Join(err, creds.RemoveIssued(), checkpoint.ForgetCluster(db), db.Compact()); err != nil {
 		return fmt.Errorf("cannot discard the state of the previous cluster: %w", err)
 	}
 	storeCluster(db, current) // last, so that the next start repeats an interrupted attempt

@@ -52,12 +52,12 @@ func (r *components) watchPlugins(ctx context.Context) error {
 		}}
 		watchers.Go(func() { w.Run(ctx) })
 	}
-	own, kubelets := r.StartupConfig.RootDirectory, config.PluginRoot(r.StartupConfig.RootDirectory)
-	if own == kubelets || r.StartupConfig.JoinsCluster() { // a driver's chart has one setting for its socket and its mounts
-		watch(own)
+	agentRoot, kubeletRoot := r.StartupConfig.RootDirectory, config.PluginRoot(r.StartupConfig.RootDirectory)
+	if agentRoot == kubeletRoot || r.StartupConfig.JoinsCluster() { // a driver's chart has one setting for its socket and its mounts
+		watch(agentRoot)
 	}
-	if own != kubelets && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal
-		watch(kubelets)
+	if agentRoot != kubeletRoot && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal
+		watch(kubeletRoot)
 	}
 	watchers.Wait()
 	return nil

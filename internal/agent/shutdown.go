@@ -47,7 +47,7 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 }
 
 // shutdownHandler converts shutdown signals to pod manager events. It runs on the sync loop. All fields except
-// Machine are required.
+// Watcher are required.
 type shutdownHandler struct {
 	Watcher shutdownWatcher // nil if graceful shutdown is disabled
 	Levels  []config.ShutdownLevel

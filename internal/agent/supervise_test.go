@@ -118,7 +118,7 @@ func TestStalled(t *testing.T) {
 		s.advance(10 * time.Minute)
 		alive("a recovered runtime")
 
-		require.NoError(s, s.a.inner.stop()) // stops all loops
+		require.NoError(s, s.a.controlLoops.stop()) // stops all loops
 		s.advance(100 * time.Second)
 		alive("a long iteration")
 		s.advance(time.Minute)

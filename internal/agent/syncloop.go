@@ -52,7 +52,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 		// The kubelet's loop does not have the remaining cases.
 		case <-l.workers.ReportsReady(): // a worker published a status
 			l.HandleReports()
-		case r := <-l.requestCh: // a command, an eviction or the inventory at startup
+		case r := <-l.requestCh: // a command, an eviction or the initial pod list
 			r.done <- r.fn()
 		case <-deadline.C:
 			l.Handle(podmanager.Tick{DiskErr: l.store.Check()})
@@ -63,13 +63,13 @@ func (l *syncLoop) run(ctx context.Context) error {
 		case <-l.reloadCh:
 			l.Handle(podmanager.Configured{Config: l.config()})
 			host.Notify(l.nodeChanged)
-		case s := <-l.power.Changes():
-			l.Handle(l.power.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
+		case s := <-l.shutdown.Changes():
+			l.Handle(l.shutdown.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
 		case <-ctx.Done():
 			return nil
 		}
 		l.health.Beat()
-		l.serveWaiting()
+		l.pollBusyChannels()
 	}
 }
 
@@ -82,7 +82,7 @@ type syncLoop struct {
 	requestCh chan request
 	reloadCh  chan struct{}
 	pleg      *pleg.PLEG
-	power     shutdownHandler
+	shutdown  shutdownHandler
 
 	recorder       recorder
 	store          *store.Store
@@ -101,8 +101,8 @@ type syncLoop struct {
 	updateServices func() // passes the current Services and endpoints to the proxy
 }
 
-// serveWaiting serves each of the busy channels once, so that a flood on one cannot starve another.
-func (l *syncLoop) serveWaiting() {
+// pollBusyChannels serves each of the busy channels once, so that a flood on one cannot starve another.
+func (l *syncLoop) pollBusyChannels() {
 	select {
 	case set := <-l.configCh:
 		l.handleConfig(set)
@@ -147,8 +147,8 @@ func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	}
 }
 
-// takeInventory lists the runtime once, outside the loop, and passes the result to the pod manager.
-func (l *syncLoop) takeInventory(ctx context.Context) error {
+// listRuntimePods lists the runtime once, outside the loop, and passes the result to the pod manager.
+func (l *syncLoop) listRuntimePods(ctx context.Context) error {
 	if pods := l.housekeeper.Inventory(ctx); pods != nil {
 		_ = l.call(ctx, func() error { // fails only at shutdown
 			l.users.Inventory(pods, l.manager.Knows)

@@ -35,9 +35,9 @@ type Tracker struct {
 
 // podActivity holds one pod's startup timing and in-flight actions.
 type podActivity struct {
-	start time.Time // when its worker started
-	ran   bool      // it has reached the Running phase
-	done  bool      // startup latency is no longer measured
+	start          time.Time // when its worker started
+	reachedRunning bool      // it has reached the Running phase
+	startupDone    bool      // startup latency is no longer measured
 
 	initializing bool          // a regular init container is running
 	excludedAt   time.Time     // start of the current init or pull interval, or zero
@@ -60,7 +60,7 @@ func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pods[uid] = &podActivity{
-		start: time.Now(), ran: phase != corev1.PodPending, done: phase != corev1.PodPending,
+		start: time.Now(), reachedRunning: phase != corev1.PodPending, startupDone: phase != corev1.PodPending,
 		background: map[string]time.Time{}, pulling: map[string]time.Time{}, calls: map[*plan.Action]time.Time{},
 	}
 }
@@ -131,21 +131,21 @@ func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
 // measureStart records the latency until a pod is Running, and until all its containers are.
 func (t *Tracker) measureStart(r podsync.Report) {
 	t.update(r.Pod.UID, func(p *podActivity) {
-		if p.done {
+		if p.startupDone {
 			return
 		}
 		now := time.Now()
-		if r.Status.Phase == corev1.PodRunning && !p.ran {
-			p.ran = true
+		if r.Status.Phase == corev1.PodRunning && !p.reachedRunning {
+			p.reachedRunning = true
 			t.metrics.PodRunning(now.Sub(p.start))
 		}
 		p.initializing = initContainerRunning(r)
 		p.updateExcluded(now)
 		switch {
 		case status.Terminal(r.Status.Phase) || r.Deletion != nil:
-			p.done = true // it never started completely
-		case p.ran && allContainersRunning(r):
-			p.done = true
+			p.startupDone = true // it never started completely
+		case p.reachedRunning && allContainersRunning(r):
+			p.startupDone = true
 			t.metrics.PodStarted(now.Sub(p.start) - p.excluded)
 		}
 	})
@@ -193,7 +193,7 @@ func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 		} else {
 			p.batch, p.batchStart = w.Actions, time.Now()
 		}
-		if !p.ran {
+		if !p.reachedRunning {
 			operation = metrics.WorkCreate
 		}
 	})

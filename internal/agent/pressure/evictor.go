@@ -45,7 +45,7 @@ type Loop interface {
 	Do(ctx context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error
 }
 
-// Options are the dependencies of an Evictor. Only Gauge and Disk are optional.
+// Options are the dependencies of an Evictor. Only Stats and Disk are optional.
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
@@ -56,8 +56,8 @@ type Options struct {
 	Loop    Loop
 	// SetConditions publishes the node's active pressure conditions.
 	SetConditions func([]eviction.Pressure)
-	// Gauge measures the node. It is nil with a fake runtime.
-	Gauge Gauge
+	// Stats measures the node. It is nil with a fake runtime.
+	Stats StatsSource
 	// RemoveDead removes as many dead containers as possible, and PurgeImages all unused images.
 	RemoveDead, PurgeImages func(ctx context.Context) error
 	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
@@ -115,7 +115,7 @@ func thresholdsOf(c *config.Configuration) []eviction.Threshold {
 
 // Run monitors the node until ctx is done.
 func (e *Evictor) Run(ctx context.Context) error {
-	if e.Gauge == nil {
+	if e.Stats == nil {
 		return nil
 	}
 	ticker, memoryPoll := time.NewTicker(period), time.NewTicker(memoryPollPeriod)
@@ -127,7 +127,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		case <-memoryPoll.C:
-			readings := e.Gauge.Memory(ctx)
+			readings := e.Stats.Memory(ctx)
 			next := memoryPollPeriod
 			if eviction.HasHeadroom(readings) {
 				next = slowPollPeriod
@@ -138,7 +138,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 			}
 			ticker.Reset(period)
 		}
-		if err := e.round(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errLowMemory) {
+		if err := e.synchronize(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errLowMemory) {
 			klog.ErrorS(err, "Cannot relieve node pressure")
 		}
 	}
@@ -169,7 +169,7 @@ func (e *Evictor) runInterruptible(ctx context.Context, work func(ctx context.Co
 		case <-done:
 			return ctx.Err()
 		case <-memoryPoll.C:
-			if e.memoryCritical(e.Gauge.Memory(ctx)) {
+			if e.memoryCritical(e.Stats.Memory(ctx)) {
 				cancel()
 				<-done
 				return errLowMemory
@@ -179,13 +179,13 @@ func (e *Evictor) runInterruptible(ctx context.Context, work func(ctx context.Co
 }
 
 func (e *Evictor) measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) (out []eviction.Pod, err error) {
-	err = e.runInterruptible(ctx, func(ctx context.Context) { out = e.Gauge.Measure(ctx, pods, s) })
+	err = e.runInterruptible(ctx, func(ctx context.Context) { out = e.Stats.Measure(ctx, pods, s) })
 	return out, err
 }
 
-// round measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
+// synchronize measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
 // pressure, or restores an evicted pod.
-func (e *Evictor) round(ctx context.Context) error {
+func (e *Evictor) synchronize(ctx context.Context) error {
 	v, _, err := e.updateConditions(ctx)
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (e *Evictor) round(ctx context.Context) error {
 func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample, error) {
 	m := sample{at: time.Now()}
 	if len(thresholdsOf(e.Config.Load())) > 0 {
-		m.Readings = e.Gauge.Readings(ctx)
+		m.Readings = e.Stats.Readings(ctx)
 	}
 	v := e.evaluate(m.Readings)
 	if v.Changed {
@@ -235,8 +235,8 @@ type sample struct {
 // recordChanges records the kubelet's event for each condition transition, and reports whether there was any.
 func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
 	reasons := []struct {
-		condition    corev1.NodeConditionType
-		begins, ends string
+		condition                corev1.NodeConditionType
+		setReason, clearedReason string
 	}{
 		{corev1.NodeMemoryPressure, "NodeHasInsufficientMemory", "NodeHasSufficientMemory"},
 		{corev1.NodeDiskPressure, "NodeHasDiskPressure", "NodeHasNoDiskPressure"},
@@ -244,15 +244,15 @@ func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
 	}
 	changed := false
 	for _, w := range reasons {
-		is := func(p eviction.Pressure) bool { return p.Condition == w.condition }
-		was, now := slices.ContainsFunc(before, is), slices.IndexFunc(after, is)
+		matches := func(p eviction.Pressure) bool { return p.Condition == w.condition }
+		was, now := slices.ContainsFunc(before, matches), slices.IndexFunc(after, matches)
 		switch {
 		case !was && now >= 0:
 			changed = true
-			e.Events.Node(corev1.EventTypeWarning, w.begins, fmt.Sprintf("The node has %s: %s", w.condition, after[now].Message))
+			e.Events.Node(corev1.EventTypeWarning, w.setReason, fmt.Sprintf("The node has %s: %s", w.condition, after[now].Message))
 		case was && now < 0:
 			changed = true
-			e.Events.Node(corev1.EventTypeNormal, w.ends, fmt.Sprintf("The node has no %s any more; evicted pods restart one at a time",
+			e.Events.Node(corev1.EventTypeNormal, w.clearedReason, fmt.Sprintf("The node has no %s any more; evicted pods restart one at a time",
 				w.condition))
 		}
 	}
@@ -303,15 +303,15 @@ func (e *Evictor) storeEviction(key types.NamespacedName, record podmanager.Evic
 	return err
 }
 
-// await waits up to evictionTimeout for evicted pods to terminate.
-func (e *Evictor) await(ctx context.Context, pods ...*corev1.Pod) error {
+// awaitTermination waits up to evictionTimeout for evicted pods to terminate.
+func (e *Evictor) awaitTermination(ctx context.Context, pods ...*corev1.Pod) error {
 	deadline := time.Now().Add(evictionTimeout)
 	ticker := time.NewTicker(exitPollPeriod)
 	defer ticker.Stop()
 	for {
-		down := false
-		err := e.query(ctx, func(m *podmanager.Manager) { down = m.Down(pods) })
-		if err != nil || down {
+		terminated := false
+		err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(pods) })
+		if err != nil || terminated {
 			return err
 		}
 		if time.Now().After(deadline) {
@@ -344,11 +344,11 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 	}
 	var out []*corev1.Pod
 	for _, m := range all {
-		over := eviction.ExceededLimit(m)
-		if over == nil {
+		exceeded := eviction.ExceededLimit(m)
+		if exceeded == nil {
 			continue
 		}
-		record := podmanager.Eviction{Signal: over.Signal, Message: over.Message, Volumes: over.Volumes, GraceSeconds: 1}
+		record := podmanager.Eviction{Signal: exceeded.Signal, Message: exceeded.Message, Volumes: exceeded.Volumes, GraceSeconds: 1}
 		evicted, err := e.evict(ctx, m.Pod, record, began)
 		if err != nil {
 			return len(out) > 0, err
@@ -360,14 +360,14 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 	if len(out) == 0 {
 		return false, nil
 	}
-	if err := e.await(ctx, out...); err != nil {
+	if err := e.awaitTermination(ctx, out...); err != nil {
 		return true, err
 	}
 	return true, e.RemoveDead(ctx)
 }
 
-// Gauge measures available node resources and pod usage.
-type Gauge interface {
+// StatsSource measures available node resources and pod usage.
+type StatsSource interface {
 	// Readings measures the signals of the node; it is cheap.
 	Readings(ctx context.Context) eviction.Readings
 	// Memory measures only the memory signals, which is cheaper.

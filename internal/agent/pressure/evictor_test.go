@@ -29,7 +29,7 @@ import (
 
 const gi = 1 << 30
 
-// fakeNode is the Loop and the Gauge of an Evictor, around a real pod manager.
+// fakeNode is the Loop and the StatsSource of an Evictor, around a real pod manager.
 type fakeNode struct {
 	manager      *podmanager.Manager
 	now          func() pod.Timestamp
@@ -125,7 +125,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileSource, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
-			Loop: n, Gauge: n, SetConditions: func([]eviction.Pressure) {},
+			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {},
 			Now:        n.now,
 			RemoveDead: func(context.Context) error { return nil },
 			PurgeImages: func(context.Context) error {
@@ -161,7 +161,7 @@ func TestRoundTakesOneAction(t *testing.T) {
 				t.Helper()
 				tt.arrange(n)
 				start := time.Now()
-				require.NoError(t, e.round(t.Context()))
+				require.NoError(t, e.synchronize(t.Context()))
 				require.Equal(t, tt.handled, strings.Join(n.handled, ", "))
 				require.GreaterOrEqual(t, n.calls, n.removeAt)
 				require.Equal(t, tt.takes, time.Since(start))
@@ -177,14 +177,14 @@ func TestPressureSurvivesRestartUntilTransitionPeriodEnds(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		n.memory = 0
-		require.NoError(t, e.round(t.Context()))
+		require.NoError(t, e.synchronize(t.Context()))
 		n.memory, n.handled = 9*gi, nil
 		e = New(e.Options)
 		require.Len(t, e.Pressures(), 1)
-		require.NoError(t, e.round(t.Context()))
+		require.NoError(t, e.synchronize(t.Context()))
 		require.Empty(t, n.handled)
 		time.Sleep(e.Config.Load().EvictionPressureTransitionPeriod.Duration + period)
-		require.NoError(t, e.round(t.Context()))
+		require.NoError(t, e.synchronize(t.Context()))
 		require.Equal(t, []string{"pressures 0", "restore large"}, n.handled)
 	})
 }
@@ -213,7 +213,7 @@ func TestEvictionNoteIsDeletedBeforeRestore(t *testing.T) {
 		t.Helper()
 		evictedLongAgo(n)
 		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/large", podmanager.Eviction{}))
-		require.NoError(t, e.round(t.Context()))
+		require.NoError(t, e.synchronize(t.Context()))
 		stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
 		require.NoError(t, err)
 		require.Empty(t, stored)

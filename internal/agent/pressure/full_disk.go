@@ -53,11 +53,11 @@ type DiskRecovery struct {
 	Events  *events.Log
 	Now     func() pod.Timestamp
 
-	imagesDir atomic.Pointer[string] // nil unless it is on another file system than Root
-	gcFailed  atomic.Bool            // set by the evictor
-	located   bool                   // the runtime has reported its image directory
-	refillAt  time.Time
-	backoff   releaseBackoff
+	imagesDir      atomic.Pointer[string] // nil unless it is on another file system than Root
+	gcFailed       atomic.Bool            // set by the evictor
+	imagesDirKnown bool                   // the runtime has reported its image directory
+	refillAt       time.Time
+	backoff        releaseBackoff
 }
 
 // Run checks the disks until ctx is done.
@@ -119,12 +119,12 @@ func (d *DiskRecovery) fullDirs() []string {
 
 func (d *DiskRecovery) refill(ctx context.Context) {
 	d.refillAt = time.Now().Add(refillPeriod)
-	if !d.located {
+	if !d.imagesDirKnown {
 		stored, _ := d.Store.Meta(metaImagesDir)
 		ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		defer cancel()
 		dir, err := d.Runtime.ImageFilesystem(ctx)
-		if d.located = err == nil; d.located && dir != string(stored) {
+		if d.imagesDirKnown = err == nil; d.imagesDirKnown && dir != string(stored) {
 			d.setImagesDir(dir)
 			_ = d.Store.Async().PutMeta(metaImagesDir, []byte(dir)) // it fails only after Close
 		}

@@ -30,12 +30,12 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if err != nil {
 		return err
 	}
-	split := e.Gauge.Split(ctx)
+	separateImageFS := e.Stats.Split(ctx)
 	measured, err := e.measure(ctx, pods, t.Signal)
 	if err != nil {
 		return err
 	}
-	victim, found := eviction.Victim(t.Signal, split, measured)
+	victim, found := eviction.Victim(t.Signal, separateImageFS, measured)
 	if !found {
 		klog.InfoS("An eviction threshold is met, but no pod can be evicted", "signal", t.Signal)
 		return nil
@@ -54,13 +54,13 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if full {
 		e.victims, e.victimsUntil = append(e.victims, victim.Pod), time.Now().Add(exitRetryTimeout)
 	}
-	if err := e.await(ctx, victim.Pod); err != nil {
+	if err := e.awaitTermination(ctx, victim.Pod); err != nil {
 		return err
 	}
 	if err := e.RemoveDead(ctx); err != nil {
 		klog.InfoS("Cannot remove all dead containers", "err", err)
 	}
-	return e.reclaimEmptyDirs(ctx, t, split)
+	return e.reclaimEmptyDirs(ctx, t, separateImageFS)
 }
 
 // deferEviction reports whether to skip this round, because a full disk would make it evict the wrong pod.
@@ -74,15 +74,16 @@ func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 		return false
 	}
 	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
-	down := false
-	if err := e.query(ctx, func(m *podmanager.Manager) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
+	terminated := false
+	err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(e.victims) })
+	if err != nil || terminated || time.Now().After(e.victimsUntil) {
 		e.victims = nil
 	}
 	return true
 }
 
-// met measures again and reports whether a threshold is still met.
-func (e *Evictor) met(ctx context.Context, t eviction.Threshold) (bool, sample, error) {
+// thresholdMet measures again and reports whether a threshold is still met.
+func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool, sample, error) {
 	v, m, err := e.updateConditions(ctx)
 	return slices.Contains(v.Met, t), m, err
 }
@@ -90,8 +91,8 @@ func (e *Evictor) met(ctx context.Context, t eviction.Threshold) (bool, sample, 
 // reclaim frees, in order, dead containers and unused images (under disk pressure), the emptyDirs of evicted pods, and
 // large logs of exited containers. It reports whether that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
-	split := e.Gauge.Split(ctx)
-	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !split) {
+	separateImageFS := e.Stats.Split(ctx)
+	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !separateImageFS) {
 		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
 		if err != nil {
 			klog.InfoS("Cannot remove all dead containers and unused images", "err", err)
@@ -100,22 +101,22 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 			e.Disk.gcFailed.Store(err != nil)
 		}
 	}
-	if err := e.reclaimEmptyDirs(ctx, t, split); err != nil {
+	if err := e.reclaimEmptyDirs(ctx, t, separateImageFS); err != nil {
 		return false, newest, err
 	}
-	still, newest, err := e.met(ctx, t)
-	if err == nil && still && e.reclaimLogs(t.Signal, split) {
-		still, newest, err = e.met(ctx, t)
+	stillMet, newest, err := e.thresholdMet(ctx, t)
+	if err == nil && stillMet && e.reclaimLogs(t.Signal, separateImageFS) {
+		stillMet, newest, err = e.thresholdMet(ctx, t)
 	}
-	if err == nil && !still {
+	if err == nil && !stillMet {
 		klog.InfoS("Relieved node pressure without an eviction", "signal", t.Signal)
 	}
-	return !still, newest, err
+	return !stillMet, newest, err
 }
 
 // reclaimLogs removes logs if that relieves a signal, and reports whether there were any.
-func (e *Evictor) reclaimLogs(s eviction.Signal, split bool) bool {
-	if s != eviction.NodeFS && (s != eviction.ImageFS || split) {
+func (e *Evictor) reclaimLogs(s eviction.Signal, separateImageFS bool) bool {
+	if s != eviction.NodeFS && (s != eviction.ImageFS || separateImageFS) {
 		return false
 	}
 	removed, err := e.ReclaimLogs(e.Config.Load().RootDirectory)
@@ -127,8 +128,8 @@ func (e *Evictor) reclaimLogs(s eviction.Signal, split bool) bool {
 
 // reclaimEmptyDirs clears the emptyDirs of evicted pods while the threshold is met. The kubelet always deletes them;
 // here a restored pod keeps its data if possible.
-func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, split bool) error {
-	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images && split {
+func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, separateImageFS bool) error {
+	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images && separateImageFS {
 		return nil // emptyDirs are on nodefs
 	}
 	var pods []*corev1.Pod
@@ -136,11 +137,11 @@ func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, sp
 		return err
 	}
 	for _, p := range pods {
-		if still, _, err := e.met(ctx, t); !still || err != nil {
+		if stillMet, _, err := e.thresholdMet(ctx, t); !stillMet || err != nil {
 			return err
 		}
 		volumes := eviction.ReclaimableVolumes(p, t.Signal)
-		if err := e.empty(ctx, p, volumes); err != nil {
+		if err := e.emptyVolumes(ctx, p, volumes); err != nil {
 			return err
 		}
 		if err := e.recordEmptied(ctx, p, volumes); err != nil {
@@ -150,7 +151,7 @@ func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, sp
 	return nil
 }
 
-func (e *Evictor) empty(ctx context.Context, p *corev1.Pod, volumes []string) error {
+func (e *Evictor) emptyVolumes(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	var failed []error
 	interrupted := e.runInterruptible(ctx, func(ctx context.Context) {
 		for _, name := range volumes {
@@ -183,14 +184,14 @@ func (e *Evictor) resume(ctx context.Context) error {
 	var record podmanager.Eviction
 	var current *corev1.Pod
 	var found bool
-	hold := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.query(ctx, func(m *podmanager.Manager) { key, record, current, found = m.NextRestored(e.Now(), hold) })
+	transitionPeriod := e.Config.Load().EvictionPressureTransitionPeriod.Duration
+	err := e.query(ctx, func(m *podmanager.Manager) { key, record, current, found = m.NextRestored(e.Now(), transitionPeriod) })
 	if err != nil || !found {
 		return err
 	}
-	empties := current != nil && len(record.Volumes) > 0
-	if empties { // safe: the pod is stopped, and only the evictor restores it
-		if err := e.empty(ctx, current, record.Volumes); errors.Is(err, errLowMemory) {
+	clearVolumes := current != nil && len(record.Volumes) > 0
+	if clearVolumes { // safe: the pod is stopped, and only the evictor restores it
+		if err := e.emptyVolumes(ctx, current, record.Volumes); errors.Is(err, errLowMemory) {
 			return err
 		} else if err != nil {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "FailedEmptyVolumes", err.Error())
@@ -205,7 +206,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 		if err := e.Store.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}); err != nil {
 			return nil, err
 		}
-		if empties {
+		if clearVolumes {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "VolumesEmptied",
 				"The pod exceeded its limits and restarts with empty volumes: "+strings.Join(record.Volumes, ", "))
 		}

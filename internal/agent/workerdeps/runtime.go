@@ -41,7 +41,7 @@ type Runtime struct {
 	PodAPI   *access.PodGate // nil without podAPIAccess
 }
 
-// Inspect returns the status of a pod. At startup it comes from the inventory.
+// Inspect returns the status of a pod. At startup it comes from the initial pod list.
 func (r Runtime) Inspect(ctx context.Context, uid types.UID) (runtime.PodStatus, error) {
 	if status := r.Adoption.Wait(ctx)[uid]; !status.TakenAt.IsZero() {
 		return status, nil
