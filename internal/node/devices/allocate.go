@@ -26,7 +26,7 @@ const reasonPreStart = "DevicePreStartFailed"
 // Multus read them from the pod-resources API while the sandbox is created. No container of the pod may be running.
 func (m *Manager) CreateSandbox(ctx context.Context, p *corev1.Pod, create func() error) error {
 	containers := slices.Concat(p.Spec.InitContainers, p.Spec.Containers)
-	containers = slices.DeleteFunc(containers, func(c corev1.Container) bool { return !m.concerns(p, &c) })
+	containers = slices.DeleteFunc(containers, func(c corev1.Container) bool { return !m.usesDevices(p, &c) })
 	if len(containers) == 0 {
 		return create()
 	}
@@ -43,20 +43,20 @@ func (m *Manager) CreateSandbox(ctx context.Context, p *corev1.Pod, create func(
 // sidecar that was injected later. No instance of the container may be running.
 func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, create func(pod.DeviceEdits) error) error {
 	c, _ := pod.Find(&p.Spec, container)
-	if c == nil || !m.concerns(p, c) {
+	if c == nil || !m.usesDevices(p, c) {
 		return create(pod.DeviceEdits{})
 	}
 	defer m.beginCreation(p.UID)()
-	requests, held, err := m.assignContainer(ctx, p, c)
+	requests, assignments, err := m.assignContainer(ctx, p, c)
 	if err != nil {
 		return err
 	}
 	for i, r := range requests {
-		if err := m.preStart(ctx, r, held[i]); err != nil {
+		if err := m.preStart(ctx, r, assignments[i]); err != nil {
 			return err
 		}
 	}
-	return create(ledger.Merge(held))
+	return create(ledger.Merge(assignments))
 }
 
 // beginCreation keeps a pod's devices from being released by any inspection that starts before done is called.
@@ -67,14 +67,14 @@ func (m *Manager) beginCreation(uid types.UID) (done func()) {
 	return func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.creations[uid] = creations{running: m.creations[uid].running - 1, ended: time.Now()}
+		m.creations[uid] = creations{running: m.creations[uid].running - 1, finishedAt: time.Now()}
 	}
 }
 
 // assignContainer returns a container's requests and the assignment of each, once these are on disk.
 func (m *Manager) assignContainer(
 	ctx context.Context, p *corev1.Pod, c *corev1.Container,
-) (requests []ledger.Request, held []ledger.Assignment, err error) {
+) (requests []ledger.Request, assignments []ledger.Assignment, err error) {
 	select {
 	case <-m.reconciled:
 	case <-ctx.Done():
@@ -83,9 +83,9 @@ func (m *Manager) assignContainer(
 	m.mu.Lock()
 	requests = m.ledger.Begin(p, c)
 	m.mu.Unlock()
-	held = make([]ledger.Assignment, len(requests))
+	assignments = make([]ledger.Assignment, len(requests))
 	for i, r := range requests {
-		if held[i], err = m.assign(ctx, r); err != nil {
+		if assignments[i], err = m.assign(ctx, r); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -93,11 +93,11 @@ func (m *Manager) assignContainer(
 		return nil, nil, pod.Errorf(pod.ClassUnknown, pod.ReasonAllocateFailed,
 			"cannot store the devices of container %s of pod %s: %w", c.Name, pod.KeyOf(p), err)
 	}
-	return requests, held, nil
+	return requests, assignments, nil
 }
 
-// concerns reports whether a container requests an extended resource, or its pod holds devices.
-func (m *Manager) concerns(p *corev1.Pod, c *corev1.Container) bool {
+// usesDevices reports whether a container requests an extended resource, or its pod holds devices.
+func (m *Manager) usesDevices(p *corev1.Pod, c *corev1.Container) bool {
 	for name := range c.Resources.Limits {
 		if pod.ExtendedResource(name) {
 			return true
@@ -122,15 +122,15 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	}
 	// Plug-ins rely on the kubelet allocating for one container at a time.
 	select {
-	case p.turn <- struct{}{}:
-		defer func() { <-p.turn }()
+	case p.allocateSem <- struct{}{}:
+		defer func() { <-p.allocateSem }()
 	case <-time.After(callTimeout):
 		return a, r.Errorf(pod.ClassDeadline, pod.ReasonAllocateFailed,
 			"the device plug-in has been busy with other containers for %s", callTimeout)
 	case <-ctx.Done():
 		return a, callFailed(ctx, r, pod.ReasonAllocateFailed, "Allocate", ctx.Err())
 	}
-	preferred, err := m.preferred(ctx, p, r)
+	preferred, err := m.preferredDevices(ctx, p, r)
 	if err != nil {
 		return a, err
 	}
@@ -149,19 +149,19 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	return m.ledger.Confirm(r, edits, p.options.GetPreStartRequired())
 }
 
-// preferred returns the plug-in's choice, if it offers one and there is anything to choose.
-func (m *Manager) preferred(ctx context.Context, p *plugin, r ledger.Request) ([]string, error) {
+// preferredDevices returns the plug-in's choice, if it offers one and there is anything to choose.
+func (m *Manager) preferredDevices(ctx context.Context, p *plugin, r ledger.Request) ([]string, error) {
 	m.mu.Lock()
-	must, free, err := m.ledger.Offer(r)
+	mustInclude, free, err := m.ledger.Candidates(r)
 	m.mu.Unlock()
-	if err != nil || len(must) == r.Count || !p.options.GetGetPreferredAllocationAvailable() {
+	if err != nil || len(mustInclude) == r.Count || !p.options.GetGetPreferredAllocationAvailable() {
 		return nil, err
 	}
-	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	reply, err := p.client.GetPreferredAllocation(bound, &pluginapi.PreferredAllocationRequest{
+	reply, err := p.client.GetPreferredAllocation(callCtx, &pluginapi.PreferredAllocationRequest{
 		ContainerRequests: []*pluginapi.ContainerPreferredAllocationRequest{{
-			AvailableDeviceIDs: slices.Concat(must, free), MustIncludeDeviceIDs: must,
+			AvailableDeviceIDs: slices.Concat(mustInclude, free), MustIncludeDeviceIDs: mustInclude,
 			AllocationSize: int32(r.Count), //nolint:gosec // Begin limits it
 		}},
 	})
@@ -218,9 +218,9 @@ func (m *Manager) preStart(ctx context.Context, r ledger.Request, a ledger.Assig
 	case p == nil || !p.options.GetPreStartRequired():
 		return nil
 	}
-	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if _, err := p.client.PreStartContainer(bound, &pluginapi.PreStartContainerRequest{DevicesIds: a.IDs}); err != nil {
+	if _, err := p.client.PreStartContainer(callCtx, &pluginapi.PreStartContainerRequest{DevicesIds: a.IDs}); err != nil {
 		return callFailed(ctx, r, reasonPreStart, "PreStartContainer", err)
 	}
 	return nil
@@ -232,5 +232,5 @@ func callFailed(ctx context.Context, r ledger.Request, reason, call string, err 
 	if ctx.Err() != nil {
 		class = pod.ClassCancelled
 	}
-	return r.Errorf(class, reason, "%s of the device plug-in failed: %s", call, describe(err))
+	return r.Errorf(class, reason, "%s of the device plug-in failed: %s", call, errorMessage(err))
 }

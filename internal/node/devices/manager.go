@@ -37,7 +37,7 @@ type Options struct {
 	BootID  string
 	Cluster bool
 	Store   Store
-	// Pods returns the admitted pods that have not ended.
+	// Pods returns the admitted pods that have not terminated.
 	Pods func() []*corev1.Pod
 	// Event records an event of the node.
 	Event func(kind, reason, message string)
@@ -52,7 +52,7 @@ type Manager struct {
 	dirty      chan struct{} // the ledger changed
 	changes    chan struct{}
 	reconciled chan struct{} // closed by Reconcile
-	started    chan struct{} // closed once serving is set
+	started    chan struct{} // closed once the serving field is set
 	serving    bool
 	watchers   sync.WaitGroup
 
@@ -62,14 +62,14 @@ type Manager struct {
 	creations map[types.UID]creations
 	stopped   bool
 
-	saving sync.Mutex // orders writes and guards saved
+	saveMu sync.Mutex // serializes writes and guards saved
 	saved  []byte
 }
 
 // creations tracks the calls of CreateSandbox and Create for a pod with devices.
 type creations struct {
-	running int
-	ended   time.Time
+	running    int
+	finishedAt time.Time
 }
 
 // New loads the stored assignments.
@@ -127,8 +127,8 @@ func (m *Manager) Holders() []types.UID {
 
 // save returns when the ledger is on disk. It is one value, so a release cannot be lost while a later assignment is kept.
 func (m *Manager) save() error {
-	m.saving.Lock()
-	defer m.saving.Unlock()
+	m.saveMu.Lock()
+	defer m.saveMu.Unlock()
 	m.mu.Lock()
 	text, err := m.ledger.Encode()
 	m.mu.Unlock()
@@ -143,7 +143,7 @@ func (m *Manager) save() error {
 	return nil
 }
 
-// Reconcile takes the runtime's first listing. No device is assigned before it.
+// Reconcile corrects the ledger with the runtime's initial pod list. No device is assigned before it.
 func (m *Manager) Reconcile(pods map[types.UID]pod.Observation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -169,7 +169,7 @@ func (m *Manager) Retain(exists func(types.UID) bool) {
 func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c := m.creations[p.UID]; c.running > 0 || o.TakenAt.IsZero() || o.TakenAt.Before(c.ended) {
+	if c := m.creations[p.UID]; c.running > 0 || o.TakenAt.IsZero() || o.TakenAt.Before(c.finishedAt) {
 		return // the observation may lack a sandbox or container
 	}
 	if m.ledger.Observe(p, o, done) {
@@ -181,13 +181,13 @@ func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 func (m *Manager) WithHealth(uid types.UID, status *corev1.PodStatus) *corev1.PodStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	held := m.ledger.Assignments(uid)
-	if len(held) == 0 || status == nil {
+	assignments := m.ledger.Assignments(uid)
+	if len(assignments) == 0 || status == nil {
 		return status
 	}
 	status = status.DeepCopy()
 	for _, list := range [][]corev1.ContainerStatus{status.InitContainerStatuses, status.ContainerStatuses} {
-		for _, a := range held {
+		for _, a := range assignments {
 			if i := slices.IndexFunc(list, func(s corev1.ContainerStatus) bool { return s.Name == a.Container }); i >= 0 {
 				list[i].AllocatedResourcesStatus = append(list[i].AllocatedResourcesStatus, m.health(a))
 			}

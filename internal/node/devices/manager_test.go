@@ -31,8 +31,8 @@ import (
 
 const gpu = "example.com/gpu"
 
-// rig is a running Manager, and its store.
-type rig struct {
+// fixture is a running Manager, and its store.
+type fixture struct {
 	*Manager
 	t    *testing.T
 	stop func()
@@ -43,9 +43,9 @@ type rig struct {
 	events  []string
 }
 
-func (r *rig) Meta(string) ([]byte, error) { return nil, nil }
+func (r *fixture) Meta(string) ([]byte, error) { return nil, nil }
 
-func (r *rig) PutMeta(_ string, value []byte) error {
+func (r *fixture) PutMeta(_ string, value []byte) error {
 	r.state.Lock()
 	defer r.state.Unlock()
 	if r.diskErr == nil {
@@ -54,7 +54,7 @@ func (r *rig) PutMeta(_ string, value []byte) error {
 	return r.diskErr
 }
 
-func (r *rig) locked(f func()) {
+func (r *fixture) locked(f func()) {
 	r.state.Lock()
 	defer r.state.Unlock()
 	f()
@@ -66,9 +66,9 @@ func longRoot(t *testing.T) string {
 	return filepath.Join(t.TempDir(), strings.Repeat("r", 100))
 }
 
-func start(t *testing.T, root string, pods ...*corev1.Pod) *rig {
+func start(t *testing.T, root string, pods ...*corev1.Pod) *fixture {
 	t.Helper()
-	r := &rig{t: t}
+	r := &fixture{t: t}
 	r.Manager = New(Options{
 		Root: root, BootID: "boot", Store: r, Pods: func() []*corev1.Pod { return pods },
 		Event: func(_, reason, message string) { r.locked(func() { r.events = append(r.events, reason+" "+message) }) },
@@ -95,7 +95,7 @@ func listen(t *testing.T, path string) net.Listener {
 	return l
 }
 
-func (r *rig) client(dir string) *grpc.ClientConn {
+func (r *fixture) client(dir string) *grpc.ClientConn {
 	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return dialSocket(ctx, filepath.Join(r.o.Root, dir, socketName))
@@ -105,13 +105,13 @@ func (r *rig) client(dir string) *grpc.ClientConn {
 	return conn
 }
 
-func (r *rig) register(version, name, endpoint string) error {
+func (r *fixture) register(version, name, endpoint string) error {
 	_, err := pluginapi.NewRegistrationClient(r.client(pluginsDir)).Register(r.t.Context(),
 		&pluginapi.RegisterRequest{Version: version, ResourceName: name, Endpoint: endpoint})
 	return err
 }
 
-func (r *rig) plugin(endpoint string, ids ...string) *fakedevice.Plugin {
+func (r *fixture) plugin(endpoint string, ids ...string) *fakedevice.Plugin {
 	options := &pluginapi.DevicePluginOptions{GetPreferredAllocationAvailable: true, PreStartRequired: true}
 	p := fakedevice.Serve(listen(r.t, filepath.Join(r.o.Root, pluginsDir, endpoint)), options, ids...)
 	r.t.Cleanup(p.Stop)
@@ -120,12 +120,12 @@ func (r *rig) plugin(endpoint string, ids ...string) *fakedevice.Plugin {
 	return p
 }
 
-func (r *rig) eventually(holds func() bool) {
+func (r *fixture) eventually(condition func() bool) {
 	r.t.Helper()
-	require.Eventually(r.t, holds, time.Minute, time.Millisecond)
+	require.Eventually(r.t, condition, time.Minute, time.Millisecond)
 }
 
-func (r *rig) awaitEvent(part string) {
+func (r *fixture) awaitEvent(part string) {
 	r.t.Helper()
 	r.eventually(func() (found bool) {
 		r.locked(func() { found = strings.Contains(strings.Join(r.events, "\n"), part) })
@@ -133,7 +133,7 @@ func (r *rig) awaitEvent(part string) {
 	})
 }
 
-func (r *rig) create(p *corev1.Pod) (ids []string, err error) {
+func (r *fixture) create(p *corev1.Pod) (ids []string, err error) {
 	err = r.Create(r.t.Context(), p, "main", func(edits pod.DeviceEdits) error { ids = edits.IDs[gpu]; return nil })
 	return ids, err
 }

@@ -29,14 +29,14 @@ const (
 
 // plugin is a connection to a device plug-in.
 type plugin struct {
-	name    corev1.ResourceName
-	conn    *grpc.ClientConn
-	client  pluginapi.DevicePluginClient
-	options *pluginapi.DevicePluginOptions
-	turn    chan struct{} // held during an allocation
+	name        corev1.ResourceName
+	conn        *grpc.ClientConn
+	client      pluginapi.DevicePluginClient
+	options     *pluginapi.DevicePluginOptions
+	allocateSem chan struct{} // held during an allocation
 }
 
-// close ends the plug-in's watch and its calls. It may be called repeatedly.
+// close cancels the plug-in's watch and its calls. It may be called repeatedly.
 func (p *plugin) close() { _ = p.conn.Close() }
 
 // Connect registers the plug-in at a socket for a resource, in place of any earlier one. ctx bounds only this call.
@@ -50,7 +50,7 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 	}
 	p, err := m.dial(ctx, corev1.ResourceName(name), socket)
 	if err != nil {
-		return nil, fmt.Errorf("cannot connect to the device plug-in of %s at %s: %s", name, socket, describe(err))
+		return nil, fmt.Errorf("cannot connect to the device plug-in of %s at %s: %s", name, socket, errorMessage(err))
 	}
 	m.mu.Lock()
 	old := m.plugins[p.name]
@@ -78,7 +78,7 @@ func (m *Manager) dial(ctx context.Context, name corev1.ResourceName, socket str
 	if err != nil {
 		return nil, err
 	}
-	p := &plugin{name: name, conn: conn, client: pluginapi.NewDevicePluginClient(conn), turn: make(chan struct{}, 1)}
+	p := &plugin{name: name, conn: conn, client: pluginapi.NewDevicePluginClient(conn), allocateSem: make(chan struct{}, 1)}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	// Some plug-ins register before they listen.
@@ -109,7 +109,7 @@ func (m *Manager) watch(p *plugin) {
 	if current {
 		host.Notify(m.dirty)
 		m.o.Event(corev1.EventTypeWarning, "DevicePluginDisconnected",
-			fmt.Sprintf("The device plug-in of %s disconnected: %s; running containers keep their devices", p.name, describe(err)))
+			fmt.Sprintf("The device plug-in of %s disconnected: %s; running containers keep their devices", p.name, errorMessage(err)))
 	}
 }
 
@@ -145,5 +145,5 @@ func (m *Manager) disconnectAll() {
 	m.watchers.Wait()
 }
 
-// describe returns an error's message without gRPC's prefix, cut to a length that fits an event.
-func describe(err error) string { return fmt.Sprintf("%.1024s", status.Convert(err).Message()) }
+// errorMessage returns an error's message without gRPC's prefix, cut to a length that fits an event.
+func errorMessage(err error) string { return fmt.Sprintf("%.1024s", status.Convert(err).Message()) }

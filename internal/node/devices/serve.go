@@ -79,7 +79,7 @@ func (m *Manager) serve(ctx context.Context) (stop func()) {
 // serveIn serves kubelet.sock in a directory that no other process serves.
 func serveIn(ctx context.Context, dir string, burst int, register func(*grpc.Server)) (stop func(), err error) {
 	path := filepath.Join(dir, socketName)
-	lock, err := claim(ctx, dir)
+	lock, err := lockSocketDir(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
@@ -89,8 +89,8 @@ func serveIn(ctx context.Context, dir string, burst int, register func(*grpc.Ser
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot listen on %s: %w", path, err), lock.Close())
 	}
-	l.SetUnlinkOnClose(false) // a kubelet may have replaced the socket by then
-	own, _ := os.Stat(path)   // nil matches no file
+	l.SetUnlinkOnClose(false)      // a kubelet may have replaced the socket by then
+	socketInfo, _ := os.Stat(path) // nil matches no file
 	limit := rate.NewLimiter(requestsPerSecond, burst)
 	s := grpc.NewServer(grpc.MaxRecvMsgSize(maxRequestBytes), grpc.MaxConcurrentStreams(maxStreams), grpc.ConnectionTimeout(connectTimeout),
 		grpc.WaitForHandlers(true),
@@ -108,7 +108,7 @@ func serveIn(ctx context.Context, dir string, burst int, register func(*grpc.Ser
 		}
 	})
 	return func() {
-		if now, err := os.Stat(path); err == nil && os.SameFile(own, now) {
+		if now, err := os.Stat(path); err == nil && os.SameFile(socketInfo, now) {
 			_ = os.Remove(path) // otherwise the next start removes it
 		}
 		s.Stop()
@@ -117,9 +117,9 @@ func serveIn(ctx context.Context, dir string, burst int, register func(*grpc.Ser
 	}, nil
 }
 
-// claim locks a directory and removes its sockets, which makes plug-ins register again. The lock excludes other
+// lockSocketDir locks a directory and removes its sockets, which makes plug-ins register again. The lock excludes other
 // agents. A kubelet takes none, and is recognized by its socket.
-func claim(ctx context.Context, dir string) (_ *os.File, err error) {
+func lockSocketDir(ctx context.Context, dir string) (_ *os.File, err error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}

@@ -19,10 +19,10 @@ import (
 // created later has the name of its pod or of its mirror pod.
 func (m *Manager) podDirs(uid types.UID, key types.NamespacedName) (dirs []string, err error) {
 	m.mu.Lock()
-	if m.inherited == nil {
-		m.inherited, err = logfile.ListPodDirs(m.dir)
+	if m.initialDirs == nil {
+		m.initialDirs, err = logfile.ListPodDirs(m.dir)
 	}
-	dirs = slices.Clone(m.inherited[uid])
+	dirs = slices.Clone(m.initialDirs[uid])
 	m.mu.Unlock()
 	for _, name := range []string{key.Name, pod.MirrorName(key.Name, m.NodeName)} {
 		dir := convert.LogDir(m.dir, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, UID: uid}})

@@ -22,5 +22,5 @@ func TestRemoveFindsEveryNameOfAPod(t *testing.T) {
 	left, err := filepath.Glob(filepath.Join(root, "*"))
 	require.NoError(t, err)
 	require.Equal(t, []string{filepath.Join(root, "ns_a_other")}, left)
-	require.Empty(t, m.inherited, "the root is listed only once")
+	require.Empty(t, m.initialDirs, "the root is listed only once")
 }

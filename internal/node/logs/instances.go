@@ -91,7 +91,7 @@ func waitingToStart(r podsync.Report, name string) error {
 	return agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
 }
 
-// instanceExited reports whether an instance has ended, as far as is known.
+// instanceExited reports whether an instance has exited, as far as is known.
 func instanceExited(r podsync.Report, name string, attempt uint32) bool {
 	cr := r.Record.Container(name)
 	if cr.Exit != nil && cr.Exit.Attempt >= attempt {

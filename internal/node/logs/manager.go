@@ -34,8 +34,8 @@ type Manager struct {
 	watch func(dir string) (changes <-chan struct{}, stop func(), err error)
 
 	mu sync.Mutex // guards the fields below
-	// inherited are the directories that existed at first use, possibly under an earlier node name. It is nil until then.
-	inherited map[types.UID][]string
+	// initialDirs are the directories that existed at first use, possibly under an earlier node name. It is nil until then.
+	initialDirs map[types.UID][]string
 	// pendingRemoval are the pods that are gone and whose logs could not be removed.
 	pendingRemoval map[types.UID]types.NamespacedName
 }
@@ -119,7 +119,7 @@ func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	defer m.mu.Unlock()
 	if err == nil {
 		delete(m.pendingRemoval, uid)
-		delete(m.inherited, uid)
+		delete(m.initialDirs, uid)
 		return
 	}
 	if _, known := m.pendingRemoval[uid]; !known {
@@ -131,9 +131,9 @@ func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 // RetryRemovals retries failed removals.
 func (m *Manager) RetryRemovals() {
 	m.mu.Lock()
-	left := maps.Clone(m.pendingRemoval)
+	pending := maps.Clone(m.pendingRemoval)
 	m.mu.Unlock()
-	for uid, key := range left {
+	for uid, key := range pending {
 		m.Remove(uid, key)
 	}
 }

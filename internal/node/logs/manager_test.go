@@ -67,11 +67,11 @@ func TestTerminationMessages(t *testing.T) {
 	require.Equal(t, strings.Repeat("ü", 1023)+"\n", l.TerminationMessage(p, c), "2048 bytes, and no half of a rune")
 
 	require.NoError(t, os.Mkdir(file, 0o700))
-	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "and not the log")
+	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "a read error must not fall back to the log")
 }
 
-// TestLeftLogs checks that a failed removal is retried.
-func TestLeftLogs(t *testing.T) {
+// TestFailedRemovalIsRetried checks that a failed removal is retried.
+func TestFailedRemovalIsRetried(t *testing.T) {
 	m := New(t.TempDir(), cache.New(), nil, true)
 	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")
 	require.NoError(t, os.MkdirAll(filepath.Dir(log), 0o750))

@@ -29,13 +29,13 @@ type Rotator struct {
 	events *events.Log
 	reopen func(ctx context.Context, containerID string) error
 
-	// known is keyed by container ID, and owned by the goroutine of Run.
-	known map[string]logState
+	// states is keyed by container ID, and owned by the goroutine of Run.
+	states map[string]logState
 }
 
 type logState struct {
-	// tidied means that Tidy has succeeded since the agent started.
-	tidied bool
+	// cleanedUp means that cleanup has succeeded since the agent started.
+	cleanedUp bool
 	// absent means that reopening created no file. Some runtimes log elsewhere, so it is not retried.
 	absent bool
 	// failures counts consecutive rotation failures.
@@ -50,7 +50,7 @@ type runningLog struct {
 
 // NewRotator returns a Rotator. reopen calls ReopenContainerLog.
 func (m *Manager) NewRotator(c *config.Current, e *events.Log, reopen func(ctx context.Context, containerID string) error) *Rotator {
-	return &Rotator{logs: m, config: c, events: e, reopen: reopen, known: map[string]logState{}}
+	return &Rotator{logs: m, config: c, events: e, reopen: reopen, states: map[string]logState{}}
 }
 
 // Run rotates logs until ctx is done.
@@ -67,25 +67,25 @@ func (r *Rotator) Run(ctx context.Context) error {
 			continue
 		case <-timer.C:
 		}
-		r.round(ctx, r.config.Load())
+		r.checkAll(ctx, r.config.Load())
 	}
 }
 
-// round checks every log once.
-func (r *Rotator) round(ctx context.Context, cfg *config.Configuration) {
-	size, rotated := cfg.ContainerLogMaxBytes()
+// checkAll checks every log once.
+func (r *Rotator) checkAll(ctx context.Context, cfg *config.Configuration) {
+	size, enabled := cfg.ContainerLogMaxBytes()
 	logs := r.running()
-	if !rotated {
+	if !enabled {
 		logs = nil
 	}
 	policy := logfile.Policy{MaxBytes: size, MaxFiles: int(cfg.ContainerLogMaxFiles)}
 	states := make([]logState, len(logs))
 	var workers sync.WaitGroup
-	var taken atomic.Int64
+	var nextIndex atomic.Int64
 	for range min(int(cfg.ContainerLogMaxWorkers), len(logs)) {
 		workers.Go(func() {
-			for i := taken.Add(1) - 1; i < int64(len(logs)); i = taken.Add(1) - 1 {
-				states[i] = r.check(ctx, logs[i], policy, r.known[logs[i].container.ID])
+			for i := nextIndex.Add(1) - 1; i < int64(len(logs)); i = nextIndex.Add(1) - 1 {
+				states[i] = r.check(ctx, logs[i], policy, r.states[logs[i].container.ID])
 			}
 		})
 	}
@@ -94,12 +94,12 @@ func (r *Rotator) round(ctx context.Context, cfg *config.Configuration) {
 	for i := range logs {
 		next[logs[i].container.ID] = states[i]
 	}
-	r.known = next
+	r.states = next
 }
 
 // check rotates a log if needed. The first check also finishes any rotation that a previous agent interrupted.
 func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy, st logState) logState {
-	if st.absent && missing(l.path) {
+	if st.absent && fileMissing(l.path) {
 		return st
 	}
 	rotator := logfile.Rotator{
@@ -110,13 +110,13 @@ func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy
 	if err == nil && acted {
 		klog.V(2).InfoS("The log of a container was rotated", "pod", klog.KObj(l.pod), "container", l.container.Name, "path", l.path)
 	}
-	if err == nil && !st.tidied {
+	if err == nil && !st.cleanedUp {
 		err = rotator.Tidy(ctx, l.path)
 	}
 	if err != nil {
 		return r.recordFailure(ctx, l, st, err)
 	}
-	return logState{tidied: true, absent: acted && missing(l.path)}
+	return logState{cleanedUp: true, absent: acted && fileMissing(l.path)}
 }
 
 // recordFailure records an event for a repeated failure.
@@ -138,7 +138,7 @@ func (r *Rotator) recordFailure(ctx context.Context, l runningLog, st logState, 
 	return st
 }
 
-func missing(path string) bool {
+func fileMissing(path string) bool {
 	_, err := os.Stat(path)
 	return errors.Is(err, fs.ErrNotExist)
 }

@@ -137,7 +137,7 @@ func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogReq
 	}
 	for {
 		changes, stop, _ := l.watch(filepath.Dir(file)) // without a watch, the log is polled
-		err := logfile.Follow(ctx, out, file, tail, changes, func() bool { return l.over(attempt) })
+		err := logfile.Follow(ctx, out, file, tail, changes, func() bool { return l.exited(attempt) })
 		stop()
 		if err != nil || !q.Restarts || out.Full() {
 			return err
@@ -149,7 +149,7 @@ func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogReq
 	}
 }
 
-func (l podLog) over(attempt uint32) bool {
+func (l podLog) exited(attempt uint32) bool {
 	r, ok := l.pods.Get(l.pod.UID)
 	return !ok || instanceExited(r, l.container, attempt)
 }
@@ -159,8 +159,8 @@ func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, file str
 	ticker := time.NewTicker(nextInstancePoll)
 	defer ticker.Stop()
 	for {
-		r, there := l.pods.Get(l.pod.UID)
-		over := !there || containerFinished(r, l.container)
+		r, found := l.pods.Get(l.pod.UID)
+		finished := !found || containerFinished(r, l.container)
 		// List the logs after reading the pod, so that a short-lived instance is not missed.
 		index, err := l.index()
 		if err != nil {
@@ -170,7 +170,7 @@ func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, file str
 		if i := slices.IndexFunc(logs, func(n uint32) bool { return n > attempt }); i >= 0 {
 			return logs[i], l.file(index, logs[i]), nil
 		}
-		if over {
+		if finished {
 			return 0, "", nil
 		}
 		select {

@@ -19,7 +19,7 @@ import (
 // claimsTimeout limits the measurement of all claims: statfs blocks on a network file system whose server is unreachable.
 const claimsTimeout = 2 * time.Second
 
-// ClaimPaths locates the claims of pods: a *volumes.Manager.
+// ClaimPaths locates the claims of pods. *volumes.Manager implements it.
 type ClaimPaths interface {
 	// ClusterClaims returns the mounted claims of a pod, by volume name.
 	ClusterClaims(p *corev1.Pod) map[string]volumes.MountedClaim
@@ -56,15 +56,15 @@ func (p *Provider) clusterVolumes(ctx context.Context, pods []corev1.Pod) map[ty
 	var calls []call
 	out := map[types.UID][]statsapi.VolumeStats{}
 	for i := range pods {
-		of := &pods[i]
-		if measured := p.Volumes.CSIStats(of); len(measured) > 0 {
-			out[of.UID] = measured
+		pod := &pods[i]
+		if measured := p.Volumes.CSIStats(pod); len(measured) > 0 {
+			out[pod.UID] = measured
 		}
-		claims := p.Volumes.ClusterClaims(of)
-		for _, v := range of.Spec.Volumes {
+		claims := p.Volumes.ClusterClaims(pod)
+		for _, v := range pod.Spec.Volumes {
 			if claim, mounted := claims[v.Name]; mounted {
-				volume := statsapi.VolumeStats{Name: v.Name, PVCRef: &statsapi.PVCReference{Namespace: of.Namespace, Name: claim.Name}}
-				calls = append(calls, call{of, volume, p.meter.start(claim.Path)})
+				volume := statsapi.VolumeStats{Name: v.Name, PVCRef: &statsapi.PVCReference{Namespace: pod.Namespace, Name: claim.Name}}
+				calls = append(calls, call{pod, volume, p.meter.start(claim.Path)})
 			}
 		}
 	}
@@ -93,7 +93,7 @@ func (m *claimMeter) start(path string) <-chan singleflight.Result {
 	})
 }
 
-// await prefers a result to the end of ctx, so that one slow claim does not hide the others.
+// await prefers a result to cancellation, so that one slow claim does not hide the others.
 func await(ctx context.Context, result <-chan singleflight.Result) (statsapi.FsStats, error) {
 	var r singleflight.Result
 	select {

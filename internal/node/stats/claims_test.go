@@ -16,15 +16,15 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes"
 )
 
-type mounted map[string]volumes.MountedClaim
+type fakeClaims map[string]volumes.MountedClaim
 
-func (m mounted) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return m }
+func (m fakeClaims) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return m }
 
-func (mounted) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
+func (fakeClaims) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
 
-func TestBrokenClaimsHideNoOther(t *testing.T) {
+func TestBrokenClaimsDoNotHideOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, err := New(Options{Volumes: mounted{"nfs": {Path: "/hangs"}, "gone": {Path: "/gone"}, "data": {Name: "records", Path: "/disk"}}})
+		p, err := New(Options{Volumes: fakeClaims{"nfs": {Path: "/hangs"}, "gone": {Path: "/gone"}, "data": {Name: "records", Path: "/disk"}}})
 		require.NoError(t, err)
 		var blocked atomic.Int32
 		p.meter.statfs = func(path string, st *unix.Statfs_t) error {
@@ -55,15 +55,15 @@ func TestBrokenClaimsHideNoOther(t *testing.T) {
 	})
 }
 
-type published []statsapi.VolumeStats
+type fakeCSIStats []statsapi.VolumeStats
 
-func (published) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
+func (fakeCSIStats) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
 
-func (p published) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return slices.Clone(p) }
+func (p fakeCSIStats) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return slices.Clone(p) }
 
-func TestInlineVolumesAreInTheSummaryButAreNoClaims(t *testing.T) {
+func TestInlineVolumesAreInSummaryButNotInClaims(t *testing.T) {
 	inline, claim := statsapi.VolumeStats{Name: "inline"}, statsapi.VolumeStats{Name: "data", PVCRef: &statsapi.PVCReference{Name: "db"}}
-	p := &Provider{Options: Options{Volumes: published{inline, claim}}}
+	p := &Provider{Options: Options{Volumes: fakeCSIStats{inline, claim}}}
 	pods := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "1"}}}
 	require.Equal(t, []statsapi.VolumeStats{inline, claim}, p.clusterVolumes(t.Context(), pods)["1"])
 	require.Equal(t, []statsapi.VolumeStats{claim}, p.Claims(t.Context(), pods)["1"])

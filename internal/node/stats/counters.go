@@ -33,10 +33,10 @@ type PodCounters struct {
 
 // UsageWithCounters is Usage, with the counters of the same measurement.
 func (p *Provider) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, Counters, error) {
-	if err := p.take(ctx); err != nil {
+	if err := p.lock(ctx); err != nil {
 		return nil, Counters{}, err
 	}
-	defer p.give()
+	defer p.unlock()
 	used, err := p.usage(ctx, pods)
 	return used, p.last.extra, err
 }

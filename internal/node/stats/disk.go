@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// diskFreshFor is how long a pod's disk usage is cached, since measuring walks all its files.
-	diskFreshFor = time.Minute
+	// diskCacheTTL is how long a pod's disk usage is cached, since measuring walks all its files.
+	diskCacheTTL = time.Minute
 	// diskTimeout limits the walks of one request. Skipped pods go first in the next.
 	diskTimeout = 5 * time.Second
 )
@@ -29,10 +29,10 @@ type diskUsage struct {
 
 // Summary is Usage, with file systems, logs and volumes.
 func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
-	if err := p.take(ctx); err != nil {
+	if err := p.lock(ctx); err != nil {
 		return nil, err
 	}
-	defer p.give()
+	defer p.unlock()
 	used, err := p.usage(ctx, pods)
 	if used == nil {
 		return nil, err
@@ -52,12 +52,12 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 	claims := p.clusterVolumes(ctx, pods)
 	out.Pods = slices.Clone(used.Pods)
 	for i := range out.Pods {
-		of := &out.Pods[i]
-		of.Containers = slices.Clone(of.Containers)
-		if disk, known := p.disks[types.UID(of.PodRef.UID)]; known {
-			addDisk(of, disk, nodeFS, imageFS)
+		podStats := &out.Pods[i]
+		podStats.Containers = slices.Clone(podStats.Containers)
+		if disk, known := p.disks[types.UID(podStats.PodRef.UID)]; known {
+			addDisk(podStats, disk, nodeFS, imageFS)
 		}
-		of.VolumeStats = append(of.VolumeStats, claims[types.UID(of.PodRef.UID)]...)
+		podStats.VolumeStats = append(podStats.VolumeStats, claims[types.UID(podStats.PodRef.UID)]...)
 	}
 	return &out, err
 }
@@ -65,11 +65,12 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 // fileSystem returns a file system's statistics, if it could be measured.
 func fileSystem(r eviction.Readings, bytes, inodes eviction.Signal, at metav1.Time) statsapi.FsStats {
 	out := statsapi.FsStats{Time: at}
-	if of, known := r[bytes]; known {
-		out.AvailableBytes, out.CapacityBytes, out.UsedBytes = size(of.Available), size(of.Capacity), size(of.Capacity-of.Available)
+	if reading, known := r[bytes]; known {
+		out.AvailableBytes, out.CapacityBytes = size(reading.Available), size(reading.Capacity)
+		out.UsedBytes = size(reading.Capacity - reading.Available)
 	}
-	if of, known := r[inodes]; known {
-		out.InodesFree, out.Inodes, out.InodesUsed = size(of.Available), size(of.Capacity), size(of.Capacity-of.Available)
+	if reading, known := r[inodes]; known {
+		out.InodesFree, out.Inodes, out.InodesUsed = size(reading.Available), size(reading.Capacity), size(reading.Capacity-reading.Available)
 	}
 	return out
 }
@@ -80,7 +81,7 @@ func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 	var due []*corev1.Pod
 	for i := range pods {
 		known[pods[i].UID] = true
-		if time.Since(p.disks[pods[i].UID].at) > diskFreshFor {
+		if time.Since(p.disks[pods[i].UID].at) > diskCacheTTL {
 			due = append(due, &pods[i])
 		}
 	}
@@ -97,25 +98,25 @@ func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 }
 
 // addDisk adds a pod's disk usage. Writable layers are on imagefs.
-func addDisk(to *statsapi.PodStats, disk diskUsage, nodeFS, imageFS statsapi.FsStats) {
+func addDisk(out *statsapi.PodStats, disk diskUsage, nodeFS, imageFS statsapi.FsStats) {
 	at := metav1.NewTime(disk.at)
-	on := func(fs statsapi.FsStats, u eviction.Usage) *statsapi.FsStats {
+	withUsage := func(fs statsapi.FsStats, u eviction.Usage) *statsapi.FsStats {
 		fs.Time, fs.UsedBytes, fs.InodesUsed = at, size(u.Bytes), size(u.Inodes)
 		return &fs
 	}
-	all := disk.Files
-	count := func(u eviction.Usage) { all.Bytes, all.Inodes = all.Bytes+u.Bytes, all.Inodes+u.Inodes }
+	total := disk.Files
+	count := func(u eviction.Usage) { total.Bytes, total.Inodes = total.Bytes+u.Bytes, total.Inodes+u.Inodes }
 	for _, c := range disk.Containers {
 		count(c.RootFS)
 		count(c.Logs)
-		i := slices.IndexFunc(to.Containers, func(s statsapi.ContainerStats) bool { return s.Name == c.Name })
+		i := slices.IndexFunc(out.Containers, func(s statsapi.ContainerStats) bool { return s.Name == c.Name })
 		if i >= 0 {
-			to.Containers[i].Rootfs, to.Containers[i].Logs = on(imageFS, c.RootFS), on(nodeFS, c.Logs)
+			out.Containers[i].Rootfs, out.Containers[i].Logs = withUsage(imageFS, c.RootFS), withUsage(nodeFS, c.Logs)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(disk.Volumes)) {
 		count(disk.Volumes[name])
-		to.VolumeStats = append(to.VolumeStats, statsapi.VolumeStats{Name: name, FsStats: *on(nodeFS, disk.Volumes[name])})
+		out.VolumeStats = append(out.VolumeStats, statsapi.VolumeStats{Name: name, FsStats: *withUsage(nodeFS, disk.Volumes[name])})
 	}
-	to.EphemeralStorage = on(nodeFS, all)
+	out.EphemeralStorage = withUsage(nodeFS, total)
 }

@@ -48,10 +48,10 @@ func (g *Machine) imagesDir(ctx context.Context) string {
 	return dir
 }
 
-// levels accumulates readings and omits failed measurements.
-type levels eviction.Readings
+// readingSet accumulates readings and omits failed measurements.
+type readingSet eviction.Readings
 
-func (out levels) add(s eviction.Signal, l node.Level, err error) {
+func (out readingSet) add(s eviction.Signal, l node.Level, err error) {
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure the node", "signal", s, "err", err)
 		return
@@ -61,7 +61,7 @@ func (out levels) add(s eviction.Signal, l node.Level, err error) {
 
 // Memory returns the available memory of the node and, if they have a limit, of all pods together.
 func (g *Machine) Memory(ctx context.Context) eviction.Readings {
-	out := levels{}
+	out := readingSet{}
 	memory, err := node.MemoryLevel(g.MemoryBytes)
 	out.add(eviction.Memory, memory, err)
 	if all, known, err := g.Cgroups.UsageOfAll(ctx); err != nil || (known && all.LimitBytes > 0) {
@@ -72,7 +72,7 @@ func (g *Machine) Memory(ctx context.Context) eviction.Readings {
 
 // Readings measures all eviction signals.
 func (g *Machine) Readings(ctx context.Context) eviction.Readings {
-	out := levels(g.Memory(ctx))
+	out := readingSet(g.Memory(ctx))
 	processes, err := node.ProcessLevel()
 	out.add(eviction.PIDs, processes, err)
 	disk := func(dir string, bytes, inodes eviction.Signal) {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// freshFor is how long a measurement is cached.
-	freshFor = 5 * time.Second
+	// cacheTTL is how long a measurement is cached.
+	cacheTTL = 5 * time.Second
 	// The interval between the two samples of a CPU rate. If the previous sample is too old, an extra one is taken
 	// first.
 	shortestWindow, longestWindow = time.Second, 2 * time.Minute
@@ -33,7 +33,7 @@ type Runtime interface {
 	Usage(ctx context.Context, uids []types.UID) (map[types.UID][]runtime.ContainerUsage, error)
 }
 
-// Cgroups reads the counters of pods: a cgroups.Meter.
+// Cgroups reads the counters of pods. cgroups.Meter implements it.
 type Cgroups interface {
 	StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s cgroups.PodStats, known bool, err error)
 	StatsOfAll(ctx context.Context) (s cgroups.Stats, known bool, err error)
@@ -60,8 +60,8 @@ type Provider struct {
 	Options
 	proc  procfs.FS
 	meter *claimMeter
-	// turn serializes measurements and guards the fields below.
-	turn chan struct{}
+	// sem serializes measurements and guards the fields below.
+	sem  chan struct{}
 	last measurement
 	// disks caches the disk usage of pods.
 	disks map[types.UID]diskUsage
@@ -83,7 +83,7 @@ func New(o Options) (*Provider, error) {
 		return nil, fmt.Errorf("cannot measure the node: %w", err)
 	}
 	return &Provider{
-		Options: o, proc: proc, meter: &claimMeter{statfs: unix.Statfs}, turn: make(chan struct{}, 1), disks: map[types.UID]diskUsage{},
+		Options: o, proc: proc, meter: &claimMeter{statfs: unix.Statfs}, sem: make(chan struct{}, 1), disks: map[types.UID]diskUsage{},
 	}, nil
 }
 
@@ -95,27 +95,27 @@ func (m *Machine) NewProvider(node string) (*Provider, error) {
 // Usage returns CPU, memory, network and writable layer usage, at most a few seconds old. The result is read-only, is
 // partial after an error, and is nil only if ctx is done.
 func (p *Provider) Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
-	if err := p.take(ctx); err != nil {
+	if err := p.lock(ctx); err != nil {
 		return nil, err
 	}
-	defer p.give()
+	defer p.unlock()
 	return p.usage(ctx, pods)
 }
 
-func (p *Provider) take(ctx context.Context) error {
+func (p *Provider) lock(ctx context.Context) error {
 	select {
-	case p.turn <- struct{}{}:
+	case p.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (p *Provider) give() { <-p.turn }
+func (p *Provider) unlock() { <-p.sem }
 
 func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
 	age := time.Since(p.last.at)
-	if age < freshFor {
+	if age < cacheTTL {
 		return p.last.summary, p.last.err
 	}
 	if age > longestWindow {
@@ -146,15 +146,15 @@ func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
 		failures = append(failures, err)
 	}
 	for i := range pods {
-		used := running(containers[pods[i].UID])
+		used := runningContainers(containers[pods[i].UID])
 		ids := make([]string, len(used))
 		for j, c := range used {
 			ids[j] = c.ID
 		}
-		of, known, err := p.Cgroups.StatsOfPod(ctx, &pods[i], ids)
+		cgroupStats, known, err := p.Cgroups.StatsOfPod(ctx, &pods[i], ids)
 		failures = append(failures, err)
-		if len(used) > 0 || of.Processes > 0 {
-			m.summary.Pods = append(m.summary.Pods, p.podStats(&m, &pods[i], used, of, known))
+		if len(used) > 0 || cgroupStats.Processes > 0 {
+			m.summary.Pods = append(m.summary.Pods, p.podStats(&m, &pods[i], used, cgroupStats, known))
 		}
 	}
 	m.err = errors.Join(failures...)

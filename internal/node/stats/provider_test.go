@@ -28,17 +28,17 @@ var (
 	_ stats.Gauge   = (*stats.Machine)(nil)
 )
 
-// machine has a running pod that uses half a CPU, and a terminated pod.
-type machine struct {
-	began    time.Time
-	asked    int // calls for container stats
-	failure  error
-	measured []string // pods whose disk usage was measured
-	slow     time.Duration
+// fakeNode has a running pod that uses half a CPU, and a terminated pod.
+type fakeNode struct {
+	began        time.Time
+	usageCalls   int // calls for container stats
+	failure      error
+	measured     []string // pods whose disk usage was measured
+	measureDelay time.Duration
 }
 
-func (m *machine) Usage(context.Context, []types.UID) (map[types.UID][]runtime.ContainerUsage, error) {
-	m.asked++
+func (m *fakeNode) Usage(context.Context, []types.UID) (map[types.UID][]runtime.ContainerUsage, error) {
+	m.usageCalls++
 	now := time.Now()
 	return map[types.UID][]runtime.ContainerUsage{"1": {
 		{ID: "old", Name: "app", WrittenBytes: 5},
@@ -49,7 +49,7 @@ func (m *machine) Usage(context.Context, []types.UID) (map[types.UID][]runtime.C
 	}}, m.failure
 }
 
-func (m *machine) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (cgroups.PodStats, bool, error) {
+func (m *fakeNode) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (cgroups.PodStats, bool, error) {
 	if p.UID != "1" {
 		return cgroups.PodStats{}, false, nil
 	}
@@ -63,27 +63,27 @@ func (m *machine) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (cg
 	}, true, nil
 }
 
-func (*machine) StatsOfAll(context.Context) (cgroups.Stats, bool, error) {
+func (*fakeNode) StatsOfAll(context.Context) (cgroups.Stats, bool, error) {
 	return cgroups.Stats{WorkingSetBytes: 300, LimitBytes: new(uint64(1000))}, true, nil
 }
 
-func (*machine) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
+func (*fakeNode) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
 
-func (*machine) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
+func (*fakeNode) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
 
-func (*machine) Readings(context.Context) eviction.Readings {
+func (*fakeNode) Readings(context.Context) eviction.Readings {
 	return eviction.Readings{
 		eviction.NodeFS: {Available: 600, Capacity: 1000}, eviction.NodeFSInodes: {Available: 5, Capacity: 20},
 		eviction.ImageFS: {Available: 100, Capacity: 2000}, eviction.PIDs: {Available: 90, Capacity: 100},
 	}
 }
 
-func (m *machine) Measure(ctx context.Context, pods []*corev1.Pod, _ eviction.Signal) (out []eviction.Pod) {
+func (m *fakeNode) Measure(ctx context.Context, pods []*corev1.Pod, _ eviction.Signal) (out []eviction.Pod) {
 	for _, p := range pods {
 		if ctx.Err() != nil {
 			break
 		}
-		time.Sleep(m.slow)
+		time.Sleep(m.measureDelay)
 		m.measured = append(m.measured, string(p.UID))
 		out = append(out, eviction.Pod{
 			Pod: p, Files: eviction.Usage{Bytes: 1, Inodes: 1}, Volumes: map[string]eviction.Usage{"tmp": {Bytes: 10, Inodes: 2}},
@@ -108,10 +108,10 @@ func pods() []corev1.Pod {
 	}
 }
 
-func inBubble(t *testing.T, f func(t *testing.T, m *machine, p *stats.Provider)) {
+func withFakeClock(t *testing.T, f func(t *testing.T, m *fakeNode, p *stats.Provider)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m := &machine{began: time.Now().Add(-time.Minute)}
+		m := &fakeNode{began: time.Now().Add(-time.Minute)}
 		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, Gauge: m, Volumes: m})
 		require.NoError(t, err)
 		f(t, m, p)
@@ -120,11 +120,11 @@ func inBubble(t *testing.T, f func(t *testing.T, m *machine, p *stats.Provider))
 
 // The first request takes two samples, and later results are at most a few seconds old.
 func TestUsage(t *testing.T) {
-	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
 		t.Helper()
 		s, err := p.Usage(t.Context(), pods())
 		require.NoError(t, err)
-		require.Equal(t, 2, m.asked)
+		require.Equal(t, 2, m.usageCalls)
 		require.Equal(t, "edge", s.Node.NodeName)
 		require.Positive(t, *s.Node.CPU.UsageCoreNanoSeconds)
 		require.NotNil(t, s.Node.CPU.UsageNanoCores)
@@ -136,7 +136,7 @@ func TestUsage(t *testing.T) {
 		require.EqualValues(t, 61e9, *web.CPU.UsageCoreNanoSeconds)
 		require.EqualValues(t, 80, *web.Memory.WorkingSetBytes)
 		require.EqualValues(t, 2, *web.ProcessStats.ProcessCount)
-		require.Len(t, web.Containers, 1, "the instance before it is not shown")
+		require.Len(t, web.Containers, 1, "the previous instance is omitted")
 		app := web.Containers[0]
 		require.EqualValues(t, 5e8, *app.CPU.UsageNanoCores)
 		require.EqualValues(t, 60, *app.Memory.WorkingSetBytes)
@@ -151,19 +151,19 @@ func TestUsage(t *testing.T) {
 		time.Sleep(time.Minute)
 		_, err = p.Usage(t.Context(), pods())
 		require.NoError(t, err)
-		require.Equal(t, 3, m.asked)
+		require.Equal(t, 3, m.usageCalls)
 		time.Sleep(time.Hour)
-		require.Equal(t, 3, m.asked, "nobody asks")
+		require.Equal(t, 3, m.usageCalls, "nobody asks")
 		s, err = p.Usage(t.Context(), pods())
 		require.NoError(t, err)
-		require.Equal(t, 5, m.asked, "a stale sample is not used for the rate")
+		require.Equal(t, 5, m.usageCalls, "a stale sample is not used for the rate")
 		require.EqualValues(t, 5e8, *s.Pods[0].Containers[0].CPU.UsageNanoCores)
 	})
 }
 
 // A failure yields partial results, and a canceled request is not cached.
-func TestUsageInPart(t *testing.T) {
-	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+func TestPartialUsage(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
 		t.Helper()
 		gone, cancel := context.WithCancel(t.Context())
 		cancel()
@@ -178,7 +178,7 @@ func TestUsageInPart(t *testing.T) {
 }
 
 func TestSummary(t *testing.T) {
-	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
 		t.Helper()
 		s, err := p.Summary(t.Context(), pods())
 		require.NoError(t, err)
@@ -208,9 +208,9 @@ func TestSummary(t *testing.T) {
 
 // Pods skipped after a timeout are measured first next time.
 func TestSummaryOfManyFiles(t *testing.T) {
-	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+	withFakeClock(t, func(t *testing.T, m *fakeNode, p *stats.Provider) {
 		t.Helper()
-		m.slow = time.Minute
+		m.measureDelay = time.Minute
 		for range 3 {
 			_, err := p.Summary(t.Context(), pods())
 			require.NoError(t, err)
@@ -221,7 +221,7 @@ func TestSummaryOfManyFiles(t *testing.T) {
 }
 
 func TestSystemContainersSwapAndCounters(t *testing.T) {
-	inBubble(t, func(t *testing.T, _ *machine, p *stats.Provider) {
+	withFakeClock(t, func(t *testing.T, _ *fakeNode, p *stats.Provider) {
 		t.Helper()
 		s, counters, err := p.UsageWithCounters(t.Context(), pods())
 		require.NoError(t, err)

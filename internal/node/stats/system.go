@@ -22,7 +22,7 @@ func (p *Provider) measureSystem(ctx context.Context, m *measurement) error {
 		n := &m.summary.Node
 		pods := statsapi.ContainerStats{
 			Name: statsapi.SystemContainerPods, StartTime: n.StartTime,
-			CPU: p.cpu(m, statsapi.SystemContainerPods, counter{m.at, all.CPUNanoseconds}), Memory: groupMemory(all, m.at),
+			CPU: p.cpu(m, statsapi.SystemContainerPods, counter{m.at, all.CPUNanoseconds}), Memory: cgroupMemory(all, m.at),
 		}
 		pods.Swap, pods.IO = swapAndPressure(all, pods.CPU, pods.Memory)
 		n.SystemContainers = append(n.SystemContainers, pods)
@@ -56,7 +56,7 @@ func (p *Provider) measureAgent(m *measurement) error {
 	return nil
 }
 
-func groupMemory(s cgroups.Stats, at time.Time) *statsapi.MemoryStats {
+func cgroupMemory(s cgroups.Stats, at time.Time) *statsapi.MemoryStats {
 	return &statsapi.MemoryStats{
 		Time: metav1.NewTime(at), UsageBytes: &s.UsageBytes, WorkingSetBytes: &s.WorkingSetBytes, RSSBytes: &s.RSSBytes,
 		PageFaults: &s.PageFaults, MajorPageFaults: &s.MajorPageFaults, AvailableBytes: remaining(s.LimitBytes, s.WorkingSetBytes),
@@ -73,9 +73,9 @@ func remaining(limit *uint64, used uint64) *uint64 {
 
 // swapAndPressure adds a group's pressure to its CPU and memory statistics, and returns those of swap and I/O.
 func swapAndPressure(s cgroups.Stats, cpu *statsapi.CPUStats, memory *statsapi.MemoryStats) (*statsapi.SwapStats, *statsapi.IOStats) {
-	cpu.PSI, memory.PSI = groupPressure(s.Pressure.CPU), groupPressure(s.Pressure.Memory)
+	cpu.PSI, memory.PSI = cgroupPressure(s.Pressure.CPU), cgroupPressure(s.Pressure.Memory)
 	swap := &statsapi.SwapStats{Time: memory.Time, SwapUsageBytes: &s.SwapBytes, SwapAvailableBytes: remaining(s.SwapLimitBytes, s.SwapBytes)}
-	return swap, ioStats(groupPressure(s.Pressure.IO), memory.Time)
+	return swap, ioStats(cgroupPressure(s.Pressure.IO), memory.Time)
 }
 
 // ioStats returns nil without pressure, which is all that the summary has about I/O.
@@ -86,7 +86,7 @@ func ioStats(pressure *statsapi.PSIStats, at metav1.Time) *statsapi.IOStats {
 	return &statsapi.IOStats{Time: at, PSI: pressure}
 }
 
-func groupPressure(s *ocicgroups.PSIStats) *statsapi.PSIStats {
+func cgroupPressure(s *ocicgroups.PSIStats) *statsapi.PSIStats {
 	if s == nil {
 		return nil
 	}

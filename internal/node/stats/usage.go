@@ -46,7 +46,7 @@ func (p *Provider) measureNode(m *measurement) error {
 	if err != nil {
 		return fmt.Errorf("cannot measure the network: %w", err)
 	}
-	m.extra.Node = external(interfaces)
+	m.extra.Node = externalInterfaces(interfaces)
 	n.Network = networkOf(m.extra.Node, m.at)
 	return nil
 }
@@ -61,15 +61,15 @@ func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
 	}
 	total := value(info.MemTotalBytes)
 	used := total - min(total, value(info.MemFreeBytes))
-	working := used - min(used, value(info.InactiveFileBytes))
+	workingSet := used - min(used, value(info.InactiveFileBytes))
 	return &statsapi.MemoryStats{
-		Time: metav1.NewTime(at), AvailableBytes: new(total - working), UsageBytes: &used, WorkingSetBytes: &working,
+		Time: metav1.NewTime(at), AvailableBytes: new(total - workingSet), UsageBytes: &used, WorkingSetBytes: &workingSet,
 		RSSBytes: new(value(info.AnonPagesBytes)),
 	}
 }
 
-// external returns the interfaces in the order of their names, without loopback and the host ends of pods.
-func external(lines procfs.NetDev) (out []procfs.NetDevLine) {
+// externalInterfaces returns the interfaces in the order of their names, without loopback and the host ends of pods.
+func externalInterfaces(lines procfs.NetDev) (out []procfs.NetDevLine) {
 	for _, name := range slices.Sorted(maps.Keys(lines)) {
 		if name != "lo" && !strings.HasPrefix(name, "veth") {
 			out = append(out, lines[name])
@@ -99,8 +99,8 @@ func interfaceOf(l procfs.NetDevLine) statsapi.InterfaceStats {
 	return statsapi.InterfaceStats{Name: l.Name, RxBytes: &l.RxBytes, RxErrors: &l.RxErrors, TxBytes: &l.TxBytes, TxErrors: &l.TxErrors}
 }
 
-// running returns the running containers by name. The runtime also reports exited instances.
-func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
+// runningContainers returns the running containers by name. The runtime also reports exited instances.
+func runningContainers(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 	all = slices.DeleteFunc(all, func(c runtime.ContainerUsage) bool { return c.MeasuredAt.IsZero() })
 	sort.Slice(all, func(i, j int) bool {
 		a, b := all[i], all[j]
@@ -111,19 +111,19 @@ func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 
 // podStats assembles a pod's statistics. Without a pod cgroup, it sums the containers.
 func (p *Provider) podStats(
-	m *measurement, of *corev1.Pod, used []runtime.ContainerUsage, group cgroups.PodStats, grouped bool,
+	m *measurement, apiPod *corev1.Pod, used []runtime.ContainerUsage, group cgroups.PodStats, hasCgroup bool,
 ) statsapi.PodStats {
 	out := statsapi.PodStats{
-		PodRef:     statsapi.PodReference{Name: of.Name, Namespace: of.Namespace, UID: string(of.UID)},
+		PodRef:     statsapi.PodReference{Name: apiPod.Name, Namespace: apiPod.Namespace, UID: string(apiPod.UID)},
 		Containers: []statsapi.ContainerStats{},
 	}
-	if of.Status.StartTime != nil {
-		out.StartTime = *of.Status.StartTime
+	if apiPod.Status.StartTime != nil {
+		out.StartTime = *apiPod.Status.StartTime
 	}
 	var sum cgroups.Stats
 	extra := PodCounters{Containers: map[string]cgroups.Stats{}}
 	for _, c := range used {
-		stats := p.containerStats(m, of, c)
+		stats := p.containerStats(m, apiPod, c)
 		if s, known := group.Containers[c.ID]; known {
 			stats.Swap, stats.IO = swapAndPressure(s, stats.CPU, stats.Memory)
 			extra.Containers[c.Name] = s
@@ -137,20 +137,20 @@ func (p *Provider) podStats(
 		sum.PageFaults += c.PageFaults
 		sum.MajorPageFaults += c.MajorPageFaults
 	}
-	if grouped {
+	if hasCgroup {
 		sum = group.Stats
 	}
-	out.CPU = p.cpu(m, string(of.UID), counter{m.at, sum.CPUNanoseconds})
-	out.Memory = groupMemory(sum, m.at)
-	if grouped {
+	out.CPU = p.cpu(m, string(apiPod.UID), counter{m.at, sum.CPUNanoseconds})
+	out.Memory = cgroupMemory(sum, m.at)
+	if hasCgroup {
 		out.ProcessStats = &statsapi.ProcessStats{ProcessCount: &sum.Processes}
 		out.Swap, out.IO = swapAndPressure(sum, out.CPU, out.Memory)
 	}
-	if group.PID != 0 && !of.Spec.HostNetwork {
+	if group.PID != 0 && !apiPod.Spec.HostNetwork {
 		extra.Interfaces = p.podNetwork(group.PID)
 		out.Network = networkOf(extra.Interfaces, m.at)
 	}
-	m.extra.Pods[of.UID] = extra
+	m.extra.Pods[apiPod.UID] = extra
 	return out
 }
 
@@ -164,22 +164,23 @@ func (p *Provider) podNetwork(pid int) []procfs.NetDevLine {
 	if err != nil {
 		return nil
 	}
-	return external(lines)
+	return externalInterfaces(lines)
 }
 
-func (p *Provider) containerStats(m *measurement, of *corev1.Pod, c runtime.ContainerUsage) statsapi.ContainerStats {
+func (p *Provider) containerStats(m *measurement, apiPod *corev1.Pod, c runtime.ContainerUsage) statsapi.ContainerStats {
 	at := metav1.NewTime(m.at)
-	working := size(c.MemoryBytes)
+	workingSet := size(c.MemoryBytes)
 	out := statsapi.ContainerStats{
-		Name: c.Name, StartTime: startOf(of, c.Name), CPU: p.cpu(m, c.ID, counter{c.MeasuredAt, c.CPUNanoseconds}),
+		Name: c.Name, StartTime: startOf(apiPod, c.Name), CPU: p.cpu(m, c.ID, counter{c.MeasuredAt, c.CPUNanoseconds}),
 		Memory: &statsapi.MemoryStats{
-			Time: at, UsageBytes: &c.UsedMemoryBytes, WorkingSetBytes: working, RSSBytes: &c.RSSBytes,
+			Time: at, UsageBytes: &c.UsedMemoryBytes, WorkingSetBytes: workingSet, RSSBytes: &c.RSSBytes,
 			PageFaults: &c.PageFaults, MajorPageFaults: &c.MajorPageFaults,
 		},
 		Rootfs: &statsapi.FsStats{Time: at, UsedBytes: size(c.WrittenBytes), InodesUsed: size(c.WrittenInodes)},
 	}
-	for i := range of.Spec.Containers {
-		if limit, limited := of.Spec.Containers[i].Resources.Limits[corev1.ResourceMemory]; limited && of.Spec.Containers[i].Name == c.Name {
+	for i := range apiPod.Spec.Containers {
+		limit, limited := apiPod.Spec.Containers[i].Resources.Limits[corev1.ResourceMemory]
+		if limited && apiPod.Spec.Containers[i].Name == c.Name {
 			out.Memory.AvailableBytes = size(limit.Value() - c.MemoryBytes)
 		}
 	}

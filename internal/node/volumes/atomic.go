@@ -15,9 +15,9 @@ import (
 
 // Applications watch these names for updates. dataLink points to the current content and is replaced by a rename.
 const (
-	dataLink    = "..data"
-	newDataLink = "..data_tmp"
-	ownPrefix   = ".."
+	dataLink       = "..data"
+	newDataLink    = "..data_tmp"
+	reservedPrefix = ".."
 )
 
 // Directory modes of projected volumes.
@@ -78,7 +78,7 @@ func (w writer) write(ctx context.Context, want payload) (changed bool, err erro
 	if err != nil {
 		return false, err
 	}
-	changed = current == "" || !w.holds(current, want)
+	changed = current == "" || !w.hasPayload(current, want)
 	if changed {
 		if current, err = w.stage(want); err != nil {
 			return false, err
@@ -90,7 +90,7 @@ func (w writer) write(ctx context.Context, want payload) (changed bool, err erro
 		return false, err
 	}
 	if changed {
-		if err := w.exchange(current); err != nil {
+		if err := w.swapDataLink(current); err != nil {
 			return false, err
 		}
 	}
@@ -109,8 +109,8 @@ func (w writer) current() (string, error) {
 	return target, nil
 }
 
-// holds reports whether a directory has exactly this payload.
-func (w writer) holds(dir string, want payload) bool {
+// hasPayload reports whether a directory has exactly this payload.
+func (w writer) hasPayload(dir string, want payload) bool {
 	found := 0
 	err := fs.WalkDir(w.disk, dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -122,7 +122,7 @@ func (w writer) holds(dir string, want payload) bool {
 		if err != nil {
 			return err
 		}
-		if !ok || info.Size() != int64(len(f.data)) || info.Mode() != w.fileMode(f) || !w.owned(info, f) {
+		if !ok || info.Size() != int64(len(f.data)) || info.Mode() != w.fileMode(f) || !w.hasOwner(info, f) {
 			return fs.ErrInvalid
 		}
 		data, err := fs.ReadFile(w.disk, path) //nolint:forbidigo // it has the right size, and containers cannot write it
@@ -138,8 +138,8 @@ func (w writer) holds(dir string, want payload) bool {
 	return err == nil && found == len(want)
 }
 
-// owned reports whether a file has the desired owner.
-func (w writer) owned(info fs.FileInfo, f file) bool {
+// hasOwner reports whether a file has the desired owner.
+func (w writer) hasOwner(info fs.FileInfo, f file) bool {
 	user, group := ownerOf(info)
 	return user == f.user && (w.group == nil || group == *w.group)
 }
@@ -154,7 +154,7 @@ func (w writer) fileMode(f file) fs.FileMode {
 
 // stage writes a payload to a new, unpublished directory.
 func (w writer) stage(want payload) (string, error) {
-	dir := ownPrefix + w.now().UTC().Format(contentTimeFmt)
+	dir := reservedPrefix + w.now().UTC().Format(contentTimeFmt)
 	for n := 0; ; n++ {
 		err := w.mkdir(dir)
 		if err == nil {
@@ -165,9 +165,9 @@ func (w writer) stage(want payload) (string, error) {
 		}
 		dir += "x" // left over from an interrupted write in the same moment
 	}
-	made := map[string]bool{".": true}
+	created := map[string]bool{".": true}
 	for _, name := range want.names() {
-		if err := w.parents(dir, filepath.Dir(name), made); err != nil {
+		if err := w.mkdirAll(dir, filepath.Dir(name), created); err != nil {
 			return "", fmt.Errorf("cannot create a directory for new content: %w", err)
 		}
 		f, path := want[name], filepath.Join(dir, name)
@@ -185,14 +185,14 @@ func (w writer) stage(want payload) (string, error) {
 	return dir, nil
 }
 
-func (w writer) parents(dir, name string, made map[string]bool) error {
-	if made[name] {
+func (w writer) mkdirAll(dir, name string, created map[string]bool) error {
+	if created[name] {
 		return nil
 	}
-	if err := w.parents(dir, filepath.Dir(name), made); err != nil {
+	if err := w.mkdirAll(dir, filepath.Dir(name), created); err != nil {
 		return err
 	}
-	made[name] = true
+	created[name] = true
 	return w.mkdir(filepath.Join(dir, name))
 }
 
@@ -226,8 +226,8 @@ func (w writer) link(want payload) error {
 	return nil
 }
 
-// exchange atomically points dataLink to a directory.
-func (w writer) exchange(dir string) error {
+// swapDataLink atomically points dataLink to a directory.
+func (w writer) swapDataLink(dir string) error {
 	if err := w.disk.Remove(newDataLink); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot remove the leftovers of an interrupted write: %w", err)
 	}
@@ -254,7 +254,7 @@ func (w writer) clean(ctx context.Context, current string, want payload) error {
 		switch {
 		case name == dataLink || name == current:
 			continue
-		case strings.HasPrefix(name, ownPrefix):
+		case strings.HasPrefix(name, reservedPrefix):
 			err = w.disk.RemoveTree(ctx, name)
 		case e.Type() != fs.ModeSymlink || slices.Contains(visible, name):
 			continue

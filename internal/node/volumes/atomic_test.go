@@ -168,7 +168,7 @@ func TestWriterIsAtomic(t *testing.T) {
 			_, err := writer{disk: d, group: group, now: tick}.write(t.Context(), after)
 			if err != nil {
 				require.ErrorIs(t, err, errCrash)
-				if rapid.Bool().Draw(t, "something else is wanted meanwhile") {
+				if rapid.Bool().Draw(t, "the desired payload changes after the crash") {
 					if read(t, dir, before, after) == want {
 						before = after
 					}
@@ -179,17 +179,17 @@ func TestWriterIsAtomic(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.Equal(t, want, read(t, dir, before, after))
-			requireTidy(t, dir, after)
+			requireNoLeftovers(t, dir, after)
 			changed, err := writer{disk: plain, group: group, now: tick}.write(t.Context(), after)
 			require.NoError(t, err)
-			require.False(t, changed, "what has not changed is not written")
+			require.False(t, changed, "unchanged content is not rewritten")
 			before = after
 		}
 	})
 }
 
-// requireTidy fails if a volume has leftover files.
-func requireTidy(t require.TestingT, dir string, want payload) {
+// requireNoLeftovers fails if a volume has leftover files.
+func requireNoLeftovers(t require.TestingT, dir string, want payload) {
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	var got []string

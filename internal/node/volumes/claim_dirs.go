@@ -36,7 +36,7 @@ func (s *ClaimStore) hasDir(key types.NamespacedName) bool {
 
 // mayHaveData is false only for a directory that is certainly empty or absent.
 func mayHaveData(dir string) bool {
-	f, err := openTop(dir)
+	f, err := openRootDir(dir)
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
@@ -77,20 +77,20 @@ func (s *ClaimStore) createDir(dir string) (created bool, err error) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), dirMode), os.MkdirAll(filepath.Join(s.root, removedDir), dirMode)); err != nil {
 		return false, err
 	}
-	fresh, err := os.MkdirTemp(filepath.Dir(dir), ".new-*")
+	tempDir, err := os.MkdirTemp(filepath.Dir(dir), ".new-*")
 	if err != nil {
 		return false, err
 	}
-	if err = unix.Chmod(fresh, 0o777); err == nil {
-		err = unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, dir, unix.RENAME_NOREPLACE)
+	if err = unix.Chmod(tempDir, 0o777); err == nil {
+		err = unix.Renameat2(unix.AT_FDCWD, tempDir, unix.AT_FDCWD, dir, unix.RENAME_NOREPLACE)
 	}
 	switch {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, fs.ErrExist):
-		return false, os.Remove(fresh)
+		return false, os.Remove(tempDir)
 	}
-	return false, errors.Join(err, os.Remove(fresh))
+	return false, errors.Join(err, os.Remove(tempDir))
 }
 
 // discard moves a directory to where Sweep erases it, so that a crash leaves a claim either whole or gone. It refuses a
@@ -109,7 +109,7 @@ func (s *ClaimStore) discard(dir string) error {
 	return os.Rename(dir, filepath.Join(removed, rand.Text()))
 }
 
-// Sweep erases the data of deleted claims until ctx ends; the next call continues.
+// Sweep erases the data of deleted claims until ctx is done; the next call continues.
 func (s *ClaimStore) Sweep(ctx context.Context) error {
 	dir := filepath.Join(s.root, removedDir)
 	entries, err := os.ReadDir(dir)
@@ -135,12 +135,12 @@ func (c Claim) Size(ctx context.Context) (int64, error) {
 	if c.Volume.Path == "" && !exists(c.Path) { // the first pod creates the directory
 		return 0, nil
 	}
-	used, err := usageOf(ctx, resolved(c.Path))
+	used, err := usageOf(ctx, resolveSymlinks(c.Path))
 	return used.Bytes, err
 }
 
-// resolved returns a path without symbolic links, if it exists.
-func resolved(path string) string {
+// resolveSymlinks returns a path without symbolic links, if it exists.
+func resolveSymlinks(path string) string {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		return target
 	}

@@ -87,7 +87,7 @@ func mountID(dir string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	f, err := openTop(dir)
+	f, err := openRootDir(dir)
 	if err != nil {
 		return 0, err
 	}

@@ -67,7 +67,7 @@ func TestDeleteRefusesMountedDirectory(t *testing.T) {
 				s, old := newClaimStore(root), Claim{Key: types.NamespacedName{Namespace: "n", Name: "data.old"}}
 				require.NoError(t, os.Rename(s.dir(dataKey), s.dir(old.Key)))
 				require.NoError(t, os.Mkdir(s.dir(dataKey), 0o700))
-				require.NoError(t, s.Delete(Claim{Key: dataKey}), "only the name is that of the mounted directory")
+				require.NoError(t, s.Delete(Claim{Key: dataKey}), "a new directory with the mounted one's old name can be deleted")
 				if tt.refused {
 					require.ErrorContains(t, s.Delete(old), s.dir(old.Key)+` is mounted at "`+target+`" for process `)
 					require.NoError(t, s.Sweep(t.Context()))

@@ -129,7 +129,7 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 		err = s.writeBindings(next.bound)
 	}
 	if err != nil {
-		next.withholdNew(in, err)
+		next.deferNewBindings(in, err)
 	}
 	s.state.Store(next)
 	return next.changedSince(before)
@@ -140,7 +140,8 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 func (s *ClaimStore) KeepFor(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
 	before, declared := *s.kept.Swap(&owners), s.state.Load().declared
 	for key, list := range owners {
-		if _, is := declared[key]; !is && slices.ContainsFunc(list, func(o apps.Key) bool { return !slices.Contains(before[key], o) }) {
+		_, isDeclared := declared[key]
+		if !isDeclared && slices.ContainsFunc(list, func(o apps.Key) bool { return !slices.Contains(before[key], o) }) {
 			changed = append(changed, key)
 		}
 	}
@@ -159,8 +160,8 @@ func (s *ClaimStore) keptFor(p *corev1.Pod, key types.NamespacedName) bool {
 	})
 }
 
-// withholdNew makes the claims without earlier storage wait, because bindings cannot be read or recorded.
-func (c *claimState) withholdNew(in claims.Input, err error) {
+// deferNewBindings makes the claims without earlier storage wait, because bindings cannot be read or recorded.
+func (c *claimState) deferNewBindings(in claims.Input, err error) {
 	c.bound = in.Bound
 	for key := range c.declared {
 		if v, bound := in.Bound[key]; bound {
@@ -201,7 +202,8 @@ func (s *ClaimStore) Delete(c Claim) error {
 		return err
 	}
 	for _, other := range others { // a volume or a symbolic link may lead into it
-		if rel, err := filepath.Rel(resolved(dir), resolved(other.Path)); other.Key != c.Key && err == nil && filepath.IsLocal(rel) {
+		rel, err := filepath.Rel(resolveSymlinks(dir), resolveSymlinks(other.Path))
+		if other.Key != c.Key && err == nil && filepath.IsLocal(rel) {
 			return fmt.Errorf("%s holds the data of claim %s", dir, other.Key)
 		}
 	}

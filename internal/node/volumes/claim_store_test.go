@@ -96,7 +96,7 @@ func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 	for _, from := range []string{"file", pod.ClusterSource} {
 		on := func(t *testing.T, s corev1.PersistentVolumeSource) (*Manager, *corev1.Pod) {
 			t.Helper()
-			objects, declared := newHeld(), dataClaim(s)
+			objects, declared := newFakeObjects(), dataClaim(s)
 			m := contentManager(t, objects)
 			if v := claims.VolumeOf(declared.Volumes[0]); from == pod.ClusterSource {
 				declared.Claims[0].Annotations = map[string]string{pod.VolumePathAnnotation: v.Path, pod.VolumeTypeAnnotation: v.Type}

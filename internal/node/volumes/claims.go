@@ -27,14 +27,14 @@ func (cp claimPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 // the disk may have been unmounted since, and the runtime would create the missing path.
 func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
-	mark := cp.markPath(p, v)
-	first := !exists(mark)
+	marker := cp.markerPath(p, v)
+	first := !exists(marker)
 	volume, problem := cp.locate(p, name, first)
 	if problem != "" {
 		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
 	if _, err := volume.GroupID(); err != nil && first {
-		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
+		return source{}, setUpError(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
 	}
 	from := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, keepLabel: keepsLabel(volume, readOnly)}
 	var err error
@@ -42,7 +42,8 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	case volume.Type == claims.TypeCSI:
 		return cp.csiClaim(ctx, p, v, name)
 	case usedAsDevice(p, v):
-		err = failed(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one", volume.Name, pod.RefKey(p, name))
+		err = setUpError(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one",
+			volume.Name, pod.RefKey(p, name))
 	case volume.Type == claims.TypeNFS:
 		if inline, exists := findVolume(&p.Spec, volume.Name); exists && inline.NFS != nil { // both would have one mount point
 			volume.Name = "pv~" + volume.Name
@@ -55,10 +56,10 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal || volume.Path == "" {
-		mark = filepath.Join(mark, digest(cmp.Or(volume.Path, from.path)), digest(pod.KeyOf(p).String()))
+		marker = filepath.Join(marker, digest(cmp.Or(volume.Path, from.path)), digest(pod.KeyOf(p).String()))
 	}
-	if err := os.MkdirAll(mark, dirMode); err != nil {
-		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
+	if err := os.MkdirAll(marker, dirMode); err != nil {
+		return source{}, setUpError(v.Name, "cannot record that it is set up: %w", err)
 	}
 	return from, nil
 }
@@ -79,7 +80,7 @@ func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {
 func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Volume, volume claims.Volume, first bool) (string, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
 	target := cp.localPath(p, volume)
-	if !first && isBound(target) {
+	if !first && isBindMounted(target) {
 		return cp.mountLocal(ctx, p, v, volume.Path, target)
 	}
 	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
@@ -89,7 +90,7 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 		path = cp.Claims.dir(pod.RefKey(p, name).NamespacedName)
 		created, err := cp.Claims.createDir(path)
 		if err != nil {
-			return "", failed(v.Name, "cannot create its directory: %w", err)
+			return "", setUpError(v.Name, "cannot create its directory: %w", err)
 		}
 		// A surge pod must not take the files from the pods that serve. It gets their group instead: see WithVolumeGroups.
 		applyGroup = created || first && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
@@ -101,7 +102,7 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 	}
 	if applyGroup && !readOnly {
 		if err := (Ownership{cp.events}).Apply(ctx, p, path); err != nil {
-			return "", failed(v.Name, "%w", err)
+			return "", setUpError(v.Name, "%w", err)
 		}
 	}
 	if target != "" {
@@ -114,11 +115,11 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 // a pod that already uses the claim.
 func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume claims.Volume, problem string) {
 	key := pod.RefKey(p, name)
-	o, held := cp.objects.Claim(pod.RefKey(p, pod.ResolvedClaimName(p, name)))
-	if !held { // a standalone claim, or a cluster's claim that an earlier release stored
-		o, held = cp.objects.Claim(key)
+	o, stored := cp.objects.Claim(pod.RefKey(p, pod.ResolvedClaimName(p, name)))
+	if !stored { // a standalone claim, or a cluster's claim that an earlier release stored
+		o, stored = cp.objects.Claim(key)
 	}
-	if key.Cluster && held {
+	if key.Cluster && stored {
 		kind, known := o.Annotations[pod.VolumeTypeAnnotation]
 		if !known {
 			kind = claims.TypeUnknown
@@ -128,17 +129,17 @@ func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume cla
 			Group: o.Annotations[claims.GroupAnnotation], Options: o.Annotations[pod.VolumeOptionsAnnotation],
 		}
 		if volume.Path != "" && !first {
-			return volume, "" // an unsupported setting holds only new pods
+			return volume, "" // an unsupported setting blocks only new pods
 		}
 		return volume, o.Annotations[pod.VolumeProblemAnnotation]
 	}
 	if !key.Cluster {
 		// An undeclared claim stays available to its current pods, to earlier versions that need it, and to all while the
-		// object is held: that of a scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
+		// object is still stored: that of a scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
 		switch c, found := cp.Claims.Get(key.NamespacedName); {
 		case c.Pending != "":
 			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
-		case c.Declared, found && (held || !first || cp.Claims.keptFor(p, key.NamespacedName)):
+		case c.Declared, found && (stored || !first || cp.Claims.keptFor(p, key.NamespacedName)):
 			return c.Volume, ""
 		}
 	}
@@ -152,14 +153,14 @@ func checkVolume(name string, v claims.Volume) error {
 	}
 	info, err := os.Stat(v.Path)
 	if err != nil {
-		return failed(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err))
+		return setUpError(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err))
 	}
 	if v.Type == claims.TypeLocal && info.Mode().Type() == fs.ModeDevice {
-		return failed(name, "path %q of its local PersistentVolume is a block device, which nodelet does not format or mount; "+
+		return setUpError(name, "path %q of its local PersistentVolume is a block device, which nodelet does not format or mount; "+
 			"mount it on the node and use that directory", v.Path)
 	}
 	if v.Type == claims.TypeLocal && !info.IsDir() {
-		return failed(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))
+		return setUpError(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))
 	}
 	return nil
 }

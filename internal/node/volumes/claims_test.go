@@ -17,7 +17,7 @@ import (
 
 // A claim's directory outlives its pods until it is explicitly deleted.
 func TestClaims(t *testing.T) {
-	m := contentManager(t, newHeld())
+	m := contentManager(t, newFakeObjects())
 	key := types.NamespacedName{Namespace: "n", Name: "data"}
 	v := volumeOf(t, `persistentVolumeClaim: {claimName: data}`)
 	p := testPod([]corev1.Volume{v}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
@@ -72,7 +72,7 @@ func TestClaims(t *testing.T) {
 
 // fsGroup is applied once per pod, so later mode changes survive an agent restart.
 func TestFSGroupAppliesOncePerPod(t *testing.T) {
-	m := contentManager(t, newHeld())
+	m := contentManager(t, newFakeObjects())
 	declare(m.Claims, dataClaim())
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(77))}
@@ -94,7 +94,7 @@ func TestFSGroupAppliesOncePerPod(t *testing.T) {
 	another.UID = "another"
 	require.NoError(t, os.WriteFile(key, nil, 0o600))
 	require.NoError(t, m.SetUp(t.Context(), another))
-	require.Equal(t, fs.FileMode(0o660), modeOf(t, key), "the next pod needs it")
+	require.Equal(t, fs.FileMode(0o660), modeOf(t, key), "fsGroup is applied again for the next pod")
 }
 
 // fsGroup applies to existing files without following symlinks. OnRootMismatch checks only the root.

@@ -15,7 +15,7 @@ import (
 // withClusterClaim returns a manager whose claim n/data has these annotations, and a cluster's pod that mounts it.
 func withClusterClaim(t *testing.T, annotations map[string]string) (*Manager, *corev1.Pod) {
 	t.Helper()
-	objects, claim := newHeld(), dataClaim().Claims[0]
+	objects, claim := newFakeObjects(), dataClaim().Claims[0]
 	claim.Annotations = annotations
 	objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/data": claim}
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
@@ -27,7 +27,7 @@ func localVolume(path string) map[string]string {
 	return map[string]string{pod.VolumePathAnnotation: path, pod.VolumeTypeAnnotation: claims.TypeLocal}
 }
 
-func TestUnusedVolumeDoesNotHoldClusterPod(t *testing.T) {
+func TestUnusedVolumeDoesNotBlockClusterPod(t *testing.T) {
 	for source, message := range map[string]string{
 		`persistentVolumeClaim: {claimName: data}`:           "has a CSI driver",
 		`persistentVolumeClaim: {claimName: missing}`:        "n/missing",
@@ -73,8 +73,8 @@ func TestVolumeGroupIsSupplemental(t *testing.T) {
 	require.Equal(t, []int64{1234, 5, 77}, m.WithVolumeGroups(p).Spec.SecurityContext.SupplementalGroups)
 }
 
-// A setting that cannot be applied holds a new pod. A pod that already uses the volume can still restart its containers.
-func TestUnusableVolumeSettingHoldsOnlyNewPods(t *testing.T) {
+// A setting that cannot be applied blocks a new pod. A pod that already uses the volume can still restart its containers.
+func TestUnusableVolumeSettingBlocksOnlyNewPods(t *testing.T) {
 	for _, tt := range []struct{ annotation, value, message string }{
 		{claims.GroupAnnotation, "staff", `annotation pv.beta.kubernetes.io/gid must be a group ID from 0 to 2147483647, but is "staff"`},
 		{claims.GroupAnnotation, "-1", `but is "-1"`},

@@ -73,11 +73,11 @@ func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev
 	}
 	d, err := openDisk(dir)
 	if err != nil {
-		return failed(v.Name, "cannot open its directory: %w", err)
+		return setUpError(v.Name, "cannot open its directory: %w", err)
 	}
 	_, err = writer{disk: d, group: fsGroup(p), now: time.Now}.write(ctx, want)
 	if err = errors.Join(err, d.Close()); err != nil {
-		return failed(v.Name, "%w", err)
+		return setUpError(v.Name, "%w", err)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func isPopulated(dir string) bool {
 
 func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
-		return failed(v.Name, "cannot create its directory: %w", err)
+		return setUpError(v.Name, "cannot create its directory: %w", err)
 	}
 	mounted, err := isMounted(dir)
 	if err != nil || mounted {
@@ -121,7 +121,7 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot refresh the volumes of pod %s: %w", pod.KeyOf(p), err)
 		}
 		kept, err := c.write(ctx, p, v)
-		if errors.Is(err, errUndelivered) {
+		if errors.Is(err, errNotSynced) {
 			continue // the content that the previous agent wrote is still valid
 		}
 		if kept {

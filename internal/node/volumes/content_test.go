@@ -14,30 +14,30 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// held are the objects of a test.
-type held struct {
+// fakeObjects implements Objects in memory.
+type fakeObjects struct {
 	configMaps map[string]*corev1.ConfigMap
 	secrets    map[string]*corev1.Secret
 	claims     map[string]*corev1.PersistentVolumeClaim
 }
 
-func (h *held) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
+func (h *fakeObjects) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
 	o, ok := h.claims[key.String()]
 	return o, ok
 }
 
-func (h *held) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
+func (h *fakeObjects) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
 	o, ok := h.configMaps[key.String()]
 	return o, ok
 }
 
-func (h *held) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+func (h *fakeObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 	o, ok := h.secrets[key.String()]
 	return o, ok
 }
 
-func newHeld() *held {
-	return &held{
+func newFakeObjects() *fakeObjects {
+	return &fakeObjects{
 		configMaps: map[string]*corev1.ConfigMap{
 			"n/settings": {Data: map[string]string{"a": "1", "b.conf": "two"}, BinaryData: map[string][]byte{"bin": {0, 1}}},
 		},
@@ -66,7 +66,7 @@ func volumeOf(t *testing.T, text string) corev1.Volume {
 }
 
 func TestPayload(t *testing.T) {
-	m := contentManager(t, newHeld())
+	m := contentManager(t, newFakeObjects())
 	tests := []struct {
 		name, volume string
 		want         string // as render writes it
@@ -101,7 +101,7 @@ cpu "value of limits.cpu" -rw------- 0:0
 labels "app=\"web\"\ntier=\"1\"" -rw-r--r-- 0:0
 name "p" -rw------- 0:0
 one "hello" -rw------- 0:0`},
-		{name: "downward of nothing", volume: `downwardAPI: {items: [{path: x, resourceFieldRef: {containerName: d, resource: limits.cpu}}]}`, class: pod.ClassInvalid, fails: "cannot fill file x: no such container"},
+		{name: "downward API with an unknown container", volume: `downwardAPI: {items: [{path: x, resourceFieldRef: {containerName: d, resource: limits.cpu}}]}`, class: pod.ClassInvalid, fails: "cannot fill file x: no such container"},
 		{name: "projected", volume: `
 projected:
   defaultMode: 0440
@@ -114,11 +114,11 @@ a "bob" -r--r----- 0:0
 b.conf "two" -r--r----- 0:0
 bin "\x00\x01" -r--r----- 0:0
 name "p" -r--r----- 0:0`},
-		{name: "a token that is not there yet", volume: `projected: {sources: [{serviceAccountToken: {path: t}}]}`, class: pod.ClassMissing, fails: "the token of service account"},
+		{name: "token not issued yet", volume: `projected: {sources: [{serviceAccountToken: {path: t}}]}`, class: pod.ClassMissing, fails: "the token of service account"},
 		{name: "projected of an unknown kind", volume: `projected: {sources: [{}]}`, class: pod.ClassInvalid, fails: "source 0"},
 		{name: "a file and a directory", volume: `projected: {sources: [{configMap: {name: settings}}, {secret: {name: login, items: [{key: user, path: a/b}]}}]}`, class: pod.ClassInvalid, fails: `both a file at "a" and one at "a/b"`},
-		{name: "outside", volume: `secret: {secretName: login, items: [{key: user, path: ../x}]}`, class: pod.ClassInvalid, fails: `cannot have a file at "../x"`},
-		{name: "long", volume: `secret: {secretName: login, items: [{key: user, path: ` + strings.Repeat("x", 256) + `}]}`, class: pod.ClassInvalid, fails: "the name is too long"},
+		{name: "path outside the volume", volume: `secret: {secretName: login, items: [{key: user, path: ../x}]}`, class: pod.ClassInvalid, fails: `cannot have a file at "../x"`},
+		{name: "file name too long", volume: `secret: {secretName: login, items: [{key: user, path: ` + strings.Repeat("x", 256) + `}]}`, class: pod.ClassInvalid, fails: "the name is too long"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -140,7 +140,7 @@ name "p" -r--r----- 0:0`},
 
 // Content volumes track their sources, survive their deletion, and are torn down.
 func TestContent(t *testing.T) {
-	objects := newHeld()
+	objects := newFakeObjects()
 	m := contentManager(t, objects)
 	vs := []corev1.Volume{
 		volumeOf(t, `configMap: {name: settings}`), volumeOf(t, `secret: {secretName: login}`),
@@ -215,7 +215,7 @@ func TestContent(t *testing.T) {
 	require.NoFileExists(t, at("kubernetes.io~configmap/cm/b.conf"))
 	require.Equal(t, `app="shop"`, text("kubernetes.io~downward-api/down/labels"))
 	require.Equal(t, "bob", text("kubernetes.io~secret/sec/user"))
-	require.NoError(t, m.SetUp(t.Context(), p), "the same for the next agent")
+	require.NoError(t, m.SetUp(t.Context(), p), "a restarted agent also keeps the content")
 	require.Equal(t, "v", text("kubernetes.io~projected/proj/k"))
 
 	require.NoError(t, m.TearDown(t.Context(), uid))
@@ -240,7 +240,7 @@ func TestOptionalSubPaths(t *testing.T) {
 		}}},
 	} {
 		t.Run(kind, func(t *testing.T) {
-			objects := newHeld()
+			objects := newFakeObjects()
 			m := contentManager(t, objects)
 			objects.configMaps["n/there"] = &corev1.ConfigMap{}
 			p := testPod([]corev1.Volume{{Name: "v", VolumeSource: source}}, corev1.VolumeMount{Name: "v", MountPath: "/v", SubPath: "k"})
@@ -277,8 +277,8 @@ func TestOptionalSubPaths(t *testing.T) {
 }
 
 // After an agent restart, mounted tokens are kept until the API server responds.
-func TestTokenLater(t *testing.T) {
-	objects := newHeld()
+func TestTokenSurvivesAgentRestart(t *testing.T) {
+	objects := newFakeObjects()
 	m := contentManager(t, objects)
 	v := volumeOf(t, `projected: {sources: [{serviceAccountToken: {path: token}}]}`)
 	p := testPod([]corev1.Volume{v})

@@ -37,11 +37,11 @@ func (c csiPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) 
 // publication, which is read-only only if all of them are.
 func (h *host) csiClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume, claim string) (source, error) {
 	_, readOnly, _ := pod.ClaimOf(p, v)
-	written := slices.ContainsFunc(p.Spec.Volumes, func(other corev1.Volume) bool {
+	writable := slices.ContainsFunc(p.Spec.Volumes, func(other corev1.Volume) bool {
 		name, readOnly, _ := pod.ClaimOf(p, &other)
 		return name == claim && !readOnly
 	})
-	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: !written})
+	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: !writable})
 	from.readOnly = readOnly
 	return from, err
 }
@@ -52,7 +52,7 @@ func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (so
 	}
 	published, err := h.csi.Publish(ctx, r)
 	if err != nil {
-		return source{}, failed(v.Name, "%w", err)
+		return source{}, setUpError(v.Name, "%w", err)
 	}
 	if err := checkMode(r.Pod, v, published.Block); err != nil {
 		return source{}, err
@@ -83,18 +83,18 @@ func hasSeclabel(mounts []*mountinfo.Info, path string) bool {
 	return slices.Contains(strings.Split(innermost.VFSOptions, ","), "seclabel")
 }
 
-// checkMode holds a pod that uses a device as a directory, or the reverse.
+// checkMode blocks a pod that uses a device as a directory, or the reverse.
 func checkMode(p *corev1.Pod, v *corev1.Volume, block bool) error {
 	unmounted := func(c *corev1.Container, _ podutil.ContainerType) bool {
 		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name })
 	}
 	switch {
 	case block && !podutil.VisitContainers(&p.Spec, podutil.InitContainers|podutil.Containers, unmounted):
-		return failed(v.Name, "it has volumeMode Block, but is specified in volumeMounts")
+		return setUpError(v.Name, "it has volumeMode Block, but is specified in volumeMounts")
 	case !block && slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), func(c corev1.Container) bool {
 		return slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
 	}):
-		return failed(v.Name, "it has volumeMode Filesystem, but is specified in volumeDevices")
+		return setUpError(v.Name, "it has volumeMode Filesystem, but is specified in volumeDevices")
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// jobWaitTimeout is how long a caller waits for a job. It exceeds the wait for a CSI driver, whose message says more.
+// jobWaitTimeout is how long a caller waits for a job. It exceeds the wait for a CSI driver, whose message is more specific.
 const jobWaitTimeout = 20 * time.Second
 
 // ErrPending means that an operation on a network or CSI volume continues in the background.
@@ -25,8 +25,8 @@ type job struct {
 	err  error
 }
 
-// run starts fn, unless a job with the key is running or has a failure that nobody has received, and waits for the result.
-// It returns ErrPending if ctx ends or jobWaitTimeout passes first.
+// run starts fn and waits for the result. It reuses a job with the same key that is running or has an unreported
+// failure. It returns ErrPending if ctx is done or jobWaitTimeout passes first.
 func (js *jobs) run(ctx context.Context, key string, fn func() error) error {
 	j := js.start(key, fn)
 	ctx, cancel := context.WithTimeout(ctx, jobWaitTimeout)

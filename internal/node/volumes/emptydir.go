@@ -37,25 +37,25 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 	dir := e.emptyDir(p.UID, v.Name)
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(filepath.Dir(dir), dirMode); err != nil {
-			return failed(v.Name, "cannot create its directory: %w", err)
+			return setUpError(v.Name, "cannot create its directory: %w", err)
 		}
-		fresh := filepath.Join(filepath.Dir(dir), "."+v.Name+".new")
-		err := os.Mkdir(fresh, 0o700)
+		tempDir := filepath.Join(filepath.Dir(dir), "."+v.Name+".new")
+		err := os.Mkdir(tempDir, 0o700)
 		if errors.Is(err, fs.ErrExist) {
 			err = nil // left over from an interrupted attempt
 		}
 		group, mode := fsGroup(p), emptyDirMode(p, v)
 		if group != nil {
-			err = errors.Join(err, os.Lchown(fresh, -1, int(*group)))
+			err = errors.Join(err, os.Lchown(tempDir, -1, int(*group)))
 		}
-		if err = errors.Join(err, unix.Chmod(fresh, mode)); err != nil {
-			return failed(v.Name, "cannot create its directory: %w", err)
+		if err = errors.Join(err, unix.Chmod(tempDir, mode)); err != nil {
+			return setUpError(v.Name, "cannot create its directory: %w", err)
 		}
-		if err := os.Rename(fresh, dir); err != nil {
-			return failed(v.Name, "cannot create its directory: %w", err)
+		if err := os.Rename(tempDir, dir); err != nil {
+			return setUpError(v.Name, "cannot create its directory: %w", err)
 		}
 	} else if err != nil {
-		return failed(v.Name, "cannot stat its directory: %w", err)
+		return setUpError(v.Name, "cannot stat its directory: %w", err)
 	}
 	if !pod.InMemory(v) && !pod.OnHugePages(v) {
 		return nil
@@ -84,7 +84,7 @@ func (e emptyDirPlugin) grow(p *corev1.Pod, v *corev1.Volume) error {
 	}
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
-		return failed(v.Name, "cannot read its size: %w", err)
+		return setUpError(v.Name, "cannot read its size: %w", err)
 	}
 	if int64(stat.Blocks)*int64(stat.Bsize) >= size { //nolint:unconvert // the type of Bsize depends on the architecture
 		return nil
@@ -134,7 +134,7 @@ func mountTmpfs(volume, dir string, flags uintptr, options string, size int64) e
 		err = unix.Mount("tmpfs", dir, "tmpfs", flags, options) // before Linux 6.4
 	}
 	if err != nil {
-		return failed(volume, "cannot mount a tmpfs on %s: %w", dir, err)
+		return setUpError(volume, "cannot mount a tmpfs on %s: %w", dir, err)
 	}
 	return nil
 }
@@ -142,17 +142,17 @@ func mountTmpfs(volume, dir string, flags uintptr, options string, size int64) e
 func mountHugePages(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	page, err := pod.HugePageBytes(p, v)
 	if err != nil {
-		return failed(v.Name, "cannot use medium %q: %w", v.EmptyDir.Medium, err)
+		return setUpError(v.Name, "cannot use medium %q: %w", v.EmptyDir.Medium, err)
 	}
 	options := fmt.Sprintf("%s,pagesize=%d", accessOptions(emptyDirMode(p, v), fsGroup(p)), page)
 	if limit := v.EmptyDir.SizeLimit; limit != nil && limit.Value() > 0 {
 		options += fmt.Sprintf(",size=%d", max(limit.Value(), page)) // the kernel rounds down to whole pages
 	}
 	if err := unix.Mount("nodev", dir, "hugetlbfs", 0, options); err != nil {
-		return failed(v.Name, "cannot mount a hugetlbfs with pages of %d bytes: %w; see /sys/kernel/mm/hugepages for the sizes", page, err)
+		return setUpError(v.Name, "cannot mount a hugetlbfs with pages of %d bytes: %w; see /sys/kernel/mm/hugepages for the sizes", page, err)
 	}
 	if err := unix.Chmod(dir, emptyDirMode(p, v)); err != nil { // the mount option has no setgid bit
-		return failed(v.Name, "cannot set the mode of its directory: %w", err)
+		return setUpError(v.Name, "cannot set the mode of its directory: %w", err)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (m *Manager) Empty(ctx context.Context, uid types.UID, volume string) error
 	}
 	path := m.emptyDir(uid, volume)
 	wrap := func(err error) error { return fmt.Errorf("cannot empty volume %q of pod %s: %w", volume, uid, err) }
-	dir, err := openTop(path)
+	dir, err := openRootDir(path)
 	if err != nil {
 		return wrap(err)
 	}
@@ -196,7 +196,7 @@ func (m *Manager) ResetEmptyDir(ctx context.Context, p *corev1.Pod, volume strin
 	v, _ := findVolume(&p.Spec, volume)
 	dir, group := m.emptyDir(p.UID, volume), ptr.Deref(fsGroup(p), int64(os.Getegid()))
 	if err := errors.Join(os.Lchown(dir, os.Geteuid(), int(group)), unix.Chmod(dir, emptyDirMode(p, v))); err != nil {
-		return failed(volume, "cannot restore the owner and mode of its directory: %w", err)
+		return setUpError(volume, "cannot restore the owner and mode of its directory: %w", err)
 	}
 	return nil
 }

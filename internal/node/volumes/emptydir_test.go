@@ -39,7 +39,7 @@ func TestEmpty(t *testing.T) {
 	require.ErrorContains(t, m.Empty(t.Context(), p.UID, "gone"), `cannot empty volume "gone"`)
 	require.Error(t, m.Empty(t.Context(), "..", "e"))
 
-	// One in memory is emptied in the same way.
+	// A memory-backed emptyDir is emptied too.
 	inMemory := testPod([]corev1.Volume{{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}}})
 	require.NoError(t, m.SetUp(t.Context(), inMemory))
 	t.Cleanup(func() { require.NoError(t, unmountAll(m.emptyDir(inMemory.UID, "m"))) })

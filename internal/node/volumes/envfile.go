@@ -63,9 +63,9 @@ func parseEnv(file *os.File, key string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	same := os.NewFile(uintptr(fd), "env")
-	defer func() { _ = same.Close() }() // nothing is left of it
-	if _, err := same.Write(text); err != nil {
+	memFile := os.NewFile(uintptr(fd), "env")
+	defer func() { _ = memFile.Close() }() // in memory, so no data can be lost
+	if _, err := memFile.Write(text); err != nil {
 		return "", err
 	}
 	return env.ParseEnv("/proc/self/fd/"+strconv.Itoa(fd), key)

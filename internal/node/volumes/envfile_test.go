@@ -99,7 +99,7 @@ func TestUsage(t *testing.T) {
 	require.Equal(t, int64(1), some.Inodes, "the partial count is returned")
 	own, err := m.OwnUsage(t.Context(), uid)
 	require.NoError(t, err)
-	require.Less(t, own.Bytes, int64(1<<20), "volumes are not in it")
+	require.Less(t, own.Bytes, int64(1<<20), "volumes are excluded")
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c", HostsText: "x"})
 	require.NoError(t, err)
 	require.Len(t, mounts, 2)

@@ -44,16 +44,16 @@ const (
 type Ownership struct{ Events *events.Log }
 
 // Apply gives the pod's fsGroup ownership of, and access to, the files below dir. It follows no links and skips other file
-// systems. As with the kubelet, files that cannot be changed do not hold the pod: an NFS server may squash root.
+// systems. As with the kubelet, files that cannot be changed do not block the pod: an NFS server may squash root.
 func (o Ownership) Apply(ctx context.Context, p *corev1.Pod, dir string) error {
 	group := fsGroup(p)
 	if group == nil {
 		return nil
 	}
 	c := groupChange{group: *group}
-	top, err := os.Open(dir)
+	rootDir, err := os.Open(dir)
 	if err == nil {
-		err = errors.Join(c.changeTree(ctx, top, ptr.Deref(p.Spec.SecurityContext.FSGroupChangePolicy, "")), top.Close())
+		err = errors.Join(c.changeTree(ctx, rootDir, ptr.Deref(p.Spec.SecurityContext.FSGroupChangePolicy, "")), rootDir.Close())
 	}
 	if err != nil && !c.skipDenied(err) {
 		return fmt.Errorf("cannot apply fsGroup %d: %w", *group, err)
@@ -90,8 +90,8 @@ func (c *groupChange) skipDenied(err error) bool {
 	return denied
 }
 
-func (c *groupChange) changeTree(ctx context.Context, top *os.File, policy corev1.PodFSGroupChangePolicy) error {
-	info, err := top.Stat()
+func (c *groupChange) changeTree(ctx context.Context, rootDir *os.File, policy corev1.PodFSGroupChangePolicy) error {
+	info, err := rootDir.Stat()
 	if err != nil {
 		return err
 	}
@@ -100,24 +100,24 @@ func (c *groupChange) changeTree(ctx context.Context, top *os.File, policy corev
 		return nil
 	}
 	w := walker{skip: c.skipDenied, enter: func(dir *os.File) ([]string, error) { return c.changeEntries(ctx, dir, deviceOf(info)) }}
-	if err := w.walk(ctx, top); err != nil {
+	if err := w.walk(ctx, rootDir); err != nil {
 		return err
 	}
-	// The top comes last, because OnRootMismatch takes it as proof of a complete pass.
-	return inRoot(top, func(root *os.Root) error {
+	// The root is changed last, because OnRootMismatch takes it as proof of a complete pass.
+	return inRoot(rootDir, func(root *os.Root) error {
 		c.skip(changeGroup(root, ".", info, c.group))
 		return nil
 	})
 }
 
 // changeEntries changes the entries of a directory that are on the device, and returns the subdirectories among them.
-func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device uint64) (below []string, err error) {
+func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device uint64) (subdirs []string, err error) {
 	err = inRoot(dir, func(root *os.Root) error {
 		return eachName(ctx, dir, func(name string) error {
 			info, err := root.Lstat(name)
 			if err == nil && deviceOf(info) == device {
 				if info.IsDir() {
-					below = append(below, name)
+					subdirs = append(subdirs, name)
 				}
 				err = changeGroup(root, name, info, c.group)
 			}
@@ -125,7 +125,7 @@ func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device ui
 			return nil
 		})
 	})
-	return below, err
+	return subdirs, err
 }
 
 // inRoot calls f with dir as an os.Root, which symlinks cannot escape.

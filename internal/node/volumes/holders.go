@@ -13,8 +13,8 @@ import (
 // maxHolders is how many processes a message names.
 const maxHolders = 3
 
-// holders describes the host processes that keep a mount point busy, such as "process 4711 (tail)", or returns "".
-func holders(point string) string {
+// processesUsing describes the host processes that keep a mount point busy, such as "process 4711 (tail)", or returns "".
+func processesUsing(point string) string {
 	inside := func(link string) bool {
 		target, err := os.Readlink(link)
 		return err == nil && (target == point || strings.HasPrefix(target, point+"/"))

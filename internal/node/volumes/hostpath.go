@@ -31,20 +31,20 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 		switch *h.Type {
 		case corev1.HostPathDirectoryOrCreate:
 			if err := os.MkdirAll(h.Path, 0o755); err != nil {
-				return failed(volume, "cannot create the host directory %s: %w", h.Path, err)
+				return setUpError(volume, "cannot create the host directory %s: %w", h.Path, err)
 			}
 			return nil
 		case corev1.HostPathFileOrCreate:
 			return createFile(volume, h.Path)
 		default:
-			return failed(volume, "host path %s must be %s, but does not exist", h.Path, nameOfType(*h.Type))
+			return setUpError(volume, "host path %s must be %s, but does not exist", h.Path, nameOfType(*h.Type))
 		}
 	}
 	if err != nil {
-		return failed(volume, "cannot stat host path %s: %w", h.Path, err)
+		return setUpError(volume, "cannot stat host path %s: %w", h.Path, err)
 	}
 	if want, got := nameOfType(*h.Type), nameOfMode(info.Mode()); want != got {
-		return failed(volume, "host path %s must be %s, but is %s", h.Path, want, got)
+		return setUpError(volume, "host path %s must be %s, but is %s", h.Path, want, got)
 	}
 	return nil
 }
@@ -53,10 +53,10 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 func createFile(volume, path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
-		return failed(volume, "cannot create the host file %s: %w", path, err)
+		return setUpError(volume, "cannot create the host file %s: %w", path, err)
 	}
 	if err := f.Close(); err != nil {
-		return failed(volume, "cannot create the host file %s: %w", path, err)
+		return setUpError(volume, "cannot create the host file %s: %w", path, err)
 	}
 	return nil
 }

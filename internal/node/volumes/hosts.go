@@ -19,8 +19,8 @@ const hostsEnd = "# End of what nodelet keeps up to date. Lines below this one s
 
 // Size limits for the file and its preserved lines, which containers control.
 const (
-	hostsMax  = 1 << 20
-	hostsKept = 64 << 10
+	hostsMax         = 1 << 20
+	maxAppendedBytes = 64 << 10
 )
 
 func (m *Manager) hostsFile(uid types.UID) string { return filepath.Join(m.PodDir(uid), "etc-hosts") }
@@ -58,7 +58,7 @@ func updateHosts(file, text string) error {
 		padTo, err = 0, nil // padding could not cover the rest of the file
 	}
 	_, kept, _ := bytes.Cut(old, []byte(hostsEnd))
-	if len(kept) > hostsKept {
+	if len(kept) > maxAppendedBytes {
 		kept = nil
 	}
 	next := append([]byte(text+hostsEnd), kept...)

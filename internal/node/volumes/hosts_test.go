@@ -29,7 +29,7 @@ func TestUpdateHosts(t *testing.T) {
 		n, _ := mounted.ReadAt(got, 0)
 		require.Equal(t, text+hostsEnd+"192.0.2.1 mine\n", string(got[:n]))
 	}
-	_, err = mounted.WriteString(strings.Repeat("x", hostsKept))
+	_, err = mounted.WriteString(strings.Repeat("x", maxAppendedBytes))
 	require.NoError(t, err)
 	require.NoError(t, m.UpdateHosts(uid, "a\n"))
 	info, err := mounted.Stat()

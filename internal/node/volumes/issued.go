@@ -10,18 +10,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// errUndelivered marks content that this agent has not received yet.
-var errUndelivered = errors.New("waiting for the API server")
+// errNotSynced marks content that this agent has not received yet.
+var errNotSynced = errors.New("waiting for the API server")
 
-// issued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
-func (f *payloadBuilder) issued(s *corev1.VolumeProjection) error {
+// addIssued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
+func (f *payloadBuilder) addIssued(s *corev1.VolumeProjection) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, pod.IssuedName(f.pod, s)))
 	switch {
 	case !ok && s.ServiceAccountToken != nil:
 		return f.fail(pod.ClassMissing, "the token of service account %s/%s is unavailable: %w",
-			f.pod.Namespace, f.pod.Spec.ServiceAccountName, errUndelivered)
+			f.pod.Namespace, f.pod.Spec.ServiceAccountName, errNotSynced)
 	case !ok:
-		return f.fail(pod.ClassMissing, "its certificates are unavailable: %w", errUndelivered)
+		return f.fail(pod.ClassMissing, "its certificates are unavailable: %w", errNotSynced)
 	case o.Annotations[pod.VolumeProblemAnnotation] != "":
 		return f.fail(pod.ClassMissing, "%s", o.Annotations[pod.VolumeProblemAnnotation])
 	}
@@ -44,7 +44,7 @@ func (f *payloadBuilder) putPrivate(path string, data []byte, user *int64) {
 	if path == "" {
 		return
 	}
-	user = cmp.Or(user, f.user, onlyUser(f.pod))
+	user = cmp.Or(user, f.user, commonRunAsUser(f.pod))
 	var mode *int32
 	if user != nil || fsGroup(f.pod) != nil {
 		mode = new(int32(0o600))

@@ -10,13 +10,13 @@ import (
 )
 
 func TestIssuedSourcesBecomeFiles(t *testing.T) {
-	objects := newHeld()
+	objects := newFakeObjects()
 	c := contentPlugin{contentManager(t, objects).host}
 	v := volumeOf(t, `projected: {sources: [{clusterTrustBundle: {name: a, path: ca}}, {serviceAccountToken: {path: token, user: 8}},
   {podCertificate: {signerName: a/b, keyType: ED25519, credentialBundlePath: both, keyPath: key, user: 7}}]}`)
 	p := testPod([]corev1.Volume{v})
 	_, err := c.payload(p, &v)
-	require.ErrorIs(t, err, errUndelivered)
+	require.ErrorIs(t, err, errNotSynced)
 
 	var last *corev1.Secret
 	for name := range pod.IssuedSources(p) {
@@ -35,9 +35,9 @@ func TestIssuedSourcesBecomeFiles(t *testing.T) {
 }
 
 func TestWithheldOptionalSecretIsNotEmpty(t *testing.T) {
-	objects := newHeld()
+	objects := newFakeObjects()
 	objects.secrets["n/"+pod.WithheldPrefix+"key"] = &corev1.Secret{}
 	v := volumeOf(t, `secret: {secretName: key, optional: true}`)
 	_, err := contentPlugin{contentManager(t, objects).host}.payload(testPod(nil), &v)
-	require.ErrorIs(t, err, errUndelivered)
+	require.ErrorIs(t, err, errNotSynced)
 }

@@ -27,8 +27,8 @@ func (cp claimPlugin) localPath(p *corev1.Pod, volume claims.Volume) string {
 	return filepath.Join(cp.PodDir(p.UID), volumesDir, localDir, volume.Name)
 }
 
-// isBound reports whether something is mounted at a result of localPath. It does not access the volume.
-func isBound(target string) bool {
+// isBindMounted reports whether something is mounted at a result of localPath. It does not access the volume.
+func isBindMounted(target string) bool {
 	if target == "" {
 		return false
 	}
@@ -43,17 +43,17 @@ var errPathChanged = errors.New("the path has changed")
 // directory itself if they need its submounts, which the bind mount lacks.
 func (cp claimPlugin) mountLocal(ctx context.Context, p *corev1.Pod, v *corev1.Volume, dir, target string) (string, error) {
 	// The job also keeps two containers of the pod from mounting at once.
-	switch err := cp.jobs.run(ctx, target, func() error { return ensureBound(dir, target) }); {
+	switch err := cp.jobs.run(ctx, target, func() error { return ensureBindMount(dir, target) }); {
 	case errors.Is(err, errPathChanged):
 		cp.events.Pod(p, "", corev1.EventTypeWarning, "VolumePathChanged", fmt.Sprintf(
 			"Volume %q keeps its files, but a new pod would not find them at %q; was a disk mounted or unmounted there?", v.Name, dir))
 		return target, nil
 	case err != nil:
-		return "", failed(v.Name, "cannot mount path %q of its PersistentVolume: %w", dir, err)
+		return "", setUpError(v.Name, "cannot mount path %q of its PersistentVolume: %w", dir, err)
 	}
 	points, err := mountsBelow(dir)
 	if err != nil {
-		return "", failed(v.Name, "%w", err)
+		return "", setUpError(v.Name, "%w", err)
 	}
 	if i := slices.IndexFunc(points, func(point string) bool { return point != filepath.Clean(dir) }); i >= 0 {
 		cp.events.Pod(p, "", corev1.EventTypeWarning, "NestedMount", fmt.Sprintf(
@@ -66,10 +66,10 @@ func (cp claimPlugin) mountLocal(ctx context.Context, p *corev1.Pod, v *corev1.V
 	return target, nil
 }
 
-// ensureBound keeps an existing mount, so that a restarted container finds its files even if the disk was unmounted from dir.
-// The exception is an empty directory that a late disk has covered.
-func ensureBound(dir, target string) error {
-	if isBound(target) {
+// ensureBindMount keeps an existing mount, so that a restarted container finds its files even if the disk was unmounted from dir.
+// The exception is an empty directory that a disk was later mounted over.
+func ensureBindMount(dir, target string) error {
+	if isBindMounted(target) {
 		current, _ := os.Stat(target)
 		if desired, _ := os.Stat(dir); os.SameFile(current, desired) {
 			return makePrivate(target) // an agent may have been killed before this step
@@ -114,11 +114,11 @@ func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.V
 	if target == "" {
 		return nil
 	}
-	if !isBound(target) {
+	if !isBindMounted(target) {
 		if err := checkVolume(v.Name, volume); err != nil {
 			return err
 		}
-		if exists(cp.markPath(p, v)) && !exists(target) && !mayHaveData(volume.Path+"/") {
+		if exists(cp.markerPath(p, v)) && !exists(target) && !mayHaveData(volume.Path+"/") {
 			cp.events.Pod(p, "", corev1.EventTypeWarning, "VolumePathChanged", fmt.Sprintf(
 				"Backups of volume %q read %q, which is empty; if the pod has files, mount their disk there and restart nodelet", v.Name, volume.Path))
 		}

@@ -89,7 +89,7 @@ func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
 
 func TestEmptyLocalVolumeFollowsALateDiskAndLeavesItMounted(t *testing.T) {
 	m, p, dir := withLocalVolume(t)
-	require.NoError(t, errors.Join(os.Remove(dir+"/rows"), os.MkdirAll(m.markPath(p, &p.Spec.Volumes[0]), 0o700)))
+	require.NoError(t, errors.Join(os.Remove(dir+"/rows"), os.MkdirAll(m.markerPath(p, &p.Spec.Volumes[0]), 0o700)))
 	require.NoError(t, m.Refresh(t.Context(), p))
 	require.Contains(t, fmt.Sprint(m.events.List()), "which is empty")
 	mountDisk(t, dir)
@@ -116,8 +116,8 @@ func TestUpgradeAddsTheLocalVolumeOfARunningPod(t *testing.T) {
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(7))}
 	require.True(t, pod.NeedsRefresh(p))
 	for range 2 { // the second upgrade follows a downgrade
-		mark := filepath.Join(m.PodDir(uid), "volumes/nodelet.dev~local/v", digest(dir), digest(pod.KeyOf(p).String()))
-		require.NoError(t, os.MkdirAll(mark, 0o750))
+		marker := filepath.Join(m.PodDir(uid), "volumes/nodelet.dev~local/v", digest(dir), digest(pod.KeyOf(p).String()))
+		require.NoError(t, os.MkdirAll(marker, 0o750))
 		m = New(Options{Root: filepath.Dir(m.pods), Objects: m.objects})
 		require.NoError(t, m.Refresh(t.Context(), p))
 		require.Equal(t, onlyVolume(t, m), firstMount(t, m, p).HostPath)
@@ -135,7 +135,7 @@ func TestOnlyWritableLocalVolumesAreRelabelled(t *testing.T) {
 	}
 }
 
-func TestUnchangeableFilesDoNotHoldThePod(t *testing.T) {
+func TestUnchangeableFilesDoNotBlockThePod(t *testing.T) {
 	m, p, dir := withLocalVolume(t)
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(7))}
 	require.NoError(t, os.Mkdir(dir+"/private", 0o700))

@@ -46,7 +46,7 @@ type Options struct {
 	Named func(p *corev1.Pod) *corev1.Pod
 	// CSI publishes CSI volumes. It is nil on a standalone node.
 	CSI *csi.Manager
-	// Events receives warnings that do not hold a pod. Nil discards them.
+	// Events receives warnings that do not block a pod. Nil discards them.
 	Events *events.Log
 }
 
@@ -84,7 +84,7 @@ func New(o Options) *Manager {
 		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, named: o.Named, csi: o.CSI,
 		events: cmp.Or(o.Events, events.NewLog("", "")),
 	}
-	h.migrateMarks()
+	h.migrateMarkers()
 	return &Manager{host: h, types: volumeTypes(h)}
 }
 
@@ -115,8 +115,8 @@ func checkUID(uid types.UID) error {
 	return nil
 }
 
-// failed wraps an error about one volume.
-func failed(volume, format string, args ...any) error {
+// setUpError wraps an error about one volume.
+func setUpError(volume, format string, args ...any) error {
 	return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot set up volume %q: %w", volume, fmt.Errorf(format, args...))
 }
 
@@ -162,7 +162,7 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 func (m *Manager) CheckSources(p *corev1.Pod) error {
 	for i := range p.Spec.Volumes {
 		if v := &p.Spec.Volumes[i]; !isUnused(p, v) && v.Ephemeral == nil {
-			if err := m.checkSource(p, v); err != nil && !errors.Is(err, errUndelivered) {
+			if err := m.checkSource(p, v); err != nil && !errors.Is(err, errNotSynced) {
 				return err
 			}
 		}

@@ -20,7 +20,7 @@ func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		name, _, isClaim := pod.ClaimOf(p, v)
-		if !isClaim || !exists(m.markPath(p, v)) {
+		if !isClaim || !exists(m.markerPath(p, v)) {
 			continue
 		}
 		if volume, problem := (claimPlugin{m.host}).locate(p, name, false); problem == "" && volume.Type != claims.TypeNFS {

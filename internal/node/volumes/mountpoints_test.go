@@ -11,7 +11,7 @@ import (
 
 func TestMayHaveMounts(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m, "file")
+	p, dir := podWithSubPath(t, m, "file")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))
 	require.NoError(t, os.Symlink(m.PodDir(uid), filepath.Join(dir, "link")))
 	_, supported := probeMountPoint(dir)

@@ -45,7 +45,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 			r.Container, pod.KeyOf(r.Pod))
 	}
 	var mounts []pod.Mount
-	taken := map[string]bool{}
+	mountedPaths := map[string]bool{}
 	for i := range c.VolumeMounts {
 		if err := ctx.Err(); err != nil {
 			return nil, pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot mount for container %q: %w", r.Container, err)
@@ -54,7 +54,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		if err != nil {
 			return nil, err
 		}
-		taken[filepath.Clean(mount.ContainerPath)] = true
+		mountedPaths[filepath.Clean(mount.ContainerPath)] = true
 		mounts = append(mounts, mount)
 	}
 	for _, d := range c.VolumeDevices {
@@ -64,13 +64,13 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		}
 		mounts = append(mounts, device)
 	}
-	if r.HostsText != "" && !taken[hostsPath] {
+	if r.HostsText != "" && !mountedPaths[hostsPath] {
 		if err := m.setUpHosts(r.Pod.UID, r.HostsText); err != nil {
 			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot write the hosts file of pod %s: %w", pod.KeyOf(r.Pod), err)
 		}
 		mounts = append(mounts, pod.Mount{HostPath: m.hostsFile(r.Pod.UID), ContainerPath: hostsPath, Propagation: corev1.MountPropagationNone})
 	}
-	if target := c.TerminationMessagePath; target != "" && !taken[filepath.Clean(target)] {
+	if target := c.TerminationMessagePath; target != "" && !mountedPaths[filepath.Clean(target)] {
 		file, err := m.prepareMessage(r.Pod.UID, r.Container, r.Attempt)
 		if err != nil {
 			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot create the termination message file of container %q: %w",
@@ -111,13 +111,13 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		mount.ImageSubPath = subPath
 	} else if subPath != "" {
 		target := filepath.Join(m.PodDir(p.UID), subPathsDir, cmp.Or(from.name, v.Name), c.Name, strconv.Itoa(index))
-		shown := subPath
+		displayPath := subPath
 		err := m.bindSubPathOf(ctx, from, subPath, target)
 		if errors.Is(err, fs.ErrNotExist) && from.optional {
-			err = mountNothing(target)
+			err = createEmptyTarget(target)
 		}
 		if vm.SubPathExpr != "" { // a part of the path may come from a Secret
-			shown, err = vm.SubPathExpr, withoutPath(err)
+			displayPath, err = vm.SubPathExpr, withoutPath(err)
 		}
 		if err != nil {
 			class, reason := pod.ClassUnknown, ReasonFailedMount
@@ -128,7 +128,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 				class = pod.ClassMissing // an update of the object may add it
 			}
 			return pod.Mount{}, pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
-				shown, v.Name, c.Name, err)
+				displayPath, v.Name, c.Name, err)
 		}
 		mount.HostPath = target
 	}

@@ -45,7 +45,7 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 	dir := filepath.Join(np.PodDir(p.UID), volumesDir, nfsDir)
 	target := filepath.Join(dir, export.Name)
 	if err := errors.Join(claims.CheckExport(export.Path), os.MkdirAll(dir, dirMode)); err != nil {
-		return "", failed(volume, "%w", err)
+		return "", setUpError(volume, "%w", err)
 	}
 	points, err := mountsBelow(dir)
 	if err == nil && !slices.Contains(points, target) {
@@ -62,7 +62,7 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 	if err == nil {
 		err = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")
 	}
-	return "", failed(volume, "cannot mount NFS export %.300q: %w", export.Path, err)
+	return "", setUpError(volume, "cannot mount NFS export %.300q: %w", export.Path, err)
 }
 
 func mountNFS(ctx context.Context, export claims.Volume, target string) error {

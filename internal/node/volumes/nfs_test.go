@@ -17,9 +17,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// standIn replaces mount.nfs, so that the tests need no NFS in the kernel. mount(8) is the real one. An export is a
+// fakeMountNFS replaces mount.nfs, so that the tests need no NFS in the kernel. mount(8) is the real one. An export is a
 // local directory, and the server's name selects a fault.
-const standIn = `#!/bin/sh
+const fakeMountNFS = `#!/bin/sh
 echo "$@" >> /sbin/calls
 case $1 in
 hangs:*) echo $$ > /sbin/pid; exec sleep 600;;
@@ -29,14 +29,14 @@ esac
 exec mount --bind "/${1#*:/}" "$2"
 `
 
-// withStandIn runs the test again in a private mount namespace, and returns true there.
-func withStandIn(t *testing.T) bool {
+// withFakeMountNFS runs the test again in a private mount namespace, and returns true there.
+func withFakeMountNFS(t *testing.T) bool {
 	t.Helper()
 	if !unshare.Test(t, unshare.Mounts) {
 		return false
 	}
 	require.NoError(t, unix.Mount("tmpfs", "/sbin", "tmpfs", 0, "size=1m"))
-	require.NoError(t, os.WriteFile("/sbin/mount.nfs", []byte(standIn), 0o700))
+	require.NoError(t, os.WriteFile("/sbin/mount.nfs", []byte(fakeMountNFS), 0o700))
 	return true
 }
 
@@ -48,7 +48,7 @@ func textOf(t *testing.T, path string) string {
 }
 
 func TestNFSIsMountedAndNeverDeleted(t *testing.T) {
-	if !withStandIn(t) {
+	if !withFakeMountNFS(t) {
 		return
 	}
 	m, export := newManager(t), t.TempDir()
@@ -80,7 +80,7 @@ func TestNFSIsMountedAndNeverDeleted(t *testing.T) {
 }
 
 func TestNFSClaim(t *testing.T) {
-	if !withStandIn(t) {
+	if !withFakeMountNFS(t) {
 		return
 	}
 	export := t.TempDir()
@@ -100,7 +100,7 @@ func TestNFSClaim(t *testing.T) {
 	}, strings.Split(textOf(t, "/sbin/calls"), "\n"))
 	require.NoError(t, m.TearDown(t.Context(), uid))
 
-	objects, claim := newHeld(), dataClaim().Claims[0]
+	objects, claim := newFakeObjects(), dataClaim().Claims[0]
 	claim.Spec.VolumeName = "shared"
 	claim.Annotations = map[string]string{
 		pod.VolumeTypeAnnotation: claims.TypeNFS, pod.VolumePathAnnotation: "files:" + export, pod.VolumeOptionsAnnotation: "soft",
@@ -116,7 +116,7 @@ func TestNFSClaim(t *testing.T) {
 }
 
 func TestNFSFailures(t *testing.T) {
-	if !withStandIn(t) {
+	if !withFakeMountNFS(t) {
 		return
 	}
 	m := newManager(t)

@@ -57,7 +57,7 @@ func (c payload) check() error {
 	for _, name := range c.names() {
 		steps := strings.Split(name, "/")
 		switch {
-		case !filepath.IsLocal(name) || name == "." || filepath.Clean(name) != name || strings.HasPrefix(name, ownPrefix):
+		case !filepath.IsLocal(name) || name == "." || filepath.Clean(name) != name || strings.HasPrefix(name, reservedPrefix):
 			return fmt.Errorf("cannot have a file at %q", name)
 		case len(name) > pathMax || slices.ContainsFunc(steps, func(s string) bool { return len(s) > nameMax }):
 			return fmt.Errorf("cannot have a file at %q: the name is too long", name)
@@ -78,15 +78,15 @@ func hasContent(v *corev1.Volume) bool {
 
 // isOptional reports whether any source of a volume is optional.
 func isOptional(v *corev1.Volume) bool {
-	is := func(optional *bool) bool { return optional != nil && *optional }
+	isTrue := func(optional *bool) bool { return optional != nil && *optional }
 	switch {
 	case v.ConfigMap != nil:
-		return is(v.ConfigMap.Optional)
+		return isTrue(v.ConfigMap.Optional)
 	case v.Secret != nil:
-		return is(v.Secret.Optional)
+		return isTrue(v.Secret.Optional)
 	case v.Projected != nil:
 		return slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool {
-			return (s.ConfigMap != nil && is(s.ConfigMap.Optional)) || (s.Secret != nil && is(s.Secret.Optional))
+			return (s.ConfigMap != nil && isTrue(s.ConfigMap.Optional)) || (s.Secret != nil && isTrue(s.Secret.Optional))
 		})
 	}
 	return false
@@ -170,7 +170,7 @@ func (f *payloadBuilder) secret(name string, items []corev1.KeyToPath, optional 
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, name))
 	if !ok {
 		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.RefKey(f.pod, name))); withheld {
-			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errUndelivered)
+			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errNotSynced)
 		}
 		return f.missing("Secret", name, optional)
 	}
@@ -239,7 +239,7 @@ func (f *payloadBuilder) projected(sources []corev1.VolumeProjection) error {
 		case s.DownwardAPI != nil:
 			err = f.downward(s.DownwardAPI.Items)
 		case pod.IssuedName(f.pod, s) != "":
-			err = f.issued(s)
+			err = f.addIssued(s)
 		default:
 			err = f.fail(pod.ClassInvalid, "source %d of the volume is of a kind that is not supported", i)
 		}
@@ -250,8 +250,8 @@ func (f *payloadBuilder) projected(sources []corev1.VolumeProjection) error {
 	return nil
 }
 
-// onlyUser returns the runAsUser shared by all containers, or nil.
-func onlyUser(p *corev1.Pod) *int64 {
+// commonRunAsUser returns the runAsUser shared by all containers, or nil.
+func commonRunAsUser(p *corev1.Pod) *int64 {
 	var users []int64
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {

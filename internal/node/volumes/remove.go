@@ -35,8 +35,8 @@ func removeFrom(ctx context.Context, parent *os.File, name string) error {
 	return r.descend(ctx, []string{name})
 }
 
-// mountOf identifies a file's mount. Before Linux 5.8 only the device is available.
-type mountOf struct {
+// mountIdentity identifies a file's mount. Before Linux 5.8 only the device is available.
+type mountIdentity struct {
 	id           uint64
 	major, minor uint32
 }
@@ -45,13 +45,13 @@ type mountOf struct {
 type remover struct {
 	walker
 
-	mount mountOf
+	mount mountIdentity
 }
 
 // newRemover returns a remover for the mount that a directory is on.
-func newRemover(ctx context.Context, top *os.File) (*remover, error) {
+func newRemover(ctx context.Context, rootDir *os.File) (*remover, error) {
 	r := &remover{}
-	r.enter = func(dir *os.File) ([]string, error) { return r.empty(ctx, dir) }
+	r.enter = func(dir *os.File) ([]string, error) { return r.removeFiles(ctx, dir) }
 	r.leave = func(parent *os.File, name string) error {
 		if err := unix.Unlinkat(int(parent.Fd()), name, unix.AT_REMOVEDIR); err != nil && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("cannot remove %s: %w", r.path(name), err)
@@ -59,50 +59,50 @@ func newRemover(ctx context.Context, top *os.File) (*remover, error) {
 		return nil
 	}
 	var err error
-	r.mount, err = mountAt(top)
+	r.mount, err = mountAt(rootDir)
 	return r, err
 }
 
-func mountAt(dir *os.File) (mountOf, error) {
+func mountAt(dir *os.File) (mountIdentity, error) {
 	var stx unix.Statx_t
 	if err := unix.Statx(int(dir.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID,
 		&stx); err != nil {
-		return mountOf{}, err
+		return mountIdentity{}, err
 	}
 	if stx.Mask&unix.STATX_MNT_ID != 0 {
 		// The device is less precise: subvolumes of one mount may have their own.
-		return mountOf{id: stx.Mnt_id}, nil
+		return mountIdentity{id: stx.Mnt_id}, nil
 	}
-	return mountOf{major: stx.Dev_major, minor: stx.Dev_minor}, nil
+	return mountIdentity{major: stx.Dev_major, minor: stx.Dev_minor}, nil
 }
 
-// empty removes the files in a directory, and returns the directories. Removing while
+// removeFiles removes the files in a directory, and returns the directories. Removing while
 // reading makes some file systems skip entries, so it reads again until there are none.
-func (r *remover) empty(ctx context.Context, dir *os.File) (below []string, err error) {
-	if on, err := mountAt(dir); err != nil || on != r.mount {
+func (r *remover) removeFiles(ctx context.Context, dir *os.File) (subdirs []string, err error) {
+	if mount, err := mountAt(dir); err != nil || mount != r.mount {
 		if err == nil {
 			err = errors.New("it is a mount")
 		}
 		return nil, fmt.Errorf("cannot remove %s: %w", r.path(""), err)
 	}
-	for some := true; some; {
-		some, below = false, nil
+	for removedAny := true; removedAny; {
+		removedAny, subdirs = false, nil
 		if _, err := dir.Seek(0, io.SeekStart); err != nil {
 			return nil, fmt.Errorf("cannot list %s: %w", r.path(""), err)
 		}
 		err := eachName(ctx, dir, func(name string) error {
 			isDir, err := r.unlink(dir, name)
 			if isDir {
-				below = append(below, name)
+				subdirs = append(subdirs, name)
 			}
-			some = some || !isDir
+			removedAny = removedAny || !isDir
 			return err
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-	return below, nil
+	return subdirs, nil
 }
 
 // unlink removes a file from a directory, unless it is a directory itself.

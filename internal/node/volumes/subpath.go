@@ -16,12 +16,12 @@ const subPathsDir = "volume-subpaths"
 
 // bindSubPath mounts a subPath on target, creating it if allowed. Containers can replace directories with symlinks at
 // any time, so each start resolves the path within the volume and mounts it by file descriptor.
-func bindSubPath(volume, subPath, target string, mayMake bool) error {
+func bindSubPath(volume, subPath, target string, mayCreate bool) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
 		return err
 	}
-	file, err := openSubPath(root, filepath.Clean(subPath), mayMake)
+	file, err := openSubPath(root, filepath.Clean(subPath), mayCreate)
 	if err = errors.Join(err, root.Close()); err != nil {
 		if file != nil {
 			err = errors.Join(err, file.Close())
@@ -32,20 +32,20 @@ func bindSubPath(volume, subPath, target string, mayMake bool) error {
 }
 
 // openSubPath opens a subPath, creating missing directories with the volume's mode. Symlinks cannot escape the volume.
-func openSubPath(root *os.Root, path string, mayMake bool) (*os.File, error) {
+func openSubPath(root *os.Root, path string, mayCreate bool) (*os.File, error) {
 	info, err := root.Stat(".")
 	if err != nil {
 		return nil, err
 	}
-	done := ""
+	prefix := ""
 	for step := range strings.SplitSeq(path, string(filepath.Separator)) {
-		done = filepath.Join(done, step)
-		if _, err := root.Stat(done); err == nil {
+		prefix = filepath.Join(prefix, step)
+		if _, err := root.Stat(prefix); err == nil {
 			continue
-		} else if !mayMake || !errors.Is(err, fs.ErrNotExist) {
+		} else if !mayCreate || !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
 		}
-		err := root.Mkdir(done, 0o700)
+		err := root.Mkdir(prefix, 0o700)
 		if errors.Is(err, fs.ErrExist) {
 			// Created concurrently, or a dangling symlink, which a later step reports.
 			continue
@@ -54,7 +54,7 @@ func openSubPath(root *os.Root, path string, mayMake bool) (*os.File, error) {
 			return nil, err
 		}
 		// Include the setgid bit.
-		if err := root.Chmod(done, info.Mode()&(fs.ModePerm|fs.ModeSetgid|fs.ModeSticky)); err != nil {
+		if err := root.Chmod(prefix, info.Mode()&(fs.ModePerm|fs.ModeSetgid|fs.ModeSticky)); err != nil {
 			return nil, err
 		}
 	}
@@ -92,8 +92,8 @@ func openPath(root *os.Root, path string) (*os.File, error) {
 	return nil, &os.PathError{Op: "open", Path: path, Err: unix.ELOOP}
 }
 
-// mountNothing creates an empty directory for a missing optional object or key.
-func mountNothing(target string) error {
+// createEmptyTarget creates an empty directory for a missing optional object or key.
+func createEmptyTarget(target string) error {
 	if err := unmountAll(target); err != nil {
 		return err
 	}

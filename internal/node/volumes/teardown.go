@@ -176,8 +176,8 @@ func unmount(path string) error {
 		return nil
 	}
 	if errors.Is(err, unix.EBUSY) {
-		if who := holders(path); who != "" {
-			return fmt.Errorf("cannot unmount %s while it is used by %s: %w", path, who, err)
+		if processes := processesUsing(path); processes != "" {
+			return fmt.Errorf("cannot unmount %s while it is used by %s: %w", path, processes, err)
 		}
 	}
 	return fmt.Errorf("cannot unmount %s: %w", path, err)

@@ -11,7 +11,7 @@ import (
 )
 
 // isUnused reports whether a volume of a cluster's pod is mounted by no container. As with the kubelet, such a volume
-// never holds the pod. In a local manifest it does, which shows the mistake to its author.
+// never blocks the pod. In a local manifest it does, which shows the mistake to its author.
 func isUnused(p *corev1.Pod, v *corev1.Volume) bool {
 	ignores := func(c *corev1.Container, _ podutil.ContainerType) bool {
 		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name }) &&

@@ -41,13 +41,13 @@ func (m *Manager) OwnUsage(ctx context.Context, uid types.UID) (Usage, error) {
 
 // usageOf measures a directory, excluding the given names.
 func usageOf(ctx context.Context, dir string, exclude ...string) (Usage, error) {
-	top, err := openTop(dir)
+	rootDir, err := openRootDir(dir)
 	if err != nil {
 		return Usage{}, err
 	}
 	t := usageCounter{linked: map[inode]bool{}, exclude: exclude}
-	err = t.measure(ctx, top)
-	return t.Usage, errors.Join(err, top.Close())
+	err = t.measure(ctx, rootDir)
+	return t.Usage, errors.Join(err, rootDir.Close())
 }
 
 type usageCounter struct {
@@ -57,20 +57,20 @@ type usageCounter struct {
 	linked  map[inode]bool // hard-linked files already counted
 }
 
-func (t *usageCounter) measure(ctx context.Context, top *os.File) error {
-	var of unix.Stat_t
-	if err := unix.Fstat(int(top.Fd()), &of); err != nil {
+func (t *usageCounter) measure(ctx context.Context, rootDir *os.File) error {
+	var rootStat unix.Stat_t
+	if err := unix.Fstat(int(rootDir.Fd()), &rootStat); err != nil {
 		return err
 	}
-	t.add(&of)
-	w := walker{enter: func(dir *os.File) (below []string, err error) {
+	t.add(&rootStat)
+	w := walker{enter: func(dir *os.File) (subdirs []string, err error) {
 		err = eachName(ctx, dir, func(name string) error {
-			if dir == top && slices.Contains(t.exclude, name) {
+			if dir == rootDir && slices.Contains(t.exclude, name) {
 				return nil
 			}
 			var st unix.Stat_t
 			err := unix.Fstatat(int(dir.Fd()), name, &st, unix.AT_SYMLINK_NOFOLLOW)
-			if err != nil || st.Dev != of.Dev {
+			if err != nil || st.Dev != rootStat.Dev {
 				if vanished(err) {
 					return nil
 				}
@@ -78,13 +78,13 @@ func (t *usageCounter) measure(ctx context.Context, top *os.File) error {
 			}
 			t.add(&st)
 			if st.Mode&unix.S_IFMT == unix.S_IFDIR {
-				below = append(below, name)
+				subdirs = append(subdirs, name)
 			}
 			return nil
 		})
-		return below, err
+		return subdirs, err
 	}}
-	return w.walk(ctx, top)
+	return w.walk(ctx, rootDir)
 }
 
 func (t *usageCounter) add(st *unix.Stat_t) {

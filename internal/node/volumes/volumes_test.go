@@ -134,7 +134,7 @@ func TestLeftoversBeforeTheFirstPod(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// The smallest limit counts.
+// A memory-backed emptyDir is sized to the smallest applicable limit.
 func TestMemory(t *testing.T) {
 	m := newManager(t)
 	m.memoryBytes = 64 << 20
@@ -249,7 +249,7 @@ func TestMounts(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "new\n"+hostsEnd, string(text))
 
-	// A container can write it, and would have the agent read 8 TiB.
+	// A container can enlarge the hosts file; the agent must not read all 8 TiB.
 	require.NoError(t, os.Truncate(got[2].HostPath, 8<<40))
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 5, HostsText: "new\n"})
 	require.NoError(t, err)
@@ -265,7 +265,7 @@ func TestMounts(t *testing.T) {
 	p.Spec.Containers[0].VolumeMounts[1].MountPath = "/dev/termination-log"
 	got, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", HostsText: "x"})
 	require.NoError(t, err)
-	require.Len(t, got, 2, "the container has its own")
+	require.Len(t, got, 2, "the container's mounts override the generated ones")
 
 	p.Spec.Containers[0].VolumeMounts[0].Name = "gone"
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
@@ -347,8 +347,8 @@ func TestImageMount(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), p.UID))
 }
 
-// TestKeepsFromSwap: the detected noswap support matches a real mount.
-func TestKeepsFromSwap(t *testing.T) {
+// TestSupportsNoSwap: the detected noswap support matches a real mount.
+func TestSupportsNoSwap(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{memoryVolume("e", "1Mi")})
 	require.NoError(t, m.SetUp(t.Context(), p))

@@ -16,62 +16,62 @@ import (
 // from the root.
 type walker struct {
 	// enter visits a directory and returns the subdirectories to descend into.
-	enter func(dir *os.File) (below []string, err error)
+	enter func(dir *os.File) (subdirs []string, err error)
 	// leave, if set, is called after a directory's subtree is done.
 	leave func(parent *os.File, name string) error
 	// skip, if set, reports whether to continue without a directory that cannot be opened.
 	skip func(error) bool
 
-	top, at *os.File
-	stack   []frame // from the root to the current directory
+	rootDir, current *os.File
+	stack            []frame // from the root to the current directory
 }
 
 type frame struct {
-	name  string
-	id    inode
-	below []string // unvisited subdirectories
+	name    string
+	id      inode
+	subdirs []string // unvisited subdirectories
 }
 
 type inode struct{ device, number uint64 }
 
 // walk traverses the tree of an open directory.
-func (w *walker) walk(ctx context.Context, top *os.File) error {
-	if err := w.begin(top); err != nil {
+func (w *walker) walk(ctx context.Context, rootDir *os.File) error {
+	if err := w.begin(rootDir); err != nil {
 		return err
 	}
-	below, err := w.enter(top)
+	subdirs, err := w.enter(rootDir)
 	if err != nil {
 		return err
 	}
-	return w.descend(ctx, below)
+	return w.descend(ctx, subdirs)
 }
 
-func (w *walker) begin(top *os.File) error {
-	id, err := inodeOf(top)
-	w.top, w.at, w.stack = top, top, []frame{{name: top.Name(), id: id}}
+func (w *walker) begin(rootDir *os.File) error {
+	id, err := inodeOf(rootDir)
+	w.rootDir, w.current, w.stack = rootDir, rootDir, []frame{{name: rootDir.Name(), id: id}}
 	return err
 }
 
 // descend walks the given subdirectories of the root.
-func (w *walker) descend(ctx context.Context, below []string) (err error) {
-	w.stack[0].below = below
+func (w *walker) descend(ctx context.Context, subdirs []string) (err error) {
+	w.stack[0].subdirs = subdirs
 	for err == nil {
 		here := &w.stack[len(w.stack)-1]
-		left := len(here.below)
+		left := len(here.subdirs)
 		switch {
 		case ctx.Err() != nil:
 			err = ctx.Err()
 		case left > 0:
-			name := here.below[left-1]
-			here.below = here.below[:left-1]
+			name := here.subdirs[left-1]
+			here.subdirs = here.subdirs[:left-1]
 			err = w.down(name)
 		case len(w.stack) > 1:
 			err = w.up()
 		default:
-			return w.setCurrent(w.top)
+			return w.setCurrent(w.rootDir)
 		}
 	}
-	return errors.Join(err, w.setCurrent(w.top))
+	return errors.Join(err, w.setCurrent(w.rootDir))
 }
 
 // path returns the path of an entry in the current directory.
@@ -84,7 +84,7 @@ func (w *walker) path(name string) string {
 }
 
 func (w *walker) down(name string) error {
-	dir, id, err := openDir(w.at, name)
+	dir, id, err := openDir(w.current, name)
 	if vanished(err) || err != nil && w.skip != nil && w.skip(err) {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (w *walker) down(name string) error {
 		return err
 	}
 	w.stack = append(w.stack, frame{name: name, id: id})
-	w.stack[len(w.stack)-1].below, err = w.enter(dir)
+	w.stack[len(w.stack)-1].subdirs, err = w.enter(dir)
 	return err
 }
 
@@ -103,7 +103,7 @@ func (w *walker) up() error {
 	above := len(w.stack) - 1
 	name := w.stack[above].name
 	w.stack = w.stack[:above]
-	dir, id, err := openDir(w.at, "..")
+	dir, id, err := openDir(w.current, "..")
 	switch {
 	case err == nil && id == w.stack[above-1].id:
 		err = w.setCurrent(dir)
@@ -115,16 +115,16 @@ func (w *walker) up() error {
 	if err != nil || w.leave == nil || len(w.stack) < above {
 		return err
 	}
-	return w.leave(w.at, name)
+	return w.leave(w.current, name)
 }
 
 // reopen descends from the root to the deepest directory of the stack that still exists.
 func (w *walker) reopen() error {
-	if err := w.setCurrent(w.top); err != nil {
+	if err := w.setCurrent(w.rootDir); err != nil {
 		return err
 	}
 	for i := 1; i < len(w.stack); i++ {
-		dir, id, err := openDir(w.at, w.stack[i].name)
+		dir, id, err := openDir(w.current, w.stack[i].name)
 		if err == nil && id != w.stack[i].id {
 			err = errors.Join(unix.ENOENT, dir.Close())
 		}
@@ -144,16 +144,16 @@ func (w *walker) reopen() error {
 
 // setCurrent replaces the current directory.
 func (w *walker) setCurrent(dir *os.File) error {
-	old := w.at
-	w.at = dir
-	if old == w.top {
+	old := w.current
+	w.current = dir
+	if old == w.rootDir {
 		return nil
 	}
 	return old.Close()
 }
 
-// openTop opens the root of a tree.
-func openTop(path string) (*os.File, error) {
+// openRootDir opens the root of a tree.
+func openRootDir(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 }
 

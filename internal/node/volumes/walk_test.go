@@ -16,7 +16,7 @@ import (
 // nest creates nested directories with a file in the innermost.
 func nest(t *testing.T, dir string, levels int) {
 	t.Helper()
-	at, err := openTop(dir)
+	at, err := openRootDir(dir)
 	require.NoError(t, err)
 	for range levels {
 		require.NoError(t, unix.Mkdirat(int(at.Fd()), "d", 0o700))
@@ -40,7 +40,7 @@ func openFiles(t *testing.T) int {
 }
 
 // Deep nesting costs linear time and few file descriptors.
-func TestDeep(t *testing.T) {
+func TestWalkDeepTree(t *testing.T) {
 	const levels = 4000 // twice PATH_MAX
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
@@ -61,7 +61,7 @@ func TestDeep(t *testing.T) {
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &few))
 	err = m.TearDown(t.Context(), uid)
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &files))
-	require.True(t, err == nil, "the path is too long to be shown") //nolint:testifylint // and so is the error
+	require.True(t, err == nil, "the path is too long to be shown") //nolint:testifylint // NoError would print the long path
 	require.NoDirExists(t, m.PodDir(uid))
 	require.Equal(t, before, openFiles(t))
 }
@@ -83,12 +83,12 @@ func TestWalkMoved(t *testing.T) {
 			for _, dir := range []string{"a/b/c/d", "a/b/side", "a/x", "z"} {
 				require.NoError(t, os.MkdirAll(filepath.Join(base, dir), 0o700))
 			}
-			top, err := openTop(base)
+			rootDir, err := openRootDir(base)
 			require.NoError(t, err)
 			before := openFiles(t)
 			var seen []string
 			w := walker{}
-			w.enter = func(dir *os.File) (below []string, err error) {
+			w.enter = func(dir *os.File) (subdirs []string, err error) {
 				name := filepath.Base(dir.Name())
 				if name == "c" && len(seen) == 2 {
 					for _, move := range tt.moves {
@@ -98,15 +98,15 @@ func TestWalkMoved(t *testing.T) {
 				seen = append(seen, name)
 				entries, err := os.ReadDir("/proc/self/fd/" + strconv.Itoa(int(dir.Fd())))
 				for _, e := range slices.Backward(entries) { // the last is visited first
-					below = append(below, e.Name())
+					subdirs = append(subdirs, e.Name())
 				}
-				return below, err
+				return subdirs, err
 			}
-			require.NoError(t, w.begin(top))
+			require.NoError(t, w.begin(rootDir))
 			require.NoError(t, w.descend(t.Context(), []string{"z", "a"}))
 			require.Equal(t, tt.want, seen)
 			require.Equal(t, before, openFiles(t))
-			require.NoError(t, top.Close())
+			require.NoError(t, rootDir.Close())
 		})
 	}
 }

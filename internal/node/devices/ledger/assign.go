@@ -55,9 +55,9 @@ func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
 	return Assignment{}, false
 }
 
-// Offer returns the devices that a request must take, and the free ones from which it takes the rest. It must take
+// Candidates returns the devices that a request must take, and the free ones from which it takes the rest. It must take
 // those that the pod already holds, or the pod would hold more than admission counted.
-func (l *Ledger) Offer(r Request) (must, free []string, err error) {
+func (l *Ledger) Candidates(r Request) (mustInclude, free []string, err error) {
 	if l.listed[r.Resource] == nil {
 		return nil, nil, r.NoPlugin()
 	}
@@ -66,39 +66,39 @@ func (l *Ledger) Offer(r Request) (must, free []string, err error) {
 	for _, id := range healthy {
 		if use[id] == 0 {
 			free = append(free, id)
-		} else if use[id] < taken {
-			must = append(must, id)
+		} else if use[id] < otherContainer {
+			mustInclude = append(mustInclude, id)
 		}
 	}
-	if n := len(must) + len(free); n < r.Count {
+	if n := len(mustInclude) + len(free); n < r.Count {
 		return nil, nil, r.Errorf(pod.ClassMissing, pod.ReasonNoDevices, "requested %d, available %d (%d of %d devices are healthy)",
 			r.Count, n, len(healthy), l.capacity[r.Resource])
 	}
-	slices.SortStableFunc(must, func(a, b string) int { return cmp.Compare(use[b], use[a]) })
-	return must[:min(len(must), r.Count)], free, nil
+	slices.SortStableFunc(mustInclude, func(a, b string) int { return cmp.Compare(use[b], use[a]) })
+	return mustInclude[:min(len(mustInclude), r.Count)], free, nil
 }
 
 // How a device is assigned, as seen from a request. Of the pod's devices, those with a higher value are taken first.
 const (
-	own    = 1 << iota // to the same container
-	shared             // to a container of the pod that never runs at the same time
-	taken              // to any other container
+	sameContainer  = 1 << iota // to the same container
+	reusable                   // to a container of the pod that never runs at the same time
+	otherContainer             // to any other container
 )
 
 // usage returns the uses of each assigned device of the requested resource.
 func (l *Ledger) usage(r Request) map[string]int {
 	use := map[string]int{}
-	for uid, held := range l.pods {
-		for _, a := range held {
-			kind := taken
+	for uid, assignments := range l.pods {
+		for _, a := range assignments {
+			kind := otherContainer
 			switch {
 			case a.Resource != r.Resource:
 				continue
 			case uid != r.Pod.UID:
 			case a.Container == r.Container:
-				kind = own
+				kind = sameContainer
 			case sequential(&r.Pod.Spec, a.Container, r.Container):
-				kind = shared
+				kind = reusable
 			}
 			for _, id := range a.IDs {
 				use[id] |= kind
@@ -120,7 +120,7 @@ func sequential(spec *corev1.PodSpec, a, b string) bool {
 // Reserve assigns devices to a request in place of any earlier ones, so no instance of the container may be running.
 // The plug-in's preferred devices are a hint: those that are not free are ignored.
 func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
-	ids, free, err := l.Offer(r)
+	ids, free, err := l.Candidates(r)
 	if err != nil {
 		return nil, err
 	}
@@ -151,9 +151,9 @@ func (l *Ledger) Confirm(r Request, edits pod.DeviceEdits, preStart bool) (Assig
 
 // Merge combines the assignments of one container. If two plug-ins set the same variable, annotation or path, the
 // first one wins.
-func Merge(held []Assignment) pod.DeviceEdits {
+func Merge(assignments []Assignment) pod.DeviceEdits {
 	out := pod.DeviceEdits{Env: map[string]string{}, Annotations: map[string]string{}, IDs: pod.DeviceIDs{}}
-	for _, a := range slices.Backward(held) {
+	for _, a := range slices.Backward(assignments) {
 		maps.Copy(out.Env, a.Edits.Env)
 		maps.Copy(out.Annotations, a.Edits.Annotations)
 	}
@@ -162,7 +162,7 @@ func Merge(held []Assignment) pod.DeviceEdits {
 		device bool
 	}
 	targets, cdi := sets.New[target](), sets.New[string]()
-	for _, a := range held {
+	for _, a := range assignments {
 		out.IDs[a.Resource] = a.IDs
 		for _, m := range a.Edits.Mounts {
 			if t := (target{m.ContainerPath, m.DevicePermissions != ""}); !targets.Has(t) {

@@ -48,11 +48,11 @@ type Ledger struct {
 	// listed has the devices of the plug-ins that are ready.
 	listed map[corev1.ResourceName]map[string]Device
 	pods   map[types.UID][]Assignment
-	// released is nil after Reconcile. Until then it collects the pods whose containers in the inventory may be stale.
+	// released is nil after Reconcile. Until then it collects the pods whose containers in the initial pod list may be stale.
 	released map[types.UID]bool
 }
 
-type stored struct {
+type checkpoint struct {
 	Capacity map[corev1.ResourceName]int64 `json:"capacity,omitempty"`
 	Pods     map[types.UID][]Assignment    `json:"pods,omitempty"`
 }
@@ -67,16 +67,16 @@ func New(boot string, text []byte, cluster bool) (*Ledger, error) {
 	if len(text) == 0 {
 		return l, nil
 	}
-	var s stored
+	var s checkpoint
 	if err := json.Unmarshal(text, &s); err != nil {
 		return l, err
 	}
 	if cluster {
 		maps.Copy(l.capacity, s.Capacity)
 	}
-	for uid, held := range s.Pods {
-		l.pods[uid] = held
-		for _, a := range held {
+	for uid, assignments := range s.Pods {
+		l.pods[uid] = assignments
+		for _, a := range assignments {
 			l.capacity[a.Resource] = s.Capacity[a.Resource]
 		}
 	}
@@ -88,7 +88,7 @@ func (l *Ledger) Encode() ([]byte, error) {
 	if len(l.capacity) == 0 {
 		return nil, nil
 	}
-	return json.Marshal(stored{Capacity: l.capacity, Pods: l.pods})
+	return json.Marshal(checkpoint{Capacity: l.capacity, Pods: l.pods})
 }
 
 // Register records that a plug-in provides a resource. The resource is not ready until the next Update.
@@ -154,7 +154,7 @@ func (l *Ledger) Device(name corev1.ResourceName, id string) (Device, bool) {
 	return d, ok
 }
 
-// Assignments returns what a pod holds. The caller must not modify the result.
+// Assignments returns a pod's assignments. The caller must not modify the result.
 func (l *Ledger) Assignments(uid types.UID) []Assignment { return l.pods[uid] }
 
 // Holders returns the pods that have assignments.

@@ -43,11 +43,11 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 	before, owners := &Ledger{pods: l.pods}, map[device]types.UID{}
 	l.pods = map[types.UID][]Assignment{}
 	add := func(uid types.UID, a Assignment, force bool) {
-		contested := slices.ContainsFunc(a.IDs, func(id string) bool {
+		conflicts := slices.ContainsFunc(a.IDs, func(id string) bool {
 			owner, owned := owners[device{a.Resource, id}]
 			return owned && owner != uid
 		})
-		if contested && !force || l.find(uid, a.Container, a.Resource) != nil {
+		if conflicts && !force || l.find(uid, a.Container, a.Resource) != nil {
 			return
 		}
 		for _, id := range a.IDs {

@@ -15,18 +15,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// world is a node with one plug-in. Each step of a container's creation interleaves with all other events.
-type world struct {
+// simNode is a node with one plug-in. Each step of a container's creation interleaves with all other events.
+type simNode struct {
 	*rand.Rand
-	t       *testing.T
-	seed    uint64
-	ledger  *Ledger
-	disk    [][]byte // every version of the state file
-	boot    int
-	devices []Device
-	pods    []*simPod
-	created int
-	calm    bool // no faults
+	t         *testing.T
+	seed      uint64
+	ledger    *Ledger
+	disk      [][]byte // every version of the state file
+	boot      int
+	devices   []Device
+	pods      []*simPod
+	created   int
+	faultsOff bool // no faults
 }
 
 type simPod struct {
@@ -43,10 +43,10 @@ type simContainer struct {
 	finished bool // an init container has completed in this sandbox
 
 	// The creation in flight.
-	stage    int
-	request  Request
-	reserved []string
-	held     Assignment
+	stage       int
+	request     Request
+	reserved    []string
+	assignments Assignment
 }
 
 const (
@@ -57,7 +57,7 @@ const (
 	saved
 )
 
-func (w *world) newPod() *simPod {
+func (w *simNode) newPod() *simPod {
 	w.created++
 	p := &simPod{Pod: podOf(strconv.Itoa(w.created))}
 	for i := range w.IntN(3) {
@@ -101,7 +101,7 @@ func (p *simPod) killSandbox() {
 }
 
 // advance takes one step for a container, if the containers before it allow that.
-func (w *world) advance(p *simPod, at int) {
+func (w *simNode) advance(p *simPod, at int) {
 	c := p.containers[at]
 	if p.stopped || c.finished || slices.ContainsFunc(p.containers[:at], func(o *simContainer) bool { return o.kind == pod.KindInit && !o.finished }) {
 		return
@@ -119,13 +119,13 @@ func (w *world) advance(p *simPod, at int) {
 }
 
 // create follows the steps of devices.Manager.Create.
-func (w *world) create(p *simPod, c *simContainer) {
+func (w *simNode) create(p *simPod, c *simContainer) {
 	var err error
 	switch c.stage {
 	case idle:
 		var ok bool
 		c.request, c.stage = w.ledger.Begin(p.Pod, c.spec)[0], begun
-		if c.held, ok = w.ledger.Confirmed(c.request); ok {
+		if c.assignments, ok = w.ledger.Confirmed(c.request); ok {
 			c.stage = confirmed
 		}
 	case begun:
@@ -134,11 +134,11 @@ func (w *world) create(p *simPod, c *simContainer) {
 		c.stage = reserved
 	case reserved:
 		switch fault := w.IntN(8); {
-		case !w.calm && fault == 0: // Allocate fails, before or after its effect: the API has no call to undo it
+		case !w.faultsOff && fault == 0: // Allocate fails, before or after its effect: the API has no call to undo it
 			c.stage = idle
-		case !w.calm && fault == 1: // no answer yet
+		case !w.faultsOff && fault == 1: // Allocate is still pending
 		default:
-			c.held, err = w.ledger.Confirm(c.request, pod.DeviceEdits{Env: map[string]string{"FOR": fmt.Sprint(w.boot, c.reserved)}}, false)
+			c.assignments, err = w.ledger.Confirm(c.request, pod.DeviceEdits{Env: map[string]string{"FOR": fmt.Sprint(w.boot, c.reserved)}}, false)
 			c.stage = confirmed
 		}
 	case confirmed:
@@ -146,7 +146,7 @@ func (w *world) create(p *simPod, c *simContainer) {
 		require.NoError(w.t, encodeErr)
 		w.disk, c.stage = append(w.disk, text), saved
 	case saved:
-		edits := Merge([]Assignment{c.held})
+		edits := Merge([]Assignment{c.assignments})
 		require.Len(w.t, edits.IDs[gpu], c.request.Count, "seed %d", w.seed)
 		require.Equal(w.t, fmt.Sprint(w.boot, edits.IDs[gpu]), edits.Env["FOR"], "seed %d: the response is for other devices or another boot", w.seed)
 		c.instance, c.stage = &pod.Container{Name: c.spec.Name, SandboxID: "sandbox", State: pod.StateCreated, Devices: edits.IDs}, idle
@@ -157,7 +157,7 @@ func (w *world) create(p *simPod, c *simContainer) {
 }
 
 // restart kills the agent and starts it with a version of the state file.
-func (w *world) restart(state []byte) {
+func (w *simNode) restart(state []byte) {
 	var err error
 	w.ledger, err = New(strconv.Itoa(w.boot), state, false)
 	require.NoError(w.t, err)
@@ -169,20 +169,20 @@ func (w *world) restart(state []byte) {
 			c.stage = idle
 		}
 	}
-	if p := w.pods[w.IntN(len(w.pods))]; p.stopped { // its worker is faster than the inventory
+	if p := w.pods[w.IntN(len(w.pods))]; p.stopped { // its worker reports before the initial pod list arrives
 		p.killSandbox()
 		w.ledger.Observe(p.Pod, p.observe(), true)
 	}
 	w.ledger.Reconcile(inventory)
 }
 
-func (w *world) list() {
+func (w *simNode) list() {
 	require.NoError(w.t, w.ledger.Register(gpu))
 	_, err := w.ledger.Update(gpu, w.devices)
 	require.NoError(w.t, err)
 }
 
-func (w *world) step() {
+func (w *simNode) step() {
 	at := w.IntN(len(w.pods))
 	p := w.pods[at]
 	c := w.IntN(len(p.containers))
@@ -210,7 +210,7 @@ func (w *world) step() {
 	w.ledger.Observe(p.Pod, p.observe(), p.stopped)
 }
 
-func (w *world) fault(kind int) {
+func (w *simNode) fault(kind int) {
 	newest := w.disk[len(w.disk)-1]
 	switch kind {
 	case 0:
@@ -230,12 +230,12 @@ func (w *world) fault(kind int) {
 	}
 }
 
-func (w *world) exists(uid types.UID) bool {
+func (w *simNode) exists(uid types.UID) bool {
 	return slices.ContainsFunc(w.pods, func(p *simPod) bool { return p.UID == uid })
 }
 
 // check returns how many devices are in use, and fails if one is in two containers that run or can be started.
-func (w *world) check() int {
+func (w *simNode) check() int {
 	users := map[string]string{}
 	for _, p := range w.pods {
 		for _, c := range p.containers {
@@ -253,9 +253,9 @@ func (w *world) check() int {
 	return len(users)
 }
 
-// recover ends all faults and all pods except one, which must then get its devices.
-func (w *world) recover() {
-	w.calm, w.pods = true, w.pods[:1]
+// recover stops injecting faults and removes all pods except one, which must then get its devices.
+func (w *simNode) recover() {
+	w.faultsOff, w.pods = true, w.pods[:1]
 	w.ledger.Retain(w.exists)
 	for i := range w.devices {
 		w.devices[i].Healthy = true
@@ -281,7 +281,7 @@ func (w *world) recover() {
 func TestNoDeviceIsAssignedTwice(t *testing.T) {
 	exhausted := 0
 	for seed := range uint64(100) {
-		w := &world{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, seed: seed} //nolint:gosec // reproducible on purpose
+		w := &simNode{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, seed: seed} //nolint:gosec // reproducible on purpose
 		for i := range 8 {
 			w.devices = append(w.devices, Device{ID: strconv.Itoa(i), Healthy: true})
 		}

@@ -21,7 +21,7 @@ func (r *Rotator) compress(ctx context.Context, path string) error {
 	temp, final := path+tempSuffix, path+gzipSuffix
 	err := compressTo(ctx, path, temp)
 	if err == nil {
-		err = r.done("compressed")
+		err = r.stepDone("compressed")
 		if err != nil {
 			return err
 		}
@@ -30,13 +30,13 @@ func (r *Rotator) compress(ctx context.Context, path string) error {
 	if err != nil {
 		return fmt.Errorf("cannot compress the log %s: %w", path, errors.Join(err, remove(temp)))
 	}
-	if err := errors.Join(syncDir(filepath.Dir(path)), r.done("named")); err != nil {
+	if err := errors.Join(syncDir(filepath.Dir(path)), r.stepDone("named")); err != nil {
 		return err
 	}
 	if err := remove(path); err != nil {
 		return fmt.Errorf("cannot remove a log that is compressed: %w", err)
 	}
-	return r.done("removed")
+	return r.stepDone("removed")
 }
 
 // compressTo preserves the mode and mtime, which log collectors rely on.

@@ -15,39 +15,39 @@ import (
 // openDir opens the directory of the logs of a container.
 func openDir(dir string) (*os.File, error) {
 	dir = filepath.Clean(dir)
-	ofPod := filepath.Dir(dir)
-	at, err := os.Open(filepath.Dir(ofPod))
-	for _, name := range []string{ofPod, dir} {
+	podDir := filepath.Dir(dir)
+	parent, err := os.Open(filepath.Dir(podDir))
+	for _, name := range []string{podDir, dir} {
 		if err != nil {
 			return nil, err
 		}
-		fd, failed := unix.Openat(int(at.Fd()), filepath.Base(name), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		err = errors.Join(pathError("open", name, failed), at.Close())
-		if failed == nil {
-			at = os.NewFile(uintptr(fd), name)
+		fd, openErr := unix.Openat(int(parent.Fd()), filepath.Base(name), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		err = errors.Join(pathError("open", name, openErr), parent.Close())
+		if openErr == nil {
+			parent = os.NewFile(uintptr(fd), name)
 		}
 	}
-	return at, err
+	return parent, err
 }
 
 // makeDir creates a container's log directory, readable by non-root log collectors.
 func makeDir(dir string) error {
-	ofPod := filepath.Dir(dir)
-	top := filepath.Dir(ofPod)
-	if err := os.MkdirAll(top, 0o755); err != nil { //nolint:gosec // see above
+	podDir := filepath.Dir(dir)
+	rootDir := filepath.Dir(podDir)
+	if err := os.MkdirAll(rootDir, 0o755); err != nil { //nolint:gosec // see above
 		return err
 	}
-	at, err := os.OpenRoot(top)
+	root, err := os.OpenRoot(rootDir)
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{ofPod, dir} {
-		below, _ := filepath.Rel(top, name)
-		if err := at.Mkdir(below, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-			return errors.Join(err, at.Close())
+	for _, name := range []string{podDir, dir} {
+		rel, _ := filepath.Rel(rootDir, name)
+		if err := root.Mkdir(rel, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+			return errors.Join(err, root.Close())
 		}
 	}
-	return at.Close()
+	return root.Close()
 }
 
 // withParentDir calls f with the open directory of a file and the name of the file there.
@@ -108,7 +108,7 @@ func lstat(path string) (fs.FileInfo, error) {
 	return info, errors.Join(err, f.Close())
 }
 
-// remove removes a file. One that is gone is no error.
+// remove removes a file, ignoring a missing one.
 func remove(path string) error {
 	err := withParentDir("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
 	if errors.Is(err, fs.ErrNotExist) {

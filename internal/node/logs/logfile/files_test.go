@@ -20,7 +20,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, strings.Repeat("x", 200), string(text))
 	}
-	shows := func(path string) error {
+	readLog := func(path string) error {
 		var b strings.Builder
 		err := Read(NewOutput(&b, nil, Options{LimitBytes: -1}), path, -1)
 		require.Empty(t, b.String())
@@ -30,19 +30,19 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		c := newContainer(t)
 		require.NoError(t, os.Remove(c.path))
 		require.NoError(t, os.Symlink(secret, c.path))
-		require.ErrorIs(t, shows(c.path), unix.ELOOP)
-		_, err := c.rotator(at(0)).Check(t.Context(), c.path)
+		require.ErrorIs(t, readLog(c.path), unix.ELOOP)
+		_, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 		require.EqualError(t, err, "cannot rotate the log "+c.path+": it is not a regular file")
 		require.NoError(t, os.Remove(c.path))
 		require.NoError(t, unix.Mkfifo(c.path, 0o600))
-		require.ErrorContains(t, shows(c.path), "it is not a regular file", "and does not block")
+		require.ErrorContains(t, readLog(c.path), "it is not a regular file", "opening a FIFO must not block")
 		unharmed(t)
 	})
 	t.Run("the temporary file of a rotation", func(t *testing.T) {
 		c := newContainer(t)
 		for i := range 2 {
 			c.write(10)
-			r := c.rotator(at(i))
+			r := c.rotator(rotationTime(i))
 			r.afterStep = func(step string) error {
 				if temp := c.path + ".20260203-040500" + tempSuffix; i == 1 && step == "expired" {
 					return os.Symlink(secret, temp)
@@ -57,7 +57,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 			}
 		}
 		unharmed(t)
-		require.NoError(t, c.rotator(at(2)).Tidy(t.Context(), c.path))
+		require.NoError(t, c.rotator(rotationTime(2)).Tidy(t.Context(), c.path))
 		require.Equal(t, lines(0, 20), c.read(-1, Options{}))
 		unharmed(t)
 	})
@@ -70,7 +70,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		require.NoError(t, os.Symlink(filepath.Join(other, "main"), filepath.Join(top, "next", "main")))
 		for _, pod := range []string{"pod", "next"} {
 			dir := filepath.Join(top, pod, "main")
-			require.ErrorContains(t, shows(Path(dir, 0)), "not a directory")
+			require.ErrorContains(t, readLog(Path(dir, 0)), "not a directory")
 			require.Error(t, Remove(dir, 0))
 		}
 		require.FileExists(t, filepath.Join(other, "main", "0.log"))

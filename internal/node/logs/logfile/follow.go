@@ -24,9 +24,9 @@ func Read(out *Output, path string, tail int64) error {
 	return ignoreLimit(errors.Join(r.finish(out, time.Now()), out.Flush()))
 }
 
-// Follow is like Read, but waits for the log to appear and streams it until ended, which is polled, returns true. It
+// Follow is like Read, but waits for the log to appear and streams it until exited, which is polled, returns true. It
 // reads on each signal from changes, and every pollTime.
-func Follow(ctx context.Context, out *Output, path string, tail int64, changes <-chan struct{}, ended func() bool) error {
+func Follow(ctx context.Context, out *Output, path string, tail int64, changes <-chan struct{}, exited func() bool) error {
 	out.beginInstance()
 	r := &reader{path: path}
 	defer r.close()
@@ -35,21 +35,21 @@ func Follow(ctx context.Context, out *Output, path string, tail int64, changes <
 	}
 	for {
 		// Check before reading, so that the final read sees all output.
-		over := ended()
+		finalRead := exited()
 		var err error
-		if over {
+		if finalRead {
 			err = r.finish(out, time.Now())
 		} else {
 			err = r.copy(out, true, time.Now())
 		}
-		if err != nil || over {
+		if err != nil || finalRead {
 			return ignoreLimit(errors.Join(err, out.Flush()))
 		}
 		if err := out.Flush(); err != nil {
 			return err
 		}
 		wait := pollTime
-		if !r.settled.IsZero() {
+		if !r.eofAt.IsZero() {
 			wait = settlePoll
 		}
 		select {
@@ -78,7 +78,7 @@ func (r *reader) finish(out *Output, now time.Time) error {
 	if err := r.copy(out, false, now); err != nil {
 		return err
 	}
-	return r.end(out)
+	return r.flush(out)
 }
 
 // ignoreLimit treats reaching LimitBytes as success.

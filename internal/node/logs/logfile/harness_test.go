@@ -20,11 +20,11 @@ type container struct {
 	testing.TB
 	path string
 
-	mu   sync.Mutex // guards what follows
-	file *os.File
-	next int
-	deny error // returned by Reopen
-	late bool  // Reopen takes effect despite returning deny
+	mu               sync.Mutex // guards the fields below
+	file             *os.File
+	next             int
+	reopenErr        error // returned by Reopen
+	reopenDespiteErr bool  // Reopen takes effect despite returning reopenErr
 }
 
 func newContainer(t *testing.T) *container {
@@ -50,21 +50,19 @@ func (c *container) open() error {
 func (c *container) Reopen(context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.deny != nil && !c.late {
-		return c.deny
+	if c.reopenErr != nil && !c.reopenDespiteErr {
+		return c.reopenErr
 	}
 	if err := c.open(); err != nil {
 		return err
 	}
-	return c.deny
+	return c.reopenErr
 }
 
-// began is when the first line of a container is written; each comes a second
-// after the one before.
-func began() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC) }
+// firstLineTime is the timestamp of the first line; later lines are one second apart.
+func firstLineTime() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC) }
 
-// write writes numbered lines. Every third is in two parts, and every second on
-// the other stream.
+// write writes numbered lines, alternating between the streams. Every third line is split into two records.
 func (c *container) write(lines int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +76,7 @@ func (c *container) write(lines int) {
 }
 
 func raw(n int) string {
-	stamp, stream := began().Add(time.Duration(n)*time.Second).Format(time.RFC3339Nano), Stdout
+	stamp, stream := firstLineTime().Add(time.Duration(n)*time.Second).Format(time.RFC3339Nano), Stdout
 	if n%2 == 1 {
 		stream = Stderr
 	}

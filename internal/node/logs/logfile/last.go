@@ -10,16 +10,16 @@ func Last(path string, lines int64, limit int) (string, error) {
 
 // lastBytes keeps the tail of its input.
 type lastBytes struct {
-	limit int
-	held  []byte // only the last limit bytes are used
+	limit   int
+	pending []byte // only the last limit bytes are used
 }
 
 func (l *lastBytes) Write(p []byte) (int, error) {
-	l.held = append(l.held, p[max(len(p)-l.limit, 0):]...)
-	if len(l.held) > 8*l.limit {
-		l.held = append(l.held[:0], l.bytes()...)
+	l.pending = append(l.pending, p[max(len(p)-l.limit, 0):]...)
+	if len(l.pending) > 8*l.limit {
+		l.pending = append(l.pending[:0], l.bytes()...)
 	}
 	return len(p), nil
 }
 
-func (l *lastBytes) bytes() []byte { return l.held[max(len(l.held)-l.limit, 0):] }
+func (l *lastBytes) bytes() []byte { return l.pending[max(len(l.pending)-l.limit, 0):] }

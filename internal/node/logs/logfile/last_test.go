@@ -15,7 +15,7 @@ func TestLast(t *testing.T) {
 		c := newContainer(t)
 		for i := range rotations {
 			c.write(30)
-			r := c.rotator(at(i))
+			r := c.rotator(rotationTime(i))
 			r.Policy.MaxBytes = 0
 			acted, err := r.Check(t.Context(), c.path)
 			require.NoError(t, err)

@@ -55,32 +55,32 @@ func (l *line) time() (time.Time, bool) {
 
 // splitter splits a segment into lines. The zero value is ready for use.
 type splitter struct {
-	held []byte // an incomplete line
-	// midLine means that part of an oversized line was emitted; long holds its header.
+	pending []byte // an incomplete line
+	// midLine means that part of an oversized line was emitted; header holds its header.
 	midLine bool
-	long    line
+	header  line
 	buffer  []byte
 }
 
 // feed passes each complete line to a callback, which must not retain it.
-func (s *splitter) feed(data []byte, each func(line) error) error {
+func (s *splitter) feed(data []byte, emit func(line) error) error {
 	for len(data) > 0 {
 		end := bytes.IndexByte(data, '\n')
 		if end < 0 {
-			s.held = append(s.held, data...)
-			if len(s.held) < chunkBytes {
+			s.pending = append(s.pending, data...)
+			if len(s.pending) < chunkBytes {
 				return nil
 			}
-			return s.piece(each)
+			return s.emitChunk(emit)
 		}
 		raw := data[:end]
-		if len(s.held) > 0 {
-			s.held = append(s.held, raw...)
-			raw = s.held
+		if len(s.pending) > 0 {
+			s.pending = append(s.pending, raw...)
+			raw = s.pending
 		}
 		data = data[end+1:]
-		err := each(s.parse(raw))
-		s.held, s.midLine = s.held[:0], false
+		err := emit(s.parse(raw))
+		s.pending, s.midLine = s.pending[:0], false
 		if err != nil {
 			return err
 		}
@@ -93,30 +93,30 @@ func (s *splitter) parse(raw []byte) line {
 	if !s.midLine {
 		return parse(raw)
 	}
-	last := s.long
+	last := s.header
 	last.content = raw
 	return last
 }
 
-// piece emits the buffered chunk of an oversized line.
-func (s *splitter) piece(each func(line) error) error {
-	l := s.parse(s.held)
+// emitChunk emits the buffered chunk of an oversized line.
+func (s *splitter) emitChunk(emit func(line) error) error {
+	l := s.parse(s.pending)
 	if !s.midLine {
 		s.midLine = true
-		s.long = line{stamp: bytes.Clone(l.stamp), stream: bytes.Clone(l.stream), partial: l.partial}
+		s.header = line{stamp: bytes.Clone(l.stamp), stream: bytes.Clone(l.stream), partial: l.partial}
 	}
 	l.partial = true
-	err := each(l)
-	s.held = s.held[:0]
+	err := emit(l)
+	s.pending = s.pending[:0]
 	return err
 }
 
-// end emits an unterminated final line.
-func (s *splitter) end(each func(line) error) error {
-	if len(s.held) == 0 {
+// flush emits an unterminated final line.
+func (s *splitter) flush(emit func(line) error) error {
+	if len(s.pending) == 0 {
 		return nil
 	}
-	raw := s.held
-	s.held = nil
-	return each(s.parse(raw))
+	raw := s.pending
+	s.pending = nil
+	return emit(s.parse(raw))
 }

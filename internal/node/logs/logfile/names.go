@@ -36,7 +36,7 @@ func Attempts(dir string) ([]uint32, error) {
 	for _, name := range names {
 		number, _, ok := strings.Cut(name, currentSuffix)
 		n, err := strconv.ParseUint(number, 10, 32)
-		if ok && err == nil && (name == number+currentSuffix || belongs(number+currentSuffix, name)) {
+		if ok && err == nil && (name == number+currentSuffix || isRotationFile(number+currentSuffix, name)) {
 			out = append(out, uint32(n))
 		}
 	}
@@ -53,7 +53,7 @@ func Remove(dir string, attempt uint32) error {
 	}
 	var failed []error
 	for _, name := range names {
-		if name != base && !belongs(base, name) {
+		if name != base && !isRotationFile(base, name) {
 			continue
 		}
 		if err := remove(filepath.Join(dir, name)); err != nil {
@@ -108,13 +108,13 @@ func parseRotated(base, name string) (stamp string, compressed, ok bool) {
 	return stamp, compressed, err == nil
 }
 
-// belongs reports whether name is a rotated segment or temporary file of the log base.
-func belongs(base, name string) bool {
+// isRotationFile reports whether name is a rotated segment or temporary file of the log base.
+func isRotationFile(base, name string) bool {
 	_, _, ok := parseRotated(base, name)
-	return ok || unfinished(base, name)
+	return ok || isTempFile(base, name)
 }
 
-func unfinished(base, name string) bool {
+func isTempFile(base, name string) bool {
 	return strings.HasPrefix(name, base+".") && strings.HasSuffix(name, tempSuffix)
 }
 

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// stampOut is the fixed-width output timestamp format.
-const stampOut = "2006-01-02T15:04:05.000000000Z07:00"
+// outputTimeLayout is the fixed-width output timestamp format.
+const outputTimeLayout = "2006-01-02T15:04:05.000000000Z07:00"
 
 // Options filter and format log output.
 type Options struct {
@@ -28,10 +28,10 @@ var errLimit = errors.New("the limit is reached")
 
 // Output filters and writes log lines. It is not safe for concurrent use.
 type Output struct {
-	o     Options
-	w     *bufio.Writer
-	flush func() error
-	left  int64 // bytes, if there is a limit
+	o         Options
+	w         *bufio.Writer
+	flush     func() error
+	remaining int64 // bytes, if there is a limit
 	// midLine means that the last write did not end a line.
 	midLine bool
 	newest  time.Time // of the lines seen, for lines without a time
@@ -41,11 +41,11 @@ type Output struct {
 
 // NewOutput returns an Output that writes to w. The optional flush is called by Flush.
 func NewOutput(w io.Writer, flush func() error, o Options) *Output {
-	return &Output{o: o, w: bufio.NewWriterSize(w, chunkBytes), flush: flush, left: o.LimitBytes}
+	return &Output{o: o, w: bufio.NewWriterSize(w, chunkBytes), flush: flush, remaining: o.LimitBytes}
 }
 
 // Full reports whether the limit is reached.
-func (o *Output) Full() bool { return o.o.LimitBytes >= 0 && o.left <= 0 }
+func (o *Output) Full() bool { return o.o.LimitBytes >= 0 && o.remaining <= 0 }
 
 // beginInstance marks the start of another instance's log.
 func (o *Output) beginInstance() { o.needsNewline, o.midLine = o.needsNewline || o.midLine, false }
@@ -74,7 +74,7 @@ func (o *Output) line(l line) error {
 		}
 	}
 	if o.o.Timestamps && !o.midLine && !at.IsZero() {
-		if err := o.write([]byte(at.Format(stampOut) + " ")); err != nil {
+		if err := o.write([]byte(at.Format(outputTimeLayout) + " ")); err != nil {
 			return err
 		}
 	}
@@ -87,10 +87,10 @@ func (o *Output) line(l line) error {
 
 func (o *Output) write(p []byte) error {
 	if o.o.LimitBytes >= 0 {
-		if int64(len(p)) > o.left {
-			p = p[:max(o.left, 0)]
+		if int64(len(p)) > o.remaining {
+			p = p[:max(o.remaining, 0)]
 		}
-		o.left -= int64(len(p))
+		o.remaining -= int64(len(p))
 	}
 	if _, err := o.w.Write(p); err != nil {
 		return fmt.Errorf("cannot send the log: %w", err)

@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// naive is the reference implementation.
-func naive(total int, tail int64, o Options) string {
+// referenceOutput is the reference implementation.
+func referenceOutput(total int, tail int64, o Options) string {
 	var all []string
 	for n := range total {
 		stream := Stdout
@@ -36,13 +36,13 @@ func naive(total int, tail int64, o Options) string {
 	}
 	var b strings.Builder
 	for _, n := range all {
-		number, _ := strconv.Atoi(n) // it was one
-		at := began().Add(time.Duration(number) * time.Second)
+		number, _ := strconv.Atoi(n) // always numeric
+		at := firstLineTime().Add(time.Duration(number) * time.Second)
 		if at.Before(o.Since) {
 			continue
 		}
 		if o.Timestamps {
-			b.WriteString(at.Format(stampOut) + " ")
+			b.WriteString(at.Format(outputTimeLayout) + " ")
 		}
 		b.WriteString("line " + n + "\n")
 	}
@@ -60,7 +60,7 @@ func TestReadMatchesReference(t *testing.T) {
 		c := newContainer(t)
 		for i := range random.IntN(5) {
 			c.write(random.IntN(40))
-			r := c.rotator(at(i))
+			r := c.rotator(rotationTime(i))
 			r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
 			_, err := r.Check(t.Context(), c.path)
 			require.NoError(t, err)
@@ -72,12 +72,12 @@ func TestReadMatchesReference(t *testing.T) {
 		case 0:
 			tail = int64(random.IntN(c.next + 5))
 		case 1:
-			o.Since = began().Add(time.Duration(random.IntN(c.next+5)) * time.Second)
+			o.Since = firstLineTime().Add(time.Duration(random.IntN(c.next+5)) * time.Second)
 		}
 		if random.IntN(4) == 0 {
 			o.LimitBytes = int64(1 + random.IntN(300))
 		}
-		require.Equal(t, naive(c.next, tail, o), c.read(tail, o), "seed %d: tail %d, %+v, %v", seed, tail, o, c.files())
+		require.Equal(t, referenceOutput(c.next, tail, o), c.read(tail, o), "seed %d: tail %d, %+v, %v", seed, tail, o, c.files())
 	}
 }
 
@@ -90,7 +90,7 @@ func TestTailReadsLittle(t *testing.T) {
 	info, err := f.Stat()
 	require.NoError(t, err)
 	counted := &countingReader{f: f}
-	_, found, err := tailOf(counted, info.Size(), 10, "", true)
+	_, found, err := tailOffset(counted, info.Size(), 10, "", true)
 	require.NoError(t, err)
 	require.EqualValues(t, 10, found)
 	require.LessOrEqual(t, counted.bytes, tailBlock)
@@ -108,7 +108,7 @@ func (c *countingReader) ReadAt(p []byte, at int64) (int, error) {
 	return n, err
 }
 
-func TestOddLines(t *testing.T) {
+func TestLineEdgeCases(t *testing.T) {
 	long := strings.Repeat("x", 3*chunkBytes)
 	const stamp = "2026-01-02T03:04:05.5Z "
 	for name, tc := range map[string]struct {
@@ -118,10 +118,10 @@ func TestOddLines(t *testing.T) {
 		"no content":                      {stamp + "stdout F \n" + stamp + "stderr F\n", "\n\n", Options{}},
 		"content with spaces":             {stamp + "stdout F  a  b \n", " a  b \n", Options{}},
 		"tags of the future":              {stamp + "stdout P:x a\n" + stamp + "stdout F:y:z b\n", "ab\n", Options{}},
-		"one time for one line":           {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
+		"a split line has one timestamp":  {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
 		"malformed line":                  {"hello\n", "hello\n", Options{}},
-		"zeros of a power cut":            {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
-		"cut off in the middle":           {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
+		"NUL bytes after a power failure": {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
+		"unterminated last line":          {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
 		"longer than the buffer":          {stamp + "stdout F " + long + "\n" + stamp + "stdout F b\n", long + "\nb\n", Options{}},
 		"longer, of the other stream":     {stamp + "stderr F " + long + "\n" + stamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
 		"longer, in parts":                {stamp + "stdout P " + long + "\n" + stamp + "stdout F b\n", long + "b\n", Options{}},
@@ -155,8 +155,8 @@ func TestUnfinishedLine(t *testing.T) {
 	require.Equal(t, "a\ncd", c.read(2, Options{Stream: Stdout}))
 
 	// A line that spans a rotation is joined.
-	for i := range 2 { // the second one compresses what the first one rotated away
-		r := c.rotator(at(i))
+	for i := range 2 { // the second rotation compresses the first segment
+		r := c.rotator(rotationTime(i))
 		r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
 		_, err := r.Check(t.Context(), c.path)
 		require.NoError(t, err)
@@ -177,7 +177,7 @@ func TestUnfinishedLine(t *testing.T) {
 	require.Equal(t, "f\ng\n", b.String())
 }
 
-func TestNothingLeft(t *testing.T) {
+func TestReadMissingLog(t *testing.T) {
 	require.ErrorIs(t, Read(NewOutput(new(strings.Builder), nil, Options{LimitBytes: -1}), Path(t.TempDir(), 0), -1), fs.ErrNotExist)
 }
 
@@ -199,33 +199,33 @@ func (l *lockedText) String() string {
 	return l.text.String()
 }
 
-// followed starts a follower, and returns its output and a stop function.
-func followed(t *testing.T, c *container, tail int64) (shown *lockedText, end func()) {
+// startFollower starts a follower, and returns its output and a stop function.
+func startFollower(t *testing.T, c *container, tail int64) (output *lockedText, end func()) {
 	t.Helper()
-	shown = &lockedText{}
+	output = &lockedText{}
 	var over atomic.Bool
 	ended := make(chan error, 1)
 	go func() {
 		changes, stop, _ := host.WatchDir(filepath.Dir(c.path))
 		defer stop()
-		ended <- Follow(t.Context(), NewOutput(shown, nil, Options{LimitBytes: -1}), c.path, tail, changes, over.Load)
+		ended <- Follow(t.Context(), NewOutput(output, nil, Options{LimitBytes: -1}), c.path, tail, changes, over.Load)
 	}()
-	return shown, func() {
+	return output, func() {
 		t.Helper()
 		over.Store(true)
 		require.NoError(t, <-ended)
 	}
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
+func eventually(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	require.Eventually(t, holds, 20*time.Second, 2*time.Millisecond, what)
+	require.Eventually(t, condition, 20*time.Second, 2*time.Millisecond, what)
 }
 
 // TestFollowAcrossRotations checks INV-27: a follower gets each line once and in order, despite rapid rotation.
 func TestFollowAcrossRotations(t *testing.T) {
 	c := newContainer(t)
-	shown, end := followed(t, c, -1)
+	output, end := startFollower(t, c, -1)
 	rotations := 0
 	for c.next < 60_000 {
 		c.write(500)
@@ -239,7 +239,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 		rotations++
 	}
 	end()
-	require.Equal(t, lines(0, c.next), shown.String())
+	require.Equal(t, lines(0, c.next), output.String())
 }
 
 // A stalled reader resumes after its segment was rotated and compressed.
@@ -253,7 +253,7 @@ func TestFollowSlowly(t *testing.T) {
 	require.NoError(t, r.copy(out, true, time.Now()))
 	for i := range 4 {
 		c.write(10)
-		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		_, err := c.rotator(rotationTime(i)).Check(t.Context(), c.path)
 		require.NoError(t, err)
 	}
 	c.write(1)
@@ -271,7 +271,7 @@ func TestFollowSlowlyFromTheStart(t *testing.T) {
 	out := NewOutput(&b, nil, Options{LimitBytes: -1})
 	for i := range 4 {
 		c.write(10)
-		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		_, err := c.rotator(rotationTime(i)).Check(t.Context(), c.path)
 		require.NoError(t, err)
 		if i == 0 {
 			require.NoError(t, r.copy(out, true, time.Now()))
@@ -295,7 +295,7 @@ func TestFollowTooSlowly(t *testing.T) {
 	require.NoError(t, r.copy(out, true, time.Now()))
 	for i := range 8 {
 		c.write(10)
-		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		_, err := c.rotator(rotationTime(i)).Check(t.Context(), c.path)
 		require.NoError(t, err)
 	}
 	c.write(1)
@@ -308,17 +308,17 @@ func TestFollowTooSlowly(t *testing.T) {
 func TestLateLines(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
-	shown, end := followed(t, c, -1)
-	eventually(t, "the first lines", func() bool { return shown.String() == lines(0, 10) })
+	output, end := startFollower(t, c, -1)
+	eventually(t, "the first lines", func() bool { return output.String() == lines(0, 10) })
 	old, err := os.OpenFile(c.path, os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(t, err)
-	require.NoError(t, c.rotator(at(0)).rotate(t.Context(), c.path))
+	require.NoError(t, c.rotator(rotationTime(0)).rotate(t.Context(), c.path))
 	c.write(1) // 10, into the new file
-	eventually(t, "the line of the new file", func() bool { return shown.String() == lines(0, 11) })
+	eventually(t, "the line of the new file", func() bool { return output.String() == lines(0, 11) })
 	_, err = old.WriteString(raw(11))
 	require.NoError(t, err)
 	require.NoError(t, old.Close())
-	eventually(t, "the late line", func() bool { return shown.String() == lines(0, 12) })
+	eventually(t, "the late line", func() bool { return output.String() == lines(0, 12) })
 	end()
 }
 
@@ -326,40 +326,40 @@ func TestFollow(t *testing.T) {
 	t.Run("only what comes", func(t *testing.T) {
 		c := newContainer(t)
 		c.write(10)
-		shown, end := followed(t, c, 0)
+		output, end := startFollower(t, c, 0)
 		// Wait until the follower is running.
-		eventually(t, "a line", func() bool { c.write(1); return shown.String() != "" })
+		eventually(t, "a line", func() bool { c.write(1); return output.String() != "" })
 		end()
-		require.True(t, strings.HasSuffix(lines(10, c.next), shown.String()), shown.String())
+		require.True(t, strings.HasSuffix(lines(10, c.next), output.String()), output.String())
 	})
-	t.Run("a log that is not there yet", func(t *testing.T) {
+	t.Run("log does not exist yet", func(t *testing.T) {
 		c := newContainer(t)
 		require.NoError(t, os.Remove(c.path))
-		shown, end := followed(t, c, -1)
+		output, end := startFollower(t, c, -1)
 		require.NoError(t, c.Reopen(t.Context()))
 		c.write(5)
-		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		end()
 	})
 	t.Run("a reverted rotation", func(t *testing.T) {
 		c := newContainer(t)
-		shown, end := followed(t, c, -1)
+		output, end := startFollower(t, c, -1)
 		c.write(5)
 		require.NoError(t, os.Rename(c.path, c.path+".20260203-040500"))
-		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Rename(c.path+".20260203-040500", c.path))
 		c.write(5)
-		eventually(t, "the others", func() bool { return shown.String() == lines(0, 10) })
+		eventually(t, "the others", func() bool { return output.String() == lines(0, 10) })
 		end()
 	})
 	t.Run("a truncated file", func(t *testing.T) {
 		c := newContainer(t)
-		shown, end := followed(t, c, -1)
+		output, end := startFollower(t, c, -1)
 		c.write(5)
-		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Truncate(c.path, 0))
 		c.write(2)
-		eventually(t, "the others", func() bool { return shown.String() == lines(0, 7) })
+		eventually(t, "the others", func() bool { return output.String() == lines(0, 7) })
 		end()
 	})
 	t.Run("cancellation", func(t *testing.T) {
@@ -372,14 +372,14 @@ func TestFollow(t *testing.T) {
 		cancel()
 		require.ErrorIs(t, <-ended, context.Canceled)
 	})
-	t.Run("a directory that goes away", func(t *testing.T) {
+	t.Run("log directory is removed", func(t *testing.T) {
 		c := newContainer(t)
-		shown, end := followed(t, c, -1)
+		output, end := startFollower(t, c, -1)
 		c.write(5)
-		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
 		c.write(5)
 		end()
-		require.Equal(t, lines(0, 10), shown.String(), "what was written to the end is shown")
+		require.Equal(t, lines(0, 10), output.String(), "all lines written before the exit are streamed")
 	})
 }

@@ -32,9 +32,9 @@ type reader struct {
 	path    string         // of the current file
 	current *segmentReader // nil until the first segment exists
 	old     *segmentReader // the previous segment, which may still grow
-	// oldUntil is when old is closed. settled is when the reader first reached EOF with a next segment available.
+	// oldUntil is when old is closed. eofAt is when the reader first reached EOF with a next segment available.
 	oldUntil time.Time
-	settled  time.Time
+	eofAt    time.Time
 }
 
 // segmentReader is a segment that is being read.
@@ -44,7 +44,7 @@ type segmentReader struct {
 	info os.FileInfo
 	// seg is the segment's last known name.
 	seg    segment
-	offset int64 // of what was read, in a plain segment
+	offset int64 // bytes read; valid for an uncompressed segment
 	skip   int64 // lines to skip
 	split  splitter
 	// stream is the stream whose lines are skipped, empty for both.
@@ -135,20 +135,20 @@ func (r *reader) copy(out *Output, live bool, now time.Time) error {
 		if err := r.current.copy(out); err != nil {
 			return err
 		}
-		moved, err := r.move(out, live, now)
+		moved, err := r.advance(out, live, now)
 		if err != nil || !moved {
 			return err
 		}
 	}
 }
 
-// end flushes unterminated lines.
-func (r *reader) end(out *Output) error {
+// flush flushes unterminated lines.
+func (r *reader) flush(out *Output) error {
 	for _, t := range []*segmentReader{r.old, r.current} {
 		if t == nil {
 			continue
 		}
-		if err := t.split.end(out.line); err != nil {
+		if err := t.split.flush(out.line); err != nil {
 			return err
 		}
 	}
@@ -172,14 +172,14 @@ func (r *reader) dropOld(out *Output) error {
 	if r.old == nil {
 		return nil
 	}
-	err := r.old.split.end(out.line)
+	err := r.old.split.flush(out.line)
 	_ = r.old.file.Close() // it was only read
 	r.old = nil
 	return err
 }
 
-// move advances to the next segment, once the current one is at EOF.
-func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
+// advance advances to the next segment, once the current one is at EOF.
+func (r *reader) advance(out *Output, live bool, now time.Time) (bool, error) {
 	renamed, err := r.locate()
 	if err != nil || !renamed {
 		return false, errors.Join(err, r.current.rewind())
@@ -188,8 +188,8 @@ func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
 	if err != nil || next == nil {
 		return false, err
 	}
-	if r.settled.IsZero() {
-		r.settled = now
+	if r.eofAt.IsZero() {
+		r.eofAt = now
 	}
 	// Only the newest rotated segment can still have a writer.
 	writing, _ := readlimit.BeingWritten(r.current.file)
@@ -198,14 +198,14 @@ func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
 	if err := r.current.copy(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
-	if writing && now.Sub(r.settled) < settleTime {
+	if writing && now.Sub(r.eofAt) < settleTime {
 		return false, next.file.Close()
 	}
 	if err := r.dropOld(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
 	r.old, r.oldUntil = r.current, now.Add(lingerTime)
-	r.current, r.settled = next, time.Time{}
+	r.current, r.eofAt = next, time.Time{}
 	return true, nil
 }
 
@@ -239,11 +239,11 @@ func (r *reader) locate() (renamed bool, err error) {
 			}
 		}
 	}
-	return true, r.placeRemoved(t)
+	return true, r.locateDeleted(t)
 }
 
-// placeRemoved infers the position of a deleted segment from its first timestamp.
-func (r *reader) placeRemoved(t *segmentReader) error {
+// locateDeleted infers the position of a deleted segment from its first timestamp.
+func (r *reader) locateDeleted(t *segmentReader) error {
 	all, err := segments(r.path)
 	if err != nil {
 		return err
@@ -254,7 +254,7 @@ func (r *reader) placeRemoved(t *segmentReader) error {
 	}
 	first := parse(head)
 	began, known := first.time()
-	t.seg.stamp = beforeAll
+	t.seg.stamp = minStamp
 	for _, s := range all {
 		if at, ok := firstTime(s); known && ok && !s.current() && !at.After(began) {
 			t.seg.stamp = s.stamp
@@ -263,8 +263,8 @@ func (r *reader) placeRemoved(t *segmentReader) error {
 	return nil
 }
 
-// beforeAll comes before every timestamp.
-const beforeAll = "0"
+// minStamp comes before every timestamp.
+const minStamp = "0"
 
 // next opens the segment that comes after a timestamp, or nil when there is none yet.
 func (r *reader) next(after string) (*segmentReader, error) {
@@ -273,7 +273,7 @@ func (r *reader) next(after string) (*segmentReader, error) {
 		if err != nil {
 			return nil, err
 		}
-		s, ok := following(all, after)
+		s, ok := segmentAfter(all, after)
 		if !ok {
 			return nil, nil //nolint:nilnil // no such segment
 		}
@@ -289,7 +289,7 @@ func (r *reader) next(after string) (*segmentReader, error) {
 		if err != nil {
 			return nil, errors.Join(err, t.file.Close())
 		}
-		if s, ok := following(again, after); !ok || s.current() || sameFile(s.path, t.info) {
+		if s, ok := segmentAfter(again, after); !ok || s.current() || sameFile(s.path, t.info) {
 			return t, nil
 		}
 		_ = t.file.Close()
@@ -297,8 +297,8 @@ func (r *reader) next(after string) (*segmentReader, error) {
 	return nil, fmt.Errorf("cannot read the log %s: it is rotated faster than it can be opened", r.path)
 }
 
-// following returns the first segment after a timestamp.
-func following(all []segment, after string) (segment, bool) {
+// segmentAfter returns the first segment after a timestamp.
+func segmentAfter(all []segment, after string) (segment, bool) {
 	for _, s := range all {
 		if s.current() || s.stamp > after {
 			return s, true

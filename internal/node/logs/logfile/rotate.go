@@ -67,7 +67,7 @@ func (r *Rotator) recreate(ctx context.Context, path string) error {
 		_ = os.Remove(dir) // succeeds only if empty
 		return fmt.Errorf("cannot recreate the log %s: %w", path, err)
 	}
-	return r.done("brought back")
+	return r.stepDone("brought back")
 }
 
 // rotate renames the current file and has the runtime reopen the log. Until then it writes to the renamed file, so
@@ -79,27 +79,27 @@ func (r *Rotator) rotate(ctx context.Context, path string) error {
 	}
 	rotated := withoutCurrent(all)
 	to := path + "." + nextStamp(rotated, r.Now)
-	if err := renameNew(path, to); err != nil {
+	if err := renameNoReplace(path, to); err != nil {
 		return fmt.Errorf("cannot rotate the log %s: %w", path, err)
 	}
-	if err := r.done("renamed"); err != nil {
+	if err := r.stepDone("renamed"); err != nil {
 		return err
 	}
 	if err := r.Reopen(ctx); err != nil {
 		return r.undo(path, to, fmt.Errorf("cannot rotate the log %s: %w", path, err))
 	}
-	return r.done("reopened")
+	return r.stepDone("reopened")
 }
 
 // undo reverts the rename, unless the runtime created a new file despite reporting an error.
-func (r *Rotator) undo(path, to string, why error) error {
-	if err := r.done("refused"); err != nil {
+func (r *Rotator) undo(path, to string, cause error) error {
+	if err := r.stepDone("refused"); err != nil {
 		return err
 	}
-	if err := renameNew(to, path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return errors.Join(why, fmt.Errorf("cannot undo the rename of the log %s: %w", path, err))
+	if err := renameNoReplace(to, path); err != nil && !errors.Is(err, fs.ErrExist) {
+		return errors.Join(cause, fmt.Errorf("cannot undo the rename of the log %s: %w", path, err))
 	}
-	return why
+	return cause
 }
 
 // Tidy cleans up interrupted rotations, removes excess segments and compresses all but the newest, to which the runtime
@@ -121,7 +121,7 @@ func (r *Rotator) Tidy(ctx context.Context, path string) error {
 			return fmt.Errorf("cannot remove an old log: %w", err)
 		}
 	}
-	if err := r.done("expired"); err != nil {
+	if err := r.stepDone("expired"); err != nil {
 		return err
 	}
 	for i, s := range rotated {
@@ -155,7 +155,7 @@ func removeUnfinished(path string) error {
 		file := dir + name
 		_, compressed, rotated := parseRotated(base, name)
 		switch {
-		case unfinished(base, name):
+		case isTempFile(base, name):
 			failed = append(failed, remove(file))
 		case rotated && !compressed:
 			// The archive is complete, because it is renamed last.
@@ -170,7 +170,7 @@ func removeUnfinished(path string) error {
 	return nil
 }
 
-func (r *Rotator) done(step string) error {
+func (r *Rotator) stepDone(step string) error {
 	if r.afterStep == nil {
 		return nil
 	}
@@ -185,9 +185,9 @@ func withoutCurrent(all []segment) []segment {
 	return all
 }
 
-// renameNew renames without overwriting. On network file systems without RENAME_NOREPLACE it checks first, which is
+// renameNoReplace renames without overwriting. On network file systems without RENAME_NOREPLACE it checks first, which is
 // safe because only this agent renames logs.
-func renameNew(from, to string) error {
+func renameNoReplace(from, to string) error {
 	err := rename(from, to, unix.RENAME_NOREPLACE)
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 		return err

@@ -14,18 +14,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// at is a moment of a rotation.
-func at(second int) time.Time { return time.Date(2026, 2, 3, 4, 5, second, 0, time.UTC) }
+// rotationTime returns a fixed time with the given second.
+func rotationTime(second int) time.Time { return time.Date(2026, 2, 3, 4, 5, second, 0, time.UTC) }
 
 func TestRotate(t *testing.T) {
 	c := newContainer(t)
-	acted, err := c.rotator(at(0)).Check(t.Context(), c.path)
+	acted, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 	require.NoError(t, err)
 	require.False(t, acted, "it is small")
 
 	for i := range 4 {
 		c.write(10)
-		acted, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		acted, err := c.rotator(rotationTime(i)).Check(t.Context(), c.path)
 		require.NoError(t, err)
 		require.True(t, acted)
 	}
@@ -36,16 +36,16 @@ func TestRotate(t *testing.T) {
 	require.Equal(t, lines(0, 41), c.read(-1, Options{}))
 
 	c.write(10)
-	_, err = c.rotator(at(30)).Check(t.Context(), c.path)
+	_, err = c.rotator(rotationTime(30)).Check(t.Context(), c.path)
 	require.NoError(t, err)
-	require.Len(t, c.files(), 5, "the current one is one of them")
+	require.Len(t, c.files(), 5, "MaxFiles includes the current file")
 	require.Equal(t, lines(10, 51), c.read(-1, Options{}), "the oldest went")
 }
 
 // Segment names stay unique and ordered within one second and after a backward clock step.
 func TestNoNameIsUsedTwice(t *testing.T) {
 	c := newContainer(t)
-	for _, now := range []time.Time{at(5), at(5), at(5), at(0)} {
+	for _, now := range []time.Time{rotationTime(5), rotationTime(5), rotationTime(5), rotationTime(0)} {
 		c.write(10)
 		_, err := c.rotator(now).Check(t.Context(), c.path)
 		require.NoError(t, err)
@@ -63,7 +63,7 @@ func TestCompressionKeepsModeAndTime(t *testing.T) {
 	for i := range 2 {
 		c.write(10)
 		require.NoError(t, os.Chtimes(c.path, old, old))
-		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		_, err := c.rotator(rotationTime(i)).Check(t.Context(), c.path)
 		require.NoError(t, err)
 	}
 	path := c.path + ".20260203-040500.gz"
@@ -81,48 +81,48 @@ func TestCompressionKeepsModeAndTime(t *testing.T) {
 func TestReopenRefused(t *testing.T) {
 	t.Run("the name goes back", func(t *testing.T) {
 		c := newContainer(t)
-		c.deny = errors.New("it does not run")
+		c.reopenErr = errors.New("it does not run")
 		c.write(10)
-		_, err := c.rotator(at(0)).Check(t.Context(), c.path)
-		require.ErrorIs(t, err, c.deny)
+		_, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
+		require.ErrorIs(t, err, c.reopenErr)
 		require.Equal(t, []string{"3.log"}, c.files())
 		c.write(1)
 		require.Equal(t, lines(0, 11), c.read(-1, Options{}))
 	})
-	t.Run("what was opened all the same is not overwritten", func(t *testing.T) {
+	t.Run("a file created despite the error is not overwritten", func(t *testing.T) {
 		c := newContainer(t)
-		c.deny, c.late = errors.New("the answer is lost"), true
+		c.reopenErr, c.reopenDespiteErr = errors.New("the answer is lost"), true
 		c.write(10)
-		_, err := c.rotator(at(0)).Check(t.Context(), c.path)
-		require.ErrorIs(t, err, c.deny)
+		_, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
+		require.ErrorIs(t, err, c.reopenErr)
 		require.Equal(t, []string{"3.log", "3.log.20260203-040500"}, c.files())
 		c.write(1)
 		require.Equal(t, lines(0, 11), c.read(-1, Options{}))
 	})
 }
 
-func TestMissing(t *testing.T) {
+func TestMissingLogIsRecreated(t *testing.T) {
 	c := newContainer(t)
 	require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
-	acted, err := c.rotator(at(0)).Check(t.Context(), c.path)
+	acted, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 	require.NoError(t, err)
 	require.True(t, acted)
 	c.write(1)
 	require.Equal(t, lines(0, 1), c.read(-1, Options{}))
 
 	require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
-	c.deny = errors.New("it does not run")
-	_, err = c.rotator(at(0)).Check(t.Context(), c.path)
-	require.ErrorIs(t, err, c.deny)
-	require.NoDirExists(t, filepath.Dir(c.path), "nothing is left of the attempt")
+	c.reopenErr = errors.New("it does not run")
+	_, err = c.rotator(rotationTime(0)).Check(t.Context(), c.path)
+	require.ErrorIs(t, err, c.reopenErr)
+	require.NoDirExists(t, filepath.Dir(c.path), "the failed attempt leaves no directory")
 }
 
 // A crash at any rotation step loses or duplicates no line (INV-27).
 func TestCrashAtEveryStep(t *testing.T) {
 	crash := errors.New("crash")
-	for at0 := 1; ; at0++ {
+	for crashStep := 1; ; crashStep++ {
 		steps := 0
-		t.Run(strconv.Itoa(at0), func(t *testing.T) {
+		t.Run(strconv.Itoa(crashStep), func(t *testing.T) {
 			c := newContainer(t)
 			whole := func() {
 				t.Helper()
@@ -131,13 +131,13 @@ func TestCrashAtEveryStep(t *testing.T) {
 			var hit string
 			for i := range 4 { // the last one has something to compress
 				c.write(10)
-				r := c.rotator(at(i))
+				r := c.rotator(rotationTime(i))
 				r.Policy.MaxFiles = 10
 				r.afterStep = func(step string) error {
 					steps++
 					c.write(1)
 					whole()
-					if steps == at0 {
+					if steps == crashStep {
 						hit = step
 						return crash
 					}
@@ -154,7 +154,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 			c.write(3)
 			whole()
 			for i := range 4 { // after a restart, it cleans up and then rotates
-				r := c.rotator(at(30 + i))
+				r := c.rotator(rotationTime(30 + i))
 				r.Policy.MaxFiles = 10
 				require.NoError(t, r.Tidy(t.Context(), c.path))
 				whole()
@@ -173,20 +173,20 @@ func TestCrashAtEveryStep(t *testing.T) {
 		if t.Failed() {
 			return
 		}
-		if steps < at0 {
-			require.Greater(t, at0, 10, "a rotation has several steps")
+		if steps < crashStep {
+			require.Greater(t, crashStep, 10, "a rotation has several steps")
 			return
 		}
 	}
 }
 
-// TestCrashBeforeUndo: the runtime has refused, and the agent dies.
+// TestCrashBeforeUndo covers an agent crash after a failed reopen, before the rename is reverted.
 func TestCrashBeforeUndo(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
 	crash := errors.New("crash")
-	r := c.rotator(at(0))
-	c.deny, r.afterStep = errors.New("the runtime is busy"), func(step string) error {
+	r := c.rotator(rotationTime(0))
+	c.reopenErr, r.afterStep = errors.New("the runtime is busy"), func(step string) error {
 		if step == "refused" {
 			return crash
 		}
@@ -195,24 +195,24 @@ func TestCrashBeforeUndo(t *testing.T) {
 	_, err := r.Check(t.Context(), c.path)
 	require.ErrorIs(t, err, crash)
 	c.write(1)
-	c.deny = nil
-	_, err = c.rotator(at(9)).Check(t.Context(), c.path)
+	c.reopenErr = nil
+	_, err = c.rotator(rotationTime(9)).Check(t.Context(), c.path)
 	require.NoError(t, err)
 	c.write(1)
 	require.Equal(t, lines(0, 12), c.read(-1, Options{}))
 }
 
-func TestTidyStopsWithTheAgent(t *testing.T) {
+func TestCleanUpIsCancelable(t *testing.T) {
 	c := newContainer(t)
 	for i := range 2 {
 		c.write(10)
-		require.NoError(t, c.rotator(at(i)).rotate(t.Context(), c.path))
+		require.NoError(t, c.rotator(rotationTime(i)).rotate(t.Context(), c.path))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	// A file shorter than one step is compressed all the same.
+	// Cancellation is checked every copyBytes, so the file must be larger.
 	require.NoError(t, os.Truncate(c.path+".20260203-040500", 4*copyBytes))
-	require.ErrorIs(t, c.rotator(at(2)).Tidy(ctx, c.path), context.Canceled)
+	require.ErrorIs(t, c.rotator(rotationTime(2)).Tidy(ctx, c.path), context.Canceled)
 	require.NotContains(t, fmt.Sprint(c.files()), tempSuffix)
 	require.NotContains(t, fmt.Sprint(c.files()), gzipSuffix)
 }

@@ -23,7 +23,7 @@ func (r *reader) seek(tail int64, o Options) error {
 
 // seekTail scans segments backward until it has enough lines. At most one extra segment is read.
 func (r *reader) seekTail(tail int64, stream string) error {
-	wanted := tail
+	remaining := tail
 	before := "" // stamp of the last segment visited
 	for {
 		t, err := r.previous(before)
@@ -35,25 +35,25 @@ func (r *reader) seekTail(tail int64, stream string) error {
 		}
 		r.current, before = t, t.seg.stamp
 		t.stream = stream
-		found, err := t.back(wanted, wanted == tail)
+		found, err := t.seekLastLines(remaining, remaining == tail)
 		if err != nil {
 			return err
 		}
-		wanted -= found
-		if wanted <= 0 {
+		remaining -= found
+		if remaining <= 0 {
 			return nil
 		}
 	}
 }
 
-// back seeks to a segment's last n lines and returns how many it found. newest means that no line follows the segment.
-func (t *segmentReader) back(n int64, newest bool) (found int64, err error) {
+// seekLastLines seeks to a segment's last n lines and returns how many it found. newest means that no line follows the segment.
+func (t *segmentReader) seekLastLines(n int64, newest bool) (found int64, err error) {
 	if !t.seg.gzip {
 		info, err := t.file.Stat()
 		if err != nil {
 			return 0, fmt.Errorf("cannot read the log %s: %w", t.seg.path, err)
 		}
-		offset, found, err := tailOf(t.file, info.Size(), n, t.stream, newest)
+		offset, found, err := tailOffset(t.file, info.Size(), n, t.stream, newest)
 		if err != nil {
 			return 0, err
 		}
@@ -84,7 +84,7 @@ func (r *reader) previous(before string) (*segmentReader, error) {
 		if err != nil {
 			return nil, err
 		}
-		s, found := r.choose(all, before)
+		s, found := r.segmentBefore(all, before)
 		if !found {
 			return nil, nil //nolint:nilnil // no such segment
 		}
@@ -96,11 +96,11 @@ func (r *reader) previous(before string) (*segmentReader, error) {
 	return nil, fmt.Errorf("cannot read the log %s: it is rotated faster than it can be opened", r.path)
 }
 
-// choose returns the segment that previous opens.
-func (r *reader) choose(all []segment, before string) (s segment, found bool) {
+// segmentBefore returns the segment that previous opens.
+func (r *reader) segmentBefore(all []segment, before string) (s segment, found bool) {
 	switch {
 	case before == "" && r.current != nil:
-		return beforeOpen(all, r.current.info)
+		return predecessorOf(all, r.current.info)
 	case before == "" && len(all) > 0:
 		return all[len(all)-1], true
 	}
@@ -113,8 +113,8 @@ func (r *reader) choose(all []segment, before string) (s segment, found bool) {
 	return s, found
 }
 
-// beforeOpen returns the predecessor of an open segment that may have been rotated since.
-func beforeOpen(all []segment, open os.FileInfo) (segment, bool) {
+// predecessorOf returns the predecessor of an open segment that may have been rotated since.
+func predecessorOf(all []segment, open os.FileInfo) (segment, bool) {
 	rotated := withoutCurrent(all)
 	for i, s := range slices.Backward(rotated) {
 		if s.gzip || !sameFile(s.path, open) {

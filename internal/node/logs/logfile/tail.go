@@ -14,8 +14,8 @@ const tailBlock = 64 << 10
 // headBytes is enough for a line's timestamp, stream and tag.
 const headBytes = 96
 
-// counts reports whether a record ends a line of the requested stream. The newest record counts even if it is partial.
-func counts(head []byte, stream string, newest bool) bool {
+// endsLine reports whether a record ends a line of the requested stream. The newest record counts even if it is partial.
+func endsLine(head []byte, stream string, newest bool) bool {
 	if end := bytes.IndexByte(head, '\n'); end >= 0 {
 		head = head[:end]
 	}
@@ -23,9 +23,9 @@ func counts(head []byte, stream string, newest bool) bool {
 	return (newest || !l.partial) && (stream == "" || string(l.stream) == stream)
 }
 
-// tailOf scans an uncompressed segment backward for the offset of its last n lines. found is less than n if it has
+// tailOffset scans an uncompressed segment backward for the offset of its last n lines. found is less than n if it has
 // fewer. newest means that no line follows the segment.
-func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, found int64, err error) {
+func tailOffset(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, found int64, err error) {
 	if n <= 0 {
 		return endOfLines(f, size)
 	}
@@ -44,7 +44,7 @@ func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, f
 				continue
 			}
 			start := at + int64(i) + 1
-			if end >= 0 && counts(joined(b[i+1:], after), stream, newest && found == 0) {
+			if end >= 0 && endsLine(joinHead(b[i+1:], after), stream, newest && found == 0) {
 				if found == n {
 					return end, found, nil
 				}
@@ -54,13 +54,13 @@ func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, f
 				end = start
 			}
 		}
-		after = bytes.Clone(joined(b, after))
+		after = bytes.Clone(joinHead(b, after))
 	}
 	return 0, found, nil
 }
 
-// joined returns the beginning of a block and what follows it.
-func joined(b, after []byte) []byte {
+// joinHead returns the beginning of a block and what follows it.
+func joinHead(b, after []byte) []byte {
 	if len(b) >= headBytes {
 		return b[:headBytes]
 	}
@@ -97,7 +97,7 @@ func countLines(r io.Reader, stream string, newest bool) (lines int64, err error
 		}
 		return nil
 	}
-	if err := errors.Join(s.copy(r, count), s.end(count)); err != nil {
+	if err := errors.Join(s.copy(r, count), s.flush(count)); err != nil {
 		return 0, err
 	}
 	if unfinished && newest {
@@ -107,13 +107,13 @@ func countLines(r io.Reader, stream string, newest bool) (lines int64, err error
 }
 
 // copy feeds the splitter until EOF.
-func (s *splitter) copy(r io.Reader, each func(line) error) error {
+func (s *splitter) copy(r io.Reader, emit func(line) error) error {
 	if s.buffer == nil {
 		s.buffer = make([]byte, tailBlock)
 	}
 	for {
 		n, err := r.Read(s.buffer)
-		if err := s.feed(s.buffer[:n], each); err != nil {
+		if err := s.feed(s.buffer[:n], emit); err != nil {
 			return err
 		}
 		switch {

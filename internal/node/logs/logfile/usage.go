@@ -15,7 +15,7 @@ func Usage(dir string, attempt uint32) (bytes, files int64, err error) {
 	}
 	base := filepath.Base(Path(dir, attempt))
 	for _, name := range names {
-		if name != base && !belongs(base, name) {
+		if name != base && !isRotationFile(base, name) {
 			continue
 		}
 		info, err := lstat(filepath.Join(dir, name))

@@ -71,7 +71,7 @@ func (o *operation) secrets(ctx context.Context, ref *corev1.SecretReference) (m
 
 // capability describes how the pod accesses the volume. As with the kubelet, the first access mode counts.
 func (o *operation) capability() *spec.VolumeCapability {
-	s := &o.use.Spec
+	s := &o.publication.Spec
 	access := corev1.ReadWriteOnce
 	if len(s.AccessModes) > 0 {
 		access = s.AccessModes[0]
@@ -110,9 +110,9 @@ func (o *operation) stagingPath() string {
 
 // pod returns as much of the pod as tokens, events and fsGroup need.
 func (o *operation) pod() *corev1.Pod {
-	s := &o.use.Spec
+	s := &o.publication.Spec
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.PodName, UID: o.use.Pod},
+		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.PodName, UID: o.publication.Pod},
 		Spec: corev1.PodSpec{
 			ServiceAccountName: s.ServiceAccount,
 			SecurityContext:    &corev1.PodSecurityContext{FSGroup: s.FSGroup, FSGroupChangePolicy: s.FSGroupChange},
@@ -123,25 +123,25 @@ func (o *operation) pod() *corev1.Pod {
 func (o *operation) stageRequest(ctx context.Context) (r *spec.NodeStageVolumeRequest, err error) {
 	r = &spec.NodeStageVolumeRequest{
 		VolumeId: o.volume.Handle, StagingTargetPath: o.volume.Staging.Path,
-		VolumeCapability: o.capability(), VolumeContext: o.use.Spec.CSI.VolumeAttributes,
+		VolumeCapability: o.capability(), VolumeContext: o.publication.Spec.CSI.VolumeAttributes,
 	}
 	if r.PublishContext, err = o.publishContext(ctx); err == nil {
-		r.Secrets, err = o.secrets(ctx, o.use.Spec.CSI.NodeStageSecretRef)
+		r.Secrets, err = o.secrets(ctx, o.publication.Spec.CSI.NodeStageSecretRef)
 	}
 	return r, err
 }
 
 func (o *operation) publishRequest(ctx context.Context) (r *spec.NodePublishVolumeRequest, err error) {
-	s := &o.use.Spec
+	s := &o.publication.Spec
 	r = &spec.NodePublishVolumeRequest{
-		VolumeId: o.volume.Handle, StagingTargetPath: o.stagingPath(), TargetPath: o.use.Target.Path,
+		VolumeId: o.volume.Handle, StagingTargetPath: o.stagingPath(), TargetPath: o.publication.Target.Path,
 		VolumeCapability: o.capability(), Readonly: s.ReadOnly, VolumeContext: map[string]string{},
 	}
 	maps.Copy(r.VolumeContext, s.CSI.VolumeAttributes)
 	if ptr.Deref(s.Driver.PodInfoOnMount, false) { // last, so that a pod's attributes cannot name another pod
 		maps.Copy(r.VolumeContext, map[string]string{
-			keyPrefix + "pod.name": s.PodName, keyPrefix + "pod.namespace": s.Namespace, keyPrefix + "pod.uid": string(o.use.Pod),
-			keyPrefix + "serviceAccount.name": s.ServiceAccount, keyPrefix + "ephemeral": strconv.FormatBool(o.use.Inline),
+			keyPrefix + "pod.name": s.PodName, keyPrefix + "pod.namespace": s.Namespace, keyPrefix + "pod.uid": string(o.publication.Pod),
+			keyPrefix + "serviceAccount.name": s.ServiceAccount, keyPrefix + "ephemeral": strconv.FormatBool(o.publication.Inline),
 		})
 	}
 	if r.PublishContext, err = o.publishContext(ctx); err != nil {
@@ -150,18 +150,18 @@ func (o *operation) publishRequest(ctx context.Context) (r *spec.NodePublishVolu
 	if r.Secrets, err = o.secrets(ctx, s.CSI.NodePublishSecretRef); err != nil || len(s.Driver.TokenRequests) == 0 {
 		return r, err
 	}
-	carrier := r.VolumeContext
+	tokenDest := r.VolumeContext
 	if ptr.Deref(s.Driver.ServiceAccountTokenInSecrets, false) {
-		carrier = r.Secrets
+		tokenDest = r.Secrets
 	}
-	carrier[keyPrefix+"serviceAccount.tokens"], err = o.tokens(ctx)
+	tokenDest[keyPrefix+"serviceAccount.tokens"], err = o.tokens(ctx)
 	return r, err
 }
 
 // tokens returns the pod's tokens by audience, as JSON.
 func (o *operation) tokens(ctx context.Context) (string, error) {
 	tokens := map[string]authenticationv1.TokenRequestStatus{}
-	for _, t := range o.use.Spec.Driver.TokenRequests {
+	for _, t := range o.publication.Spec.Driver.TokenRequests {
 		token, err := o.m.o.Cluster.Token(ctx, o.pod(), t)
 		if err != nil {
 			return "", err

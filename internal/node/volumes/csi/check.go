@@ -17,10 +17,10 @@ import (
 
 // expand grows the volume if its claim asks for that. A failure does not block the pod: the next check retries.
 func (o *operation) expand(ctx, podCtx context.Context) {
-	if !o.driver.Expand || o.use.Inline || o.use.Spec.ReadOnly {
+	if !o.driver.Expand || o.publication.Inline || o.publication.Spec.ReadOnly {
 		return
 	}
-	claim, pv, err := o.m.o.claim(podCtx, &o.use)
+	claim, pv, err := o.m.o.claim(podCtx, &o.publication)
 	if err != nil || pv.Spec.CSI.Driver != o.volume.Driver || pv.Spec.CSI.VolumeHandle != o.volume.Handle {
 		return // no expansion is known to be requested
 	}
@@ -44,7 +44,7 @@ func (o *operation) expand(ctx, podCtx context.Context) {
 		return
 	}
 	o.m.mu.Lock()
-	o.of.Size = size.Value()
+	o.liveVolume.Size = size.Value()
 	o.m.mu.Unlock()
 	o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeNormal, "FileSystemResizeSuccessful",
 		fmt.Sprintf("Expanded claim %s to %s", claim.Name, &size))
@@ -56,7 +56,7 @@ func (o *operation) callExpand(ctx context.Context, ref *corev1.SecretReference,
 		return err
 	}
 	_, err = call(ctx, o.m, o.driver, "NodeExpandVolume", spec.NodeClient.NodeExpandVolume, &spec.NodeExpandVolumeRequest{
-		VolumeId: o.volume.Handle, VolumePath: o.use.Target.Path, StagingTargetPath: o.stagingPath(),
+		VolumeId: o.volume.Handle, VolumePath: o.publication.Target.Path, StagingTargetPath: o.stagingPath(),
 		CapacityRange: &spec.CapacityRange{RequiredBytes: size.Value()}, VolumeCapability: o.capability(), Secrets: secrets,
 	})
 	return err
@@ -82,7 +82,7 @@ func (o *operation) measure(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	response, err := call(ctx, o.m, o.driver, "NodeGetVolumeStats", spec.NodeClient.NodeGetVolumeStats,
-		&spec.NodeGetVolumeStatsRequest{VolumeId: o.volume.Handle, VolumePath: o.use.Target.Path, StagingTargetPath: o.stagingPath()})
+		&spec.NodeGetVolumeStatsRequest{VolumeId: o.volume.Handle, VolumePath: o.publication.Target.Path, StagingTargetPath: o.stagingPath()})
 	var stats *statsapi.FsStats
 	if len(response.GetUsage()) > 0 {
 		// The kubelet reports zero for a unit that the driver omits.
@@ -105,6 +105,6 @@ func (o *operation) measure(ctx context.Context) error {
 	}
 	o.m.mu.Lock()
 	defer o.m.mu.Unlock()
-	o.of.stats = stats
+	o.liveVolume.stats = stats
 	return err
 }

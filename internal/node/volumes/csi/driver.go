@@ -115,8 +115,8 @@ func codeOf(err error) codes.Code {
 // isFinal reports whether the driver has ended a call with an error. After other errors the call may still be running.
 func isFinal(err error) bool {
 	e, ok := errors.AsType[*callError](err)
-	open := []codes.Code{codes.Canceled, codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted, codes.Aborted}
-	return ok && !slices.Contains(open, e.code)
+	nonFinal := []codes.Code{codes.Canceled, codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted, codes.Aborted}
+	return ok && !slices.Contains(nonFinal, e.code)
 }
 
 // call calls a driver over a new connection, so that a restarted driver is reached without a reconnection back-off.

@@ -51,13 +51,13 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 					}
 					next(n)
 					require.Len(n.t, n.InUse(), 1, method)
-					n.set(func() { n.calls, n.offline, n.handlers[method] = nil, true, nil })
+					n.withLock(func() { n.calls, n.offline, n.handlers[method] = nil, true, nil })
 					n.register()
 					for _, uid := range n.Pods() {
 						require.NoError(n.t, n.Unpublish(n.t.Context(), uid))
 					}
-					n.called(undo...)
-					n.empty()
+					n.requireCalls(undo...)
+					n.requireNoVolumes()
 				})
 			}
 		}
@@ -67,36 +67,36 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 func TestOnlyARefusedFirstStageIsNotUndone(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Stage", fails(codes.InvalidArgument))
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		n.remove("a")
-		n.called("Stage")
+		n.requireCalls("Stage")
 		for _, code := range []codes.Code{codes.DeadlineExceeded, codes.InvalidArgument} {
 			n.handle("Stage", fails(code))
-			n.refused(claimOf("a", "1"), "injected")
+			n.requirePublishError(claimOf("a", "1"), "injected")
 		}
 		n.remove("a")
-		n.called("Stage", "Stage", "Unstage")
+		n.requireCalls("Stage", "Stage", "Unstage")
 	})
 }
 
 func TestRefusedFirstPublishIsNotUndone(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", fails(codes.InvalidArgument))
-		n.refused(claimOf("a", "1"), "injected")
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		require.NoDirExists(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1")
 		n.restart()
 		n.register()
 		n.remove("a")
-		n.called("Stage", "Publish", "Publish", "Unstage")
+		n.requireCalls("Stage", "Publish", "Publish", "Unstage")
 
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
 			time.Sleep(waitTimeout + time.Second) // the pod is deleted meanwhile
 			return nil, status.Error(codes.Unknown, "injected")
 		})
-		n.refused(claimOf("a", "1"), "still waiting")
+		n.requirePublishError(claimOf("a", "1"), "still waiting")
 		n.remove("a")
-		n.called("Stage", "Publish", "Unstage")
+		n.requireCalls("Stage", "Publish", "Unstage")
 	})
 }
 
@@ -104,17 +104,17 @@ func TestDriverMayRefuseToUndoOnlyARefusedPublish(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Unpublish", fails(codes.Unknown))
 		n.handle("Publish", fails(codes.DeadlineExceeded))
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected")
 		n.handle("Publish", fails(codes.InvalidArgument))
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		n.restart()
 		n.register()
 		n.remove("a")
-		n.called("Stage", "Publish", "Unpublish", "Publish", "Unpublish", "Unstage")
+		n.requireCalls("Stage", "Publish", "Unpublish", "Publish", "Unpublish", "Unstage")
 
 		n.handle("Publish", failsAfter)
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "it is mounted")
 	})
 }
@@ -127,7 +127,7 @@ func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
 		require.Equal(n.t, path, n.publish(claimOf("a", "1")))
 		n.register()
 		time.Sleep(time.Hour)
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 	})
 }
 
@@ -146,20 +146,20 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 			}
 			r := claimOf("a", "1")
 			n.publish(r)
-			n.called("Stage", "Publish")
+			n.requireCalls("Stage", "Publish")
 			n.reboot()
 			n.offline = true
 			if !c.attach {
-				n.refused(r, "CSI driver mock.example.com is not registered on this node")
+				n.requirePublishError(r, "CSI driver mock.example.com is not registered on this node")
 			}
 			n.register()
 			if c.waits != "" {
-				n.refused(r, c.waits)
-				n.called()
-				n.set(func() { n.offline = false })
+				n.requirePublishError(r, c.waits)
+				n.requireCalls()
+				n.withLock(func() { n.offline = false })
 			}
 			n.publish(r)
-			n.called("Stage", "Publish")
+			n.requireCalls("Stage", "Publish")
 		})
 	}
 }
@@ -167,25 +167,25 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 // TestLostMountsAreRestored: a node in a container restarts with the same boot ID, and an administrator can unmount.
 func TestLostMountsAreRestored(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.object.Spec.RequiresRepublish = new(true)
+		n.csiDriver.Spec.RequiresRepublish = new(true)
 		n.publish(claimOf("a", "1"))
-		n.called("Stage", "Publish")
-		n.set(func() { clear(n.mounts) })
+		n.requireCalls("Stage", "Publish")
+		n.withLock(func() { clear(n.mounts) })
 		time.Sleep(2 * lifecycle.Period)
-		n.called() // a republish would bind the empty staging directory
+		n.requireCalls() // a republish would bind the empty staging directory
 		n.publish(claimOf("a", "1"))
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 
-		n.set(func() { delete(n.mounts, n.requests["Stage"].(*spec.NodeStageVolumeRequest).GetStagingTargetPath()) })
+		n.withLock(func() { delete(n.mounts, n.requests["Stage"].(*spec.NodeStageVolumeRequest).GetStagingTargetPath()) })
 		n.publish(claimOf("b", "1"))
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 	})
 }
 
 func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) { return &spec.NodePublishVolumeResponse{}, nil })
-		n.refused(claimOf("a", "1"), "the driver must mount "+n.root)
+		n.requirePublishError(claimOf("a", "1"), "the driver must mount "+n.root)
 		n.remove("a")
 	})
 }
@@ -194,32 +194,32 @@ func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", hangsAfter)
 		began := time.Now()
-		n.refused(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
+		n.requirePublishError(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
 		n.handle("Publish", nil)
 		n.publish(claimOf("b", "2"))
 		require.Equal(n.t, waitTimeout, time.Since(began))
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
-		n.called("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
+		n.requireCalls("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
 
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "still waiting")
-		n.called() // the publish could overtake its undoing
+		n.requireCalls() // an unpublish now could finish before the hung publish
 		time.Sleep(callTimeout)
-		n.called("Unpublish", "Unstage")
-		n.empty()
+		n.requireCalls("Unpublish", "Unstage")
+		n.requireNoVolumes()
 	})
 }
 
 func TestWaitingPodIsDeletedWithoutItsDriver(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.Deregister(driverName, "/csi.sock")
-		n.refused(claimOf("a", "1"), "is not registered")
+		n.requirePublishError(claimOf("a", "1"), "is not registered")
 		n.remove("a")
 	})
 }
 
-func TestUnknownVolumeDoesNotHoldItsPod(t *testing.T) {
+func TestUnknownVolumeDoesNotBlockItsPod(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.refused(claimOf("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
+		n.requirePublishError(claimOf("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
 		n.remove("a")
 	})
 }
@@ -230,9 +230,9 @@ func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
 		path := n.publish(claimOf("a", "1"))
 		data := filepath.Join(path, "data")
 		require.NoError(n.t, os.WriteFile(data, nil, 0o600))
-		kept := func(h handler, why string) {
+		kept := func(h handler, message string) {
 			n.handle("Unpublish", h)
-			require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), why)
+			require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), message)
 			require.FileExists(n.t, data)
 			require.Equal(n.t, []types.UID{"a"}, n.Pods())
 		}
@@ -242,9 +242,9 @@ func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
 		kept(fails(codes.Internal), "injected")
 		kept(fails(codes.NotFound), "is still mounted")
 		kept(ignores, "is still mounted")
-		n.set(func() { delete(n.mounts, path) })
+		n.withLock(func() { delete(n.mounts, path) })
 		kept(ignores, "left files")
-		n.called("Stage", "Publish", "Unpublish", "Unpublish", "Unpublish", "Unpublish")
+		n.requireCalls("Stage", "Publish", "Unpublish", "Unpublish", "Unpublish", "Unpublish")
 		require.NoError(n.t, os.Remove(data))
 		n.remove("a")
 	})
@@ -256,13 +256,13 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 		n.handle("Unstage", failsAfter)
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
 		time.Sleep(4 * time.Second)
-		n.called("Stage", "Publish", "Unpublish", "Unstage", "Unstage", "Unstage")
+		n.requireCalls("Stage", "Publish", "Unpublish", "Unstage", "Unstage", "Unstage")
 		require.Contains(n.t, n.eventText(), "cannot release volume 1")
 		require.Len(n.t, n.InUse(), 1)
 
 		n.publish(claimOf("b", "1"))
 		time.Sleep(time.Hour)
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 		n.handle("Unstage", nil)
 		n.remove("b")
 	})
@@ -274,9 +274,9 @@ func TestNoCallWithoutItsRecord(t *testing.T) {
 		dir := n.o.recordDir()
 		require.NoError(n.t, os.Rename(dir, dir+".away"))
 		require.NoError(n.t, os.WriteFile(dir, nil, 0o600))
-		n.refused(claimOf("b", "1"), "cannot write the record")
+		n.requirePublishError(claimOf("b", "1"), "cannot write the record")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "cannot write the record")
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 		require.NoError(n.t, os.Remove(dir))
 		require.NoError(n.t, os.Rename(dir+".away", dir))
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
@@ -291,7 +291,7 @@ func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 		require.NoError(n.t, os.WriteFile(record, []byte("{"), 0o600))
 		n.restart()
 		n.register()
-		n.refused(claimOf("b", "1"), record)
+		n.requirePublishError(claimOf("b", "1"), record)
 		require.Contains(n.t, n.eventText(), record)
 		n.publish(claimOf("b", "2"))
 	})
@@ -301,7 +301,7 @@ func TestUpgradeReleasesAPodThatIsStuckOnARefusal(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Unpublish", fails(codes.Unknown))
 		n.handle("Publish", fails(codes.DeadlineExceeded)) // earlier releases recorded every failure like this one
-		n.refused(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimOf("a", "1"), "injected")
 		require.NoError(n.t, os.Remove(n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/vol_data.json"))
 		n.restart()
 		n.register()

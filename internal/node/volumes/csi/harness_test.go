@@ -47,19 +47,19 @@ type node struct {
 	listener *bufconn.Listener
 	stop     func()
 
-	lock       sync.Mutex // guards the fields below while the manager runs
-	handlers   map[string]handler
-	calls      []string
-	requests   map[string]any // the last one of each method
-	mounts     map[string]bool
-	groups     []int64
-	offline    bool
-	object     *storagev1.CSIDriver
-	attachment *storagev1.VolumeAttachment
-	pvc        corev1.PersistentVolumeClaim
-	pv         corev1.PersistentVolumeSpec
-	expansions []Expansion
-	issued     int
+	lock         sync.Mutex // guards the fields below while the manager runs
+	handlers     map[string]handler
+	calls        []string
+	requests     map[string]any // the last one of each method
+	mounts       map[string]bool
+	groups       []int64
+	offline      bool
+	csiDriver    *storagev1.CSIDriver
+	attachment   *storagev1.VolumeAttachment
+	pvc          corev1.PersistentVolumeClaim
+	pv           corev1.PersistentVolumeSpec
+	expansions   []Expansion
+	tokensIssued int
 
 	nodeUpdates  int
 	onNodeUpdate func()
@@ -75,7 +75,7 @@ func run(t *testing.T, config service.Config, test func(n *node)) {
 		n := &node{
 			t: t, root: t.TempDir(), boot: "first", events: events.NewLog("test", "node"), listener: bufconn.Listen(1 << 16),
 			handlers: map[string]handler{}, requests: map[string]any{}, mounts: map[string]bool{},
-			object: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: new(!config.DisableAttach)}},
+			csiDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: new(!config.DisableAttach)}},
 			attachment: &storagev1.VolumeAttachment{Status: storagev1.VolumeAttachmentStatus{
 				Attached: true, AttachmentMetadata: map[string]string{"device": "/dev/mock"},
 			}},
@@ -102,13 +102,13 @@ func (n *node) start() {
 		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(Registered) error { return nil }, Changed: func() {},
 		NodeName: "edge",
 		ApplyFSGroup: func(_ context.Context, p *corev1.Pod, _ string) error {
-			n.set(func() { n.groups = append(n.groups, *p.Spec.SecurityContext.FSGroup) })
+			n.withLock(func() { n.groups = append(n.groups, *p.Spec.SecurityContext.FSGroup) })
 			return nil
 		},
 	})
 	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return n.listener.DialContext(ctx) }
 	n.mountsBelow = func(path string) (points []string, _ error) {
-		n.set(func() {
+		n.withLock(func() {
 			if n.mounts[path] {
 				points = []string{path}
 			}
@@ -138,17 +138,17 @@ func (n *node) restart() {
 
 func (n *node) reboot() {
 	n.boot += "+"
-	n.set(func() { clear(n.mounts) })
+	n.withLock(func() { clear(n.mounts) })
 	n.restart()
 }
 
-func (n *node) set(f func()) {
+func (n *node) withLock(f func()) {
 	n.lock.Lock()
 	defer n.lock.Unlock()
 	f()
 }
 
-func (n *node) handle(method string, h handler) { n.set(func() { n.handlers[method] = h }) }
+func (n *node) handle(method string, h handler) { n.withLock(func() { n.handlers[method] = h }) }
 
 func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	method, at := strings.TrimSuffix(strings.TrimPrefix(path.Base(info.FullMethod), "Node"), "Volume"), ""
@@ -162,7 +162,7 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 		assert.Regexp(n.t, `"path":"`+at+`","state":"(uncertain|done)"`, n.records(), "INV-33")
 	}
 	var h handler
-	n.set(func() {
+	n.withLock(func() {
 		h, n.requests[method] = n.handlers[method], request
 		if !strings.HasPrefix(method, "Get") {
 			n.calls = append(n.calls, method)
@@ -171,7 +171,7 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 	mock := func() (any, error) {
 		response, err := next(ctx, request)
 		if err == nil && (mounts || strings.HasPrefix(method, "Un")) {
-			n.set(func() { n.mounts[at] = mounts })
+			n.withLock(func() { n.mounts[at] = mounts })
 		}
 		return response, err
 	}
@@ -181,17 +181,17 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 	return mock()
 }
 
-// called checks the calls since it was last used.
-func (n *node) called(want ...string) {
+// requireCalls checks the calls since it was last used.
+func (n *node) requireCalls(want ...string) {
 	n.t.Helper()
 	synctest.Wait()
 	var calls []string
-	n.set(func() { calls, n.calls = n.calls, nil })
+	n.withLock(func() { calls, n.calls = n.calls, nil })
 	require.Equal(n.t, want, calls)
 }
 
-func last[T any](n *node, method string) (request T) {
-	n.set(func() { request, _ = n.requests[method].(T) })
+func lastRequest[T any](n *node, method string) (request T) {
+	n.withLock(func() { request, _ = n.requests[method].(T) })
 	return request
 }
 
@@ -222,20 +222,20 @@ func (n *node) publish(r Request) string {
 	return published.Path
 }
 
-func (n *node) refused(r Request, why string) {
+func (n *node) requirePublishError(r Request, message string) {
 	n.t.Helper()
 	_, err := n.Publish(n.t.Context(), r)
-	require.ErrorContains(n.t, err, why)
+	require.ErrorContains(n.t, err, message)
 }
 
 // remove unpublishes the last pod and checks that nothing is left.
 func (n *node) remove(uid types.UID) {
 	n.t.Helper()
 	require.NoError(n.t, n.Unpublish(n.t.Context(), uid))
-	n.empty()
+	n.requireNoVolumes()
 }
 
-func (n *node) empty() {
+func (n *node) requireNoVolumes() {
 	n.t.Helper()
 	synctest.Wait()
 	require.Empty(n.t, n.records())
@@ -246,7 +246,7 @@ func (n *node) empty() {
 
 // api answers a request to the API server.
 func (n *node) api(f func()) (err error) {
-	n.set(func() {
+	n.withLock(func() {
 		if err = ErrOffline; !n.offline {
 			err = nil
 			f()
@@ -264,7 +264,7 @@ func (n *node) Claim(_ context.Context, key types.NamespacedName) (c *corev1.Per
 }
 
 func (n *node) Driver(context.Context, string) (d *storagev1.CSIDriver, err error) {
-	err = n.api(func() { d = n.object.DeepCopy() })
+	err = n.api(func() { d = n.csiDriver.DeepCopy() })
 	return d, err
 }
 
@@ -279,8 +279,8 @@ func (n *node) Secret(_ context.Context, key types.NamespacedName) (map[string]s
 
 func (n *node) Token(_ context.Context, p *corev1.Pod, _ storagev1.TokenRequest) (s authenticationv1.TokenRequestStatus, err error) {
 	err = n.api(func() {
-		n.issued++
-		s.Token = fmt.Sprintf("hidden %s/%s %s %d", p.Namespace, p.Spec.ServiceAccountName, p.UID, n.issued)
+		n.tokensIssued++
+		s.Token = fmt.Sprintf("hidden %s/%s %s %d", p.Namespace, p.Spec.ServiceAccountName, p.UID, n.tokensIssued)
 	})
 	return s, err
 }

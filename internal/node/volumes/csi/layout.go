@@ -86,7 +86,7 @@ func (o *Options) linkDevice(u *lifecycle.Use) error {
 	return nil
 }
 
-// cleanTarget undoes prepareTarget. Leftover metadata is harmless, so it does not hold the pod.
+// cleanTarget undoes prepareTarget. Leftover metadata is harmless, so it does not block the pod.
 func (o *Options) cleanTarget(v *lifecycle.Volume, u *lifecycle.Use) {
 	parent := filepath.Dir(u.Target.Path)
 	if !v.Block {

@@ -26,7 +26,7 @@ func TestKubeletMetadata(t *testing.T) {
 			n.publish(claimOf("a", "1"))
 			n.publish(claimOf("b", "1"))
 			require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
-			for range 2 { // the second round finds what an upgrade has added
+			for range 2 { // the second iteration checks the metadata restored after an upgrade
 				for dir, want := range files {
 					path := filepath.Join(n.root, dir, "vol_data.json")
 					text, err := os.ReadFile(path)

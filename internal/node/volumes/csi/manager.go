@@ -160,22 +160,22 @@ func (m *Manager) Stats(r Request) (statsapi.FsStats, bool) {
 	return statsapi.FsStats{}, false
 }
 
-// usesOf returns the uses of a pod with their volumes. The caller holds mu.
-func (m *Manager) usesOf(uid types.UID) map[*lifecycle.Use]*volume {
-	uses := map[*lifecycle.Use]*volume{}
+// publicationsOf returns the publications of a pod with their volumes. The caller holds mu.
+func (m *Manager) publicationsOf(uid types.UID) map[*lifecycle.Use]*volume {
+	publications := map[*lifecycle.Use]*volume{}
 	for _, v := range m.volumes {
 		for _, u := range v.Uses {
 			if u.Pod == uid {
-				uses[u] = v
+				publications[u] = v
 			}
 		}
 	}
-	return uses
+	return publications
 }
 
-// find returns the use that a request is about, or nil. The caller holds mu.
+// find returns the publication for a request, or nil. The caller holds mu.
 func (m *Manager) find(r Request) (*volume, *lifecycle.Use) {
-	for u, v := range m.usesOf(r.Pod.UID) {
+	for u, v := range m.publicationsOf(r.Pod.UID) {
 		if u.Source == r.Name && u.Inline == (r.Inline != nil) {
 			return v, u
 		}

@@ -64,10 +64,10 @@ func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) 
 	o.m.mu.Lock()
 	defer o.m.mu.Unlock()
 	if called {
-		o.of.Answered(o.step, isFinal(err))
+		o.liveVolume.RecordFailure(o.step, isFinal(err))
 	}
 	if withdraw {
-		o.of.Withdraw(o.step)
+		o.liveVolume.Withdraw(o.step)
 	}
 	return err
 }
@@ -78,7 +78,7 @@ func (o *operation) publish(ctx, podCtx context.Context) error {
 		return err
 	}
 	path := r.GetTargetPath()
-	if err := o.mount(o.use.Target, func() error { return o.m.o.prepareTarget(&o.volume, &o.use) }, func() error {
+	if err := o.mount(o.publication.Target, func() error { return o.m.o.prepareTarget(&o.volume, &o.publication) }, func() error {
 		_, err := call(ctx, o.m, o.driver, "NodePublishVolume", spec.NodeClient.NodePublishVolume, r)
 		return err
 	}); err != nil {
@@ -89,7 +89,7 @@ func (o *operation) publish(ctx, podCtx context.Context) error {
 		return fmt.Errorf("CSI driver %s reported success, but %s does not exist; the driver must mount %s at the same path "+
 			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
 	}
-	if !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
+	if !o.volume.Block && o.publication.ChangesGroup(o.driver.Capabilities) {
 		if err := o.m.o.ApplyFSGroup(podCtx, o.pod(), path); err != nil {
 			return err
 		}
@@ -109,9 +109,9 @@ func (o *operation) unpublish(ctx context.Context) error {
 	if err := o.begin(); err != nil {
 		return err
 	}
-	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.use.Target.Path}
+	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.publication.Target.Path}
 	_, err := call(ctx, o.m, o.driver, "NodeUnpublishVolume", spec.NodeClient.NodeUnpublishVolume, r)
-	if o.use.Refused && isFinal(err) && o.removePath(r.GetTargetPath(), nil) == nil {
+	if o.publication.Refused && isFinal(err) && o.removePath(r.GetTargetPath(), nil) == nil {
 		return nil
 	}
 	return o.removePath(r.GetTargetPath(), err)
@@ -147,7 +147,7 @@ func (o *operation) removePath(path string, result error) error {
 	if path == o.volume.Staging.Path {
 		cleanStaging(&o.volume)
 	} else {
-		o.m.o.cleanTarget(&o.volume, &o.use)
+		o.m.o.cleanTarget(&o.volume, &o.publication)
 	}
 	return nil
 }

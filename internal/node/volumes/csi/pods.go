@@ -48,7 +48,7 @@ func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
 	return Published{Name: specName(u), Path: u.Target.Path}, nil
 }
 
-// verify returns the use of a request, if there is one, and whether it is still published.
+// verify returns the publication of a request, if there is one, and whether it is still published.
 func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Use, ready bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,9 +69,9 @@ func (m *Manager) verifyMounts(v *volume, u *lifecycle.Use) (err error) {
 	return err
 }
 
-// admit adds or updates the use of a request from the API server. Without the API server, an existing record is used.
+// admit adds or updates the publication of a request from the API server. Without the API server, an existing record is used.
 func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use, error) {
-	record, use, err := m.o.resolve(ctx, r)
+	record, publication, err := m.o.resolve(ctx, r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, u := m.find(r)
@@ -83,14 +83,14 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use
 	case err != nil:
 		return nil, nil, err
 	case u == nil:
-		if v, err = m.addUse(record, use); err != nil {
+		if v, err = m.addPublication(record, publication); err != nil {
 			return nil, nil, err
 		}
-		u = use
+		u = publication
 	case uniqueName(&v.Volume) != uniqueName(&record):
 		return nil, nil, fmt.Errorf("claim %s is now bound to another volume; delete the pod", r.Name)
 	}
-	u.Spec = use.Spec
+	u.Spec = publication.Spec
 	// A volume that may be staged stays attachable, even if its CSIDriver object was replaced.
 	unused := v.Staging.State == lifecycle.Absent && len(v.Uses) == 1 && u.Target.State == lifecycle.Absent
 	if attachable := record.Attachable || v.Attachable && !unused; attachable != v.Attachable {
@@ -100,13 +100,13 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use
 	return v, u, m.verifyMounts(v, u)
 }
 
-func (m *Manager) addUse(record lifecycle.Volume, u *lifecycle.Use) (*volume, error) {
+func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Use) (*volume, error) {
 	for _, path := range []string{m.o.recordDir(), m.o.recordPath(&record)} {
 		if err := m.damaged[path]; err != nil {
 			return nil, err
 		}
 	}
-	for other := range m.usesOf(u.Pod) {
+	for other := range m.publicationsOf(u.Pod) {
 		if other.Target.Path == u.Target.Path {
 			return nil, fmt.Errorf("it needs the same directory as %q: an inline volume must not be named like a PersistentVolume", other.Source)
 		}
@@ -141,8 +141,8 @@ func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Us
 // unstaged in the background. The caller retries after an error.
 func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	m.mu.Lock()
-	uses := m.usesOf(uid)
-	for u, v := range uses {
+	publications := m.publicationsOf(uid)
+	for u, v := range publications {
 		v.Release(u)
 		if v.running.Use == u && v.running.Op != lifecycle.Unpublish {
 			v.interrupt()
@@ -153,7 +153,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	var errs []error
-	for u, v := range uses {
+	for u, v := range publications {
 		if err := m.await(ctx, v, u, lifecycle.Absent); err != nil {
 			errs = append(errs, fmt.Errorf("cannot unpublish %q: %w", u.Source, err))
 		}
@@ -162,7 +162,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	return errors.Join(errs...)
 }
 
-// await waits for the result of a use's request.
+// await waits for the result of a publication's request.
 func (m *Manager) await(ctx context.Context, v *volume, u *lifecycle.Use, goal lifecycle.State) error {
 	for {
 		m.mu.Lock()

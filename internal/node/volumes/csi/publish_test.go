@@ -43,12 +43,12 @@ func TestPodsShareOneStage(t *testing.T) {
 		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/mount", n.publish(claimOf("a", "1")))
 		n.publish(reader)
 		n.publish(reader)
-		n.called("Stage", "Publish", "Publish")
+		n.requireCalls("Stage", "Publish", "Publish")
 		require.Equal(n.t, []corev1.UniqueVolumeName{"kubernetes.io/csi/mock.example.com^1"}, n.InUse())
 		require.Equal(n.t, []int64{7}, n.groups, "not for the reader")
 		require.NotContains(n.t, n.records(), "hidden")
 
-		stage, publish := last[*spec.NodeStageVolumeRequest](n, "Stage"), last[*spec.NodePublishVolumeRequest](n, "Publish")
+		stage, publish := lastRequest[*spec.NodeStageVolumeRequest](n, "Stage"), lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 		staging := n.root + "/plugins/kubernetes.io/csi/mock.example.com/6b86b273ff34fce19d6b804eff5a3f5747ada4eaa22f1d49c01e52ddb7875b4b/globalmount"
 		require.Equal(n.t, []string{staging, staging}, []string{stage.GetStagingTargetPath(), publish.GetStagingTargetPath()})
 		require.DirExists(n.t, staging)
@@ -60,9 +60,9 @@ func TestPodsShareOneStage(t *testing.T) {
 		require.True(n.t, publish.GetReadonly())
 
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
-		n.called("Unpublish")
+		n.requireCalls("Unpublish")
 		n.remove("b")
-		n.called("Unpublish", "Unstage")
+		n.requireCalls("Unpublish", "Unstage")
 		require.NoDirExists(n.t, staging)
 	})
 }
@@ -70,28 +70,28 @@ func TestPodsShareOneStage(t *testing.T) {
 func TestPodWaitsForTheAttachment(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		attached := n.attachment
-		n.object, n.attachment = nil, nil // without a CSIDriver object, volumes are attached
-		n.refused(claimOf("a", "1"), "has no VolumeAttachment yet")
-		n.set(func() {
+		n.csiDriver, n.attachment = nil, nil // without a CSIDriver object, volumes are attached
+		n.requirePublishError(claimOf("a", "1"), "has no VolumeAttachment yet")
+		n.withLock(func() {
 			n.attachment = &storagev1.VolumeAttachment{Status: storagev1.VolumeAttachmentStatus{AttachError: &storagev1.VolumeError{Message: "no slot"}}}
 		})
-		n.refused(claimOf("a", "1"), "no slot")
-		n.set(func() { n.attachment = attached.DeepCopy(); n.attachment.DeletionTimestamp = new(metav1.Now()) })
-		n.refused(claimOf("b", "2"), "is being deleted")
+		n.requirePublishError(claimOf("a", "1"), "no slot")
+		n.withLock(func() { n.attachment = attached.DeepCopy(); n.attachment.DeletionTimestamp = new(metav1.Now()) })
+		n.requirePublishError(claimOf("b", "2"), "is being deleted")
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
-		n.called()
+		n.requireCalls()
 		require.Len(n.t, n.InUse(), 1)
-		n.set(func() { require.Zero(n.t, n.nodeUpdates, "polls must not update the Node") })
+		n.withLock(func() { require.Zero(n.t, n.nodeUpdates, "polls must not update the Node") })
 
 		// INV-35: the controller may detach the volume until the Node lists it.
-		n.set(func() { n.attachment, n.onNodeUpdate = attached, func() { n.attachment = nil } })
-		n.refused(claimOf("a", "1"), "has no VolumeAttachment yet")
-		n.called()
-		n.set(func() { n.onNodeUpdate = nil })
+		n.withLock(func() { n.attachment, n.onNodeUpdate = attached, func() { n.attachment = nil } })
+		n.requirePublishError(claimOf("a", "1"), "has no VolumeAttachment yet")
+		n.requireCalls()
+		n.withLock(func() { n.onNodeUpdate = nil })
 
-		go func() { time.Sleep(3 * time.Second); n.set(func() { n.attachment = attached }) }()
+		go func() { time.Sleep(3 * time.Second); n.withLock(func() { n.attachment = attached }) }()
 		n.publish(claimOf("a", "1")) // the mock checks the publish context
-		n.called("Stage", "Publish")
+		n.requireCalls("Stage", "Publish")
 	})
 }
 
@@ -119,14 +119,14 @@ func TestAccessModes(t *testing.T) {
 				n.handle("GetCapabilities", h)
 				n.register()
 				n.publish(claimOf("a", "1"))
-				r := last[*spec.NodePublishVolumeRequest](n, "Publish")
+				r := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 				require.Equal(n.t, want[i], r.GetVolumeCapability().GetAccessMode().GetMode().String())
 				require.Empty(n.t, r.GetStagingTargetPath())
 				if access == corev1.ReadWriteOncePod {
-					n.refused(claimOf("b", "1"), "already in use by another pod, shop/pod-a")
+					n.requirePublishError(claimOf("b", "1"), "already in use by another pod, shop/pod-a")
 				}
 				n.remove("a")
-				n.called("Publish", "Unpublish")
+				n.requireCalls("Publish", "Unpublish")
 			}
 		})
 	}
@@ -136,8 +136,8 @@ func TestDriverAppliesTheMountGroup(t *testing.T) {
 	run(t, service.Config{VolumeMountGroupRequired: true}, func(n *node) {
 		n.pv.CSI.FSType = "ext4"
 		n.publish(claimOf("a", "1"))
-		require.Equal(n.t, "7", last[*spec.NodeStageVolumeRequest](n, "Stage").GetVolumeCapability().GetMount().GetVolumeMountGroup())
-		require.Equal(n.t, "7", last[*spec.NodePublishVolumeRequest](n, "Publish").GetVolumeCapability().GetMount().GetVolumeMountGroup())
+		require.Equal(n.t, "7", lastRequest[*spec.NodeStageVolumeRequest](n, "Stage").GetVolumeCapability().GetMount().GetVolumeMountGroup())
+		require.Equal(n.t, "7", lastRequest[*spec.NodePublishVolumeRequest](n, "Publish").GetVolumeCapability().GetMount().GetVolumeMountGroup())
 		require.Empty(n.t, n.groups)
 	})
 }
@@ -149,7 +149,7 @@ func TestBlockVolume(t *testing.T) {
 		require.NoError(n.t, err)
 		devices := n.root + "/plugins/kubernetes.io/csi/volumeDevices"
 		require.Equal(n.t, Published{Name: "pv-1", Path: n.root + "/pods/a/volumeDevices/kubernetes.io~csi/pv-1", Block: true}, published)
-		r := last[*spec.NodePublishVolumeRequest](n, "Publish")
+		r := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 		require.Equal(n.t, devices+"/staging/pv-1", r.GetStagingTargetPath())
 		require.NotNil(n.t, r.GetVolumeCapability().GetBlock())
 		require.Empty(n.t, n.groups)
@@ -162,22 +162,22 @@ func TestInlineVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		// The mock panics on a volume that it does not know, which every inline volume is.
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
-			return &spec.NodePublishVolumeResponse{}, os.Mkdir(last[*spec.NodePublishVolumeRequest](n, "Publish").GetTargetPath(), 0o700)
+			return &spec.NodePublishVolumeResponse{}, os.Mkdir(lastRequest[*spec.NodePublishVolumeRequest](n, "Publish").GetTargetPath(), 0o700)
 		})
 		r := claimOf("a", "cache")
 		r.Inline = &corev1.CSIVolumeSource{
 			Driver: driverName, NodePublishSecretRef: &corev1.LocalObjectReference{Name: "key"},
 			VolumeAttributes: map[string]string{"csi.storage.k8s.io/pod.namespace": "another", "size": "1"},
 		}
-		n.refused(r, "does not list Ephemeral in spec.volumeLifecycleModes")
-		n.object = nil
-		n.refused(r, "needs a CSIDriver object")
-		n.object = &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{
+		n.requirePublishError(r, "does not list Ephemeral in spec.volumeLifecycleModes")
+		n.csiDriver = nil
+		n.requirePublishError(r, "needs a CSIDriver object")
+		n.csiDriver = &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{
 			PodInfoOnMount: new(true), VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecycleEphemeral},
 		}}
-		n.refused(claimOf("a", "1"), "does not list Persistent")
+		n.requirePublishError(claimOf("a", "1"), "does not list Persistent")
 		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/cache/mount", n.publish(r))
-		publish := last[*spec.NodePublishVolumeRequest](n, "Publish")
+		publish := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 		require.Equal(n.t, "csi-"+digest("acache"), publish.GetVolumeId())
 		require.Equal(n.t, "hidden shop/key", publish.GetSecrets()["password"])
 		require.Equal(n.t, map[string]string{
@@ -186,7 +186,7 @@ func TestInlineVolume(t *testing.T) {
 		}, publish.GetVolumeContext())
 		require.Empty(n.t, n.InUse())
 		n.remove("a")
-		n.called("Publish", "Unpublish")
+		n.requireCalls("Publish", "Unpublish")
 	})
 }
 
@@ -194,11 +194,11 @@ func TestRepublishRenewsTokens(t *testing.T) {
 	const key = "csi.storage.k8s.io/serviceAccount.tokens"
 	for _, inSecrets := range []bool{false, true} {
 		run(t, service.Config{}, func(n *node) {
-			s := &n.object.Spec
+			s := &n.csiDriver.Spec
 			s.RequiresRepublish, s.ServiceAccountTokenInSecrets, s.TokenRequests = new(true), &inSecrets, []storagev1.TokenRequest{{Audience: "vault"}}
 			tokens := func() string {
 				synctest.Wait()
-				r := last[*spec.NodePublishVolumeRequest](n, "Publish")
+				r := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 				require.Equal(n.t, inSecrets, r.GetVolumeContext()[key] == "")
 				return r.GetVolumeContext()[key] + r.GetSecrets()[key]
 			}
@@ -215,7 +215,7 @@ func TestRepublishRenewsTokens(t *testing.T) {
 			time.Sleep(lifecycle.Period)
 			n.publish(claimOf("a", "1")) // the old content stays usable
 			require.Contains(n.t, n.eventText(), "cannot republish")
-			n.called("Stage", "Publish", "Publish", "Publish", "Publish")
+			n.requireCalls("Stage", "Publish", "Publish", "Publish", "Publish")
 		})
 	}
 }
@@ -230,7 +230,7 @@ func TestStatistics(t *testing.T) {
 		n.handle("GetVolumeStats", hangs)
 		time.Sleep(lifecycle.Period + time.Second)
 		_, known := n.Stats(r)
-		require.True(n.t, known, "the cache answers while the call hangs")
+		require.True(n.t, known, "cached stats are served while the call hangs")
 		time.Sleep(statsTimeout)
 		_, known = n.Stats(r)
 		require.False(n.t, known)
@@ -245,7 +245,7 @@ func TestStatistics(t *testing.T) {
 func TestExpansion(t *testing.T) {
 	run(t, service.Config{NodeExpansionRequired: true}, func(n *node) {
 		resize := func(to string) {
-			n.set(func() {
+			n.withLock(func() {
 				n.expansions, n.pv.Capacity, n.pvc.Status.AllocatedResources = nil, size(to), size(to)
 				n.pvc.Spec.Resources.Requests = size(to)
 				n.pvc.Status.AllocatedResourceStatuses = map[corev1.ResourceName]corev1.ClaimResourceStatus{
@@ -257,33 +257,33 @@ func TestExpansion(t *testing.T) {
 		resize("2Gi")
 		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
 		require.NoError(n.t, err)
-		r := last[*spec.NodeExpandVolumeRequest](n, "Expand") // before the pod starts
+		r := lastRequest[*spec.NodeExpandVolumeRequest](n, "Expand") // before the pod starts
 		require.Equal(n.t, published.Path, r.GetVolumePath())
 		require.EqualValues(n.t, 2<<30, r.GetCapacityRange().GetRequiredBytes())
 		require.Equal(n.t, "hidden system/expand", r.GetSecrets()["password"])
-		n.called("Stage", "Publish", "Expand")
+		n.requireCalls("Stage", "Publish", "Expand")
 
 		resize("3Gi")
 		n.handle("Expand", fails(codes.Internal))
 		time.Sleep(lifecycle.Period)
-		n.called("Expand")
+		n.requireCalls("Expand")
 		n.handle("Expand", nil)
 		time.Sleep(5 * lifecycle.Period)
-		n.called("Expand")
+		n.requireCalls("Expand")
 		require.Equal(n.t, []Expansion{ExpansionStarted, ExpansionFailed, ExpansionStarted, ExpansionDone}, n.expansions)
 		require.Equal(n.t, "3Gi", n.pvc.Status.Capacity.Storage().String())
 		require.Contains(n.t, n.eventText(), "FileSystemResizeFailed")
 
 		resize("9Gi")
-		n.set(func() { n.pvc.Spec.Resources.Requests = size("5Gi") })
+		n.withLock(func() { n.pvc.Spec.Resources.Requests = size("5Gi") })
 		n.handle("Expand", fails(codes.Internal))
 		time.Sleep(5 * lifecycle.Period)
-		n.called("Expand")
+		n.requireCalls("Expand")
 
 		resize("1Pi")
 		n.handle("Expand", fails(codes.OutOfRange))
 		time.Sleep(5 * lifecycle.Period)
-		n.called("Expand")
+		n.requireCalls("Expand")
 		require.Equal(n.t, []Expansion{ExpansionStarted, ExpansionInfeasible}, n.expansions)
 	})
 }

@@ -90,7 +90,7 @@ func (m *Manager) store(v *volume) error {
 	return nil
 }
 
-// removeRecord needs no sync: a record that reappears only repeats calls that undo.
+// removeRecord needs no sync: a record that reappears only repeats the unpublish and unstage calls.
 func (m *Manager) removeRecord(v *volume) error {
 	v.stored = nil
 	if err := os.Remove(m.o.recordPath(&v.Volume)); err != nil && !errors.Is(err, fs.ErrNotExist) {

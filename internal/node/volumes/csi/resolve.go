@@ -24,7 +24,7 @@ const (
 	RecordDir = "csi-volumes"
 )
 
-// resolve reads the objects behind a request, and returns the record of its volume and the pod's use.
+// resolve reads the objects behind a request, and returns the record of its volume and the pod's publication.
 func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
 	p := r.Pod
 	u = &lifecycle.Use{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}

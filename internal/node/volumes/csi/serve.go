@@ -14,15 +14,15 @@ import (
 
 // operation is one step with copies of its inputs, which it reads without the lock.
 type operation struct {
-	m      *Manager
-	of     *volume
-	step   lifecycle.Step
-	driver driver
-	volume lifecycle.Volume
-	use    lifecycle.Use
+	m           *Manager
+	liveVolume  *volume
+	step        lifecycle.Step
+	driver      driver
+	volume      lifecycle.Volume
+	publication lifecycle.Use
 
-	began   bool // the intent was recorded, so the result must be too
-	mounted bool // the result of a stage or publish
+	intentRecorded bool // the intent was recorded, so the result must be too
+	mounted        bool // the result of a stage or publish
 }
 
 // errObsolete ends an unneeded step before the driver is called.
@@ -60,7 +60,7 @@ func (m *Manager) serve(ctx context.Context, v *volume) {
 func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, wake time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	o = &operation{m: m, of: v, driver: m.drivers[v.Driver]}
+	o = &operation{m: m, liveVolume: v, driver: m.drivers[v.Driver]}
 	o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
 	// Publishing from a lost staging mount would hand out an empty directory. An unreadable mount table fails the step later.
 	for verified := (lifecycle.Step{}); o.step.Use != nil && o.step != verified; {
@@ -68,7 +68,7 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 		o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
 	}
 	if o.volume = v.Volume; o.step.Use != nil {
-		o.use = *o.step.Use
+		o.publication = *o.step.Use
 	}
 	if !o.driver.Registered {
 		v.stats = nil
@@ -77,7 +77,7 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 	return o, wake
 }
 
-// run performs the step. podCtx is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
+// run performs the step. needed is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
 // driver could complete a cancelled call after the call that undoes it.
 func (o *operation) run(ctx, podCtx context.Context) error {
 	if !o.driver.Registered && o.step.Op != lifecycle.Forget {
@@ -96,25 +96,25 @@ func (o *operation) run(ctx, podCtx context.Context) error {
 		o.expand(ctx, podCtx)
 		return o.measure(podCtx)
 	default:
-		return o.m.removeRecord(o.of)
+		return o.m.removeRecord(o.liveVolume)
 	}
 }
 
 // begin stores the intent to call the driver.
 func (o *operation) begin() error {
 	o.m.mu.Lock()
-	podCtx := o.of.Begin(o.step)
+	needed := o.liveVolume.Begin(o.step)
 	o.m.mu.Unlock()
-	if !podCtx {
+	if !needed {
 		return errObsolete
 	}
-	o.began = true
-	return o.m.store(o.of)
+	o.intentRecorded = true
+	return o.m.store(o.liveVolume)
 }
 
 // end records the result, and reports whether the volume is forgotten.
 func (o *operation) end(err error) bool {
-	m, v := o.m, o.of
+	m, v := o.m, o.liveVolume
 	m.mu.Lock()
 	if !errors.Is(err, errObsolete) {
 		v.End(time.Now(), o.step, o.mounted, err)
@@ -125,7 +125,7 @@ func (o *operation) end(err error) bool {
 		m.o.Changed()
 	}
 	m.mu.Unlock()
-	if (err == nil || o.began) && !forgotten {
+	if (err == nil || o.intentRecorded) && !forgotten {
 		// The stored state stays uncertain if this fails, which costs one repeated call.
 		if err := m.store(v); err != nil {
 			klog.ErrorS(err, "Cannot store the result of a CSI call", "volume", v.Handle)
@@ -143,7 +143,7 @@ func (o *operation) report(err error) {
 	klog.V(2).InfoS("A CSI operation failed", "operation", o.step.Op, "volume", o.volume.Handle, "err", err)
 	switch {
 	case o.step.Op == lifecycle.Republish:
-		o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeWarning, "FailedMount", fmt.Sprintf("cannot republish %q: %v", o.use.Source, err))
+		o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeWarning, "FailedMount", fmt.Sprintf("cannot republish %q: %v", o.publication.Source, err))
 	case o.step.Use == nil && !errors.Is(err, errNoDriver): // drivers register a moment after the agent starts
 		o.m.o.Events.Node(corev1.EventTypeWarning, "FailedUnMount", fmt.Sprintf("cannot release volume %s: %v", o.volume.Handle, err))
 	}

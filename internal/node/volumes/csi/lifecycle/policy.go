@@ -29,22 +29,22 @@ func (u *Use) ChangesGroup(driver Capabilities) bool {
 // noNodeExpansion is the annotation with which the resizer says that the controller did all the work.
 const noNodeExpansion = "volume.kubernetes.io/node-expansion-not-required"
 
-// Expansion returns the size to which this node must expand a volume whose last known size is known, or zero.
+// Expansion returns the size to which this node must expand a volume, or zero. knownBytes is its last known size.
 // report is false if another node has already completed the claim's status.
-func Expansion(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, known int64) (size resource.Quantity, report bool) {
-	current, wanted := *claim.Status.Capacity.Storage(), *pv.Spec.Capacity.Storage()
+func Expansion(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, knownBytes int64) (size resource.Quantity, report bool) {
+	current, desired := *claim.Status.Capacity.Storage(), *pv.Spec.Capacity.Storage()
 	allocated, tracked := claim.Status.AllocatedResources[corev1.ResourceStorage] // older resizers track nothing
 	if tracked {
-		wanted = allocated
+		desired = allocated
 	}
 	_, unneeded := claim.Annotations[noNodeExpansion]
 	switch status := claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage]; {
 	case status == corev1.PersistentVolumeClaimNodeResizePending, status == corev1.PersistentVolumeClaimNodeResizeInProgress:
-		return wanted, true
+		return desired, true
 	case status != "":
-	case !tracked && current.Cmp(wanted) < 0:
-		return wanted, true
-	case known < current.Value() && !unneeded && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany):
+	case !tracked && current.Cmp(desired) < 0:
+		return desired, true
+	case knownBytes < current.Value() && !unneeded && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany):
 		return current, false
 	}
 	return size, false

@@ -26,7 +26,7 @@ const (
 	Forget    Op = "forget" // delete the record; the volume may then be detached
 )
 
-// Step is an operation and, except for Unstage and Forget, the use that it is for.
+// Step is an operation and, except for Unstage and Forget, the publication that it is for.
 type Step struct {
 	Op  Op
 	Use *Use
@@ -55,7 +55,7 @@ func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.
 	case now.Before(v.retryAt):
 		return step, v.retryAt
 	case v.Staging.State != Absent:
-		return Step{Op: Unstage}, wake // INV-34: no use is left
+		return Step{Op: Unstage}, wake // INV-34: no publication is left
 	}
 	return Step{Op: Forget}, wake
 }
@@ -90,21 +90,21 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 }
 
 // Begin records the intent to call the driver (INV-33). It returns false if the step is obsolete; End is then not called.
-func (v *Volume) Begin(s Step) (wanted bool) {
+func (v *Volume) Begin(s Step) (needed bool) {
 	switch s.Op {
 	case Stage, Publish:
-		wanted = s.Use.request == Publish
+		needed = s.Use.request == Publish
 	case Republish:
-		wanted = s.Use.Ready()
+		needed = s.Use.Ready()
 	case Unstage, Forget:
-		wanted = len(v.Uses) == 0
+		needed = len(v.Uses) == 0
 	default:
-		wanted = true
+		needed = true
 	}
-	if m := v.changedBy(s); m != nil && wanted {
+	if m := v.changedBy(s); m != nil && needed {
 		m.State = Uncertain
 	}
-	return wanted
+	return needed
 }
 
 func (v *Volume) changedBy(s Step) *Mount {
@@ -118,8 +118,8 @@ func (v *Volume) changedBy(s Step) *Mount {
 	}
 }
 
-// Answered records whether the error with which the driver answered a step was final.
-func (v *Volume) Answered(s Step, final bool) {
+// RecordFailure records whether the driver's error for a step was final.
+func (v *Volume) RecordFailure(s Step, final bool) {
 	if s.Op == Publish {
 		s.Use.Refused = final && !s.Use.Target.Mounted
 	}

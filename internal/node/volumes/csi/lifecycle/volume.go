@@ -54,7 +54,7 @@ type Volume struct {
 	checkAt  time.Time
 }
 
-// Use is a volume's publication for one pod.
+// Use is the state of a volume for one pod.
 type Use struct {
 	Pod types.UID `json:"pod"`
 	// Source is the name of the claim, or of the pod's inline volume.
@@ -100,33 +100,33 @@ func (v *Volume) Booted(boot string) {
 		return
 	}
 	v.Boot = boot
-	v.Staging.doubt()
+	v.Staging.markUncertain()
 	for _, u := range v.Uses {
-		u.Target.doubt()
+		u.Target.markUncertain()
 	}
 }
 
-func (m *Mount) doubt() {
+func (m *Mount) markUncertain() {
 	if m.State == Done {
 		m.State = Uncertain
 	}
 }
 
-// Verify compares a use with the mount table. Without it, a container would write to the bare directory of a lost mount.
+// Verify compares a publication with the mount table. Without it, a container would write to the bare directory of a lost mount.
 func (v *Volume) Verify(u *Use, mounted func(path string) bool) {
 	lost := func(m Mount) bool { return m.State == Done && m.Mounted && !mounted(m.Path) }
 	if lost(u.Target) {
-		u.Target.doubt()
-		v.Staging.doubt()
+		u.Target.markUncertain()
+		v.Staging.markUncertain()
 	} else if u.Target.State != Done && lost(v.Staging) {
-		v.Staging.doubt()
+		v.Staging.markUncertain()
 	}
 }
 
 // errExclusive has the text that Kubernetes' storage tests wait for.
 var errExclusive = errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
 
-// Add adds a pod's use. The volume then stays staged until that use is released.
+// Add adds a pod's publication. The volume stays staged until it is released.
 func (v *Volume) Add(u *Use) error {
 	for _, other := range v.Uses {
 		if other.Pod != u.Pod && slices.Contains(u.Spec.AccessModes, corev1.ReadWriteOncePod) {
@@ -138,14 +138,14 @@ func (v *Volume) Add(u *Use) error {
 	return nil
 }
 
-// Request asks for one attempt to publish a use.
+// Request queues one publish attempt.
 func (v *Volume) Request(u *Use) {
 	if !u.Ready() {
 		v.enqueue(u, Publish)
 	}
 }
 
-// Release asks for one attempt to unpublish a use. A use for which the driver was never called is removed at once.
+// Release queues one unpublish attempt. A publication for which the driver was never called is removed at once.
 func (v *Volume) Release(u *Use) {
 	if u.Target.State == Absent {
 		v.remove(u)

@@ -13,8 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// subPod has one emptyDir, mounted by the given subPaths.
-func subPod(t *testing.T, m *Manager, subPaths ...string) (*corev1.Pod, string) {
+// podWithSubPath has one emptyDir, mounted by the given subPaths.
+func podWithSubPath(t *testing.T, m *Manager, subPaths ...string) (*corev1.Pod, string) {
 	t.Helper()
 	var mounts []corev1.VolumeMount
 	for i, s := range subPaths {
@@ -28,7 +28,7 @@ func subPod(t *testing.T, m *Manager, subPaths ...string) (*corev1.Pod, string) 
 // Missing directories get the volume's mode, and each start resolves the subPath again.
 func TestSubPath(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m, "a/b", "file", "link", "socket")
+	p, dir := podWithSubPath(t, m, "a/b", "file", "link", "socket")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "file"), []byte("text"), 0o600))
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "one"), 0o700))
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "two"), 0o700))
@@ -88,7 +88,7 @@ func TestSubPathEscape(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(outside, "secret"), nil, 0o600))
 	for _, subPath := range []string{"abs", "abs/secret", "abs/new", "rel", "rel/x", "in/abs", "up", "dangling", "dangling/x", "loop"} {
 		m := newManager(t)
-		p, dir := subPod(t, m, subPath)
+		p, dir := podWithSubPath(t, m, subPath)
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "in"), 0o700))
 		require.NoError(t, os.Symlink(outside, filepath.Join(dir, "abs")))
 		require.NoError(t, os.Symlink(outside, filepath.Join(dir, "in", "abs")))
@@ -109,10 +109,10 @@ func TestSubPathEscape(t *testing.T) {
 // A symlink target is mounted without opening it, which could block on a FIFO or activate a device.
 func TestSubPathLinkToSpecialFile(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m, "pipe-link", "in/chain", "device-link")
+	p, dir := podWithSubPath(t, m, "pipe-link", "in/chain", "device-link")
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "in"), 0o700))
 	require.NoError(t, unix.Mkfifo(filepath.Join(dir, "pipe"), 0o600))
-	// There is no driver for it, so that it cannot be opened.
+	// The device has no driver, so opening it would fail.
 	require.NoError(t, unix.Mknod(filepath.Join(dir, "in", "device"), unix.S_IFCHR|0o600, int(unix.Mkdev(251, 250))))
 	require.NoError(t, os.Symlink("pipe", filepath.Join(dir, "pipe-link")))
 	require.NoError(t, os.Symlink("../pipe-link", filepath.Join(dir, "in", "chain")))
@@ -128,7 +128,7 @@ func TestSubPathLinkToSpecialFile(t *testing.T) {
 // Errors omit an expanded subPathExpr, which may contain a Secret.
 func TestSubPathOfSecrets(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m, "")
+	p, dir := podWithSubPath(t, m, "")
 	p.Spec.Containers[0].VolumeMounts[0].SubPathExpr = "a/$(PIN)"
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "a"), 0o700))
 	for target, why := range map[string]string{"4711": "too many levels of symbolic links", "/etc": "path escapes from parent", "nowhere": "no such file or directory"} {
@@ -142,7 +142,7 @@ func TestSubPathOfSecrets(t *testing.T) {
 // Replacing a mounted subPath with a symlink does not redirect the mount.
 func TestSubPathSwappedLater(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m, "a")
+	p, dir := podWithSubPath(t, m, "a")
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(filepath.Join(dir, "a")))
@@ -183,7 +183,7 @@ func TestForeignMount(t *testing.T) {
 // Removal stops at a bind mount of the same file system, even one created after the mount table was read.
 func TestRemoveStopsAtMounts(t *testing.T) {
 	m := newManager(t)
-	p, dir := subPod(t, m)
+	p, dir := podWithSubPath(t, m)
 	treasure := filepath.Join(filepath.Dir(m.pods), "treasure")
 	require.NoError(t, os.Mkdir(treasure, 0o700))
 	require.NoError(t, os.WriteFile(filepath.Join(treasure, "gold"), nil, 0o600))
@@ -194,8 +194,7 @@ func TestRemoveStopsAtMounts(t *testing.T) {
 	require.FileExists(t, filepath.Join(treasure, "gold"))
 }
 
-// Links, many entries, deep trees and strange names are removed, and nothing
-// that a link points to.
+// Symlinks, large directories, deep trees and unusual names are removed. Symlink targets are kept.
 func TestRemoveTree(t *testing.T) {
 	base := t.TempDir()
 	outside := filepath.Join(base, "outside")

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPathRows covers the kubelet's path validation cases.
-func TestPathRows(t *testing.T) {
+// TestPayloadPathValidation covers the kubelet's path validation cases.
+func TestPayloadPathValidation(t *testing.T) {
 	long := strings.Repeat("a", nameMax)
 	for path, fails := range map[string]string{
 		"i/am/well/behaved.txt":                  "",
@@ -46,8 +46,8 @@ func TestPathRows(t *testing.T) {
 	}
 }
 
-// TestUpdateRows covers the kubelet's update cases, checking visible names and modes (INV-16).
-func TestUpdateRows(t *testing.T) {
+// TestWriterUpdates covers the kubelet's update cases, checking visible names and modes (INV-16).
+func TestWriterUpdates(t *testing.T) {
 	f := func(data string) file { return file{data: []byte(data), mode: 0o644} }
 	mode := func(data string, m os.FileMode) file { return file{data: []byte(data), mode: m} }
 	pair := payload{"foo/bar.txt": f("foo"), "bar/zab.txt": f("bar")}
@@ -55,7 +55,7 @@ func TestUpdateRows(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		payloads []payload
-		same     bool // the last one changes nothing
+		same     bool // the last update changes nothing
 	}{
 		{name: "nothing", payloads: []payload{{}}},
 		{name: "files", payloads: []payload{{"foo": f("foo"), "bar": f("bar")}}},
@@ -99,7 +99,7 @@ func TestUpdateRows(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, stays, before == now, "programs watch the link")
 				require.Equal(t, render(want, nil), read(t, dir, all...))
-				requireTidy(t, dir, want)
+				requireNoLeftovers(t, dir, want)
 				for _, name := range want.visible() {
 					target, err := os.Readlink(filepath.Join(dir, name))
 					require.NoError(t, err)
@@ -111,7 +111,7 @@ func TestUpdateRows(t *testing.T) {
 }
 
 // Symlinks missing after a crash are created even if the content is current.
-func TestNamesBeforeLink(t *testing.T) {
+func TestMissingSymlinksAreRestored(t *testing.T) {
 	dir := t.TempDir()
 	d, err := openDisk(dir)
 	require.NoError(t, err)
@@ -125,5 +125,5 @@ func TestNamesBeforeLink(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, changed)
 	require.Equal(t, render(want, nil), read(t, dir, want))
-	requireTidy(t, dir, want)
+	requireNoLeftovers(t, dir, want)
 }

@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestTmpfsRows covers the kubelet's cases for the size of a tmpfs emptyDir.
-func TestTmpfsRows(t *testing.T) {
+// TestTmpfsSize covers the kubelet's cases for the size of a tmpfs emptyDir.
+func TestTmpfsSize(t *testing.T) {
 	const node = 64 << 20
 	for _, tt := range []struct {
 		name, spec, limit string
@@ -21,14 +21,14 @@ func TestTmpfsRows(t *testing.T) {
 	}{
 		{"nobody limits it", "{containers: [{name: a}]}", "", node},
 		{"its own limit", "{containers: [{name: a}]}", "1Mi", 1 << 20},
-		{"its own limit over the node's", "{containers: [{name: a}]}", "1Gi", node},
+		{"sizeLimit above the node's memory", "{containers: [{name: a}]}", "1Gi", node},
 		{"a limit of nothing", "{containers: [{name: a}]}", "0", node},
 		{"the container's", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 8 << 20},
 		{"the container's over its own", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "9Mi", 8 << 20},
-		{"its own over the container's", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "7Mi", 7 << 20},
+		{"sizeLimit below the container limit", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "7Mi", 7 << 20},
 		{"the container's over the node's", "{containers: [{name: a, resources: {limits: {memory: 1Gi}}}]}", "", node},
 		{"two containers", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}, {name: b, resources: {limits: {memory: 2Mi}}}]}", "", 10 << 20},
-		{"one of two is limited", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}, {name: b, resources: {limits: {cpu: 1}}}]}", "", node},
+		{"only one container has a memory limit", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}, {name: b, resources: {limits: {cpu: 1}}}]}", "", node},
 		{"a larger init container limit", "{initContainers: [{name: i, resources: {limits: {memory: 16Mi}}}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 16 << 20},
 		{"an init container without", "{initContainers: [{name: i}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", node},
 		{"a sidecar", "{initContainers: [{name: s, restartPolicy: Always, resources: {limits: {memory: 2Mi}}}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 10 << 20},
@@ -47,8 +47,8 @@ func TestTmpfsRows(t *testing.T) {
 	}
 }
 
-// TestMountRows checks the mounts generated for a container.
-func TestMountRows(t *testing.T) {
+// TestGeneratedMounts checks the mounts generated for a container.
+func TestGeneratedMounts(t *testing.T) {
 	const none, slave, both = corev1.MountPropagationNone, corev1.MountPropagationHostToContainer, corev1.MountPropagationBidirectional
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "sub"), 0o700))
@@ -81,7 +81,7 @@ func TestMountRows(t *testing.T) {
 		{name: "an image, which nobody changes", spec: "volumes: [{name: v, image: {reference: i}}]\ncontainers: [{name: c, volumeMounts: [{name: v, mountPath: /a, subPath: s}]}]", want: []pod.Mount{{Image: "i", ImageSubPath: "s", ContainerPath: "/a", ReadOnly: true, Propagation: none}}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			m := contentManager(t, newHeld())
+			m := contentManager(t, newFakeObjects())
 			p := testPod(nil)
 			p.Spec = corev1.PodSpec{}
 			require.NoError(t, yaml.UnmarshalStrict([]byte(tt.spec), &p.Spec))

@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	// marksDir holds, in a pod's directory, an empty directory for each claim that is set up.
-	marksDir = "claim-marks"
-	// legacyMarksDir is where earlier releases kept them. Backup tools mistake them for the volumes there.
-	legacyMarksDir = volumesDir + "/nodelet.dev~local"
+	// markersDir holds, in a pod's directory, an empty marker directory for each claim that is set up.
+	markersDir = "claim-marks"
+	// legacyMarkersDir is where earlier releases kept them. Backup tools mistake them for the volumes there.
+	legacyMarkersDir = volumesDir + "/nodelet.dev~local"
 )
 
-func (h *host) markPath(p *corev1.Pod, v *corev1.Volume) string {
-	return filepath.Join(h.PodDir(p.UID), marksDir, v.Name)
+func (h *host) markerPath(p *corev1.Pod, v *corev1.Volume) string {
+	return filepath.Join(h.PodDir(p.UID), markersDir, v.Name)
 }
 
 // usedByOthers reports whether a pod of another name has set up the directory of a claim. An earlier pod of the same name has
 // stopped, even if its directory is still there.
 func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
-	marks, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", marksDir, "*", digest(path), "*")) // the pattern is valid
-	return slices.ContainsFunc(marks, func(mark string) bool { return filepath.Base(mark) != digest(pod.KeyOf(p).String()) })
+	markers, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", markersDir, "*", digest(path), "*")) // the pattern is valid
+	return slices.ContainsFunc(markers, func(marker string) bool { return filepath.Base(marker) != digest(pod.KeyOf(p).String()) })
 }
 
-// migrateMarks moves the marks of all pods out of legacyMarksDir.
-func (h *host) migrateMarks() {
+// migrateMarkers moves the markers of all pods out of legacyMarkersDir.
+func (h *host) migrateMarkers() {
 	pods, _ := os.ReadDir(h.pods) // Leftovers reports the error
 	for _, entry := range pods {
 		dir := filepath.Join(h.pods, entry.Name())
-		err := os.Rename(filepath.Join(dir, legacyMarksDir), filepath.Join(dir, marksDir))
+		err := os.Rename(filepath.Join(dir, legacyMarkersDir), filepath.Join(dir, markersDir))
 		if errors.Is(err, fs.ErrExist) { // a downgraded agent has written them again
-			err = removeTree(context.Background(), filepath.Join(dir, legacyMarksDir))
+			err = removeTree(context.Background(), filepath.Join(dir, legacyMarkersDir))
 		}
 		if err != nil && !vanished(err) {
 			h.events.Node(corev1.EventTypeWarning, ReasonFailedMount, fmt.Sprintf(

@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestEnvFileRows covers env file syntax. Single-quoted values are literal.
-func TestEnvFileRows(t *testing.T) {
+// TestEnvFileSyntax covers env file syntax. Single-quoted values are literal.
+func TestEnvFileSyntax(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
@@ -22,13 +22,13 @@ func TestEnvFileRows(t *testing.T) {
 		"no comment in it":                  {"V='1 # 2'\n", "1 # 2", ""},
 		"spaces in it":                      {"V='  1  '\n", "  1  ", ""},
 		"nothing but spaces":                {"V='   '\n", "   ", ""},
-		"an equals sign in it":              {"V='a=b=c'\n", "a=b=c", ""},
+		"equals sign in the value":          {"V='a=b=c'\n", "a=b=c", ""},
 		"double quotes in it":               {`V='{"a": "b"}'` + "\n", `{"a": "b"}`, ""},
 		"backslashes in it":                 {`V='C:\new\t'` + "\n", `C:\new\t`, ""},
 		"other variables in it":             {"HOME='/root'\nV='$HOME ${HOME} $(HOME) `id`'\n", "$HOME ${HOME} $(HOME) `id`", ""},
 		"other alphabets":                   {"V='жук 甲虫 🪲'\n", "жук 甲虫 🪲", ""},
 		"several lines":                     {"V='one\n  two\n\nthree \n'\nX='4'\n", "one\n  two\n\nthree \n", ""},
-		"lines like variables in it":        {"V='a:\nX='\nX='1'\n", "a:\nX=", ""},
+		"assignment in a multiline value":   {"V='a:\nX='\nX='1'\n", "a:\nX=", ""},
 		"a certificate":                     {"V='-----BEGIN X-----\nAb+/=\n-----END X-----'\n", "-----BEGIN X-----\nAb+/=\n-----END X-----", ""},
 		"it is not there":                   {"X='1'\n", "", ""},
 		"it is empty":                       {"V=''\n", "", ""},
