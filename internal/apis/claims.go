@@ -19,9 +19,9 @@ func claimRules() rules {
 	return merge(
 		supports("resources", "volumeName", "selector", "storageClassName"),
 		rules{
-			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", warns: always, accepts: eachOf(
+			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", warns: always, accepts: onlyListValues(
 				string(corev1.ReadWriteOnce), string(corev1.ReadOnlyMany), string(corev1.ReadWriteMany))},
-			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
+			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: onlyValues(string(corev1.PersistentVolumeFilesystem))},
 		},
 		rejects("volume cloning, snapshots and populators", "dataSource", "dataSourceRef"),
 		rejects("VolumeAttributesClasses", "volumeAttributesClassName"),

@@ -80,7 +80,7 @@ func (d *decoder) chunk(c chunk) {
 		if d.done {
 			return
 		}
-		if d.charge(root) {
+		if d.countAliasBytes(root) {
 			d.document(root, d.header(root))
 		}
 	}
@@ -237,7 +237,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 	if field, reason, detail := checkKind(h); detail != "" {
 		e := Error{Line: d.tree.firstLine + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
 		if e.Skipped() && reason != ReasonSkipped {
-			e = d.passive(n, h, e)
+			e = d.attachPassiveObject(n, h, e)
 		}
 		h.kind = h.distinctKind(reason)
 		d.report(h, []Error{e})
@@ -252,7 +252,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 	if h.apiVersion == kruise.V1Alpha1 {
 		object = &kruise.AlphaSidecarSet{}
 	}
-	if d.report(h, d.tree.strict(n, object)) {
+	if d.report(h, d.tree.decodeStrict(n, object)) {
 		return
 	}
 	object.GetObjectKind().SetGroupVersionKind(schema.FromAPIVersionAndKind(h.apiVersion, h.kind))

@@ -140,7 +140,7 @@ func TestDecodeErrors(t *testing.T) {
 }
 
 // An invalid document does not affect the others.
-func TestDecodeKeepsTheRest(t *testing.T) {
+func TestDecodeContinuesAfterInvalidDocument(t *testing.T) {
 	documents, errs := decodeAll([]byte(fmt.Sprintf(plain, "a") + "---\n: : :\n\tx\n---\n" + fmt.Sprintf(plain, "b")))
 	require.Len(t, errs, 1)
 	require.Equal(t, 9, errs[0].Line)
@@ -178,8 +178,8 @@ func TestValidate(t *testing.T) {
 
 // Every supported field passes the validation of the API server,
 // ephemeral containers and restart rules included.
-func TestValidateWide(t *testing.T) {
-	text, err := os.ReadFile("testdata/wide.yaml")
+func TestValidateAllFields(t *testing.T) {
+	text, err := os.ReadFile("testdata/all-fields.yaml")
 	require.NoError(t, err)
 	pod := Default(decodePod(t, string(text)))
 	require.Empty(t, Validate(pod))
@@ -220,7 +220,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinitionList","items":[{"metadata":{"name":"a"},"spec":{}}]}`))
 	f.Add([]byte("a: &a [*a]\n---\n{"))
 	f.Add([]byte(`{"apiVersion":"v1","kind":"List","items":[null,1,{"kind":"Pod"}]}`))
-	if text, err := os.ReadFile("testdata/wide.yaml"); err == nil {
+	if text, err := os.ReadFile("testdata/all-fields.yaml"); err == nil {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {

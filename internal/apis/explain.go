@@ -62,8 +62,8 @@ func resolveKind(name string) (kind, error) {
 	}
 	names := Kinds()
 	err := fmt.Errorf("cannot explain %q: the kinds are %s", name, strings.Join(names, ", "))
-	if near := spelling.Nearest(name, names); near != "" {
-		err = fmt.Errorf("%w; did you mean %s?", err, near)
+	if suggestion := spelling.Nearest(name, names); suggestion != "" {
+		err = fmt.Errorf("%w; did you mean %s?", err, suggestion)
 	}
 	return kind{}, err
 }
@@ -166,8 +166,8 @@ func (k kind) unknown(path string) error {
 		parentPath += "." + parent
 	}
 	err := fmt.Errorf("cannot explain %s.%s: %s has no field %q", k.name, path, parentPath, missing)
-	if near := spelling.Nearest(missing, jsonNames(fieldType(k.typ(), parent))); near != "" {
-		err = fmt.Errorf("%w; did you mean %s?", err, near)
+	if suggestion := spelling.Nearest(missing, jsonNames(fieldType(k.typ(), parent))); suggestion != "" {
+		err = fmt.Errorf("%w; did you mean %s?", err, suggestion)
 	}
 	return err
 }

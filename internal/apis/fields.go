@@ -85,8 +85,8 @@ func join(prefix, path string) string {
 
 // unknownField returns the error message for an unknown field, with a suggestion if possible.
 func unknownField(name string, names []string) string {
-	if near := spelling.Nearest(name, names); near != "" {
-		return fmt.Sprintf("unknown field; did you mean %q?", near)
+	if suggestion := spelling.Nearest(name, names); suggestion != "" {
+		return fmt.Sprintf("unknown field; did you mean %q?", suggestion)
 	}
 	return "unknown field"
 }

@@ -18,7 +18,7 @@ import (
 // ConfigMap or Secret, and those that would separate the pods of a StatefulSet from their data.
 func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	var errs field.ErrorList
-	fixed := func(name string, a, b any) {
+	requireUnchanged := func(name string, a, b any) {
 		if !apiequality.Semantic.DeepEqual(a, b) {
 			errs = append(errs, field.Forbidden(field.NewPath(name), "the object is immutable; delete and recreate it to change its content"))
 		}
@@ -26,15 +26,15 @@ func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	switch a := before.(type) {
 	case *corev1.ConfigMap:
 		if b, ok := after.(*corev1.ConfigMap); ok && isSet(a.Immutable) {
-			fixed("immutable", true, isSet(b.Immutable))
-			fixed("data", a.Data, b.Data)
-			fixed("binaryData", a.BinaryData, b.BinaryData)
+			requireUnchanged("immutable", true, isSet(b.Immutable))
+			requireUnchanged("data", a.Data, b.Data)
+			requireUnchanged("binaryData", a.BinaryData, b.BinaryData)
 		}
 	case *corev1.Secret:
 		if b, ok := after.(*corev1.Secret); ok && isSet(a.Immutable) {
-			fixed("immutable", true, isSet(b.Immutable))
-			fixed("data", a.Data, b.Data)
-			fixed("type", a.Type, b.Type)
+			requireUnchanged("immutable", true, isSet(b.Immutable))
+			requireUnchanged("data", a.Data, b.Data)
+			requireUnchanged("type", a.Type, b.Type)
 		}
 	case *appsv1.StatefulSet:
 		if b, ok := after.(*appsv1.StatefulSet); ok {

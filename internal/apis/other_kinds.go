@@ -24,7 +24,7 @@ func checkKind(h header) (field, reason, detail string) {
 		return "", "", ""
 	case h.kind == "":
 		return "kind", "Kind", "must be set, for example to Pod"
-	case versions == nil || !mayMean(h.apiVersion, h.kind):
+	case versions == nil || !mayBeIntendedFor(h.apiVersion, h.kind):
 		return checkOtherKind(h)
 	case h.apiVersion == "":
 		return "apiVersion", "Kind", fmt.Sprintf("must be set to %s", strings.Join(versions, " or "))
@@ -39,13 +39,13 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if advice := KruiseAdvice(groupOf(h.apiVersion), h.kind); advice != "" {
 		unknown = "ignored: " + advice
 	}
-	near := cmp.Or(ResolveKind(h.kind), spelling.Nearest(h.kind, Kinds()))
+	suggestion := cmp.Or(ResolveKind(h.kind), spelling.Nearest(h.kind, Kinds()))
 	_, builtin := BuiltinResource(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind})
 	switch group := groupOf(h.apiVersion); {
 	case h.kind == "Status" && group == "":
 		return "kind", "Kind", "a Status is an API server's response, not a manifest"
-	case reason == "" && !builtin && near != "" && mayMean(h.apiVersion, near):
-		return "kind", "Kind", fmt.Sprintf("%s is not a supported kind; did you mean %q?", h.kind, near)
+	case reason == "" && !builtin && suggestion != "" && mayBeIntendedFor(h.apiVersion, suggestion):
+		return "kind", "Kind", fmt.Sprintf("%s is not a supported kind; did you mean %q?", h.kind, suggestion)
 	case reason == "" && !mayExist(group, h.kind):
 		return "kind", "Kind", fmt.Sprintf("%s has no kind %+q", h.apiVersion, h.kind)
 	case h.apiVersion == "":
@@ -98,9 +98,9 @@ func groupOf(apiVersion string) string {
 	return ""
 }
 
-// mayMean reports whether apiVersion may be intended for a supported kind, as opposed to a custom
+// mayBeIntendedFor reports whether apiVersion may be intended for a supported kind, as opposed to a custom
 // resource with a similar name. Custom groups contain a dot, and k8s.io is reserved.
-func mayMean(apiVersion, kind string) bool {
+func mayBeIntendedFor(apiVersion, kind string) bool {
 	group, own := groupOf(apiVersion), groupOf(kindNamed(kind).versions[0])
 	return !strings.Contains(group, ".") || group == own || group == cmp.Or(own, "core")+".k8s.io" ||
 		spelling.Nearest(group, []string{own}) != ""

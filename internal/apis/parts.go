@@ -42,7 +42,7 @@ func Parts(data []byte) (parts []Part, err error) {
 			text = nil
 		}
 		for _, root := range roots {
-			if d.charge(root) {
+			if d.countAliasBytes(root) {
 				parts = append(parts, d.parts(root, header{}, text)...)
 			}
 		}

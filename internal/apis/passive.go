@@ -100,9 +100,9 @@ func (p *Passive) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// passive adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
+// attachPassiveObject adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
 // earlier releases accepted it. It is not kept: a misspelled resourceNames would widen a Role.
-func (d *decoder) passive(n *yaml3.Node, h header, report Error) Error {
+func (d *decoder) attachPassiveObject(n *yaml3.Node, h header, report Error) Error {
 	kind := schema.FromAPIVersionAndKind(h.apiVersion, h.kind)
 	r, builtin := BuiltinResource(kind.GroupKind())
 	if h.name == "" || !builtin && !IsCustomGroup(kind.Group) {
@@ -118,7 +118,7 @@ func (d *decoder) passive(n *yaml3.Node, h header, report Error) Error {
 	case d.sizes.size(n) > objectBytesMax:
 		problems = []Error{{Detail: fmt.Sprintf("the object is larger than %d MiB", objectBytesMax>>20)}}
 	case typed != nil:
-		problems = d.tree.strict(n, typed)
+		problems = d.tree.decodeStrict(n, typed)
 	}
 	if len(problems) == 0 {
 		problems = d.decodePassive(n, kind, p)

@@ -44,10 +44,12 @@ func serviceTable() map[string]rules {
 			rules{
 				"ipFamilyPolicy": {
 					support: fieldIgnored, reason: ipv4Only, warns: always,
-					accepts: only(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
+					accepts: onlyValues(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
 				},
-				"ipFamilies":               {support: fieldRejected, reason: "Services without an IPv4 address", accepts: withIPv4()},
-				"loadBalancerSourceRanges": {support: fieldRejected, reason: "source ranges; use the host's firewall", accepts: eachOf("0.0.0.0/0")},
+				"ipFamilies": {support: fieldRejected, reason: "Services without an IPv4 address", accepts: withIPv4()},
+				"loadBalancerSourceRanges": {
+					support: fieldRejected, reason: "source ranges; use the host's firewall", accepts: onlyListValues("0.0.0.0/0"),
+				},
 			},
 		),
 		"SessionAffinityConfig": supports("clientIP"),

@@ -40,22 +40,22 @@ func (s sizer) size(n *yaml3.Node) int {
 	return size
 }
 
-// growth returns how many bytes the aliases below a node add, at most BytesMax+1.
-func (s sizer) growth(n *yaml3.Node) int {
+// aliasBytes returns how many bytes the aliases below a node add, at most BytesMax+1.
+func (s sizer) aliasBytes(n *yaml3.Node) int {
 	if n.Kind == yaml3.AliasNode {
 		return s.size(n)
 	}
 	total := 0
 	for _, child := range n.Content {
-		total = min(total+s.growth(child), BytesMax+1)
+		total = min(total+s.aliasBytes(child), BytesMax+1)
 	}
 	return total
 }
 
-// charge adds the aliases of a document to the size of the file, or reports that they do not fit.
-func (d *decoder) charge(root *yaml3.Node) bool {
+// countAliasBytes adds the aliases of a document to the size of the file, or reports that they do not fit.
+func (d *decoder) countAliasBytes(root *yaml3.Node) bool {
 	d.sizes = sizer{}
-	growth := d.sizes.growth(root)
+	growth := d.sizes.aliasBytes(root)
 	if growth > 0 && d.bytes+growth > BytesMax {
 		d.fail(Error{Line: d.tree.line(root), Reason: "Syntax", Detail: expansionTooLarge()})
 		d.index++

@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
-// strict decodes a node into an object. It returns unknown, duplicate and mistyped fields in file order.
-func (t *tree) strict(n *yaml3.Node, object runtime.Object) []Error {
+// decodeStrict decodes a node into an object. It returns unknown, duplicate and mistyped fields in file order.
+func (t *tree) decodeStrict(n *yaml3.Node, object runtime.Object) []Error {
 	var raw bytes.Buffer
 	t.json(&raw, n, 0)
 	if t.syntaxErr != nil {

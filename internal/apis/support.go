@@ -196,8 +196,8 @@ func unset(v reflect.Value) bool {
 	return v.IsZero()
 }
 
-// only accepts the given values of a string, a pointer to one, or a bool.
-func only(values ...string) valueFilter {
+// onlyValues accepts the given values of a string, a pointer to one, or a bool.
+func onlyValues(values ...string) valueFilter {
 	return valueFilter{strings.Join(values, ", "), func(_, v reflect.Value) bool {
 		if v.Kind() == reflect.Pointer {
 			v = v.Elem()
@@ -206,8 +206,8 @@ func only(values ...string) valueFilter {
 	}}
 }
 
-// eachOf accepts lists that hold nothing but the given values.
-func eachOf(values ...string) valueFilter {
+// onlyListValues accepts lists that hold nothing but the given values.
+func onlyListValues(values ...string) valueFilter {
 	return valueFilter{strings.Join(values, ", "), func(_, v reflect.Value) bool {
 		for i := range v.Len() {
 			if !slices.Contains(values, fmt.Sprint(v.Index(i).Interface())) {

@@ -117,7 +117,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 }
 
 // No error quotes a value of a Secret.
-func TestSecretsStaySecret(t *testing.T) {
+func TestErrorsOmitSecretValues(t *testing.T) {
 	const head = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\n"
 	for text, want := range map[string]string{
 		head + "data:\n  password: Hunter2!":                                        `cannot decode Secret "s" at line 5: data[password]: must be base64; plain text goes into stringData`,

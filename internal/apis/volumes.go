@@ -43,9 +43,10 @@ func volumeTable() map[string]rules {
 				support: fieldIgnored, reason: "mount the file system with these options on the machine", warns: always,
 				accepts: valueFilter{"those of an nfs volume", func(spec, _ reflect.Value) bool { return !spec.FieldByName("NFS").IsNil() }},
 			},
-			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
+			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: onlyValues(string(corev1.PersistentVolumeFilesystem))},
 			"persistentVolumeReclaimPolicy": {
-				support: fieldIgnored, reason: "the data of a volume is always retained", accepts: only(string(corev1.PersistentVolumeReclaimRetain)),
+				support: fieldIgnored, reason: "the data of a volume is always retained",
+				accepts: onlyValues(string(corev1.PersistentVolumeReclaimRetain)),
 			},
 		},
 	)

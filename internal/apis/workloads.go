@@ -88,11 +88,11 @@ func DefaultWorkload[T runtime.Object](object T) T {
 
 // defaultWithTemplate returns a copy in which the template is defaulted too.
 func defaultWithTemplate(object runtime.Object) runtime.Object {
-	whole := object.DeepCopyObject()
-	if o, ok := whole.(metav1.Object); ok && o.GetNamespace() == "" {
+	objectCopy := object.DeepCopyObject()
+	if o, ok := objectCopy.(metav1.Object); ok && o.GetNamespace() == "" {
 		o.SetNamespace(corev1.NamespaceDefault)
 	}
-	switch o := whole.(type) {
+	switch o := objectCopy.(type) {
 	case *appsv1.Deployment:
 		appsapi.SetObjectDefaults_Deployment(o)
 	case *appsv1.ReplicaSet:
@@ -111,7 +111,7 @@ func defaultWithTemplate(object runtime.Object) runtime.Object {
 		batchapi.SetObjectDefaults_Job(job)
 		o.Spec.JobTemplate.Spec = job.Spec
 	}
-	return whole
+	return objectCopy
 }
 
 // validateWorkload applies the rules of the API server to a workload, and to its template those
@@ -263,9 +263,9 @@ func ignoresSilently(reason string, names ...string) rules {
 func retained() valueFilter {
 	return valueFilter{"Retain", func(_, v reflect.Value) bool {
 		p, ok := reflect.TypeAssert[*appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy](v)
-		stays := func(t appsv1.PersistentVolumeClaimRetentionPolicyType) bool {
+		retains := func(t appsv1.PersistentVolumeClaimRetentionPolicyType) bool {
 			return t == "" || t == appsv1.RetainPersistentVolumeClaimRetentionPolicyType
 		}
-		return ok && stays(p.WhenDeleted) && stays(p.WhenScaled)
+		return ok && retains(p.WhenDeleted) && retains(p.WhenScaled)
 	}}
 }

@@ -145,7 +145,7 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 		return Binding{Volume: VolumeOf(v)}
 	}
 	for _, r := range b.Refused {
-		if why == "" && mayMean(c, r) {
+		if why == "" && mayReferTo(c, r) {
 			why = fmt.Sprintf("PersistentVolume %s in %s is refused; correct or remove it", r.Name, r.Origin)
 		}
 	}
@@ -159,8 +159,8 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 	return Binding{Pending: why}
 }
 
-// mayMean reports whether a claim may be meant for a volume of which only the name and the file are known.
-func mayMean(c *corev1.PersistentVolumeClaim, r Refused) bool {
+// mayReferTo reports whether a claim may be meant for a volume of which only the name and the file are known.
+func mayReferTo(c *corev1.PersistentVolumeClaim, r Refused) bool {
 	if c.Spec.VolumeName != "" {
 		return c.Spec.VolumeName == r.Name
 	}

@@ -24,7 +24,7 @@ func (b *binder) match(c *corev1.PersistentVolumeClaim) (*corev1.PersistentVolum
 	candidates, required := b.candidates(c)
 	var reasons []string
 	for _, v := range candidates {
-		why := cmp.Or(b.unavailable(c, v), unsuitable(c, v))
+		why := cmp.Or(b.unavailableReason(c, v), mismatchReason(c, v))
 		if why == "" {
 			return v, ""
 		}
@@ -53,8 +53,8 @@ func (b *binder) candidates(c *corev1.PersistentVolumeClaim) (list []*corev1.Per
 	return list, len(named) > 0 || namesClass(c) || c.Spec.Selector != nil
 }
 
-// unavailable returns why a volume belongs to another claim or node, or "".
-func (b *binder) unavailable(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) string {
+// unavailableReason returns why a volume belongs to another claim or node, or "".
+func (b *binder) unavailableReason(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) string {
 	if holder, bound := b.holders[v.Name]; bound {
 		return fmt.Sprintf("is bound to claim %s", holder)
 	}
@@ -72,14 +72,14 @@ func (b *binder) unavailable(c *corev1.PersistentVolumeClaim, v *corev1.Persiste
 	return ""
 }
 
-// unsuitable returns why a volume does not satisfy a claim, or "".
-func unsuitable(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) string {
+// mismatchReason returns why a volume does not satisfy a claim, or "".
+func mismatchReason(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) string {
 	named, reserved := c.Spec.VolumeName != "", refersTo(v, c)
 	if named && reserved { // Kubernetes checks nothing when both name each other
 		return ""
 	}
-	if has, wants := v.Spec.Capacity.Storage(), c.Spec.Resources.Requests.Storage(); has.Cmp(*wants) < 0 {
-		return fmt.Sprintf("has a capacity of %s, less than the requested %s", has, wants)
+	if capacity, requested := v.Spec.Capacity.Storage(), c.Spec.Resources.Requests.Storage(); capacity.Cmp(*requested) < 0 {
+		return fmt.Sprintf("has a capacity of %s, less than the requested %s", capacity, requested)
 	}
 	for _, mode := range c.Spec.AccessModes {
 		if !slices.Contains(v.Spec.AccessModes, mode) {

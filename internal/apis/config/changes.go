@@ -19,11 +19,11 @@ type Change struct {
 // Changes returns the fields that differ, in the order of their names.
 func Changes(before, after Configuration) ([]Change, error) {
 	own := ownSchema()
-	a, err := leaves(before, own)
+	a, err := leafValues(before, own)
 	if err != nil {
 		return nil, err
 	}
-	b, err := leaves(after, own)
+	b, err := leafValues(after, own)
 	if err != nil {
 		return nil, err
 	}
@@ -50,8 +50,8 @@ func redact(text string) string {
 	return redactedValue
 }
 
-// leaves returns the values of a configuration as JSON. A mapping is one value.
-func leaves(c Configuration, own *schema) (map[string]string, error) {
+// leafValues returns the values of a configuration as JSON. A mapping is one value.
+func leafValues(c Configuration, own *schema) (map[string]string, error) {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return nil, err

@@ -172,7 +172,7 @@ func TestRefused(t *testing.T) {
 }
 
 // Errors are reported in a stable order.
-func TestSameTextEachTime(t *testing.T) {
+func TestErrorOrderIsStable(t *testing.T) {
 	c := config.Configuration{RootDirectory: "a", RunDirectory: "b", PodLogsDir: "c", StaticPodPath: "d"}
 	want := c.Validate().Error()
 	for range 50 {

@@ -202,8 +202,8 @@ func (d *decoder) unknown(key *yaml3.Node, s *schema, path string) {
 		d.message(key, "unknown field %q: nodelet does not support this %s field", full, kubeletKind)
 		return
 	}
-	if near := spelling.Nearest(key.Value, s.names); near != "" {
-		d.message(key, "unknown field %q (did you mean %s?)", full, join(path, near))
+	if suggestion := spelling.Nearest(key.Value, s.names); suggestion != "" {
+		d.message(key, "unknown field %q (did you mean %s?)", full, join(path, suggestion))
 		return
 	}
 	d.message(key, "unknown field %q", full)

@@ -132,7 +132,7 @@ func TestKubeletConfigurationTakesEveryBooleanSpelling(t *testing.T) {
 	require.ErrorContains(t, err, `registerNode: "no" is not true or false`)
 }
 
-func TestKubeletAsksForItsOwnKind(t *testing.T) {
+func TestKubeletModeRequiresKubeletConfiguration(t *testing.T) {
 	for _, text := range []string{"", "maxPods: 1\n", "apiVersion: kubelet.config.k8s.io/v1\nkind: KubeletConfiguration\n"} {
 		_, err := asKubelet(map[string]string{"config-dir": writeFiles(t, map[string]string{"10.conf": text})})
 		require.ErrorContains(t, err, "it must have apiVersion: kubelet.config.k8s.io/v1beta1 and kind: KubeletConfiguration")

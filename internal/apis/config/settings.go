@@ -163,8 +163,8 @@ func (s Sources) unknownVariableWarnings() []string {
 			continue
 		}
 		text := fmt.Sprintf("environment %s: unknown variable, it has no effect", name)
-		if near := spelling.Nearest(name, known); near != "" {
-			text += fmt.Sprintf(" (did you mean %s?)", near)
+		if suggestion := spelling.Nearest(name, known); suggestion != "" {
+			text += fmt.Sprintf(" (did you mean %s?)", suggestion)
 		}
 		out = append(out, text)
 	}

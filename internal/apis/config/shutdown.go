@@ -42,7 +42,7 @@ func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 			if i+1 < len(list) {
 				below = int64(list[i+1].Priority)
 			}
-			levels = append(levels, ShutdownLevel{below, graceOf(time.Duration(entry.ShutdownGracePeriodSeconds) * time.Second)})
+			levels = append(levels, ShutdownLevel{below, truncateGrace(time.Duration(entry.ShutdownGracePeriodSeconds) * time.Second)})
 		}
 		return levels
 	}
@@ -54,7 +54,7 @@ func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	if d := c.ShutdownGracePeriodCriticalPods; d != nil {
 		critical = d.Duration
 	}
-	return []ShutdownLevel{{criticalPriority, graceOf(total - critical)}, {math.MaxInt64, graceOf(critical)}}
+	return []ShutdownLevel{{criticalPriority, truncateGrace(total - critical)}, {math.MaxInt64, truncateGrace(critical)}}
 }
 
 // ShutdownDelay returns how long a shutdown must be delayed to stop all levels, or zero if there are none.
@@ -62,11 +62,11 @@ func ShutdownDelay(levels []ShutdownLevel) time.Duration {
 	if len(levels) == 0 {
 		return 0
 	}
-	whole := pod.ShutdownSlack
+	totalGrace := pod.ShutdownSlack
 	for _, l := range levels {
-		whole += l.Grace
+		totalGrace += l.Grace
 	}
-	return whole
+	return totalGrace
 }
 
 func (c *Configuration) shutdownTotal() time.Duration {
@@ -76,18 +76,18 @@ func (c *Configuration) shutdownTotal() time.Duration {
 	return defaultShutdown
 }
 
-// graceOf truncates to whole seconds, the resolution of CRI, with a minimum of one.
-func graceOf(d time.Duration) time.Duration {
+// truncateGrace truncates to whole seconds, the resolution of CRI, with a minimum of one.
+func truncateGrace(d time.Duration) time.Duration {
 	return max(d.Truncate(time.Second), time.Second)
 }
 
 func (c *Configuration) checkShutdown(l *errorList) {
 	const total, critical, list = "shutdownGracePeriod", "shutdownGracePeriodCriticalPods", "shutdownGracePeriodByPodPriority"
-	whole := c.shutdownTotal()
-	l.check(whole == 0 || whole >= time.Second, total, "%s is neither 0s nor at least 1s", whole)
+	totalGrace := c.shutdownTotal()
+	l.check(totalGrace == 0 || totalGrace >= time.Second, total, "%s is neither 0s nor at least 1s", totalGrace)
 	if d := c.ShutdownGracePeriodCriticalPods; d != nil {
 		l.check(d.Duration == 0 || d.Duration >= time.Second, critical, "%s is neither 0s nor at least 1s", d.Duration)
-		l.check(d.Duration <= whole, critical, "%s is more than shutdownGracePeriod, which is %s and includes it", d.Duration, whole)
+		l.check(d.Duration <= totalGrace, critical, "%s is more than shutdownGracePeriod, which is %s and includes it", d.Duration, totalGrace)
 	}
 	if len(c.ShutdownGracePeriodByPodPriority) == 0 {
 		return

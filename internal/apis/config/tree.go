@@ -64,8 +64,8 @@ func (v *value) plain() any {
 
 // set puts a value at a dotted path of objects.
 func (v *value) set(path string, to *value) {
-	name, rest, deeper := strings.Cut(path, ".")
-	if !deeper {
+	name, rest, nested := strings.Cut(path, ".")
+	if !nested {
 		v.fields[name] = to
 		return
 	}

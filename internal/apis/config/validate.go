@@ -210,9 +210,9 @@ func (c *Configuration) checkPrepull(l *errorList) {
 		if err != nil {
 			continue
 		}
-		at, twice := first[full.String()]
-		l.check(!twice, field, "%q is the same image as prepullImages[%d]", name, at)
-		if !twice {
+		at, duplicate := first[full.String()]
+		l.check(!duplicate, field, "%q is the same image as prepullImages[%d]", name, at)
+		if !duplicate {
 			first[full.String()] = i
 		}
 	}

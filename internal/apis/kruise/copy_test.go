@@ -12,11 +12,11 @@ import (
 )
 
 func TestDeepCopyKeepsEveryField(t *testing.T) {
-	setDefaults := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 2).MaxDepth(8).SkipFieldsWithPattern(regexp.MustCompile("^ManagedFields$"))
+	filler := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 2).MaxDepth(8).SkipFieldsWithPattern(regexp.MustCompile("^ManagedFields$"))
 	for range 20 {
 		s, a := &kruise.SidecarSet{}, &kruise.AlphaSidecarSet{}
-		setDefaults.Fill(s)
-		setDefaults.Fill(a)
+		filler.Fill(s)
+		filler.Fill(a)
 		require.True(t, apiequality.Semantic.DeepEqual(s, s.DeepCopyObject()))
 		require.True(t, apiequality.Semantic.DeepEqual(a, a.DeepCopyObject()))
 	}

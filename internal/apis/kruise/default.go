@@ -36,9 +36,9 @@ func WithDefaults(s *SidecarSet) *SidecarSet {
 		spec.RevisionHistoryLimit = new(int32(HistoryDefault))
 	}
 	if r := spec.InjectionStrategy.Revision; r != nil && r.Policy == "" {
-		filled := *r
-		filled.Policy = RevisionAlways
-		spec.InjectionStrategy.Revision = &filled
+		withDefault := *r
+		withDefault.Policy = RevisionAlways
+		spec.InjectionStrategy.Revision = &withDefault
 	}
 	spec.PatchPodMetadata = slices.Clone(spec.PatchPodMetadata)
 	for i := range spec.PatchPodMetadata {
@@ -53,8 +53,8 @@ func (c *Container) setDefaults(policy InjectPolicy) {
 	c.UpgradeStrategy.UpgradeType = cmp.Or(c.UpgradeStrategy.UpgradeType, ColdUpgrade)
 	c.ShareVolumePolicy.Type = cmp.Or(c.ShareVolumePolicy.Type, ShareDisabled)
 	if r := c.ResourcesPolicy; r != nil && r.TargetContainersNameRegex == "" {
-		filled := *r
-		filled.TargetContainersNameRegex = ".*"
-		c.ResourcesPolicy = &filled
+		withDefault := *r
+		withDefault.TargetContainersNameRegex = ".*"
+		c.ResourcesPolicy = &withDefault
 	}
 }

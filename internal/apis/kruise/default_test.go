@@ -9,7 +9,7 @@ import (
 )
 
 func TestDefaults(t *testing.T) {
-	given := setOf(t, app+"containers: [{name: c, image: x, resourcesPolicy: {}}]\ninitContainers: [{name: i, image: x}]\npatchPodMetadata: [{annotations: {a: b}}]\ninjectionStrategy: {revision: {revisionName: r}}")
+	given := setOf(t, webSelector+"containers: [{name: c, image: x, resourcesPolicy: {}}]\ninitContainers: [{name: i, image: x}]\npatchPodMetadata: [{annotations: {a: b}}]\ninjectionStrategy: {revision: {revisionName: r}}")
 	s := kruise.WithDefaults(given)
 	require.Equal(t, kruise.BeforeApp, s.Spec.Containers[0].PodInjectPolicy)
 	require.Equal(t, kruise.AfterApp, s.Spec.InitContainers[0].PodInjectPolicy)

@@ -30,7 +30,7 @@ func Evaluate(expression, variable string, value resource.Quantity) (resource.Qu
 	return n.quantity(variable), nil
 }
 
-// number is an exact value; sized distinguishes a quantity from a plain number.
+// number is an exact value; isQuantity distinguishes a quantity from a plain number.
 type number struct {
 	value      *big.Rat
 	isQuantity bool
@@ -42,17 +42,17 @@ func (n number) quantity(variable string) resource.Quantity {
 	if variable == "cpu" {
 		scaled.Mul(scaled, big.NewRat(1000, 1))
 	}
-	whole := new(big.Int).Quo(scaled.Num(), scaled.Denom())
+	rounded := new(big.Int).Quo(scaled.Num(), scaled.Denom())
 	if !scaled.IsInt() {
-		whole.Add(whole, big.NewInt(1))
+		rounded.Add(rounded, big.NewInt(1))
 	}
-	if !whole.IsInt64() {
-		whole.SetInt64(1<<63 - 1)
+	if !rounded.IsInt64() {
+		rounded.SetInt64(1<<63 - 1)
 	}
 	if variable == "cpu" {
-		return *resource.NewMilliQuantity(whole.Int64(), resource.DecimalSI)
+		return *resource.NewMilliQuantity(rounded.Int64(), resource.DecimalSI)
 	}
-	return *resource.NewQuantity(whole.Int64(), resource.BinarySI)
+	return *resource.NewQuantity(rounded.Int64(), resource.BinarySI)
 }
 
 // parser evaluates an expression by recursive descent.
@@ -65,19 +65,19 @@ type parser struct {
 
 func parseExpression(expression, variable string, value resource.Quantity) (number, error) {
 	if len(expression) > expressionMax {
-		return number{}, fmt.Errorf("it is longer than %d bytes", expressionMax)
+		return number{}, fmt.Errorf("expression is longer than %d bytes", expressionMax)
 	}
 	amount, err := ratOf(value)
 	if err != nil {
 		return number{}, err
 	}
 	p := &parser{rest: expression, variable: variable, value: amount}
-	n, err := p.sum()
+	n, err := p.parseSum()
 	if err != nil {
 		return number{}, err
 	}
 	if p.skipSpace(); p.rest != "" {
-		return number{}, fmt.Errorf("%q is not expected", p.rest)
+		return number{}, fmt.Errorf("unexpected %q", p.rest)
 	}
 	return n, nil
 }
@@ -87,7 +87,7 @@ func ratOf(q resource.Quantity) (*big.Rat, error) {
 	amount := q.AsDec()
 	scale := int64(amount.Scale())
 	if max(scale, -scale) > scaleMax {
-		return nil, errors.New("an amount is out of range")
+		return nil, errors.New("quantity is out of range")
 	}
 	power := new(big.Rat).SetInt(new(big.Int).Exp(big.NewInt(10), big.NewInt(max(scale, -scale)), nil))
 	out := new(big.Rat).SetInt(amount.UnscaledBig())
@@ -99,10 +99,10 @@ func ratOf(q resource.Quantity) (*big.Rat, error) {
 
 func (p *parser) skipSpace() { p.rest = strings.TrimLeft(p.rest, " \t") }
 
-// accept consumes the next character if it is one of letters.
-func (p *parser) accept(letters string) (byte, bool) {
+// accept consumes the next character if it is one of chars.
+func (p *parser) accept(chars string) (byte, bool) {
 	p.skipSpace()
-	if p.rest == "" || !strings.Contains(letters, p.rest[:1]) {
+	if p.rest == "" || !strings.Contains(chars, p.rest[:1]) {
 		return 0, false
 	}
 	c := p.rest[0]
@@ -110,11 +110,11 @@ func (p *parser) accept(letters string) (byte, bool) {
 	return c, true
 }
 
-func (p *parser) sum() (number, error)     { return p.chain("+-", p.product) }
-func (p *parser) product() (number, error) { return p.chain("*/", p.signed) }
+func (p *parser) parseSum() (number, error)     { return p.parseBinary("+-", p.parseProduct) }
+func (p *parser) parseProduct() (number, error) { return p.parseBinary("*/", p.parseUnary) }
 
-// chain parses operands joined by left-associative operators.
-func (p *parser) chain(operators string, operand func() (number, error)) (number, error) {
+// parseBinary parses operands joined by left-associative operators.
+func (p *parser) parseBinary(operators string, operand func() (number, error)) (number, error) {
 	left, err := operand()
 	for err == nil {
 		op, ok := p.accept(operators)
@@ -123,13 +123,13 @@ func (p *parser) chain(operators string, operand func() (number, error)) (number
 		}
 		var right number
 		if right, err = operand(); err == nil {
-			left, err = combine(op, left, right)
+			left, err = applyOperator(op, left, right)
 		}
 	}
 	return left, err
 }
 
-func combine(op byte, a, b number) (number, error) {
+func applyOperator(op byte, a, b number) (number, error) {
 	out := number{value: new(big.Rat), isQuantity: a.isQuantity || b.isQuantity}
 	switch op {
 	case '+':
@@ -143,80 +143,80 @@ func combine(op byte, a, b number) (number, error) {
 		out.value.Mul(a.value, b.value)
 	case '/':
 		if b.isQuantity {
-			return out, errors.New("it divides by a quantity")
+			return out, errors.New("division by a quantity")
 		}
 		if b.value.Sign() == 0 {
-			return out, errors.New("it divides by zero")
+			return out, errors.New("division by zero")
 		}
 		out.value.Quo(a.value, b.value)
 	}
 	return out, nil
 }
 
-func (p *parser) signed() (number, error) {
+func (p *parser) parseUnary() (number, error) {
 	if op, ok := p.accept("+-"); ok {
 		p.depth++
 		defer func() { p.depth-- }()
 		if p.depth > depthMax {
-			return number{}, errors.New("it is nested too deeply")
+			return number{}, errors.New("expression is nested too deeply")
 		}
-		n, err := p.signed()
+		n, err := p.parseUnary()
 		if err == nil && op == '-' {
 			n.value = new(big.Rat).Neg(n.value)
 		}
 		return n, err
 	}
-	return p.atom()
+	return p.parsePrimary()
 }
 
-// atom parses a number, a percentage, a quantity, the variable, a function call or parentheses.
-func (p *parser) atom() (number, error) {
+// parsePrimary parses a number, a percentage, a quantity, the variable, a function call or parentheses.
+func (p *parser) parsePrimary() (number, error) {
 	p.depth++
 	defer func() { p.depth-- }()
 	if p.depth > depthMax {
-		return number{}, errors.New("it is nested too deeply")
+		return number{}, errors.New("expression is nested too deeply")
 	}
 	if _, ok := p.accept("("); ok {
-		n, err := p.sum()
+		n, err := p.parseSum()
 		if err == nil {
 			err = p.expect(")")
 		}
 		return n, err
 	}
-	word := p.word()
+	word := p.scanWord()
 	switch word {
 	case "":
 		if p.rest == "" {
-			return number{}, errors.New("it ends too early")
+			return number{}, errors.New("unexpected end of expression")
 		}
-		return number{}, fmt.Errorf("%q is not expected", p.rest)
+		return number{}, fmt.Errorf("unexpected %q", p.rest)
 	case p.variable:
 		return number{value: p.value, isQuantity: true}, nil
 	case "max", "min":
-		return p.function(word)
+		return p.parseCall(word)
 	}
-	return p.literal(word)
+	return p.parseLiteral(word)
 }
 
-func (p *parser) expect(letter string) error {
-	if _, ok := p.accept(letter); !ok {
-		return fmt.Errorf("there is no %q before %q", letter, p.rest)
+func (p *parser) expect(token string) error {
+	if _, ok := p.accept(token); !ok {
+		return fmt.Errorf("expected %q before %q", token, p.rest)
 	}
 	return nil
 }
 
-// function reads the arguments of max or min.
-func (p *parser) function(name string) (number, error) {
+// parseCall reads the arguments of max or min.
+func (p *parser) parseCall(name string) (number, error) {
 	if err := p.expect("("); err != nil {
 		return number{}, err
 	}
-	best, err := p.sum()
+	best, err := p.parseSum()
 	for err == nil {
 		if _, ok := p.accept(","); !ok {
 			break
 		}
 		var next number
-		if next, err = p.sum(); err == nil {
+		if next, err = p.parseSum(); err == nil {
 			larger := next.value.Cmp(best.value) > 0
 			isQuantity := best.isQuantity || next.isQuantity
 			if larger == (name == "max") {
@@ -231,8 +231,8 @@ func (p *parser) function(name string) (number, error) {
 	return best, p.expect(")")
 }
 
-// word consumes letters, digits, dots and percent signs.
-func (p *parser) word() string {
+// scanWord consumes letters, digits, dots and percent signs.
+func (p *parser) scanWord() string {
 	p.skipSpace()
 	end := strings.IndexFunc(p.rest, func(r rune) bool {
 		return (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && r != '.' && r != '%'
@@ -245,8 +245,8 @@ func (p *parser) word() string {
 	return out
 }
 
-// literal reads 2, 0.5, 50%, 100m or 1Gi.
-func (p *parser) literal(word string) (number, error) {
+// parseLiteral reads 2, 0.5, 50%, 100m or 1Gi.
+func (p *parser) parseLiteral(word string) (number, error) {
 	text, percent := strings.CutSuffix(word, "%")
 	if strings.Trim(text, "0123456789.") == "" {
 		n, ok := new(big.Rat).SetString(text)

@@ -80,7 +80,7 @@ func ExtensionOf(s *SidecarSet) Extension {
 }
 
 func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
-	r := reader{values: s.Annotations, path: field.NewPath("metadata", "annotations")}
+	r := annotationParser{values: s.Annotations, path: field.NewPath("metadata", "annotations")}
 	out := Extension{
 		Scope:     r.enum(AnnotationUpdateScope, ScopeImage, ScopeContainer),
 		Existing:  r.enum(AnnotationExistingPods, PodsIgnore, PodsInject),
@@ -109,18 +109,18 @@ func UnknownAnnotations(s *SidecarSet) []string {
 	})
 }
 
-// reader parses annotations and collects errors.
-type reader struct {
+// annotationParser parses annotations and collects errors.
+type annotationParser struct {
 	values map[string]string
 	path   *field.Path
 	errs   field.ErrorList
 }
 
-func (r *reader) invalid(key, why string) {
+func (r *annotationParser) invalid(key, why string) {
 	r.errs = append(r.errs, field.Invalid(r.path.Key(key), r.values[key], why))
 }
 
-func (r *reader) enum(key, fallback, other string) string {
+func (r *annotationParser) enum(key, fallback, other string) string {
 	switch value, given := r.values[key]; {
 	case !given, value == fallback:
 		return fallback
@@ -131,7 +131,7 @@ func (r *reader) enum(key, fallback, other string) string {
 	return fallback
 }
 
-func (r *reader) seconds(key string, fallback time.Duration) time.Duration {
+func (r *annotationParser) seconds(key string, fallback time.Duration) time.Duration {
 	value, given := r.values[key]
 	if !given {
 		return fallback
@@ -147,7 +147,7 @@ func (r *reader) seconds(key string, fallback time.Duration) time.Duration {
 // drainMax limits how long one pod can hold up a rollout.
 const drainMax = 24 * time.Hour
 
-func (r *reader) drain(s *SidecarSet) *int64 {
+func (r *annotationParser) drain(s *SidecarSet) *int64 {
 	hot := func(c Container) bool { return c.UpgradeStrategy.UpgradeType == HotUpgrade }
 	switch drain := r.seconds(AnnotationDrain, -1); {
 	case drain < 0:
@@ -161,7 +161,7 @@ func (r *reader) drain(s *SidecarSet) *int64 {
 	return nil
 }
 
-func (r *reader) selector(key string) labels.Selector {
+func (r *annotationParser) selector(key string) labels.Selector {
 	value, given := r.values[key]
 	if !given {
 		return nil
@@ -178,7 +178,7 @@ func (r *reader) selector(key string) labels.Selector {
 	return parsed
 }
 
-func (r *reader) slots(s *SidecarSet) map[string]EmptySlot {
+func (r *annotationParser) slots(s *SidecarSet) map[string]EmptySlot {
 	value, given := r.values[AnnotationEmptySlot]
 	if !given {
 		return nil
@@ -212,13 +212,13 @@ func WithEmptySlots(s *SidecarSet) *SidecarSet {
 
 // ApplyEmptySlot applies the EmptySlot overrides of the container named base to c.
 func ApplyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
-	own, given := ExtensionOf(s).emptySlots[base]
+	overrides, given := ExtensionOf(s).emptySlots[base]
 	if !given {
 		return
 	}
-	if own.Resources != nil {
-		c.Resources = *own.Resources.DeepCopy()
+	if overrides.Resources != nil {
+		c.Resources = *overrides.Resources.DeepCopy()
 	}
-	c.StartupProbe, c.LivenessProbe = own.StartupProbe.DeepCopy(), own.LivenessProbe.DeepCopy()
-	c.ReadinessProbe = own.ReadinessProbe.DeepCopy()
+	c.StartupProbe, c.LivenessProbe = overrides.StartupProbe.DeepCopy(), overrides.LivenessProbe.DeepCopy()
+	c.ReadinessProbe = overrides.ReadinessProbe.DeepCopy()
 }

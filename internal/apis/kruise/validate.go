@@ -40,7 +40,7 @@ func Validate(s *SidecarSet) field.ErrorList {
 	for i := range s.Spec.InitContainers {
 		all = append(all, validateContainer(&s.Spec.InitContainers[i], spec.Child("initContainers").Index(i), false)...)
 	}
-	all = append(all, slotClashes(&s.Spec, spec)...)
+	all = append(all, validateSlotNames(&s.Spec, spec)...)
 	all = append(all, validateCanary(s)...)
 	extension, errs := readExtension(s)
 	all = append(all, errs...)
@@ -114,19 +114,19 @@ func validateResourcesPolicy(r *ResourcesPolicy, path *field.Path) field.ErrorLi
 	if _, err := regexp.Compile(r.TargetContainersNameRegex); err != nil {
 		all = append(all, field.Invalid(path.Child("targetContainersNameRegex"), r.TargetContainersNameRegex, err.Error()))
 	}
-	formulas := path.Child("resourcesExpr")
+	exprPath := path.Child("resourcesExpr")
 	if r.ResourcesExpr.Limits == nil && r.ResourcesExpr.Requests == nil {
-		all = append(all, field.Required(formulas, "must have limits or requests"))
+		all = append(all, field.Required(exprPath, "must have limits or requests"))
 	}
-	for _, of := range []struct {
+	for _, section := range []struct {
 		name string
 		*Expressions
 	}{{"limits", r.ResourcesExpr.Limits}, {"requests", r.ResourcesExpr.Requests}} {
-		if of.Expressions == nil {
+		if section.Expressions == nil {
 			continue
 		}
-		all = append(all, validateExpression(formulas.Child(of.name, "cpu"), of.CPU, "cpu")...)
-		all = append(all, validateExpression(formulas.Child(of.name, "memory"), of.Memory, "memory")...)
+		all = append(all, validateExpression(exprPath.Child(section.name, "cpu"), section.CPU, "cpu")...)
+		all = append(all, validateExpression(exprPath.Child(section.name, "memory"), section.Memory, "memory")...)
 	}
 	return all
 }
@@ -142,19 +142,19 @@ func validateExpression(path *field.Path, expression, variable string) field.Err
 	return nil
 }
 
-// slotClashes checks that the names of hot-upgrade slots are unique and not too long.
-func slotClashes(spec *Spec, path *field.Path) field.ErrorList {
-	taken := map[string]bool{}
+// validateSlotNames checks that the names of hot-upgrade slots are unique and not too long.
+func validateSlotNames(spec *Spec, path *field.Path) field.ErrorList {
+	usedNames := map[string]bool{}
 	for _, list := range [][]Container{spec.Containers, spec.InitContainers} {
 		for i := range list {
-			taken[list[i].Name] = true
+			usedNames[list[i].Name] = true
 		}
 	}
-	all := clashesOf(spec.Containers, taken, path.Child("containers"))
-	return append(all, clashesOf(spec.InitContainers, taken, path.Child("initContainers"))...)
+	all := slotNameErrors(spec.Containers, usedNames, path.Child("containers"))
+	return append(all, slotNameErrors(spec.InitContainers, usedNames, path.Child("initContainers"))...)
 }
 
-func clashesOf(list []Container, taken map[string]bool, path *field.Path) field.ErrorList {
+func slotNameErrors(list []Container, usedNames map[string]bool, path *field.Path) field.ErrorList {
 	var all field.ErrorList
 	for i := range list {
 		c := &list[i]
@@ -163,7 +163,7 @@ func clashesOf(list []Container, taken map[string]bool, path *field.Path) field.
 		}
 		names := SlotNames(c.Name)
 		at := path.Index(i).Child("name")
-		if taken[names[0]] || taken[names[1]] {
+		if usedNames[names[0]] || usedNames[names[1]] {
 			all = append(all, field.Invalid(at, c.Name, "another container has the name of one of its two slots"))
 		}
 		if len(names[0]) > nameMax {

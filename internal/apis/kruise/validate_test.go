@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-const app = "selector: {matchLabels: {app: web}}\n"
+const webSelector = "selector: {matchLabels: {app: web}}\n"
 
 func setOf(t *testing.T, spec string) *kruise.SidecarSet {
 	t.Helper()
@@ -38,54 +38,54 @@ func formatErrors(list field.ErrorList) string {
 
 // TestValidate checks the message of each rule. An empty want means that the set is valid.
 func TestValidate(t *testing.T) {
-	one := "containers: [{name: c, image: x}]\n"
+	oneContainer := "containers: [{name: c, image: x}]\n"
 	for name, c := range map[string]struct{ spec, want string }{
-		"right":                           {app + one, ""},
-		"only an init container":          {app + "initContainers: [{name: c, image: x}]", ""},
-		"no containers":                   {app, "spec.containers: Required value: must have at least one container"},
-		"no selector":                     {one, "spec.selector: Required value: must select the pods to inject into"},
-		"an empty selector":               {"selector: {}\n" + one, "spec.selector: Required value: an empty selector would select everything"},
-		"invalid selector":                {"selector: {matchExpressions: [{key: a, operator: Never}]}\n" + one, `spec.selector.matchExpressions[0].operator: Invalid value: "Never": not a valid selector operator`},
-		"an empty namespace selector":     {app + "namespaceSelector: {}\n" + one, "spec.namespaceSelector: Required value"},
-		"invalid inject policy":           {app + "containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle": supported values: "BeforeAppContainer", "AfterAppContainer"`},
-		"invalid upgrade type":            {app + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: Warm}}]", `spec.containers[0].upgradeStrategy.upgradeType: Unsupported value: "Warm"`},
-		"hot without an empty image":      {app + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: HotUpgrade}}]", "spec.containers[0].upgradeStrategy.hotUpgradeEmptyImage: Required value: the standby slot needs an image"},
-		"a slot whose name is taken":      {app + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}, {name: c-2, image: x}]", `spec.containers[0].name: Invalid value: "c": another container has the name of one of its two slots`},
-		"a slot of an init container":     {app + "updateStrategy: {type: NotUpdate}\ncontainers: [{name: c-1, image: x}]\ninitContainers: [{name: c, image: x, restartPolicy: Always, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", `spec.initContainers[0].name: Invalid value: "c": another container has the name of one of its two slots`},
-		"a slot with a long name":         {app + "containers: [{name: " + strings.Repeat("c", 62) + ", image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "spec.containers[0].name: Too long: may not be more than 61 bytes"},
-		"a slot with the longest name":    {app + "containers: [{name: " + strings.Repeat("c", 61) + ", image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", ""},
-		"a long name":                     {app + "containers: [{name: " + strings.Repeat("c", 63) + ", image: x}]", ""},
-		"invalid percentage":              {app + one + "updateStrategy: {maxUnavailable: '1.5%'}", `spec.updateStrategy.maxUnavailable: Invalid value: "1.5%": must be a number or a percent, such as 3 or 25%`},
-		"an update selector for all":      {app + one + "updateStrategy: {selector: {}}", "spec.updateStrategy.selector: Required value: an empty selector would select everything"},
-		"two invalid expressions":         {app + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {limits: {cpu: memory}, requests: {memory: '1/0'}}}}]", "spec.containers[0].resourcesPolicy.resourcesExpr.limits.cpu: Invalid value: \"memory\"\nspec.containers[0].resourcesPolicy.resourcesExpr.requests.memory: Invalid value: \"1/0\": it divides by zero"},
-		"formulas of a native sidecar":    {app + "updateStrategy: {type: NotUpdate}\ninitContainers: [{name: c, image: x, restartPolicy: Always, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", ""},
-		"variables of an init container":  {app + "initContainers: [{name: c, image: x, transferEnv: [{envName: A}]}]", "spec.initContainers[0].transferEnv[0].sourceContainerName: Required value"},
-		"sharing":                         {app + "containers: [{name: c, image: x, shareVolumePolicy: {type: perhaps}, shareVolumeDevicePolicy: {type: never}}]", "spec.containers[0].shareVolumePolicy.type: Unsupported value: \"perhaps\": supported values: \"enabled\", \"disabled\"\nspec.containers[0].shareVolumeDevicePolicy.type: Unsupported value: \"never\": supported values: \"enabled\", \"disabled\""},
-		"transferEnv without source":      {app + "containers: [{name: c, image: x, transferEnv: [{envName: A}]}]", "spec.containers[0].transferEnv[0].sourceContainerName: Required value"},
-		"transferEnv with two sources":    {app + "containers: [{name: c, image: x, transferEnv: [{envName: A, sourceContainerName: a, sourceContainerNameFrom: {fieldRef: {fieldPath: \"metadata.labels['a']\"}}}]}]", "spec.containers[0].transferEnv[0].sourceContainerNameFrom: Forbidden: may not be used together with sourceContainerName"},
-		"variables by another field":      {app + "containers: [{name: c, image: x, transferEnv: [{envName: A, sourceContainerNameFrom: {fieldRef: {fieldPath: metadata.name}}}]}]", "must be metadata.labels['KEY'] or metadata.annotations['KEY']"},
-		"no variables":                    {app + "containers: [{name: c, image: x, transferEnv: [{sourceContainerName: a}]}]", "spec.containers[0].transferEnv[0].envName: Required value"},
-		"formulas":                        {app + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {limits: {cpu: 'max(cpu*50%, 50m)', memory: 200Mi}}}}]", ""},
-		"invalid expression":              {app + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {requests: {memory: cpu}}}}]", `spec.containers[0].resourcesPolicy.resourcesExpr.requests.memory: Invalid value: "cpu": "cpu" is neither`},
-		"no formulas":                     {app + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: max}}]", "spec.containers[0].resourcesPolicy.resourcesExpr: Required value"},
-		"formulas and resources":          {app + "containers: [{name: c, image: x, resources: {limits: {cpu: 1}}, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.containers[0].resourcesPolicy: Forbidden: may not be used together with resources"},
-		"a mode and a pattern":            {app + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: mean, targetContainersNameRegex: '[', resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.containers[0].resourcesPolicy.targetContainersMode: Unsupported value: \"mean\": supported values: \"sum\", \"max\"\nspec.containers[0].resourcesPolicy.targetContainersNameRegex: Invalid value"},
-		"formulas of an init container":   {app + "initContainers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.initContainers[0].resourcesPolicy: Forbidden: may not be set on a regular init container"},
-		"native sidecars are not rolled":  {app + "initContainers: [{name: c, image: x, restartPolicy: Always}]", `spec.updateStrategy.type: Invalid value: "RollingUpdate": native sidecars are updated in place only with the annotation nodelet.dev/update-scope: Container; else use NotUpdate`},
-		"native sidecars":                 {app + "updateStrategy: {type: NotUpdate}\ninitContainers: [{name: c, image: x, restartPolicy: Always}]", ""},
-		"invalid strategy":                {app + one + "updateStrategy: {type: Sometimes}", `spec.updateStrategy.type: Unsupported value: "Sometimes"`},
-		"amounts":                         {app + one + "updateStrategy: {partition: -1, maxUnavailable: some}", "spec.updateStrategy.partition: Invalid value: \"-1\": must not be negative\nspec.updateStrategy.maxUnavailable: Invalid value: \"some\": must be a number or a percent, such as 3 or 25%"},
-		"over 100 percent":                {app + one + "updateStrategy: {partition: 101%}", `spec.updateStrategy.partition: Invalid value: "101%": must not be more than 100%`},
-		"NotUpdate ignores the partition": {app + one + "updateStrategy: {type: NotUpdate, partition: -1}", ""},
-		"selector and partition":          {app + one + "updateStrategy: {partition: 1, selector: {matchLabels: {a: b}}}", "spec.updateStrategy.partition: Forbidden: may not be used together with selector"},
-		"selector and no partition":       {app + one + "updateStrategy: {partition: 0%, selector: {matchLabels: {a: b}}}", ""},
-		"both priorities":                 {app + one + "updateStrategy: {priorityStrategy: {orderPriority: [{orderedKey: a}], weightPriority: [{weight: 1, matchSelector: {matchLabels: {a: b}}}]}}", "spec.updateStrategy.priorityStrategy.orderPriority: Forbidden"},
-		"invalid weight":                  {app + one + "updateStrategy: {priorityStrategy: {weightPriority: [{weight: 101, matchSelector: {}}]}}", "spec.updateStrategy.priorityStrategy.weightPriority[0].weight: Invalid value: 101: must be from 0 to 100\nspec.updateStrategy.priorityStrategy.weightPriority[0].matchSelector: Required value"},
-		"empty orderedKey":                {app + one + "updateStrategy: {priorityStrategy: {orderPriority: [{orderedKey: ''}]}}", "spec.updateStrategy.priorityStrategy.orderPriority[0].orderedKey: Required value"},
-		"scatter":                         {app + one + "updateStrategy: {scatterStrategy: [{key: a, value: b}, {key: a, value: c}, {key: a, value: b}, {key: '', value: d}]}", "spec.updateStrategy.scatterStrategy[2]: Duplicate value: \"a=\\\"b\\\"\"\nspec.updateStrategy.scatterStrategy[3].key: Required value"},
-		"unnamed revision":                {app + one + "injectionStrategy: {revision: {policy: Perhaps}}", "spec.injectionStrategy.revision: Required value: one of customVersion and revisionName\nspec.injectionStrategy.revision.policy: Unsupported value: \"Perhaps\""},
-		"patches":                         {app + one + "patchPodMetadata: [{patchPolicy: Retain, annotations: {a: b}}, {annotations: {a: c}}, {patchPolicy: Never}]", "spec.patchPodMetadata[1].annotations[a]: Duplicate value: \"a\"\nspec.patchPodMetadata[2].annotations: Required value: must have at least one annotation\nspec.patchPodMetadata[2].patchPolicy: Unsupported value: \"Never\""},
-		"negative history limit":          {app + one + "revisionHistoryLimit: -1", "spec.revisionHistoryLimit: Invalid value: -1: must not be negative"},
+		"valid":                              {webSelector + oneContainer, ""},
+		"only an init container":             {webSelector + "initContainers: [{name: c, image: x}]", ""},
+		"no containers":                      {webSelector, "spec.containers: Required value: must have at least one container"},
+		"no selector":                        {oneContainer, "spec.selector: Required value: must select the pods to inject into"},
+		"an empty selector":                  {"selector: {}\n" + oneContainer, "spec.selector: Required value: an empty selector would select everything"},
+		"invalid selector":                   {"selector: {matchExpressions: [{key: a, operator: Never}]}\n" + oneContainer, `spec.selector.matchExpressions[0].operator: Invalid value: "Never": not a valid selector operator`},
+		"an empty namespace selector":        {webSelector + "namespaceSelector: {}\n" + oneContainer, "spec.namespaceSelector: Required value"},
+		"invalid inject policy":              {webSelector + "containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle": supported values: "BeforeAppContainer", "AfterAppContainer"`},
+		"invalid upgrade type":               {webSelector + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: Warm}}]", `spec.containers[0].upgradeStrategy.upgradeType: Unsupported value: "Warm"`},
+		"hot upgrade without an empty image": {webSelector + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: HotUpgrade}}]", "spec.containers[0].upgradeStrategy.hotUpgradeEmptyImage: Required value: the standby slot needs an image"},
+		"a slot whose name is taken":         {webSelector + "containers: [{name: c, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}, {name: c-2, image: x}]", `spec.containers[0].name: Invalid value: "c": another container has the name of one of its two slots`},
+		"init slot name conflict":            {webSelector + "updateStrategy: {type: NotUpdate}\ncontainers: [{name: c-1, image: x}]\ninitContainers: [{name: c, image: x, restartPolicy: Always, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", `spec.initContainers[0].name: Invalid value: "c": another container has the name of one of its two slots`},
+		"a slot with a long name":            {webSelector + "containers: [{name: " + strings.Repeat("c", 62) + ", image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "spec.containers[0].name: Too long: may not be more than 61 bytes"},
+		"a slot with the longest name":       {webSelector + "containers: [{name: " + strings.Repeat("c", 61) + ", image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", ""},
+		"a long name":                        {webSelector + "containers: [{name: " + strings.Repeat("c", 63) + ", image: x}]", ""},
+		"invalid percentage":                 {webSelector + oneContainer + "updateStrategy: {maxUnavailable: '1.5%'}", `spec.updateStrategy.maxUnavailable: Invalid value: "1.5%": must be a number or a percent, such as 3 or 25%`},
+		"empty update selector":              {webSelector + oneContainer + "updateStrategy: {selector: {}}", "spec.updateStrategy.selector: Required value: an empty selector would select everything"},
+		"two invalid expressions":            {webSelector + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {limits: {cpu: memory}, requests: {memory: '1/0'}}}}]", "spec.containers[0].resourcesPolicy.resourcesExpr.limits.cpu: Invalid value: \"memory\"\nspec.containers[0].resourcesPolicy.resourcesExpr.requests.memory: Invalid value: \"1/0\": division by zero"},
+		"native sidecar resourcesPolicy":     {webSelector + "updateStrategy: {type: NotUpdate}\ninitContainers: [{name: c, image: x, restartPolicy: Always, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", ""},
+		"init container transferEnv":         {webSelector + "initContainers: [{name: c, image: x, transferEnv: [{envName: A}]}]", "spec.initContainers[0].transferEnv[0].sourceContainerName: Required value"},
+		"invalid share policies":             {webSelector + "containers: [{name: c, image: x, shareVolumePolicy: {type: perhaps}, shareVolumeDevicePolicy: {type: never}}]", "spec.containers[0].shareVolumePolicy.type: Unsupported value: \"perhaps\": supported values: \"enabled\", \"disabled\"\nspec.containers[0].shareVolumeDevicePolicy.type: Unsupported value: \"never\": supported values: \"enabled\", \"disabled\""},
+		"transferEnv without source":         {webSelector + "containers: [{name: c, image: x, transferEnv: [{envName: A}]}]", "spec.containers[0].transferEnv[0].sourceContainerName: Required value"},
+		"transferEnv with two sources":       {webSelector + "containers: [{name: c, image: x, transferEnv: [{envName: A, sourceContainerName: a, sourceContainerNameFrom: {fieldRef: {fieldPath: \"metadata.labels['a']\"}}}]}]", "spec.containers[0].transferEnv[0].sourceContainerNameFrom: Forbidden: may not be used together with sourceContainerName"},
+		"invalid transferEnv fieldPath":      {webSelector + "containers: [{name: c, image: x, transferEnv: [{envName: A, sourceContainerNameFrom: {fieldRef: {fieldPath: metadata.name}}}]}]", "must be metadata.labels['KEY'] or metadata.annotations['KEY']"},
+		"transferEnv without envName":        {webSelector + "containers: [{name: c, image: x, transferEnv: [{sourceContainerName: a}]}]", "spec.containers[0].transferEnv[0].envName: Required value"},
+		"valid resourcesExpr":                {webSelector + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {limits: {cpu: 'max(cpu*50%, 50m)', memory: 200Mi}}}}]", ""},
+		"invalid expression":                 {webSelector + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {requests: {memory: cpu}}}}]", `spec.containers[0].resourcesPolicy.resourcesExpr.requests.memory: Invalid value: "cpu": "cpu" is neither`},
+		"missing resourcesExpr":              {webSelector + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: max}}]", "spec.containers[0].resourcesPolicy.resourcesExpr: Required value"},
+		"resourcesPolicy and resources":      {webSelector + "containers: [{name: c, image: x, resources: {limits: {cpu: 1}}, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.containers[0].resourcesPolicy: Forbidden: may not be used together with resources"},
+		"invalid mode and regex":             {webSelector + "containers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: mean, targetContainersNameRegex: '[', resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.containers[0].resourcesPolicy.targetContainersMode: Unsupported value: \"mean\": supported values: \"sum\", \"max\"\nspec.containers[0].resourcesPolicy.targetContainersNameRegex: Invalid value"},
+		"init container resourcesPolicy":     {webSelector + "initContainers: [{name: c, image: x, resourcesPolicy: {targetContainersMode: max, resourcesExpr: {limits: {cpu: cpu}}}}]", "spec.initContainers[0].resourcesPolicy: Forbidden: may not be set on a regular init container"},
+		"native sidecar, RollingUpdate":      {webSelector + "initContainers: [{name: c, image: x, restartPolicy: Always}]", `spec.updateStrategy.type: Invalid value: "RollingUpdate": native sidecars are updated in place only with the annotation nodelet.dev/update-scope: Container; else use NotUpdate`},
+		"native sidecars":                    {webSelector + "updateStrategy: {type: NotUpdate}\ninitContainers: [{name: c, image: x, restartPolicy: Always}]", ""},
+		"invalid strategy":                   {webSelector + oneContainer + "updateStrategy: {type: Sometimes}", `spec.updateStrategy.type: Unsupported value: "Sometimes"`},
+		"invalid rollout limits":             {webSelector + oneContainer + "updateStrategy: {partition: -1, maxUnavailable: some}", "spec.updateStrategy.partition: Invalid value: \"-1\": must not be negative\nspec.updateStrategy.maxUnavailable: Invalid value: \"some\": must be a number or a percent, such as 3 or 25%"},
+		"over 100 percent":                   {webSelector + oneContainer + "updateStrategy: {partition: 101%}", `spec.updateStrategy.partition: Invalid value: "101%": must not be more than 100%`},
+		"NotUpdate ignores the partition":    {webSelector + oneContainer + "updateStrategy: {type: NotUpdate, partition: -1}", ""},
+		"selector and partition":             {webSelector + oneContainer + "updateStrategy: {partition: 1, selector: {matchLabels: {a: b}}}", "spec.updateStrategy.partition: Forbidden: may not be used together with selector"},
+		"selector and no partition":          {webSelector + oneContainer + "updateStrategy: {partition: 0%, selector: {matchLabels: {a: b}}}", ""},
+		"both priorities":                    {webSelector + oneContainer + "updateStrategy: {priorityStrategy: {orderPriority: [{orderedKey: a}], weightPriority: [{weight: 1, matchSelector: {matchLabels: {a: b}}}]}}", "spec.updateStrategy.priorityStrategy.orderPriority: Forbidden"},
+		"invalid weight":                     {webSelector + oneContainer + "updateStrategy: {priorityStrategy: {weightPriority: [{weight: 101, matchSelector: {}}]}}", "spec.updateStrategy.priorityStrategy.weightPriority[0].weight: Invalid value: 101: must be from 0 to 100\nspec.updateStrategy.priorityStrategy.weightPriority[0].matchSelector: Required value"},
+		"empty orderedKey":                   {webSelector + oneContainer + "updateStrategy: {priorityStrategy: {orderPriority: [{orderedKey: ''}]}}", "spec.updateStrategy.priorityStrategy.orderPriority[0].orderedKey: Required value"},
+		"invalid scatter terms":              {webSelector + oneContainer + "updateStrategy: {scatterStrategy: [{key: a, value: b}, {key: a, value: c}, {key: a, value: b}, {key: '', value: d}]}", "spec.updateStrategy.scatterStrategy[2]: Duplicate value: \"a=\\\"b\\\"\"\nspec.updateStrategy.scatterStrategy[3].key: Required value"},
+		"unnamed revision":                   {webSelector + oneContainer + "injectionStrategy: {revision: {policy: Perhaps}}", "spec.injectionStrategy.revision: Required value: one of customVersion and revisionName\nspec.injectionStrategy.revision.policy: Unsupported value: \"Perhaps\""},
+		"invalid metadata patches":           {webSelector + oneContainer + "patchPodMetadata: [{patchPolicy: Retain, annotations: {a: b}}, {annotations: {a: c}}, {patchPolicy: Never}]", "spec.patchPodMetadata[1].annotations[a]: Duplicate value: \"a\"\nspec.patchPodMetadata[2].annotations: Required value: must have at least one annotation\nspec.patchPodMetadata[2].patchPolicy: Unsupported value: \"Never\""},
+		"negative history limit":             {webSelector + oneContainer + "revisionHistoryLimit: -1", "spec.revisionHistoryLimit: Invalid value: -1: must not be negative"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := formatErrors(kruise.Validate(defaulted(t, "mesh", c.spec)))
@@ -99,6 +99,6 @@ func TestValidate(t *testing.T) {
 			require.Equal(t, strings.Count(c.want, "\n"), strings.Count(got, "\n"), got)
 		})
 	}
-	require.Contains(t, formatErrors(kruise.Validate(defaulted(t, "a.b", app+one))), `metadata.name: Invalid value: "a.b": must consist of letters, digits and '-'`)
-	require.Contains(t, formatErrors(kruise.Validate(defaulted(t, strings.Repeat("a", 64), app+one))), "metadata.name: Too long")
+	require.Contains(t, formatErrors(kruise.Validate(defaulted(t, "a.b", webSelector+oneContainer))), `metadata.name: Invalid value: "a.b": must consist of letters, digits and '-'`)
+	require.Contains(t, formatErrors(kruise.Validate(defaulted(t, strings.Repeat("a", 64), webSelector+oneContainer))), "metadata.name: Too long")
 }

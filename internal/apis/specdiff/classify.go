@@ -73,7 +73,7 @@ func Classify(before, after *corev1.Pod) Class {
 // applyInPlace copies the in-place changes from b to a and returns their class. A defaulted pull policy depends on the
 // tag, so it may change with the image. A regular init container is not swapped: its new image must run before the
 // app, for example to migrate a database.
-func applyInPlace(a, b, writtenA, writtenB []corev1.Container, isInit bool) Class {
+func applyInPlace(a, b, declaredA, declaredB []corev1.Container, isInit bool) Class {
 	class := None
 	if len(a) != len(b) {
 		return class // Classify detects this when it compares the specs
@@ -85,7 +85,7 @@ func applyInPlace(a, b, writtenA, writtenB []corev1.Container, isInit bool) Clas
 		if a[i].Image != b[i].Image && (!isInit || pod.IsSidecar(&a[i])) {
 			class = max(class, Swap)
 			a[i].Image = b[i].Image
-			if writtenA[i].ImagePullPolicy == writtenB[i].ImagePullPolicy {
+			if declaredA[i].ImagePullPolicy == declaredB[i].ImagePullPolicy {
 				a[i].ImagePullPolicy = b[i].ImagePullPolicy
 			}
 		}
@@ -169,9 +169,9 @@ func ValidateUpdate(running, desired *corev1.Pod) error {
 		return fmt.Errorf("cannot change the pod while it runs: its QoS class would change from %s to %s, by the resources of its containers",
 			before, after)
 	}
-	held := pod.HostPorts(&running.Spec)
+	openPorts := pod.HostPorts(&running.Spec)
 	for _, port := range pod.HostPorts(&desired.Spec) {
-		if !slices.Contains(held, port) {
+		if !slices.Contains(openPorts, port) {
 			return fmt.Errorf("cannot change the pod while it runs: it would need port %d of the node, which is opened with its sandbox", port.Port)
 		}
 	}

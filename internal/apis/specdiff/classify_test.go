@@ -65,7 +65,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 			p.Spec.EphemeralContainers[0].Image = "y"
 		}, Replace},
 		{"image of an init container", nil, func(p *corev1.Pod) { p.Spec.InitContainers[0].Image = "x" }, Replace},
-		{"images of an init container and of the program", nil, func(p *corev1.Pod) {
+		{"images of an init container and of an app container", nil, func(p *corev1.Pod) {
 			p.Spec.InitContainers[0].Image, p.Spec.Containers[0].Image = "x", "x"
 		}, Replace},
 		{"image of a sidecar", userPod(sidecar), func(p *corev1.Pod) {
@@ -116,8 +116,8 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"ephemeral storage", nil, func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits[corev1.ResourceEphemeralStorage] = resource.MustParse("1Gi")
 		}, Replace},
-		{"resources of the pod as a whole", userPod(podLevel("2")), podLevel("3"), Resize},
-		{"no resources of the pod any more", userPod(podLevel("2")), func(*corev1.Pod) {}, Replace},
+		{"pod-level resources", userPod(podLevel("2")), podLevel("3"), Resize},
+		{"pod-level resources removed", userPod(podLevel("2")), func(*corev1.Pod) {}, Replace},
 		{"other QoS class", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Resources = corev1.ResourceRequirements{} }, Replace},
 		{"other resource", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Resources.Limits["x/y"] = resource.MustParse("1") }, Replace},
 		{"command", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"x"} }, Replace},

@@ -41,22 +41,22 @@ func (r Running) swaps(next *corev1.Pod, c *corev1.Container) bool {
 	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
 }
 
-// Leftover returns a difference from a new pod that an update in place would leave, or "" if there is none. next is the
+// Drift returns a difference from a new pod that an update in place would leave, or "" if there is none. next is the
 // pod after that update, and fresh the pod that would be created now.
-func (r Running) Leftover(next, fresh *corev1.Pod) string {
-	if why := cmp.Or(podLeftover(next, fresh), r.limitsLeftover(next)); why != "" {
+func (r Running) Drift(next, fresh *corev1.Pod) string {
+	if why := cmp.Or(podDrift(next, fresh), r.limitsDrift(next)); why != "" {
 		return why
 	}
 	for c := range pod.Containers(&next.Spec) {
-		if why := r.containerLeftover(next, c); why != "" {
+		if why := r.containerDrift(next, c); why != "" {
 			return why
 		}
 	}
 	return ""
 }
 
-// podLeftover compares what is fixed when a pod is created.
-func podLeftover(next, fresh *corev1.Pod) string {
+// podDrift compares what is fixed when a pod is created.
+func podDrift(next, fresh *corev1.Pod) string {
 	a, b, same := &next.Spec, &fresh.Spec, apiequality.Semantic.DeepEqual
 	switch {
 	case !same(regularInitContainers(a), regularInitContainers(b)) || !same(a.Volumes, b.Volumes) ||
@@ -72,8 +72,8 @@ func regularInitContainers(spec *corev1.PodSpec) []corev1.Container {
 	return slices.DeleteFunc(slices.Clone(spec.InitContainers), func(c corev1.Container) bool { return pod.IsSidecar(&c) })
 }
 
-// limitsLeftover finds what a resize cannot achieve.
-func (r Running) limitsLeftover(next *corev1.Pod) string {
+// limitsDrift finds what a resize cannot achieve.
+func (r Running) limitsDrift(next *corev1.Pod) string {
 	if qos.GetPodQOS(r.Pod) != qos.GetPodQOS(next) {
 		return "its QoS class changes"
 	}
@@ -90,7 +90,7 @@ func (r Running) limitsLeftover(next *corev1.Pod) string {
 	return ""
 }
 
-func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string {
+func (r Running) containerDrift(next *corev1.Pod, c *corev1.Container) string {
 	old, _ := pod.Find(&r.Pod.Spec, c.Name)
 	if old == nil {
 		return ""
@@ -101,7 +101,7 @@ func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}
 		if prepared, found := r.Observed.Successor(inst); found && prepared.Matches(next, c) { // by an earlier edit
-			return r.valuesLeftover(next, prepared)
+			return r.configDrift(next, prepared)
 		}
 		return ""
 	}
@@ -112,11 +112,11 @@ func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string
 	case isInit && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
 		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
 	}
-	return r.valuesLeftover(next, inst)
+	return r.configDrift(next, inst)
 }
 
-// valuesLeftover compares an instance that outlives the update with the current ConfigMaps and Secrets.
-func (r Running) valuesLeftover(next *corev1.Pod, inst pod.Container) string {
+// configDrift compares an instance that outlives the update with the current ConfigMaps and Secrets.
+func (r Running) configDrift(next *corev1.Pod, inst pod.Container) string {
 	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.Uses(next, inst.Name)) {
 		return ""
 	}
