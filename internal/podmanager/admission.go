@@ -19,13 +19,13 @@ func (m *Manager) admit() {
 	if len(all) == 0 {
 		return
 	}
-	holders := m.pods.holders()
+	admittedPods := m.pods.admittedPods()
 	for _, c := range all {
 		if e := m.pods.entries[c.key]; e.reserved != nil && !m.queue.awaitsOldPods(e.desired) {
 			e.reserved = nil // the successor takes the reserved resources now, or cannot use them
-			holders = m.pods.holders()
+			admittedPods = m.pods.admittedPods()
 		}
-		admitted, effects := m.queue.admit(c, holders, m.now)
+		admitted, effects := m.queue.admit(c, admittedPods, m.now)
 		m.do(effects...)
 		if c.suspended != nil && (len(effects) > 0 || !c.suspended.released) {
 			m.pods.reindex(c.key)
@@ -37,7 +37,7 @@ func (m *Manager) admit() {
 			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.freeUID(admitted.User.UID, m.node.NewUID))
 			admitted.Pod = m.start(*admitted, pod.Observation{}).pod
 		}
-		holders = append(holders, admission.NewHolder(admitted.Pod, false))
+		admittedPods = append(admittedPods, admission.NewAdmittedPod(admitted.Pod, false))
 	}
 }
 
@@ -61,7 +61,7 @@ func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
 // run adds an instance to the table and starts its worker.
 func (m *Manager) run(s Start, as role) *instance {
 	c := m.pods.add(s.Instance, as, m.now)
-	m.do(s, c.describe())
+	m.do(s, c.statusUpdate())
 	m.suspensions.recoverPod(c, s.Record)
 	m.syncSuspension(c)
 	return c

@@ -32,21 +32,21 @@ func (e Recovered) apply(m *Manager) {
 			b.Pod.CreationTimestamp.Compare(a.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID))
 	})
 	for _, in := range pods {
-		at := m.pods.entry(pod.ScopedKey(in.Pod))
-		if at.active != nil {
+		podEntry := m.pods.entry(pod.ScopedKey(in.Pod))
+		if podEntry.active != nil {
 			// Of two instances with one name, the deleted or else the older one terminates.
 			m.do(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
 			continue
 		}
 		if in.Record.Deletion() == nil {
-			at.desired, in.Record.Held = in.User, true
+			podEntry.desired, in.Record.Held = in.User, true
 			m.pods.held[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
 			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
 		if c := m.run(Start{Instance: in, Stored: true}, asActive); !c.deleting {
 			m.do(m.queue.recoverResize(c, in.Record)...)
-			m.due.resources = m.due.resources || c.resizes()
+			m.due.resources = m.due.resources || c.needsResize()
 		}
 	}
 	m.pods.reindexAll()
@@ -73,10 +73,10 @@ func (e Listed) apply(m *Manager) {
 			m.do(ClaimPorts{c.pod}) // a crash may have lost the record of its start
 		}
 	}
-	m.pods.listed, m.pods.clearedEarly = true, nil
+	m.pods.listed, m.pods.removedBeforeListing = true, nil
 	m.correctRecords(e.Pods)
 	for _, key := range sortedKeys(m.pods.entries) {
-		m.settle(key, m.pods.entries[key])
+		m.reconcileEntry(key, m.pods.entries[key])
 	}
 	m.deleteOrphans()
 	m.due.admission, m.due.rollout = true, true
@@ -90,8 +90,8 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		return false
 	}
 	uid := uids[0]
-	if own := e.desired.UID; own != "" && slices.Contains(uids, own) {
-		uid = own
+	if desiredUID := e.desired.UID; desiredUID != "" && slices.Contains(uids, desiredUID) {
+		uid = desiredUID
 	}
 	for _, other := range uids {
 		if other != uid {
@@ -112,13 +112,13 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		m.start(pod.Instance{User: p, Pod: p, Record: rec}, o)
 		return true
 	}
-	composed, has, effects := m.sidecars.adopt(e.desired, o, m.now)
+	composed, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.do(effects...)
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: has}, o)
+	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
-	m.due.resources = m.due.resources || c.resizes()
+	m.due.resources = m.due.resources || c.needsResize()
 	m.do(ClaimPorts{c.pod})
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
 	return true
@@ -132,7 +132,7 @@ func (m *Manager) deleteOrphans() {
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
 		id, ok := m.pods.orphans[uid].Identity()
 		p := identityPod(id)
-		if m.sources.decided(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.declares(p))) {
+		if m.sources.isSourceSynced(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.declares(p))) {
 			m.deleteOrphan(uid)
 		}
 	}

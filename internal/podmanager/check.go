@@ -16,10 +16,10 @@ import (
 // queued for an update. published is the result of all Publish and PublishPod effects. It is meant for tests.
 func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 	for key, e := range m.pods.entries {
-		if what := m.staleIn(key, e); what != "" {
+		if what := m.staleField(key, e); what != "" {
 			return fmt.Errorf("pod %s: stale %s", key, what)
 		}
-		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.bare() || found && p != e.progress(m.node.Uses)) {
+		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.isBarePod() || found && p != e.progress(m.node.Uses)) {
 			return fmt.Errorf("pod %s: stale progress %+v", key, p)
 		}
 	}
@@ -31,11 +31,11 @@ func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 	return errors.Join(m.workloads.checkCaches(), m.sidecars.checkCaches(m.now))
 }
 
-func (m *Manager) staleIn(key pod.ObjectKey, e *entry) string {
+func (m *Manager) staleField(key pod.ObjectKey, e *entry) string {
 	switch {
 	case e.indexed.owner != e.owner() || e.indexed.pod != e.activePod() || m.pods.unfinished[key] != e.unfinished():
 		return "index"
-	case m.pods.toSettle[key]:
+	case m.pods.toReconcile[key]:
 	case e.desired != nil && m.sources.dropped(e.desired):
 		return "desired pod"
 	default:

@@ -57,7 +57,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 	require.Equal(t, []string{"tools:1"}, deliver())
 	require.Equal(t, []string{"tools:1"}, deliver(withCPU("2")))
 	require.Equal(t, []string{"declared:1", "tools:1"}, deliver(declare("own")))
-	require.Equal(t, []string{"tools:1"}, deliver(), "a manifest can still remove its own")
+	require.Equal(t, []string{"tools:1"}, deliver(), "a manifest can still remove the ephemeral containers that it declared")
 	require.Equal(t, []string{"declared:1"}, deliver(declare("tools")))
 }
 

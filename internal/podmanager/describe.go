@@ -16,14 +16,14 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// describe returns the parts of the pod's status that its worker does not know.
-func (c *instance) describe() Describe {
+// statusUpdate returns the parts of the pod's status that its worker does not know.
+func (c *instance) statusUpdate() Describe {
 	var d pod.Description
-	if c.resizes() {
+	if c.needsResize() {
 		d.Resized = c.resize.desired
 	}
 	if len(c.sidecars) > 0 {
-		d.Conditions = append([]corev1.PodCondition{upgradable(c.sidecars)}, outdated(c.sidecars)...)
+		d.Conditions = append([]corev1.PodCondition{upgradableCondition(c.sidecars)}, outdatedConditions(c.sidecars)...)
 	}
 	if why := c.update.why; why != nil {
 		d.Conditions = append(d.Conditions, corev1.PodCondition{
@@ -34,8 +34,8 @@ func (c *instance) describe() Describe {
 	return Describe{c.pod.UID, d}
 }
 
-// upgradable returns the condition SidecarSetUpgradable of a pod.
-func upgradable(injections pod.Sidecars) corev1.PodCondition {
+// upgradableCondition returns the condition SidecarSetUpgradable of a pod.
+func upgradableCondition(injections pod.Sidecars) corev1.PodCondition {
 	upgradableSets := map[string]bool{}
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetUpgradable, Status: corev1.ConditionTrue, Reason: "AllSidecarsetUpgradable"}
 	var since time.Time
@@ -61,9 +61,9 @@ func upgradable(injections pod.Sidecars) corev1.PodCondition {
 	return cond
 }
 
-// outdated returns a condition that lists the immutable fields which block an update, if there are any. The message
+// outdatedConditions returns a condition that lists the immutable fields which block an update, if there are any. The message
 // format of SidecarSetUpgradable cannot hold them.
-func outdated(injections pod.Sidecars) []corev1.PodCondition {
+func outdatedConditions(injections pod.Sidecars) []corev1.PodCondition {
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetOutdated, Status: corev1.ConditionTrue, Reason: "UpdateImmutableField"}
 	var why []string
 	for _, name := range slices.Sorted(maps.Keys(injections)) {

@@ -29,7 +29,7 @@ func (e Delivered) apply(m *Manager) {
 	m.node.classes = e.PriorityClasses
 	m.node.labelNamespaces(e.Namespaces)
 	if first || newLabels || len(e.Changed) > 0 || !slices.Equal(before.SidecarSets, e.Set.SidecarSets) || m.sidecars.hasDeleted() {
-		effects, refused := m.sidecars.settle(e.Whitelist, m.now)
+		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
 		m.do(effects...)
 		m.do(m.problems.report(topicSidecarSets, refused)...)
 	}
@@ -82,13 +82,13 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
 	})...)
 	for _, key := range m.sources.changedPods.take() {
-		m.pods.toSettle[key] = true
+		m.pods.toReconcile[key] = true
 	}
-	maps.Copy(m.pods.toSettle, m.pods.unfinished)
+	maps.Copy(m.pods.toReconcile, m.pods.unfinished)
 	for p := range m.problems[topicDuplicates] {
-		m.pods.toSettle[pod.ObjectKey{NamespacedName: p.Object}] = true
+		m.pods.toReconcile[pod.ObjectKey{NamespacedName: p.Object}] = true
 	}
-	keys := m.pods.toSettle.take()
+	keys := m.pods.toReconcile.take()
 	var duplicates []objects.Problem
 	for _, set := range m.sources.sorted() {
 		for _, key := range keys {
@@ -99,7 +99,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	for _, key := range keys {
 		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.dropped(e.desired) {
 			e.desired = nil
-			m.settle(key, e)
+			m.reconcileEntry(key, e)
 		}
 	}
 	m.deleteOrphans()
@@ -115,26 +115,26 @@ func (m *Manager) setDesired(set *delivery, key pod.ObjectKey) (duplicates []obj
 		return nil
 	}
 	for _, other := range pods[1:] {
-		duplicates = append(duplicates, duplicate(other, "another object"))
+		duplicates = append(duplicates, duplicateProblem(other, "another object"))
 	}
 	p, e := pods[0], m.pods.entry(key)
 	if e.desired != nil && pod.Source(e.desired) != set.Source {
 		switch {
 		case m.sources.declares(e.desired):
-			return append(duplicates, duplicate(p, pod.Origin(e.desired)))
+			return append(duplicates, duplicateProblem(p, pod.Origin(e.desired)))
 		case m.sources.pending(pod.Source(e.desired)):
 			return duplicates // that source may still declare the pod
 		}
 	}
 	if e.desired != p || e.active == nil { // an unchanged manifest keeps its pointer
 		e.desired = p
-		m.settle(key, e)
+		m.reconcileEntry(key, e)
 	}
 	return duplicates
 }
 
-// settle takes the next step from the actual to the desired state of a name.
-func (m *Manager) settle(key pod.ObjectKey, e *entry) {
+// reconcileEntry takes the next step from the actual to the desired state of a name.
+func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 	defer m.pods.reindex(key)
 	if e.desired == nil {
 		e.reserved = nil
@@ -145,7 +145,7 @@ func (m *Manager) settle(key pod.ObjectKey, e *entry) {
 		m.do(m.suspensions.forget(key)...)
 		m.pods.prune(key)
 	case e.active != nil:
-		m.settleActive(e)
+		m.reconcileActive(e)
 	case !m.pods.listed:
 		m.do(Pending{e.desired, pod.Wait{Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet"}})
 	case !m.sources.sidecarSetsKnown():
@@ -154,8 +154,8 @@ func (m *Manager) settle(key pod.ObjectKey, e *entry) {
 			Message: "the manifest directory has not been read yet, and may have SidecarSets for the pod",
 		}})
 	case !e.down(): // the pod starts after its predecessor has terminated (INV-4)
-	case terminal(e.desired):
-		m.finish(key, e)
+	case isTerminal(e.desired):
+		m.finalizeTerminalPod(key, e)
 	case e.rejected != "" && e.rejected == e.desired.UID:
 	case m.adopt(key, e):
 		e.reserved = nil
@@ -165,21 +165,21 @@ func (m *Manager) settle(key pod.ObjectKey, e *entry) {
 	}
 }
 
-// settleActive deletes or updates the active instance.
-func (m *Manager) settleActive(e *entry) {
+// reconcileActive deletes or updates the active instance.
+func (m *Manager) reconcileActive(e *entry) {
 	switch c, p := e.active, e.desired; {
 	case p == nil || p.DeletionTimestamp != nil || p.UID != "" && p.UID != c.pod.UID:
 		m.do(c.deleteWithin(m.sources.deletionGrace(c.pod, p))...)
 	case !c.deleting:
-		m.change(e)
+		m.updateInstance(e)
 	}
 }
 
-// terminal reports whether a pod must not run again although its source still declares it.
-func terminal(p *corev1.Pod) bool { return p.DeletionTimestamp != nil || podutil.IsPodTerminal(p) }
+// isTerminal reports whether a pod must not run again although its source still declares it.
+func isTerminal(p *corev1.Pod) bool { return p.DeletionTimestamp != nil || podutil.IsPodTerminal(p) }
 
-// finish stops what is left of a terminal pod, and then confirms its deletion to the source.
-func (m *Manager) finish(key pod.ObjectKey, e *entry) {
+// finalizeTerminalPod stops what is left of a terminal pod, and then confirms its deletion to the source.
+func (m *Manager) finalizeTerminalPod(key pod.ObjectKey, e *entry) {
 	m.queue.remove(key)
 	switch {
 	case m.adopt(key, e):
@@ -202,15 +202,15 @@ func (e Reported) apply(m *Manager) {
 	m.removeFailedDebugContainers(c)
 	c.recordTimes(m.now)
 	m.pods.reindex(c.key)
-	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.owned() {
-		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.changed(before)
+	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.hasOwner() {
+		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.reportChanged(before)
 	}
 	if e.Phase >= pod.PhaseTerminated && before.Phase < pod.PhaseTerminated {
 		m.startSuccessor(c)
 	}
 	if !wasDown && c.down() {
 		m.due.admission, m.due.resources = true, true
-		m.due.rollout = m.due.rollout || m.pods.postponed()
+		m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
 		m.do(m.suspensions.podDown(c)...)
 		m.do(m.pods.release(m.sources)...)
 	}
@@ -220,7 +220,7 @@ func (e Reported) apply(m *Manager) {
 func (m *Manager) startSuccessor(c *instance) {
 	if m.pods.retire(c) {
 		m.do(FreeName{c.key.NamespacedName, c.pod.UID})
-		m.settle(c.key, m.pods.entry(c.key))
+		m.reconcileEntry(c.key, m.pods.entry(c.key))
 		m.queue.prefer(c.key)
 	}
 }
@@ -231,15 +231,15 @@ func (e Finished) apply(m *Manager) {
 	if c == nil {
 		return
 	}
-	at := m.pods.remove(c)
+	podEntry := m.pods.remove(c)
 	m.sidecars.forget(e.UID)
 	m.do(m.suspensions.podRemoved(c)...)
-	if at.active == nil { // otherwise the successor has the name
+	if podEntry.active == nil { // otherwise the successor has the name
 		m.do(FreeName{c.key.NamespacedName, e.UID})
 	}
 	m.do(Forget(e))
-	m.settle(c.key, at)
+	m.reconcileEntry(c.key, podEntry)
 	m.queue.prefer(c.key)
 	m.due.admission, m.due.resources = true, true
-	m.due.rollout = m.due.rollout || c.owned() // an ordered workload waits for this
+	m.due.rollout = m.due.rollout || c.hasOwner() // an ordered workload waits for this
 }

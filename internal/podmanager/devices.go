@@ -20,7 +20,7 @@ func (e DevicesChanged) apply(m *Manager) {
 	if !maps.Equal(m.node.devices, e.Resources) {
 		m.node.devices = e.Resources
 		m.workloads.invalidateAll() // whether a surge pod fits may have changed
-		m.reconsider()
+		m.retryRejected()
 	}
 	for _, c := range m.pods.live() {
 		if slices.ContainsFunc(c.report.Waits, awaitsDevices) {
@@ -49,7 +49,7 @@ func extendedResources(p *corev1.Pod) (names []corev1.ResourceName) {
 func (n *node) checkPlugins(p *corev1.Pod) *rejection {
 	for _, name := range extendedResources(p) {
 		if r, known := n.devices[name]; !r.Ready && (known || !pod.FromCluster(p)) {
-			return rejected(pod.ReasonNoDevicePlugin,
+			return newRejection(pod.ReasonNoDevicePlugin,
 				fmt.Sprintf("cannot start Pod %s: waiting for the device plug-in of %s to register", pod.KeyOf(p), name))
 		}
 	}

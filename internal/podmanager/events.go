@@ -145,16 +145,16 @@ func (e Configured) apply(m *Manager) {
 	m.node.labelNamespaces(m.node.declaredLabels)
 	m.warnOfViolations(m.pods.live())
 	m.workloads.invalidateAll() // decisions may depend on the node's labels
-	m.reconsider()
+	m.retryRejected()
 }
 
 func (e Pressured) apply(m *Manager) {
 	m.node.pressures = e.Pressures
-	m.reconsider()
+	m.retryRejected()
 }
 
-// reconsider retries everything that the node rejected before it changed.
-func (m *Manager) reconsider() {
+// retryRejected retries everything that the node rejected before it changed.
+func (m *Manager) retryRejected() {
 	m.sidecars.unblock()
 	m.due.admission, m.due.rollout = true, true // namespace labels may have changed
 }
@@ -170,7 +170,7 @@ type ObjectsChanged struct{ Changed []objects.Ref }
 
 func (e ObjectsChanged) apply(m *Manager) {
 	m.retryUsers(e.Changed)
-	m.due.rollout = m.due.rollout || m.pods.postponed()
+	m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
 }
 
 func (e Observed) apply(m *Manager) {
@@ -242,11 +242,11 @@ type DeletePod struct{ Key types.NamespacedName }
 
 func (e DeletePod) apply(m *Manager) {
 	key := m.pods.resolve(e.Key)
-	at := m.pods.entry(key)
-	if at.desired != nil { // a cached decision would request the same version again
-		m.workloads.invalidateOwner(at.desired)
+	podEntry := m.pods.entry(key)
+	if podEntry.desired != nil { // a cached decision would request the same version again
+		m.workloads.invalidateOwner(podEntry.desired)
 	}
-	at.desired = nil
-	m.settle(key, at)
+	podEntry.desired = nil
+	m.reconcileEntry(key, podEntry)
 	m.syncDesiredPods()
 }

@@ -31,12 +31,12 @@ type instance struct {
 
 	report              podsync.Report // the worker's latest
 	readySince, endedAt statusTime     // zero unless the pod is ready or has terminated, respectively
-	compared            comparison
+	versionCheck        versionCheck
 	since               pod.Timestamp // when this agent started the worker
-	inspecting          pod.Timestamp // when an outstanding inspection was requested
+	inspectRequestedAt  pod.Timestamp // when an outstanding inspection was requested
 
-	holder   admission.Holder // caches asHolder
-	holderOf *corev1.Pod
+	admitted    admission.AdmittedPod // caches asAdmitted
+	admittedFor *corev1.Pod
 
 	violation string // of the Pod Security labels, as last reported
 }
@@ -50,16 +50,16 @@ func (c *instance) down() bool {
 // terminated reports whether the pod has succeeded or failed.
 func (c *instance) terminated() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
 
-// holds reports whether the pod holds node resources. A terminating pod still does (INV-20).
-func (c *instance) holds() bool { return !c.terminated() && (!c.released || !c.down()) }
+// holdsResources reports whether the pod holds node resources. A terminating pod still does (INV-20).
+func (c *instance) holdsResources() bool { return !c.terminated() && (!c.released || !c.down()) }
 
-// asHolder describes the pod to admission, which compares each new pod with all others.
-func (c *instance) asHolder(leaving bool) admission.Holder {
-	if c.holderOf != c.pod {
-		c.holder, c.holderOf = admission.NewHolder(c.pod, false), c.pod
+// asAdmitted describes the pod to admission, which compares each new pod with all others.
+func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
+	if c.admittedFor != c.pod {
+		c.admitted, c.admittedFor = admission.NewAdmittedPod(c.pod, false), c.pod
 	}
-	c.holder.Terminating = leaving
-	return c.holder
+	c.admitted.Terminating = terminating
+	return c.admitted
 }
 
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
@@ -75,8 +75,8 @@ func (c *instance) spec() pod.Instance {
 	return pod.Instance{User: c.desired, Pod: c.pod, Sidecars: c.sidecars}
 }
 
-// changed reports whether the latest report differs from before in a way that can advance a rollout.
-func (c *instance) changed(before podsync.Report) bool {
+// reportChanged reports whether the latest report differs from before in a way that can advance a rollout.
+func (c *instance) reportChanged(before podsync.Report) bool {
 	r := &c.report
 	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
 		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero() ||
@@ -93,10 +93,10 @@ func (c *instance) inspectedAt() pod.Timestamp {
 
 // inspectionArrived reports, once, that the requested inspection was reported.
 func (c *instance) inspectionArrived() bool {
-	if c.inspecting.IsZero() || c.report.InspectedAt.IsZero() || !c.inspecting.Reached(c.report.InspectedAt) {
+	if c.inspectRequestedAt.IsZero() || c.report.InspectedAt.IsZero() || !c.inspectRequestedAt.Reached(c.report.InspectedAt) {
 		return false
 	}
-	c.inspecting = pod.Timestamp{}
+	c.inspectRequestedAt = pod.Timestamp{}
 	return true
 }
 
@@ -155,8 +155,8 @@ func (c *instance) setSuspended(why *pod.SuspendRequest) (out []Effect) {
 	return append(out, Suspend{c.pod.UID, why})
 }
 
-// owned reports whether the pod belongs to a workload.
-func (c *instance) owned() bool {
+// hasOwner reports whether the pod belongs to a workload.
+func (c *instance) hasOwner() bool {
 	_, owned := apps.OwnerOf(c.desired)
 	return owned
 }
@@ -227,7 +227,7 @@ func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
 
 // hasStaleValues reports whether a container is about to restart for a changed ConfigMap or Secret.
 func (c *instance) hasStaleValues(uses pod.ConfigHashFunc) bool {
-	p, owned := c.pod, c.owned()
+	p, owned := c.pod, c.hasOwner()
 	if owned {
 		p = c.desired
 	}
@@ -240,8 +240,8 @@ func (c *instance) hasStaleValues(uses pod.ConfigHashFunc) bool {
 	})
 }
 
-// settled reports whether all containers run the given version.
-func (c *instance) settled(desired *corev1.Pod) bool {
+// isUpToDate reports whether all containers run the given version.
+func (c *instance) isUpToDate(desired *corev1.Pod) bool {
 	r := &c.report
 	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Over() {
 		return false
@@ -250,14 +250,14 @@ func (c *instance) settled(desired *corev1.Pod) bool {
 	if done := r.Record.Restart; err == nil && (done == nil || done.Annotated != request.Token) {
 		return false
 	}
-	if !c.compared.takenAt.Equal(r.Observed.TakenAt) || c.compared.pod != c.pod || c.compared.status != r.Status {
-		c.compared = comparison{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
+	if !c.versionCheck.takenAt.Equal(r.Observed.TakenAt) || c.versionCheck.pod != c.pod || c.versionCheck.status != r.Status {
+		c.versionCheck = versionCheck{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
 	}
-	return c.compared.same && pod.SameResources(c.resize.desired, c.pod)
+	return c.versionCheck.same && pod.SameResources(c.resize.desired, c.pod)
 }
 
-// comparison caches the result of runsVersion.
-type comparison struct {
+// versionCheck caches the result of runsVersion.
+type versionCheck struct {
 	takenAt time.Time
 	pod     *corev1.Pod
 	status  *corev1.PodStatus // two observations can have the same time

@@ -55,14 +55,14 @@ type Manager struct {
 	successors  *successors  // plans and checks the updates of running pods
 	problems    problems
 
-	now     pod.Timestamp // time of the current event
-	effects []Effect      // effects of the current event
-	due     due
-	checked pod.Timestamp // time of the last periodic check
+	now       pod.Timestamp // time of the current event
+	effects   []Effect      // effects of the current event
+	due       dueSteps
+	lastCheck pod.Timestamp // time of the last periodic check
 }
 
-// due marks the steps that must run again.
-type due struct {
+// dueSteps marks the steps that must run again.
+type dueSteps struct {
 	admission, resources, save, publish bool // before Handle returns
 	rollout                             bool // on the next Tick
 }
@@ -112,7 +112,7 @@ func (m *Manager) WakeAt() pod.Timestamp {
 	if m.due.rollout {
 		return m.now
 	}
-	return pod.Earliest(pod.Earliest(m.checked.Add(checkPeriod), m.suspensions.next()), pod.Earliest(m.sidecars.next, m.workloads.next))
+	return pod.Earliest(pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.next()), pod.Earliest(m.sidecars.next, m.workloads.next))
 }
 
 func (e Tick) apply(m *Manager) {
@@ -122,13 +122,13 @@ func (e Tick) apply(m *Manager) {
 	if m.due.rollout || m.sidecars.next.Reached(m.now) {
 		m.rollOut(e.DiskErr)
 	}
-	if m.checked.Add(checkPeriod).Until(m.now) > 0 {
+	if m.lastCheck.Add(checkPeriod).Until(m.now) > 0 {
 		return
 	}
-	m.checked = m.now
+	m.lastCheck = m.now
 	m.deleteOrphans()
 	clear(m.sidecars.injectable)
-	m.due.rollout = m.due.rollout || m.pods.postponed()
+	m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
 	m.due.admission, m.due.resources, m.due.save = true, true, true
 }
 

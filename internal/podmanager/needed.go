@@ -33,15 +33,15 @@ func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	return collectNeeded(from, m.pods, m.workloads, m.sidecars)
 }
 
-// needs collects the result of Needed.
-type needs struct {
+// referenceCollector collects the result of Needed.
+type referenceCollector struct {
 	objects.Needed
 	declared   map[apps.Key]objects.Object // the owners that have a manifest
 	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
 }
 
 func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
-	n := &needs{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
+	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
 		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
 		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.pending(name) }),
 		Listed:      pods.listed, Unidentified: len(pods.orphans) > 0,
@@ -53,16 +53,16 @@ func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) 
 	n.addRevisions(w)
 	n.addSidecarSets(from, sets)
 	for image, users := range n.Images {
-		n.Images[image] = n.finish(users)
+		n.Images[image] = n.normalizeUsers(users)
 	}
 	for ref, users := range n.Objects {
-		n.Objects[ref] = n.finish(users)
+		n.Objects[ref] = n.normalizeUsers(users)
 	}
 	return n.Needed
 }
 
 // addManifests adds the pods and workloads of a set.
-func (n *needs) addManifests(set *objects.Set) {
+func (n *referenceCollector) addManifests(set *objects.Set) {
 	for _, p := range set.Pods {
 		n.addPod(p, objects.InManifest)
 		if !pod.FromCluster(p) {
@@ -88,19 +88,21 @@ func (n *needs) addManifests(set *objects.Set) {
 }
 
 // declare records the manifest of an owner. As for pods, the first source holds the name.
-func (n *needs) declare(owner apps.Key, o objects.Object) {
+func (n *referenceCollector) declare(owner apps.Key, o objects.Object) {
 	if n.declared[owner] == nil {
 		n.declared[owner] = o
 	}
 }
 
 // deleted reports whether an owner is known to have no manifest.
-func (n *needs) deleted(owner apps.Key) bool {
+func (n *referenceCollector) deleted(owner apps.Key) bool {
 	return n.declared[owner] == nil && n.UndeliveredLocal() == ""
 }
 
 // addOrdinalClaims adds the claim that each replica gets for a volume, and returns the other volumes.
-func (n *needs) addOrdinalClaims(user objects.User, o *appsv1.StatefulSet, volume string, all []corev1.Volume) []corev1.Volume {
+func (n *referenceCollector) addOrdinalClaims(
+	user objects.User, o *appsv1.StatefulSet, volume string, all []corev1.Volume,
+) []corev1.Volume {
 	first := 0
 	if o.Spec.Ordinals != nil {
 		first = int(o.Spec.Ordinals.Start)
@@ -112,7 +114,7 @@ func (n *needs) addOrdinalClaims(user objects.User, o *appsv1.StatefulSet, volum
 }
 
 // addPods adds the desired pods and every version that an instance has or can return to.
-func (n *needs) addPods(pods *podTable) {
+func (n *referenceCollector) addPods(pods *podTable) {
 	for _, e := range pods.entries {
 		if p := e.desired; p != nil {
 			if _, owned := apps.OwnerOf(p); owned || n.declared[objects.OwnerOf(p)] == nil { // else the manifest is newer
@@ -123,7 +125,7 @@ func (n *needs) addPods(pods *podTable) {
 	for _, c := range pods.instances {
 		n.Unidentified = n.Unidentified || reconstructed(c.pod) && !c.down()
 		n.addPod(c.desired, objects.InPod)
-		n.addPod(c.pod, objects.Injected) // finish drops what the pod names itself
+		n.addPod(c.pod, objects.Injected) // normalizeUsers drops what the pod names itself
 		if applied := c.report.Pod; applied != nil && applied != c.pod {
 			n.addPod(applied, objects.Injected)
 		}
@@ -141,7 +143,7 @@ func (n *needs) addPods(pods *podTable) {
 func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 
 // addRevisions adds the revision that a rollback of each workload would restore, and the runs of Jobs and CronJobs.
-func (n *needs) addRevisions(w *workloads) {
+func (n *referenceCollector) addRevisions(w *workloads) {
 	for owner := range w.states {
 		if n.deleted(owner) {
 			continue
@@ -167,13 +169,13 @@ func (n *needs) addRevisions(w *workloads) {
 
 // addSidecarSets adds the declared sets, the revisions that new pods can get, and those that pods have or can return to.
 // It must run after all namespaces were seen.
-func (n *needs) addSidecarSets(from *sources, s *sidecars) {
+func (n *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for _, delivered := range from.sorted() {
 		for _, set := range delivered.SidecarSets {
 			n.declare(sidecarSetOwner(set), set)
-			n.addSelecting(set, set, objects.InManifest, s.node.Namespaces)
+			n.addInSelectedNamespaces(set, set, objects.InManifest, s.node.Namespaces)
 			for _, revision := range s.histories[set.Name].Injectable(set) {
-				n.addSelecting(set, revision, objects.InRevision, s.node.Namespaces)
+				n.addInSelectedNamespaces(set, revision, objects.InRevision, s.node.Namespaces)
 			}
 		}
 	}
@@ -190,8 +192,8 @@ func (n *needs) addSidecarSets(from *sources, s *sidecars) {
 	}
 }
 
-// addSelecting adds a revision of a set in each namespace that the set selects.
-func (n *needs) addSelecting(set, revision *kruise.SidecarSet, use objects.Use, labels sidecarset.Namespaces) {
+// addInSelectedNamespaces adds a revision of a set in each namespace that the set selects.
+func (n *referenceCollector) addInSelectedNamespaces(set, revision *kruise.SidecarSet, use objects.Use, labels sidecarset.Namespaces) {
 	user, spec := objects.User{Owner: sidecarSetOwner(set), Use: use}, sidecarset.AsPodSpec(revision)
 	n.addImages(user, imagesOf(spec)...)
 	for namespace := range n.namespaces {
@@ -205,7 +207,7 @@ func sidecarSetOwner(set *kruise.SidecarSet) apps.Key {
 	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: set.Name}}
 }
 
-func (n *needs) addPod(p *corev1.Pod, use objects.Use) {
+func (n *referenceCollector) addPod(p *corev1.Pod, use objects.Use) {
 	user := objects.User{Owner: objects.OwnerOf(p), Use: use, Pod: p.Name}
 	if pod.FromCluster(p) {
 		n.addImages(user, imagesOf(&p.Spec)...)
@@ -214,24 +216,24 @@ func (n *needs) addPod(p *corev1.Pod, use objects.Use) {
 	n.addSpec(user, p.Namespace, &p.Spec)
 }
 
-func (n *needs) addSpec(user objects.User, namespace string, spec *corev1.PodSpec) {
+func (n *referenceCollector) addSpec(user objects.User, namespace string, spec *corev1.PodSpec) {
 	n.namespaces[namespace] = true
 	n.addImages(user, imagesOf(spec)...)
 	n.addObjects(user, namespace, spec)
 }
 
-func (n *needs) addObjects(user objects.User, namespace string, spec *corev1.PodSpec) {
+func (n *referenceCollector) addObjects(user objects.User, namespace string, spec *corev1.PodSpec) {
 	for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec}) {
 		n.addObject(user, ref.Kind, namespace, ref.Name)
 	}
 }
 
-func (n *needs) addObject(user objects.User, kind objects.Kind, namespace, name string) {
+func (n *referenceCollector) addObject(user objects.User, kind objects.Kind, namespace, name string) {
 	ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 	n.Objects[ref] = append(n.Objects[ref], user)
 }
 
-func (n *needs) addImages(user objects.User, images ...string) {
+func (n *referenceCollector) addImages(user objects.User, images ...string) {
 	for _, image := range images {
 		if image != "" {
 			n.Images[image] = append(n.Images[image], user)
@@ -252,8 +254,8 @@ func imagesOf(spec *corev1.PodSpec) (images []string) {
 	return images
 }
 
-// finish sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
-func (n *needs) finish(users []objects.User) []objects.User {
+// normalizeUsers sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
+func (n *referenceCollector) normalizeUsers(users []objects.User) []objects.User {
 	named := map[apps.Key]bool{}
 	for _, u := range users {
 		named[u.Owner] = named[u.Owner] || u.Use == objects.InManifest
@@ -265,8 +267,8 @@ func (n *needs) finish(users []objects.User) []objects.User {
 	users = slices.CompactFunc(users, func(a, b objects.User) bool { return a.Owner == b.Owner && a.Pod == b.Pod })
 	for i, u := range users {
 		// The pods of a deleted workload terminate, but the sidecars of a deleted SidecarSet keep running.
-		lives := n.declared[u.Owner] != nil || u.Owner.Kind == kruise.Kind && n.deleted(u.Owner)
-		users[i].Superseded = lives && !named[u.Owner] && u.Use != objects.Injected
+		ownerActive := n.declared[u.Owner] != nil || u.Owner.Kind == kruise.Kind && n.deleted(u.Owner)
+		users[i].Superseded = ownerActive && !named[u.Owner] && u.Use != objects.Injected
 	}
 	return users
 }

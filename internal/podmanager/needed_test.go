@@ -27,8 +27,8 @@ func claimVolume(name, claim string) corev1.Volume {
 	return corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}}
 }
 
-// templateNaming returns a template whose image, ConfigMap, pull secret and claim all have one name.
-func templateNaming(name string) corev1.PodTemplateSpec {
+// templateReferencing returns a template whose image, ConfigMap, pull secret and claim all have one name.
+func templateReferencing(name string) corev1.PodTemplateSpec {
 	ref := corev1.LocalObjectReference{Name: name}
 	return corev1.PodTemplateSpec{Spec: corev1.PodSpec{
 		Containers:       []corev1.Container{{Name: "main", Image: name, EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref}}}}},
@@ -36,12 +36,12 @@ func templateNaming(name string) corev1.PodTemplateSpec {
 	}}
 }
 
-func podNaming(name string) *corev1.Pod {
-	return testPod("web", func(p *corev1.Pod) { p.Spec = templateNaming(name).Spec })
+func podReferencing(name string) *corev1.Pod {
+	return testPod("web", func(p *corev1.Pod) { p.Spec = templateReferencing(name).Spec })
 }
 
-func setNaming(name string) *kruise.SidecarSet {
-	spec := templateNaming(name).Spec
+func setReferencing(name string) *kruise.SidecarSet {
+	spec := templateReferencing(name).Spec
 	return &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: "log"}, Spec: kruise.Spec{
 		Containers: []kruise.Container{{Container: spec.Containers[0]}}, Volumes: spec.Volumes, ImagePullSecrets: spec.ImagePullSecrets, CustomVersion: name,
 	}}
@@ -74,53 +74,53 @@ func TestNeeded(t *testing.T) {
 	}
 	revise := func(m *Manager, names ...string) (h sidecarset.History) {
 		for _, name := range names {
-			h = h.Revise(setNaming(name), t0.Wall)
+			h = h.Revise(setReferencing(name), t0.Wall)
 		}
 		m.sidecars.histories["log"] = h
 		m.sidecars.library = sidecarset.LibraryOf(m.sidecars.histories)
 		return h
 	}
 	cronJob := &batchv1.CronJob{ObjectMeta: webMeta}
-	cronJob.Spec.JobTemplate.Spec.Template = templateNaming("a")
-	deployment := &appsv1.Deployment{ObjectMeta: webMeta, Spec: appsv1.DeploymentSpec{Replicas: new(int32(0)), Template: templateNaming("a")}}
-	oldRevision := workload.State{Rollout: workload.Rollout{Current: new(templateNaming("old"))}}
-	oldRun := workload.State{Runs: map[string]workload.Run{"web-1": {Spec: batchv1.JobSpec{Template: templateNaming("old")}}}}
+	cronJob.Spec.JobTemplate.Spec.Template = templateReferencing("a")
+	deployment := &appsv1.Deployment{ObjectMeta: webMeta, Spec: appsv1.DeploymentSpec{Replicas: new(int32(0)), Template: templateReferencing("a")}}
+	oldRevision := workload.State{Rollout: workload.Rollout{Current: new(templateReferencing("old"))}}
+	oldRun := workload.State{Runs: map[string]workload.Run{"web-1": {Spec: batchv1.JobSpec{Template: templateReferencing("old")}}}}
 
 	for name, tt := range map[string]struct {
 		prepare func(m *Manager, set *objects.Set)
 		want    map[string]string // the users of the image and the three objects of each name
 	}{
 		"a waiting pod": {
-			func(_ *Manager, set *objects.Set) { set.Pods = []*corev1.Pod{podNaming("a")} },
+			func(_ *Manager, set *objects.Set) { set.Pods = []*corev1.Pod{podReferencing("a")} },
 			map[string]string{"a": "Pod manifest"},
 		},
 		"a waiting pod of an unreadable file": {
-			func(m *Manager, _ *objects.Set) { m.pods.entry(named("web")).desired = podNaming("a") },
+			func(m *Manager, _ *objects.Set) { m.pods.entry(named("web")).desired = podReferencing("a") },
 			map[string]string{"a": "Pod pod"},
 		},
 		"a postponed update of a bare pod": {
 			func(m *Manager, set *objects.Set) {
-				set.Pods = []*corev1.Pod{podNaming("a")}
-				run(m, podNaming("old"), podNaming("old"), asActive)
+				set.Pods = []*corev1.Pod{podReferencing("a")}
+				run(m, podReferencing("old"), podReferencing("old"), asActive)
 			},
 			map[string]string{"a": "Pod manifest", "old": "Pod pod superseded"},
 		},
 		"a terminating pod": {
-			func(m *Manager, _ *objects.Set) { run(m, podNaming("a"), podNaming("a"), asTerminating) },
+			func(m *Manager, _ *objects.Set) { run(m, podReferencing("a"), podReferencing("a"), asTerminating) },
 			map[string]string{"a": "Pod pod"},
 		},
 		"injection does not supersede": {
 			func(m *Manager, set *objects.Set) {
-				set.Pods = []*corev1.Pod{podNaming("a")}
-				run(m, podNaming("a"), podNaming("added"), asActive)
+				set.Pods = []*corev1.Pod{podReferencing("a")}
+				run(m, podReferencing("a"), podReferencing("added"), asActive)
 			},
 			map[string]string{"a": "Pod manifest", "added": "Pod injected"},
 		},
 		"workloads without pods": {
 			func(_ *Manager, set *objects.Set) {
 				set.Workloads = []apps.Object{
-					cronJob, deployment, &appsv1.DaemonSet{ObjectMeta: webMeta, Spec: appsv1.DaemonSetSpec{Template: templateNaming("a")}},
-					&batchv1.Job{ObjectMeta: webMeta, Spec: batchv1.JobSpec{Suspend: new(true), Template: templateNaming("a")}},
+					cronJob, deployment, &appsv1.DaemonSet{ObjectMeta: webMeta, Spec: appsv1.DaemonSetSpec{Template: templateReferencing("a")}},
+					&batchv1.Job{ObjectMeta: webMeta, Spec: batchv1.JobSpec{Suspend: new(true), Template: templateReferencing("a")}},
 				}
 			},
 			map[string]string{"a": "CronJob manifest, DaemonSet manifest, Deployment manifest, Job manifest"},
@@ -153,7 +153,7 @@ func TestNeeded(t *testing.T) {
 		"a pinned SidecarSet without pods": {
 			func(m *Manager, set *objects.Set) {
 				revise(m, "unused", "pinned", "a")
-				pinned := setNaming("a")
+				pinned := setReferencing("a")
 				pinned.Spec.InjectionStrategy.Revision = &kruise.InjectionRevision{CustomVersion: new("pinned")}
 				set.SidecarSets, set.Objects = []*kruise.SidecarSet{pinned}, []objects.Object{&corev1.Secret{ObjectMeta: webMeta}}
 			},
@@ -162,7 +162,7 @@ func TestNeeded(t *testing.T) {
 		"the sidecars of a deleted set": {
 			func(m *Manager, _ *objects.Set) {
 				h := revise(m, "unused", "good", "now")
-				run(m, podNaming("a"), podNaming("a"), asActive).sidecars = pod.Sidecars{"log": {Good: h[1].Name, Revision: h[2].Name}}
+				run(m, podReferencing("a"), podReferencing("a"), asActive).sidecars = pod.Sidecars{"log": {Good: h[1].Name, Revision: h[2].Name}}
 			},
 			map[string]string{"a": "Pod pod", "good": "SidecarSet revision superseded", "now": "SidecarSet revision superseded"},
 		},
@@ -189,7 +189,7 @@ func TestNeeded(t *testing.T) {
 
 // Objects of a cluster, and of namespaces that a SidecarSet does not select, are not needed. Their images are.
 func TestNeededImagesOfEveryKind(t *testing.T) {
-	p, blocked, set := podNaming("main"), podNaming("blocked"), setNaming("sidecar")
+	p, blocked, set := podReferencing("main"), podReferencing("blocked"), setReferencing("sidecar")
 	fromCluster(p)
 	fromCluster(blocked)
 	p.Spec.InitContainers = []corev1.Container{{Image: "init"}}

@@ -57,46 +57,46 @@ type rejection struct {
 	mayFitLater bool   // the pod may fit after others terminate
 }
 
-// rejected returns a rejection that does not depend on other pods.
-func rejected(reason, message string) *rejection {
+// newRejection returns a rejection that does not depend on other pods.
+func newRejection(reason, message string) *rejection {
 	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, cause: message}
 }
 
-// check returns the pod with its classes applied, and a rejection if it cannot start beside the holders.
-func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.Pod, *rejection) {
+// check returns the pod with its classes applied, and a rejection if it cannot start alongside the admitted pods.
+func (n *node) check(composed *corev1.Pod, admittedPods []admission.AdmittedPod) (*corev1.Pod, *rejection) {
 	p, noClass := n.resolveClasses(composed)
 	if pod.FromCluster(p) {
-		if why := n.checkClusterPod(p, holders); why != nil {
+		if why := n.checkClusterPod(p, admittedPods); why != nil {
 			return p, why
 		}
 	}
 	if why := n.Guard.Forbids(p, n.policyFor(p)); why != nil {
-		return p, rejected(why.Reason, why.Message)
+		return p, newRejection(why.Reason, why.Message)
 	}
 	if why := eviction.RejectionMessage(n.pressures, p); why != "" {
-		return p, rejected(ReasonEvicted, why)
+		return p, newRejection(ReasonEvicted, why)
 	}
 	if name, known := n.runtimeClass(p); !known {
-		return p, rejected(reasonNoRuntimeClass, fmt.Sprintf(
+		return p, newRejection(reasonNoRuntimeClass, fmt.Sprintf(
 			"cannot start Pod %s: spec.runtimeClassName %q is unknown; add it to runtimeClasses in the configuration", pod.KeyOf(p), name))
 	}
 	if noClass != nil {
-		return p, rejected(noClass.Reason, noClass.Message)
+		return p, newRejection(noClass.Reason, noClass.Message)
 	}
 	defaulted := apis.Default(p) // a limit without a request is also the request
 	if why := n.checkPlugins(defaulted); why != nil {
 		return p, why
 	}
-	if r := admission.Admit(n.forAdmission(p), holders, defaulted); r != nil {
+	if r := admission.Admit(n.forAdmission(p), admittedPods, defaulted); r != nil {
 		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, mayFitLater: r.MayFitLater}
 	}
 	return p, nil
 }
 
 // checkClusterPod applies the rules that concern only cluster pods.
-func (n *node) checkClusterPod(p *corev1.Pod, holders []admission.Holder) *rejection {
+func (n *node) checkClusterPod(p *corev1.Pod, admittedPods []admission.AdmittedPod) *rejection {
 	if p.Spec.RestartPolicy == corev1.RestartPolicyNever && p.Status.Phase == corev1.PodRunning {
-		return rejected(reasonAlreadyStarted, fmt.Sprintf(
+		return newRejection(reasonAlreadyStarted, fmt.Sprintf(
 			"cannot start Pod %s: another agent already started it, and spec.restartPolicy is Never", pod.KeyOf(p)))
 	}
 	if errs := apis.Unsupported(p); len(errs) > 0 { // other sources reject such pods themselves
@@ -104,10 +104,10 @@ func (n *node) checkClusterPod(p *corev1.Pod, holders []admission.Holder) *rejec
 		if os := p.Spec.OS; os != nil && os.Name != corev1.Linux {
 			reason = reasonOS
 		}
-		return rejected(reason, errs.ToAggregate().Error())
+		return newRejection(reason, errs.ToAggregate().Error())
 	}
-	if r := cmp.Or(admission.Taints(n.registered, p), admission.Ports(holders, p)); r != nil {
-		return rejected(r.Reason, r.Message)
+	if r := cmp.Or(admission.Taints(n.registered, p), admission.Ports(admittedPods, p)); r != nil {
+		return newRejection(r.Reason, r.Message)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func TestNodeRejectsPodsThatItCannotRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(t)
 			n.RuntimeClasses = map[string]corev1.ResourceList{"vm": cpus("100m")}
-			_, why := n.check(testPod("web", tt.edit), tableOf(testPod("other")).holders())
+			_, why := n.check(testPod("web", tt.edit), tableOf(testPod("other")).admittedPods())
 			require.NotNil(t, why)
 			require.Equal(t, tt.reason, why.Reason)
 			require.Equal(t, tt.mayFitLater, why.mayFitLater)

@@ -19,12 +19,12 @@ type podIndex struct {
 	unfinished nameSet
 
 	// These queues collect changes until their consumer takes them.
-	toSettle, toPublish, toRollOut nameSet
-	toPlan                         map[apps.Key]bool
+	toReconcile, toPublish, toRollOut nameSet
+	toPlan                            map[apps.Key]bool
 }
 
-// indexed holds the values under which an entry is currently indexed.
-type indexed struct {
+// indexKeys holds the values under which an entry is currently indexed.
+type indexKeys struct {
 	owner apps.Key // zero for a bare pod
 	pod   *corev1.Pod
 	refs  []objects.Ref // of pod
@@ -42,7 +42,7 @@ func (s *nameSet) take() []pod.ObjectKey {
 func newPodIndex() podIndex {
 	return podIndex{
 		byOwner: map[apps.Key]nameSet{}, users: map[objects.Ref]nameSet{}, unfinished: nameSet{},
-		toSettle: nameSet{}, toPublish: nameSet{}, toRollOut: nameSet{}, toPlan: map[apps.Key]bool{},
+		toReconcile: nameSet{}, toPublish: nameSet{}, toRollOut: nameSet{}, toPlan: map[apps.Key]bool{},
 	}
 }
 
@@ -52,7 +52,7 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 	if e == nil {
 		return
 	}
-	t.toSettle[key], t.toPublish[key], t.toRollOut[key] = true, true, true
+	t.toReconcile[key], t.toPublish[key], t.toRollOut[key] = true, true, true
 	if e.unfinished() {
 		t.unfinished[key] = true
 	} else {
@@ -133,7 +133,7 @@ func (e *entry) unfinished() bool {
 	if c == nil {
 		return e.desired != nil
 	}
-	return !c.deleting && (c.released || c.update.why != nil || len(c.update.images) > 0 || c.resizes())
+	return !c.deleting && (c.released || c.update.why != nil || len(c.update.images) > 0 || c.needsResize())
 }
 
 // liveAt is live for the given names, in their order.

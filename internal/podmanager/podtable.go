@@ -20,10 +20,10 @@ type podTable struct {
 	instances map[types.UID]*instance       // pods with a worker
 	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
 	held      map[types.UID]pod.Instance    // as stored, until they may create a sandbox
-	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
-	cleared time.Time
-	// clearedEarly has the pods that were removed before the first listing, which must lose no other pod as stale.
-	clearedEarly map[types.UID]bool
+	// lastRemoval is the time of the latest observation that found a pod removed. Older ones may still show that pod.
+	lastRemoval time.Time
+	// removedBeforeListing has the pods that were removed before the first listing, which must lose no other pod as stale.
+	removedBeforeListing map[types.UID]bool
 	// listed is set by the first runtime listing. No pod starts earlier, because it may be running already.
 	listed bool
 
@@ -37,13 +37,13 @@ type entry struct {
 	terminating []*instance // no longer affected by sources
 	rejected    types.UID   // of the cluster pod that admission rejected
 	// reserved holds resources for the successor of a replaced instance until its admission. It may be nil.
-	reserved *admission.Holder
-	indexed  indexed
+	reserved *admission.AdmittedPod
+	indexed  indexKeys
 }
 
 // reserve keeps other pods from taking the resources of the active instance, and any more that its successor needs.
 func (e *entry) reserve(successor *corev1.Pod) {
-	if e.active.holds() {
+	if e.active.holdsResources() {
 		e.reserved = new(admission.Reservation(e.active.pod, successor))
 	}
 }
@@ -59,7 +59,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
-		held: map[types.UID]pod.Instance{}, clearedEarly: map[types.UID]bool{}, podIndex: newPodIndex(),
+		held: map[types.UID]pod.Instance{}, removedBeforeListing: map[types.UID]bool{}, podIndex: newPodIndex(),
 	}
 }
 
@@ -131,11 +131,11 @@ func (t *podTable) retire(c *instance) bool {
 // remove drops an instance and returns its entry.
 func (t *podTable) remove(c *instance) *entry {
 	delete(t.instances, c.pod.UID)
-	if at := c.report.Observed.TakenAt; at.After(t.cleared) {
-		t.cleared = at
+	if at := c.report.Observed.TakenAt; at.After(t.lastRemoval) {
+		t.lastRemoval = at
 	}
 	if !t.listed {
-		t.clearedEarly[c.pod.UID] = true
+		t.removedBeforeListing[c.pod.UID] = true
 	}
 	e := t.entry(c.key)
 	e.terminating = slices.DeleteFunc(e.terminating, func(o *instance) bool { return o == c })
@@ -209,30 +209,30 @@ func (t *podTable) levelDown(l Level) bool {
 	return true
 }
 
-// holders returns the instances and reservations that hold node resources. A reservation includes its instance.
-func (t *podTable) holders() []admission.Holder {
-	out := make([]admission.Holder, 0, len(t.instances)+1)
+// admittedPods returns the instances and reservations that hold node resources. A reservation includes its instance.
+func (t *podTable) admittedPods() []admission.AdmittedPod {
+	out := make([]admission.AdmittedPod, 0, len(t.instances)+1)
 	for _, e := range t.entries {
 		if e.reserved != nil {
 			out = append(out, *e.reserved)
 		}
 	}
 	for _, c := range t.instances {
-		if e := t.entries[c.key]; c.holds() && (e.reserved == nil || e.active != c) {
-			out = append(out, c.asHolder(c.deleting || c.released || e.active != c))
+		if e := t.entries[c.key]; c.holdsResources() && (e.reserved == nil || e.active != c) {
+			out = append(out, c.asAdmitted(c.deleting || c.released || e.active != c))
 		}
 	}
 	return out
 }
 
-// sibling reports whether a holder is a desired pod of the workload that p belongs to.
-func (t *podTable) sibling(h admission.Holder, p *corev1.Pod) bool {
+// isSibling reports whether an admitted pod is a desired pod of the workload that p belongs to.
+func (t *podTable) isSibling(h admission.AdmittedPod, p *corev1.Pod) bool {
 	e := t.entries[pod.ObjectKey{NamespacedName: h.Key}]
 	return e != nil && e.desired != nil && sameOwner(e.desired, p)
 }
 
-// postponed reports whether any update is waiting.
-func (t *podTable) postponed() bool {
+// hasPostponedUpdate reports whether any update is waiting.
+func (t *podTable) hasPostponedUpdate() bool {
 	for key := range t.unfinished {
 		if c := t.activeAt(key); c != nil && c.update.why != nil {
 			return true
@@ -244,8 +244,8 @@ func (t *podTable) postponed() bool {
 // inspect asks the workers of local pods to confirm their status, unless they are doing so.
 func (t *podTable) inspect(names []types.NamespacedName, now pod.Timestamp) (out []Effect) {
 	for _, name := range names {
-		if c := t.activeAt(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspecting.IsZero() {
-			c.inspecting = now
+		if c := t.activeAt(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspectRequestedAt.IsZero() {
+			c.inspectRequestedAt = now
 			out = append(out, Inspect{c.pod.UID, now})
 		}
 	}
@@ -258,7 +258,7 @@ func (t *podTable) observe(e Observed) {
 	case t.instances[e.UID] != nil: // its worker gets the change from the PLEG
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
 		delete(t.orphans, e.UID)
-	case e.Observed.TakenAt.Before(t.cleared) && (t.listed || t.clearedEarly[e.UID]): // possibly stale; the next listing decides
+	case e.Observed.TakenAt.Before(t.lastRemoval) && (t.listed || t.removedBeforeListing[e.UID]): // possibly stale; the next listing decides
 	default:
 		t.orphans[e.UID] = e.Observed
 	}

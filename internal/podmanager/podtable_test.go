@@ -39,12 +39,12 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 	table.prune(c.key)
 	require.Equal(t, []types.NamespacedName{c.key.NamespacedName}, table.running())
 	require.Empty(t, table.live())
-	require.True(t, table.holders()[0].Terminating)
+	require.True(t, table.admittedPods()[0].Terminating)
 
 	table.remove(c)
 	table.prune(c.key)
 	require.Empty(t, table.entries)
-	require.Empty(t, table.holders())
+	require.Empty(t, table.admittedPods())
 }
 
 func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
@@ -57,10 +57,10 @@ func TestTableRoutesObservations(t *testing.T) {
 		event  Observed
 		orphan bool
 	}{
-		"a known pod is no orphan":            {Observed{"web", sandboxAt(t0.Wall)}, false},
-		"an unknown pod becomes an orphan":    {Observed{"other", sandboxAt(t0.Wall)}, true},
-		"a vanished orphan is dropped":        {Observed{UID: "orphan"}, false},
-		"a stale view revives no removed pod": {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
+		"a known pod is not an orphan":     {Observed{"web", sandboxAt(t0.Wall)}, false},
+		"an unknown pod becomes an orphan": {Observed{"other", sandboxAt(t0.Wall)}, true},
+		"a vanished orphan is dropped":     {Observed{UID: "orphan"}, false},
+		"a stale observation is ignored":   {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"), testPod("removed"))

@@ -23,11 +23,11 @@ type queue struct {
 	suspensions *suspensions
 	sidecars    *sidecars
 
-	waiting map[pod.ObjectKey]*queued // pods without an instance
+	waiting map[pod.ObjectKey]*queueEntry // pods without an instance
 	round   int
 }
 
-type queued struct {
+type queueEntry struct {
 	round     int       // of its arrival
 	successor bool      // replaces an instance that has just terminated
 	reported  string    // cause of the last event
@@ -35,12 +35,12 @@ type queued struct {
 }
 
 func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
-	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[pod.ObjectKey]*queued{}}
+	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[pod.ObjectKey]*queueEntry{}}
 }
 
 func (q *queue) add(key pod.ObjectKey) {
 	if q.waiting[key] == nil {
-		q.waiting[key] = &queued{round: q.round}
+		q.waiting[key] = &queueEntry{round: q.round}
 	}
 }
 
@@ -90,10 +90,10 @@ func (q *queue) nextRound() (out []candidate) {
 }
 
 // admit returns the candidate's pod if it acquires resources, or nil. The caller starts a new pod; the effects resume a
-// suspended one. Preempted holders are marked as terminating.
-func (q *queue) admit(c candidate, holders []admission.Holder, now pod.Timestamp) (*pod.Instance, []Effect) {
+// suspended one. Preempted pods are marked as terminating.
+func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod.Timestamp) (*pod.Instance, []Effect) {
 	if c.suspended != nil {
-		return q.readmit(c.suspended, holders)
+		return q.readmit(c.suspended, admittedPods)
 	}
 	e := q.pods.entries[c.key]
 	if why := q.suspensions.reason(e.desired, nil); why != nil {
@@ -103,23 +103,23 @@ func (q *queue) admit(c candidate, holders []admission.Holder, now pod.Timestamp
 		why := pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
 		return nil, q.hold(e.desired, corev1.EventTypeNormal, why, why.Reason)
 	}
-	in, why := q.check(e.desired, holders, now)
+	in, why := q.check(e.desired, admittedPods, now)
 	if why == nil {
 		q.remove(c.key)
 		return &in, nil
 	}
 	if pod.FromCluster(e.desired) {
-		return nil, q.rejectOrHold(e, in.Pod, why, holders)
+		return nil, q.rejectOrHold(e, in.Pod, why, admittedPods)
 	}
 	out := q.hold(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
 	if why.mayFitLater {
-		out = append(out, q.preempt(holders, in.Pod)...)
+		out = append(out, q.preempt(admittedPods, in.Pod)...)
 	}
 	return nil, out
 }
 
 // readmit resumes a pod that released its resources, if they are free. Other admission rules do not apply again.
-func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.Instance, out []Effect) {
+func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admitted *pod.Instance, out []Effect) {
 	why := q.suspensions.reason(q.pods.entries[c.key].desired, c)
 	switch {
 	case why != nil && why.Reason == ReasonStopped:
@@ -131,13 +131,13 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 		c.released = false // it still holds its resources
 		return nil, c.setSuspended(why)
 	}
-	r := admission.Admit(q.node.forAdmission(c.pod), holders, c.pod)
+	r := admission.Admit(q.node.forAdmission(c.pod), admittedPods, c.pod)
 	if r == nil || !r.MayFitLater {
 		c.released = false
 		return new(c.spec()), c.setSuspended(why)
 	}
 	if why == nil {
-		out = q.preempt(holders, c.pod)
+		out = q.preempt(admittedPods, c.pod)
 	}
 	if c.suspended != nil && c.suspended.Reason != r.Reason { // the amounts in a message change with every other pod
 		out = append(out, c.setSuspended(&pod.SuspendRequest{Reason: r.Reason, Message: r.Message})...)
@@ -146,24 +146,24 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 }
 
 // check is a dry run of admission. It returns the pod with its sidecars and classes, and any rejection.
-func (q *queue) check(desired *corev1.Pod, holders []admission.Holder, now pod.Timestamp) (pod.Instance, *rejection) {
-	composed, has, err := q.sidecars.compose(desired, now)
+func (q *queue) check(desired *corev1.Pod, admittedPods []admission.AdmittedPod, now pod.Timestamp) (pod.Instance, *rejection) {
+	composed, injections, err := q.sidecars.compose(desired, now)
 	if err != nil {
-		return pod.Instance{User: desired, Pod: desired}, rejected(reasonInjection, err.Error())
+		return pod.Instance{User: desired, Pod: desired}, newRejection(reasonInjection, err.Error())
 	}
-	p, why := q.node.check(composed, holders)
-	return pod.Instance{User: desired, Pod: p, Sidecars: has}, why
+	p, why := q.node.check(composed, admittedPods)
+	return pod.Instance{User: desired, Pod: p, Sidecars: injections}, why
 }
 
 // preempt suspends pods to free resources for a critical one. They resume when they fit again.
-func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out []Effect) {
-	victims := admission.Victims(q.node.forAdmission(critical), holders, apis.Default(critical))
-	for i := range holders {
-		if !slices.Contains(victims, holders[i].UID) {
+func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.Pod) (out []Effect) {
+	victims := admission.Victims(q.node.forAdmission(critical), admittedPods, apis.Default(critical))
+	for i := range admittedPods {
+		if !slices.Contains(victims, admittedPods[i].UID) {
 			continue
 		}
-		holders[i].Terminating = true
-		c := q.pods.instances[holders[i].UID]
+		admittedPods[i].Terminating = true
+		c := q.pods.instances[admittedPods[i].UID]
 		c.released = true
 		out = append(out, c.setSuspended(&pod.SuspendRequest{
 			Reason: ReasonPreempting, Disrupts: true,
@@ -178,14 +178,14 @@ func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out [
 // rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods. A pod
 // with an unsupported field waits too: the scheduler does not know that limit, and would send every replacement here.
 // So does a pod whose device plug-in is restarting.
-func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []admission.Holder) (out []Effect) {
+func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, admittedPods []admission.AdmittedPod) (out []Effect) {
 	if why.Reason == reasonUnsupported || why.Reason == pod.ReasonNoDevicePlugin {
 		return q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)
 	}
 	if why.mayFitLater {
-		out = q.preempt(holders, p)
-		staying := slices.DeleteFunc(slices.Clone(holders), func(h admission.Holder) bool { return h.Terminating })
-		if admission.Admit(q.node.forAdmission(p), staying, p) == nil {
+		out = q.preempt(admittedPods, p)
+		remaining := slices.DeleteFunc(slices.Clone(admittedPods), func(h admission.AdmittedPod) bool { return h.Terminating })
+		if admission.Admit(q.node.forAdmission(p), remaining, p) == nil {
 			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
@@ -223,8 +223,8 @@ func (q *queue) awaitsOldPods(p *corev1.Pod) bool {
 		return false
 	}
 	for _, c := range q.pods.instances {
-		ending := c.deleting || c.update.why != nil
-		if ending && !c.down() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
+		stopping := c.deleting || c.update.why != nil
+		if stopping && !c.down() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
 			return true
 		}
 	}
@@ -242,30 +242,30 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 		return "another pod is named " + surge.Name
 	}
 	composed, rejected := q.check(surge, nil, now)
-	if why := exclusive(&composed.Pod.Spec); why != "" || rejected != nil {
+	if why := exclusiveResourceReason(&composed.Pod.Spec); why != "" || rejected != nil {
 		return why // a pod that an empty node rejects would fail in place too
 	}
 	// The pod must fit now, and when all replicas have its requests.
-	var before, after []admission.Holder
-	for _, h := range q.pods.holders() {
+	var before, after []admission.AdmittedPod
+	for _, h := range q.pods.admittedPods() {
 		if !h.Terminating && h.Key != pod.KeyOf(surge) {
 			before = append(before, h)
-			if !q.pods.sibling(h, surge) {
+			if !q.pods.isSibling(h, surge) {
 				after = append(after, h)
 			}
 		}
 	}
-	after = append(after, slices.Repeat([]admission.Holder{admission.NewHolder(apis.Default(composed.Pod), false)}, replicas)...)
-	for _, holders := range [][]admission.Holder{before, after} {
-		if _, why := q.check(surge, holders, now); why != nil {
+	after = append(after, slices.Repeat([]admission.AdmittedPod{admission.NewAdmittedPod(apis.Default(composed.Pod), false)}, replicas)...)
+	for _, admittedPods := range [][]admission.AdmittedPod{before, after} {
+		if _, why := q.check(surge, admittedPods, now); why != nil {
 			return fmt.Sprintf("an additional pod does not fit on the node (%s)", why.Reason)
 		}
 	}
 	return ""
 }
 
-// exclusive returns why two copies of a pod cannot run side by side, or "".
-func exclusive(spec *corev1.PodSpec) string {
+// exclusiveResourceReason returns why two copies of a pod cannot run side by side, or "".
+func exclusiveResourceReason(spec *corev1.PodSpec) string {
 	if spec.HostNetwork {
 		return "the pod uses the host network"
 	}

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func queueBeside(t *testing.T, running ...*corev1.Pod) *queue {
+func queueWithRunning(t *testing.T, running ...*corev1.Pod) *queue {
 	t.Helper()
 	n, from, pods := testNode(t), newSources(nil), tableOf(running...)
 	return newQueue(n, from, pods, newSuspensions(pods), newSidecars(n, from, pods))
@@ -26,14 +26,14 @@ func enqueue(q *queue, pods ...*corev1.Pod) {
 func admitRound(q *queue) (admitted bool, effects string) {
 	var all []Effect
 	for _, c := range q.nextRound() {
-		in, out := q.admit(c, q.pods.holders(), t0)
+		in, out := q.admit(c, q.pods.admittedPods(), t0)
 		admitted, all = admitted || in != nil, append(all, out...)
 	}
 	return admitted, summary(all)
 }
 
 func TestQueueOrdersByPriorityThenRankThenArrival(t *testing.T) {
-	q := queueBeside(t, testPod("stopped"))
+	q := queueWithRunning(t, testPod("stopped"))
 	q.suspensions.stop(named("stopped"), Stopped{})
 	enqueue(q, testPod("old"))
 	q.nextRound()
@@ -58,7 +58,7 @@ func TestQueueDecidesOnNewPod(t *testing.T) {
 		"preempts for a critical pod":           {testPod("web", withCPU("2"), critical), false, "Pending, Rejected, event OutOfcpu, event Preempting, suspend other Preempting", "Pending"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			q := queueBeside(t, testPod("other"))
+			q := queueWithRunning(t, testPod("other"))
 			enqueue(q, tt.pod)
 			admitted, effects := admitRound(q)
 			require.Equal(t, tt.admitted, admitted)
@@ -70,7 +70,7 @@ func TestQueueDecidesOnNewPod(t *testing.T) {
 }
 
 func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
-	q := queueBeside(t, testPod("web"), testPod("other", withCPU("2")))
+	q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("2")))
 	q.suspensions.stop(named("web"), Stopped{})
 	reportSuspended(q.pods.instances["web"])
 	require.Empty(t, q.suspensions.resume(named("web")))
@@ -84,15 +84,15 @@ func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
 }
 
 func TestQueueDecidesOnResize(t *testing.T) {
-	for name, tt := range map[string]struct{ wanted, granted, effects string }{
-		"grants what fits":               {"1500m", "1500m", "Save, Resize, Describe"},
-		"defers what others hold":        {"2", "1", "event ResizeDeferred, Resize, Describe"},
+	for name, tt := range map[string]struct{ desired, granted, effects string }{
+		"grants a resize that fits":      {"1500m", "1500m", "Save, Resize, Describe"},
+		"defers if resources are in use": {"2", "1", "event ResizeDeferred, Resize, Describe"},
 		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, Describe"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			q := queueBeside(t, testPod("web"), testPod("other", withCPU("500m")))
+			q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("500m")))
 			c := q.pods.instances["web"]
-			c.setVersion(testPod("web", withCPU(tt.wanted)), t0)
+			c.setVersion(testPod("web", withCPU(tt.desired)), t0)
 			q.pods.reindex(c.key)
 			require.Equal(t, tt.effects, summary(q.grantResizes()))
 			require.Equal(t, tt.granted, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
@@ -102,7 +102,7 @@ func TestQueueDecidesOnResize(t *testing.T) {
 }
 
 func TestQueueWaitsForPreemptedClusterPod(t *testing.T) {
-	q := queueBeside(t, testPod("victim", fromCluster))
+	q := queueWithRunning(t, testPod("victim", fromCluster))
 	dns := testPod("dns", withCPU("2"), critical)
 	enqueue(q, dns)
 	_, effects := admitRound(q)

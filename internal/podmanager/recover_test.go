@@ -8,7 +8,7 @@ import (
 )
 
 // A finished Job whose state is skipped would run again.
-func TestDamagedStateHidesNoOther(t *testing.T) {
+func TestCorruptStateDoesNotBlockRecovery(t *testing.T) {
 	saved := map[string][]byte{}
 	for i := range 40 {
 		saved[fmt.Sprint("Job/default/j", i)] = []byte([]string{"{}", "{"}[i%2])

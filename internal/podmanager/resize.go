@@ -16,19 +16,19 @@ type resize struct {
 	pending *pod.PendingResize // the last refusal; nil once granted
 }
 
-// resizes reports whether the requested resources differ from the granted ones.
-func (c *instance) resizes() bool {
+// needsResize reports whether the requested resources differ from the granted ones.
+func (c *instance) needsResize() bool {
 	return !c.deleting && !pod.SameResources(c.resize.desired, c.pod)
 }
 
 // recoverResize restores the resize request of a stored pod.
 func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
-	wanted, err := q.sidecars.render(c, c.desired, c.sidecars)
+	desired, err := q.sidecars.render(c, c.desired, c.sidecars)
 	if err != nil {
 		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
-	if !pod.SameResources(wanted, c.pod) {
-		c.resize.desired = wanted
+	if !pod.SameResources(desired, c.pod) {
+		c.resize.desired = desired
 	}
 	if p := rec.PendingResize; p != nil {
 		c.resize.pending, c.resize.since = p, p.Since
@@ -40,11 +40,11 @@ func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 func (q *queue) grantResizes() (out []Effect) {
 	var requests []admission.Resize
 	for _, c := range q.pods.liveUnfinished() {
-		if !c.resizes() {
+		if !c.needsResize() {
 			continue
 		}
 		request := admission.NewResize(c.pod, c.resize.desired, c.resize.since)
-		if c.holds() {
+		if c.holdsResources() {
 			requests = append(requests, request)
 			continue
 		}
@@ -54,7 +54,7 @@ func (q *queue) grantResizes() (out []Effect) {
 	if len(requests) == 0 {
 		return out
 	}
-	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.holders(), requests) {
+	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
 		out = append(out, q.grant(v)...)
 	}
 	return out
@@ -68,14 +68,14 @@ func (q *queue) grant(v admission.ResizeResult) (out []Effect) {
 	case v.Reason == "":
 		c.pod, c.resize.pending = c.resize.desired, nil
 		q.pods.reindex(c.key)
-		return []Effect{Save{c.spec()}, Resize{c.pod, nil}, c.describe()}
+		return []Effect{Save{c.spec()}, Resize{c.pod, nil}, c.statusUpdate()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil
 	case old == nil || old.Reason != v.Reason:
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "Resize"+v.Reason, v.Message+"; the pod keeps its current resources"))
 	}
 	c.resize.pending = &pod.PendingResize{Reason: v.Reason, Message: v.Message, Since: c.resize.since, Generation: c.desired.Generation}
-	return append(out, Resize{c.pod, c.resize.pending}, c.describe())
+	return append(out, Resize{c.pod, c.resize.pending}, c.statusUpdate())
 }
 
 // withGrantedResources returns an adopted pod with the resources that its containers were created with, where it requests
@@ -84,8 +84,9 @@ func withGrantedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 	out := p.DeepCopy()
 	for c := range pod.Containers(&out.Spec) {
 		inst, _ := o.Latest(c.Name)
-		had, known := pod.DecodeResources(inst.Made)
-		if want := pod.ResourcesOf(&c.Resources); !known || want.CPURequest <= had.CPURequest && want.MemoryRequest <= had.MemoryRequest {
+		original, known := pod.DecodeResources(inst.Made)
+		want := pod.ResourcesOf(&c.Resources)
+		if !known || want.CPURequest <= original.CPURequest && want.MemoryRequest <= original.MemoryRequest {
 			continue
 		}
 		set := func(list corev1.ResourceList, milliCPU, memory int64) {
@@ -96,8 +97,8 @@ func withGrantedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 				list[corev1.ResourceMemory] = *resource.NewQuantity(memory, resource.BinarySI)
 			}
 		}
-		set(c.Resources.Requests, had.CPURequest, had.MemoryRequest)
-		set(c.Resources.Limits, had.CPULimit, had.MemoryLimit)
+		set(c.Resources.Requests, original.CPURequest, original.MemoryRequest)
+		set(c.Resources.Limits, original.CPULimit, original.MemoryLimit)
 	}
 	if specdiff.ValidateUpdate(out, p) != nil {
 		return p // no resize changes the QoS class

@@ -32,7 +32,7 @@ func (n *node) checkSwap(e *entry, u *updatePlan) *rejection {
 		return nil
 	}
 	if violation := n.namespaceViolation(cmp.Or(u.next, e.desired)); violation != "" {
-		return rejected(reasonPodSecurity, "its next version "+violation)
+		return newRejection(reasonPodSecurity, "its next version "+violation)
 	}
 	return nil
 }

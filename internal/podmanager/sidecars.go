@@ -42,7 +42,7 @@ type sidecars struct {
 	failure error             // of the last save
 
 	slots        slotVersions
-	blocked      map[memberKey]blocked
+	blocked      map[memberKey]blockedMove
 	blockedSince map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
 	values       map[memberKey]cachedValues // cleared when objects or sets change
 	rolling      map[string]string          // by set: the revision whose rollout was announced
@@ -68,7 +68,7 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
-		blocked: map[memberKey]blocked{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		blocked: map[memberKey]blockedMove{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
 		values: map[memberKey]cachedValues{}, rolling: map[string]string{}, steady: map[string]*steadySet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
@@ -109,8 +109,8 @@ func (s *sidecars) find(name string) *kruise.SidecarSet {
 	return s.active[at]
 }
 
-// settle activates the declared sets and records their revisions. It returns problems for those that it rejects.
-func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []Effect, refused []objects.Problem) {
+// syncSets activates the declared sets and records their revisions. It returns problems for those that it rejects.
+func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []Effect, refused []objects.Problem) {
 	var desired []*kruise.SidecarSet
 	for _, set := range s.sources.sorted() {
 		desired = append(desired, set.SidecarSets...)
@@ -248,16 +248,16 @@ func (s *sidecars) finishSave(err error) {
 // problems explains why sets are not active as declared.
 func (s *sidecars) problems(refusals []sidecarset.Rejection) (out []objects.Problem) {
 	for _, r := range refusals {
-		stays := ""
+		suffix := ""
 		if r.Kept {
-			stays = "; the previous version remains active"
+			suffix = "; the previous version remains active"
 		}
 		for _, e := range r.Errors {
 			origin := r.Set.Annotations[pod.OriginAnnotation]
 			out = append(out, objects.Problem{
 				Origin: origin, Object: types.NamespacedName{Name: r.Set.Name}, Kind: kruise.Kind, Field: e.Field, Reason: r.Reason,
 				KeptLastGood: r.Kept,
-				Message:      fmt.Sprintf("%s: cannot accept SidecarSet %s: %s%s", origin, r.Set.Name, e.Error(), stays),
+				Message:      fmt.Sprintf("%s: cannot accept SidecarSet %s: %s%s", origin, r.Set.Name, e.Error(), suffix),
 			})
 		}
 	}
@@ -310,11 +310,11 @@ func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars,
 func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
 	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
 		running, had := injections[name]
-		injected, gets := fresh[name]
+		injected, willHave := fresh[name]
 		switch {
 		case !had:
 			return "SidecarSet " + name + " is injected now"
-		case !gets:
+		case !willHave:
 			return "SidecarSet " + name + " is no longer injected"
 		case sidecarset.SetRevision(running.Revision) != injected.Revision && !s.histories[name].Reaches(desired, s.library.Of(running.Revision)):
 			return "a new pod gets another revision of SidecarSet " + name

@@ -11,13 +11,15 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// topicSidecarSets is the topic of the problems that sidecars.settle returns.
+// topicSidecarSets is the topic of the problems that sidecars.syncSets returns.
 const topicSidecarSets = "SidecarSets"
 
 // RefusedSidecarSets returns why valid SidecarSets of a delivery are not active as declared.
-func (m *Manager) RefusedSidecarSets(of objects.Set) (messages []string) {
+func (m *Manager) RefusedSidecarSets(delivered objects.Set) (messages []string) {
 	for p := range m.problems[topicSidecarSets] {
-		if slices.ContainsFunc(of.SidecarSets, func(s *kruise.SidecarSet) bool { return s.Annotations[pod.OriginAnnotation] == p.Origin }) {
+		if slices.ContainsFunc(delivered.SidecarSets, func(s *kruise.SidecarSet) bool {
+			return s.Annotations[pod.OriginAnnotation] == p.Origin
+		}) {
 			messages = append(messages, p.Message)
 		}
 	}
@@ -83,20 +85,20 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 			continue
 		}
 		if e.active != nil {
-			if has, injected := e.active.sidecars[set.Name]; !injected || sidecarset.SetRevision(has.Revision) == s.newest(set.Name) {
+			if current, injected := e.active.sidecars[set.Name]; !injected || sidecarset.SetRevision(current.Revision) == s.newest(set.Name) {
 				continue
 			}
 		}
 		all, err := s.choose(e.desired, now)
-		own, gets := all[set.Name]
-		if err != nil || !gets {
+		injection, willHave := all[set.Name]
+		if err != nil || !willHave {
 			continue // a missing pinned revision is a problem of its own
 		}
 		if _, err := s.inject(e.desired, all); err == nil {
 			s.injectable[e.desired] = true
 			continue
 		}
-		if _, err := s.inject(e.desired, pod.Sidecars{set.Name: own}); err != nil { // otherwise another set is the cause
+		if _, err := s.inject(e.desired, pod.Sidecars{set.Name: injection}); err != nil { // otherwise another set is the cause
 			return sidecarset.Progress{State: sidecarset.StateFailed, Message: "pod " + key.String() + ": " + err.Error()}
 		}
 	}

@@ -107,12 +107,13 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 // cannotStart returns why the newest revision of a set cannot replace the working sidecars of a pod, or "" (INV-38).
 func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
-	has := c.sidecars[name]
-	if has.Good != has.Revision || has.Revision == latest.Name || s.library.Of(has.Revision) == nil || len(has.ImmutableChanges) > 0 {
+	injection := c.sidecars[name]
+	if injection.Good != injection.Revision || injection.Revision == latest.Name ||
+		s.library.Of(injection.Revision) == nil || len(injection.ImmutableChanges) > 0 {
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = s.library.ColdSwaps(has.Revision, latest, s.newestValues(name, c))
+	next.Spec.Containers = s.library.ColdSwaps(injection.Revision, latest, s.newestValues(name, c))
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -138,8 +139,8 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 		// A report is stale if it is for another version or precedes the first observation.
 		BlockReason: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
 	}
-	if has, ok := c.sidecars[name]; ok {
-		out.Injection = &has
+	if injection, ok := c.sidecars[name]; ok {
+		out.Injection = &injection
 	}
 	out.Observe(sidecarset.PodView{
 		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, Uses: s.node.Uses, Now: now,
@@ -169,24 +170,24 @@ func (s *sidecars) newestValues(name string, c *instance) sidecarset.Values {
 
 // prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
 func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, now pod.Timestamp) (pod.Sidecars, error) {
-	has := maps.Clone(c.sidecars)
-	if has == nil {
-		has = pod.Sidecars{}
+	injections := maps.Clone(c.sidecars)
+	if injections == nil {
+		injections = pod.Sidecars{}
 	}
-	delete(has, name)
+	delete(injections, name)
 	if move.To != nil {
-		has[name] = *move.To
+		injections[name] = *move.To
 	}
-	has = sidecarset.DeriveValues(c.desired, has, s.library)
+	injections = sidecarset.DeriveValues(c.desired, injections, s.library)
 	_, had := c.sidecars[name]
-	if _, gets := has[name]; had || !gets {
-		return has, nil
+	if _, willHave := injections[name]; had || !willHave {
+		return injections, nil
 	}
-	next, err := s.render(c, c.desired, has)
+	next, err := s.render(c, c.desired, injections)
 	if err != nil {
 		return nil, err
 	}
-	return has, s.checkResources(c, pod.WithResources(next, c.pod), now)
+	return injections, s.checkResources(c, pod.WithResources(next, c.pod), now)
 }
 
 // finishMove unblocks the pod and returns the events of a successful move.
@@ -217,7 +218,7 @@ func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
 // checkResources returns insufficientResources if an instance cannot grow into next.
 func (s *sidecars) checkResources(c *instance, next *corev1.Pod, now pod.Timestamp) error {
 	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
-	v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]
+	v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]
 	if v.Reason == "" {
 		return nil
 	}
@@ -240,8 +241,8 @@ type memberKey struct {
 	uid types.UID
 }
 
-// blocked is a failed move. It applies while the pod and the set keep these versions.
-type blocked struct {
+// blockedMove is a failed move. It applies while the pod and the set keep these versions.
+type blockedMove struct {
 	desired  *corev1.Pod
 	revision string
 	why      string
@@ -266,9 +267,9 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 
 // block records a failed move and reports it once. replan means that the rollout may now choose another pod.
 func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
-	b := blocked{desired: c.desired, revision: s.newest(name), why: err.Error()}
-	if full, ok := errors.AsType[insufficientResources](err); ok {
-		b.next = full.next
+	b := blockedMove{desired: c.desired, revision: s.newest(name), why: err.Error()}
+	if insufficient, ok := errors.AsType[insufficientResources](err); ok {
+		b.next = insufficient.next
 		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
 	}
 	key := memberKey{name, c.pod.UID}
@@ -291,7 +292,7 @@ func (s *sidecars) unblock() {
 
 // forget drops the cached state of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
-	maps.DeleteFunc(s.blocked, func(k memberKey, _ blocked) bool { return k.uid == uid })
+	maps.DeleteFunc(s.blocked, func(k memberKey, _ blockedMove) bool { return k.uid == uid })
 	maps.DeleteFunc(s.values, func(k memberKey, _ cachedValues) bool { return k.uid == uid })
 }
 

@@ -20,7 +20,7 @@ func isSteady(d sidecarset.Decision) bool {
 func (s *sidecars) markSteady(name string, d sidecarset.Decision) {
 	steady := &steadySet{Decision: d, pods: nameSet{}}
 	for key, e := range s.pods.entries {
-		if s.concerns(name, e) {
+		if s.affectsPod(name, e) {
 			steady.pods[key] = true
 		}
 	}
@@ -31,15 +31,15 @@ func (s *sidecars) markSteady(name string, d sidecarset.Decision) {
 func (s *sidecars) invalidateChanged() {
 	for _, key := range s.pods.toRollOut.take() {
 		for name, steady := range s.steady {
-			if e := s.pods.entries[key]; steady.pods[key] || e != nil && s.concerns(name, e) {
+			if e := s.pods.entries[key]; steady.pods[key] || e != nil && s.affectsPod(name, e) {
 				delete(s.steady, name)
 			}
 		}
 	}
 }
 
-// concerns reports whether an active set is injected into a pod or matches it.
-func (s *sidecars) concerns(name string, e *entry) bool {
+// affectsPod reports whether an active set is injected into a pod or matches it.
+func (s *sidecars) affectsPod(name string, e *entry) bool {
 	set := s.find(name)
 	if c := e.active; c != nil {
 		if _, has := c.sidecars[name]; has || sidecarset.Matches(set, c.desired, s.node.Namespaces) {

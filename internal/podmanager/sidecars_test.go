@@ -24,7 +24,7 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 	}})
 	s := newSidecars(testNode(t), newSources(nil), tableOf(running...))
 	s.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}})
-	_, refused := s.settle(nil, t0)
+	_, refused := s.syncSets(nil, t0)
 	require.Empty(t, refused)
 	return s
 }
@@ -80,11 +80,11 @@ func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
 	s.save()
 	s.finishSave(nil)
 	s.sources.put(objects.Set{Source: objects.FileSource})
-	s.settle(nil, t0)
+	s.syncSets(nil, t0)
 	require.Nil(t, s.save())
 
 	s.pods.remove(c)
-	s.settle(nil, t0)
+	s.syncSets(nil, t0)
 	require.Len(t, s.save().Drop, 1)
 }
 

@@ -94,8 +94,8 @@ func (s *sources) sorted() []*delivery {
 	return slices.SortedFunc(maps.Values(s.latest), func(a, b *delivery) int { return cmp.Compare(a.Source, b.Source) })
 }
 
-// duplicate describes a pod whose name is taken.
-func duplicate(p *corev1.Pod, holder string) objects.Problem {
+// duplicateProblem describes a pod whose name is taken.
+func duplicateProblem(p *corev1.Pod, holder string) objects.Problem {
 	key := pod.KeyOf(p)
 	return objects.Problem{
 		Origin: pod.Origin(p), Object: key, Kind: "Pod", Field: "metadata.name", Reason: objects.ReasonDuplicate,
@@ -117,8 +117,8 @@ func (s *sources) declares(p *corev1.Pod) bool {
 	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.Unknown, pod.Origin(p)))
 }
 
-// decided reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.
-func (s *sources) decided(p *corev1.Pod) bool {
+// isSourceSynced reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.
+func (s *sources) isSourceSynced(p *corev1.Pod) bool {
 	if name := pod.Source(p); slices.Contains(s.names, name) {
 		return s.latest[name] != nil
 	}
@@ -126,7 +126,7 @@ func (s *sources) decided(p *corev1.Pod) bool {
 }
 
 // dropped reports whether the pod's source is known not to declare it.
-func (s *sources) dropped(p *corev1.Pod) bool { return s.decided(p) && !s.declares(p) }
+func (s *sources) dropped(p *corev1.Pod) bool { return s.isSourceSynced(p) && !s.declares(p) }
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
 // sources can be unreachable for days, so their stored sets apply instead.
@@ -145,14 +145,14 @@ func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
 
 // workload returns a declared workload, or nil.
 func (s *sources) workload(key apps.Key) apps.Object {
-	if set := s.declaring(key); set != nil {
+	if set := s.sourceOf(key); set != nil {
 		return set.workloads[key]
 	}
 	return nil
 }
 
-// declaring returns the first source by name that has a workload, or nil.
-func (s *sources) declaring(key apps.Key) (first *delivery) {
+// sourceOf returns the first source by name that has a workload, or nil.
+func (s *sources) sourceOf(key apps.Key) (first *delivery) {
 	for _, set := range s.latest {
 		if set.workloads[key] != nil && (first == nil || set.Source < first.Source) {
 			first = set

@@ -9,19 +9,19 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
+func TestSourcesDecideWhetherPodIsDesired(t *testing.T) {
 	web := testPod("web")
 	for name, tt := range map[string]struct {
-		set             objects.Set
-		generated       []*corev1.Pod
-		decided, wanted bool
-		duplicates      int
+		set              objects.Set
+		generated        []*corev1.Pod
+		decided, desired bool
+		duplicates       int
 	}{
 		"undecided until its source delivers": {set: objects.Set{Source: "http"}},
 		"unwanted if absent":                  {set: objects.Set{Source: objects.FileSource}, decided: true},
-		"wanted if declared":                  {set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, decided: true, wanted: true},
-		"wanted if its file is unreadable":    {set: objects.Set{Source: objects.FileSource, Unknown: []string{"web.yaml"}}, decided: true, wanted: true},
-		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, decided: true, wanted: true, duplicates: 1},
+		"wanted if declared":                  {set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, decided: true, desired: true},
+		"desired if its file is unreadable":   {set: objects.Set{Source: objects.FileSource, Unknown: []string{"web.yaml"}}, decided: true, desired: true},
+		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, decided: true, desired: true, duplicates: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := New(Settings{Sources: []string{objects.FileSource, "http"}})
@@ -29,9 +29,9 @@ func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
 			s.put(tt.set)
 			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)
 			require.Len(t, m.setDesired(s.latest[tt.set.Source], named("web")), tt.duplicates)
-			require.Equal(t, tt.decided, s.decided(web))
-			require.Equal(t, tt.wanted, s.declares(web))
-			require.False(t, s.decided(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")
+			require.Equal(t, tt.decided, s.isSourceSynced(web))
+			require.Equal(t, tt.desired, s.declares(web))
+			require.False(t, s.isSourceSynced(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")
 		})
 	}
 }

@@ -85,8 +85,8 @@ func (m *Manager) publish(event Event) {
 	switch e := event.(type) {
 	case Reported:
 		key := pod.ScopedKey(e.Pod)
-		if at := m.pods.entries[key]; at != nil && at.bare() {
-			m.do(PublishPod{key, at.progress(m.node.Uses)})
+		if podEntry := m.pods.entries[key]; podEntry != nil && podEntry.isBarePod() {
+			m.do(PublishPod{key, podEntry.progress(m.node.Uses)})
 		}
 	case Tick, Observed, Finished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
 		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
@@ -112,7 +112,7 @@ func (m *Manager) status() Status {
 		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
 	}
 	for _, key := range m.pods.toPublish.take() {
-		if e := m.pods.entries[key]; e != nil && e.bare() {
+		if e := m.pods.entries[key]; e != nil && e.isBarePod() {
 			out.BarePods[key] = e.progress(m.node.Uses)
 		} else {
 			out.BarePods[key] = PodProgress{removed: true}
@@ -124,8 +124,8 @@ func (m *Manager) status() Status {
 	return out
 }
 
-// bare reports whether the entry has a desired pod that belongs to no workload.
-func (e *entry) bare() bool {
+// isBarePod reports whether the entry has a desired pod that belongs to no workload.
+func (e *entry) isBarePod() bool {
 	if e.desired == nil {
 		return false
 	}
@@ -137,10 +137,10 @@ func (e *entry) progress(uses pod.ConfigHashFunc) PodProgress {
 	out := PodProgress{Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
 	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
-		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !c.hasStaleValues(uses)
+		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.isUpToDate(c.desired) && !c.hasStaleValues(uses)
 		out.Outdated = c.terminated() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
-			ran := c.report.Record.Container(spec.Name).Exit
-			return ran != nil && ran.Hash != "" && !pod.SameHash(ran.Hash, pod.ContainerHash(&spec))
+			lastExit := c.report.Record.Container(spec.Name).Exit
+			return lastExit != nil && lastExit.Hash != "" && !pod.SameHash(lastExit.Hash, pod.ContainerHash(&spec))
 		})
 	}
 	return out

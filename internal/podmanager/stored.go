@@ -22,7 +22,7 @@ func (t *podTable) release(from *sources) (out []Effect) {
 	}
 	for _, uid := range slices.Sorted(maps.Keys(t.held)) {
 		c := t.instances[uid]
-		if c != nil && t.hasOtherInstance(c, from.decided(c.desired)) {
+		if c != nil && t.hasOtherInstance(c, from.isSourceSynced(c.desired)) {
 			continue
 		}
 		delete(t.held, uid)
@@ -80,7 +80,7 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 	if swapped == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, swapped, c.sidecars) != nil {
 		return false
 	}
-	if c.owned() || !m.sources.decided(swapped) {
+	if c.hasOwner() || !m.sources.isSourceSynced(swapped) {
 		e.desired = swapped
 	}
 	return true

@@ -87,7 +87,7 @@ func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.
 	}
 	running := specdiff.Running{Pod: c.resize.desired, Observed: c.report.Observed, Uses: s.node.Uses}
 	u.swaps = running.Swaps(u.next)
-	u.why = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected), running.Leftover(u.next, apis.Default(s.node.withClasses(fresh))))
+	u.why = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected), running.Drift(u.next, apis.Default(s.node.withClasses(fresh))))
 }
 
 // disruptionCheck adapts plan to [workload.Input].
@@ -110,7 +110,7 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 	c := e.active
 	switch {
 	case u.unobserved || u.class == specdiff.Replace && !s.pods.listed:
-		return rejected(reasonUnobserved, "the container runtime has not reported the pod yet")
+		return newRejection(reasonUnobserved, "the container runtime has not reported the pod yet")
 	case u.class == specdiff.Replace:
 		in, why := s.queue.check(e.desired, nil, now)
 		if why != nil {
@@ -120,7 +120,7 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 	case u.next == nil || !u.disrupts() && pod.SameResources(c.pod, u.next):
 		return nil
 	}
-	keep := s.worthKeeping(e)
+	keep := s.canServe(e)
 	if why := cmp.Or(s.checkResources(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.released {
 		if keep {
 			return why
@@ -138,15 +138,15 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
 	if s.node.CheckObjects != nil {
 		if err := s.node.CheckObjects(u.next); err != nil {
-			return rejected(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
+			return newRejection(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
 		}
 	}
 	return c.awaitImages(u, s.node.images)
 }
 
-// worthKeeping reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
+// canServe reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
 // fix or a revert applies at once.
-func (s *successors) worthKeeping(e *entry) bool {
+func (s *successors) canServe(e *entry) bool {
 	c := e.active
 	if c.terminated() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
 		return false
@@ -156,7 +156,7 @@ func (s *successors) worthKeeping(e *entry) bool {
 		return true
 	}
 	// Until it has started its revision, a pod restarts with the containers that it had before.
-	failing := owned && c.readySince.at.IsZero() && c.settled(c.desired)
+	failing := owned && c.readySince.at.IsZero() && c.isUpToDate(c.desired)
 	return !failing && c.hasRun()
 }
 
@@ -165,18 +165,18 @@ func (s *successors) checkResources(e *entry, u *updatePlan, now pod.Timestamp) 
 	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
 		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
-		if v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]; v.Reason != "" {
+		if v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]; v.Reason != "" {
 			return &rejection{Wait: pod.Wait{Reason: "Resize" + v.Reason, Message: v.Message}, cause: v.Reason}
 		}
 		return nil
 	}
-	together := workload.Recreates(s.sources.ownerOf(e.desired))
-	var others []admission.Holder
-	for _, h := range s.pods.holders() {
+	recreate := workload.Recreates(s.sources.ownerOf(e.desired))
+	var others []admission.AdmittedPod
+	for _, h := range s.pods.admittedPods() {
 		switch {
 		case h.UID == c.pod.UID:
-		case together && s.pods.sibling(h, e.desired):
-			others = append(others, admission.NewHolder(next, false))
+		case recreate && s.pods.isSibling(h, e.desired):
+			others = append(others, admission.NewAdmittedPod(next, false))
 		default:
 			others = append(others, h)
 		}
@@ -197,8 +197,8 @@ func (s *successors) checkPorts(c *instance, next *corev1.Pod) *rejection {
 		}
 		for _, e := range s.pods.updatable() {
 			other := e.active
-			if other != c && other.holds() && binds(other.pod) && (binds(e.desired) || !binds(other.desired)) {
-				return rejected(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(other.pod), port))
+			if other != c && other.holdsResources() && binds(other.pod) && (binds(e.desired) || !binds(other.desired)) {
+				return newRejection(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(other.pod), port))
 			}
 		}
 	}
@@ -229,9 +229,9 @@ func (c *instance) awaitImages(u *updatePlan, states map[string]pod.ImageState) 
 		state := states[image]
 		switch {
 		case state.Failure != "":
-			return rejected("ErrImagePull", state.Failure)
+			return newRejection("ErrImagePull", state.Failure)
 		case !state.Present && missing == nil:
-			missing = rejected(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", image))
+			missing = newRejection(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", image))
 		}
 	}
 	return missing

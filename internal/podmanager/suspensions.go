@@ -222,11 +222,11 @@ type Level struct {
 
 // nodeSuspension is a drain or shutdown. Pods stop level by level, lowest priority first, and new pods wait.
 type nodeSuspension struct {
-	waiting, ending pod.SuspendRequest // for pods without and with an instance
-	levels          []Level
-	at              int           // index of the current level
-	since           pod.Timestamp // start of the current level
-	done            bool          // the last level is down or timed out
+	waiting, stopping pod.SuspendRequest // for pods without and with an instance
+	levels            []Level
+	levelIndex        int           // index of the current level
+	since             pod.Timestamp // start of the current level
+	done              bool          // the last level is down or timed out
 }
 
 func (e Drain) suspension() *nodeSuspension {
@@ -234,7 +234,7 @@ func (e Drain) suspension() *nodeSuspension {
 		Reason:  ReasonDrained,
 		Message: fmt.Sprintf("The node is drained since %s; nodelet undrain starts its pods again", e.Since),
 	}
-	return &nodeSuspension{waiting: why, ending: why, levels: []Level{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
+	return &nodeSuspension{waiting: why, stopping: why, levels: []Level{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
 }
 
 func (e Shutdown) suspension() *nodeSuspension {
@@ -243,7 +243,7 @@ func (e Shutdown) suspension() *nodeSuspension {
 			Reason:  ReasonShutdown,
 			Message: "The node is shutting down; pods resume after it restarts, or when the shutdown is cancelled",
 		},
-		ending: pod.SuspendRequest{
+		stopping: pod.SuspendRequest{
 			Reason: ReasonTerminated, Message: "Pod was terminated in response to imminent node shutdown.",
 			Disrupts: true,
 		},
@@ -258,9 +258,9 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 		waiting := n.waiting
 		return &waiting
 	}
-	req := n.ending
+	req := n.stopping
 	i := slices.IndexFunc(n.levels, func(l Level) bool { return int64(pod.Priority(c.pod)) < l.Below })
-	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.down()); i > n.at && !ended {
+	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.down()); i > n.levelIndex && !ended {
 		return nil
 	}
 	if g := int64(n.levels[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {
@@ -271,11 +271,11 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 
 // deadline returns when the current level times out, or zero.
 func (n *nodeSuspension) deadline() pod.Timestamp {
-	grace := n.levels[n.at].Grace
+	grace := n.levels[n.levelIndex].Grace
 	switch {
 	case grace == 0 || n.done:
 		return pod.Timestamp{}
-	case n.at == len(n.levels)-1:
+	case n.levelIndex == len(n.levels)-1:
 		grace += pod.ShutdownSlack
 	}
 	return n.since.Add(grace)
@@ -311,13 +311,13 @@ func (s *suspensions) nodeChanged() []Effect {
 // advance begins the next level when the current one is down or timed out, and reports whether it did.
 func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
 	for _, n := range s.node {
-		for !n.done && (s.pods.levelDown(n.levels[n.at]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
-			if n.at == len(n.levels)-1 {
+		for !n.done && (s.pods.levelDown(n.levels[n.levelIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
+			if n.levelIndex == len(n.levels)-1 {
 				n.done = true
 				out = append(out, NodeDown{Reason: n.waiting.Reason, Left: s.pods.running()})
 				break
 			}
-			n.at++
+			n.levelIndex++
 			n.since = now
 			out, advanced = append(out, s.syncAll()...), true
 		}

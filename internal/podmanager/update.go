@@ -20,15 +20,15 @@ type pendingUpdate struct {
 	images map[string]pod.ImageNeed // to pull first
 }
 
-// change updates the active instance to the desired version, in place if possible.
-func (m *Manager) change(e *entry) {
+// updateInstance updates the active instance to the desired version, in place if possible.
+func (m *Manager) updateInstance(e *entry) {
 	c := e.active
 	defer m.pods.reindex(c.key)
 	c.update.images = nil
 	u := m.successors.plan(c, e.desired, m.now)
 	if u.class == specdiff.None && pod.Origin(c.desired) == pod.Origin(e.desired) {
-		if c.owned() {
-			c.desired = e.desired // settled compares pointers
+		if c.hasOwner() {
+			c.desired = e.desired // isUpToDate compares pointers
 		}
 		m.do(c.clearPendingUpdate()...)
 		return
@@ -52,12 +52,12 @@ func (m *Manager) change(e *entry) {
 	swapped := !pod.SameImages(c.desired, e.desired)
 	resized := !pod.SameResources(c.desired, e.desired)
 	if err := m.updateTo(c, e.desired, u.sidecars); err != nil {
-		m.postpone(c, rejected(pod.ReasonOf(err, reasonInjection), err.Error()))
+		m.postpone(c, newRejection(pod.ReasonOf(err, reasonInjection), err.Error()))
 		return
 	}
 	m.do(c.clearPendingUpdate()...)
 	c.update.images = nil
-	if resized && c.owned() && !c.readySince.at.IsZero() {
+	if resized && c.hasOwner() && !c.readySince.at.IsZero() {
 		c.readySince.at = m.now // a rollout has to see the pod survive its new limits, even if nothing restarts
 	}
 	m.syncSuspension(c) // the stop annotation may have changed
@@ -81,7 +81,7 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Side
 	}
 	c.desired, c.sidecars = desired, injections
 	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
-		m.do(Save{c.spec()}, c.describe())
+		m.do(Save{c.spec()}, c.statusUpdate())
 		m.pods.reindex(c.key)
 		return nil
 	}
@@ -101,7 +101,7 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 		c.update.since = metav1.NewTime(m.now.Wall)
 	}
 	c.update.why = why
-	m.do(c.describe())
+	m.do(c.statusUpdate())
 	m.due.rollout = true // rollOut requests the missing images
 	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
 		m.do(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
@@ -119,7 +119,7 @@ func (m *Manager) rollOut(diskErr error) {
 			continue
 		}
 		if c.update.why != nil {
-			m.change(e)
+			m.updateInstance(e)
 		}
 		for image, need := range c.update.images {
 			addNeed(images, image, m.node.withAccountSecrets(need, e.desired))
@@ -132,7 +132,7 @@ func (m *Manager) rollOut(diskErr error) {
 	for _, name := range names {
 		decision := m.sidecars.step(name, images, m.now)
 		for _, move := range decision.Moves {
-			m.move(name, move)
+			m.applySidecarMove(name, move)
 		}
 		m.do(m.sidecars.finishRollout(name, decision.Progress)...)
 		m.do(m.pods.inspect(decision.Inspect, m.now)...)
@@ -140,8 +140,8 @@ func (m *Manager) rollOut(diskErr error) {
 	m.do(PullImages{images})
 }
 
-// move applies one step of a SidecarSet's rollout to one pod.
-func (m *Manager) move(set string, move sidecarset.Move) {
+// applySidecarMove applies one step of a SidecarSet's rollout to one pod.
+func (m *Manager) applySidecarMove(set string, move sidecarset.Move) {
 	c := m.pods.activeAt(pod.ObjectKey{NamespacedName: move.Key})
 	injections, err := m.sidecars.prepareMove(set, c, move, m.now)
 	if err == nil {
@@ -173,7 +173,7 @@ func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect
 	case !resized: // otherwise Resize delivers the version, so that the old resources are not mistaken for the new
 		out = append(out, Update{c.pod})
 	}
-	return append(out, c.describe())
+	return append(out, c.statusUpdate())
 }
 
 func (c *instance) clearPendingUpdate() []Effect {
@@ -181,7 +181,7 @@ func (c *instance) clearPendingUpdate() []Effect {
 		return nil
 	}
 	c.update.why = nil
-	return []Effect{c.describe()}
+	return []Effect{c.statusUpdate()}
 }
 
 // addNeed merges a need into images. An image is pulled if any of its users allows that.

@@ -118,7 +118,7 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 // readManifests applies the changed manifests to the plans, and reports whether a plan was added or removed.
 func (w *workloads) readManifests() (newKeys bool) {
 	for _, key := range w.sources.changedWorkloads {
-		from, p := w.sources.declaring(key), w.plans[key]
+		from, p := w.sources.sourceOf(key), w.plans[key]
 		w.invalidate(key)
 		if p != nil && p.from != from {
 			w.sources.replacePods(p.from, p.Pods, nil)
@@ -322,7 +322,7 @@ func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.Co
 	if out.Postponed = c.update.why != nil && !c.deleting && !out.Leaving && sameOwner(c.desired, p); out.Postponed {
 		out.Pod = c.desired
 	}
-	out.Settled = !out.Leaving && c.settled(out.Pod) && !c.hasStaleValues(uses)
+	out.Settled = !out.Leaving && c.isUpToDate(out.Pod) && !c.hasStaleValues(uses)
 	out.Unobserved, out.CrashLoops = c.report.Observed.TakenAt.IsZero(), c.desired == out.Pod && !c.deleting && c.crashLoops()
 	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {

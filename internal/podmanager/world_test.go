@@ -31,7 +31,7 @@ type world struct {
 	m       *podmanager.Manager
 	now     pod.Timestamp
 	config  podmanager.Config
-	wanted  map[string]map[string]*corev1.Pod // by the source and the line that describes it
+	desired map[string]map[string]*corev1.Pod // by the source and the line that describes it
 	reports map[string]podsync.Report
 	uids    int
 	object  *corev1.Node // delivered with the cluster's pods
@@ -42,8 +42,8 @@ func newWorld(t *testing.T, sources ...string) *world {
 	guard, err := admission.NewGuard()
 	require.NoError(t, err)
 	w := &world{
-		now:    pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
-		wanted: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
+		now:     pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
+		desired: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
 	}
 	w.m = podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, Guard: guard, NewUID: func() types.UID {
 		w.uids++
@@ -64,7 +64,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "node": // sets the allocatable resources; the first use starts the agent
 		w.config = podmanager.Config{Allocatable: amounts(t, d.CmdArgs), MaxPods: 100}
 		out := w.handle(podmanager.Configured{Config: w.config})
-		if w.uids == 0 && len(w.wanted) == 0 {
+		if w.uids == 0 && len(w.desired) == 0 {
 			out += w.handle(podmanager.Recovered{})
 		}
 		return out
@@ -149,8 +149,8 @@ func (w *world) wait(t *testing.T, period string) string {
 // deliver sends a set. An unchanged line yields the same pod pointer, as an unchanged file does.
 func (w *world) deliver(t *testing.T, from, lines string) string {
 	t.Helper()
-	before, now := w.wanted[from], map[string]*corev1.Pod{}
-	w.wanted[from] = now
+	before, now := w.desired[from], map[string]*corev1.Pod{}
+	w.desired[from] = now
 	set := objects.Set{Source: from, Node: w.object}
 	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)

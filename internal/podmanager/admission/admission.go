@@ -35,8 +35,8 @@ type Node struct {
 	MaxPods     int
 }
 
-// Holder is a pod that holds node resources until it has terminated.
-type Holder struct {
+// AdmittedPod is a pod that holds node resources until it has terminated.
+type AdmittedPod struct {
 	Key      types.NamespacedName
 	UID      types.UID
 	Requests corev1.ResourceList
@@ -47,9 +47,9 @@ type Holder struct {
 	Terminating bool
 }
 
-// NewHolder returns the resources and ports that a pod holds.
-func NewHolder(p *corev1.Pod, terminating bool) Holder {
-	return Holder{
+// NewAdmittedPod returns the resources and ports that a pod holds.
+func NewAdmittedPod(p *corev1.Pod, terminating bool) AdmittedPod {
+	return AdmittedPod{
 		Key: pod.KeyOf(p), UID: p.UID, Requests: Requests(p), Priority: pod.Priority(p), QoS: qos.GetPodQOS(p), Terminating: terminating,
 		Ports: scheduledPorts(p),
 	}
@@ -71,12 +71,12 @@ type Rejection struct {
 // OutOf reports whether a reason denotes an insufficient resource.
 func OutOf(reason string) bool { return strings.HasPrefix(reason, outOf) }
 
-// Admit returns why a pod cannot start next to the holders, or nil if it can.
-func Admit(node Node, holders []Holder, p *corev1.Pod) *Rejection {
+// Admit returns why a pod cannot start alongside the admitted pods, or nil if it can.
+func Admit(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	if r := checkAffinity(node, p); r != nil {
 		return r
 	}
-	return checkResources(node, holders, p)
+	return checkResources(node, admitted, p)
 }
 
 // checkAffinity matches the pod's node selector and affinity against the node's labels.
@@ -125,9 +125,9 @@ func isBuiltinLabel(label string) bool {
 
 // checkResources compares the pod's requests with the free resources. The reason names the first insufficient resource
 // in alphabetical order, and the message all of them.
-func checkResources(node Node, holders []Holder, p *corev1.Pod) *Rejection {
+func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	key := pod.KeyOf(p)
-	insufficient := shortfall(node, holders, Requests(p))
+	insufficient := shortfall(node, admitted, Requests(p))
 	if len(insufficient) == 0 {
 		return nil
 	}
@@ -148,7 +148,7 @@ func checkResources(node Node, holders []Holder, p *corev1.Pod) *Rejection {
 			parts = append(parts, fmt.Sprintf("%s: requested %s, the node has %s for pods", name, want.String(), formatAmount(name, allocatable)))
 			continue
 		}
-		used := sum(holders, name)
+		used := sumRequests(admitted, name)
 		parts = append(parts, fmt.Sprintf("%s: requested %s, other pods hold %s of %s",
 			name, want.String(), formatAmount(name, used), formatAmount(name, allocatable)))
 	}
@@ -176,35 +176,35 @@ func formatAmount(name corev1.ResourceName, q resource.Quantity) string {
 
 // shortfall returns the missing amount of each resource for the given requests. It ignores resources that are not
 // requested, which may be overcommitted.
-func shortfall(node Node, holders []Holder, requests corev1.ResourceList) corev1.ResourceList {
+func shortfall(node Node, admitted []AdmittedPod, requests corev1.ResourceList) corev1.ResourceList {
 	out := corev1.ResourceList{}
-	if more := len(holders) + 1 - node.MaxPods; more > 0 {
-		out[corev1.ResourcePods] = *resource.NewQuantity(int64(more), resource.DecimalSI)
+	if excessPods := len(admitted) + 1 - node.MaxPods; excessPods > 0 {
+		out[corev1.ResourcePods] = *resource.NewQuantity(int64(excessPods), resource.DecimalSI)
 	}
 	for name, want := range requests {
 		if want.IsZero() {
 			continue
 		}
-		lack := sum(holders, name)
-		lack.Add(want)
-		lack.Sub(node.Allocatable[name])
-		if lack.Sign() > 0 {
-			out[name] = lack
+		deficit := sumRequests(admitted, name)
+		deficit.Add(want)
+		deficit.Sub(node.Allocatable[name])
+		if deficit.Sign() > 0 {
+			out[name] = deficit
 		}
 	}
 	return out
 }
 
-func sum(holders []Holder, name corev1.ResourceName) (total resource.Quantity) {
-	for i := range holders {
-		total.Add(holders[i].Requests[name])
+func sumRequests(admitted []AdmittedPod, name corev1.ResourceName) (total resource.Quantity) {
+	for i := range admitted {
+		total.Add(admitted[i].Requests[name])
 	}
 	return total
 }
 
 // Reservation holds the larger of the requests of a pod and its successor. It has no UID, and cannot be preempted.
-func Reservation(current, successor *corev1.Pod) Holder {
-	h := Holder{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
+func Reservation(current, successor *corev1.Pod) AdmittedPod {
+	h := AdmittedPod{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
 	for name, q := range Requests(successor) {
 		if q.Cmp(h.Requests[name]) > 0 {
 			h.Requests[name] = q

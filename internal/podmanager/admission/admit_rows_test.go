@@ -13,51 +13,51 @@ func TestPlacementRows(t *testing.T) {
 	node := Node{Name: "edge", MaxPods: 9, Labels: map[string]string{
 		"disk": "ssd", "cores": "4", "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64", "kubernetes.io/hostname": "edge",
 	}}
-	const other = "spec.affinity.nodeAffinity does not match the labels of node edge; add labels with nodeLabels in the configuration"
+	const affinityMismatch = "spec.affinity.nodeAffinity does not match the labels of node edge; add labels with nodeLabels in the configuration"
 	required := func(terms string) string {
 		return "affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [" + terms + "]}}}"
 	}
 	for _, tt := range []struct {
 		name, spec string
 		reason     string // empty if the pod is admitted
-		why        string // the message without its prefix
+		message    string // the message without its prefix
 	}{
-		{name: "nothing", spec: "{}"},
+		{name: "no constraints", spec: "{}"},
 		{name: "this node by its name", spec: "nodeName: edge"},
 		{name: "matching OS", spec: "nodeSelector: {kubernetes.io/os: linux}"},
-		{name: "another OS", spec: "nodeSelector: {kubernetes.io/os: windows}", reason: "PodOSSelectorNodeLabelDoesNotMatch", why: "spec.nodeSelector requires kubernetes.io/os=windows, which node edge does not have"},
-		{name: "another OS and a missing label", spec: "nodeSelector: {kubernetes.io/os: windows, gpu: a}", reason: "PodOSSelectorNodeLabelDoesNotMatch", why: "spec.nodeSelector requires gpu=a, kubernetes.io/os=windows, which node edge does not have"},
-		{name: "empty OS", spec: `nodeSelector: {kubernetes.io/os: ""}`, reason: "PodOSSelectorNodeLabelDoesNotMatch", why: "spec.nodeSelector requires kubernetes.io/os=, which node edge does not have"},
-		{name: "another architecture", spec: "nodeSelector: {kubernetes.io/arch: arm64}", reason: "NodeAffinity", why: "spec.nodeSelector requires kubernetes.io/arch=arm64, which node edge does not have"},
-		{name: "another node by its label", spec: "nodeSelector: {kubernetes.io/hostname: b}", reason: "NodeAffinity", why: "spec.nodeSelector requires kubernetes.io/hostname=b, which node edge does not have"},
+		{name: "another OS", spec: "nodeSelector: {kubernetes.io/os: windows}", reason: "PodOSSelectorNodeLabelDoesNotMatch", message: "spec.nodeSelector requires kubernetes.io/os=windows, which node edge does not have"},
+		{name: "another OS and a missing label", spec: "nodeSelector: {kubernetes.io/os: windows, gpu: a}", reason: "PodOSSelectorNodeLabelDoesNotMatch", message: "spec.nodeSelector requires gpu=a, kubernetes.io/os=windows, which node edge does not have"},
+		{name: "empty OS", spec: `nodeSelector: {kubernetes.io/os: ""}`, reason: "PodOSSelectorNodeLabelDoesNotMatch", message: "spec.nodeSelector requires kubernetes.io/os=, which node edge does not have"},
+		{name: "another architecture", spec: "nodeSelector: {kubernetes.io/arch: arm64}", reason: "NodeAffinity", message: "spec.nodeSelector requires kubernetes.io/arch=arm64, which node edge does not have"},
+		{name: "another node by its label", spec: "nodeSelector: {kubernetes.io/hostname: b}", reason: "NodeAffinity", message: "spec.nodeSelector requires kubernetes.io/hostname=b, which node edge does not have"},
 		{name: "all labels", spec: `nodeSelector: {disk: ssd, cores: "4"}`},
-		{name: "one of two labels", spec: "nodeSelector: {disk: ssd, gpu: a}", reason: "NodeAffinity", why: "spec.nodeSelector requires gpu=a, which node edge does not have; add labels with nodeLabels in the configuration"},
-		{name: "another value", spec: "nodeSelector: {disk: SSD}", reason: "NodeAffinity", why: "spec.nodeSelector requires disk=SSD, which node edge does not have; add labels with nodeLabels in the configuration"},
+		{name: "one of two labels", spec: "nodeSelector: {disk: ssd, gpu: a}", reason: "NodeAffinity", message: "spec.nodeSelector requires gpu=a, which node edge does not have; add labels with nodeLabels in the configuration"},
+		{name: "another value", spec: "nodeSelector: {disk: SSD}", reason: "NodeAffinity", message: "spec.nodeSelector requires disk=SSD, which node edge does not have; add labels with nodeLabels in the configuration"},
 
 		{name: "In matches", spec: required("{matchExpressions: [{key: disk, operator: In, values: [hdd, ssd]}]}")},
-		{name: "In does not match", spec: required("{matchExpressions: [{key: disk, operator: In, values: [hdd, nvme]}]}"), reason: "NodeAffinity", why: other},
+		{name: "In does not match", spec: required("{matchExpressions: [{key: disk, operator: In, values: [hdd, nvme]}]}"), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "NotIn", spec: required("{matchExpressions: [{key: disk, operator: NotIn, values: [hdd]}]}")},
 		{name: "NotIn with a missing label", spec: required("{matchExpressions: [{key: gpu, operator: NotIn, values: [a]}]}")},
 		{name: "Exists", spec: required("{matchExpressions: [{key: disk, operator: Exists}]}")},
-		{name: "Exists with a missing label", spec: required("{matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", why: other},
+		{name: "Exists with a missing label", spec: required("{matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "DoesNotExist", spec: required("{matchExpressions: [{key: gpu, operator: DoesNotExist}]}")},
-		{name: "DoesNotExist with an existing label", spec: required("{matchExpressions: [{key: disk, operator: DoesNotExist}]}"), reason: "NodeAffinity", why: other},
+		{name: "DoesNotExist with an existing label", spec: required("{matchExpressions: [{key: disk, operator: DoesNotExist}]}"), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "Gt", spec: required(`{matchExpressions: [{key: cores, operator: Gt, values: ["3"]}]}`)},
-		{name: "Gt with an equal value", spec: required(`{matchExpressions: [{key: cores, operator: Gt, values: ["4"]}]}`), reason: "NodeAffinity", why: other},
+		{name: "Gt with an equal value", spec: required(`{matchExpressions: [{key: cores, operator: Gt, values: ["4"]}]}`), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "Lt", spec: required(`{matchExpressions: [{key: cores, operator: Lt, values: ["5"]}]}`)},
-		{name: "Lt with a non-numeric value", spec: required(`{matchExpressions: [{key: disk, operator: Lt, values: ["5"]}]}`), reason: "NodeAffinity", why: other},
-		{name: "all of a term", spec: required("{matchExpressions: [{key: disk, operator: Exists}, {key: gpu, operator: Exists}]}"), reason: "NodeAffinity", why: other},
+		{name: "Lt with a non-numeric value", spec: required(`{matchExpressions: [{key: disk, operator: Lt, values: ["5"]}]}`), reason: "NodeAffinity", message: affinityMismatch},
+		{name: "all expressions of a term must match", spec: required("{matchExpressions: [{key: disk, operator: Exists}, {key: gpu, operator: Exists}]}"), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "one of two terms", spec: required("{matchExpressions: [{key: gpu, operator: Exists}]}, {matchExpressions: [{key: disk, operator: Exists}]}")},
-		{name: "an empty term", spec: required("{}"), reason: "NodeAffinity", why: other},
-		{name: "no term", spec: required(""), reason: "NodeAffinity", why: other},
+		{name: "an empty term", spec: required("{}"), reason: "NodeAffinity", message: affinityMismatch},
+		{name: "no term", spec: required(""), reason: "NodeAffinity", message: affinityMismatch},
 		{name: "this node as a field", spec: required("{matchFields: [{key: metadata.name, operator: In, values: [edge]}]}")},
-		{name: "another node as a field", spec: required("{matchFields: [{key: metadata.name, operator: In, values: [b]}]}"), reason: "NodeAffinity", why: other},
-		{name: "field and label", spec: required("{matchFields: [{key: metadata.name, operator: In, values: [edge]}], matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", why: other},
-		{name: "a label but not the affinity", spec: "nodeSelector: {disk: ssd}\n" + required("{matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", why: other},
-		{name: "the affinity but not a label", spec: "nodeSelector: {gpu: a}\n" + required("{matchExpressions: [{key: disk, operator: Exists}]}"), reason: "NodeAffinity", why: "spec.nodeSelector requires gpu=a, which node edge does not have; add labels with nodeLabels in the configuration"},
+		{name: "another node as a field", spec: required("{matchFields: [{key: metadata.name, operator: In, values: [b]}]}"), reason: "NodeAffinity", message: affinityMismatch},
+		{name: "field and label", spec: required("{matchFields: [{key: metadata.name, operator: In, values: [edge]}], matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", message: affinityMismatch},
+		{name: "a label but not the affinity", spec: "nodeSelector: {disk: ssd}\n" + required("{matchExpressions: [{key: gpu, operator: Exists}]}"), reason: "NodeAffinity", message: affinityMismatch},
+		{name: "the affinity but not a label", spec: "nodeSelector: {gpu: a}\n" + required("{matchExpressions: [{key: disk, operator: Exists}]}"), reason: "NodeAffinity", message: "spec.nodeSelector requires gpu=a, which node edge does not have; add labels with nodeLabels in the configuration"},
 		{
 			name: "an unknown operator", spec: required("{matchExpressions: [{key: disk, operator: Like, values: [s]}]}"), reason: "NodeAffinity",
-			why: `spec.affinity.nodeAffinity is invalid: nodeSelectorTerms[0].matchExpressions[0].operator: Unsupported value: "Like": supported values: "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"`,
+			message: `spec.affinity.nodeAffinity is invalid: nodeSelectorTerms[0].matchExpressions[0].operator: Unsupported value: "Like": supported values: "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"`,
 		},
 
 		{name: "preferred affinity", spec: "affinity: {nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {matchExpressions: [{key: gpu, operator: Exists}]}}]}}"},
@@ -72,7 +72,7 @@ func TestPlacementRows(t *testing.T) {
 				require.Nil(t, r)
 				return
 			}
-			require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.why}, r)
+			require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.message}, r)
 		})
 	}
 }
@@ -80,56 +80,56 @@ func TestPlacementRows(t *testing.T) {
 // TestRoomRows covers the kubelet's admission cases for resources (INV-20).
 func TestRoomRows(t *testing.T) {
 	always := corev1.ContainerRestartPolicyAlways
-	with := func(init ...corev1.Container) func(*corev1.Pod) {
+	withInitContainers := func(init ...corev1.Container) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.InitContainers = init }
 	}
 	requesting := func(name string, pairs ...string) corev1.Container {
-		return corev1.Container{Name: name, Resources: corev1.ResourceRequirements{Requests: list(pairs...)}}
+		return corev1.Container{Name: name, Resources: corev1.ResourceRequirements{Requests: resourceList(pairs...)}}
 	}
 	sidecar := func(name string, pairs ...string) corev1.Container {
 		c := requesting(name, pairs...)
 		c.RestartPolicy = &always
 		return c
 	}
-	second := func(pairs ...string) func(*corev1.Pod) {
+	withSecondContainer := func(pairs ...string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, requesting("d", pairs...)) }
 	}
-	node := Node{Name: "edge", MaxPods: 4, Allocatable: list("cpu", "10", "memory", "20Gi", "ephemeral-storage", "5Gi", "hugepages-2Mi", "8Mi")}
-	full := newPod("full", list("cpu", "10", "memory", "20Gi", "ephemeral-storage", "5Gi", "hugepages-2Mi", "8Mi"))
-	five := newPod("five", list("cpu", "5", "memory", "5Gi"))
+	node := Node{Name: "edge", MaxPods: 4, Allocatable: resourceList("cpu", "10", "memory", "20Gi", "ephemeral-storage", "5Gi", "hugepages-2Mi", "8Mi")}
+	fullNodePod := newPod("full", resourceList("cpu", "10", "memory", "20Gi", "ephemeral-storage", "5Gi", "hugepages-2Mi", "8Mi"))
+	fiveCPUPod := newPod("five", resourceList("cpu", "5", "memory", "5Gi"))
 	for _, tt := range []struct {
 		name        string
-		there       []*corev1.Pod
+		existing    []*corev1.Pod
 		p           *corev1.Pod
 		reason      string
 		mayFitLater bool
 	}{
-		{"no requests on a full node", []*corev1.Pod{full}, newPod("p", nil), "", false},
-		{"zero requests on a full node", []*corev1.Pod{full}, newPod("p", list("cpu", "0", "memory", "0", "hugepages-2Mi", "0")), "", false},
-		{"small requests on a full node", []*corev1.Pod{full}, newPod("p", list("cpu", "1m", "memory", "1", "ephemeral-storage", "1")), "OutOfcpu", true},
-		{"memory on a full node", []*corev1.Pod{full}, newPod("p", list("memory", "1")), "OutOfmemory", true},
-		{"ephemeral storage on a full node", []*corev1.Pod{full}, newPod("p", list("ephemeral-storage", "1")), "OutOfephemeral-storage", true},
-		{"huge pages on a full node", []*corev1.Pod{full}, newPod("p", list("hugepages-2Mi", "2Mi")), "OutOfhugepages-2Mi", true},
-		{"huge pages that are free", []*corev1.Pod{five}, newPod("p", list("hugepages-2Mi", "8Mi")), "", false},
-		{"an unavailable huge page size", nil, newPod("p", list("hugepages-1Gi", "1Gi")), "OutOfhugepages-1Gi", false},
-		{"an unavailable extended resource", nil, newPod("p", list("example.com/gpu", "1")), "OutOfexample.com/gpu", false},
-		{"just what is left", []*corev1.Pod{five}, newPod("p", list("cpu", "5", "memory", "15Gi")), "", false},
-		{"a byte more", []*corev1.Pod{five}, newPod("p", list("cpu", "5", "memory", "16106127361")), "OutOfmemory", true},
-		{"two containers together", []*corev1.Pod{five}, newPod("p", list("cpu", "3"), second("cpu", "2")), "", false},
-		{"two containers together, too much", []*corev1.Pod{five}, newPod("p", list("cpu", "3"), second("cpu", "2001m")), "OutOfcpu", true},
-		{"an init container requests less than the containers", []*corev1.Pod{five}, newPod("p", list("cpu", "5"), with(requesting("i", "cpu", "4"))), "", false},
-		{"an init container requests more than the containers", []*corev1.Pod{five}, newPod("p", list("cpu", "1"), with(requesting("i", "cpu", "6"))), "OutOfcpu", true},
-		{"init containers one by one", []*corev1.Pod{five}, newPod("p", list("cpu", "1"), with(requesting("i", "cpu", "5"), requesting("j", "cpu", "5"))), "", false},
-		{"a sidecar beside the others", []*corev1.Pod{five}, newPod("p", list("cpu", "3"), with(sidecar("s", "cpu", "3"))), "OutOfcpu", true},
-		{"a sidecar beside the init containers after it", []*corev1.Pod{five}, newPod("p", nil, with(sidecar("s", "cpu", "1"), requesting("i", "cpu", "5"))), "OutOfcpu", true},
-		{"a sidecar after an init container", []*corev1.Pod{five}, newPod("p", nil, with(requesting("i", "cpu", "5"), sidecar("s", "cpu", "1"))), "", false},
-		{"limits do not count as requests", []*corev1.Pod{full}, newPod("p", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Resources.Limits = list("cpu", "99") }), "", false},
-		{"the last pod within maxPods", []*corev1.Pod{full, five, five}, newPod("p", nil), "", false},
-		{"exceeds maxPods", []*corev1.Pod{five, newPod("a", nil), newPod("b", nil), newPod("c", nil)}, newPod("p", nil), "OutOfpods", true},
-		{"maxPods is reported before resources", []*corev1.Pod{full, newPod("a", nil), newPod("b", nil), newPod("c", nil)}, newPod("p", list("cpu", "1")), "OutOfpods", true},
+		{"no requests on a full node", []*corev1.Pod{fullNodePod}, newPod("p", nil), "", false},
+		{"zero requests on a full node", []*corev1.Pod{fullNodePod}, newPod("p", resourceList("cpu", "0", "memory", "0", "hugepages-2Mi", "0")), "", false},
+		{"small requests on a full node", []*corev1.Pod{fullNodePod}, newPod("p", resourceList("cpu", "1m", "memory", "1", "ephemeral-storage", "1")), "OutOfcpu", true},
+		{"memory on a full node", []*corev1.Pod{fullNodePod}, newPod("p", resourceList("memory", "1")), "OutOfmemory", true},
+		{"ephemeral storage on a full node", []*corev1.Pod{fullNodePod}, newPod("p", resourceList("ephemeral-storage", "1")), "OutOfephemeral-storage", true},
+		{"huge pages on a full node", []*corev1.Pod{fullNodePod}, newPod("p", resourceList("hugepages-2Mi", "2Mi")), "OutOfhugepages-2Mi", true},
+		{"huge pages that are free", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("hugepages-2Mi", "8Mi")), "", false},
+		{"an unavailable huge page size", nil, newPod("p", resourceList("hugepages-1Gi", "1Gi")), "OutOfhugepages-1Gi", false},
+		{"an unavailable extended resource", nil, newPod("p", resourceList("example.com/gpu", "1")), "OutOfexample.com/gpu", false},
+		{"exact fit", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "5", "memory", "15Gi")), "", false},
+		{"one byte over the free memory", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "5", "memory", "16106127361")), "OutOfmemory", true},
+		{"summed container requests fit", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "3"), withSecondContainer("cpu", "2")), "", false},
+		{"summed container requests do not fit", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "3"), withSecondContainer("cpu", "2001m")), "OutOfcpu", true},
+		{"an init container requests less than the containers", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "5"), withInitContainers(requesting("i", "cpu", "4"))), "", false},
+		{"an init container requests more than the containers", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "1"), withInitContainers(requesting("i", "cpu", "6"))), "OutOfcpu", true},
+		{"init container requests are not summed", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "1"), withInitContainers(requesting("i", "cpu", "5"), requesting("j", "cpu", "5"))), "", false},
+		{"sidecar requests add to container requests", []*corev1.Pod{fiveCPUPod}, newPod("p", resourceList("cpu", "3"), withInitContainers(sidecar("s", "cpu", "3"))), "OutOfcpu", true},
+		{"sidecar requests add to later init containers", []*corev1.Pod{fiveCPUPod}, newPod("p", nil, withInitContainers(sidecar("s", "cpu", "1"), requesting("i", "cpu", "5"))), "OutOfcpu", true},
+		{"a sidecar after an init container", []*corev1.Pod{fiveCPUPod}, newPod("p", nil, withInitContainers(requesting("i", "cpu", "5"), sidecar("s", "cpu", "1"))), "", false},
+		{"limits do not count as requests", []*corev1.Pod{fullNodePod}, newPod("p", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Resources.Limits = resourceList("cpu", "99") }), "", false},
+		{"the last pod within maxPods", []*corev1.Pod{fullNodePod, fiveCPUPod, fiveCPUPod}, newPod("p", nil), "", false},
+		{"exceeds maxPods", []*corev1.Pod{fiveCPUPod, newPod("a", nil), newPod("b", nil), newPod("c", nil)}, newPod("p", nil), "OutOfpods", true},
+		{"maxPods is reported before resources", []*corev1.Pod{fullNodePod, newPod("a", nil), newPod("b", nil), newPod("c", nil)}, newPod("p", resourceList("cpu", "1")), "OutOfpods", true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := Admit(node, held(tt.there...), tt.p)
+			r := Admit(node, admittedPods(tt.existing...), tt.p)
 			if tt.reason == "" {
 				require.Nil(t, r)
 				return

@@ -59,10 +59,10 @@ func Taints(object *corev1.Node, p *corev1.Pod) *Rejection {
 	}
 }
 
-// Ports rejects a pod whose host port another pod holds. A terminating holder does not count: the new pod's worker waits for it.
-func Ports(holders []Holder, p *corev1.Pod) *Rejection {
+// Ports rejects a pod whose host port another pod holds. A terminating pod does not count: the new pod's worker waits for it.
+func Ports(admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	for _, port := range scheduledPorts(p) {
-		for _, h := range holders {
+		for _, h := range admitted {
 			if !h.Terminating && slices.ContainsFunc(h.Ports, port.Conflicts) {
 				message := fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), h.Key, port)
 				return &Rejection{Reason: ReasonPorts, Message: message}

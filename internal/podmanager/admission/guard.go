@@ -17,7 +17,7 @@ const reasonPodSecurity = "PodSecurity"
 
 // Policy is the node's security policy for pods.
 type Policy struct {
-	// AllowedUnsafeSysctls are allowed besides the safe ones; see matches.
+	// AllowedUnsafeSysctls are allowed besides the safe ones; see matchesAny.
 	AllowedUnsafeSysctls []string
 	// Enforce and Warn are levels of the Pod Security Standards; empty is privileged.
 	Enforce, Warn string
@@ -29,29 +29,29 @@ type Policy struct {
 
 // Guard checks pods against a Policy. It is safe for concurrent use.
 type Guard struct {
-	standards policy.Evaluator
+	evaluator policy.Evaluator
 }
 
 // NewGuard returns a Guard with the default Pod Security checks.
 func NewGuard() (*Guard, error) {
-	standards, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
+	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the Pod Security Standards: %w", err)
 	}
-	return &Guard{standards: standards}, nil
+	return &Guard{evaluator: evaluator}, nil
 }
 
 // Forbids returns why the policy rejects a pod, or nil.
 func (g *Guard) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
 	if violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel); len(violations) > 0 {
-		return refuse(p, reasonSysctl, strings.Join(violations, "; "))
+		return reject(p, reasonSysctl, strings.Join(violations, "; "))
 	}
-	if detail := g.violationDetail(p, latest(rules.Enforce)); detail != "" {
-		return refuse(p, reasonPodSecurity,
+	if detail := g.violationDetail(p, latestVersionOf(rules.Enforce)); detail != "" {
+		return reject(p, reasonPodSecurity,
 			fmt.Sprintf("it violates the Pod Security Standard %s, which the node's podSecurity.enforce requires: %s", rules.Enforce, detail))
 	}
 	if violation := g.NamespaceViolation(p, rules.NamespaceLabels); violation != "" {
-		return refuse(p, reasonPodSecurity, "it "+violation)
+		return reject(p, reasonPodSecurity, "it "+violation)
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func (g *Guard) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait
 func (g *Guard) violations(p *corev1.Pod, rules Policy) []string {
 	violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel)
 	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
-	for _, level := range []api.LevelVersion{latest(rules.Enforce), namespace.Enforce} {
+	for _, level := range []api.LevelVersion{latestVersionOf(rules.Enforce), namespace.Enforce} {
 		all := g.evaluate(p, level)
 		for i, reason := range all.ForbiddenReasons {
 			violations = append(violations, reason+" "+all.ForbiddenDetails[i])
@@ -85,7 +85,7 @@ func (g *Guard) violations(p *corev1.Pod, rules Policy) []string {
 
 // Warns returns the Pod Security warning for an admitted pod, or "".
 func (g *Guard) Warns(p *corev1.Pod, rules Policy) string {
-	if detail := g.violationDetail(p, latest(rules.Warn)); detail != "" {
+	if detail := g.violationDetail(p, latestVersionOf(rules.Warn)); detail != "" {
 		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", rules.Warn, detail)
 	}
 	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
@@ -95,7 +95,7 @@ func (g *Guard) Warns(p *corev1.Pod, rules Policy) string {
 	return ""
 }
 
-func refuse(p *corev1.Pod, reason, why string) *pod.Wait {
+func reject(p *corev1.Pod, reason, why string) *pod.Wait {
 	return &pod.Wait{Reason: reason, Message: fmt.Sprintf("cannot start pod %s: %s", pod.KeyOf(p), why)}
 }
 
@@ -112,18 +112,18 @@ func (g *Guard) evaluate(p *corev1.Pod, level api.LevelVersion) policy.Aggregate
 	if level.Level == "" {
 		return policy.AggregateCheckResult{Allowed: true}
 	}
-	return policy.AggregateCheckResults(g.standards.EvaluatePod(level, &p.ObjectMeta, &p.Spec))
+	return policy.AggregateCheckResults(g.evaluator.EvaluatePod(level, &p.ObjectMeta, &p.Spec))
 }
 
-func latest(level string) api.LevelVersion {
+func latestVersionOf(level string) api.LevelVersion {
 	return api.LevelVersion{Level: api.Level(level), Version: api.LatestVersion()}
 }
 
 // NamespacePolicy parses the Pod Security labels of a Namespace. The policy is usable despite an error: as in
 // Kubernetes, an invalid enforce level means restricted, and an invalid version means latest.
 func NamespacePolicy(labels map[string]string) (api.Policy, error) {
-	open := latest(string(api.LevelPrivileged))
-	parsed, errs := api.PolicyToEvaluate(labels, api.Policy{Enforce: open, Audit: open, Warn: open})
+	privileged := latestVersionOf(string(api.LevelPrivileged))
+	parsed, errs := api.PolicyToEvaluate(labels, api.Policy{Enforce: privileged, Audit: privileged, Warn: privileged})
 	return parsed, errs.ToAggregate()
 }
 

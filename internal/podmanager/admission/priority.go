@@ -40,7 +40,7 @@ func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.P
 	}
 	p = p.DeepCopy()
 	p.Spec.Priority = new(class.Value)
-	if own := p.Spec.PreemptionPolicy; own == nil || *own == preemptionPolicy(class) {
+	if podPolicy := p.Spec.PreemptionPolicy; podPolicy == nil || *podPolicy == preemptionPolicy(class) {
 		p.Spec.PriorityClassName, p.Spec.PreemptionPolicy = class.Name, new(preemptionPolicy(class))
 	}
 	return p, nil
@@ -60,16 +60,16 @@ func findClass(name string, classes []*schedulingv1.PriorityClass) *schedulingv1
 
 // checkMismatch rejects a pod whose priority or preemption policy differs from that of its class.
 func checkMismatch(p *corev1.Pod, class *schedulingv1.PriorityClass) *Rejection {
-	refuse := func(field string, has, wants any) *Rejection {
+	reject := func(field string, podValue, classValue any) *Rejection {
 		return &Rejection{Reason: ReasonPriorityMismatch, Message: fmt.Sprintf(
 			"cannot start Pod %s: %s is %v, but PriorityClass %q has %v; remove the field from the pod",
-			pod.KeyOf(p), field, has, class.Name, wants)}
+			pod.KeyOf(p), field, podValue, class.Name, classValue)}
 	}
 	if n := p.Spec.Priority; n != nil && *n != class.Value {
-		return refuse("spec.priority", *n, class.Value)
+		return reject("spec.priority", *n, class.Value)
 	}
-	if own := p.Spec.PreemptionPolicy; own != nil && *own != preemptionPolicy(class) {
-		return refuse("spec.preemptionPolicy", *own, preemptionPolicy(class))
+	if podPolicy := p.Spec.PreemptionPolicy; podPolicy != nil && *podPolicy != preemptionPolicy(class) {
+		return reject("spec.preemptionPolicy", *podPolicy, preemptionPolicy(class))
 	}
 	return nil
 }

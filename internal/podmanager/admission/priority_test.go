@@ -18,22 +18,22 @@ func priorityClass(name string, value int32, edits ...func(*schedulingv1.Priorit
 	return c
 }
 
-func byDefault(c *schedulingv1.PriorityClass) { c.GlobalDefault = true }
+func asGlobalDefault(c *schedulingv1.PriorityClass) { c.GlobalDefault = true }
 
-func never(c *schedulingv1.PriorityClass) { c.PreemptionPolicy = new(corev1.PreemptNever) }
+func withPreemptNever(c *schedulingv1.PriorityClass) { c.PreemptionPolicy = new(corev1.PreemptNever) }
 
 // A pod gets the values of its PriorityClass. It waits if the class is missing or contradicts its spec.
 func TestPrioritize(t *testing.T) {
-	gold, polite, zero := priorityClass("gold", 1000), priorityClass("polite", -5, never), priorityClass("zero", 0)
-	usual := priorityClass("usual", 7, byDefault, never)
-	all := []*schedulingv1.PriorityClass{gold, polite, zero}
-	withDefault := append([]*schedulingv1.PriorityClass{usual}, all...)
+	gold, nonPreempting, zero := priorityClass("gold", 1000), priorityClass("polite", -5, withPreemptNever), priorityClass("zero", 0)
+	defaultClass := priorityClass("usual", 7, asGlobalDefault, withPreemptNever)
+	all := []*schedulingv1.PriorityClass{gold, nonPreempting, zero}
+	withDefault := append([]*schedulingv1.PriorityClass{defaultClass}, all...)
 	for _, tt := range []struct {
 		name, spec string
 		classes    []*schedulingv1.PriorityClass
 		want       string // the resulting spec
 		reason     string
-		why        string // the message without its prefix
+		message    string // the message without its prefix
 	}{
 		{name: "no class and no default", spec: "{}", classes: all, want: "{}"},
 		{name: "only spec.priority", spec: "{priority: 9}", classes: all, want: "{priority: 9}"},
@@ -44,23 +44,23 @@ func TestPrioritize(t *testing.T) {
 		{name: "spec.priority overrides the default", spec: "{priority: 9}", classes: withDefault, want: "{priority: 9}"},
 		{name: "spec.preemptionPolicy overrides the default", spec: "{preemptionPolicy: PreemptLowerPriority}", classes: withDefault, want: "{priority: 7, preemptionPolicy: PreemptLowerPriority}"},
 		{name: "a system class", spec: "{priorityClassName: system-node-critical}", want: "{priorityClassName: system-node-critical, priority: 2000001000, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "a system class with a manifest", spec: "{priorityClassName: system-cluster-critical}", classes: []*schedulingv1.PriorityClass{priorityClass("system-cluster-critical", 2_000_000_000, never)}, want: "{priorityClassName: system-cluster-critical, priority: 2000000000, preemptionPolicy: Never}"},
+		{name: "a system class with a manifest", spec: "{priorityClassName: system-cluster-critical}", classes: []*schedulingv1.PriorityClass{priorityClass("system-cluster-critical", 2_000_000_000, withPreemptNever)}, want: "{priorityClassName: system-cluster-critical, priority: 2000000000, preemptionPolicy: Never}"},
 		{name: "already resolved by an API server", spec: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}", classes: all, want: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "no such class", spec: "{priorityClassName: silver}", classes: withDefault, reason: "PriorityClassNotFound", why: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts once it exists created`},
-		{name: "no such class, with spec.priority", spec: "{priorityClassName: silver, priority: 3}", classes: all, reason: "PriorityClassNotFound", why: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts once it exists created`},
-		{name: "priority mismatch", spec: "{priorityClassName: gold, priority: 3}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 3, but PriorityClass "gold" has 1000; remove the field from the pod`},
-		{name: "an explicit zero is a mismatch", spec: "{priorityClassName: gold, priority: 0}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 0, but PriorityClass "gold" has 1000; remove the field from the pod`},
-		{name: "mismatch with a system class", spec: "{priorityClassName: system-node-critical, priority: 3}", reason: "PriorityMismatch", why: `spec.priority is 3, but PriorityClass "system-node-critical" has 2000001000; remove the field from the pod`},
-		{name: "another policy", spec: "{priorityClassName: gold, preemptionPolicy: Never}", classes: all, reason: "PriorityMismatch", why: `spec.preemptionPolicy is Never, but PriorityClass "gold" has PreemptLowerPriority; remove the field from the pod`},
+		{name: "no such class", spec: "{priorityClassName: silver}", classes: withDefault, reason: "PriorityClassNotFound", message: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`},
+		{name: "no such class, with spec.priority", spec: "{priorityClassName: silver, priority: 3}", classes: all, reason: "PriorityClassNotFound", message: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`},
+		{name: "priority mismatch", spec: "{priorityClassName: gold, priority: 3}", classes: all, reason: "PriorityMismatch", message: `spec.priority is 3, but PriorityClass "gold" has 1000; remove the field from the pod`},
+		{name: "an explicit zero is a mismatch", spec: "{priorityClassName: gold, priority: 0}", classes: all, reason: "PriorityMismatch", message: `spec.priority is 0, but PriorityClass "gold" has 1000; remove the field from the pod`},
+		{name: "mismatch with a system class", spec: "{priorityClassName: system-node-critical, priority: 3}", reason: "PriorityMismatch", message: `spec.priority is 3, but PriorityClass "system-node-critical" has 2000001000; remove the field from the pod`},
+		{name: "another policy", spec: "{priorityClassName: gold, preemptionPolicy: Never}", classes: all, reason: "PriorityMismatch", message: `spec.preemptionPolicy is Never, but PriorityClass "gold" has PreemptLowerPriority; remove the field from the pod`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newPod("p", nil)
 			require.NoError(t, yaml.UnmarshalStrict([]byte(tt.spec), &p.Spec))
 			before := p.DeepCopy()
 			got, r := Prioritize(p, tt.classes)
-			require.Equal(t, before, p, "it is not changed")
+			require.Equal(t, before, p, "the input must not be modified")
 			if tt.reason != "" {
-				require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.why}, r)
+				require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.message}, r)
 				require.Same(t, p, got)
 				return
 			}
@@ -77,7 +77,7 @@ func TestPrioritize(t *testing.T) {
 
 // Among several default classes, the lowest value wins, and names break ties.
 func TestDefault(t *testing.T) {
-	a, b, c, d := priorityClass("a", 5, byDefault), priorityClass("b", 3, byDefault), priorityClass("c", 3, byDefault), priorityClass("d", 1)
+	a, b, c, d := priorityClass("a", 5, asGlobalDefault), priorityClass("b", 3, asGlobalDefault), priorityClass("c", 3, asGlobalDefault), priorityClass("d", 1)
 	first, others := Default([]*schedulingv1.PriorityClass{d, c, a, b})
 	require.Same(t, b, first)
 	require.Equal(t, []*schedulingv1.PriorityClass{c, a}, others)

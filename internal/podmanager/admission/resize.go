@@ -54,9 +54,9 @@ type ResizeResult struct {
 
 // GrantResizes grants each request entirely or not at all, and returns the results in the order of evaluation. Only
 // growth needs free resources, so a pod can shrink on an overcommitted node.
-func GrantResizes(node Amounts, holders []Holder, requests []Resize) []ResizeResult {
+func GrantResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []ResizeResult {
 	var used Amounts
-	for _, h := range holders {
+	for _, h := range admitted {
 		used.MilliCPU += h.Requests.Cpu().MilliValue()
 		used.Memory += h.Requests.Memory().Value()
 	}

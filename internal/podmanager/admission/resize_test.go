@@ -18,8 +18,8 @@ import (
 
 const gi = int64(1) << 30
 
-func holding(uid types.UID, a Amounts) Holder {
-	return Holder{UID: uid, Requests: list("cpu", cpuQuantity(a.MilliCPU).String(), "memory", memoryQuantity(a.Memory).String())}
+func admittedPod(uid types.UID, a Amounts) AdmittedPod {
+	return AdmittedPod{UID: uid, Requests: resourceList("cpu", cpuQuantity(a.MilliCPU).String(), "memory", memoryQuantity(a.Memory).String())}
 }
 
 func request(name string, granted, desired Amounts, edits ...func(*Resize)) Resize {
@@ -33,36 +33,36 @@ func request(name string, granted, desired Amounts, edits ...func(*Resize)) Resi
 // TestResizeIsGrantedIfItFits: the node has four cores and eight gibibytes.
 func TestResizeIsGrantedIfItFits(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
-	small, other := Amounts{1000, gi}, holding("other", Amounts{2000, 4 * gi})
+	small, other := Amounts{1000, gi}, admittedPod("other", Amounts{2000, 4 * gi})
 	tests := []struct {
-		name    string
-		holders []Holder
-		granted Amounts
-		desired Amounts
-		reason  string
-		message string
+		name     string
+		admitted []AdmittedPod
+		granted  Amounts
+		desired  Amounts
+		reason   string
+		message  string
 	}{
-		{"it fits beside the other", []Holder{other}, small, Amounts{2000, 4 * gi}, "", ""},
-		{"it fits to the last byte alone", nil, small, node, "", ""},
+		{"fits with an existing pod", []AdmittedPod{other}, small, Amounts{2000, 4 * gi}, "", ""},
+		{"exact fit on an empty node", nil, small, node, "", ""},
 		{
-			"too much CPU beside the other",
-			[]Holder{other},
+			"insufficient CPU with an existing pod",
+			[]AdmittedPod{other},
 			small,
 			Amounts{2001, gi},
 			pod.ResizeDeferred,
 			"Not enough free resources on the node: cpu: requested 2001m, other pods hold 2 of 4",
 		},
 		{
-			"too much memory beside the other",
-			[]Holder{other},
+			"insufficient memory with an existing pod",
+			[]AdmittedPod{other},
 			small,
 			Amounts{1000, 4*gi + 1},
 			pod.ResizeDeferred,
 			"Not enough free resources on the node: memory: requested 4294967297, other pods hold 4.0 GiB of 8.0 GiB",
 		},
 		{
-			"too much of both",
-			[]Holder{other},
+			"insufficient CPU and memory",
+			[]AdmittedPod{other},
 			small,
 			Amounts{3000, 5 * gi},
 			pod.ResizeDeferred,
@@ -76,29 +76,29 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 		},
 		{
 			"infeasible memory and deferred CPU",
-			[]Holder{other},
+			[]AdmittedPod{other},
 			small,
 			Amounts{3000, 9 * gi},
 			pod.ResizeInfeasible,
 			"The node is too small: memory: requested 9Gi, the node has 8.0 GiB",
 		},
-		{"shrinks both", []Holder{other}, small, Amounts{500, gi / 2}, "", ""},
-		{"shrinks on an overcommitted node", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, Amounts{999, gi}, "", ""},
-		{"less CPU and more memory with overcommitted CPU", []Holder{holding("big", Amounts{9000, gi})}, small, Amounts{999, 2 * gi}, "", ""},
+		{"shrinks both", []AdmittedPod{other}, small, Amounts{500, gi / 2}, "", ""},
+		{"shrinks on an overcommitted node", []AdmittedPod{admittedPod("big", Amounts{9000, 20 * gi})}, small, Amounts{999, gi}, "", ""},
+		{"less CPU and more memory with overcommitted CPU", []AdmittedPod{admittedPod("big", Amounts{9000, gi})}, small, Amounts{999, 2 * gi}, "", ""},
 		{"shrinks a pod that exceeds the node", nil, Amounts{9000, gi}, Amounts{8000, gi}, "", ""},
-		{"only limits change", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, small, "", ""},
+		{"only limits change", []AdmittedPod{admittedPod("big", Amounts{9000, 20 * gi})}, small, small, "", ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := request("a", tt.granted, tt.desired)
-			got := GrantResizes(node, append(tt.holders, holding("a", tt.granted)), []Resize{r})
+			got := GrantResizes(node, append(tt.admitted, admittedPod("a", tt.granted)), []Resize{r})
 			require.Equal(t, []ResizeResult{{UID: "a", Reason: tt.reason, Message: tt.message}}, got)
 		})
 	}
 }
 
 func TestResizeOrder(t *testing.T) {
-	more, less := Amounts{2000, gi}, Amounts{500, gi}
+	larger, smaller := Amounts{2000, gi}, Amounts{500, gi}
 	base := Amounts{1000, gi}
 	at := func(s int) func(*Resize) {
 		return func(r *Resize) { r.Since = pod.Timestamp{Wall: time.Unix(int64(s), 0), BootID: "b"} }
@@ -106,15 +106,15 @@ func TestResizeOrder(t *testing.T) {
 	class := func(c corev1.PodQOSClass) func(*Resize) { return func(r *Resize) { r.QoS = c } }
 	priority := func(n int32) func(*Resize) { return func(r *Resize) { r.Priority = n } }
 	want := []Resize{
-		request("gives", base, less, priority(-5), at(90)),
+		request("shrinking", base, smaller, priority(-5), at(90)),
 		request("same", base, base, priority(-6), at(90)),
-		request("important", base, more, priority(10), at(80)),
-		request("guaranteed", base, more, class(corev1.PodQOSGuaranteed), at(80)),
-		request("early", base, more, at(10)),
-		request("a", base, more, at(20)),
-		request("b", base, more, at(20)),
-		request("besteffort", base, more, class(corev1.PodQOSBestEffort), at(1)),
-		request("unimportant", base, more, priority(-1), at(1)),
+		request("important", base, larger, priority(10), at(80)),
+		request("guaranteed", base, larger, class(corev1.PodQOSGuaranteed), at(80)),
+		request("early", base, larger, at(10)),
+		request("a", base, larger, at(20)),
+		request("b", base, larger, at(20)),
+		request("besteffort", base, larger, class(corev1.PodQOSBestEffort), at(1)),
+		request("unimportant", base, larger, priority(-1), at(1)),
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)
@@ -125,8 +125,8 @@ func TestResizeOrder(t *testing.T) {
 // Resources that one resize frees are available in the same round, and none are granted twice.
 func TestResizeRound(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
-	holders := []Holder{holding("a", Amounts{2000, gi}), holding("b", Amounts{1000, gi}), holding("c", Amounts{1000, gi})}
-	got := GrantResizes(node, holders, []Resize{
+	admitted := []AdmittedPod{admittedPod("a", Amounts{2000, gi}), admittedPod("b", Amounts{1000, gi}), admittedPod("c", Amounts{1000, gi})}
+	got := GrantResizes(node, admitted, []Resize{
 		request("b", Amounts{1000, gi}, Amounts{2000, gi}),
 		request("c", Amounts{1000, gi}, Amounts{1500, gi}),
 		request("a", Amounts{2000, gi}, Amounts{1000, gi}),
@@ -145,16 +145,16 @@ func TestNoOvercommit(t *testing.T) {
 			return Amounts{rapid.Int64Range(0, 6000).Draw(t, "cpu"), rapid.Int64Range(0, 12).Draw(t, "memory") * gi}
 		})
 		node := Amounts{4000, 8 * gi}
-		var holders []Holder
+		var admitted []AdmittedPod
 		var requests []Resize
 		var before Amounts
 		for i := range rapid.IntRange(1, 6).Draw(t, "pods") {
 			granted := amounts.Draw(t, "granted")
-			holders = append(holders, holding(types.UID(strconv.Itoa(i)), granted))
+			admitted = append(admitted, admittedPod(types.UID(strconv.Itoa(i)), granted))
 			before.MilliCPU += granted.MilliCPU
 			before.Memory += granted.Memory
-			if rapid.Bool().Draw(t, "asks") {
-				requests = append(requests, request(strconv.Itoa(i), granted, amounts.Draw(t, "wanted"), func(r *Resize) {
+			if rapid.Bool().Draw(t, "resizes") {
+				requests = append(requests, request(strconv.Itoa(i), granted, amounts.Draw(t, "desired"), func(r *Resize) {
 					r.Priority = rapid.Int32Range(0, 2).Draw(t, "priority")
 					r.Since = pod.Timestamp{Wall: time.Unix(rapid.Int64Range(0, 2).Draw(t, "since"), 0)}
 				}))
@@ -167,7 +167,7 @@ func TestNoOvercommit(t *testing.T) {
 			}
 		}
 		after := before
-		for _, v := range GrantResizes(node, holders, requests) {
+		for _, v := range GrantResizes(node, admitted, requests) {
 			i := slices.IndexFunc(requests, func(r Resize) bool { return r.UID == v.UID })
 			if v.Reason == "" {
 				after.MilliCPU += requests[i].Desired.MilliCPU - requests[i].Granted.MilliCPU
@@ -180,7 +180,7 @@ func TestNoOvercommit(t *testing.T) {
 }
 
 func TestNewResize(t *testing.T) {
-	of := func(cpu string) *corev1.Pod {
+	podWithCPU := func(cpu string) *corev1.Pod {
 		return &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "p", UID: "u"},
 			Spec: corev1.PodSpec{
@@ -191,7 +191,7 @@ func TestNewResize(t *testing.T) {
 			},
 		}
 	}
-	got := NewResize(of("1"), of("2"), pod.Timestamp{BootID: "b"})
+	got := NewResize(podWithCPU("1"), podWithCPU("2"), pod.Timestamp{BootID: "b"})
 	require.Equal(t, Resize{
 		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Granted: Amounts{MilliCPU: 1010}, Desired: Amounts{MilliCPU: 2010},
 		Priority: 7, QoS: corev1.PodQOSBurstable, Since: pod.Timestamp{BootID: "b"},

@@ -55,32 +55,32 @@ func forbiddenSysctl(name string, p *corev1.Pod, allowed []string, kernel string
 	case ns == sysctl.IPCNamespace && p.Spec.HostIPC:
 		return "is not allowed with hostIPC, because it would affect the host"
 	}
-	if needs, safe := safeSysctls()[name]; safe && atLeast(kernel, needs) {
+	if minVersion, safe := safeSysctls()[name]; safe && kernelAtLeast(kernel, minVersion) {
 		return ""
-	} else if safe && !matches(allowed, name) {
-		return fmt.Sprintf("is safe only since Linux %s, and the node runs %s; add it to allowedUnsafeSysctls to allow it", needs, kernel)
+	} else if safe && !matchesAny(allowed, name) {
+		return fmt.Sprintf("is safe only since Linux %s, and the node runs %s; add it to allowedUnsafeSysctls to allow it", minVersion, kernel)
 	}
 	if ns == sysctl.UnknownNamespace || ns == sysctl.UserNamespace {
 		return "is not namespaced, so it would affect the host"
 	}
-	if !matches(allowed, name) {
+	if !matchesAny(allowed, name) {
 		return "is unsafe; add it to allowedUnsafeSysctls in the configuration to allow it"
 	}
 	return ""
 }
 
-// atLeast reports whether a kernel is at least the given release. An unparsable version counts as older.
-func atLeast(kernel, release string) bool {
+// kernelAtLeast reports whether a kernel is at least the given release. An unparsable version counts as older.
+func kernelAtLeast(kernel, release string) bool {
 	if release == "" {
 		return true
 	}
 	actual, err := version.ParseGeneric(kernel)
-	needs, err2 := version.ParseGeneric(release)
-	return err == nil && err2 == nil && actual.AtLeast(needs)
+	minVersion, err2 := version.ParseGeneric(release)
+	return err == nil && err2 == nil && actual.AtLeast(minVersion)
 }
 
-// matches reports whether a sysctl matches one of the patterns. A trailing * matches any suffix.
-func matches(list []string, name string) bool {
+// matchesAny reports whether a sysctl matches one of the patterns. A trailing * matches any suffix.
+func matchesAny(list []string, name string) bool {
 	for _, given := range list {
 		pattern := sysctl.NormalizeName(given)
 		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name || wildcard && strings.HasPrefix(name, prefix) {

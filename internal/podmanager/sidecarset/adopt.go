@@ -65,7 +65,7 @@ func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injecti
 	latest, _ := h.Latest()
 	version, served := latest.Set.DeepCopy(), latest.Set.DeepCopy()
 	version.Spec.CustomVersion, served.Spec.CustomVersion = "", "" // it names the latest revision
-	for _, base := range upgradable(latest.Set) {
+	for _, base := range longRunningNames(latest.Set) {
 		images, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, base))
 		kruise.FindContainer(version, base).Image, kruise.FindContainer(served, base).Image = images[working], images[serving]
 	}

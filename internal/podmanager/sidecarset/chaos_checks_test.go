@@ -156,7 +156,7 @@ func (h *chaosWorld) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) 
 // update starts.
 func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	latest, _ := in.History.Latest()
-	begun := false
+	sandboxCreated := false
 	for i := range in.Members {
 		m := &in.Members[i]
 		name := m.Pod.Name
@@ -167,12 +167,12 @@ func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 		})
 		switch {
 		case picked && available && !h.unavailable[name]:
-			h.unavailable[name], begun = true, true
+			h.unavailable[name], sandboxCreated = true, true
 		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.Good == inj.Revision && inj.Refused != latest.Name && !hotUpgrading(inj):
 			delete(h.unavailable, name)
 		}
 	}
-	if begun {
+	if sandboxCreated {
 		allowed := sidecarset.MaxUnavailable(latest.Set.Spec.UpdateStrategy.MaxUnavailable, int(d.Status.MatchedPods))
 		require.LessOrEqual(h.t, len(h.unavailable), allowed, "the rollout exceeds maxUnavailable: %v", h.unavailable)
 	}
@@ -247,10 +247,10 @@ func (h *chaosWorld) converge() {
 		}
 		h.applySet(next)
 	}
-	const bound = 300
+	const limited = 300
 	still := 0
 	for round := 0; still < 20; round++ {
-		require.Less(h.t, round, bound, "the rollout does not converge")
+		require.Less(h.t, round, limited, "the rollout does not converge")
 		for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 			h.syncContainers(name)
 			h.reportPod(name)

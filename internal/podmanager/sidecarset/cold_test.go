@@ -17,8 +17,8 @@ func coldSpec(image, more string) string {
 	return fmt.Sprintf("selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: %q}, {name: fixed, image: \"f:1\"}]\n%s", image, more)
 }
 
-// TestCold follows a cold rollout pod by pod, and checks the status after each step.
-func TestCold(t *testing.T) {
+// TestColdUpgrade follows a cold rollout pod by pod, and checks the status after each step.
+func TestColdUpgrade(t *testing.T) {
 	w := newWorld(t, 3, coldSpec("v1", "updateStrategy: {maxUnavailable: 2}"))
 	w.settle()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
@@ -46,7 +46,7 @@ func TestCold(t *testing.T) {
 }
 
 // A bad image stops after maxUnavailable pods, and a fixed one repairs them.
-func TestColdHeals(t *testing.T) {
+func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
 			const half = `updateStrategy: {maxUnavailable: "50%"}`
@@ -183,7 +183,7 @@ func TestRollback(t *testing.T) {
 }
 
 // Without the policy Rollback, the failure is reported and the pod keeps the new revision.
-func TestHold(t *testing.T) {
+func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
 	w.settle()
 	w.bad["v2"] = true

@@ -112,7 +112,7 @@ func (d *decider) hash(s *kruise.SidecarSet) string {
 type version struct{ hash, values string }
 
 func (d *decider) versionOf(revision string) version {
-	_, values, _ := strings.Cut(revision, valuesMark)
+	_, values, _ := strings.Cut(revision, valuesSeparator)
 	return version{d.hash(d.Library.Of(revision)), values}
 }
 
@@ -143,7 +143,7 @@ func (d *decider) isProven(revision string) bool { return d.provenVersions()[d.v
 
 // isUpdated reports whether a pod has the latest revision or is being updated to it.
 func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
-	return d.isNewest(m, inj.Revision) && d.consistent(inj) && len(inj.ImmutableChanges) == 0
+	return d.isNewest(m, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
 func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
@@ -253,7 +253,7 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 // block the latest revision.
 func (d *decider) evaluate(h *hotStep) (changed bool) {
 	inj := &h.injection
-	if inj.Good != inj.Revision && !h.member.Suspended && d.consistent(*inj) {
+	if inj.Good != inj.Revision && !h.member.Suspended && d.slotsConsistent(*inj) {
 		changed = d.prove(h) || !h.needsRollback && d.fallBack(h)
 	}
 	fields := d.blockingFields(h.member, *inj, d.latest.Set)
@@ -279,11 +279,11 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	case !ready && !inj.ReadySince.IsZero():
 		inj.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.lasted(inj.ReadySince, max(h.extension.MinReady, d.proofTime(*inj))) {
+	if ready && h.wasReadyFor(inj.ReadySince, max(h.extension.MinReady, d.proofTime(*inj))) {
 		inj.Good, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
 		return true
 	}
-	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.since(inj.Updated), h.extension.Deadline) {
+	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.clampToSandboxStart(inj.Updated), h.extension.Deadline) {
 		return changed
 	}
 	d.missDeadline(h)
@@ -295,7 +295,7 @@ func (d *decider) missDeadline(h *hotStep) {
 	inj := &h.injection
 	inj.Failed = true
 	h.eventf(corev1.EventTypeWarning, reasonFailed,
-		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", describe(inj.Revision), d.Name)
+		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", formatRevision(inj.Revision), d.Name)
 	if h.extension.OnFailure == kruise.FailRollback && inj.Good != "" {
 		d.rollback(h)
 	}
@@ -308,7 +308,9 @@ func (d *decider) proofTime(inj pod.Injection) time.Duration {
 		return 0
 	}
 	set := d.Library.Of(inj.Revision)
-	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return kruise.FindContainer(set, name).ReadinessProbe == nil })
+	unprobed := slices.ContainsFunc(longRunningNames(set), func(name string) bool {
+		return kruise.FindContainer(set, name).ReadinessProbe == nil
+	})
 	first := len(d.provenVersions()) == 0 && !inj.Live // it replaces nothing
 	if first || !unprobed || d.isProven(inj.Revision) {
 		return 0
@@ -333,7 +335,7 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 	if current == nil {
 		return out
 	}
-	for _, name := range upgradable(current) {
+	for _, name := range longRunningNames(current) {
 		if _, hot := inj.Hot[name]; !hot {
 			out[name] = true
 			continue
@@ -353,15 +355,16 @@ func (d *decider) matched(m *Member, key types.NamespacedName, inj pod.Injection
 		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
 	return Matched{
 		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.target(m), Suspended: m.Suspended, Settled: settled,
-		Updatable:  m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.moved[key] && !d.busy(m, inj) && d.preGateOpen(m),
+		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.moved[key] &&
+			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
 		Ready:      ready,
 		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}
 }
 
-// busy reports whether a hot upgrade must finish before another revision starts: its new slot is already ready, or a
+// mustFinishHotUpgrade reports whether a hot upgrade must finish before another revision starts: its new slot is already ready, or a
 // slot is being emptied and is not stuck.
-func (d *decider) busy(m *Member, inj pod.Injection) bool {
+func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 	ready, starting := false, false
 	for base, s := range inj.Hot {
 		switch s.Phase {

@@ -25,7 +25,7 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sideca
 		derived := map[string]pod.Made{}
 		for _, s := range set.versions() {
 			for _, c := range slices.Concat(s.Spec.Containers, s.Spec.InitContainers) {
-				if values, err := in.derived(set, &c); err == nil && derivesFromPod(&c) {
+				if values, err := in.derivedValues(set, &c); err == nil && derivesFromPod(&c) {
 					derived[derivedKey(&c)] = values
 				}
 			}
@@ -54,8 +54,8 @@ func derivesFromPod(c *kruise.Container) bool {
 	return c.ResourcesPolicy != nil || len(c.TransferEnv) > 0
 }
 
-// derived returns the stored values of a sidecar, or computes them.
-func (in *injector) derived(p injectedSet, c *kruise.Container) (pod.Made, error) {
+// derivedValues returns the stored values of a sidecar, or computes them.
+func (in *injector) derivedValues(p injectedSet, c *kruise.Container) (pod.Made, error) {
 	if !derivesFromPod(c) {
 		return pod.Made{}, nil
 	}
@@ -63,7 +63,7 @@ func (in *injector) derived(p injectedSet, c *kruise.Container) (pod.Made, error
 		return kept, nil
 	}
 	resources, err := in.resources(p, c)
-	return pod.Made{Resources: resources, Env: in.transferred(c)}, err
+	return pod.Made{Resources: resources, Env: in.transferredEnv(c)}, err
 }
 
 // derivedKey is equal for all revisions of a container with the same resourcesPolicy and transferEnv.

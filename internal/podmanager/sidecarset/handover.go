@@ -22,7 +22,7 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, state, other ContainerSt
 	}
 	if why := h.handoverFailure(s, state); why != "" {
 		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
-			names[s.Serving], why, describe(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
+			names[s.Serving], why, formatRevision(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
 		h.injection.Cause = why + " after it took over"
 		*s, h.needsRollback, h.usedVersion = restore(*s, h.version, h.now), true, true
 		return
@@ -31,7 +31,7 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, state, other ContainerSt
 	if healthy && state.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
 		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, state.Restarts, s.ProbeRound+1
 	}
-	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.lasted(s.Since, h.aloneTime) {
+	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.aloneTime) {
 		*s = finishUpgrade(*s, h.now)
 		h.eventf(corev1.EventTypeNormal, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image",
 			names[s.Serving], names[1-s.Serving])
@@ -49,7 +49,8 @@ func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
 		return "exited"
 	case state.handover(s.ProbeRound) == pod.Failed && (!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
 		return "failed its probe"
-	case s.Alone && (!state.Ready || state.handover(s.ProbeRound) != pod.Passed) && h.elapsed(h.since(s.Since), h.extension.Deadline):
+	case s.Alone && (!state.Ready || state.handover(s.ProbeRound) != pod.Passed) &&
+		h.elapsed(h.clampToSandboxStart(s.Since), h.extension.Deadline):
 		return "missed the progress deadline"
 	}
 	return ""
@@ -78,7 +79,7 @@ func (c ContainerState) handover(round int32) pod.ProbeResult {
 // a broken program, and the other slot continues to drain.
 func restore(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
 	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, Again: version}
-	s = enter(s, pod.SlotReverting, now)
+	s = enterPhase(s, pod.SlotReverting, now)
 	s.Restoring = true
 	return s
 }

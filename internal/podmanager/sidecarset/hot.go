@@ -60,8 +60,8 @@ type hotStep struct {
 	waits         *proof.Waits
 }
 
-// lasted reports whether the pod is confirmed to have been ready for the given time.
-func (h *hotStep) lasted(readySince pod.Timestamp, wait time.Duration) bool {
+// wasReadyFor reports whether the pod is confirmed to have been ready for the given time.
+func (h *hotStep) wasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
 	return h.waits.Lasted(proof.Evidence{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait, h.now)
 }
 
@@ -85,7 +85,7 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.lasted(s.Since, max(h.extension.MinReady, h.proofTime)) && all
+			all = h.wasReadyFor(s.Since, max(h.extension.MinReady, h.proofTime)) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
@@ -99,11 +99,11 @@ func (h *hotStep) run() (changed bool) {
 	return !maps.Equal(before, h.injection.Hot)
 }
 
-// since returns the later of at and the start of the pod's sandbox, because a stopped pod cannot become ready. A time
+// clampToSandboxStart returns the later of at and the start of the pod's sandbox, because a stopped pod cannot become ready. A time
 // from an earlier boot counts as earlier even if the clock was set back.
-func (h *hotStep) since(at pod.Timestamp) pod.Timestamp {
-	if begun := h.member.SandboxCreated; !begun.IsZero() && (at.BootID != begun.BootID || at.Before(begun)) {
-		return begun
+func (h *hotStep) clampToSandboxStart(at pod.Timestamp) pod.Timestamp {
+	if created := h.member.SandboxCreated; !created.IsZero() && (at.BootID != created.BootID || at.Before(created)) {
+		return created
 	}
 	return at
 }
@@ -160,12 +160,13 @@ func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving Con
 	outage := s.Taken != 0 && !serving.Ready && state.Crashed
 	if s.Phase != pod.SlotFailed {
 		crashed := state.Settled && state.Restarts-s.Restarts >= maxCrashes
-		if !h.elapsed(h.since(h.injection.Updated), h.extension.Deadline) && !crashed && !outage && (!h.unmanaged || state.Problem == "") {
+		if !h.elapsed(h.clampToSandboxStart(h.injection.Updated), h.extension.Deadline) &&
+			!crashed && !outage && (!h.unmanaged || state.Problem == "") {
 			return
 		}
 		s.Phase = pod.SlotFailed
 		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s did not become ready with revision %s; %s keeps serving%s",
-			names[s.Working], describe(s.Slot[s.Working].Revision), names[s.Serving], colonPrefixed(state.Problem))
+			names[s.Working], formatRevision(s.Slot[s.Working].Revision), names[s.Serving], colonPrefixed(state.Problem))
 	}
 	h.needsRollback = h.needsRollback || h.extension.OnFailure == kruise.FailRollback || h.unmanaged || outage
 }
@@ -202,11 +203,11 @@ func startUpgrade(s pod.Slots, revision string, version int64, restarts [2]int32
 	s.Slot[to] = next
 	s.Slot[s.Serving].Alt = version
 	s.Working, s.Restarts = to, restarts[to]
-	return enter(s, pod.SlotStarting, now)
+	return enterPhase(s, pod.SlotStarting, now)
 }
 
-// enter begins a phase, and drops the state of the previous one.
-func enter(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
+// enterPhase begins a phase, and drops the state of the previous one.
+func enterPhase(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
 	s.Phase, s.Since, s.Previous, s.Restoring, s.Alone = phase, now, "", false, false
 	return s
 }
@@ -214,12 +215,12 @@ func enter(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
 // finishUpgrade returns the slots to SlotStable.
 func finishUpgrade(s pod.Slots, now pod.Timestamp) pod.Slots {
 	s.Slot[1-s.Serving].Again, s.Taken = 0, 0
-	return enter(s, pod.SlotStable, now)
+	return enterPhase(s, pod.SlotStable, now)
 }
 
 // reset makes the working slot the serving one, and returns the other to the empty image.
 func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
-	s = enter(s, pod.SlotResetting, now)
+	s = enterPhase(s, pod.SlotResetting, now)
 	s.Previous, s.Serving, s.Taken, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
 	s.Slot[s.Serving].Alt = 0
 	idle := &s.Slot[1-s.Serving]
@@ -244,7 +245,7 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 	s.Slot[s.Serving].Alt = 0
 	idle := &s.Slot[1-s.Serving]
 	*idle = pod.Slot{Revision: revision, Empty: true, Bare: true, Alt: s.Slot[s.Serving].Version, Again: idle.Again}
-	return enter(s, pod.SlotReverting, now)
+	return enterPhase(s, pod.SlotReverting, now)
 }
 
 // upgradeHot updates the slots of a container to a revision. tookOver means that the working slot is ready, so the
@@ -252,7 +253,7 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 func upgradeHot(
 	base string, s pod.Slots, library Library, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
 ) pod.Slots {
-	same := func(slot pod.Slot) bool { return library.keeps(base, slot.Revision, to) }
+	same := func(slot pod.Slot) bool { return library.keepsContainer(base, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]
 	switch {
 	case same(s.Slot[s.Serving]) && !tookOver:

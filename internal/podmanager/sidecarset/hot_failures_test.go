@@ -14,7 +14,7 @@ import (
 
 // These tests are minimized failures of TestChaos.
 
-func twoHot(mesh, log string) string {
+func twoHotSidecarsSpec(mesh, log string) string {
 	return fmt.Sprintf(`
 selector: {matchLabels: {app: web}}
 containers:
@@ -38,9 +38,9 @@ func provenWorld(t *testing.T, spec string, annotations ...string) *world {
 }
 
 // A sidecar that has been ready for long enough waits for the other one, so that both have the same revision.
-func TestTwoHotTogether(t *testing.T) {
-	w := provenWorld(t, twoHot("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
-	w.edit(twoHot("m2", "l2"))
+func TestHotSidecarWaitsForItsSibling(t *testing.T) {
+	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
 	w.decide()
@@ -62,20 +62,20 @@ func TestTwoHotTogether(t *testing.T) {
 }
 
 // A fixed revision is applied while one sidecar is ready and waits for another that fails.
-func TestTwoHotHeal(t *testing.T) {
-	w := provenWorld(t, twoHot("m1", "l1"))
+func TestTwoHotSidecarsAcceptFix(t *testing.T) {
+	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"))
 	w.bad["l2"] = true
-	w.edit(twoHot("m2", "l2"))
+	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.settle()
 	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"))
-	w.edit(twoHot("m2", "l3"))
+	w.edit(twoHotSidecarsSpec("m2", "l3"))
 	w.settle()
 	require.Equal(t, "app=app:1 log-1=empty log-2=l3 mesh-1=empty mesh-2=m2", w.images("p0"))
 	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
 }
 
 // A rollback returns to the serving revision, even if that was not ready for long enough to be marked as good.
-func TestHotRollbackToWhatServes(t *testing.T) {
+func TestHotRollbackToServingRevision(t *testing.T) {
 	w := provenWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	good := w.pods["p0"].sidecars[setName].Good
 	w.edit(hotSpec("v2"))
@@ -99,7 +99,7 @@ func TestHotRollbackToWhatServes(t *testing.T) {
 
 // A rollback restores a container that the failed revision removed.
 func TestHotRollbackRestoresRemovedContainer(t *testing.T) {
-	w := provenWorld(t, twoHot("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.bad["m2"] = true
 	w.edit(hotSpec("m2"))
 	w.settle()
@@ -157,12 +157,12 @@ func TestHotRollbackFails(t *testing.T) {
 		w.settle()
 		w.wait(time.Minute)
 	}
-	begun := w.number
+	sandboxCreated := w.number
 	for range 60 {
 		w.settle()
 		w.wait(time.Minute)
 	}
-	require.Equal(t, begun, w.number, "no upgrade is retried")
+	require.Equal(t, sandboxCreated, w.number, "no upgrade is retried")
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 	w.edit(hotSpec("v4"))
 	for range 4 {
@@ -175,18 +175,18 @@ func TestHotRollbackFails(t *testing.T) {
 // If two sidecars serve different revisions and the last good one fails too, both keep their serving slots. That
 // combination matches no revision, so the pod does not count as updated.
 func TestTwoHotRollbackFails(t *testing.T) {
-	w := provenWorld(t, twoHot("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.bad["l2"], w.bad["m3"], w.unpullable["m1"] = true, true, true
-	w.edit(twoHot("m2", "l2"))
+	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.settle()
-	w.edit(twoHot("m3", "l2"))
+	w.edit(twoHotSidecarsSpec("m3", "l2"))
 	for range 20 {
 		w.settle()
 		w.wait(time.Minute)
 	}
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=empty mesh-2=m2", w.images("p0"))
 	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
-	w.edit(twoHot("m1", "l1"))
+	w.edit(twoHotSidecarsSpec("m1", "l1"))
 	w.settle()
 	require.Equal(t, "1/1/0/0 p0:Updating", w.states())
 	delete(w.unpullable, "m1")
@@ -199,7 +199,7 @@ func TestTwoHotRollbackFails(t *testing.T) {
 }
 
 // The progress deadline does not run while the pod is stopped.
-func TestHotIdle(t *testing.T) {
+func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
 	w.settle()
 	w.edit(hotSpec("v2"))
@@ -244,7 +244,7 @@ func TestNoRemovalDuringHotUpgrade(t *testing.T) {
 
 // A process that has handed over, or that restarted next to a newer version, stays idle forever. A rollback must
 // restart it without a peer.
-func TestHotRevertStartsAnew(t *testing.T) {
+func TestHotRevertRestartsIdleProcess(t *testing.T) {
 	for what, happens := range map[string]func(w *world){
 		"handed over":   func(w *world) { w.decide() },
 		"started again": func(w *world) { w.crash("p0", "mesh-1"); w.restart("p0", "mesh-1"); w.bad["m2"] = true; w.decide() },
@@ -275,7 +275,7 @@ func TestHotRevertStartsAnew(t *testing.T) {
 
 // A version can take over after it was superseded in its slot by an image that cannot be pulled. A rollback must then
 // restart the slot that handed over to it.
-func TestHotRevertAfterFormer(t *testing.T) {
+func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 	for _, tookOver := range []bool{true, false} {
 		w := provenWorld(t, hotSpec("m1"))
 		w.bad["m2"], w.unpullable["m3"], w.unpullable["m4"] = true, true, true
@@ -325,7 +325,7 @@ func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 }
 
 // Rolling back a revision that was never ready does not restart the serving slot.
-func TestHotRevertLeavesWhatServes(t *testing.T) {
+func TestHotRevertKeepsServingSlot(t *testing.T) {
 	w := provenWorld(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
 	before := w.pods["p0"].running["mesh-1"]
 	w.bad["m2"] = true

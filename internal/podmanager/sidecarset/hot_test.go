@@ -87,7 +87,7 @@ func TestHotRollback(t *testing.T) {
 }
 
 // A bad revision stops at maxUnavailable, and its fix reuses the same slot.
-func TestHotHeals(t *testing.T) {
+func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
 			w := newWorld(t, 2, hotSpec("v1"))
@@ -207,8 +207,8 @@ func TestHotCrashes(t *testing.T) {
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 }
 
-// TestTwoHot: two containers of one set take over together.
-func TestTwoHot(t *testing.T) {
+// TestHotSidecarsSwitchTogether: two containers of one set take over together.
+func TestHotSidecarsSwitchTogether(t *testing.T) {
 	two := func(a, b string) string {
 		return fmt.Sprintf(`
 selector: {matchLabels: {app: web}}

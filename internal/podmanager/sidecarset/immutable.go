@@ -41,18 +41,18 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 
 // changedVolumes names the volumes that the sidecars of next use, and that the pod got with another source.
 func (p injectedSet) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []string) {
-	var had []corev1.Volume
+	var existing []corev1.Volume
 	for _, s := range p.versions() {
-		had = append(had, s.Spec.Volumes...)
+		existing = append(existing, s.Spec.Volumes...)
 	}
 	used := map[string]bool{}
-	for _, name := range upgradable(next) {
+	for _, name := range longRunningNames(next) {
 		addUsedVolumes(used, &kruise.FindContainer(next, name).Container)
 	}
 	for _, v := range next.Spec.Volumes {
 		named := func(o corev1.Volume) bool { return o.Name == v.Name }
-		at := slices.IndexFunc(had, named)
-		if at >= 0 && used[v.Name] && !slices.ContainsFunc(own.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(had[at], v) {
+		at := slices.IndexFunc(existing, named)
+		if at >= 0 && used[v.Name] && !slices.ContainsFunc(own.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(existing[at], v) {
 			out = append(out, fmt.Sprintf("spec.volumes[%s]", v.Name))
 		}
 	}

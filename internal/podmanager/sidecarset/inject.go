@@ -25,8 +25,8 @@ type Library map[string]*kruise.SidecarSet
 // Of returns the set of a pod's revision, or nil.
 func (l Library) Of(revision string) *kruise.SidecarSet { return l[SetRevision(revision)] }
 
-// keeps reports whether a container keeps running in an update between two revisions of a pod.
-func (l Library) keeps(base, from, to string) bool {
+// keepsContainer reports whether a container keeps running in an update between two revisions of a pod.
+func (l Library) keepsContainer(base, from, to string) bool {
 	sum := valuesOf(to)[base]
 	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (sum == "" || sum == valuesOf(from)[base])
 }
@@ -86,7 +86,7 @@ func Inject(p *corev1.Pod, state pod.Sidecars, library Library) (*corev1.Pod, er
 	in.addVolumes()
 	in.addPullSecrets()
 	in.annotateState()
-	in.paceRestarts()
+	in.annotateConfigHashes()
 	return in.out, nil
 }
 
@@ -179,7 +179,7 @@ func (in *injector) addContainers() error {
 func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		built, err := in.newSidecar(p, c)
-		if slices.Contains(upgradable(p.current), c.Name) {
+		if slices.Contains(longRunningNames(p.current), c.Name) {
 			built.markRestart(p.current)
 		}
 		return []sidecar{built}, err
@@ -210,9 +210,9 @@ func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error)
 // newSidecar adds the mounts, environment and resources that a container gets from the pod.
 func (in *injector) newSidecar(p injectedSet, c *kruise.Container) (sidecar, error) {
 	built := sidecar{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: p.name}
-	in.share(c, &built.Container)
+	in.shareVolumes(c, &built.Container)
 	built.Env = append(built.Env, corev1.EnvVar{Name: EnvInjected, Value: "true"})
-	derived, err := in.derived(p, c)
+	derived, err := in.derivedValues(p, c)
 	for i := range derived.Env {
 		copyVariable(derived.Env, derived.Env[i].Name, &built.Container)
 	}

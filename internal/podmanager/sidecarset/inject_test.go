@@ -175,8 +175,8 @@ imagePullSecrets: [{name: two}, {name: three}]`))
 		volumes = append(volumes, out.Spec.Volumes[i].Name)
 	}
 	require.Equal(t, []string{"data", "cfg", "disk", "tmp", "seeds"}, volumes)
-	require.NotNil(t, out.Spec.Volumes[1].HostPath, "the pod's own")
-	require.NotNil(t, out.Spec.Volumes[3].EmptyDir, "that of the first set")
+	require.NotNil(t, out.Spec.Volumes[1].HostPath, "the pod's own volume takes precedence")
+	require.NotNil(t, out.Spec.Volumes[3].EmptyDir, "the first set's volume takes precedence")
 	require.Equal(t, []corev1.LocalObjectReference{{Name: "one"}, {Name: "two"}, {Name: "three"}}, out.Spec.ImagePullSecrets)
 }
 
@@ -204,7 +204,7 @@ func TestPatches(t *testing.T) {
 }
 
 // The annotations match OpenKruise's format exactly.
-func TestRecords(t *testing.T) {
+func TestHashAnnotations(t *testing.T) {
 	mesh := named(t, "mesh", `
 containers: [{name: b, image: "x:1"}, {name: a, image: "x:1"}]
 initContainers: [{name: nat, image: "x:1", restartPolicy: Always}, {name: plain, image: "x:1"}]`)

@@ -95,8 +95,8 @@ initContainers: [{name: seed, image: "seed:1"}]
 	first := setOf(t, base)
 	require.Regexp(t, "^[bcdfghjklmnpqrstvwxz2456789]{64}$", sidecarset.Hash(first))
 	for name, c := range map[string]struct {
-		change         func(s *kruise.Spec)
-		whole, without bool // whether Hash and HashWithoutImage change
+		change                               func(s *kruise.Spec)
+		hashChanges, hashWithoutImageChanges bool // whether Hash and HashWithoutImage change
 	}{
 		"nothing":               {func(*kruise.Spec) {}, false, false},
 		"an image":              {func(s *kruise.Spec) { s.Containers[0].Image = "mesh:2" }, true, false},
@@ -116,8 +116,8 @@ initContainers: [{name: seed, image: "seed:1"}]
 		t.Run(name, func(t *testing.T) {
 			s := setOf(t, base)
 			c.change(&s.Spec)
-			require.Equal(t, c.whole, sidecarset.Hash(s) != sidecarset.Hash(first))
-			require.Equal(t, c.without, sidecarset.HashWithoutImage(s) != sidecarset.HashWithoutImage(first))
+			require.Equal(t, c.hashChanges, sidecarset.Hash(s) != sidecarset.Hash(first))
+			require.Equal(t, c.hashWithoutImageChanges, sidecarset.HashWithoutImage(s) != sidecarset.HashWithoutImage(first))
 		})
 	}
 	native := setOf(t, base+"customVersion: a\n")

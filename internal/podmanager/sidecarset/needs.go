@@ -39,9 +39,9 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 
 // ColdSwaps returns the new definitions of the containers that must stop for a pod to get a revision with the given values.
 func (l Library) ColdSwaps(from string, to Revision, values Values) (out []corev1.Container) {
-	for _, name := range upgradable(to.Set) {
+	for _, name := range longRunningNames(to.Set) {
 		c := kruise.FindContainer(to.Set, name)
-		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keeps(name, from, withValues(to.Name, values)) {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keepsContainer(name, from, withValues(to.Name, values)) {
 			out = append(out, c.Container)
 		}
 	}

@@ -47,9 +47,9 @@ func (in *injector) patch(m *kruise.MetadataPatch) error {
 	return nil
 }
 
-// retained returns the annotations that keep their values in an update from one version of a set to another.
-func retained(inj pod.Injection, from, to *kruise.SidecarSet) map[string]string {
-	out, policy := map[string]string{}, policies(to)
+// retainedAnnotations returns the annotations that keep their values in an update from one version of a set to another.
+func retainedAnnotations(inj pod.Injection, from, to *kruise.SidecarSet) map[string]string {
+	out, policy := map[string]string{}, patchPolicies(to)
 	for _, m := range from.Spec.PatchPodMetadata {
 		for key, value := range m.Annotations {
 			if m.PatchPolicy == kruise.PatchRetain || policy[key] == kruise.PatchRetain {

@@ -44,18 +44,18 @@ func (d *decider) pick(matched []Matched) {
 			d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
 			continue
 		}
-		inj := d.upgraded(m, *m.Injection, d.target(m))
+		inj := d.upgradeInjection(m, *m.Injection, d.target(m))
 		inj.Refused, inj.Cause = "", ""
 		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s",
-			d.Name, describe(m.Injection.Revision), describe(inj.Revision))
+			d.Name, formatRevision(m.Injection.Revision), formatRevision(inj.Revision))
 		d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonUpdate, Message: message})
 	}
 }
 
-// upgraded returns a pod's injection state after an update to a revision.
-func (d *decider) upgraded(m *Member, inj pod.Injection, to string) pod.Injection {
+// upgradeInjection returns a pod's injection state after an update to a revision.
+func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.Injection {
 	before, after := d.Library.Of(inj.Revision), d.Library.Of(to)
-	inj.Retained = retained(inj, before, after)
+	inj.Retained = retainedAnnotations(inj, before, after)
 	inj.LastImages = maps.Clone(inj.LastImages)
 	if inj.LastImages == nil {
 		inj.LastImages = map[string]string{}
@@ -65,7 +65,7 @@ func (d *decider) upgraded(m *Member, inj pod.Injection, to string) pod.Injectio
 			inj.LastImages[name] = id
 		}
 	}
-	for _, name := range upgradable(after) {
+	for _, name := range longRunningNames(after) {
 		c, old := kruise.FindContainer(after, name), kruise.FindContainer(before, name)
 		if _, hot := inj.Hot[name]; !hot && old != nil && old.Image != c.Image {
 			recordImage(name)

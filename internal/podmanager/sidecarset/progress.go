@@ -73,7 +73,7 @@ func (d *decider) progressAt(state string, r Row, message string) Progress {
 func (d *decider) failedRevision() string {
 	switch {
 	case len(d.out.FailedValues) > 0:
-		return describe(d.out.FailedValues[0])
+		return formatRevision(d.out.FailedValues[0])
 	case d.out.Fallback != "":
 		return d.latest.Name
 	}

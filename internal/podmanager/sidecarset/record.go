@@ -36,22 +36,22 @@ type InPlaceImageID struct {
 
 // annotateState writes the injection state to OpenKruise's pod annotations.
 func (in *injector) annotateState() {
-	with, without, working, inPlace := map[string]Record{}, map[string]Record{}, map[string]string{}, map[string]InPlaceState{}
+	hashes, hashesWithoutImage, working, inPlace := map[string]Record{}, map[string]Record{}, map[string]string{}, map[string]InPlaceState{}
 	var injected, standby []string
 	for _, p := range in.sets {
 		at := p.state.Updated.Wall.UTC().Format(time.RFC3339)
-		r := Record{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: upgradable(p.current)}
+		r := Record{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: longRunningNames(p.current)}
 		r.Revision = SetRevision(p.state.Revision)
-		with[p.name] = r
+		hashes[p.name] = r
 		r.Hash, r.Revision = HashWithoutImage(p.current), ""
-		without[p.name] = r
+		hashesWithoutImage[p.name] = r
 		injected = append(injected, p.name)
 		if len(p.state.LastImages) > 0 {
 			inPlace[p.name] = inPlaceState(p.state, at)
 		}
 		standby = append(standby, in.annotateSlots(p.state.Hot, working)...)
 	}
-	values := map[string]any{AnnotationHash: with, AnnotationHashWithoutImage: without}
+	values := map[string]any{AnnotationHash: hashes, AnnotationHashWithoutImage: hashesWithoutImage}
 	if len(working) > 0 {
 		values[AnnotationWorking] = working
 	}
@@ -89,8 +89,8 @@ func inPlaceState(inj pod.Injection, at string) InPlaceState {
 	return out
 }
 
-// upgradable returns the sorted names of a set's long-running containers.
-func upgradable(s *kruise.SidecarSet) []string {
+// longRunningNames returns the sorted names of a set's long-running containers.
+func longRunningNames(s *kruise.SidecarSet) []string {
 	names := []string{}
 	for i := range s.Spec.Containers {
 		names = append(names, s.Spec.Containers[i].Name)

@@ -95,8 +95,8 @@ func requestOf(c *corev1.Container, name corev1.ResourceName) (resource.Quantity
 	return c.Resources.Limits[name], true
 }
 
-// combined returns the sum or the maximum over the containers, and false if any of them is unlimited.
-func combined(targets []*corev1.Container, mode string, name corev1.ResourceName, amount amountOf) (resource.Quantity, bool) {
+// aggregateResource returns the sum or the maximum over the containers, and false if any of them is unlimited.
+func aggregateResource(targets []*corev1.Container, mode string, name corev1.ResourceName, amount amountOf) (resource.Quantity, bool) {
 	var total resource.Quantity
 	for _, c := range targets {
 		q, exists := amount(c, name)
@@ -123,8 +123,8 @@ func evaluate(e *kruise.Expressions, kind string, targets []*corev1.Container, m
 		name       corev1.ResourceName
 		expression string
 	}{{corev1.ResourceCPU, e.CPU}, {corev1.ResourceMemory, e.Memory}} {
-		total, bound := combined(targets, mode, item.name, amount)
-		if item.expression == "" || !bound {
+		total, limited := aggregateResource(targets, mode, item.name, amount)
+		if item.expression == "" || !limited {
 			continue
 		}
 		q, err := kruise.Evaluate(item.expression, string(item.name), total)

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-const sizedPod = `
+const podWithResources = `
 metadata: {name: web, annotations: {nodelet.dev/allow-replace: taken}}
 spec:
   initContainers:
@@ -25,10 +25,10 @@ spec:
 `
 
 // policy returns a set with one sidecar that has a resourcesPolicy.
-func policy(t *testing.T, where, regex, mode, formulas, more string) sidecarset.Version {
+func policy(t *testing.T, where, regex, mode, expressions, more string) sidecarset.Version {
 	t.Helper()
 	return named(t, "mesh", fmt.Sprintf(`
-%s: [{name: side, image: x, %s resourcesPolicy: {targetContainersMode: %s, targetContainersNameRegex: %q, resourcesExpr: %s}}, {name: taken, image: x, resources: {limits: {cpu: 16}}}]`, where, more, mode, regex, formulas))
+%s: [{name: side, image: x, %s resourcesPolicy: {targetContainersMode: %s, targetContainersNameRegex: %q, resourcesExpr: %s}}, {name: taken, image: x, resources: {limits: {cpu: 16}}}]`, where, more, mode, regex, expressions))
 }
 
 // amounts formats the limits and then the requests.
@@ -49,7 +49,7 @@ func amounts(r corev1.ResourceRequirements) string {
 // Expected amounts are the CPU limit, memory limit, CPU request and memory request.
 func TestResources(t *testing.T) {
 	const both = "{limits: {cpu: cpu, memory: memory}, requests: {cpu: cpu, memory: memory}}"
-	for name, c := range map[string]struct{ regex, mode, formulas, want string }{
+	for name, c := range map[string]struct{ regex, mode, expressions, want string }{
 		"one by name":                            {"^app-a$", "sum", both, "1 1Gi 500m 512Mi"},
 		"requests that are missing":              {"^app-b$", "sum", both, "2 256Mi 2 256Mi"},
 		"the sum":                                {"^app-", "sum", both, "3 1280Mi 2500m 768Mi"},
@@ -64,37 +64,37 @@ func TestResources(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, more := range []string{"", "resources: {limits: {cpu: 7}, requests: {memory: 7}},"} {
-				out := inject(t, podFrom(t, sizedPod), policy(t, "containers", c.regex, c.mode, c.formulas, more))
+				out := inject(t, podFrom(t, podWithResources), policy(t, "containers", c.regex, c.mode, c.expressions, more))
 				require.Equal(t, "side", out.Spec.Containers[0].Name)
 				require.Equal(t, c.want, amounts(out.Spec.Containers[0].Resources))
 			}
-			out := inject(t, podFrom(t, sizedPod), policy(t, "initContainers", c.regex, c.mode, c.formulas, "restartPolicy: Always,"))
+			out := inject(t, podFrom(t, podWithResources), policy(t, "initContainers", c.regex, c.mode, c.expressions, "restartPolicy: Always,"))
 			require.Equal(t, "side", out.Spec.InitContainers[2].Name)
 			require.Equal(t, c.want, amounts(out.Spec.InitContainers[2].Resources), "a native sidecar")
 		})
 	}
-	hot := inject(t, podFrom(t, sizedPod), policy(t, "containers", "^app-a$", "sum", both, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
+	hot := inject(t, podFrom(t, podWithResources), policy(t, "containers", "^app-a$", "sum", both, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
 	require.Equal(t, "1 1Gi 500m 512Mi", amounts(hot.Spec.Containers[0].Resources))
 	require.Equal(t, hot.Spec.Containers[0].Resources, hot.Spec.Containers[1].Resources, "both slots")
 }
 
 // If an expression cannot be evaluated, injection fails with an error that identifies it.
 func TestResourcesRefused(t *testing.T) {
-	for name, c := range map[string]struct{ regex, formulas, want string }{
+	for name, c := range map[string]struct{ regex, expressions, want string }{
 		"no targets":                     {"^none$", "{limits: {cpu: cpu}}", `no container of the pod matches targetContainersNameRegex "^none$"`},
 		"only sidecars match":            {"^(side|taken)$", "{limits: {cpu: cpu}}", "no container of the pod matches"},
 		"only an init container matches": {"^seed$", "{limits: {cpu: cpu}}", "no container of the pod matches"},
 		"a negative result":              {"^app-a$", "{limits: {cpu: cpu, memory: memory - 2Gi}}", `limits.memory: cannot evaluate "memory - 2Gi": the result is negative`},
-		"division by zero":               {"^app-a$", "{requests: {cpu: cpu/0}}", `requests.cpu: cannot evaluate "cpu/0": it divides by zero`},
+		"division by zero":               {"^app-a$", "{requests: {cpu: cpu/0}}", `requests.cpu: cannot evaluate "cpu/0": division by zero`},
 		"request above limit":            {"^app-a$", "{limits: {cpu: cpu/10}, requests: {cpu: cpu}}", "requests.cpu is 500m, which is more than limits.cpu, 100m"},
 		"invalid regexp":                 {"(", "{limits: {cpu: cpu}}", "invalid targetContainersNameRegex: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, where := range []string{"containers", "initContainers"} {
-				_, err := injectNew(podFrom(t, sizedPod), policy(t, where, c.regex, "sum", c.formulas, "restartPolicy: Always,"))
+				_, err := injectNew(podFrom(t, podWithResources), policy(t, where, c.regex, "sum", c.expressions, "restartPolicy: Always,"))
 				require.ErrorContains(t, err, "cannot inject SidecarSet mesh: resourcesPolicy of container side: "+c.want)
 			}
-			_, err := injectNew(podFrom(t, sizedPod), policy(t, "containers", c.regex, "sum", c.formulas, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
+			_, err := injectNew(podFrom(t, podWithResources), policy(t, "containers", c.regex, "sum", c.expressions, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
 			require.ErrorContains(t, err, c.want)
 		})
 	}

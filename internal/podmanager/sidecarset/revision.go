@@ -144,7 +144,7 @@ func (h History) names() string {
 // Images returns the images of the long-running containers of a set.
 func Images(s *kruise.SidecarSet) []string {
 	var out []string
-	for _, name := range upgradable(s) {
+	for _, name := range longRunningNames(s) {
 		c := kruise.FindContainer(s, name)
 		out = append(out, c.Image)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {

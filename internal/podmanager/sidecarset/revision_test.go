@@ -56,7 +56,7 @@ func TestHistory(t *testing.T) {
 }
 
 // Revisions that are in use or pinned are kept beyond the history limit.
-func TestTrimKeeps(t *testing.T) {
+func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 	h := revised(t, nil, coldSpec("v1", "customVersion: stable"))
 	for i := range 5 {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+2), ""))
@@ -110,7 +110,7 @@ func TestChoose(t *testing.T) {
 }
 
 // A percentage partition selects about that share of the pods, and the same pods each time.
-func TestChoosePart(t *testing.T) {
+func TestChooseWithPercentPartition(t *testing.T) {
 	h := revised(t, nil, coldSpec("v1", "customVersion: one"))
 	h = revised(t, h, coldSpec("v2", "injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 30%}"))
 	old := 0

@@ -18,8 +18,8 @@ func (d *decider) rollback(h *hotStep) {
 		return
 	}
 	refused := h.injection.Revision
-	h.injection = d.upgraded(h.member, h.injection, h.injection.Good)
-	d.refuse(h, refused)
+	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.Good)
+	d.markRefused(h, refused)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
 		SetRevision(h.injection.Good), d.Name)
 }
@@ -33,10 +33,10 @@ func (d *decider) fallBack(h *hotStep) (changed bool) {
 		len(d.blockingFields(m, h.injection, d.Library[to])) > 0 {
 		return false
 	}
-	h.injection = d.upgraded(m, h.injection, to)
-	d.refuse(h, failed)
+	h.injection = d.upgradeInjection(m, h.injection, to)
+	d.markRefused(h, failed)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
-		describe(failed), d.Name, to)
+		formatRevision(failed), d.Name, to)
 	return true
 }
 
@@ -51,13 +51,13 @@ func (d *decider) rollbackHot(h *hotStep) {
 	}
 	switch {
 	case refused != inj.Good, refused == d.target(h.member) && h.usedVersion:
-		d.refuse(h, refused)
+		d.markRefused(h, refused)
 	case inj.Refused == to:
 		inj.Refused = ""
 	}
 	immutable, since := inj.ImmutableChanges, inj.ImmutableSince
-	*inj = d.upgraded(h.member, *inj, to)
-	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.Good || !d.consistent(*inj), immutable, since
+	*inj = d.upgradeInjection(h.member, *inj, to)
+	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.Good || !d.slotsConsistent(*inj), immutable, since
 }
 
 // failure returns the failure state of the latest revision. It outlives the pods that failed, but not the configuration
@@ -96,7 +96,7 @@ func (d *decider) failed(m *Member, revision string) bool {
 	if inj.Revision != revision {
 		return inj.Refused == revision
 	}
-	return inj.Failed || inj.Refused == revision || slices.ContainsFunc(upgradable(d.latest.Set), func(name string) bool {
+	return inj.Failed || inj.Refused == revision || slices.ContainsFunc(longRunningNames(d.latest.Set), func(name string) bool {
 		if s, hot := inj.Hot[name]; hot {
 			return s.Phase == pod.SlotFailed
 		}
@@ -104,9 +104,9 @@ func (d *decider) failed(m *Member, revision string) bool {
 	})
 }
 
-// refuse records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
+// markRefused records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
 // until the set changes, because a retry would fail again.
-func (d *decider) refuse(h *hotStep, revision string) {
+func (d *decider) markRefused(h *hotStep, revision string) {
 	if h.injection.Refused != d.target(h.member) {
 		h.injection.Refused = revision
 	}
@@ -135,23 +135,23 @@ func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which fu
 		return false
 	}
 	for base, s := range hot {
-		if kruise.FindContainer(set, base) != nil && !d.Library.keeps(base, s.Slot[which(s)].Revision, revision) {
+		if kruise.FindContainer(set, base) != nil && !d.Library.keepsContainer(base, s.Slot[which(s)].Revision, revision) {
 			return false
 		}
 	}
 	return true
 }
 
-// consistent reports whether all sidecars of a pod run its revision or are being updated to it. That is false after
+// slotsConsistent reports whether all sidecars of a pod run its revision or are being updated to it. That is false after
 // abandonRollback.
-func (d *decider) consistent(inj pod.Injection) bool {
+func (d *decider) slotsConsistent(inj pod.Injection) bool {
 	return d.slotsMatch(inj.Hot, inj.Revision, func(s pod.Slots) int { return s.Working })
 }
 
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
 // revisions. The pod is not updated again until the set has a new revision.
 func (d *decider) abandonRollback(h *hotStep) {
-	d.refuse(h, h.injection.Revision)
+	d.markRefused(h, h.injection.Revision)
 	h.injection.Failed = true
 	for base, s := range h.injection.Hot {
 		if s.Phase == pod.SlotFailed {

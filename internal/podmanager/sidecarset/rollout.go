@@ -44,7 +44,7 @@ type Matched struct {
 // recover (INV-32).
 func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 	next := candidates(s, pods)
-	order(s, next)
+	sortCandidates(s, next)
 	limit := len(next) - Partition(s.Partition, len(pods))
 	budget := MaxUnavailable(s.MaxUnavailable, len(pods))
 	for i := range pods {
@@ -90,7 +90,7 @@ func Partition(p *intstr.IntOrString, n int) int {
 	if p == nil {
 		return 0
 	}
-	keep := scaled(*p, n)
+	keep := resolveIntOrPercent(*p, n)
 	if percent, ok := percentOf(*p); ok && n > 1 {
 		switch {
 		case percent < 100 && keep >= n:
@@ -107,11 +107,11 @@ func MaxUnavailable(m *intstr.IntOrString, n int) int {
 	if m == nil {
 		return 1
 	}
-	return scaled(*m, n)
+	return resolveIntOrPercent(*m, n)
 }
 
-// scaled resolves an integer or a percentage of n, rounding up. An invalid value, which validation rejects, yields 0.
-func scaled(v intstr.IntOrString, n int) int {
+// resolveIntOrPercent resolves an integer or a percentage of n, rounding up. An invalid value, which validation rejects, yields 0.
+func resolveIntOrPercent(v intstr.IntOrString, n int) int {
 	out, err := intstr.GetScaledValueFromIntOrPercent(&v, n, true)
 	if err != nil {
 		return 0
@@ -128,8 +128,8 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 	return percent, err == nil
 }
 
-// order sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
-func order(s *kruise.UpdateStrategy, list []Matched) {
+// sortCandidates sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
+func sortCandidates(s *kruise.UpdateStrategy, list []Matched) {
 	slices.SortFunc(list, func(a, b Matched) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),

@@ -84,8 +84,8 @@ func TestMaxUnavailable(t *testing.T) {
 	}
 }
 
-// TestPickOfMany uses 1000 pods, of which 800 are updated and 760 of those are ready.
-func TestPickOfMany(t *testing.T) {
+// TestPickAmongManyPods uses 1000 pods, of which 800 are updated and 760 of those are ready.
+func TestPickAmongManyPods(t *testing.T) {
 	pods := outdatedPods(1000)
 	for i := range 800 {
 		pods[i].Updated, pods[i].Ready = true, i < 760

@@ -22,7 +22,7 @@ func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection)
 	updated := d.isUpdated(m, inj)
 	switch {
 	case inj.Refused == d.target(m):
-		r.State, r.Error = StateRolledBack, "revision "+describe(inj.Refused)+" "+cmp.Or(inj.Cause, "did not become ready")
+		r.State, r.Error = StateRolledBack, "revision "+formatRevision(inj.Refused)+" "+cmp.Or(inj.Cause, "did not become ready")
 	case len(inj.ImmutableChanges) > 0:
 		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(inj.ImmutableChanges, ", "), inj.ImmutableSince.Wall
 	case inj.Failed || slices.ContainsFunc(slices.Collect(maps.Values(inj.Hot)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
@@ -32,7 +32,7 @@ func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection)
 	case inj.Good == inj.Revision && !hotUpgrading(inj):
 		r.State = StateUpdated
 	}
-	r.Error = cmp.Or(r.Error, d.waitsFor(m, inj))
+	r.Error = cmp.Or(r.Error, d.waitMessage(m, inj))
 	if r.State == StateRolledBack && !m.Ready && !maps.Equal(valuesOf(inj.Refused), valuesOf(inj.Revision)) {
 		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
 	}
@@ -45,8 +45,8 @@ func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection)
 	d.out.Rows = append(d.out.Rows, r)
 }
 
-// waitsFor returns the first problem of a pod's sidecars, or the slot that drains.
-func (d *decider) waitsFor(m *Member, inj pod.Injection) string {
+// waitMessage returns the first problem of a pod's sidecars, or the slot that drains.
+func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
 	for _, name := range slices.Sorted(maps.Keys(d.containerNames(inj))) {
 		if p := m.Containers[name].Problem; p != "" {
 			return name + ": " + p

@@ -6,13 +6,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// everyValue is the wildcard value of a scatter term.
-const everyValue = "*"
+// wildcardValue is the wildcard value of a scatter term.
+const wildcardValue = "*"
 
 // scatter spreads the pods of each term evenly among the others, term by term. It preserves the relative order within
 // both groups.
 func scatter(terms []kruise.ScatterTerm, list []Matched) {
-	for _, t := range expand(terms, list) {
+	for _, t := range expandWildcards(terms, list) {
 		spread(list, func(m Matched) bool {
 			value, has := m.Labels[t.Key]
 			return has && value == t.Value
@@ -20,8 +20,8 @@ func scatter(terms []kruise.ScatterTerm, list []Matched) {
 	}
 }
 
-// expand replaces each wildcard term with one term per label value, sorted by value.
-func expand(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
+// expandWildcards replaces each wildcard term with one term per label value, sorted by value.
+func expandWildcards(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
 	var out []kruise.ScatterTerm
 	add := func(t kruise.ScatterTerm) {
 		if !slices.Contains(out, t) {
@@ -29,7 +29,7 @@ func expand(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
 		}
 	}
 	for _, t := range terms {
-		if t.Value != everyValue {
+		if t.Value != wildcardValue {
 			add(t)
 			continue
 		}

@@ -9,29 +9,29 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// share copies the mounts and devices of the pod's containers to a sidecar, according to its share policies. The
+// shareVolumes copies the mounts and devices of the pod's containers to a sidecar, according to its share policies. The
 // sidecar's own entry for a path takes precedence.
-func (in *injector) share(c *kruise.Container, into *corev1.Container) {
+func (in *injector) shareVolumes(c *kruise.Container, into *corev1.Container) {
 	mounts := c.ShareVolumePolicy.Type == kruise.ShareEnabled
 	devices := c.ShareVolumeDevicePolicy != nil && c.ShareVolumeDevicePolicy.Type == kruise.ShareEnabled
 	for i := range in.from.Spec.Containers {
 		app := &in.from.Spec.Containers[i]
 		for _, m := range app.VolumeMounts {
-			if mounts && !uses(into, m.MountPath) {
+			if mounts && !usesPath(into, m.MountPath) {
 				into.VolumeMounts = append(into.VolumeMounts, m)
 				copyVariables(app, m.SubPathExpr, into)
 			}
 		}
 		for _, d := range app.VolumeDevices {
-			if devices && !uses(into, d.DevicePath) {
+			if devices && !usesPath(into, d.DevicePath) {
 				into.VolumeDevices = append(into.VolumeDevices, d)
 			}
 		}
 	}
 }
 
-// uses reports whether a container has a mount or a device at a path.
-func uses(c *corev1.Container, path string) bool {
+// usesPath reports whether a container has a mount or a device at a path.
+func usesPath(c *corev1.Container, path string) bool {
 	return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.MountPath == path }) ||
 		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.DevicePath == path })
 }
@@ -51,9 +51,9 @@ func copyVariable(from []corev1.EnvVar, name string, into *corev1.Container) {
 	}
 }
 
-// transferred returns the variables that a sidecar's transferEnv selects, sorted by name within each entry. Missing
+// transferredEnv returns the variables that a sidecar's transferEnv selects, sorted by name within each entry. Missing
 // containers and variables are skipped.
-func (in *injector) transferred(c *kruise.Container) []corev1.EnvVar {
+func (in *injector) transferredEnv(c *kruise.Container) []corev1.EnvVar {
 	var out corev1.Container
 	for _, t := range c.TransferEnv {
 		source := t.SourceContainerName

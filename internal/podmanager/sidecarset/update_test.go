@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-func TestUpdateIsWholeOrReported(t *testing.T) {
+func TestUpdateIsNeverPartial(t *testing.T) {
 	spec := func(image, volume, source, rest string) string {
 		return fmt.Sprintf("%s\n  volumeMounts: [{name: %s, mountPath: /c}]\nvolumes: [{name: %[2]s, configMap: {name: %s}}]\n%s",
 			hotSpec(image), volume, source, rest)
@@ -73,7 +73,7 @@ func TestRestartRetriesAFailedRevision(t *testing.T) {
 }
 
 // After a rollback, a network probe shows whether the old slot has handed over.
-func TestRollbackRestartsOnlyASilentSlot(t *testing.T) {
+func TestRollbackRestartsOnlyUnresponsiveSlot(t *testing.T) {
 	const probe = "\n  readinessProbe: {tcpSocket: {port: 80}}"
 	for _, handedOver := range []bool{false, true} {
 		w := provenWorld(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
@@ -89,7 +89,7 @@ func TestRollbackRestartsOnlyASilentSlot(t *testing.T) {
 	}
 }
 
-func TestOutageRollsBackWithoutBeingAsked(t *testing.T) {
+func TestOutageForcesRollback(t *testing.T) {
 	w := provenWorld(t, hotSpec("v1"))
 	w.proof = time.Minute
 	w.edit(hotSpec("v2"))

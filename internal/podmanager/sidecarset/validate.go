@@ -43,8 +43,8 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 		return nil
 	}
 	spec := field.NewPath("spec")
-	all := sameNames(s.Spec.Containers, other.Spec.Containers, spec.Child("containers"), other.Name)
-	all = append(all, sameNames(s.Spec.InitContainers, other.Spec.InitContainers, spec.Child("initContainers"), other.Name)...)
+	all := nameConflicts(s.Spec.Containers, other.Spec.Containers, spec.Child("containers"), other.Name)
+	all = append(all, nameConflicts(s.Spec.InitContainers, other.Spec.InitContainers, spec.Child("initContainers"), other.Name)...)
 	for i := range s.Spec.Volumes {
 		v := &s.Spec.Volumes[i]
 		if slices.ContainsFunc(other.Spec.Volumes, func(o corev1.Volume) bool { return o.Name == v.Name && !reflect.DeepEqual(o, *v) }) {
@@ -52,7 +52,7 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 				"SidecarSet "+other.Name+", which may select the same pods, has a different volume with this name"))
 		}
 	}
-	theirs := policies(other)
+	theirs := patchPolicies(other)
 	for i := range s.Spec.PatchPodMetadata {
 		p := &s.Spec.PatchPodMetadata[i]
 		for _, key := range slices.Sorted(maps.Keys(p.Annotations)) {
@@ -68,7 +68,7 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 	return all
 }
 
-func sameNames(ours, theirs []kruise.Container, path *field.Path, other string) field.ErrorList {
+func nameConflicts(ours, theirs []kruise.Container, path *field.Path, other string) field.ErrorList {
 	var all field.ErrorList
 	for i := range ours {
 		if slices.ContainsFunc(theirs, func(o kruise.Container) bool { return o.Name == ours[i].Name }) {
@@ -79,7 +79,7 @@ func sameNames(ours, theirs []kruise.Container, path *field.Path, other string) 
 	return all
 }
 
-func policies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
+func patchPolicies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
 	out := map[string]kruise.PatchPolicy{}
 	for i := range s.Spec.PatchPodMetadata {
 		for key := range s.Spec.PatchPodMetadata[i].Annotations {
@@ -124,7 +124,7 @@ func exclusiveClaims(s *kruise.SidecarSet, c *kruise.Container) (claims []string
 		claims = append(claims, "the container name "+name)
 	}
 	for _, port := range c.Ports {
-		if port.HostPort != 0 && slices.Contains(upgradable(s), c.Name) {
+		if port.HostPort != 0 && slices.Contains(longRunningNames(s), c.Name) {
 			claims = append(claims, fmt.Sprintf("the host port %s:%d/%s", port.HostIP, port.HostPort, port.Protocol))
 		}
 	}

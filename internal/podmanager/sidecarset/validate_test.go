@@ -44,9 +44,9 @@ volumes: [{name: v, emptyDir: {}}]
 patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolicy: MergePatchJson, annotations: {json: a}}, {annotations: {kept: a}}]`)
 	for name, c := range map[string]struct{ spec, want string }{
 		"same container name":              {app + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may select the same pods, has a container with this name`},
-		"for other pods":                   {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
+		"disjoint selectors":               {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
 		"same init container name":         {app + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
-		"a container and an init one":      {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
+		"name used by an init container":   {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
 		"selectors that may not intersect": {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
 		"with a wider selector":            {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
 		"a slot":                           {app + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
@@ -56,8 +56,8 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 		"both overwrite":                   {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
 		"one overwrites, one merges":       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
 		"both merge":                       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {json: b}}]", ""},
-		"one only adds what is missing":    {app + "patchPodMetadata: [{annotations: {over: b}}]", ""},
-		"the other only adds":              {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
+		"Retain against Overwrite":         {app + "patchPodMetadata: [{annotations: {over: b}}]", ""},
+		"Overwrite against Retain":         {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := errorLines(sidecarset.Conflicts(defaulted(t, "other", c.spec), mesh))

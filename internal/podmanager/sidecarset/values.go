@@ -17,20 +17,20 @@ import (
 // With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of its revision. They
 // differ between namespaces, so the set's history cannot hold them. A pod's revision is therefore named
 // "REVISION@CONTAINER=HASH,...", and a change of values is an update like any other.
-const valuesMark = "@"
+const valuesSeparator = "@"
 
 // Values maps a set's containers to the hashes of their configuration.
 type Values map[string]string
 
 // SetRevision returns the revision in the set's history that a pod's revision is based on.
 func SetRevision(name string) string {
-	revision, _, _ := strings.Cut(name, valuesMark)
+	revision, _, _ := strings.Cut(name, valuesSeparator)
 	return revision
 }
 
 func valuesOf(name string) Values {
 	out := Values{}
-	_, list, _ := strings.Cut(name, valuesMark)
+	_, list, _ := strings.Cut(name, valuesSeparator)
 	for item := range strings.SplitSeq(list, ",") {
 		if container, configHash, ok := strings.Cut(item, "="); ok {
 			out[container] = configHash
@@ -47,7 +47,7 @@ func withValues(name string, values Values) string {
 	all := valuesOf(name)
 	maps.Copy(all, values)
 	maps.DeleteFunc(all, func(_, configHash string) bool { return configHash == "" })
-	return strings.TrimSuffix(SetRevision(name)+valuesMark+all.String(), valuesMark)
+	return strings.TrimSuffix(SetRevision(name)+valuesSeparator+all.String(), valuesSeparator)
 }
 
 // String returns the values in the format of [pod.ConfigHashAnnotation].
@@ -59,9 +59,9 @@ func (v Values) String() string {
 	return strings.Join(list, ",")
 }
 
-// describe abbreviates a pod's revision for messages.
-func describe(name string) string {
-	revision, values, found := strings.Cut(name, valuesMark)
+// formatRevision abbreviates a pod's revision for messages.
+func formatRevision(name string) string {
+	revision, values, found := strings.Cut(name, valuesSeparator)
 	if !found {
 		return name
 	}
@@ -84,7 +84,7 @@ func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, ha
 		return nil // the update reports it
 	}
 	out, watched := Values{}, pod.RestartsOnChange(injected)
-	for _, base := range upgradable(to.Set) {
+	for _, base := range longRunningNames(to.Set) {
 		if name := servingName(next[to.Set.Name], base); slices.Contains(watched, name) {
 			out[base] = hashConfig(injected, name)
 		}
@@ -94,7 +94,7 @@ func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, ha
 
 // MayRestartOnChange is a cheap precondition of ValuesFor, for the effective pod.
 func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
-	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || policies(s)[pod.RestartOnChangeAnnotation] != ""
+	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || patchPolicies(s)[pod.RestartOnChangeAnnotation] != ""
 }
 
 // servingName returns the pod's name for a container of the set.
@@ -124,7 +124,7 @@ func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
 		return false
 	}
 	known, missing := valuesOf(inj.Revision), Values{}
-	for _, base := range upgradable(set) {
+	for _, base := range longRunningNames(set) {
 		if configHash := h.member.Containers[servingName(*inj, base)].Values; configHash != "" && known[base] == "" {
 			missing[base] = configHash
 		}
@@ -147,9 +147,9 @@ func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
 	return true
 }
 
-// paceRestarts tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
+// annotateConfigHashes tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
 // of a hot sidecar in the restart-on-change annotation to both slots.
-func (in *injector) paceRestarts() {
+func (in *injector) annotateConfigHashes() {
 	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
 	if !given {
 		return

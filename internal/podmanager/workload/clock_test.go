@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// reading is a state of the clocks in hours, and the reason of the event that a decision then records.
-type reading struct {
+// clockReading is a state of the clocks in hours, and the reason of the event that a decision then records.
+type clockReading struct {
 	boot         string
 	uptime, wall int
 	want         string
@@ -27,21 +27,21 @@ func TestWrongClock(t *testing.T) {
 	limited := job(1, 1, func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(5 * 3600)) })
 	for name, c := range map[string]struct {
 		object   apps.Object
-		readings []reading
+		readings []clockReading
 	}{
-		"not due":         {daily, []reading{{"a", 0, 8, ""}, {"b", 0, -64, behind}, {"b", 1, 9, ""}, {"b", 19, 27, run}}},
-		"already run":     {daily, []reading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"b", 0, unset, behind}, {"b", 3, unset + 3, behind}, {"b", 4, 9, ""}}},
-		"really missed":   {daily, []reading{{"a", 0, 8, ""}, {"b", 0, unset, behind}, {"b", 1, 80, run}, {"b", 2, 81, ""}}},
-		"saved clock":     {daily, []reading{{"a", 0, 8, ""}, {"b", 0, 9, ""}, {"b", 1, 80, run}}},
-		"created behind":  {daily, []reading{{"a", 0, unset, ""}, {"a", 1, 9, ""}, {"b", 0, 10, ""}, {"b", 17, 27, run}}},
-		"due before step": {daily, []reading{{"a", 0, unset, ""}, {"a", 2, 4, run}}},
-		"set back":        {daily, []reading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"a", 1, 2, behind}, {"a", 2, 3, ""}}},
-		"never set":       {daily, []reading{{"a", 0, unset, ""}, {"a", 3, unset + 3, run}}},
-		"briefly ahead":   {daily, []reading{{"a", 0, 8, ""}, {"a", 1, 9009, ""}, {"a", 2, 10, ""}, {"b", 0, 27, run}}},
-		"was ahead":       {daily, []reading{{"a", 0, 9000, ""}, {"a", 1, 3, behind}}},
+		"not due":         {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, -64, behind}, {"b", 1, 9, ""}, {"b", 19, 27, run}}},
+		"already run":     {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"b", 0, unset, behind}, {"b", 3, unset + 3, behind}, {"b", 4, 9, ""}}},
+		"really missed":   {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, unset, behind}, {"b", 1, 80, run}, {"b", 2, 81, ""}}},
+		"saved clock":     {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, 9, ""}, {"b", 1, 80, run}}},
+		"created behind":  {daily, []clockReading{{"a", 0, unset, ""}, {"a", 1, 9, ""}, {"b", 0, 10, ""}, {"b", 17, 27, run}}},
+		"due before step": {daily, []clockReading{{"a", 0, unset, ""}, {"a", 2, 4, run}}},
+		"set back":        {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"a", 1, 2, behind}, {"a", 2, 3, ""}}},
+		"never set":       {daily, []clockReading{{"a", 0, unset, ""}, {"a", 3, unset + 3, run}}},
+		"briefly ahead":   {daily, []clockReading{{"a", 0, 8, ""}, {"a", 1, 9009, ""}, {"a", 2, 10, ""}, {"b", 0, 27, run}}},
+		"was ahead":       {daily, []clockReading{{"a", 0, 9000, ""}, {"a", 1, 3, behind}}},
 
-		"Job started behind":  {limited, []reading{{"a", 0, unset, ""}, {"a", 1, 1, ""}, {"b", 0, 4, ""}, {"b", 1, 5, expired}}},
-		"Job never corrected": {limited, []reading{{"a", 0, 0, ""}, {"b", 4, unset + 4, ""}, {"b", 5, unset + 5, expired}}},
+		"Job started behind":  {limited, []clockReading{{"a", 0, unset, ""}, {"a", 1, 1, ""}, {"b", 0, 4, ""}, {"b", 1, 5, expired}}},
+		"Job never corrected": {limited, []clockReading{{"a", 0, 0, ""}, {"b", 4, unset + 4, ""}, {"b", 5, unset + 5, expired}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stored := []byte("{}")

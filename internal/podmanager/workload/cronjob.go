@@ -136,8 +136,8 @@ func (c *cronJob) startDueRun() {
 // mostRecentTime returns the latest scheduled time in (after, until], or zero. It searches backwards with a doubling
 // window, because the interval may contain very many times.
 func mostRecentTime(schedule cron.Schedule, after, until time.Time) time.Time {
-	for back := time.Minute; ; back *= 2 {
-		from := until.Add(-back)
+	for window := time.Minute; ; window *= 2 {
+		from := until.Add(-window)
 		if from.Before(after) {
 			from = after
 		}

@@ -20,7 +20,7 @@ const (
 // recordEvents records each milestone of a rollout once.
 func (r *replicas) recordEvents() {
 	state, status, revision := r.state, &r.d.Status, r.declared.hash
-	once := func(eventType, reason, format string, args ...any) {
+	recordOnce := func(eventType, reason, format string, args ...any) {
 		if !slices.Contains(state.Recorded, reason) {
 			state.Recorded = append(slices.Clip(state.Recorded), reason)
 			r.d.Events = append(r.d.Events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
@@ -30,17 +30,17 @@ func (r *replicas) recordEvents() {
 		return
 	}
 	if !state.Complete {
-		once(corev1.EventTypeNormal, eventStarted, "Rolling out revision %s", revision)
+		recordOnce(corev1.EventTypeNormal, eventStarted, "Rolling out revision %s", revision)
 	}
 	switch {
 	case status.Reason == apps.ReasonStuck:
-		once(corev1.EventTypeWarning, apps.ReasonStuck, "%s", status.Message)
+		recordOnce(corev1.EventTypeWarning, apps.ReasonStuck, "%s", status.Message)
 	case state.Failed && !slices.Contains(state.Recorded, apps.ReasonStuck):
-		once(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", revision)
+		recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", revision)
 	case status.Reason == apps.ReasonPartitioned:
-		once(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", revision, status.Message)
+		recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", revision, status.Message)
 	case state.Complete && len(state.Recorded) > 0: // a rollout that an earlier release completed has none
-		once(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", revision)
+		recordOnce(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", revision)
 		state.Recorded = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
 	}
 }

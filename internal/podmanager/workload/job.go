@@ -55,8 +55,8 @@ type job struct {
 	next int      // ordinal of the next pod
 
 	active, succeeded, failed []Member
-	// awaited are terminating pods that podReplacementPolicy does not allow to replace yet.
-	awaited []Member
+	// terminating are terminating pods that podReplacementPolicy does not allow to replace yet.
+	terminating []Member
 }
 
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
@@ -67,8 +67,8 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 			if ordinal >= run.First && !m.Leaving {
 				j.pods = append(j.pods, m)
 			}
-			if j.awaits(m) {
-				j.awaited = append(j.awaited, m)
+			if j.blocksReplacement(m) {
+				j.terminating = append(j.terminating, m)
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 		case corev1.PodFailed:
 			j.failed = append(j.failed, m)
 		default:
-			if !j.surplus(m) {
+			if !j.indexOutOfRange(m) {
 				j.active = append(j.active, m)
 			}
 		}
@@ -88,13 +88,13 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 	return j
 }
 
-func (j *job) awaits(m Member) bool {
+func (j *job) blocksReplacement(m Member) bool {
 	policy := j.o.Spec.PodReplacementPolicy
 	return policy != nil && *policy == batchv1.Failed && m.Leaving && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
 }
 
-// surplus reports whether an Indexed Job has shrunk below the index of a pod.
-func (j *job) surplus(m Member) bool {
+// indexOutOfRange reports whether an Indexed Job has shrunk below the index of a pod.
+func (j *job) indexOutOfRange(m Member) bool {
 	return j.indexed() && j.completionIndex(m) >= int(*j.o.Spec.Completions)
 }
 
@@ -156,7 +156,7 @@ func (j *job) isComplete() bool {
 func (j *job) completedIndexes() map[int]bool {
 	out := map[int]bool{}
 	for _, m := range j.succeeded {
-		if !j.surplus(m) {
+		if !j.indexOutOfRange(m) {
 			out[j.completionIndex(m)] = true
 		}
 	}
@@ -222,7 +222,7 @@ func (j *job) scaleActive() {
 		desired = min(desired, len(j.active))
 	}
 	j.keep(slices.Concat(j.succeeded, j.failed, j.active[:min(desired, len(j.active))]))
-	busy := slices.Concat(j.active, j.awaited)
+	busy := slices.Concat(j.active, j.terminating)
 	if len(busy) >= desired || !j.backoffExpired() {
 		return
 	}

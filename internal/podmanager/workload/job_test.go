@@ -163,7 +163,7 @@ func TestCronJobConcurrency(t *testing.T) {
 }
 
 // A schedule uses the host's time zone unless it names one, including across daylight saving changes.
-func TestZones(t *testing.T) {
+func TestCronJobTimeZones(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
 	for zone, want := range map[string]string{"": "2026-03-29T04:30:00+02:00", "UTC": "2026-03-29T06:30:00+02:00"} {

@@ -42,7 +42,7 @@ func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
 
 // MinAvailable returns how many pods a Deployment needs for its Available condition.
 func MinAvailable(o *appsv1.Deployment) int {
-	s := deployment(o)
+	s := deploymentStrategy(o)
 	if s.recreate {
 		return s.replicas
 	}

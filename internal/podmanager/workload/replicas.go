@@ -24,8 +24,8 @@ type replicas struct {
 	// slots are the regular pods, by ordinal.
 	slots []*slot
 	surge *slot
-	// standIns are surplus pods that keep serving in place of unavailable regular pods.
-	standIns []Member
+	// substitutePods are surplus pods that keep serving in place of unavailable regular pods.
+	substitutePods []Member
 }
 
 // all returns the surge slot and the regular ones.
@@ -60,11 +60,11 @@ func decideReplicas(in Input) Decision {
 	r.trackRevisions()
 	r.observe()
 	r.trackFailure()
-	r.findStandIns()
+	r.findSubstitutePods()
 	r.trackCompletion()
 	r.trackDeadline()
 	r.trackPostponement()
-	r.fill()
+	r.assignMissingPods()
 	r.checkSurge()
 	r.update()
 	r.addRegularPods()
@@ -92,22 +92,22 @@ func (s *slot) assign(p *corev1.Pod, revision string) {
 	}
 }
 
-func (r *replicas) updated(s *slot) bool  { return s.revision == r.target.id }
-func (r *replicas) outdated(s *slot) bool { return !s.held && !r.updated(s) }
-func (r *replicas) trying(s *slot) bool   { return r.updated(s) && !s.available }
-func postponed(s *slot) bool              { return s.Postponed }
-func unavailable(s *slot) bool            { return !s.available }
+func (r *replicas) updated(s *slot) bool        { return s.revision == r.target.id }
+func (r *replicas) outdated(s *slot) bool       { return !s.held && !r.updated(s) }
+func (r *replicas) isTryingTarget(s *slot) bool { return r.updated(s) && !s.available }
+func postponed(s *slot) bool                    { return s.Postponed }
+func unavailable(s *slot) bool                  { return !s.available }
 
 // startsAtCurrent reports whether a missing pod gets the current revision. A lost pod does while the target is unproven,
 // so that deleting pods does not spread a bad update.
 func (r *replicas) startsAtCurrent(i int) bool {
-	cautious := !r.recreate && r.unproven(r.target.id) && !r.unproven(r.current.id) && r.state.Replicas > 0
+	preferCurrent := !r.recreate && r.unproven(r.target.id) && !r.unproven(r.current.id) && r.state.Replicas > 0
 	return !r.onDelete && (r.slots[i].held || r.state.Failed || r.state.Postponed ||
-		cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment"))
+		preferCurrent && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment"))
 }
 
-// fill chooses the revision of each missing pod.
-func (r *replicas) fill() {
+// assignMissingPods chooses the revision of each missing pod.
+func (r *replicas) assignMissingPods() {
 	for i, s := range r.slots {
 		if s.exists {
 			continue
@@ -124,35 +124,35 @@ func (r *replicas) fill() {
 
 // budgets returns how many more pods may become unavailable, and how many more may try the target. An old pod that is
 // not ready may recover, as after a reboot, so replacing it causes no downtime but is still a risk (INV-32).
-func (r *replicas) budgets() (downtime, risk int) {
+func (r *replicas) budgets() (downtimeBudget, trialBudget int) {
 	switch {
-	case !r.surges():
-		downtime, risk = max(1, r.maxUnavailable), max(1, r.maxUnavailable)
+	case !r.usesSurge():
+		downtimeBudget, trialBudget = max(1, r.maxUnavailable), max(1, r.maxUnavailable)
 	case r.updated(r.surge) && r.surge.available:
-		downtime, risk = 1, 1
-	case !r.updated(r.surge) && r.covering(): // the unavailable pod tries the target instead
-		risk = 1
+		downtimeBudget, trialBudget = 1, 1
+	case !r.updated(r.surge) && r.surgeCoversReplica(): // the unavailable pod tries the target instead
+		trialBudget = 1
 	}
 	if r.state.Failed && r.target.id == r.declared.id {
-		risk = 0
+		trialBudget = 0
 	}
 	if r.ordered && len(r.surplus()) > 0 {
-		downtime = 0 // it scales down first
+		downtimeBudget = 0 // it scales down first
 	}
 	for _, s := range r.slots {
-		if !s.available && !r.changing(s) {
-			downtime--
+		if !s.available && !r.awaitsEarlierUpdate(s) {
+			downtimeBudget--
 		}
-		if r.trying(s) && !s.queued {
-			risk--
+		if r.isTryingTarget(s) && !s.queued {
+			trialBudget--
 		}
 	}
-	return downtime, risk
+	return downtimeBudget, trialBudget
 }
 
 // update assigns the target to as many pods as the budgets allow.
 func (r *replicas) update() {
-	downtime, risk := r.budgets()
+	downtimeBudget, trialBudget := r.budgets()
 	queue := slices.DeleteFunc(slices.Clone(r.slots), func(s *slot) bool { return s.held })
 	slices.SortFunc(queue, func(a, b *slot) int {
 		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.ordinal, a.ordinal))
@@ -163,10 +163,10 @@ func (r *replicas) update() {
 		case r.updated(s): // at most its metadata changes
 		case r.state.Postponed && !s.Admitted && !r.unproven(s.revision):
 			continue // only the update of an admitted pod is checked
-		case r.exemptFromBudget(s) || !serves && risk > 0:
-			risk--
-		case risk > 0 && downtime > 0:
-			risk, downtime = risk-1, downtime-1
+		case r.exemptFromBudget(s) || !serves && trialBudget > 0:
+			trialBudget--
+		case trialBudget > 0 && downtimeBudget > 0:
+			trialBudget, downtimeBudget = trialBudget-1, downtimeBudget-1
 		default:
 			continue
 		}
@@ -185,13 +185,13 @@ func (r *replicas) targetFor(s *slot) *corev1.Pod {
 	return p
 }
 
-// changing reports whether a pod still serves while it waits for an earlier update, such as for an image.
-func (r *replicas) changing(s *slot) bool {
+// awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
+func (r *replicas) awaitsEarlierUpdate(s *slot) bool {
 	return !r.updated(s) && s.ready() && !s.Settled && !r.unproven(s.revision)
 }
 
-// relabels reports whether the target differs from a pod only in labels that restart nothing.
-func (r *replicas) relabels(s *slot) bool {
+// onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
+func (r *replicas) onlyLabelsDiffer(s *slot) bool {
 	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s))
 }
 
@@ -201,7 +201,7 @@ func (r *replicas) exemptFromBudget(s *slot) bool {
 	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
 	}
-	if r.relabels(s) {
+	if r.onlyLabelsDiffer(s) {
 		return true
 	}
 	if reverting := r.target.id == r.current.id && !r.unproven(r.target.id); reverting {
@@ -219,7 +219,7 @@ func (r *replicas) rank(s *slot) int {
 		return 1
 	case !s.ready():
 		return 2
-	case r.changing(s) || s.Postponed:
+	case r.awaitsEarlierUpdate(s) || s.Postponed:
 		return 3
 	}
 	return 4
@@ -235,7 +235,7 @@ func (r *replicas) addRegularPods() {
 		}
 		blocked = blocked || r.ordered && !s.available
 	}
-	for _, m := range r.standIns {
+	for _, m := range r.substitutePods {
 		r.d.Pods = append(r.d.Pods, m.Pod)
 	}
 	if !r.ordered {
@@ -249,9 +249,9 @@ func (r *replicas) addRegularPods() {
 	}
 }
 
-// findStandIns keeps a serving pod of a scale-down for each remaining pod that is unavailable. The pods of a StatefulSet
+// findSubstitutePods keeps a serving pod of a scale-down for each remaining pod that is unavailable. The pods of a StatefulSet
 // are not interchangeable.
-func (r *replicas) findStandIns() {
+func (r *replicas) findSubstitutePods() {
 	if apps.KindOf(r.in.Workload) == "StatefulSet" {
 		return
 	}
@@ -263,8 +263,9 @@ func (r *replicas) findStandIns() {
 	}
 	for _, m := range r.surplus() {
 		id := RevisionOf(m.Pod)
-		if len(r.standIns) < missing && m.ready() && !m.Leaving && !pod.IsSurge(m.Pod) && !r.unproven(id) && (!r.recreate || id == r.target.id) {
-			r.standIns = append(r.standIns, m)
+		if len(r.substitutePods) < missing && m.ready() && !m.Leaving && !pod.IsSurge(m.Pod) &&
+			!r.unproven(id) && (!r.recreate || id == r.target.id) {
+			r.substitutePods = append(r.substitutePods, m)
 		}
 	}
 }

@@ -23,15 +23,15 @@ type revision struct {
 	id string
 }
 
-// labelsMark precedes the part of a revision ID that covers labels.
-const labelsMark = "."
+// labelsSeparator precedes the part of a revision ID that covers labels.
+const labelsSeparator = "."
 
 // RevisionOf identifies everything in a workload's pod whose change can disrupt it. It is derived from the pod rather than
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
 func RevisionOf(p *corev1.Pod) string {
 	shared := corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
 	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // without what differs from pod to pod
-		shared.Labels = without(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
+		shared.Labels = withoutKeys(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
 		shared.Spec.Hostname, shared.Spec.Volumes = "", slices.Clone(p.Spec.Volumes)
 		for i := range shared.Spec.Volumes {
 			v := &shared.Spec.Volumes[i]
@@ -41,20 +41,20 @@ func RevisionOf(p *corev1.Pod) string {
 		}
 	}
 	return hashOf([]any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}) +
-		labelsMark + hashOf(effectiveLabels(&shared))
+		labelsSeparator + hashOf(effectiveLabels(&shared))
 }
 
 // effectiveLabels returns the labels of a pod. The template hash counts only if a container reads it, because it also
 // changes with the annotations that apply to a running pod.
 func effectiveLabels(p *corev1.Pod) []string {
-	out := []string{labels.FormatLabels(without(p.Labels, appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey))}
+	out := []string{labels.FormatLabels(withoutKeys(p.Labels, appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey))}
 	for c := range pod.Containers(&p.Spec) {
 		out = append(out, pod.StartLabels(p, c)...)
 	}
 	return out
 }
 
-func without(m map[string]string, keys ...string) map[string]string {
+func withoutKeys(m map[string]string, keys ...string) map[string]string {
 	out := maps.Clone(m)
 	for _, key := range keys {
 		delete(out, key)
@@ -64,7 +64,7 @@ func without(m map[string]string, keys ...string) map[string]string {
 
 // withoutLabels returns the part of a revision ID that does not cover labels. Earlier releases stored only that.
 func withoutLabels(id string) string {
-	base, _, _ := strings.Cut(id, labelsMark)
+	base, _, _ := strings.Cut(id, labelsSeparator)
 	return base
 }
 
@@ -100,8 +100,8 @@ func (in *Input) declared(spec *corev1.PodTemplateSpec) revision {
 	if token != "" {
 		p.Annotations[pod.RestartAnnotation] = token + " *"
 	}
-	if uses := pod.FormatConfigHashes(p, in.Uses); uses != "" {
-		p.Annotations[pod.ConfigHashAnnotation] = uses
+	if configHashes := pod.FormatConfigHashes(p, in.Uses); configHashes != "" {
+		p.Annotations[pod.ConfigHashAnnotation] = configHashes
 	}
 	return in.revision(templateFrom(p))
 }
@@ -109,7 +109,7 @@ func (in *Input) declared(spec *corev1.PodTemplateSpec) revision {
 // templateFrom returns a template for more pods of the revision of p.
 func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	t := &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-	t.Annotations = without(t.Annotations, pod.ProveLimitsAnnotation)
+	t.Annotations = withoutKeys(t.Annotations, pod.ProveLimitsAnnotation)
 	return t
 }
 
@@ -125,13 +125,13 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 // atOwnRevision returns a pod without updating its revision: p itself, unless its manifest has moved or it predates
 // ConfigHashAnnotation.
 func (in *Input) atOwnRevision(p *corev1.Pod) *corev1.Pod {
-	annotations, uses := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
-	if uses == "" {
-		uses = pod.FormatConfigHashes(p, in.Uses)
+	annotations, configHashes := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
+	if configHashes == "" {
+		configHashes = pod.FormatConfigHashes(p, in.Uses)
 	}
 	for key, value := range map[string]string{
 		pod.SourceAnnotation: annotations[pod.SourceAnnotation], pod.OriginAnnotation: annotations[pod.OriginAnnotation],
-		pod.ConfigHashAnnotation: uses,
+		pod.ConfigHashAnnotation: configHashes,
 	} {
 		if p.Annotations[key] != value {
 			p = p.DeepCopy()

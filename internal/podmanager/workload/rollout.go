@@ -106,15 +106,15 @@ func (r *replicas) migrateIDs() {
 	}
 }
 
-// lasted reports whether a pod is confirmed to have been ready for the given time.
-func (r *replicas) lasted(s *slot, wait time.Duration) bool {
+// wasReadyFor reports whether a pod is confirmed to have been ready for the given time.
+func (r *replicas) wasReadyFor(s *slot, wait time.Duration) bool {
 	return r.d.Lasted(proof.Evidence{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
 // observe finds the available pods, which prove their revision.
 func (r *replicas) observe() {
 	for _, s := range r.all() {
-		if s.Settled && r.unproven(r.target.id) && !r.unproven(s.revision) && r.relabels(s) {
+		if s.Settled && r.unproven(r.target.id) && !r.unproven(s.revision) && r.onlyLabelsDiffer(s) {
 			r.prove(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
 		}
 		if !s.ready() || !s.Settled {
@@ -124,7 +124,7 @@ func (r *replicas) observe() {
 		if r.unproven(s.revision) && s.revision != r.current.id {
 			wait = max(wait, proof.Time(s.StartLatency))
 		}
-		if s.available = r.lasted(s, wait); s.available {
+		if s.available = r.wasReadyFor(s, wait); s.available {
 			r.prove(s.revision)
 		}
 	}
@@ -155,13 +155,13 @@ func (r *replicas) trackPostponement() {
 // trackCompletion completes the rollout and advances the current revision.
 func (r *replicas) trackCompletion() {
 	state := r.state
-	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
-	done := everywhere && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
+	allUpdated := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
+	done := allUpdated && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
 	// A first revision is available without a proof time.
-	lasts := func(s *slot) bool { return r.lasted(s, proof.Time(s.StartLatency)) }
-	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, lasts))
+	stayedReady := func(s *slot) bool { return r.wasReadyFor(s, proof.Time(s.StartLatency)) }
+	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, stayedReady))
 	// One pod that never becomes available must not keep an ancient revision current.
-	if !r.paused && (done || everywhere && !r.unproven(r.target.id)) {
+	if !r.paused && (done || allUpdated && !r.unproven(r.target.id)) {
 		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
 	}
 }
@@ -197,7 +197,7 @@ func (r *replicas) overdue() bool {
 	deadline := last.Add(r.deadline)
 	// A pod that was ready in time may finish its minReadySeconds.
 	inTime := func(s *slot) bool {
-		return r.trying(s) && !s.Postponed && s.Settled && s.ready() && s.ReadySince.Before(deadline)
+		return r.isTryingTarget(s) && !s.Postponed && s.Settled && s.ready() && s.ReadySince.Before(deadline)
 	}
 	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.slots, inTime)
 }
@@ -210,10 +210,11 @@ func (r *replicas) rollBack() {
 		return
 	}
 	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
-	r.d.Events = append(r.d.Events, plan.Event{Type: corev1.EventTypeWarning, Reason: apps.ReasonRolledBack, Message: r.state.rolledBack()})
+	r.d.Events = append(r.d.Events,
+		plan.Event{Type: corev1.EventTypeWarning, Reason: apps.ReasonRolledBack, Message: r.state.rollbackMessage()})
 }
 
-func (r *Rollout) rolledBack() string {
+func (r *Rollout) rollbackMessage() string {
 	return fmt.Sprintf("%s did not become available by the progress deadline; the previous revision runs until the template changes",
 		r.FailedPod)
 }

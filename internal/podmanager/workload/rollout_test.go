@@ -14,14 +14,14 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-func surging(replicas int, image string) *appsv1.Deployment {
+func surgeDeployment(replicas int, image string) *appsv1.Deployment {
 	o := deployment(replicas, image, "0")
 	o.Spec.Strategy.RollingUpdate.MaxSurge, o.Spec.ProgressDeadlineSeconds = new(intstr.FromInt32(1)), new(int32(20))
 	return o
 }
 
-// stuck returns a Deployment whose web-1 runs a broken image.
-func stuck(t *testing.T) *world {
+// stuckRolloutWorld returns a Deployment whose web-1 runs a broken image.
+func stuckRolloutWorld(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t, deployment(2, "a:1", "1"))
 	w.run(5)
@@ -32,7 +32,7 @@ func stuck(t *testing.T) *world {
 
 // INV-32.
 func TestBadRevisionDoesNotSpread(t *testing.T) {
-	w := stuck(t)
+	w := stuckRolloutWorld(t)
 	w.pods["web-0"].changed = w.now
 	require.Empty(t, w.run(5), "a readiness flap")
 	delete(w.pods, "web-0")
@@ -47,15 +47,15 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 
 // State format 1 has no revisions.
 func TestUpgradeDuringStuckRollout(t *testing.T) {
-	w := stuck(t)
-	w.state, w.pods["web-0"].changed, w.workload = workload.State{}, w.now, surging(2, "a:2")
+	w := stuckRolloutWorld(t)
+	w.state, w.pods["web-0"].changed, w.workload = workload.State{}, w.now, surgeDeployment(2, "a:2")
 	require.Empty(t, w.run(5))
-	w.workload = surging(2, "a:1")
+	w.workload = surgeDeployment(2, "a:1")
 	require.Equal(t, "  15  web-1 changes to a:1", w.run(5))
 }
 
 func TestUpgradeWithRestartOnChange(t *testing.T) {
-	o := surging(2, "a:1")
+	o := surgeDeployment(2, "a:1")
 	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 	in := workload.Input{
 		Workload: o, Orphan: noOrphan, Members: map[string]workload.Member{}, Uses: func(*corev1.Pod, string) string { return "sum" },
@@ -90,32 +90,32 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 
 // The surge pod is the only one that serves when a bad revision interrupts a good rollout.
 func TestServingSurgePodIsKept(t *testing.T) {
-	w := newWorld(t, surging(1, "a:1"))
+	w := newWorld(t, surgeDeployment(1, "a:1"))
 	w.run(5)
-	w.workload = surging(1, "a:2")
+	w.workload = surgeDeployment(1, "a:2")
 	require.Equal(t, lines("   5  web-surge starts with a:2", "  10  web-0 changes to a:2"), w.run(6))
-	w.workload, w.broken = surging(1, "a:3"), "a:3"
+	w.workload, w.broken = surgeDeployment(1, "a:3"), "a:3"
 	require.Equal(t, "  11  web-0 changes to a:3", w.run(9))
-	w.workload = surging(1, "a:2")
+	w.workload = surgeDeployment(1, "a:2")
 	require.Equal(t, lines("  20  web-0 changes to a:2", "  22  web-surge ends", "  23  web-surge is gone"), w.run(10))
 }
 
 func TestFailedFirstRevision(t *testing.T) {
-	w := newWorld(t, surging(2, "a:1"))
+	w := newWorld(t, surgeDeployment(2, "a:1"))
 	w.broken, w.cannotSurge = "a:1", "of a host port"
 	w.run(30)
 	require.Equal(t, apps.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
-	w.workload = surging(2, "a:2")
+	w.workload = surgeDeployment(2, "a:2")
 	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.run(10))
 }
 
 func TestDeadlineCountsFromRollout(t *testing.T) {
-	w := newWorld(t, surging(1, "a:1"))
+	w := newWorld(t, surgeDeployment(1, "a:1"))
 	w.run(100)
 	w.pods["web-0"].changed = w.now
 	w.run(1)
 	require.Equal(t, apps.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
-	w.workload, w.broken = surging(1, "a:2"), "a:2"
+	w.workload, w.broken = surgeDeployment(1, "a:2"), "a:2"
 	w.run(20)
 	require.Equal(t, apps.ReasonUpdating, w.status.Reason)
 	w.run(1)
@@ -123,9 +123,9 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
-	w := newWorld(t, surging(1, "a:1"))
+	w := newWorld(t, surgeDeployment(1, "a:1"))
 	w.run(10)
-	w.workload, w.cannotSurge = surging(1, "a:2"), "of a host port"
+	w.workload, w.cannotSurge = surgeDeployment(1, "a:2"), "of a host port"
 	w.run(1)
 	w.startDelay = 19 * time.Second
 	require.Empty(t, w.run(30))
@@ -147,7 +147,7 @@ func TestRolloutEvents(t *testing.T) {
 	w := newWorld(t, nil)
 	w.broken = "hangs crashes"
 	apply := func(replicas int, image string) []string {
-		w.workload, w.crashes, w.events = surging(replicas, image), image == "crashes", nil
+		w.workload, w.crashes, w.events = surgeDeployment(replicas, image), image == "crashes", nil
 		w.run(40)
 		return w.events
 	}

@@ -21,8 +21,8 @@ func (r *replicas) status() apps.Status {
 	s := apps.Status{
 		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
 		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id && (s.available || !s.Postponed) }),
-		Ready:     min(r.replicas, count((*slot).ready)+r.substitutes()),
-		Available: min(r.replicas, count(func(s *slot) bool { return s.available || s.waiting })+r.substitutes()),
+		Ready:     min(r.replicas, count((*slot).ready)+r.substituteCount()),
+		Available: min(r.replicas, count(func(s *slot) bool { return s.available || s.waiting })+r.substituteCount()),
 	}
 	steady := !slices.ContainsFunc(r.slots, unavailable) && !slices.ContainsFunc(r.slots, r.outdated)
 	updated := fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
@@ -30,7 +30,7 @@ func (r *replicas) status() apps.Status {
 	case s.Replicas == 0:
 		s.Reason, s.Message = apps.ReasonScaledDown, r.mismatch
 	case r.state.FailedPod != "":
-		s.Reason, s.Message, s.Pod = apps.ReasonRolledBack, r.state.rolledBack(), r.state.FailedPod
+		s.Reason, s.Message, s.Pod = apps.ReasonRolledBack, r.state.rollbackMessage(), r.state.FailedPod
 	case !steady:
 		r.describeWait(&s, updated)
 	case s.Updated == s.Replicas:
@@ -45,12 +45,12 @@ func (r *replicas) status() apps.Status {
 	return s
 }
 
-// substitutes returns how many pods serve in place of regular ones.
-func (r *replicas) substitutes() int {
+// substituteCount returns how many pods serve in place of regular ones.
+func (r *replicas) substituteCount() int {
 	if r.surge.available {
-		return len(r.standIns) + 1
+		return len(r.substitutePods) + 1
 	}
-	return len(r.standIns)
+	return len(r.substitutePods)
 }
 
 // describeWait reports the pod that an unfinished rollout waits for, preferring one of the target revision.

@@ -41,7 +41,7 @@ const daemonSetDeadline = 10 * time.Minute
 func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	switch o := o.(type) {
 	case *appsv1.Deployment:
-		return deployment(o)
+		return deploymentStrategy(o)
 	case *appsv1.ReplicaSet:
 		return strategy{
 			spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
@@ -51,9 +51,9 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 			spec: o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		}
 	case *appsv1.StatefulSet:
-		return statefulSet(o)
+		return statefulSetStrategy(o)
 	case *appsv1.DaemonSet:
-		return daemonSet(o, node)
+		return daemonSetStrategy(o, node)
 	}
 	panic("unexpected workload kind " + apps.KindOf(o))
 }
@@ -64,7 +64,7 @@ func Recreates(o apps.Object) bool {
 	return ok && d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
 }
 
-func deployment(o *appsv1.Deployment) strategy {
+func deploymentStrategy(o *appsv1.Deployment) strategy {
 	s := strategy{
 		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		paused: o.Spec.Paused, recreate: Recreates(o),
@@ -74,14 +74,15 @@ func deployment(o *appsv1.Deployment) strategy {
 	}
 	if rolling := o.Spec.Strategy.RollingUpdate; rolling != nil {
 		// If both round to 0, Kubernetes allows one unavailable pod.
-		if n := scaled(rolling.MaxUnavailable, s.replicas, false); n > 0 || scaled(rolling.MaxSurge, s.replicas, true) > 0 {
+		n := resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false)
+		if n > 0 || resolveIntOrPercent(rolling.MaxSurge, s.replicas, true) > 0 {
 			s.maxUnavailable = n
 		}
 	}
 	return s
 }
 
-func statefulSet(o *appsv1.StatefulSet) strategy {
+func statefulSetStrategy(o *appsv1.StatefulSet) strategy {
 	s := strategy{
 		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType,
@@ -94,17 +95,17 @@ func statefulSet(o *appsv1.StatefulSet) strategy {
 		if rolling.Partition != nil {
 			s.partition = int(*rolling.Partition)
 		}
-		s.maxUnavailable = max(1, scaled(rolling.MaxUnavailable, s.replicas, false))
+		s.maxUnavailable = max(1, resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false))
 	}
 	return s
 }
 
-func daemonSet(o *appsv1.DaemonSet, node *corev1.Node) strategy {
+func daemonSetStrategy(o *appsv1.DaemonSet, node *corev1.Node) strategy {
 	s := strategy{
 		spec: &o.Spec.Template, maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType,
 	}
-	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil && !s.onDelete && scaled(rolling.MaxSurge, 1, true) > 0 {
+	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil && !s.onDelete && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0 {
 		s.maxUnavailable, s.deadline = 0, daemonSetDeadline
 	}
 	if s.mismatch = nodeMismatch(&o.Spec.Template.Spec, node); s.mismatch == "" {
@@ -137,9 +138,9 @@ func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
 
 func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
 
-// scaled resolves an integer or a percentage of n. An invalid value, which validation rejects, yields 0.
-func scaled(v *intstr.IntOrString, n int, up bool) int {
-	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, up)
+// resolveIntOrPercent resolves an integer or a percentage of n. An invalid value, which validation rejects, yields 0.
+func resolveIntOrPercent(v *intstr.IntOrString, n int, roundUp bool) int {
+	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, roundUp)
 	if err != nil {
 		return 0
 	}

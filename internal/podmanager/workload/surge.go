@@ -10,10 +10,10 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// admissionCheck is how often a surge pod that has not started is checked again: another pod may have taken its resources.
-const admissionCheck = 5 * time.Second
+// admissionCheckPeriod is how often a surge pod that has not started is checked again: another pod may have taken its resources.
+const admissionCheckPeriod = 5 * time.Second
 
-func (r *replicas) surges() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
+func (r *replicas) usesSurge() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
 
 func (r *replicas) surgePod() *corev1.Pod {
 	p := r.targetFor(r.surge)
@@ -25,12 +25,12 @@ func (r *replicas) surgePod() *corev1.Pod {
 func (r *replicas) checkSurge() {
 	// A postponed update may need the resources of the surge pod.
 	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.slots, postponed)
-	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
+	if !r.usesSurge() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
 		return
 	}
 	why := r.in.CannotSurge(r.surgePod(), r.replicas)
 	if why == "" {
-		r.d.wakeAt(r.in.Now.Add(admissionCheck))
+		r.d.wakeAt(r.in.Now.Add(admissionCheckPeriod))
 		return
 	}
 	r.state.InPlace = true
@@ -39,19 +39,19 @@ func (r *replicas) checkSurge() {
 		why, r.deadline)})
 }
 
-// covering reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
-func (r *replicas) covering() bool {
+// surgeCoversReplica reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
+func (r *replicas) surgeCoversReplica() bool {
 	return r.surge.exists && !r.unproven(r.surge.revision) &&
-		slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available && (!s.waiting || r.surges()) })
+		slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available && (!s.waiting || r.usesSurge()) })
 }
 
 // addSurgePod adds the surge pod to the decision for as long as it is needed.
 func (r *replicas) addSurgePod() {
 	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })
-	failing := r.state.Failed || slices.ContainsFunc(r.slots, r.trying) // a surge pod would only repeat the attempt
+	failing := r.state.Failed || slices.ContainsFunc(r.slots, r.isTryingTarget) // a surge pod would only repeat the attempt
 	switch {
-	case r.covering():
-	case r.surges() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.slots, r.outdated):
+	case r.surgeCoversReplica():
+	case r.usesSurge() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.slots, r.outdated):
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
 		r.surge = &slot{}

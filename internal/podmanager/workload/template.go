@@ -69,8 +69,8 @@ func (t template) pod(ordinal int) *corev1.Pod {
 }
 
 func (t template) ownerAnnotation() string {
-	if by := metav1.GetControllerOfNoCopy(t.owner); by != nil {
-		return by.Kind + "/" + by.Name
+	if controller := metav1.GetControllerOfNoCopy(t.owner); controller != nil {
+		return controller.Kind + "/" + controller.Name
 	}
 	return apps.KindOf(t.owner) + "/" + t.owner.GetName()
 }

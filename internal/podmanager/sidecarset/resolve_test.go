@@ -58,21 +58,21 @@ func refusals(list []sidecarset.Rejection) string {
 	return strings.Join(out, " ")
 }
 
-// TestSettle covers conflicts, duplicates and canaries among active and desired sets.
-func TestSettle(t *testing.T) {
+// TestResolve covers conflicts, duplicates and canaries among active and desired sets.
+func TestResolve(t *testing.T) {
 	type sets = []*kruise.SidecarSet
 	for name, c := range map[string]struct {
 		active, wanted sets
 		now, refused   string
 	}{
-		"all new":                    {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
-		"a new version":              {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
-		"gone":                       {sets{sourceSet(t, "f", "a", "web", "x", "1")}, nil, "", ""},
-		"containers can be added":    {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
-		"the first by name":          {nil, sets{sourceSet(t, "f", "b", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
-		"the active set wins":        {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
-		"until the conflict is gone": {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "db", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
-		"an edit into a conflict":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
+		"all new":                      {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
+		"a new version":                {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
+		"gone":                         {sets{sourceSet(t, "f", "a", "web", "x", "1")}, nil, "", ""},
+		"containers can be added":      {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
+		"the first by name":            {nil, sets{sourceSet(t, "f", "b", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
+		"the active set wins":          {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
+		"conflict resolved by an edit": {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "db", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
+		"an edit causes a conflict":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
 		"one edit resolves the conflict of another": {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2")}, "a=2 b=2", ""},
 		"two sets swap selectors":                   {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "db", "x", "2")}, "a=2 b=2", ""},
 		"the same while a third set is rejected":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2"), sourceSet(t, "f", "c", "cache", "x", "1")}, "a=2 b=2", "c:Conflict"},
@@ -107,7 +107,7 @@ func TestSettle(t *testing.T) {
 }
 
 // A forbidden annotation rejects a new version, but not one that was active before the whitelist existed.
-func TestSettleWhitelist(t *testing.T) {
+func TestResolveWhitelist(t *testing.T) {
 	type sets = []*kruise.SidecarSet
 	patching := func(key, version string) *kruise.SidecarSet {
 		s := sourceSet(t, "f", "a", "web", "x", version)
@@ -119,10 +119,10 @@ func TestSettleWhitelist(t *testing.T) {
 		active, wanted sets
 		now, refused   string
 	}{
-		"allowed":                 {nil, sets{patching("good", "1")}, "a=1", ""},
-		"not allowed":             {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
-		"an edit":                 {sets{patching("good", "1")}, sets{patching("bad", "2")}, "a=1", "a:Patch(kept)"},
-		"before there was a list": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
+		"allowed":                    {nil, sets{patching("good", "1")}, "a=1", ""},
+		"not allowed":                {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
+		"an edit":                    {sets{patching("good", "1")}, sets{patching("bad", "2")}, "a=1", "a:Patch(kept)"},
+		"set predates the whitelist": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			now, refused := sidecarset.Resolve(c.active, c.wanted, list)
@@ -134,7 +134,7 @@ func TestSettleWhitelist(t *testing.T) {
 
 // After any sequence of changes, active sets do not conflict, each is at its desired or previous version, and every
 // desired set is active or rejected.
-func TestSettleAlways(t *testing.T) {
+func TestResolveProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		word := func(label, of string) string { return rapid.SampledFrom(strings.Fields(of)).Draw(rt, label) }
 		var active []*kruise.SidecarSet

@@ -56,7 +56,7 @@ func Resolve(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (ac
 	return accepted, s.refused
 }
 
-// resolver holds the state of one call of Settle. All maps are keyed by set name.
+// resolver holds the state of one call of Resolve. All maps are keyed by set name.
 type resolver struct {
 	before map[string]*kruise.SidecarSet // active before the call
 	next   map[string]*kruise.SidecarSet // valid in isolation
@@ -72,20 +72,20 @@ func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), s.rank(a)-s.rank(b), cmp.Compare(sourceOf(a), sourceOf(b)))
 	})
 	for _, set := range desired {
-		holder := s.next[set.Name]
-		if holder == nil {
+		existing := s.next[set.Name]
+		if existing == nil {
 			s.next[set.Name] = set
 			continue
 		}
 		s.refused = append(s.refused, Rejection{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
 			field.Forbidden(field.NewPath("metadata", "name"),
-				holder.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
+				existing.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
 	}
 }
 
 func (s *resolver) rank(set *kruise.SidecarSet) int {
-	if held := s.before[set.Name]; held != nil && sourceOf(held) == sourceOf(set) {
+	if current := s.before[set.Name]; current != nil && sourceOf(current) == sourceOf(set) {
 		return 0
 	}
 	return 1
