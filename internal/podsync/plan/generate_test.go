@@ -161,8 +161,8 @@ func (w *world) drawFaults(t *rapid.T) map[string]fault {
 	return faults
 }
 
-// disturb makes an external change to the runtime.
-func (w *world) disturb(t *rapid.T) {
+// injectExternalChange makes an external change to the runtime.
+func (w *world) injectExternalChange(t *rapid.T) {
 	if oneIn(t, 6, "lands") {
 		w.addStray(t)
 		return

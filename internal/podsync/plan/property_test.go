@@ -56,7 +56,7 @@ func history(t *rapid.T) {
 func (w *world) step(t *rapid.T) {
 	switch rapid.IntRange(0, 16).Draw(t, "step") {
 	case 0:
-		w.disturb(t)
+		w.injectExternalChange(t)
 	case 1:
 		d := time.Duration(rapid.IntRange(0, 400).Draw(t, "seconds")) * time.Second
 		w.now, w.mono = w.now.Add(d), w.mono.Add(d)
@@ -183,7 +183,7 @@ func checkLaunch(t *rapid.T, in plan.Input, p plan.Plan) {
 	for _, a := range p.Wave {
 		place := slices.IndexFunc(in.Pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container })
 		begins := a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer
-		if !begins || place < 0 || in.Record.Container(a.Container).LaunchedIn == sandbox.ID || ranIn(in, a.Container, sandbox.ID) {
+		if !begins || place < 0 || in.Record.Container(a.Container).LaunchedIn == sandbox.ID || ranInSandbox(in, a.Container, sandbox.ID) {
 			continue
 		}
 		mine, _ := pod.LaunchPriority(in.Pod, place) // an invalid priority is 0
@@ -200,7 +200,7 @@ func checkLaunch(t *rapid.T, in plan.Input, p plan.Plan) {
 	}
 }
 
-func ranIn(in plan.Input, name, sandbox string) bool {
+func ranInSandbox(in plan.Input, name, sandbox string) bool {
 	inst, _ := in.Observed.LatestIn(sandbox, name)
 	e := in.Record.Container(name).Exit
 	return inst.ID != "" && inst.State != pod.StateCreated || e != nil && e.SandboxID == sandbox

@@ -199,8 +199,8 @@ func classNamed(word string) pod.Class {
 	return pod.ClassNone
 }
 
-// act parses the faults and executes the last plan.
-func (w *world) act(t *testing.T, text string) {
+// executePlan parses the faults and executes the last plan.
+func (w *world) executePlan(t *testing.T, text string) {
 	t.Helper()
 	w.execute(t, parseFaults(t, text))
 }

@@ -142,7 +142,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "plan":
 		return w.plan(d.HasArg("stale"), d.HasArg("unseen"))
 	case "act": // execute the last plan, then plan again
-		w.act(t, d.Input)
+		w.executePlan(t, d.Input)
 		return w.plan(false, false)
 	case "status": // print the status after the last plan
 		return w.status()
@@ -275,7 +275,7 @@ func (w *world) run(t *testing.T, faults string) string {
 		if len(w.last.Wave)+len(w.last.Background) == 0 {
 			return out
 		}
-		w.act(t, faults)
+		w.executePlan(t, faults)
 		before, now := w.last.String(), w.plan(false, false)
 		if before == w.last.String() && !strings.Contains(now, "record ") {
 			return out // only pending actions remain

@@ -168,7 +168,7 @@ func TestRestartCondition(t *testing.T) {
 }
 
 // A container is neither started nor ready until its postStart hook has finished.
-func TestPostStartHolds(t *testing.T) {
+func TestPostStartDelaysReadiness(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 1}}}
 	in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}

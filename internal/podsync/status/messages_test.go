@@ -12,7 +12,7 @@ import (
 )
 
 // The termination messages of a pod share 12 KiB equally.
-func TestMessagesTogether(t *testing.T) {
+func TestTerminationMessagesShareLimit(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("ü", n) + "." }
 	tests := map[string]struct {
 		kinds           [3]int // init, normal and ephemeral containers

@@ -11,8 +11,8 @@ import (
 )
 
 // A waiting message contains the retry time, and does not change until then.
-func TestUntil(t *testing.T) {
-	for _, c := range []struct{ reason, told, shown string }{
+func TestWaitingMessageHasRetryTime(t *testing.T) {
+	for _, c := range []struct{ reason, reported, shown string }{
 		{"CrashLoopBackOff", "why; restarts at 2032-02-03T10:01:40Z", "restarts in 25s; web: why"},
 		{"ImagePullBackOff", "why; next try at 2032-02-03T10:01:40Z", "next try in 25s; web: why"},
 	} {
@@ -20,7 +20,7 @@ func TestUntil(t *testing.T) {
 		in.Pod.Spec.InitContainers = nil
 		in.Waits = []pod.Wait{{Container: "web", Reason: c.reason, Message: "why", Until: at(100)}}
 		st := status.Compute(in)
-		require.Equal(t, c.told, st.ContainerStatuses[0].State.Waiting.Message)
+		require.Equal(t, c.reported, st.ContainerStatuses[0].State.Waiting.Message)
 		require.Equal(t, "why", in.Waits[0].Message, "the input is not modified")
 		in.Now = at(61)
 		require.Equal(t, st.ContainerStatuses, status.Compute(in).ContainerStatuses)
