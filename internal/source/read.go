@@ -1,6 +1,8 @@
 package source
 
 import (
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -46,7 +48,8 @@ func valuesOf(items []item) (out []objects.Object) {
 	return out
 }
 
-// ReadDir returns the manifests of a directory, by path, as the agent reads them.
+// ReadDir returns the manifests of a directory, by path, as the agent reads them. A permission error fails the whole
+// call, because the agent may be able to read that file.
 func ReadDir(dir string) (map[string]Manifest, error) {
 	l, err := list(dir)
 	if err != nil {
@@ -58,6 +61,9 @@ func ReadDir(dir string) (map[string]Manifest, error) {
 		var data []byte
 		if err = file.err; err == nil { // otherwise it may be a FIFO, and opening it would block
 			data, err = read(path, file.stamp)
+		}
+		if errors.Is(err, fs.ErrPermission) {
+			return nil, err
 		}
 		if err != nil {
 			out[path] = Manifest{Problems: []objects.Problem{{Origin: path, Reason: "Unreadable", Message: err.Error()}}}
