@@ -90,6 +90,8 @@ func (a api) StartPod(ctx context.Context, namespace, name string) error {
 		case !p.Stopped && pod.Stopped(p.Desired):
 			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is stopped by its annotation %s: change its manifest",
 				name, pod.StoppedAnnotation)
+		case !p.Stopped && m.Suspended(podmanager.ReasonDrained):
+			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is not stopped, but the node is drained; run nodelet undrain", name)
 		case !p.Stopped:
 			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is not stopped", name)
 		}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 
@@ -20,20 +21,39 @@ func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, er
 		return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
-		return nil, agentapi.NewStatusError(http.StatusBadRequest, "pod %q has not started yet", q.Pod)
+		return nil, agentapi.NewStatusError(http.StatusBadRequest, "pod %q has not started yet%s", q.Pod, suspensionDetail(report))
 	}
 	text, err := a.streamURL(ctx, q, report)
+	if pod.ClassOf(err) == pod.ClassUnavailable {
+		return nil, fmt.Errorf("cannot connect to pod %q: %w", q.Pod, RuntimeUnreachable(a.Endpoint))
+	}
 	if err != nil {
 		return nil, err
 	}
 	return url.Parse(text)
 }
 
+// RuntimeUnreachable returns the error for a command that needs the container runtime while it is down.
+func RuntimeUnreachable(endpoint string) error {
+	return fmt.Errorf("the container runtime at %s is unreachable; start it, or diagnose it with sudo nodelet check", endpoint)
+}
+
+// suspensionDetail returns an error suffix that says why a pod is suspended or pending, and how to resume it, or "".
+func suspensionDetail(report podsync.Report) string {
+	switch {
+	case report.Record.Suspension != nil:
+		return ": " + report.Record.Suspension.Message
+	case report.Status.Reason != "" && report.Status.Message != "":
+		return ": " + report.Status.Message
+	}
+	return ""
+}
+
 func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report podsync.Report) (string, error) {
 	if q.Kind == agentapi.StreamPortForward {
 		sandbox, _ := report.Observed.Newest()
 		if !sandbox.Ready {
-			return "", agentapi.NewStatusError(http.StatusBadRequest, "pod %q is not running", q.Pod)
+			return "", agentapi.NewStatusError(http.StatusBadRequest, "pod %q is not running%s", q.Pod, suspensionDetail(report))
 		}
 		return a.client.PortForward(ctx, sandbox.ID, q.Ports)
 	}
@@ -43,7 +63,8 @@ func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report pod
 	}
 	inst, _ := report.Observed.Latest(q.Container)
 	if inst.State != pod.StateRunning {
-		return "", agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is not running", q.Container, q.Pod)
+		return "", agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is not running%s",
+			q.Container, q.Pod, suspensionDetail(report))
 	}
 	s := runtime.Streams{Stdin: q.Stdin, Stdout: q.Stdout, Stderr: q.Stderr, TTY: q.TTY}
 	if q.Kind == agentapi.StreamExec {

@@ -46,7 +46,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 	name := e.Container.Name
 	// A container that a manifest no longer declares keeps its record, and would not start again.
 	if pod.KindOf(&c.pod.Spec, name) != pod.KindUnknown || c.report.Record.Container(name).Exit != nil {
-		return fmt.Errorf("the container name %q is already used in the pod", name)
+		return fmt.Errorf("the container name %q is already used in the pod; choose another with -c", name)
 	}
 	next := e.addTo(c.resize.desired)
 	// The rest of the pod is admitted already, and has fields that only the node may set.
