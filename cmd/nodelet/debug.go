@@ -122,13 +122,27 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 		return err
 	}
 	f.note(cmd, fmt.Sprintf("added container %s to pod %s", d.name, key))
+	err := f.follow(cmd, &d, session, command)
+	if err != nil && ctx.Err() != nil {
+		f.note(cmd, fmt.Sprintf("container %s stays in the pod; see nodelet status %s", d.name, key))
+	}
+	return err
+}
+
+// follow waits for the added container to start, and attaches to it if requested.
+func (f *debugFlags) follow(cmd *cobra.Command, d *debugContainer, session stream.Session, command []string) error {
+	ctx, key := cmd.Context(), pod.KeyOf(d.pod)
 	started := func(s corev1.ContainerState) bool { return s.Running != nil || s.Terminated != nil }
 	state, err := d.await(ctx, debugStartTimeout, "start", started)
 	switch {
 	case err != nil:
 		return err
 	case state.Terminated != nil && state.Terminated.Reason == "StartError":
-		return &exitError{int(state.Terminated.ExitCode), fmt.Errorf("container %s cannot start: %s", d.name, state.Terminated.Message)}
+		cause := errors.New(state.Terminated.Message)
+		if len(command) > 0 && stream.IsMissingProgram(cause) {
+			cause = fmt.Errorf("%q is not in image %s; choose another command or --image", command[0], f.image)
+		}
+		return &exitError{int(state.Terminated.ExitCode), fmt.Errorf("container %s cannot start: %w", d.name, cause)}
 	case !f.attach:
 		f.note(cmd, fmt.Sprintf("to see its output: nodelet logs %s -c %s", key, d.name))
 		return nil
@@ -233,6 +247,9 @@ func (d *debugContainer) startFailure(ctx context.Context) error {
 	err := d.agent.get(ctx, d.failureEventsPath(), &events)
 	for i := range events.Items {
 		if _, cause, found := strings.Cut(events.Items[i].Message, podmanager.DebugFailurePrefix(d.name)); found {
+			if strings.Contains(cause, "its target container") { // the event has no separate reason for this
+				cause += "; omit --target"
+			}
 			return fmt.Errorf("container %s was removed because it cannot start: %s", d.name, cause)
 		}
 	}

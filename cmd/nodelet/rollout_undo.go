@@ -1,10 +1,16 @@
 package main
 
 import (
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
+
+const undoAdvice = "undo restores a whole application: specify one name from nodelet applications; " +
+	"to revert a single workload, apply its previous manifest"
 
 func rolloutUndoCommand() *cobra.Command {
 	f := applyFlags{undo: true}
@@ -21,13 +27,19 @@ See nodelet help applying.`,
 			case named && len(args) == 0:
 				return nil
 			case named || len(args) != 1 || strings.Contains(args[0], "/"):
-				return usageError(cmd, "undo restores a whole application: specify one name from nodelet applications; "+
-					"to revert a single workload, apply its previous manifest")
+				return usageError(cmd, undoAdvice)
 			}
 			return cmd.Flags().Set("name", args[0])
 		},
 	}
 	cmd.ValidArgsFunction = completeApplications
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		kubectlFlags := []string{"n", "namespace", "l", "selector", "to-revision"}
+		if unknown, is := errors.AsType[*pflag.NotExistError](err); is && slices.Contains(kubectlFlags, unknown.GetSpecifiedName()) {
+			return usageError(cmd, "%s; undo takes no namespace, selector or revision", undoAdvice)
+		}
+		return flagError(cmd, err)
+	})
 	addDirFlags(cmd)
 	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
 	f.addChecks(cmd)

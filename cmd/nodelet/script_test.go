@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,6 +58,7 @@ func runScripts(t *testing.T, dir string) {
 		Dir:           dir,
 		UpdateScripts: *rewrite,
 		Setup: func(e *testscript.Env) error {
+			e.Values[fakeCRIKey{}] = new(atomic.Pointer[fakecri.Server])
 			short, err := os.MkdirTemp("/tmp", "ns") //nolint:usetesting // t.TempDir is too long for a unix socket
 			if err != nil {
 				return err
@@ -75,7 +77,7 @@ func runScripts(t *testing.T, dir string) {
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits": testenv.ExitsWith, "fakecri": startFakeCRI, "await": await, "replace": replaceInFile,
-			"address": reserve, "release": release, "collector": startCollector, "spans": awaitSpan,
+			"address": reserve, "release": release, "collector": startCollector, "spans": awaitSpan, "stopcri": stopFakeCRI,
 		},
 	})
 }
@@ -94,6 +96,14 @@ func startFakeCRI(ts *testscript.TestScript, neg bool, args []string) {
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	ts.Check(cri.Listen(filepath.Join(ts.Getenv("SHORT"), "cri.sock")))
 	ts.Defer(cri.Close)
+	ts.Value(fakeCRIKey{}).(*atomic.Pointer[fakecri.Server]).Store(cri)
+}
+
+// fakeCRIKey is the key of a script's fake runtime.
+type fakeCRIKey struct{}
+
+func stopFakeCRI(ts *testscript.TestScript, _ bool, _ []string) {
+	ts.Value(fakeCRIKey{}).(*atomic.Pointer[fakecri.Server]).Load().Close()
 }
 
 // await reruns a program until its output matches.

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -126,6 +127,14 @@ func (f *changeFlags) change(
 	if err != nil {
 		return err
 	}
+	if verb == "start" && clientFor(cmd).isDrained(cmd.Context()) {
+		err := errors.New("the node is drained, so the pods will start only after nodelet undrain")
+		if !f.noWait {
+			return err
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
+		return nil
+	}
 	for _, key := range changing {
 		if !f.noWait {
 			if err := f.await(cmd, key, reached, done); err != nil {
@@ -152,6 +161,12 @@ func (f *changeFlags) await(cmd *cobra.Command, key types.NamespacedName, reache
 		return fmt.Errorf("timed out waiting for pod %s to be %s, still in progress: %s", key, done, why)
 	}
 	return err
+}
+
+// isDrained reports whether the node is known to be drained.
+func (c *client) isDrained(ctx context.Context) bool {
+	var state agentapi.DrainState
+	return c.get(ctx, "/drain", &state) == nil && state.Drained
 }
 
 // isStopped reports whether a pod has stopped or terminated.

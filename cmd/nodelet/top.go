@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"runtime"
@@ -11,7 +12,9 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/top"
+	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 type topFlags struct {
@@ -85,7 +88,7 @@ func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
 	var usage statsapi.Summary
 	switch err := clientFor(cmd).get(cmd.Context(), "/usage", &usage); {
 	case err != nil:
-		return err
+		return clientFor(cmd).usageFailure(cmd.Context(), err)
 	case name != "" && name != usage.Node.NodeName:
 		return fmt.Errorf("node %q not found; this is node %s", name, usage.Node.NodeName)
 	case f.out.structured():
@@ -101,10 +104,14 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 		return err
 	}
 	var usage statsapi.Summary
-	if err := c.get(cmd.Context(), "/usage", &usage); err != nil {
-		return err
+	err = c.get(cmd.Context(), "/usage", &usage)
+	pods := top.Pods(&usage, t.Pods, f.sortBy)
+	if len(pods) == 0 { // without the runtime, the request fails or the summary omits the pods
+		err = c.usageFailure(cmd.Context(), err)
 	}
-	switch pods := top.Pods(&usage, t.Pods, f.sortBy); {
+	switch {
+	case err != nil:
+		return err
 	case len(pods) == 0 && t.IsPod():
 		return fmt.Errorf("pod %s has no running container", t.Key())
 	case f.out.structured():
@@ -115,6 +122,16 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 	default:
 		return f.print(cmd.OutOrStdout(), top.PodRows(pods, f.containers, f.sum))
 	}
+}
+
+// usageFailure returns an error with advice if the container runtime is unreachable, and otherwise err, which may be nil.
+func (c *client) usageFailure(ctx context.Context, err error) error {
+	var st agentapi.Status
+	// A runtime that is reachable but not ready reports its name.
+	if !isUnavailable(err) && c.get(ctx, "/status", &st) == nil && st.Runtime.Problem != "" && st.Runtime.Name == "" {
+		return fmt.Errorf("cannot measure usage: %w", agent.RuntimeUnreachable(st.Runtime.Endpoint))
+	}
+	return err
 }
 
 func (f *topFlags) print(w io.Writer, rows []string) error {

@@ -63,9 +63,9 @@ func Parse(args []string, o Options) (q Query, err error) {
 	case o.AllNamespaces && o.Namespace != "":
 		return q, errors.New("--all-namespaces and --namespace cannot be combined")
 	case len(args) > 0 && o.AllNamespaces:
-		return q, fmt.Errorf("the name %q and --all-namespaces cannot be combined", args[0])
+		return q, nameConflict(args, "--all-namespaces")
 	case len(args) > 0 && o.Selector != "":
-		return q, fmt.Errorf("the name %q and --selector cannot be combined", args[0])
+		return q, nameConflict(args, "--selector")
 	case Len(args) == 2:
 		namespace, name := path.Split(args[1])
 		q, err = parseName(namespace+args[0]+"/"+name, o)
@@ -82,6 +82,14 @@ func Parse(args []string, o Options) (q Query, err error) {
 		}
 	}
 	return q, nil
+}
+
+// nameConflict returns the error for a target that is combined with a flag for lists.
+func nameConflict(args []string, flag string) error {
+	if Len(args) == 1 && (Options{}).KindFor(args[0]) != "" {
+		return fmt.Errorf("the kind %q and %s cannot be combined: omit the kind", args[0], flag)
+	}
+	return fmt.Errorf("the name %q and %s cannot be combined", args[Len(args)-1], flag)
 }
 
 // ParseObjects reads several arguments of Parse, or kubectl's "KIND[,KIND...] NAME...".

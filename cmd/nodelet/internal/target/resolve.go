@@ -75,11 +75,7 @@ func (t *Target) selectFrom(in Inventory) error {
 		t.Workloads = filter(in.Workloads, func(w *agentapi.WorkloadState) bool { return t.Selector == nil && inScope(w.Namespace) })
 		return nil
 	case t.IsPod():
-		p, err := FindPod(in.Pods, key)
-		if err == nil {
-			t.Pods = []corev1.Pod{*p}
-		}
-		return err
+		return t.selectPod(in.Pods)
 	case t.IsWorkload():
 		owner := apps.Key{Kind: t.Kind, NamespacedName: key}
 		t.Pods = filter(in.Pods, func(p *corev1.Pod) bool { return slices.Contains(Owners(p), owner) })
@@ -100,6 +96,20 @@ func (t *Target) selectFrom(in Inventory) error {
 		return nil
 	}
 	return notFound("%s %q not found in namespace %q%s", t.Kind, key.Name, key.Namespace, sameNameHint(in.Pods, key.Name))
+}
+
+func (t *Target) selectPod(pods []corev1.Pod) error {
+	p, err := FindPod(pods, t.Key())
+	if err == nil {
+		t.Pods = []corev1.Pod{*p}
+		return nil
+	}
+	asKind := Query{Kind: Options{}.KindFor(t.Name), sidecarSets: t.sidecarSets}
+	if !t.Implicit || asKind.Kind == "" || !asKind.CanHavePods() || sameNameHint(pods, t.Name) != "" {
+		return err
+	}
+	list := cmp.Or(map[string]string{apis.KindService: "services", apis.KindSidecarSet: "sidecarsets"}[asKind.Kind], "status")
+	return notFound("%q is a kind, and no pod has that name: use %[1]s/NAME; nodelet %s lists the names", t.Name, list)
 }
 
 func filter[T any](all []T, keep func(*T) bool) []T {
