@@ -39,16 +39,16 @@ const stopTimeout = 10 * time.Second
 type Agent struct {
 	api
 	*reloader
-	cfg         config.Configuration // at startup
-	store       *store.Store
-	events      *events.Log
-	components  *components
-	ruleWatcher *network.RuleWatcher // nil without netfilter
-	evictor     *pressure.Evictor
-	loop        *syncLoop
-	membership  *membership
-	kubeAPIGate *access.Gate                    // nil in a cluster; set before the socket is served
-	meter       func() (*stats.Provider, error) // created on first use
+	cfg           config.Configuration // at startup
+	store         *store.Store
+	events        *events.Log
+	components    *components
+	ruleWatcher   *network.RuleWatcher // nil without netfilter
+	evictor       *pressure.Evictor
+	loop          *syncLoop
+	membership    *membership
+	kubeAPIGate   *access.Gate                    // nil in a cluster; set before the socket is served
+	statsProvider func() (*stats.Provider, error) // created on first use
 	// instances are the pods that the previous agent stored.
 	instances            []pod.Instance
 	noPlugins, noInotify bool // in tests
@@ -127,7 +127,7 @@ func (a *Agent) start(loaded func()) {
 	loop.updateServices()
 	loop.Handle(podmanager.Configured{Config: loop.config()})
 	loop.Handle(loop.shutdown.Open(backends.ctx))
-	loop.Handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
+	loop.Handle(podmanager.PressureChanged{Pressures: a.evictor.Pressures()})
 	stored := executor.Recover(a.store, a.instances, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
 	loop.Handle(stored)

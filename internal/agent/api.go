@@ -46,7 +46,7 @@ var _ server.Agent = &Agent{}
 func (a api) Metrics() http.Handler { return a.loop.recorder.metrics.Handler() }
 
 // ProbeMetrics implements server.Agent.
-func (a api) ProbeMetrics() http.Handler { return a.loop.recorder.probed.Handler() }
+func (a api) ProbeMetrics() http.Handler { return a.loop.recorder.probeMetrics.Handler() }
 
 // EventsSince implements server.Agent.
 func (a api) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {

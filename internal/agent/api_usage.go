@@ -11,7 +11,7 @@ var _ server.UsageReporter = &Agent{}
 
 // ServeUsage implements server.UsageReporter.
 func (a *Agent) ServeUsage(w http.ResponseWriter, r *http.Request) {
-	provider, err := a.meter()
+	provider, err := a.statsProvider()
 	if err != nil {
 		http.Error(w, "cannot measure usage: "+err.Error(), http.StatusServiceUnavailable)
 		return

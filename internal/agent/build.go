@@ -83,7 +83,7 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 	db.Observe(func(took time.Duration, err error) { agentMetrics.StateCommitted(took, err != nil) })
 	newState := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, agentMetrics.Event), backends: newGroup(), controlLoops: newGroup()}
-	a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(facts.Name) })
+	a.statsProvider = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(facts.Name) })
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
@@ -186,7 +186,7 @@ func (a *Agent) newSyncLoop(
 	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, checkpoints *checkpoint.Store, shutdown shutdownHandler,
 ) *syncLoop {
 	r, view := a.components, host.view
-	record := recorder{events: a.events, metrics: r.Metrics, probed: r.ProbeMetrics, activity: r.Activity}
+	record := recorder{events: a.events, metrics: r.Metrics, probeMetrics: r.ProbeMetrics, activity: r.Activity}
 	return &syncLoop{
 		Executor: &executor.Executor{
 			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Async(), Notes: a.store,

@@ -73,10 +73,10 @@ func (n *hostNode) publishPressures(now []eviction.Pressure) {
 
 // recorder implements executor.Recorder.
 type recorder struct {
-	events   *events.Log
-	metrics  *metrics.Metrics
-	probed   *metrics.Probes
-	activity *activity.Tracker
+	events       *events.Log
+	metrics      *metrics.Metrics
+	probeMetrics *metrics.Probes
+	activity     *activity.Tracker
 }
 
 func (r recorder) RecordEvent(e podmanager.RecordEvent) {
@@ -88,5 +88,5 @@ func (r recorder) CountRejection(reason string)          { r.metrics.Rejected(re
 func (r recorder) CountResize(before, after *corev1.Pod) { r.activity.CountResize(before, after) }
 
 func (r recorder) DeleteMetrics(key types.NamespacedName, uid types.UID) {
-	r.probed.Forget(key.Namespace, key.Name, uid)
+	r.probeMetrics.Forget(key.Namespace, key.Name, uid)
 }

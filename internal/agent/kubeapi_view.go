@@ -54,7 +54,7 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
 		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
-			p, err := a.meter()
+			p, err := a.statsProvider()
 			if err != nil {
 				return nil, err
 			}

@@ -46,7 +46,7 @@ type mirroredAPI struct{ api }
 
 // ProbeMetrics implements server.Kubelet.
 func (a mirroredAPI) ProbeMetrics() http.Handler {
-	return a.loop.recorder.probed.HandlerWithNames(func() map[types.NamespacedName]string {
+	return a.loop.recorder.probeMetrics.HandlerWithNames(func() map[types.NamespacedName]string {
 		names := map[types.NamespacedName]string{}
 		for _, r := range a.Cache.Started() {
 			if !pod.FromCluster(r.Pod) {

@@ -26,7 +26,7 @@ func (m *Manager) admit() {
 			admittedPods = m.pods.admittedPods()
 		}
 		admitted, effects := m.queue.admit(c, admittedPods, m.now)
-		m.do(effects...)
+		m.emit(effects...)
 		if c.suspended != nil && (len(effects) > 0 || !c.suspended.released) {
 			m.pods.reindex(c.key)
 		}
@@ -53,7 +53,7 @@ func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
 	isNew := len(observed.Sandboxes)+len(observed.Containers) == 0 && in.User.UID == ""
 	c := m.run(Start{Instance: in, Observed: observed, New: isNew}, asActive)
 	if !c.deleting {
-		m.do(m.node.warnings(c)...)
+		m.emit(m.node.warnings(c)...)
 	}
 	return c
 }
@@ -61,7 +61,7 @@ func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
 // run adds an instance to the table and starts its worker.
 func (m *Manager) run(s Start, as role) *instance {
 	c := m.pods.add(s.Instance, as, m.now)
-	m.do(s, c.statusUpdate())
+	m.emit(s, c.statusUpdate())
 	m.suspensions.recoverPod(c, s.Record)
 	m.syncSuspension(c)
 	return c
@@ -69,12 +69,12 @@ func (m *Manager) run(s Start, as role) *instance {
 
 func (m *Manager) syncSuspension(c *instance) {
 	effects, readmit := m.suspensions.sync(c)
-	m.do(effects...)
+	m.emit(effects...)
 	m.pods.reindex(c.key)
 	m.due.admission = m.due.admission || readmit
 }
 
 func (m *Manager) grantResources() {
 	m.due.resources = false
-	m.do(m.queue.grantResizes()...)
+	m.emit(m.queue.grantResizes()...)
 }

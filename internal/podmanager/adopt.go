@@ -25,7 +25,7 @@ func (e Recovered) apply(m *Manager) {
 		Drain{e.DrainedSince}.apply(m)
 	}
 	if err := errors.Join(m.sidecars.recover(e.SidecarSets), m.workloads.recover(e.Workloads)); err != nil {
-		m.do(Failure{err})
+		m.emit(Failure{err})
 	}
 	pods := slices.SortedFunc(slices.Values(e.Pods), func(a, b pod.Instance) int {
 		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), compareDeletion(a, b),
@@ -35,7 +35,7 @@ func (e Recovered) apply(m *Manager) {
 		podEntry := m.pods.entry(pod.ScopedKey(in.Pod))
 		if podEntry.active != nil {
 			// Of two instances with one name, the deleted or else the older one terminates.
-			m.do(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
+			m.emit(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
 			continue
 		}
 		if in.Record.Deletion() == nil {
@@ -45,7 +45,7 @@ func (e Recovered) apply(m *Manager) {
 			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
 		if c := m.run(Start{Instance: in, Stored: true}, asActive); !c.deleting {
-			m.do(m.queue.recoverResize(c, in.Record)...)
+			m.emit(m.queue.recoverResize(c, in.Record)...)
 			m.due.resources = m.due.resources || c.needsResize()
 		}
 	}
@@ -70,7 +70,7 @@ func (e Listed) apply(m *Manager) {
 		o := e.Pods[uid]
 		Observed{uid, o}.apply(m)
 		if c := m.pods.instances[uid]; c != nil && c.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
-			m.do(ClaimPorts{c.pod}) // a crash may have lost the record of its start
+			m.emit(ClaimPorts{c.pod}) // a crash may have lost the record of its start
 		}
 	}
 	m.pods.listed, m.pods.removedBeforeListing = true, nil
@@ -113,14 +113,14 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		return true
 	}
 	composed, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
-	m.do(effects...)
+	m.emit(effects...)
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
 	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
 	m.due.resources = m.due.resources || c.needsResize()
-	m.do(ClaimPorts{c.pod})
-	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
+	m.emit(ClaimPorts{c.pod})
+	m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
 	return true
 }
 
@@ -136,7 +136,7 @@ func (m *Manager) deleteOrphans() {
 			m.deleteOrphan(uid)
 		}
 	}
-	m.do(m.pods.release(m.sources)...)
+	m.emit(m.pods.release(m.sources)...)
 }
 
 // deleteOrphan terminates an orphan within the grace period from its labels.

@@ -64,9 +64,9 @@ func (e AddDebugContainer) Check(m *Manager) error {
 
 func (e AddDebugContainer) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
-	m.do(c.setVersion(e.addTo(c.resize.desired), m.now)...)
+	m.emit(c.setVersion(e.addTo(c.resize.desired), m.now)...)
 	m.pods.reindex(c.key)
-	m.do(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
+	m.emit(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
 		fmt.Sprintf("Added debug container %s with image %s", e.Container.Name, e.Container.Image)))
 }
 
@@ -95,8 +95,8 @@ func (m *Manager) removeFailedDebugContainers(c *instance) {
 		failure, next := c.report.Waits[i], c.resize.desired.DeepCopy()
 		next.Spec.EphemeralContainers = slices.DeleteFunc(next.Spec.EphemeralContainers,
 			func(e corev1.EphemeralContainer) bool { return e.Name == debug.Name })
-		m.do(c.setVersion(next, m.now)...)
-		m.do(podEvent(c.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
+		m.emit(c.setVersion(next, m.now)...)
+		m.emit(podEvent(c.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
 			DebugFailurePrefix(debug.Name)+failure.Reason+": "+failure.Message))
 	}
 }

@@ -35,7 +35,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 	m := recoveredWith(t, pod.Instance{User: declared, Pod: declared})
 	require.NoError(t, debugWith("tools").Check(m))
 	effects := m.Handle(t0, debugWith("tools"))
-	require.Equal(t, "Save, Resize, Describe, event DebugContainerAdded, Publish", summary(effects))
+	require.Equal(t, "Save, Resize, StatusUpdate, event DebugContainerAdded, Publish", summary(effects))
 	saved := effects[0].(Save).Instance
 	require.Equal(t, testPod("web"), saved.User)
 

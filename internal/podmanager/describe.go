@@ -17,7 +17,7 @@ import (
 )
 
 // statusUpdate returns the parts of the pod's status that its worker does not know.
-func (c *instance) statusUpdate() Describe {
+func (c *instance) statusUpdate() StatusUpdate {
 	var d pod.Description
 	if c.needsResize() {
 		d.Resized = c.resize.desired
@@ -31,7 +31,7 @@ func (c *instance) statusUpdate() Describe {
 			LastTransitionTime: c.update.since,
 		})
 	}
-	return Describe{c.pod.UID, d}
+	return StatusUpdate{c.pod.UID, d}
 }
 
 // upgradableCondition returns the condition SidecarSetUpgradable of a pod.

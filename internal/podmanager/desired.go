@@ -17,12 +17,12 @@ import (
 func (e Delivered) apply(m *Manager) {
 	if e.Set.Source == pod.ClusterSource {
 		m.node.registered = e.Set.Node
-		m.do(m.sources.reportBlocked(e.Set, m.Knows)...)
+		m.emit(m.sources.reportBlocked(e.Set, m.Knows)...)
 	}
 	first := m.sources.latest[e.Set.Source] == nil
 	before := m.sources.put(e.Set)
 	if !slices.Equal(before.Problems, e.Set.Problems) {
-		m.do(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
+		m.emit(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
 	}
 	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)
 	newLabels := !apiequality.Semantic.DeepEqual(m.node.declaredLabels, e.Namespaces)
@@ -30,8 +30,8 @@ func (e Delivered) apply(m *Manager) {
 	m.node.labelNamespaces(e.Namespaces)
 	if first || newLabels || len(e.Changed) > 0 || !slices.Equal(before.SidecarSets, e.Set.SidecarSets) || m.sidecars.hasDeleted() {
 		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
-		m.do(effects...)
-		m.do(m.problems.report(topicSidecarSets, refused)...)
+		m.emit(effects...)
+		m.emit(m.problems.report(topicSidecarSets, refused)...)
 	}
 	if first || newClasses || newLabels || !slices.Equal(before.Unknown, e.Set.Unknown) { // these can affect any pod
 		m.pods.reindexAll()
@@ -41,7 +41,7 @@ func (e Delivered) apply(m *Manager) {
 	m.warnOfViolations(m.pods.liveAt(m.syncDesiredPods()))
 	m.retryUsers(e.Changed)
 	if newClasses {
-		m.do(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
+		m.emit(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
 	}
 	m.due.admission, m.due.rollout = true, true
 }
@@ -69,7 +69,7 @@ func (m *Manager) retryUsers(changed []objects.Ref) {
 		}
 	}
 	for _, c := range m.pods.liveAt(sortedKeys(users)) {
-		m.do(Retry{c.pod.UID})
+		m.emit(Retry{c.pod.UID})
 	}
 }
 
@@ -77,7 +77,7 @@ func (m *Manager) retryUsers(changed []objects.Ref) {
 // that changed or still wait. Deletions come last, so that a pod keeps running when it moves between sources.
 func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	m.due.publish = true
-	m.do(m.workloads.plan(workload.Input{
+	m.emit(m.workloads.plan(workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
 		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
 	})...)
@@ -95,7 +95,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 			duplicates = append(duplicates, m.setDesired(set, key)...)
 		}
 	}
-	m.do(m.problems.report(topicDuplicates, duplicates)...)
+	m.emit(m.problems.report(topicDuplicates, duplicates)...)
 	for _, key := range keys {
 		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.dropped(e.desired) {
 			e.desired = nil
@@ -141,15 +141,15 @@ func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 	}
 	switch {
 	case e.desired == nil && e.active == nil:
-		m.do(NotPending{key})
-		m.do(m.suspensions.forget(key)...)
+		m.emit(NotPending{key})
+		m.emit(m.suspensions.forget(key)...)
 		m.pods.prune(key)
 	case e.active != nil:
 		m.reconcileActive(e)
 	case !m.pods.listed:
-		m.do(Pending{e.desired, pod.Wait{Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet"}})
+		m.emit(Pending{e.desired, pod.Wait{Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet"}})
 	case !m.sources.sidecarSetsKnown():
-		m.do(Pending{e.desired, pod.Wait{
+		m.emit(Pending{e.desired, pod.Wait{
 			Reason:  "SourcesNotReady",
 			Message: "the manifest directory has not been read yet, and may have SidecarSets for the pod",
 		}})
@@ -169,7 +169,7 @@ func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 func (m *Manager) reconcileActive(e *entry) {
 	switch c, p := e.active, e.desired; {
 	case p == nil || p.DeletionTimestamp != nil || p.UID != "" && p.UID != c.pod.UID:
-		m.do(c.deleteWithin(m.sources.deletionGrace(c.pod, p))...)
+		m.emit(c.deleteWithin(m.sources.deletionGrace(c.pod, p))...)
 	case !c.deleting:
 		m.updateInstance(e)
 	}
@@ -184,10 +184,10 @@ func (m *Manager) finalizeTerminalPod(key pod.ObjectKey, e *entry) {
 	switch {
 	case m.adopt(key, e):
 		if e.active != nil {
-			m.do(e.active.delete("")...)
+			m.emit(e.active.delete("")...)
 		}
 	case e.desired.DeletionTimestamp != nil && len(e.terminating) == 0:
-		m.do(Deleted{e.desired})
+		m.emit(Deleted{e.desired})
 	}
 }
 
@@ -211,15 +211,15 @@ func (e Reported) apply(m *Manager) {
 	if !wasDown && c.down() {
 		m.due.admission, m.due.resources = true, true
 		m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
-		m.do(m.suspensions.podDown(c)...)
-		m.do(m.pods.release(m.sources)...)
+		m.emit(m.suspensions.podDown(c)...)
+		m.emit(m.pods.release(m.sources)...)
 	}
 }
 
 // startSuccessor hands the name of a terminated instance to the next one. It does not wait for cleanup, which may block.
 func (m *Manager) startSuccessor(c *instance) {
 	if m.pods.retire(c) {
-		m.do(FreeName{c.key.NamespacedName, c.pod.UID})
+		m.emit(FreeName{c.key.NamespacedName, c.pod.UID})
 		m.reconcileEntry(c.key, m.pods.entry(c.key))
 		m.queue.prefer(c.key)
 	}
@@ -233,11 +233,11 @@ func (e Finished) apply(m *Manager) {
 	}
 	podEntry := m.pods.remove(c)
 	m.sidecars.forget(e.UID)
-	m.do(m.suspensions.podRemoved(c)...)
+	m.emit(m.suspensions.podRemoved(c)...)
 	if podEntry.active == nil { // otherwise the successor has the name
-		m.do(FreeName{c.key.NamespacedName, e.UID})
+		m.emit(FreeName{c.key.NamespacedName, e.UID})
 	}
-	m.do(Forget(e))
+	m.emit(Forget(e))
 	m.reconcileEntry(c.key, podEntry)
 	m.queue.prefer(c.key)
 	m.due.admission, m.due.resources = true, true

@@ -24,7 +24,7 @@ func (e DevicesChanged) apply(m *Manager) {
 	}
 	for _, c := range m.pods.live() {
 		if slices.ContainsFunc(c.report.Waits, awaitsDevices) {
-			m.do(Retry{c.pod.UID})
+			m.emit(Retry{c.pod.UID})
 		}
 	}
 }

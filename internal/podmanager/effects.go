@@ -117,8 +117,8 @@ type (
 	Deleted struct{ Pod *corev1.Pod }
 	// NotPending cancels Pending.
 	NotPending struct{ Key pod.ObjectKey }
-	// Describe publishes the parts of a pod's status that its worker does not know.
-	Describe struct {
+	// StatusUpdate publishes the parts of a pod's status that its worker does not know.
+	StatusUpdate struct {
 		UID types.UID
 		pod.Description
 	}
@@ -166,7 +166,7 @@ func (Waiting) effect()          {}
 func (NotPending) effect()       {}
 func (Reject) effect()           {}
 func (Deleted) effect()          {}
-func (Describe) effect()         {}
+func (StatusUpdate) effect()     {}
 func (PublishPod) effect()       {}
 func (NodeSuspended) effect()    {}
 func (NodeDown) effect()         {}

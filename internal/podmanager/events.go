@@ -85,8 +85,8 @@ type (
 		Key     types.NamespacedName
 		Volumes []string
 	}
-	// Pressured carries the current pressure conditions of the node.
-	Pressured struct{ Pressures []eviction.Pressure }
+	// PressureChanged carries the current pressure conditions of the node.
+	PressureChanged struct{ Pressures []eviction.Pressure }
 	// ImagesPulled carries the states of the images that PullImages requested.
 	ImagesPulled struct{ States map[string]pod.ImageState }
 	// RestartWorkload restarts the pods of a workload in place, at the pace of an update.
@@ -148,7 +148,7 @@ func (e Configured) apply(m *Manager) {
 	m.retryRejected()
 }
 
-func (e Pressured) apply(m *Manager) {
+func (e PressureChanged) apply(m *Manager) {
 	m.node.pressures = e.Pressures
 	m.retryRejected()
 }
@@ -175,7 +175,7 @@ func (e ObjectsChanged) apply(m *Manager) {
 
 func (e Observed) apply(m *Manager) {
 	m.pods.observe(e)
-	m.do(m.pods.release(m.sources)...)
+	m.emit(m.pods.release(m.sources)...)
 }
 
 func (e Stop) apply(m *Manager) {
@@ -201,11 +201,11 @@ func (e Shutdown) apply(m *Manager) {
 func (ShutdownCancelled) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.resumeNode(ReasonShutdown))
 }
-func (e VolumesEmptied) apply(m *Manager) { m.do(m.suspensions.markEmptied(e)...) }
+func (e VolumesEmptied) apply(m *Manager) { m.emit(m.suspensions.markEmptied(e)...) }
 
 // suspensionChanged emits the effects and repeats admission, because suspensions also apply to queued pods.
 func (m *Manager) suspensionChanged(effects []Effect) {
-	m.do(effects...)
+	m.emit(effects...)
 	m.due.admission = true
 }
 
@@ -234,7 +234,7 @@ type ForgetJob struct{ Key apps.Key }
 
 func (e ForgetJob) apply(m *Manager) {
 	m.workloads.forget(e.Key)
-	m.do(m.workloads.save()...)
+	m.emit(m.workloads.save()...)
 }
 
 // DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.

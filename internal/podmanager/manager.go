@@ -84,7 +84,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 	m.now = now
 	e.apply(m)
 	effects, advanced := m.suspensions.advance(now)
-	m.do(effects...)
+	m.emit(effects...)
 	m.due.admission = m.due.admission || advanced
 	if m.due.save || m.sidecars.failure == nil { // a failed save waits for the periodic check
 		m.due.save = false
@@ -132,4 +132,4 @@ func (e Tick) apply(m *Manager) {
 	m.due.admission, m.due.resources, m.due.save = true, true, true
 }
 
-func (m *Manager) do(effects ...Effect) { m.effects = append(m.effects, effects...) }
+func (m *Manager) emit(effects ...Effect) { m.effects = append(m.effects, effects...) }

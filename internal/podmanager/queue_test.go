@@ -85,9 +85,9 @@ func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
 
 func TestQueueDecidesOnResize(t *testing.T) {
 	for name, tt := range map[string]struct{ desired, granted, effects string }{
-		"grants a resize that fits":      {"1500m", "1500m", "Save, Resize, Describe"},
-		"defers if resources are in use": {"2", "1", "event ResizeDeferred, Resize, Describe"},
-		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, Describe"},
+		"grants a resize that fits":      {"1500m", "1500m", "Save, Resize, StatusUpdate"},
+		"defers if resources are in use": {"2", "1", "event ResizeDeferred, Resize, StatusUpdate"},
+		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, StatusUpdate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("500m")))

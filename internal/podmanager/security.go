@@ -42,7 +42,7 @@ func (m *Manager) warnOfViolations(pods []*instance) {
 	for _, c := range pods {
 		violation := m.node.namespaceViolation(c.pod)
 		if violation != "" && violation != c.violation && !c.terminated() {
-			m.do(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,
+			m.emit(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,
 				"The pod keeps running, but must be corrected before it can be replaced: it "+violation))
 		}
 		c.violation = violation

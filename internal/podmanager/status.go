@@ -86,7 +86,7 @@ func (m *Manager) publish(event Event) {
 	case Reported:
 		key := pod.ScopedKey(e.Pod)
 		if podEntry := m.pods.entries[key]; podEntry != nil && podEntry.isBarePod() {
-			m.do(PublishPod{key, podEntry.progress(m.node.Uses)})
+			m.emit(PublishPod{key, podEntry.progress(m.node.Uses)})
 		}
 	case Tick, Observed, Finished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
 		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
@@ -100,7 +100,7 @@ func (m *Manager) publish(event Event) {
 	}
 	if m.due.publish && m.sidecars.saving == nil { // otherwise admission is still to come, with SidecarSetsSaved
 		m.due.publish = false
-		m.do(Publish{m.status()})
+		m.emit(Publish{m.status()})
 	}
 }
 

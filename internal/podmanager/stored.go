@@ -72,8 +72,8 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 	if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
 		e.desired = nil
 		m.workloads.forgetRollout(c.desired)
-		m.do(m.suspensions.forgetEviction(c.key)...)
-		m.do(c.delete("Replaced")...)
+		m.emit(m.suspensions.forgetEviction(c.key)...)
+		m.emit(c.delete("Replaced")...)
 		return true
 	}
 	swapped := withLaterImages(stored, listing[c.pod.UID])

@@ -30,7 +30,7 @@ func (m *Manager) updateInstance(e *entry) {
 		if c.hasOwner() {
 			c.desired = e.desired // isUpToDate compares pointers
 		}
-		m.do(c.clearPendingUpdate()...)
+		m.emit(c.clearPendingUpdate()...)
 		return
 	}
 	if why := m.node.checkSwap(e, &u); why != nil {
@@ -43,10 +43,10 @@ func (m *Manager) updateInstance(e *entry) {
 	}
 	if u.class == specdiff.Replace {
 		e.reserve(u.next)
-		m.do(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
-		m.do(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
+		m.emit(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
+		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
 			"Replacing the pod: "+cmp.Or(u.why, describeChange(c.desired, e.desired))))
-		m.do(c.delete("Replaced")...)
+		m.emit(c.delete("Replaced")...)
 		return
 	}
 	swapped := !pod.SameImages(c.desired, e.desired)
@@ -55,16 +55,16 @@ func (m *Manager) updateInstance(e *entry) {
 		m.postpone(c, newRejection(pod.ReasonOf(err, reasonInjection), err.Error()))
 		return
 	}
-	m.do(c.clearPendingUpdate()...)
+	m.emit(c.clearPendingUpdate()...)
 	c.update.images = nil
 	if resized && c.hasOwner() && !c.readySince.at.IsZero() {
 		c.readySince.at = m.now // a rollout has to see the pod survive its new limits, even if nothing restarts
 	}
 	m.syncSuspension(c) // the stop annotation may have changed
 	if swapped {
-		m.do(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
+		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
 	}
-	m.do(m.node.warnings(c)...)
+	m.emit(m.node.warnings(c)...)
 }
 
 // updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
@@ -81,11 +81,11 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Side
 	}
 	c.desired, c.sidecars = desired, injections
 	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
-		m.do(Save{c.spec()}, c.statusUpdate())
+		m.emit(Save{c.spec()}, c.statusUpdate())
 		m.pods.reindex(c.key)
 		return nil
 	}
-	m.do(c.setVersion(next, m.now)...)
+	m.emit(c.setVersion(next, m.now)...)
 	m.pods.reindex(c.key)
 	m.grantResources()
 	return nil
@@ -101,10 +101,10 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 		c.update.since = metav1.NewTime(m.now.Wall)
 	}
 	c.update.why = why
-	m.do(c.statusUpdate())
+	m.emit(c.statusUpdate())
 	m.due.rollout = true // rollOut requests the missing images
 	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
-		m.do(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
+		m.emit(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
 	}
 }
 
@@ -134,10 +134,10 @@ func (m *Manager) rollOut(diskErr error) {
 		for _, move := range decision.Moves {
 			m.applySidecarMove(name, move)
 		}
-		m.do(m.sidecars.finishRollout(name, decision.Progress)...)
-		m.do(m.pods.inspect(decision.Inspect, m.now)...)
+		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
+		m.emit(m.pods.inspect(decision.Inspect, m.now)...)
 	}
-	m.do(PullImages{images})
+	m.emit(PullImages{images})
 }
 
 // applySidecarMove applies one step of a SidecarSet's rollout to one pod.
@@ -149,11 +149,11 @@ func (m *Manager) applySidecarMove(set string, move sidecarset.Move) {
 	}
 	if err != nil {
 		effects, replan := m.sidecars.block(set, c, err, m.now)
-		m.do(effects...)
+		m.emit(effects...)
 		m.due.rollout = m.due.rollout || replan
 		return
 	}
-	m.do(m.sidecars.finishMove(set, c, move)...)
+	m.emit(m.sidecars.finishMove(set, c, move)...)
 	m.due.rollout = true
 }
 

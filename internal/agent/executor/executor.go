@@ -126,7 +126,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Pods.DropPending(e.Key)
 	case podmanager.Reject:
 		x.Pods.PutRejected(e.Pod, e.Why)
-	case podmanager.Describe:
+	case podmanager.StatusUpdate:
 		x.Pods.Describe(e.UID, e.Description)
 	case podmanager.Publish:
 		x.View.Publish(e.Status)

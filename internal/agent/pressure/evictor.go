@@ -220,7 +220,7 @@ func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample
 	e.SetConditions(v.Pressures)
 	if e.recordChanges(before, v.Pressures) {
 		return v, m, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
-			return podmanager.Pressured{Pressures: v.Pressures}, nil
+			return podmanager.PressureChanged{Pressures: v.Pressures}, nil
 		})
 	}
 	return v, m, nil

@@ -51,7 +51,7 @@ func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager
 	}
 	event, err := f(n.manager)
 	switch e := event.(type) {
-	case podmanager.Pressured:
+	case podmanager.PressureChanged:
 		n.handled = append(n.handled, fmt.Sprint("pressures ", len(e.Pressures)))
 		n.manager.Handle(n.now(), e)
 	case podmanager.Evict:

@@ -111,7 +111,7 @@ func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy
 		klog.V(2).InfoS("The log of a container was rotated", "pod", klog.KObj(l.pod), "container", l.container.Name, "path", l.path)
 	}
 	if err == nil && !st.cleanedUp {
-		err = rotator.Tidy(ctx, l.path)
+		err = rotator.CleanUp(ctx, l.path)
 	}
 	if err != nil {
 		return r.recordFailure(ctx, l, st, err)

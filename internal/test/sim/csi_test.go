@@ -65,7 +65,7 @@ func (n *csiNode) agentStarts() {
 	n.volumes, n.registered = map[string]*csiVolume{}, false
 	for _, handle := range sortedKeys(n.records) {
 		n.volumes[handle] = &csiVolume{Volume: n.stored(handle)}
-		n.volumes[handle].Booted(n.w.timestamp().BootID)
+		n.volumes[handle].SetBootID(n.w.timestamp().BootID)
 	}
 	n.later(n.w.between(0, 10*time.Second), func() {
 		n.registered = true
@@ -103,7 +103,7 @@ func (n *csiNode) sweep() {
 			if v == nil {
 				continue
 			}
-			for _, u := range slices.Clone(v.Uses) {
+			for _, u := range slices.Clone(v.Publications) {
 				a := n.w.agent
 				if n.tornDown(u.Pod) || a.listed && !a.manager.Knows(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
 					v.Release(u)
@@ -136,11 +136,11 @@ var csiHandles = []string{"a", "b"}
 
 func handleOf(uid types.UID) string { return csiHandles[crc32.ChecksumIEEE([]byte(uid))%2] }
 
-func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Use) {
+func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Publication) {
 	v := n.volumes[handleOf(uid)]
 	if v != nil {
-		if i := slices.IndexFunc(v.Uses, func(u *lifecycle.Use) bool { return u.Pod == uid }); i >= 0 {
-			return v, v.Uses[i]
+		if i := slices.IndexFunc(v.Publications, func(u *lifecycle.Publication) bool { return u.Pod == uid }); i >= 0 {
+			return v, v.Publications[i]
 		}
 	}
 	return v, nil
@@ -166,7 +166,7 @@ func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
 		n.volumes[handle] = v
 	}
 	if u == nil {
-		u = &lifecycle.Use{Pod: uid, Target: lifecycle.Mount{Path: string(uid)}}
+		u = &lifecycle.Publication{Pod: uid, Target: lifecycle.Mount{Path: string(uid)}}
 		u.Spec.Driver.RequiresRepublish = &n.republishes
 		if err := v.Add(u); err != nil {
 			panic(err)
@@ -177,7 +177,7 @@ func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
 	n.await(s, v, u, lifecycle.Done, done)
 }
 
-func (n *csiNode) await(s *scope, v *csiVolume, u *lifecycle.Use, goal lifecycle.State, done func(error)) {
+func (n *csiNode) await(s *scope, v *csiVolume, u *lifecycle.Publication, goal lifecycle.State, done func(error)) {
 	if u == nil {
 		done(nil)
 		return
@@ -223,7 +223,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 		n.reconcile(v)
 	}
 	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent ||
-		s.Op == lifecycle.Publish && s.Use.Target.State == lifecycle.Absent
+		s.Op == lifecycle.Publish && s.Publication.Target.State == lifecycle.Absent
 	end := func(err error) {
 		if first && errors.Is(err, errFinal) {
 			v.Withdraw(s)
@@ -237,7 +237,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 		})
 	}
 	n.afterCrashPoint(func() {
-		switch undoes := s.Op == lifecycle.Unpublish || s.Use == nil; {
+		switch undoes := s.Op == lifecycle.Unpublish || s.Publication == nil; {
 		case !driver.Registered && s.Op != lifecycle.Forget:
 			end(errors.New("the driver is not registered"))
 		case !undoes && !n.driver.attached[v.Handle]:
@@ -268,8 +268,8 @@ func (n *csiNode) afterCrashPoint(f func()) {
 
 func (n *csiNode) call(v *csiVolume, s lifecycle.Step, end func(error)) {
 	path, answered, gen := v.Staging.Path, false, n.w.gen
-	if s.Op != lifecycle.Stage && s.Use != nil {
-		path = s.Use.Target.Path
+	if s.Op != lifecycle.Stage && s.Publication != nil {
+		path = s.Publication.Target.Path
 	}
 	respond := func(err error) {
 		if !answered && gen == n.w.gen {
@@ -286,7 +286,7 @@ func (n *csiNode) checkRecords() {
 	for _, path := range sortedKeys(n.driver.needsCleanup) {
 		v := n.stored(n.driver.needsCleanup[path])
 		covers := func(m lifecycle.Mount) bool { return m.Path == path && m.State != lifecycle.Absent }
-		if !covers(v.Staging) && !slices.ContainsFunc(v.Uses, func(u *lifecycle.Use) bool { return covers(u.Target) }) {
+		if !covers(v.Staging) && !slices.ContainsFunc(v.Publications, func(u *lifecycle.Publication) bool { return covers(u.Target) }) {
 			n.w.violate("INV-33", "the driver has set up %s, but it has no record", path)
 		}
 	}

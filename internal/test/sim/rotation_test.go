@@ -207,7 +207,7 @@ func (l *logs) rotate(b *containerLog) {
 	}
 	acted, err := r.Check(ctx, b.path)
 	if err == nil {
-		err = r.Tidy(ctx, b.path)
+		err = r.CleanUp(ctx, b.path)
 	}
 	if acted || err != nil {
 		l.w.logf("the log of %s is rotated: %s", b.c.ID, strings.ReplaceAll(fmt.Sprint(err), l.dir, "")) // the directory is random

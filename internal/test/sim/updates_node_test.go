@@ -137,11 +137,11 @@ func (n *updateNode) evictSomePod() {
 	if a == nil || len(a.manager.Evictable()) == 0 {
 		return
 	}
-	a.handle(podmanager.Pressured{Pressures: []eviction.Pressure{{Condition: corev1.NodeDiskPressure}}})
+	a.handle(podmanager.PressureChanged{Pressures: []eviction.Pressure{{Condition: corev1.NodeDiskPressure}}})
 	n.evict(pick(n.w, a.manager.Evictable()), "nodefs.available")
 	n.w.after(n.w.between(0, time.Minute), func() {
 		if a.alive() {
-			a.handle(podmanager.Pressured{})
+			a.handle(podmanager.PressureChanged{})
 		}
 	})
 }

@@ -57,7 +57,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 			}
 		}
 		unharmed(t)
-		require.NoError(t, c.rotator(rotationTime(2)).Tidy(t.Context(), c.path))
+		require.NoError(t, c.rotator(rotationTime(2)).CleanUp(t.Context(), c.path))
 		require.Equal(t, lines(0, 20), c.read(-1, Options{}))
 		unharmed(t)
 	})

@@ -53,7 +53,7 @@ func (r *Rotator) Check(ctx context.Context, path string) (acted bool, err error
 	if err := r.rotate(ctx, path); err != nil {
 		return true, err
 	}
-	return true, r.Tidy(ctx, path)
+	return true, r.CleanUp(ctx, path)
 }
 
 // recreate reopens a log that was deleted, or renamed just before an agent crash. A renamed file is an ordinary
@@ -102,9 +102,9 @@ func (r *Rotator) undo(path, to string, cause error) error {
 	return cause
 }
 
-// Tidy cleans up interrupted rotations, removes excess segments and compresses all but the newest, to which the runtime
+// CleanUp cleans up interrupted rotations, removes excess segments and compresses all but the newest, to which the runtime
 // may still be writing.
-func (r *Rotator) Tidy(ctx context.Context, path string) error {
+func (r *Rotator) CleanUp(ctx context.Context, path string) error {
 	if err := removeUnfinished(path); err != nil {
 		return err
 	}

@@ -156,7 +156,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 			for i := range 4 { // after a restart, it cleans up and then rotates
 				r := c.rotator(rotationTime(30 + i))
 				r.Policy.MaxFiles = 10
-				require.NoError(t, r.Tidy(t.Context(), c.path))
+				require.NoError(t, r.CleanUp(t.Context(), c.path))
 				whole()
 				_, err := r.Check(t.Context(), c.path)
 				require.NoError(t, err)
@@ -212,7 +212,7 @@ func TestCleanUpIsCancelable(t *testing.T) {
 	cancel()
 	// Cancellation is checked every copyBytes, so the file must be larger.
 	require.NoError(t, os.Truncate(c.path+".20260203-040500", 4*copyBytes))
-	require.ErrorIs(t, c.rotator(rotationTime(2)).Tidy(ctx, c.path), context.Canceled)
+	require.ErrorIs(t, c.rotator(rotationTime(2)).CleanUp(ctx, c.path), context.Canceled)
 	require.NotContains(t, fmt.Sprint(c.files()), tempSuffix)
 	require.NotContains(t, fmt.Sprint(c.files()), gzipSuffix)
 }

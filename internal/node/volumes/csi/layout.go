@@ -34,14 +34,14 @@ type volumeData struct {
 func AttachmentName(driver, handle, node string) string { return "csi-" + digest(handle+driver+node) }
 
 // specName returns the name of the PersistentVolume, or of the inline volume.
-func specName(u *lifecycle.Use) string { return filepath.Base(filepath.Dir(u.Target.Path)) }
+func specName(u *lifecycle.Publication) string { return filepath.Base(filepath.Dir(u.Target.Path)) }
 
-func (o *Options) deviceLink(u *lifecycle.Use) string {
+func (o *Options) deviceLink(u *lifecycle.Publication) string {
 	return filepath.Join(o.Root, "pods", string(u.Pod), "volumeDevices", PodDir, specName(u))
 }
 
 // deviceDataDir has the vol_data.json that the pods of a block volume share.
-func (o *Options) deviceDataDir(u *lifecycle.Use) string {
+func (o *Options) deviceDataDir(u *lifecycle.Publication) string {
 	return filepath.Join(o.Root, PluginDir, "volumeDevices", specName(u), "data")
 }
 
@@ -62,7 +62,7 @@ func cleanStaging(v *lifecycle.Volume) {
 }
 
 // prepareTarget creates the parent of the target path and its metadata. The driver creates the target itself.
-func (o *Options) prepareTarget(v *lifecycle.Volume, u *lifecycle.Use) error {
+func (o *Options) prepareTarget(v *lifecycle.Volume, u *lifecycle.Publication) error {
 	parent := filepath.Dir(u.Target.Path)
 	data := volumeData{
 		AttachmentID: AttachmentName(v.Driver, v.Handle, o.NodeName), DriverName: v.Driver, NodeName: o.NodeName,
@@ -75,7 +75,7 @@ func (o *Options) prepareTarget(v *lifecycle.Volume, u *lifecycle.Use) error {
 	return errors.Join(os.MkdirAll(parent, dirMode), data.write(o.deviceDataDir(u)), o.linkDevice(u))
 }
 
-func (o *Options) linkDevice(u *lifecycle.Use) error {
+func (o *Options) linkDevice(u *lifecycle.Publication) error {
 	link := o.deviceLink(u)
 	if err := os.MkdirAll(filepath.Dir(link), dirMode); err != nil {
 		return err
@@ -87,7 +87,7 @@ func (o *Options) linkDevice(u *lifecycle.Use) error {
 }
 
 // cleanTarget undoes prepareTarget. Leftover metadata is harmless, so it does not block the pod.
-func (o *Options) cleanTarget(v *lifecycle.Volume, u *lifecycle.Use) {
+func (o *Options) cleanTarget(v *lifecycle.Volume, u *lifecycle.Publication) {
 	parent := filepath.Dir(u.Target.Path)
 	if !v.Block {
 		removeVolumeData(parent)
@@ -106,7 +106,7 @@ func (o *Options) restoreLayout(v *lifecycle.Volume) (err error) {
 	if v.Staging.State == lifecycle.Done {
 		err = prepareStaging(v)
 	}
-	for _, u := range v.Uses {
+	for _, u := range v.Publications {
 		if u.Ready() {
 			err = errors.Join(err, o.prepareTarget(v, u))
 		} else if !v.Block && !u.Target.Mounted && !exists(filepath.Join(filepath.Dir(u.Target.Path), volumeDataFile)) {

@@ -90,7 +90,7 @@ func New(o Options) *Manager {
 
 func (m *Manager) add(record lifecycle.Volume) *volume {
 	v := &volume{Volume: record, wake: make(chan struct{}, 1)}
-	v.Booted(m.o.BootID)
+	v.SetBootID(m.o.BootID)
 	m.volumes[uniqueName(&record)] = v
 	host.Notify(m.added)
 	return v
@@ -143,7 +143,7 @@ func (m *Manager) Pods() []types.UID {
 	defer m.mu.Unlock()
 	var uids []types.UID
 	for _, v := range m.volumes {
-		for _, u := range v.Uses {
+		for _, u := range v.Publications {
 			uids = append(uids, u.Pod)
 		}
 	}
@@ -161,10 +161,10 @@ func (m *Manager) Stats(r Request) (statsapi.FsStats, bool) {
 }
 
 // publicationsOf returns the publications of a pod with their volumes. The caller holds mu.
-func (m *Manager) publicationsOf(uid types.UID) map[*lifecycle.Use]*volume {
-	publications := map[*lifecycle.Use]*volume{}
+func (m *Manager) publicationsOf(uid types.UID) map[*lifecycle.Publication]*volume {
+	publications := map[*lifecycle.Publication]*volume{}
 	for _, v := range m.volumes {
-		for _, u := range v.Uses {
+		for _, u := range v.Publications {
 			if u.Pod == uid {
 				publications[u] = v
 			}
@@ -174,7 +174,7 @@ func (m *Manager) publicationsOf(uid types.UID) map[*lifecycle.Use]*volume {
 }
 
 // find returns the publication for a request, or nil. The caller holds mu.
-func (m *Manager) find(r Request) (*volume, *lifecycle.Use) {
+func (m *Manager) find(r Request) (*volume, *lifecycle.Publication) {
 	for u, v := range m.publicationsOf(r.Pod.UID) {
 		if u.Source == r.Name && u.Inline == (r.Inline != nil) {
 			return v, u

@@ -49,7 +49,7 @@ func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
 }
 
 // verify returns the publication of a request, if there is one, and whether it is still published.
-func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Use, ready bool, err error) {
+func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Publication, ready bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if v, u = m.find(r); u == nil {
@@ -60,7 +60,7 @@ func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Use, ready bool, er
 }
 
 // verifyMounts runs under mu, so that no step ends between reading the mount table and comparing it.
-func (m *Manager) verifyMounts(v *volume, u *lifecycle.Use) (err error) {
+func (m *Manager) verifyMounts(v *volume, u *lifecycle.Publication) (err error) {
 	v.Verify(u, func(path string) bool {
 		points, failure := m.mountsBelow(path)
 		err = errors.Join(err, failure)
@@ -70,7 +70,7 @@ func (m *Manager) verifyMounts(v *volume, u *lifecycle.Use) (err error) {
 }
 
 // admit adds or updates the publication of a request from the API server. Without the API server, an existing record is used.
-func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use, error) {
+func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Publication, error) {
 	record, publication, err := m.o.resolve(ctx, r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,7 +92,7 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use
 	}
 	u.Spec = publication.Spec
 	// A volume that may be staged stays attachable, even if its CSIDriver object was replaced.
-	unused := v.Staging.State == lifecycle.Absent && len(v.Uses) == 1 && u.Target.State == lifecycle.Absent
+	unused := v.Staging.State == lifecycle.Absent && len(v.Publications) == 1 && u.Target.State == lifecycle.Absent
 	if attachable := record.Attachable || v.Attachable && !unused; attachable != v.Attachable {
 		v.Attachable = attachable
 		m.o.Changed()
@@ -100,7 +100,7 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use
 	return v, u, m.verifyMounts(v, u)
 }
 
-func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Use) (*volume, error) {
+func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Publication) (*volume, error) {
 	for _, path := range []string{m.o.recordDir(), m.o.recordPath(&record)} {
 		if err := m.damaged[path]; err != nil {
 			return nil, err
@@ -122,7 +122,7 @@ func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Use) (*vo
 	return v, v.Add(u)
 }
 
-func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Use) error {
+func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Publication) error {
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	for {
@@ -144,7 +144,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	publications := m.publicationsOf(uid)
 	for u, v := range publications {
 		v.Release(u)
-		if v.running.Use == u && v.running.Op != lifecycle.Unpublish {
+		if v.running.Publication == u && v.running.Op != lifecycle.Unpublish {
 			v.interrupt()
 		}
 		host.Notify(v.wake)
@@ -163,7 +163,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 }
 
 // await waits for the result of a publication's request.
-func (m *Manager) await(ctx context.Context, v *volume, u *lifecycle.Use, goal lifecycle.State) error {
+func (m *Manager) await(ctx context.Context, v *volume, u *lifecycle.Publication, goal lifecycle.State) error {
 	for {
 		m.mu.Lock()
 		changed, pending, state, err, running := v.changed.Next(), u.Pending(), u.Target.State, u.Err, v.running.Op

@@ -45,7 +45,7 @@ func (m *Manager) load() {
 		if err == nil {
 			err = json.Unmarshal(data, &record)
 		}
-		if err == nil && (m.o.recordPath(&record) != path || slices.Contains(record.Uses, nil)) {
+		if err == nil && (m.o.recordPath(&record) != path || slices.Contains(record.Publications, nil)) {
 			err = errors.New("it does not describe its volume")
 		}
 		if err != nil {

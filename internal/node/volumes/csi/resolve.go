@@ -25,9 +25,9 @@ const (
 )
 
 // resolve reads the objects behind a request, and returns the record of its volume and the pod's publication.
-func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
+func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Publication, err error) {
 	p := r.Pod
-	u = &lifecycle.Use{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}
+	u = &lifecycle.Publication{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}
 	s := &u.Spec
 	*s = lifecycle.Spec{Namespace: p.Namespace, PodName: p.Name, ServiceAccount: p.Spec.ServiceAccountName, ReadOnly: r.ReadOnly}
 	if sc := p.Spec.SecurityContext; sc != nil {
@@ -67,7 +67,7 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 	return v, u, nil
 }
 
-func lifecycleMode(u *lifecycle.Use) storagev1.VolumeLifecycleMode {
+func lifecycleMode(u *lifecycle.Publication) storagev1.VolumeLifecycleMode {
 	if u.Inline {
 		return storagev1.VolumeLifecycleEphemeral
 	}
@@ -88,7 +88,7 @@ func inlineSource(r Request) corev1.CSIPersistentVolumeSource {
 	return s
 }
 
-func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
+func (o *Options) claim(ctx context.Context, u *lifecycle.Publication) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
 	claim, pv, err := o.Cluster.Claim(ctx, types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source})
 	if err == nil && pv.Spec.CSI == nil {
 		err = fmt.Errorf("PersistentVolume %s is not a CSI volume", pv.Name)

@@ -19,7 +19,7 @@ type operation struct {
 	step        lifecycle.Step
 	driver      driver
 	volume      lifecycle.Volume
-	publication lifecycle.Use
+	publication lifecycle.Publication
 
 	intentRecorded bool // the intent was recorded, so the result must be too
 	mounted        bool // the result of a stage or publish
@@ -63,12 +63,12 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 	o = &operation{m: m, liveVolume: v, driver: m.drivers[v.Driver]}
 	o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
 	// Publishing from a lost staging mount would hand out an empty directory. An unreadable mount table fails the step later.
-	for verified := (lifecycle.Step{}); o.step.Use != nil && o.step != verified; {
-		verified, _ = o.step, m.verifyMounts(v, o.step.Use)
+	for verified := (lifecycle.Step{}); o.step.Publication != nil && o.step != verified; {
+		verified, _ = o.step, m.verifyMounts(v, o.step.Publication)
 		o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
 	}
-	if o.volume = v.Volume; o.step.Use != nil {
-		o.publication = *o.step.Use
+	if o.volume = v.Volume; o.step.Publication != nil {
+		o.publication = *o.step.Publication
 	}
 	if !o.driver.Registered {
 		v.stats = nil
@@ -144,7 +144,7 @@ func (o *operation) report(err error) {
 	switch {
 	case o.step.Op == lifecycle.Republish:
 		o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeWarning, "FailedMount", fmt.Sprintf("cannot republish %q: %v", o.publication.Source, err))
-	case o.step.Use == nil && !errors.Is(err, errNoDriver): // drivers register a moment after the agent starts
+	case o.step.Publication == nil && !errors.Is(err, errNoDriver): // drivers register a moment after the agent starts
 		o.m.o.Events.Node(corev1.EventTypeWarning, "FailedUnMount", fmt.Sprintf("cannot release volume %s: %v", o.volume.Handle, err))
 	}
 }

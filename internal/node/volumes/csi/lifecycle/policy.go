@@ -10,7 +10,7 @@ import (
 )
 
 // ChangesGroup reports whether the node applies the pod's fsGroup to the files of a published volume.
-func (u *Use) ChangesGroup(driver Capabilities) bool {
+func (u *Publication) ChangesGroup(driver Capabilities) bool {
 	s := &u.Spec
 	if s.FSGroup == nil || s.ReadOnly || driver.MountGroup {
 		return false

@@ -24,7 +24,7 @@ func TestFSGroupPolicy(t *testing.T) {
 		{policy: storagev1.FileFSGroupPolicy, access: corev1.ReadWriteMany, want: true},
 		{policy: storagev1.NoneFSGroupPolicy, fsType: "ext4", access: corev1.ReadWriteOnce},
 	} {
-		u := Use{Inline: c.inline, Spec: Spec{FSGroup: new(int64(1)), AccessModes: []corev1.PersistentVolumeAccessMode{c.access}}}
+		u := Publication{Inline: c.inline, Spec: Spec{FSGroup: new(int64(1)), AccessModes: []corev1.PersistentVolumeAccessMode{c.access}}}
 		if u.Spec.CSI.FSType = c.fsType; c.policy != "" {
 			u.Spec.Driver.FSGroupPolicy = &c.policy
 		}

@@ -28,8 +28,8 @@ const (
 
 // Step is an operation and, except for Unstage and Forget, the publication that it is for.
 type Step struct {
-	Op  Op
-	Use *Use
+	Op          Op
+	Publication *Publication
 }
 
 // Capabilities are the node capabilities of a driver. The zero value is a driver that is not registered.
@@ -37,8 +37,8 @@ type Capabilities struct{ Registered, Stage, Stats, Expand, MultiWriter, MountGr
 
 // Next returns the next step. If there is none, wake is when to call again, or zero if only a request can cause one.
 func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.Time) {
-	var first *Use
-	for _, u := range v.Uses {
+	var first *Publication
+	for _, u := range v.Publications {
 		if u.Pending() && (first == nil || u.position < first.position) {
 			first = u
 		}
@@ -48,9 +48,9 @@ func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.
 		return Step{Stage, first}, wake
 	case first != nil:
 		return Step{first.request, first}, wake
-	case len(v.Uses) > 0 && !driver.Registered:
+	case len(v.Publications) > 0 && !driver.Registered:
 		return step, wake
-	case len(v.Uses) > 0:
+	case len(v.Publications) > 0:
 		return v.periodic(now, driver)
 	case now.Before(v.retryAt):
 		return step, v.retryAt
@@ -71,8 +71,8 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 		}
 		return !now.Before(at)
 	}
-	var checked *Use
-	for _, u := range v.Uses {
+	var checked *Publication
+	for _, u := range v.Publications {
 		if !u.Ready() {
 			continue
 		}
@@ -93,11 +93,11 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 func (v *Volume) Begin(s Step) (needed bool) {
 	switch s.Op {
 	case Stage, Publish:
-		needed = s.Use.request == Publish
+		needed = s.Publication.request == Publish
 	case Republish:
-		needed = s.Use.Ready()
+		needed = s.Publication.Ready()
 	case Unstage, Forget:
-		needed = len(v.Uses) == 0
+		needed = len(v.Publications) == 0
 	default:
 		needed = true
 	}
@@ -112,7 +112,7 @@ func (v *Volume) changedBy(s Step) *Mount {
 	case Stage, Unstage:
 		return &v.Staging
 	case Publish, Unpublish:
-		return &s.Use.Target
+		return &s.Publication.Target
 	default:
 		return nil
 	}
@@ -121,7 +121,7 @@ func (v *Volume) changedBy(s Step) *Mount {
 // RecordFailure records whether the driver's error for a step was final.
 func (v *Volume) RecordFailure(s Step, final bool) {
 	if s.Op == Publish {
-		s.Use.Refused = final && !s.Use.Target.Mounted
+		s.Publication.Refused = final && !s.Publication.Target.Mounted
 	}
 }
 
@@ -129,15 +129,15 @@ func (v *Volume) RecordFailure(s Step, final bool) {
 // kubelet, the driver is then not asked to undo it.
 func (v *Volume) Withdraw(s Step) {
 	v.changedBy(s).State = Absent
-	if s.Op == Publish && s.Use.request == Unpublish { // the pod was deleted during the call
-		v.remove(s.Use)
+	if s.Op == Publish && s.Publication.request == Unpublish { // the pod was deleted during the call
+		v.remove(s.Publication)
 	}
 }
 
 // End records the result of a step, also of one that failed before Begin. mounted says whether the step's path is now
 // a mount point. A failed call leaves its path uncertain, unless it was withdrawn.
 func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
-	u := s.Use
+	u := s.Publication
 	switch {
 	case s.Op == Check:
 		v.checkAt = now.Add(Period)

@@ -45,8 +45,8 @@ type Volume struct {
 	// Size is the capacity in bytes that this node has seen or expanded the volume to.
 	Size int64 `json:"size,omitempty"`
 	// Staging has no path for an inline volume, which is never staged.
-	Staging Mount  `json:"staging,omitzero"`
-	Uses    []*Use `json:"uses,omitempty"`
+	Staging      Mount          `json:"staging,omitzero"`
+	Publications []*Publication `json:"uses,omitempty"`
 
 	requests int       // the number of requests so far
 	failures int       // consecutive failures to unstage or forget the volume
@@ -54,8 +54,8 @@ type Volume struct {
 	checkAt  time.Time
 }
 
-// Use is the state of a volume for one pod.
-type Use struct {
+// Publication is the state of a volume for one pod.
+type Publication struct {
 	Pod types.UID `json:"pod"`
 	// Source is the name of the claim, or of the pod's inline volume.
 	Source string `json:"source"`
@@ -88,20 +88,20 @@ type Spec struct {
 }
 
 // Ready reports whether containers may use the target.
-func (u *Use) Ready() bool { return u.Target.State == Done && u.request != Unpublish }
+func (u *Publication) Ready() bool { return u.Target.State == Done && u.request != Unpublish }
 
 // Pending reports whether a request has no result yet.
-func (u *Use) Pending() bool { return u.request != None }
+func (u *Publication) Pending() bool { return u.request != None }
 
-// Booted adapts a stored record to the current boot. Mounts of an earlier boot are gone, but the driver may have
+// SetBootID adapts a stored record to the current boot. Mounts of an earlier boot are gone, but the driver may have
 // other state, so they still have to be undone.
-func (v *Volume) Booted(boot string) {
+func (v *Volume) SetBootID(boot string) {
 	if v.Boot == boot {
 		return
 	}
 	v.Boot = boot
 	v.Staging.markUncertain()
-	for _, u := range v.Uses {
+	for _, u := range v.Publications {
 		u.Target.markUncertain()
 	}
 }
@@ -113,7 +113,7 @@ func (m *Mount) markUncertain() {
 }
 
 // Verify compares a publication with the mount table. Without it, a container would write to the bare directory of a lost mount.
-func (v *Volume) Verify(u *Use, mounted func(path string) bool) {
+func (v *Volume) Verify(u *Publication, mounted func(path string) bool) {
 	lost := func(m Mount) bool { return m.State == Done && m.Mounted && !mounted(m.Path) }
 	if lost(u.Target) {
 		u.Target.markUncertain()
@@ -127,26 +127,26 @@ func (v *Volume) Verify(u *Use, mounted func(path string) bool) {
 var errExclusive = errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
 
 // Add adds a pod's publication. The volume stays staged until it is released.
-func (v *Volume) Add(u *Use) error {
-	for _, other := range v.Uses {
+func (v *Volume) Add(u *Publication) error {
+	for _, other := range v.Publications {
 		if other.Pod != u.Pod && slices.Contains(u.Spec.AccessModes, corev1.ReadWriteOncePod) {
 			return fmt.Errorf("%w, %s/%s", errExclusive, other.Spec.Namespace, other.Spec.PodName)
 		}
 	}
-	v.Uses = append(v.Uses, u)
+	v.Publications = append(v.Publications, u)
 	v.Retry()
 	return nil
 }
 
 // Request queues one publish attempt.
-func (v *Volume) Request(u *Use) {
+func (v *Volume) Request(u *Publication) {
 	if !u.Ready() {
 		v.enqueue(u, Publish)
 	}
 }
 
 // Release queues one unpublish attempt. A publication for which the driver was never called is removed at once.
-func (v *Volume) Release(u *Use) {
+func (v *Volume) Release(u *Publication) {
 	if u.Target.State == Absent {
 		v.remove(u)
 		return
@@ -157,14 +157,14 @@ func (v *Volume) Release(u *Use) {
 // Retry ends the back-off of a volume that no pod uses.
 func (v *Volume) Retry() { v.failures, v.retryAt = 0, time.Time{} }
 
-func (v *Volume) enqueue(u *Use, op Op) {
+func (v *Volume) enqueue(u *Publication, op Op) {
 	if u.request != op {
 		v.requests++
 		u.request, u.position = op, v.requests
 	}
 }
 
-func (v *Volume) remove(u *Use) {
+func (v *Volume) remove(u *Publication) {
 	u.request, u.Err, u.Target.State = None, nil, Absent
-	v.Uses = slices.DeleteFunc(v.Uses, func(other *Use) bool { return other == u })
+	v.Publications = slices.DeleteFunc(v.Publications, func(other *Publication) bool { return other == u })
 }
