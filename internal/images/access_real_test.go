@@ -22,19 +22,19 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// accessRig is an agent's image access control on a real containerd.
-type accessRig struct {
+// accessFixture is an agent's image access control on a real containerd.
+type accessFixture struct {
 	t    *testing.T
 	c    *testenv.Containerd
 	path string
 	s    *Sources
-	end  func()
+	stop func()
 
 	runtime *runtime.Client
 }
 
-// begin simulates an agent restart.
-func (r *accessRig) begin() {
+// start simulates an agent restart.
+func (r *accessFixture) start() {
 	r.t.Helper()
 	db, err := store.Open(r.path)
 	require.NoError(r.t, err)
@@ -49,14 +49,14 @@ func (r *accessRig) begin() {
 	go func() { ended <- r.runtime.Run(ctx) }()
 	require.NoError(r.t, r.runtime.Connect(r.t.Context()))
 	(&Manager{Sources: r.s, runtime: r.runtime}).recoverPulls(r.t.Context())
-	r.end = func() {
+	r.stop = func() {
 		cancel()
 		require.NoError(r.t, <-ended)
 		require.NoError(r.t, db.Close())
 	}
 }
 
-func (r *accessRig) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
+func (r *accessFixture) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{
 		Containers: []corev1.Container{{Name: "main", Image: image, ImagePullPolicy: policy}},
 	}}
@@ -81,15 +81,15 @@ func TestRealImageAccess(t *testing.T) {
 				registry.Protect(repository, "user", "right")
 			}
 			secret := runtime.Auth{Username: "user", Password: "right", Source: "secret shop/mine", Secret: runtime.SecretID{Namespace: "shop", Name: "mine", UID: "1"}}
-			guess := runtime.Auth{Username: "user", Password: "guess", Source: "secret bank/guess", Secret: runtime.SecretID{Namespace: "bank", Name: "guess", UID: "2"}}
+			wrongSecret := runtime.Auth{Username: "user", Password: "guess", Source: "secret bank/guess", Secret: runtime.SecretID{Namespace: "bank", Name: "guess", UID: "2"}}
 
-			r := &accessRig{t: t, c: c, path: filepath.Join(t.TempDir(), "state.db")}
-			r.begin()
+			r := &accessFixture{t: t, c: c, path: filepath.Join(t.TempDir(), "state.db")}
+			r.start()
 			_, err = r.pull(t.Context(), testenv.BusyboxImage, corev1.PullNever)
-			require.NoError(t, err, "it was there before")
+			require.NoError(t, err, "a preloaded image needs no credentials")
 			_, err = r.pull(t.Context(), private, corev1.PullIfNotPresent)
 			require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
-			first, err := r.pull(t.Context(), private, corev1.PullIfNotPresent, guess, secret)
+			first, err := r.pull(t.Context(), private, corev1.PullIfNotPresent, wrongSecret, secret)
 			require.NoError(t, err)
 			require.False(t, first.Present)
 
@@ -100,21 +100,21 @@ func TestRealImageAccess(t *testing.T) {
 				require.ErrorContains(t, err, "pulled with credentials that this pod does not have")
 				_, err = r.pull(t.Context(), image, corev1.PullIfNotPresent)
 				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
-				_, err = r.pull(t.Context(), image, corev1.PullIfNotPresent, guess)
+				_, err = r.pull(t.Context(), image, corev1.PullIfNotPresent, wrongSecret)
 				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
 				again, err := r.pull(t.Context(), image, corev1.PullIfNotPresent, secret)
 				require.NoError(t, err)
 				require.True(t, again.Present)
 			}
 			check(t, private)
-			r.end()
-			r.begin()
+			r.stop()
+			r.start()
 			check(t, private)
 
 			t.Run("a crash in the middle of a pull", func(t *testing.T) {
 				// The agent dies after writing the intent, and containerd completes the pull.
 				require.NoError(t, r.s.Pulling(t.Context(), crashed, ""))
-				r.end()
+				r.stop()
 				raw := runtime.New(runtime.Options{RuntimeEndpoint: c.Endpoint()})
 				ctx, cancel := context.WithCancel(t.Context())
 				ended := make(chan error, 1)
@@ -125,7 +125,7 @@ func TestRealImageAccess(t *testing.T) {
 				require.NoError(t, err)
 				cancel()
 				require.NoError(t, <-ended)
-				r.begin()
+				r.start()
 				require.Empty(t, r.s.records.Interrupted())
 				_, err = r.pull(t.Context(), crashed, corev1.PullIfNotPresent)
 				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
@@ -134,7 +134,7 @@ func TestRealImageAccess(t *testing.T) {
 				require.False(t, again.Present, "a pod with credentials must pull again")
 				check(t, crashed)
 			})
-			t.Run("an import is for all pods", func(t *testing.T) {
+			t.Run("imported image is available to all pods", func(t *testing.T) {
 				image, err := testenv.Busybox(t.Context(), "shop/private")
 				require.NoError(t, err)
 				tag, err := name.NewTag(private)
@@ -153,7 +153,7 @@ func TestRealImageAccess(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, first.Ref, imported.Ref)
 			})
-			r.end()
+			r.stop()
 		})
 	}
 }

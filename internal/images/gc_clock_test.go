@@ -12,16 +12,16 @@ import (
 
 func TestImageUseUnderOldClock(t *testing.T) {
 	list := []runtime.StoredImage{{ID: "sha256:a"}}
-	right := pod.Timestamp{Wall: time.Unix(1e9, 0), BootID: "a"}
-	seen, _ := updateUse(nil, list, refSet{"sha256:a": true}, right)
+	accurate := pod.Timestamp{Wall: time.Unix(1e9, 0), BootID: "a"}
+	seen, _ := updateUse(nil, list, refSet{"sha256:a": true}, accurate)
 
 	now := pod.Timestamp{Wall: time.Unix(3600, 0), Boot: time.Hour, BootID: "b"}
 	seen, _ = updateUse(seen, list, nil, now)
-	require.Equal(t, right.Wall, seen["sha256:a"].LastUsed.Wall)
+	require.Equal(t, accurate.Wall, seen["sha256:a"].LastUsed.Wall)
 	require.Equal(t, list, gcSnapshot{Images: list, History: seen, Limits: gcLimits{MinAge: time.Minute}, Now: now}.Removable())
 
-	now.Wall = right.Wall.Add(24 * time.Hour)
+	now.Wall = accurate.Wall.Add(24 * time.Hour)
 	seen, changed := updateUse(seen, list, nil, now)
 	require.True(t, changed)
-	require.Equal(t, ImageUse{Detected: right, LastUsed: now}, seen["sha256:a"])
+	require.Equal(t, ImageUse{Detected: accurate, LastUsed: now}, seen["sha256:a"])
 }

@@ -31,7 +31,7 @@ const (
 	removedForAge   = "age"
 )
 
-// The usage history of all images is small, so it is stored as one note.
+// The usage history of all images is small, so it is stored as one entry in the state file.
 const (
 	kindImageUse = "ImageUse"
 	keyImageUse  = "all"
@@ -59,14 +59,14 @@ type garbageCollector struct {
 	// Event records a node event; Removed counts a removed image.
 	Event   func(kind, reason, message string)
 	Removed func(reason string)
-	// Trigger triggers a round.
+	// Trigger starts a garbage collection pass immediately.
 	Trigger <-chan struct{}
 	// Purge requests the removal of all unused images, regardless of the disk thresholds. Each request receives a
 	// result, so its channel must be buffered.
 	Purge <-chan chan<- error
 
 	history  map[string]ImageUse // nil until loaded
-	began    pod.Timestamp       // of the first round
+	began    pod.Timestamp       // time of the first pass
 	failures int                 // consecutive
 }
 
@@ -119,15 +119,15 @@ func (c *garbageCollector) Round(ctx context.Context) error {
 		return err
 	}
 	removed := &removal{c: c}
-	var aged error
+	var ageErr error
 	if len(snapshot.Expired()) > 0 {
-		if aged = c.protect(ctx, &snapshot); aged == nil {
-			aged = removed.remove(ctx, snapshot.Expired(), removedForAge, func() bool { return true })
+		if ageErr = c.protect(ctx, &snapshot); ageErr == nil {
+			ageErr = removed.remove(ctx, snapshot.Expired(), removedForAge, func() bool { return true })
 		}
 	}
-	space := c.freeSpace(ctx, removed)
+	spaceErr := c.freeSpace(ctx, removed)
 	removed.recordEvent()
-	return errors.Join(aged, space)
+	return errors.Join(ageErr, spaceErr)
 }
 
 func (c *garbageCollector) load() error {
@@ -187,11 +187,11 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 
 // protect marks pinned and sandbox images as needed. It takes several calls, so it runs only before a removal.
 func (c *garbageCollector) protect(ctx context.Context, snapshot *gcSnapshot) error {
-	held, known, err := c.Protected(ctx)
+	protected, known, err := c.Protected(ctx)
 	if err != nil {
 		return err
 	}
-	for name := range newRefSet(held) {
+	for name := range newRefSet(protected) {
 		snapshot.Needed[name] = true
 	}
 	// A runtime that pins any image pins its sandbox image.
@@ -213,15 +213,15 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 		return nil
 	}
 	removed.before = usage
-	dead := c.RemoveDead(ctx)
+	removeDeadErr := c.RemoveDead(ctx)
 	snapshot, err := c.snapshot(ctx)
 	if err == nil {
 		err = c.protect(ctx, &snapshot)
 	}
 	if err != nil {
-		return errors.Join(dead, err)
+		return errors.Join(removeDeadErr, err)
 	}
-	short := func() bool {
+	needsSpace := func() bool {
 		now, failure := c.DiskUsage(ctx)
 		if failure != nil {
 			err = failure
@@ -230,15 +230,15 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 		usage = now
 		return limits.missing(now) > 0
 	}
-	failed := removed.remove(ctx, snapshot.Removable(), removedForSpace, short)
-	if err == nil && ctx.Err() == nil && short() {
+	failed := removed.remove(ctx, snapshot.Removable(), removedForSpace, needsSpace)
+	if err == nil && ctx.Err() == nil && needsSpace() {
 		missing := limits.missing(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s remain to be freed to reach %d%% usage of the image file system, "+
 			"and all remaining images are in use; delete other files or pods",
 			printable.Bytes(missing), printable.Bytes(goal), limits.LowPercent)
 		c.Event("Warning", "FreeDiskSpaceFailed", err.Error())
 	}
-	return errors.Join(dead, failed, err)
+	return errors.Join(removeDeadErr, failed, err)
 }
 
 // purge removes all unused images.

@@ -109,41 +109,41 @@ func (c *gcFixture) removed() (ids []string) {
 func TestImageRound(t *testing.T) {
 	nine := []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}
 	for name, tc := range map[string]struct {
-		images  []string
-		change  func(*gcFixture)
-		removed []string
-		err     string
-		events  []string
-		dead    int
+		images          []string
+		change          func(*gcFixture)
+		removed         []string
+		err             string
+		events          []string
+		removeDeadCalls int
 	}{
-		"there is room":             {images: nine[:8]},
-		"down to the low threshold": {images: nine, removed: []string{"a", "b", "c"}, events: []string{"ImagesRemoved"}, dead: 1},
-		"used by a container":       {images: nine, change: func(c *gcFixture) { c.createContainers("a") }, removed: []string{"b", "c", "d"}, events: []string{"ImagesRemoved"}, dead: 1},
-		"needed by a pod":           {images: nine, change: func(c *gcFixture) { c.needed = []string{"r.io/b:1"} }, removed: []string{"a", "c", "d"}, events: []string{"ImagesRemoved"}, dead: 1},
-		"pinned and sandbox images": {images: nine, change: func(c *gcFixture) { c.protected = []string{"r.io/a:1", "r.io/c:1"} }, removed: []string{"b", "d", "e"}, events: []string{"ImagesRemoved"}, dead: 1},
+		"below the high threshold":  {images: nine[:8]},
+		"down to the low threshold": {images: nine, removed: []string{"a", "b", "c"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
+		"used by a container":       {images: nine, change: func(c *gcFixture) { c.createContainers("a") }, removed: []string{"b", "c", "d"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
+		"needed by a pod":           {images: nine, change: func(c *gcFixture) { c.needed = []string{"r.io/b:1"} }, removed: []string{"a", "c", "d"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
+		"pinned and sandbox images": {images: nine, change: func(c *gcFixture) { c.protected = []string{"r.io/a:1", "r.io/c:1"} }, removed: []string{"b", "d", "e"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
 		"dead containers are removed first": {images: nine[:4], change: func(c *gcFixture) {
 			c.otherBytes = 500
 			c.onRemoveDead = c.createContainers("a", "b", "c", "d")
-		}, removed: []string{"a", "b", "c"}, events: []string{"ImagesRemoved"}, dead: 1},
-		"dead containers were enough":        {images: nine[:5], change: func(c *gcFixture) { c.otherBytes = 400; c.onRemoveDead = func() { c.otherBytes = 0 } }, dead: 1},
+		}, removed: []string{"a", "b", "c"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
+		"removing dead containers suffices":  {images: nine[:5], change: func(c *gcFixture) { c.otherBytes = 400; c.onRemoveDead = func() { c.otherBytes = 0 } }, removeDeadCalls: 1},
 		"not all pods are known":             {images: nine, change: func(c *gcFixture) { c.podsUnknown = true }, err: "not all pods are known"},
-		"unknown sandbox image":              {images: nine, change: func(c *gcFixture) { c.sandboxUnknown = true }, err: "does not report its sandbox image", dead: 1},
-		"the runtime pins its sandbox image": {images: nine, change: func(c *gcFixture) { c.sandboxUnknown = true; c.addImage("a", true) }, removed: []string{"b", "c", "d"}, events: []string{"ImagesRemoved"}, dead: 1},
-		"listing pins fails":                 {images: nine, change: func(c *gcFixture) { c.protectedErr = errors.New("no connection") }, err: "no connection", dead: 1},
+		"unknown sandbox image":              {images: nine, change: func(c *gcFixture) { c.sandboxUnknown = true }, err: "does not report its sandbox image", removeDeadCalls: 1},
+		"the runtime pins its sandbox image": {images: nine, change: func(c *gcFixture) { c.sandboxUnknown = true; c.addImage("a", true) }, removed: []string{"b", "c", "d"}, events: []string{"ImagesRemoved"}, removeDeadCalls: 1},
+		"listing pins fails":                 {images: nine, change: func(c *gcFixture) { c.protectedErr = errors.New("no connection") }, err: "no connection", removeDeadCalls: 1},
 		"listing containers fails":           {images: nine, change: func(c *gcFixture) { c.cri.Inject(fakecri.Fault{RPC: "ListContainers", Times: -1}) }, err: "cannot list"},
 		"storing the history fails": {images: nine, change: func(c *gcFixture) {
 			require.NoError(c.t, errors.Join(c.load(), c.Store.Close()))
 			c.createContainers("a")
 		}, err: "the store is closed"},
-		"one cannot be removed": {
+		"one removal fails": {
 			images: nine, change: func(c *gcFixture) {
 				c.cri.Inject(fakecri.Fault{RPC: "RemoveImage", Nth: 2, Err: errors.New("cannot remove b")})
 			},
-			removed: []string{"a", "c", "d"}, err: "cannot remove b", events: []string{"ImagesRemoved"}, dead: 1,
+			removed: []string{"a", "c", "d"}, err: "cannot remove b", events: []string{"ImagesRemoved"}, removeDeadCalls: 1,
 		},
-		"others fill the disk": {
+		"disk filled by non-image data": {
 			images: nine[:3], change: func(c *gcFixture) { c.otherBytes = 700; c.needed = []string{"r.io/c:1"} },
-			removed: []string{"a", "b"}, err: "200 B of 400 B remain to be freed", events: []string{"FreeDiskSpaceFailed", "ImagesRemoved"}, dead: 1,
+			removed: []string{"a", "b"}, err: "200 B of 400 B remain to be freed", events: []string{"FreeDiskSpaceFailed", "ImagesRemoved"}, removeDeadCalls: 1,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -159,7 +159,7 @@ func TestImageRound(t *testing.T) {
 			}
 			require.Equal(t, tc.removed, c.removed())
 			require.Equal(t, tc.events, c.events)
-			require.Equal(t, tc.dead, c.removeDeadCalls)
+			require.Equal(t, tc.removeDeadCalls, c.removeDeadCalls)
 			require.Equal(t, len(tc.removed), c.counted[removedForSpace])
 		})
 	}
@@ -186,7 +186,7 @@ func TestImageRoundByAge(t *testing.T) {
 	require.NoError(t, c.Round(t.Context()))
 	require.Equal(t, []string{"a"}, c.removed())
 	require.Equal(t, 1, c.counted[removedForAge])
-	require.Zero(t, c.removeDeadCalls, "there is room")
+	require.Zero(t, c.removeDeadCalls, "disk usage is below the threshold")
 }
 
 func TestImageRunReportsTheSecondFailure(t *testing.T) {
@@ -205,7 +205,7 @@ func TestImageRunReportsTheSecondFailure(t *testing.T) {
 		go func() { ended <- c.Run(ctx) }()
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		require.Empty(t, c.events, "waiting for the pods is no failure")
+		require.Empty(t, c.events, "an incomplete pod list is not a failure")
 		c.podsUnknown = false
 		round()
 		require.Empty(t, c.events, "one failure may be transient")

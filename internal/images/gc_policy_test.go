@@ -52,33 +52,33 @@ func TestRemovable(t *testing.T) {
 		needed []string
 		expect []string
 	}{
-		"nothing is there":                {expect: []string{}},
-		"nobody needs it":                 {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"one without a name":              {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"no images":                       {expect: []string{}},
+		"unused":                          {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"untagged":                        {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
 		"a container uses its ID":         {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
-		"a pod names its tag":             {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
-		"a pod names it without tag":      {images: []runtime.StoredImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
+		"referenced by tag":               {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
+		"referenced by implicit latest":   {images: []runtime.StoredImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
 		"another tag does not protect it": {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
-		"a digest holds it":               {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
+		"referenced by digest":            {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
 		"the digest overrides the tag":    {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
 		"one of several names is enough":  {images: []runtime.StoredImage{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
 		"an invalid name matches literally": {
 			images: []runtime.StoredImage{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
 		},
-		"it is pinned":             {images: []runtime.StoredImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
+		"pinned":                   {images: []runtime.StoredImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
 		"younger than MinAge":      {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
-		"it is just old enough":    {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
-		"it was not seen yet":      {images: []runtime.StoredImage{img("a")}, expect: []string{}},
+		"exactly MinAge":           {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
+		"no usage history":         {images: []runtime.StoredImage{img("a")}, expect: []string{}},
 		"the clock went backwards": {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
-		"never used goes before used": {
+		"never-used images are removed first": {
 			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(1)}, "b": {Detected: at(5)}}),
 		},
-		"used longest ago goes first": {
+		"least recently used first": {
 			images: []runtime.StoredImage{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(4)}, "b": {Detected: at(0), LastUsed: at(7)}, "c": {Detected: at(3), LastUsed: at(3)}}),
 		},
-		"used at one time, the one that came first goes first": {
+		"ties are broken by detection time": {
 			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(2), LastUsed: at(4)}, "b": {Detected: at(1), LastUsed: at(4)}}),
 		},
@@ -98,11 +98,11 @@ func TestExpired(t *testing.T) {
 		needed         []string
 		expect         []string
 	}{
-		"MaxAge disabled":       {uptime: 100 * time.Hour, now: 600},
-		"uptime below MaxAge":   {maxAge: time.Hour, uptime: 59 * time.Minute, now: 600},
-		"unused and never used": {maxAge: time.Hour, uptime: time.Hour, now: 71, expect: []string{"b", "a"}},
-		"just not yet":          {maxAge: time.Hour, uptime: time.Hour, now: 70, expect: []string{"b"}},
-		"needed":                {maxAge: time.Hour, uptime: time.Hour, now: 600, needed: []string{"sha256:a", "sha256:b"}, expect: []string{"c"}},
+		"MaxAge disabled":         {uptime: 100 * time.Hour, now: 600},
+		"uptime below MaxAge":     {maxAge: time.Hour, uptime: 59 * time.Minute, now: 600},
+		"unused and never used":   {maxAge: time.Hour, uptime: time.Hour, now: 71, expect: []string{"b", "a"}},
+		"idle for exactly MaxAge": {maxAge: time.Hour, uptime: time.Hour, now: 70, expect: []string{"b"}},
+		"needed":                  {maxAge: time.Hour, uptime: time.Hour, now: 600, needed: []string{"sha256:a", "sha256:b"}, expect: []string{"c"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := gcSnapshot{
@@ -122,13 +122,13 @@ func TestImageLimits(t *testing.T) {
 		toFree int64
 		off    bool
 	}{
-		"below":                    {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(160)},
-		"at the threshold":         {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(150), toFree: 50},
-		"full":                     {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(0), toFree: 200},
-		"everything, always":       {limits: gcLimits{HighPercent: 0, LowPercent: 0}, usage: usage(400), toFree: 600},
-		"off":                      {limits: gcLimits{HighPercent: 100}, usage: usage(0), off: true},
-		"off for space only":       {limits: gcLimits{HighPercent: 100, MaxAge: time.Hour}, usage: usage(0)},
-		"a file system of no size": {limits: gcLimits{HighPercent: 85}, usage: host.FileSystem{}},
+		"below the threshold":   {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(160)},
+		"at the threshold":      {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(150), toFree: 50},
+		"full":                  {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(0), toFree: 200},
+		"zero thresholds":       {limits: gcLimits{HighPercent: 0, LowPercent: 0}, usage: usage(400), toFree: 600},
+		"off":                   {limits: gcLimits{HighPercent: 100}, usage: usage(0), off: true},
+		"off for space only":    {limits: gcLimits{HighPercent: 100, MaxAge: time.Hour}, usage: usage(0)},
+		"zero-size file system": {limits: gcLimits{HighPercent: 85}, usage: host.FileSystem{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, tc.toFree, tc.limits.ToFree(tc.usage))
@@ -176,13 +176,13 @@ func TestNeededImagesAreNeverRemovable(t *testing.T) {
 			needed = append(needed, [][]string{{i.ID}, i.Names, nil, nil}[r.IntN(4)]...)
 		}
 		c.Needed = newRefSet(needed)
-		spare := c.Removable()
-		for _, i := range append(c.Expired(), spare...) {
+		removable := c.Removable()
+		for _, i := range append(c.Expired(), removable...) {
 			require.False(t, i.Pinned)
 			require.False(t, slices.Contains(needed, i.ID) || slices.Contains(needed, i.Names[0]))
 			require.GreaterOrEqual(t, c.History[i.ID].Detected.Since(c.Now), c.Limits.MinAge)
 		}
-		require.True(t, slices.IsSortedFunc(spare, func(a, b runtime.StoredImage) int {
+		require.True(t, slices.IsSortedFunc(removable, func(a, b runtime.StoredImage) int {
 			return int(c.History[b.ID].LastUsed.Since(c.Now) - c.History[a.ID].LastUsed.Since(c.Now))
 		}))
 	}

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// kindSavedLabels is the kind of the notes that hold an image's labels during a pull.
+// kindSavedLabels is the kind of the state file entries that hold an image's labels during a pull.
 const kindSavedLabels = "ImageMarks"
 
 const pinsTimeout = 10 * time.Second

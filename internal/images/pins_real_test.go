@@ -46,24 +46,24 @@ func TestRealRepull(t *testing.T) {
 			defer func() { require.NoError(t, file.Close()) }()
 			_, err = client.Import(t.Context(), file, local.ImportOptions{Pin: true, Archive: &local.Archive{Name: "web.tar", Size: 7}})
 			require.NoError(t, err)
-			has := func(imported bool, why string) {
+			requireLabels := func(imported bool, why string) {
 				t.Helper()
 				list, err := client.List(t.Context())
 				require.NoError(t, err)
 				at := slices.IndexFunc(list, func(i local.Image) bool { return slices.Contains(i.Names, web) })
 				require.True(t, list[at].Pinned, why)
 				require.Equal(t, []string{"web.tar"}, list[at].Archives, why)
-				held, _, err := client.ProtectedImages(t.Context())
+				protected, _, err := client.ProtectedImages(t.Context())
 				require.NoError(t, err)
-				require.Contains(t, held, web, why)
-				was, err := client.WasImported(t.Context(), web)
+				require.Contains(t, protected, web, why)
+				wasImported, err := client.WasImported(t.Context(), web)
 				require.NoError(t, err)
-				require.Equal(t, imported, was, why)
+				require.Equal(t, imported, wasImported, why)
 			}
-			has(true, "as it was imported")
+			requireLabels(true, "after the import")
 
-			r := &accessRig{t: t, c: c, path: filepath.Join(t.TempDir(), "state.db")}
-			r.begin()
+			r := &accessFixture{t: t, c: c, path: filepath.Join(t.TempDir(), "state.db")}
+			r.start()
 			pull := func() {
 				t.Helper()
 				pulled, err := r.pull(t.Context(), web, corev1.PullAlways)
@@ -72,27 +72,27 @@ func TestRealRepull(t *testing.T) {
 			}
 			push("a")
 			pull()
-			has(false, "the archive's digest differs from the registry's")
+			requireLabels(false, "the archive's digest differs from the registry's")
 			push("b")
 			pull()
-			has(false, "another content")
+			requireLabels(false, "after pulling new content")
 			pull()
-			has(false, "the same content again")
+			requireLabels(false, "the same content again")
 
 			r.s.pins.save(t.Context(), web) // and the agent dies in the middle of the pull
-			r.end()
+			r.stop()
 			_, err = client.Unpin(t.Context(), web)
 			require.NoError(t, err)
-			r.begin()
-			has(false, "the labels are restored after a restart")
+			r.start()
+			requireLabels(false, "the labels are restored after a restart")
 			_, err = client.Unpin(t.Context(), web)
 			require.NoError(t, err)
 			pull()
-			held, _, err := client.ProtectedImages(t.Context())
+			protected, _, err := client.ProtectedImages(t.Context())
 			require.NoError(t, err)
-			require.NotContains(t, held, web, "a removed pin is not restored")
+			require.NotContains(t, protected, web, "a removed pin is not restored")
 			require.Empty(t, r.s.pins.pending())
-			r.end()
+			r.stop()
 		})
 	}
 }

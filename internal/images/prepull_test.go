@@ -19,15 +19,15 @@ type registry struct {
 	t     *testing.T
 	began time.Time
 
-	mu      sync.Mutex // guards the rest
-	list    []string
-	busy    bool   // pods wait
-	update  string // an update waits for it
-	missing map[string]error
-	here    map[string]bool
-	took    time.Duration
-	log     []string
-	atOnce  int
+	mu         sync.Mutex // guards the rest
+	list       []string
+	busy       bool   // pods are waiting for pulls
+	update     string // the image that a pod update is waiting for
+	pullErrors map[string]error
+	present    map[string]bool
+	took       time.Duration
+	log        []string
+	inFlight   int
 }
 
 func (r *registry) do(f func()) {
@@ -36,7 +36,7 @@ func (r *registry) do(f func()) {
 	f()
 }
 
-func (r *registry) note(format string, args ...any) {
+func (r *registry) logf(format string, args ...any) {
 	r.log = append(r.log, fmt.Sprintf("%v ", time.Since(r.began))+fmt.Sprintf(format, args...))
 }
 
@@ -50,9 +50,9 @@ func (r *registry) takeLog() (out []string) {
 func (r *registry) pull(ctx context.Context, image string, fresh bool) (bool, error) {
 	var took time.Duration
 	r.do(func() {
-		r.note("%s %v", image, fresh)
-		r.atOnce++
-		require.Equal(r.t, 1, r.atOnce, "one at a time")
+		r.logf("%s %v", image, fresh)
+		r.inFlight++
+		require.Equal(r.t, 1, r.inFlight, "pulls must be serial")
 		took = r.took
 	})
 	select {
@@ -61,24 +61,24 @@ func (r *registry) pull(ctx context.Context, image string, fresh bool) (bool, er
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.atOnce--
+	r.inFlight--
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
-	if err := r.missing[image]; err != nil {
+	if err := r.pullErrors[image]; err != nil {
 		return false, err
 	}
-	pulled := !r.here[image]
-	r.here[image] = true
+	pulled := !r.present[image]
+	r.present[image] = true
 	return pulled, nil
 }
 
-func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...string))) {
+func withPrepuller(t *testing.T, r *registry, test func(p *prepuller, change func(...string))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r.t, r.began, r.here = t, time.Now(), map[string]bool{}
+		r.t, r.began, r.present = t, time.Now(), map[string]bool{}
 		changed := make(chan struct{}, 1)
-		var shown []agentapi.PrepullState
+		var published []agentapi.PrepullState
 		var p *prepuller
 		p = &prepuller{
 			Images:        func() (list []string) { r.do(func() { list = r.list }); return list },
@@ -86,9 +86,9 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 			MayPull:       func() (may bool) { r.do(func() { may = !r.busy }); return may },
 			Concurrent:    func(image string) bool { return image == r.update },
 			Pull:          r.pull,
-			OnPulled:      func(image string) { r.do(func() { r.note("done %s", image) }) },
-			OnFailed:      func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
-			OnStateChange: func() { r.do(func() { shown = p.States() }) },
+			OnPulled:      func(image string) { r.do(func() { r.logf("done %s", image) }) },
+			OnFailed:      func(image string, err error) { r.do(func() { r.logf("missed %s: %v", image, err) }) },
+			OnStateChange: func() { r.do(func() { published = p.States() }) },
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
@@ -100,20 +100,20 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 		})
 		cancel()
 		require.NoError(t, <-ended)
-		require.Equal(t, p.States(), shown, "every state change is signaled")
+		require.Equal(t, p.States(), published, "every state change is signaled")
 	})
 }
 
 // TestPuller checks that images are pulled serially in order, and rechecked periodically.
 func TestPuller(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, took: 3 * time.Second}
-	inBubble(t, r, func(p *prepuller, change func(...string)) {
+	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
 		time.Sleep(10 * time.Second)
 		require.Equal(t, []string{"0s a true", "3s done a", "3s b true", "6s done b"}, r.takeLog())
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulled}, {Image: "b", State: prepullPulled}}, p.States())
-		r.do(func() { r.here["b"] = false })
+		r.do(func() { r.present["b"] = false })
 		time.Sleep(10 * time.Minute)
 		require.Equal(t, []string{"10m3s a false", "10m6s b false", "10m9s done b"}, r.takeLog())
 		change("c", "b")
@@ -129,8 +129,8 @@ func TestPuller(t *testing.T) {
 
 // TestPullerBackoff checks that back-off is per image, and that a configuration change resets it.
 func TestPullerBackoff(t *testing.T) {
-	r := &registry{list: []string{"a", "b"}, missing: map[string]error{"a": errors.New("no network")}}
-	inBubble(t, r, func(p *prepuller, change func(...string)) {
+	r := &registry{list: []string{"a", "b"}, pullErrors: map[string]error{"a": errors.New("no network")}}
+	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		change("a", "b")
 		time.Sleep(time.Second)
 		r.takeLog()
@@ -146,7 +146,7 @@ func TestPullerBackoff(t *testing.T) {
 		state := p.States()[0]
 		require.Equal(t, agentapi.PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
 		require.Equal(t, prepullPulled, p.States()[1].State)
-		r.do(func() { r.missing["a"] = nil })
+		r.do(func() { r.pullErrors["a"] = nil })
 		change("a", "b")
 		require.Equal(t, prepullPulled, p.States()[0].State)
 	})
@@ -155,7 +155,7 @@ func TestPullerBackoff(t *testing.T) {
 // TestPullerYieldsToPods checks that no pre-pull starts while pods wait for pulls.
 func TestPullerYieldsToPods(t *testing.T) {
 	r := &registry{list: []string{"a"}, busy: true}
-	inBubble(t, r, func(p *prepuller, _ func(...string)) {
+	withPrepuller(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Empty(t, r.takeLog())
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullWaiting}}, p.States())
@@ -168,7 +168,7 @@ func TestPullerYieldsToPods(t *testing.T) {
 // TestPullerSkipsDeferredImage checks that a deferred image does not block others.
 func TestPullerSkipsDeferredImage(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, busy: true, update: "b"}
-	inBubble(t, r, func(_ *prepuller, _ func(...string)) {
+	withPrepuller(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Equal(t, []string{"0s b true", "0s done b"}, r.takeLog()[:2])
 		r.do(func() { r.busy = false })

@@ -16,7 +16,7 @@ import (
 )
 
 // PullImage pulls a container's image and those of the image volumes that it mounts. They succeed or fail together, so
-// image swaps and back-off cover the volumes too, and a failure affects only this container.
+// in-place updates and back-off cover the volumes too, and a failure affects only this container.
 func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	volumes := imageVolumes(p, c)
 	if len(volumes) == 0 {

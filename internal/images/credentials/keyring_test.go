@@ -160,7 +160,7 @@ func TestFilesChange(t *testing.T) {
 	for range 3 {
 		require.Equal(t, []string{"u:one"}, passwords(t, k, "r.io/a"))
 	}
-	require.Empty(t, w.take(), "told once")
+	require.Empty(t, w.take(), "the warning is not repeated")
 
 	write(t, second, auths(t, map[string]string{"r.io": "u:two"}))
 	write(t, third, auths(t, map[string]string{"r.io/a": "u:three"}))

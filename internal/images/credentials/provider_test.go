@@ -85,7 +85,7 @@ func TestPluginProtocol(t *testing.T) {
 	require.JSONEq(t, `{"kind":"CredentialProviderRequest","apiVersion":"credentialprovider.kubelet.k8s.io/v1","image":"a.example.com/team/web"}`, first+"}")
 	require.Equal(t, "get now", strings.TrimSpace(args))
 	require.Empty(t, passwords(t, k, "r.io/other"), "not matched by matchImages")
-	require.Empty(t, passwords(t, k, "r.io/team/x"), "asked, and the answer is for others")
+	require.Empty(t, passwords(t, k, "r.io/team/x"), "the plugin's response has no matching entry")
 	require.Equal(t, 2, p.runs("helper"))
 	found, err := k.Lookup(t.Context(), "b.example.com/x")
 	require.NoError(t, err)
@@ -103,8 +103,8 @@ func TestPluginCache(t *testing.T) {
 		{"global", "Global", "1h", "0s", 1},
 		{"default", "Global", "", "1h", 1},
 		{"no default", "Global", "", "0s", 4},
-		{"not at all", "Global", "0s", "1h", 4},
-		{"over at once", "Global", "1ns", "1h", 4},
+		{"caching disabled", "Global", "0s", "1h", 4},
+		{"expires immediately", "Global", "1ns", "1h", 4},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := newPlugins(t)
@@ -129,7 +129,7 @@ func TestPluginCacheIsBounded(t *testing.T) {
 	_, ok := p.cached(strconv.Itoa(maxCached+4), now)
 	require.True(t, ok)
 	p.store("last", newMatcher(nil), now.Add(2*time.Hour), time.Hour)
-	require.Len(t, p.cache, 1, "what is over goes")
+	require.Len(t, p.cache, 1, "expired entries are evicted")
 }
 
 // TestPluginRunsOnce checks that concurrent lookups share an invocation, and survive the first caller's cancellation.
@@ -139,10 +139,10 @@ func TestPluginRunsOnce(t *testing.T) {
 	p.program("helper", fmt.Sprintf("while [ ! -e %s ]; do sleep 0.02; done\n", gate)+responseScript("Image", "1h", "a.example.com", "plugin"))
 	p.configure(oneProvider)
 	k, _ := p.keyring()
-	impatient, giveUp := context.WithCancel(t.Context())
+	firstCtx, cancelFirst := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	var first error
-	all.Go(func() { _, first = k.Lookup(impatient, "a.example.com/x") })
+	all.Go(func() { _, first = k.Lookup(firstCtx, "a.example.com/x") })
 	require.Eventually(t, func() bool { return p.runs("helper") == 1 }, time.Minute, time.Millisecond)
 	results := make([][]Auth, 5)
 	for i := range results {
@@ -152,7 +152,7 @@ func TestPluginRunsOnce(t *testing.T) {
 			results[i] = found
 		})
 	}
-	giveUp()
+	cancelFirst()
 	require.NoError(t, os.WriteFile(gate, nil, 0o600))
 	all.Wait()
 	require.ErrorIs(t, first, context.Canceled)
@@ -167,12 +167,12 @@ func TestPluginRunsOnce(t *testing.T) {
 func TestPluginFailures(t *testing.T) {
 	for _, test := range []struct{ name, script, want string }{
 		{"exit", "echo the vault is sealed >&2; exit 3", "for a.example.com/x: exit status 3: the vault is sealed"},
-		{"no JSON", "echo hunter2", "it is not a CredentialProviderResponse in JSON"},
+		{"invalid JSON", "echo hunter2", "it is not a CredentialProviderResponse in JSON"},
 		{"wrong type", `echo '{"auth": "hunter2"}'`, "it is not a CredentialProviderResponse in JSON"},
 		{"wrong version", `echo '{"apiVersion": "credentialprovider.kubelet.k8s.io/v1beta1", "kind": "CredentialProviderResponse", "auth": {"a": {"password": "hunter2"}}}'`, "must be a CredentialProviderResponse of credentialprovider.kubelet.k8s.io/v1, and it is"},
 		{"wrong key type", responseScript("Planet", "1h", "a.example.com", "hunter2"), `cacheKeyType: "Planet" is not Image, Registry or Global`},
 		{"negative", responseScript("Image", "-1h", "a.example.com", "hunter2"), "cacheDuration: -1h0m0s is negative"},
-		{"flood", "head -c 2000000 /dev/zero", "it is larger than 1.0 MiB"},
+		{"oversized response", "head -c 2000000 /dev/zero", "it is larger than 1.0 MiB"},
 		{"too slow", "echo thinking >&2; exec sleep 1000", "it timed out after 300ms: thinking"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -204,10 +204,10 @@ func TestProviderConfig(t *testing.T) {
 		{"no providers", head + "providers: []\n", "providers: Required value"},
 		{"unknown field", head + "providers:\n" + oneProvider + "  arguments: []\n", `unknown field "providers[0].arguments"`},
 		{"kind", "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: CredentialProviderConfig\nproviders: []\n", "it must be a CredentialProviderConfig of kubelet.config.k8s.io/v1"},
-		{"no YAML", "{", "cannot use the configuration of credential providers"},
+		{"invalid YAML", "{", "cannot use the configuration of credential providers"},
 		{"name", head + "providers:\n" + strings.ReplaceAll(oneProvider, "name: helper", "name: ../helper"), `providers[0].name: Invalid value: "../helper"`},
 		{"no name", head + "providers:\n" + strings.ReplaceAll(oneProvider, "name: helper", "name: ''"), "providers[0].name: Required value"},
-		{"twice", head + "providers:\n" + oneProvider + oneProvider, `providers[1].name: Duplicate value: "helper"`},
+		{"duplicate name", head + "providers:\n" + oneProvider + oneProvider, `providers[1].name: Duplicate value: "helper"`},
 		{"version", head + "providers:\n" + strings.ReplaceAll(oneProvider, "k8s.io/v1\n", "k8s.io/v1alpha1\n"), `providers[0].apiVersion: Unsupported value: "credentialprovider.kubelet.k8s.io/v1alpha1"`},
 		{"match", head + "providers:\n" + strings.ReplaceAll(oneProvider, "r.io/team", "%zz"), `providers[0].matchImages[1]: Invalid value: "%zz"`},
 		{"no match", head + "providers:\n" + strings.ReplaceAll(oneProvider, `["*.example.com", "r.io/team"]`, "[]"), "providers[0].matchImages: Required value"},

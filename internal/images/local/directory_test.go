@@ -22,7 +22,7 @@ const testTimeout = 30 * time.Second
 type fakeStore struct {
 	mu          sync.Mutex
 	unavailable bool
-	other       error             // simulates a runtime that cannot import
+	connectErr  error             // simulates a runtime that cannot import
 	labels      map[string]string // of images, by name
 	imported    []string          // names of archives, in order
 	tries       map[string]int
@@ -35,8 +35,8 @@ func (s *fakeStore) connect(context.Context) (Store, error) {
 	if s.unavailable {
 		return nil, &UnavailableError{Endpoint: "here", Err: errors.New("away")}
 	}
-	if s.other != nil {
-		return nil, s.other
+	if s.connectErr != nil {
+		return nil, s.connectErr
 	}
 	return s, nil
 }
@@ -146,9 +146,9 @@ func (d *testDirectory) run() (stop func()) {
 	})
 }
 
-func (d *testDirectory) await(what string, holds func() bool) {
+func (d *testDirectory) await(what string, condition func() bool) {
 	d.t.Helper()
-	require.Eventually(d.t, holds, testTimeout, 5*time.Millisecond, what)
+	require.Eventually(d.t, condition, testTimeout, 5*time.Millisecond, what)
 }
 
 // TestDirectoryOrder checks that archives are imported in name order, and other files ignored.
@@ -163,7 +163,7 @@ func TestDirectoryOrder(t *testing.T) {
 	require.NoError(t, os.Mkdir(filepath.Join(d.path, "dir.tar"), 0o755))
 	stop := d.run()
 	defer stop()
-	d.await("all four", func() bool { return len(d.store.order()) == 4 })
+	d.await("all four archives are imported", func() bool { return len(d.store.order()) == 4 })
 	require.Equal(t, []string{"10.tar.gz", "20.tar", "30.tar.zst", "40.tgz"}, d.store.order())
 	require.Equal(t, []string{"10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "30.tar.zst: c:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.recorded())
 }
@@ -176,7 +176,7 @@ func TestDirectoryRemembers(t *testing.T) {
 	stop := d.run()
 	d.await("a", func() bool { return len(d.store.order()) == 1 })
 	d.put("b.tar", "b:1")
-	d.await("b, which appeared", func() bool { return len(d.store.order()) == 2 })
+	d.await("the added b.tar is imported", func() bool { return len(d.store.order()) == 2 })
 	stop()
 
 	stop = d.run()
@@ -184,7 +184,7 @@ func TestDirectoryRemembers(t *testing.T) {
 	d.await("c", func() bool { return len(d.store.order()) == 3 })
 	require.Equal(t, []string{"a.tar", "b.tar", "c.tar"}, d.store.order())
 	d.put("b.tar", "b:1 b:2")
-	d.await("the new b", func() bool { return len(d.store.order()) == 4 })
+	d.await("the changed b.tar is imported again", func() bool { return len(d.store.order()) == 4 })
 	stop()
 
 	d.store.mu.Lock()
@@ -192,7 +192,7 @@ func TestDirectoryRemembers(t *testing.T) {
 	d.store.mu.Unlock()
 	stop = d.run()
 	defer stop()
-	d.await("a, which lost an image", func() bool { return len(d.store.order()) == 5 })
+	d.await("a.tar is imported again after one of its images is removed", func() bool { return len(d.store.order()) == 5 })
 	require.Equal(t, "a.tar", d.store.order()[4])
 }
 
@@ -205,18 +205,18 @@ func TestDirectoryFailures(t *testing.T) {
 	d.put("3.tar", "c:1")
 	stop := d.run()
 	defer stop()
-	d.await("the good one", func() bool { return len(d.recorded()) == 3 })
+	d.await("all three archives are reported", func() bool { return len(d.recorded()) == 3 })
 	for range 3 {
 		d.put("again.txt", "") // triggers a scan
 	}
 	d.put("4.tar", "d:1")
-	d.await("the next", func() bool { return len(d.store.order()) == 2 })
+	d.await("4.tar is imported", func() bool { return len(d.store.order()) == 2 })
 	require.Equal(t, []string{"1.tar: cannot import: it is bad", "2.tar: cannot import: the disk is full", "3.tar: c:1 pinned=true", "4.tar: d:1 pinned=true"}, d.recorded())
 	d.store.mu.Lock()
 	require.Equal(t, map[string]int{"1.tar": 1, "2.tar": 1, "3.tar": 1, "4.tar": 1}, d.store.tries)
 	d.store.mu.Unlock()
 	d.put("1.tar", "a:1")
-	d.await("the corrected one", func() bool { return len(d.store.order()) == 3 })
+	d.await("the fixed archive is imported", func() bool { return len(d.store.order()) == 3 })
 }
 
 // TestDirectoryRetries checks that only transient failures are retried, with back-off.
@@ -243,17 +243,17 @@ func TestDirectoryHalfWritten(t *testing.T) {
 	d := newTestDirectory(t)
 	stop := d.run()
 	defer stop()
-	d.await("the directory", func() bool { _, err := os.Stat(d.path); return err == nil })
+	d.await("the directory is created", func() bool { _, err := os.Stat(d.path); return err == nil })
 	file, err := os.Create(filepath.Join(d.path, "a.tar"))
 	require.NoError(t, err)
 	for range 15 {
 		_, err = file.WriteString("a:1 ")
 		require.NoError(t, err)
-		time.Sleep(100 * time.Millisecond) // writers are slow
+		time.Sleep(100 * time.Millisecond) // simulates a slow writer
 	}
 	require.Empty(t, d.recorded())
 	require.NoError(t, file.Close())
-	d.await("the whole of it", func() bool { return len(d.recorded()) > 0 })
+	d.await("the complete file is imported", func() bool { return len(d.recorded()) > 0 })
 	require.Equal(t, 1, d.store.tries["a.tar"])
 }
 
@@ -266,7 +266,7 @@ func TestDirectoryWithoutContainerd(t *testing.T) {
 	defer stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 	defer cancel()
-	require.False(t, d.Await(ctx), "something may come, and did not")
+	require.False(t, d.Await(ctx), "Await times out while containerd is unavailable")
 	require.Empty(t, d.recorded())
 	d.store.mu.Lock()
 	d.store.unavailable = false
@@ -277,11 +277,11 @@ func TestDirectoryWithoutContainerd(t *testing.T) {
 // TestDirectoryWithOtherRuntime checks that an unsupported runtime is reported once and does not block Await.
 func TestDirectoryWithOtherRuntime(t *testing.T) {
 	d := newTestDirectory(t)
-	d.store.other = errors.New("cannot manage images: the runtime is cri-o")
+	d.store.connectErr = errors.New("cannot manage images: the runtime is cri-o")
 	d.put("a.tar", "a:1")
 	stop := d.run()
 	defer stop()
-	d.await("the fault", func() bool { return len(d.recorded()) == 1 })
+	d.await("the error is reported", func() bool { return len(d.recorded()) == 1 })
 	require.Equal(t, []string{"images: cannot manage images: the runtime is cri-o"}, d.recorded())
 	d.await("idle", func() bool { return !d.Await(t.Context()) })
 	d.put("b.tar", "b:1")
@@ -297,22 +297,22 @@ func TestDirectoryAwait(t *testing.T) {
 	d.put("2.tar", "b:1")
 	stop := d.run()
 	defer stop()
-	waited, came, over := 0, make(chan struct{}, 1), make(chan struct{})
+	waited, woke, done := 0, make(chan struct{}, 1), make(chan struct{})
 	go func() {
-		defer close(over)
+		defer close(done)
 		for d.Await(t.Context()) {
 			if waited++; waited == 1 {
-				came <- struct{}{}
+				woke <- struct{}{}
 			}
 		}
 	}()
 	d.store.gate <- struct{}{}
 	select {
-	case <-came:
+	case <-woke:
 	case <-time.After(2 * time.Second): // it missed the first import and waits for the second
 	}
 	d.store.gate <- struct{}{}
-	<-over
+	<-done
 	require.Positive(t, waited)
 	require.Len(t, d.store.order(), 2)
 	require.False(t, d.Await(t.Context()))
@@ -334,7 +334,7 @@ func TestDirectoryCannotBeRead(t *testing.T) {
 	d := newTestDirectory(t)
 	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
 	stop := d.run()
-	d.await("both faults", func() bool { return len(d.recorded()) == 2 })
+	d.await("both errors are reported", func() bool { return len(d.recorded()) == 2 })
 	stop()
 	require.Contains(t, d.recorded()[0], "images: cannot create the image archive directory")
 	require.Contains(t, d.recorded()[1], "images: cannot list the image archives")

@@ -32,10 +32,10 @@ func TestPause(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := os.Stat("/proc/" + strings.TrimSpace(child))
 		return os.IsNotExist(err)
-	}, testTimeout, 5*time.Millisecond, "a process that has ended is reaped")
-	require.NoError(t, cmd.Process.Signal(syscall.Signal(0)), "it is there")
+	}, testTimeout, 5*time.Millisecond, "the exited child is reaped")
+	require.NoError(t, cmd.Process.Signal(syscall.Signal(0)), "pause is still running")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
-	require.NoError(t, cmd.Wait(), "it ends with 0")
+	require.NoError(t, cmd.Wait(), "pause exits with code 0")
 }
 
 // TestPauseArchive checks that the archive is reproducible and small.

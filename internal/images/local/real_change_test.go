@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-func rigCtr(ctx context.Context, c *testenv.Containerd, args ...string) (string, error) {
+func runCtr(ctx context.Context, c *testenv.Containerd, args ...string) (string, error) {
 	out, err := exec.CommandContext(ctx, c.Ctr(), append([]string{"--address", c.Address(), "-n", "k8s.io"}, args...)...).Output()
 	return string(out), err
 }
@@ -29,20 +29,20 @@ func (r *fixture) awaitPinned(name string, want bool) {
 	r.t.Helper()
 	require.Equal(r.t, want, r.image(name).Pinned)
 	if r.hasPins() {
-		require.Eventually(r.t, func() bool { return r.criImage(name).GetPinned() == want }, testTimeout, showPause)
+		require.Eventually(r.t, func() bool { return r.criImage(name).GetPinned() == want }, testTimeout, pollInterval)
 	}
 }
 
 func (r *fixture) awaitGone(name string) {
 	r.t.Helper()
-	require.Eventually(r.t, func() bool { return r.criImage(name) == nil }, testTimeout, showPause)
+	require.Eventually(r.t, func() bool { return r.criImage(name) == nil }, testTimeout, pollInterval)
 }
 
-const showPause = 1e7 // 10 ms
+const pollInterval = 1e7 // 10 ms
 
 // TestRealPins checks that pins belong to names, appear in CRI where supported, and do not block pulls.
 func TestRealPins(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		same := build(t, "one")
 		r.load(map[string]v1.Image{"site.local/a:1": same, "site.local/b:1": same, "short:1": build(t, "two")})
@@ -73,7 +73,7 @@ func TestRealPins(t *testing.T) {
 
 // TestRealRemove checks that an image is removed with its last name, and that a pinned or used one requires force.
 func TestRealRemove(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		ctx := t.Context()
 		same := build(t, "one")
@@ -117,7 +117,7 @@ func TestRealRemove(t *testing.T) {
 
 // TestRealRemovePulled checks that the tag, digest and ID records of a pull are all removed.
 func TestRealRemovePulled(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 // TestRealPullProgress checks that progress never decreases, stops while the registry stalls, and reaches the image
 // size.
 func TestRealPullProgress(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)
@@ -39,7 +39,7 @@ func TestRealPullProgress(t *testing.T) {
 			names = append(names, name)
 		}
 		registry.Throttle("shop/big", 2<<20)
-		look := r.Pulls()
+		pulls := r.Pulls()
 		since := map[string]time.Time{}
 		ended := make(chan error, len(names))
 		pull := func(name string) {
@@ -50,36 +50,36 @@ func TestRealPullProgress(t *testing.T) {
 			}()
 		}
 		seen := map[string]pullprogress.Sample{}
-		partly := map[string]int{} // samples with partial progress
-		again := false             // the runtime may restart a blob
+		partialSamples := map[string]int{} // samples with partial progress
+		resumed := false                   // the runtime may restart a blob
 		watch := func(until func() bool) {
 			for deadline := time.Now().Add(testTimeout); !until(); time.Sleep(20 * time.Millisecond) {
 				require.True(t, time.Now().Before(deadline), "%+v", seen)
-				states, err := look.Poll(t.Context(), since)
+				states, err := pulls.Poll(t.Context(), since)
 				require.NoError(t, err)
 				for name, s := range states {
 					require.Equal(t, sizes[name], s.TotalBytes)
-					if !again {
+					if !resumed {
 						require.GreaterOrEqual(t, s.DoneBytes, seen[name].DoneBytes, name)
 					}
 					require.LessOrEqual(t, s.DoneBytes, s.TotalBytes)
 					if s.Receiving && s.DoneBytes > seen[name].DoneBytes {
-						partly[name]++
+						partialSamples[name]++
 					}
 					seen[name] = s
 				}
 			}
 		}
 		pull(names[0])
-		watch(func() bool { return partly[names[0]] > 1 })
+		watch(func() bool { return partialSamples[names[0]] > 1 })
 		pull(names[1])
-		watch(func() bool { return partly[names[0]] > 2 && partly[names[1]] > 1 })
+		watch(func() bool { return partialSamples[names[0]] > 2 && partialSamples[names[1]] > 1 })
 		registry.Stall("shop/big")
 		time.Sleep(time.Second) // for data in flight
 		watch(func() bool { return true })
 		var before map[string]pullprogress.Sample
 		for range 3 {
-			states, err := look.Poll(t.Context(), since)
+			states, err := pulls.Poll(t.Context(), since)
 			require.NoError(t, err)
 			if before != nil {
 				require.Equal(t, before, states)
@@ -89,17 +89,17 @@ func TestRealPullProgress(t *testing.T) {
 		}
 		registry.Throttle("shop/big", 0)
 		registry.Resume("shop/big")
-		again = true
+		resumed = true
 		watch(func() bool { return len(ended) == len(names) })
 		for range names {
 			require.NoError(t, <-ended)
 		}
-		states, err := look.Poll(t.Context(), since)
+		states, err := pulls.Poll(t.Context(), since)
 		require.NoError(t, err)
 		for _, name := range names {
 			require.Equal(t, pullprogress.Sample{DoneBytes: sizes[name], TotalBytes: sizes[name]}, states[name])
 		}
-		states, err = look.Poll(t.Context(), nil)
+		states, err = pulls.Poll(t.Context(), nil)
 		require.NoError(t, err)
 		require.Empty(t, states)
 	})

@@ -11,13 +11,13 @@ import (
 
 // TestRealSandboxImage runs a pod on the built-in pause image.
 func TestRealSandboxImage(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
-		theirs := r.image(testenv.PauseImage).ID
+		originalID := r.image(testenv.PauseImage).ID
 		built, err := r.AddSandboxImage(t.Context(), testenv.PauseImage)
 		require.NoError(t, err)
 		require.True(t, built)
-		require.NotEqual(t, theirs, r.image(testenv.PauseImage).ID)
+		require.NotEqual(t, originalID, r.image(testenv.PauseImage).ID)
 		r.load(map[string]v1.Image{"site.local/web:1": build(t, "one")})
 		p := r.run("web", "site.local/web:1")
 		o, err := r.runtime.Inspect(t.Context(), p.UID)

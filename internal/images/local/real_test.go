@@ -36,10 +36,10 @@ import (
 
 const testTimeout = time.Minute
 
-func flavors(t *testing.T, test func(t *testing.T, r *fixture)) {
+func forEachContainerd(t *testing.T, test func(t *testing.T, r *fixture)) {
 	t.Helper()
 	for _, f := range testenv.Flavors(t) {
-		t.Run(string(f), func(t *testing.T) { test(t, newRig(t, f)) })
+		t.Run(string(f), func(t *testing.T) { test(t, newFixture(t, f)) })
 	}
 }
 
@@ -52,7 +52,7 @@ type fixture struct {
 	runtime    *runtime.Client
 }
 
-func newRig(t *testing.T, flavor testenv.Flavor) *fixture {
+func newFixture(t *testing.T, flavor testenv.Flavor) *fixture {
 	t.Helper()
 	r := &fixture{t: t, containerd: testenv.ForTest(t, flavor)}
 	var err error
@@ -196,7 +196,7 @@ const refName = "org.opencontainers.image.ref.name"
 
 // TestRealImport covers all archive formats and the resulting names.
 func TestRealImport(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		for _, test := range []struct {
 			name    string
@@ -225,7 +225,7 @@ func TestRealImport(t *testing.T) {
 			slices.Sort(names)
 			require.Equal(t, test.want, names, test.name)
 			for _, n := range names {
-				require.NoError(t, r.use(n), "CRI has it when Import returns")
+				require.NoError(t, r.use(n), "CRI lists the image when Import returns")
 				require.Equal(t, r.criImage(n).GetId(), r.image(n).ID)
 				require.EqualValues(t, r.criImage(n).GetSize(), r.image(n).SizeBytes)
 			}
@@ -241,7 +241,7 @@ func TestRealImport(t *testing.T) {
 
 // TestRealImportKeeps checks that a second import replaces the content and keeps the pin.
 func TestRealImportKeeps(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		first := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
 		imported, err := r.Import(t.Context(), bytes.NewReader(first), local.ImportOptions{Pin: true})
@@ -261,7 +261,7 @@ func TestRealImportKeeps(t *testing.T) {
 
 // TestRealImportFaults checks that each invalid archive gets a specific error and changes nothing.
 func TestRealImportFaults(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		good := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
 		_, err := r.Import(t.Context(), bytes.NewReader(good), local.ImportOptions{})
@@ -305,12 +305,12 @@ func TestRealImportFaults(t *testing.T) {
 			{"text", []byte("hello\n"), "cannot import: "},
 			{"other file", bytes.Repeat([]byte("hello world\n"), 1000), "this is not an image archive"},
 			{"other tar", pack(t, textDir(t)), "this is not an image archive"},
-			{"cut", whole[:len(whole)/2], "the archive is truncated"},
-			{"cut gzip", packed[:len(packed)/2], "the archive is truncated"},
-			{"flipped gzip", flipped(packed), "the archive is"},
+			{"truncated", whole[:len(whole)/2], "the archive is truncated"},
+			{"truncated gzip", packed[:len(packed)/2], "the archive is truncated"},
+			{"corrupt gzip", flipped(packed), "the archive is"},
 			{"blob changed", layoutOf(func(_, blob string) { require.NoError(t, os.WriteFile(blob, []byte("other"), 0o600)) }), "the archive is damaged or incomplete"},
 			{"blob missing", layoutOf(func(_, blob string) { require.NoError(t, os.Remove(blob)) }), "the archive is damaged or incomplete"},
-			{"index is no JSON", layoutOf(func(dir, _ string) {
+			{"invalid index JSON", layoutOf(func(dir, _ string) {
 				require.NoError(t, os.WriteFile(filepath.Join(dir, "index.json"), []byte("{"), 0o600))
 			}), "index.json is not valid"},
 			{"no index", layoutOf(func(dir, _ string) { require.NoError(t, os.Remove(filepath.Join(dir, "index.json"))) }), "the archive is not valid"},
@@ -318,7 +318,7 @@ func TestRealImportFaults(t *testing.T) {
 			{"no name", oci(t, next, nil), "of the archive has no name; name it with --name REPOSITORY:TAG"},
 			{"tag only", oci(t, next, map[string]string{refName: "7"}), `has a tag, "7", and no repository`},
 			{"platform", docker(t, map[string]v1.Image{"site.local/app:1": foreign}), "the archive has only images for linux/s390x"},
-			{"nothing in it", oci(t, next, map[string]string{"vnd.docker.reference.type": "attestation-manifest"}), "there is no image in the archive"},
+			{"attestation only", oci(t, next, map[string]string{"vnd.docker.reference.type": "attestation-manifest"}), "there is no image in the archive"},
 		} {
 			imported, err := r.Import(t.Context(), bytes.NewReader(test.archive), local.ImportOptions{})
 			require.ErrorContains(t, err, test.want, test.name)
@@ -341,7 +341,7 @@ func TestRealImportFaults(t *testing.T) {
 
 // TestRealImportWithoutContainerd checks that losing containerd during an import is not an ArchiveError.
 func TestRealImportWithoutContainerd(t *testing.T) {
-	flavors(t, func(t *testing.T, r *fixture) {
+	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		whole := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "away")})
 		in, out := io.Pipe()
@@ -423,7 +423,7 @@ func swapLayer(t *testing.T, i, other v1.Image) []byte {
 
 func ctr(t *testing.T, c *testenv.Containerd, args ...string) string {
 	t.Helper()
-	out, err := rigCtr(t.Context(), c, args...)
+	out, err := runCtr(t.Context(), c, args...)
 	require.NoError(t, err, out)
 	return out
 }

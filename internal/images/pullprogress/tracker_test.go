@@ -20,7 +20,7 @@ type step struct {
 func TestTracker(t *testing.T) {
 	began := time.Unix(1000, 0)
 	for name, polls := range map[string][]step{
-		"steps double, and the speed is that since the last": {
+		"the interval doubles, and speed is measured per interval": {
 			{2 * time.Second, Sample{0, 980 * mib, true}, nil},
 			{29 * time.Second, Sample{270 * mib, 980 * mib, true}, nil},
 			{32 * time.Second, Sample{300 * mib, 980 * mib, true}, []Notice{{Progress, "300.0 MiB of 980.0 MiB (30%), 10.0 MiB/s"}}},
@@ -45,7 +45,7 @@ func TestTracker(t *testing.T) {
 			{30 * time.Second, Sample{}, nil},
 			{62 * time.Second, Sample{}, []Notice{{Stalled, "no data received for 1m2s"}}},
 		},
-		"unpacking is no stall": {
+		"unpacking is not a stall": {
 			{2 * time.Second, Sample{9 * mib, 10 * mib, true}, nil},
 			{20 * time.Second, Sample{10 * mib, 10 * mib, false}, nil},
 			{200 * time.Second, Sample{10 * mib, 10 * mib, false}, []Notice{{Progress, "downloaded 10.0 MiB, unpacking"}}},
@@ -55,7 +55,7 @@ func TestTracker(t *testing.T) {
 			{29 * time.Second, Sample{5 * mib, 10 * mib, false}, nil},
 			{200 * time.Second, Sample{5 * mib, 10 * mib, false}, []Notice{{Progress, "5.0 MiB of 10.0 MiB (50%), 0 B/s"}}},
 		},
-		"what begins anew moves, and shows what was there": {
+		"a restarted download neither stalls nor lowers the progress": {
 			{2 * time.Second, Sample{8 * mib, 10 * mib, true}, nil},
 			{29 * time.Second, Sample{1 * mib, 10 * mib, true}, nil},
 			{80 * time.Second, Sample{2 * mib, 10 * mib, true}, []Notice{{Progress, "8.0 MiB of 10.0 MiB (80%), 0 B/s"}}},
@@ -77,7 +77,7 @@ func TestTrackerBounds(t *testing.T) {
 	for seed := range uint64(50) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		now := time.Unix(1000, 0)
-		c, told, before := Begin(now), map[Kind]int{}, int64(0)
+		c, noticeCounts, before := Begin(now), map[Kind]int{}, int64(0)
 		for range 500 {
 			now = now.Add(time.Duration(random.IntN(120)) * time.Second)
 			s := Sample{TotalBytes: 10 * mib, Receiving: random.IntN(3) > 0}
@@ -90,11 +90,11 @@ func TestTrackerBounds(t *testing.T) {
 			require.LessOrEqual(t, c.Latest.DoneBytes, c.Latest.TotalBytes)
 			before = c.Latest.DoneBytes
 			for _, n := range out {
-				told[n.Kind]++
+				noticeCounts[n.Kind]++
 			}
 		}
-		require.LessOrEqual(t, told[Progress], maxReports, "seed %d", seed)
-		require.LessOrEqual(t, told[Stalled], maxStalls, "seed %d", seed)
+		require.LessOrEqual(t, noticeCounts[Progress], maxReports, "seed %d", seed)
+		require.LessOrEqual(t, noticeCounts[Stalled], maxStalls, "seed %d", seed)
 	}
 }
 

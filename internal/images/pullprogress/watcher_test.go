@@ -17,7 +17,7 @@ type store struct {
 	sync.Mutex // guards the rest
 
 	samples                map[string]Sample
-	absent, failing        error
+	connectErr, pollErr    error
 	connects, polls, close int
 }
 
@@ -29,7 +29,7 @@ func (s *store) Poll(_ context.Context, since map[string]time.Time) (map[string]
 	for name := range since {
 		out[name] = s.samples[name]
 	}
-	return out, s.failing
+	return out, s.pollErr
 }
 
 func (s *store) Close() error {
@@ -53,14 +53,14 @@ func (s *store) connect(context.Context) (Source, error) {
 	s.Lock()
 	defer s.Unlock()
 	s.connects++
-	if s.absent != nil {
-		return nil, s.absent
+	if s.connectErr != nil {
+		return nil, s.connectErr
 	}
 	return s, nil
 }
 
-// watching runs a test under synctest with a running Watcher.
-func watching(t *testing.T, s *store, test func(w *Watcher, after func(time.Duration))) {
+// withWatcher runs a test under synctest with a running Watcher.
+func withWatcher(t *testing.T, s *store, test func(w *Watcher, advance func(time.Duration))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := New(s.connect)
@@ -77,84 +77,84 @@ func watching(t *testing.T, s *store, test func(w *Watcher, after func(time.Dura
 func TestWatcher(t *testing.T) {
 	const image = "docker.io/library/app:1"
 	s := &store{samples: map[string]Sample{image: {mib, 10 * mib, true}}}
-	watching(t, s, func(w *Watcher, after func(time.Duration)) {
-		after(time.Hour)
-		require.Zero(t, s.calls(), "nothing is done while no pull runs")
+	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
+		advance(time.Hour)
+		require.Zero(t, s.calls(), "no polling without a pull")
 		end := w.Begin("app:1", func() {})
-		after(time.Second)
+		advance(time.Second)
 		end()
-		after(time.Hour)
-		require.Zero(t, s.calls(), "nor for one that is short")
+		advance(time.Hour)
+		require.Zero(t, s.calls(), "no polling for a pull shorter than PollPeriod")
 
-		var mu sync.Mutex // guards heard
+		var mu sync.Mutex // guards received
 		var received, other []string
-		hear := func(_ Kind, m string) {
+		onNotice := func(_ Kind, m string) {
 			mu.Lock()
 			defer mu.Unlock()
 			received = append(received, m)
 		}
-		was := func() []string {
+		takeReceived := func() []string {
 			mu.Lock()
 			defer mu.Unlock()
 			out := received
 			received = nil
 			return out
 		}
-		leave := w.Subscribe("app:1", hear)
-		defer w.Subscribe("docker.io/library/app:1", hear)()
+		unsubscribe := w.Subscribe("app:1", onNotice)
+		defer w.Subscribe("docker.io/library/app:1", onNotice)()
 		defer w.Subscribe("app:2", func(_ Kind, m string) { other = append(other, m) })()
 		end = w.Begin("app:1", func() {})
 		var stalls atomic.Int32
-		again := w.Begin("app:1", func() { stalls.Add(1) }) // with other credentials
-		after(3 * time.Second)
+		endSecond := w.Begin("app:1", func() { stalls.Add(1) }) // with other credentials
+		advance(3 * time.Second)
 		require.Equal(t, map[string]Sample{image: {mib, 10 * mib, true}}, w.Samples())
 		require.Equal(t, "pulling image: 10% of 10.0 MiB", w.Waiting("app:1"))
 		require.Empty(t, w.Waiting("app:2"))
 		end()
 		s.change(func() { s.samples[image] = Sample{3 * mib, 10 * mib, true} })
-		after(30 * time.Second)
+		advance(30 * time.Second)
 		require.ElementsMatch(t, []string{
 			`Pulling image "app:1": 3.0 MiB of 10.0 MiB (30%), 73.1 KiB/s`, `Pulling image "docker.io/library/app:1": 3.0 MiB of 10.0 MiB (30%), 73.1 KiB/s`,
-		}, was())
-		leave()
+		}, takeReceived())
+		unsubscribe()
 		require.Zero(t, stalls.Load())
-		after(80 * time.Second)
+		advance(80 * time.Second)
 		require.EqualValues(t, 1, stalls.Load())
-		require.Equal(t, []string{`Pulling image "docker.io/library/app:1": no data received for 1m0s; 3.0 MiB of 10.0 MiB (30%) downloaded; check the network, and the registry docker.io`}, was())
+		require.Equal(t, []string{`Pulling image "docker.io/library/app:1": no data received for 1m0s; 3.0 MiB of 10.0 MiB (30%) downloaded; check the network, and the registry docker.io`}, takeReceived())
 		require.Equal(t, 1, s.calls()[0])
-		again()
+		endSecond()
 		require.Empty(t, w.Samples())
 		require.Empty(t, w.Waiting("app:1"))
-		after(time.Minute)
+		advance(time.Minute)
 		require.Equal(t, 1, s.calls()[2])
 		require.Empty(t, other)
 		polls := s.calls()
-		after(time.Hour)
+		advance(time.Hour)
 		require.Equal(t, polls, s.calls())
 	})
 }
 
 // TestWatcherFaults checks that an unavailable runtime is retried, and an unsupported one is not.
 func TestWatcherFaults(t *testing.T) {
-	s := &store{absent: errors.New("nobody answers"), samples: map[string]Sample{"docker.io/library/app:1": {1, 2, true}}}
-	watching(t, s, func(w *Watcher, after func(time.Duration)) {
+	s := &store{connectErr: errors.New("nobody answers"), samples: map[string]Sample{"docker.io/library/app:1": {1, 2, true}}}
+	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		defer w.Begin("app:1", func() {})()
-		after(11 * time.Second)
+		advance(11 * time.Second)
 		require.Equal(t, 5, s.calls()[0])
-		s.change(func() { s.absent = nil })
-		after(2 * time.Second)
+		s.change(func() { s.connectErr = nil })
+		advance(2 * time.Second)
 		require.Len(t, w.Samples(), 1)
-		s.change(func() { s.failing = errors.New("it hangs") })
-		after(10 * time.Second)
-		require.Len(t, w.Samples(), 1, "what was known stays")
+		s.change(func() { s.pollErr = errors.New("it hangs") })
+		advance(10 * time.Second)
+		require.Len(t, w.Samples(), 1, "the last sample is kept after a failed poll")
 		require.Equal(t, 6, s.calls()[0])
 	})
-	s = &store{absent: ErrUnsupported}
-	watching(t, s, func(w *Watcher, after func(time.Duration)) {
+	s = &store{connectErr: ErrUnsupported}
+	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		defer w.Begin("app:1", func() {})()
-		after(time.Hour)
+		advance(time.Hour)
 		defer w.Begin("app:2", func() {})()
-		after(time.Hour)
+		advance(time.Hour)
 		require.Equal(t, 1, s.calls()[0])
 		require.Empty(t, w.Samples())
 	})

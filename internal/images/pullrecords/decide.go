@@ -93,8 +93,8 @@ func Decide(q Request) Decision {
 		return Decision{Use: true}
 	}
 	for _, have := range q.Credentials {
-		if use, learn := access.admits(have); use {
-			return Decision{Use: true, Learn: learn}
+		if use, toRecord := access.admits(have); use {
+			return Decision{Use: true, Learn: toRecord}
 		}
 	}
 	return Decision{}
@@ -115,20 +115,20 @@ func (q Request) requiresVerification() bool {
 	}
 }
 
-func (a Access) admits(have Credential) (use bool, learn []Credential) {
+func (a Access) admits(have Credential) (use bool, toRecord []Credential) {
 	full := len(a.Credentials) >= maxCredentials
-	var holder, content bool
+	var secretMatches, hashMatches bool
 	for _, c := range a.Credentials {
 		same, hash := c.sameSecret(have), c.Hash != "" && c.Hash == have.Hash
 		if same && hash {
 			return true, nil
 		}
-		holder, content = holder || same, content || hash
+		secretMatches, hashMatches = secretMatches || same, hashMatches || hash
 	}
 	switch {
-	case content && full:
+	case hashMatches && full:
 		return true, nil
-	case content || holder && !full: // a copied or rotated Secret
+	case hashMatches || secretMatches && !full: // a copied or rotated Secret
 		return true, []Credential{have}
 	}
 	return false, nil
@@ -162,11 +162,11 @@ func Repository(image string) string {
 
 // mayResolveToSame reports whether pulling one name can yield the image of another: they are equal after normalization, or one
 // is a digest in the same repository.
-func mayResolveToSame(pulled, asked string) bool {
+func mayResolveToSame(pulled, requested string) bool {
 	a, errA := reference.ParseNormalizedNamed(pulled)
-	b, errB := reference.ParseNormalizedNamed(asked)
+	b, errB := reference.ParseNormalizedNamed(requested)
 	if errA != nil || errB != nil {
-		return pulled == asked
+		return pulled == requested
 	}
 	if a.Name() != b.Name() {
 		return false

@@ -71,45 +71,45 @@ func now(minutes int) func() pod.Timestamp {
 	}
 }
 
-func mayUse(k *Manager, have ...Credential) bool {
-	return k.MayUse(ref, Request{Image: image, Policy: NeverVerifyPreloadedImages, Credentials: have})
+func mayUse(k *Manager, creds ...Credential) bool {
+	return k.MayUse(ref, Request{Image: image, Policy: NeverVerifyPreloadedImages, Credentials: creds})
 }
 
 func TestRecordsSurviveRestart(t *testing.T) {
 	d := newDisk(t)
 	k := d.manager(t)
-	require.True(t, mayUse(k), "it was there before")
-	mine := secret("mine", "1", k.Hash("user", "password"))
+	require.True(t, mayUse(k), "an image without a record counts as preloaded")
+	podSecret := secret("mine", "1", k.Hash("user", "password"))
 	require.NoError(t, k.Begin(image, ""))
 	require.False(t, mayUse(k), "a pull is in progress")
-	require.NoError(t, k.Done(image, ref, &mine))
+	require.NoError(t, k.Done(image, ref, &podSecret))
 	for range 2 {
 		require.Empty(t, k.Interrupted())
 		require.False(t, mayUse(k))
 		require.False(t, mayUse(k, secret("other", "2", k.Hash("user", "guess"))))
-		require.True(t, mayUse(k, mine))
-		require.Equal(t, mine.Hash, k.Hash("user", "password"), "hashes outlive the agent")
+		require.True(t, mayUse(k, podSecret))
+		require.Equal(t, podSecret.Hash, k.Hash("user", "password"), "hashes are stable across restarts")
 		k = d.restart(t)
 	}
-	copied := secret("copy", "3", mine.Hash)
-	require.True(t, mayUse(k, copied), "and is learned")
+	copied := secret("copy", "3", podSecret.Hash)
+	require.True(t, mayUse(k, copied), "a copy of the secret is accepted and recorded")
 	k = d.restart(t)
 	require.True(t, mayUse(k, secret("copy", "3", "rotated")))
 
 	require.NotEqual(t, k.Hash("ab", "c"), k.Hash("a", "bc"))
-	require.NotEqual(t, mine.Hash, newDisk(t).manager(t).Hash("user", "password"), "hashes are specific to a store")
+	require.NotEqual(t, podSecret.Hash, newDisk(t).manager(t).Hash("user", "password"), "hashes are specific to a store")
 }
 
-// TestInterruptedPull: INV-18.
+// TestInterruptedPull checks that an image from a pull interrupted by a restart is not treated as preloaded (INV-18).
 func TestInterruptedPull(t *testing.T) {
 	d := newDisk(t)
-	mine := secret("mine", "1", "hash")
+	podSecret := secret("mine", "1", "hash")
 	for name, tc := range map[string]struct {
 		before, after string
 		use           bool
 	}{
 		"the pull had no effect":           {after: "", use: true}, // an image that appears later counts as preloaded
-		"the image came":                   {after: ref},
+		"the image was downloaded":         {after: ref},
 		"the tag moved":                    {before: "sha256:old", after: ref},
 		"the preloaded image is unchanged": {before: ref, after: ref, use: true},
 	} {
@@ -118,12 +118,12 @@ func TestInterruptedPull(t *testing.T) {
 			require.NoError(t, k.Begin(image, tc.before))
 			k = d.restart(t)
 			require.Equal(t, []string{image}, k.Interrupted())
-			require.Equal(t, tc.before == ref, mayUse(k, mine), "while the result is unknown")
+			require.Equal(t, tc.before == ref, mayUse(k, podSecret), "while the result is unknown")
 			require.NoError(t, k.Failed(image, tc.after))
 			require.Empty(t, k.Interrupted())
 			k = d.restart(t)
 			require.Empty(t, k.Interrupted())
-			require.Equal(t, tc.use, mayUse(k, mine))
+			require.Equal(t, tc.use, mayUse(k, podSecret))
 			require.NoError(t, k.Prune(nil, now(1)()))
 			require.True(t, mayUse(k), "the record was pruned")
 		})
@@ -134,8 +134,8 @@ func TestInterruptedPull(t *testing.T) {
 func TestIntentCoversOtherSpellings(t *testing.T) {
 	const digest, other = "sha256:1111111111111111111111111111111111111111111111111111111111111111", "sha256:2222222222222222222222222222222222222222222222222222222222222222"
 	for _, c := range []struct {
-		pulled, asked string
-		use           bool
+		pulled, requested string
+		use               bool
 	}{
 		{"docker.io/shop/web:1", "shop/web:1", false},
 		{"shop/web", "docker.io/shop/web:latest", false},
@@ -150,7 +150,7 @@ func TestIntentCoversOtherSpellings(t *testing.T) {
 		k := d.manager(t)
 		require.NoError(t, k.Begin(c.pulled, ""))
 		for range 2 {
-			require.Equal(t, c.use, k.MayUse(ref, Request{Image: c.asked, Policy: NeverVerifyPreloadedImages}), "%s while %s is pulled", c.asked, c.pulled)
+			require.Equal(t, c.use, k.MayUse(ref, Request{Image: c.requested, Policy: NeverVerifyPreloadedImages}), "%s while %s is pulled", c.requested, c.pulled)
 			k = d.restart(t)
 		}
 	}
@@ -159,15 +159,15 @@ func TestIntentCoversOtherSpellings(t *testing.T) {
 // TestIntentCountsPulls: an intent lasts as long as one pull of the name does.
 func TestIntentCountsPulls(t *testing.T) {
 	k := newDisk(t).manager(t)
-	mine := secret("mine", "1", "hash")
+	podSecret := secret("mine", "1", "hash")
 	require.NoError(t, k.Begin(image, ""))
 	require.NoError(t, k.Begin(image, ""))
 	require.NoError(t, k.Failed(image, ""))
-	require.False(t, mayUse(k), "one goes on")
-	require.NoError(t, k.Done(image, ref, &mine))
+	require.False(t, mayUse(k), "the second pull is still running")
+	require.NoError(t, k.Done(image, ref, &podSecret))
 	require.Empty(t, k.intents)
-	require.True(t, mayUse(k, mine))
-	require.NoError(t, k.Failed("r.io/never:1", ref), "one that did not begin")
+	require.True(t, mayUse(k, podSecret))
+	require.NoError(t, k.Failed("r.io/never:1", ref), "a pull without an intent is ignored")
 }
 
 func TestFullDisk(t *testing.T) {
@@ -187,11 +187,11 @@ func TestFullDisk(t *testing.T) {
 func TestPrune(t *testing.T) {
 	d := newDisk(t)
 	k := d.manager(t)
-	mine := secret("mine", "1", "hash")
+	podSecret := secret("mine", "1", "hash")
 	for i, name := range []string{"a", "b", "c"} {
 		k.now = now(i)
 		require.NoError(t, k.Begin(name, ""))
-		require.NoError(t, k.Done(name, "sha256:"+name, &mine))
+		require.NoError(t, k.Done(name, "sha256:"+name, &podSecret))
 	}
 	require.NoError(t, k.Prune(map[string]bool{"sha256:a": true}, now(2)()))
 	require.Len(t, k.records, 2, "b is gone; c is newer than the listing")
