@@ -50,8 +50,9 @@ func RestartsOnChange(p *corev1.Pod) []string {
 	return names
 }
 
-// ConfigHashAnnotation lets a rollout pace RestartOnChangeAnnotation. Its value is "CONTAINER=HASH,...": a listed
-// container is restarted only for the values with that hash.
+// ConfigHashAnnotation lets a rolling update control when RestartOnChangeAnnotation restarts each pod's containers. Its
+// value is "CONTAINER=HASH,...": a listed container is restarted only if its current ConfigMap and Secret values have
+// that hash.
 const ConfigHashAnnotation = "nodelet.dev/config-revision"
 
 // ConfigHashFunc returns the hash of a container's current ConfigMap and Secret values.

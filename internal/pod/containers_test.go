@@ -30,19 +30,19 @@ const (
 // TestRestartsAfter checks ShouldRestart for combinations of policy, rules and exit code.
 func TestRestartsAfter(t *testing.T) {
 	for _, c := range []struct {
-		name      string
-		pod       corev1.RestartPolicy
-		container corev1.ContainerRestartPolicy
-		rules     []corev1.ContainerRestartRule
-		again     map[int32]bool // by exit code
+		name        string
+		pod         corev1.RestartPolicy
+		container   corev1.ContainerRestartPolicy
+		rules       []corev1.ContainerRestartRule
+		wantRestart map[int32]bool // by exit code
 	}{
-		{"the pod's Always", "Always", "", nil, map[int32]bool{0: true, 1: true}},
-		{"the pod's OnFailure", "OnFailure", "", nil, map[int32]bool{0: false, 1: true, -1: true}},
-		{"the pod's Never", "Never", "", nil, map[int32]bool{0: false, 1: false}},
+		{"pod policy Always", "Always", "", nil, map[int32]bool{0: true, 1: true}},
+		{"pod policy OnFailure", "OnFailure", "", nil, map[int32]bool{0: false, 1: true, -1: true}},
+		{"pod policy Never", "Never", "", nil, map[int32]bool{0: false, 1: false}},
 		{"not defaulted", "", "", nil, map[int32]bool{0: true, 1: true}},
-		{"its own Never", "Always", "Never", nil, map[int32]bool{0: false, 1: false}},
-		{"its own OnFailure", "Never", "OnFailure", nil, map[int32]bool{0: false, 1: true}},
-		{"its own Always", "Never", "Always", nil, map[int32]bool{0: true, 1: true}},
+		{"container policy Never", "Always", "Never", nil, map[int32]bool{0: false, 1: false}},
+		{"container policy OnFailure", "Never", "OnFailure", nil, map[int32]bool{0: false, 1: true}},
+		{"container policy Always", "Never", "Always", nil, map[int32]bool{0: true, 1: true}},
 		{
 			"a rule with In", "Always", "Never",
 			[]corev1.ContainerRestartRule{rule(restart, in, 3, 4)},
@@ -54,7 +54,7 @@ func TestRestartsAfter(t *testing.T) {
 			map[int32]bool{0: false, 3: true, 4: false},
 		},
 		{
-			"no rule matches: its own policy", "Never", "OnFailure",
+			"no rule matches: the container policy applies", "Never", "OnFailure",
 			[]corev1.ContainerRestartRule{rule(restart, in, 0)},
 			map[int32]bool{0: true, 1: true},
 		},
@@ -82,8 +82,8 @@ func TestRestartsAfter(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			spec := &corev1.PodSpec{RestartPolicy: c.pod}
 			cont := &corev1.Container{RestartPolicy: policy(c.container), RestartPolicyRules: c.rules}
-			for code, again := range c.again {
-				require.Equal(t, again, pod.ShouldRestart(spec, cont, code), "exit code %d", code)
+			for code, wantRestart := range c.wantRestart {
+				require.Equal(t, wantRestart, pod.ShouldRestart(spec, cont, code), "exit code %d", code)
 			}
 		})
 	}

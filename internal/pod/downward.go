@@ -76,7 +76,7 @@ func labelValue(p *corev1.Pod, ref *corev1.ObjectFieldSelector) (value string, i
 	return value, true
 }
 
-// startRefs returns the downward API references that are resolved once per instance. Environment variables are
+// startRefs returns the downward API references that are resolved only at container start. Environment variables are
 // represented as files without a path.
 func startRefs(p *corev1.Pod, c *corev1.Container) (refs []corev1.DownwardAPIVolumeFile) {
 	for i := range c.Env {

@@ -66,8 +66,8 @@ func TmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
 	return size
 }
 
-// EmptyDirsToReset returns the emptyDir volumes that must be empty when a container starts with a new definition: those
-// that it can write. A volume that no other container uses is exclusive, and can be emptied while the pod runs.
+// EmptyDirsToReset returns the emptyDir volumes to clear when a container is updated in place: those that it mounts
+// writable. A volume that no other container uses is exclusive, and can be cleared while the pod runs.
 func EmptyDirsToReset(p *corev1.Pod, c *corev1.Container) (exclusive, shared []string) {
 	if !FromWorkload(p) || Injected(c) || p.Annotations[KeepEmptyDirsAnnotation] == "true" {
 		return nil, nil

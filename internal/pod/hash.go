@@ -13,8 +13,8 @@ import (
 // hashVersion prefixes each hash. Hashes of different versions cannot be compared and are treated as equal (INV-21).
 const hashVersion = "v1"
 
-// ContainerHash hashes the fields that an in-place swap can change: the name and image or, for an injected container,
-// the whole definition.
+// ContainerHash hashes the fields that an in-place update can change: the name and image or, for a container injected
+// by a SidecarSet, the whole container spec.
 func ContainerHash(c *corev1.Container) string {
 	fields := struct {
 		Name       string      `json:"name"`
@@ -30,8 +30,9 @@ func ContainerHash(c *corev1.Container) string {
 // startValuesSeparator separates the two parts of a DefinitionHash.
 const startValuesSeparator = "+"
 
-// DefinitionHash is the hash that an instance of a container carries. For a workload's own containers it adds the
-// StartValues to ContainerHash, so that a change of them swaps the container.
+// DefinitionHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
+// it extends ContainerHash with the [StartValues]: the labels and resources that a container reads from the downward
+// API only at startup. Changing them therefore recreates the container. Injected containers use ContainerHash alone.
 func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 	if !FromWorkload(p) || Injected(c) {
 		return ContainerHash(c)
@@ -42,19 +43,20 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 	return ContainerHash(c)
 }
 
-// Definition identifies the spec and image that an instance was created from.
+// Definition identifies the spec and image that a CRI container was created from.
 type Definition struct {
 	Hash    string `json:"hash,omitempty"` // DefinitionHash
 	Image   string `json:"image,omitempty"`
 	ImageID string `json:"imageID,omitempty"`
 }
 
-// Matches reports whether an instance was created from the current definition of its container.
+// Matches reports whether a CRI container was created from the current container spec.
 func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
 	return SameHash(c.Hash, DefinitionHash(p, spec))
 }
 
-// TracksStartValues reports whether Matches notices a change of the StartValues. Older agents did not record them.
+// TracksStartValues reports whether the container's hash covers the downward API values read at startup. Older agents
+// omitted them.
 func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, startValuesSeparator) }
 
 // definition is the hashed form of an injected container, including its probes but not its image.
@@ -70,7 +72,8 @@ func definitionOf(c *corev1.Container) *definition {
 	d := definition{Container: *c.DeepCopy(), Numbers: map[string]float64{}}
 	d.Container.Name, d.Container.Image, d.Container.ImagePullPolicy = "", "", ""
 	if IdleSlot(c) {
-		UseImageCommand(&d.Container) // its fallback is the same definition
+		// The placeholder container of a hot upgrade may fall back to its image's entrypoint, which must not change the hash.
+		UseImageCommand(&d.Container)
 	}
 	d.Container.Resources.Limits, d.Container.Resources.Requests = nil, nil
 	for kind, list := range map[string]corev1.ResourceList{"limits.": c.Resources.Limits, "requests.": c.Resources.Requests} {

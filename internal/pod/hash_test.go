@@ -49,21 +49,21 @@ func TestInjectedHash(t *testing.T) {
 		change func(c *corev1.Container)
 		same   bool
 	}{
-		"nothing":     {func(*corev1.Container) {}, true},
+		"unchanged":   {func(*corev1.Container) {}, true},
 		"pull policy": {func(c *corev1.Container) { c.ImagePullPolicy = corev1.PullAlways }, true},
 		"cpu":         {func(c *corev1.Container) { c.Resources.Limits[corev1.ResourceCPU] = resource.MustParse("2") }, true},
-		"other notations": {func(c *corev1.Container) {
+		"equivalent quantities": {func(c *corev1.Container) {
 			c.Resources.Limits[corev1.ResourceEphemeralStorage] = resource.MustParse("1024Mi")
 			c.Env[1].ValueFrom.ResourceFieldRef.Divisor = *resource.NewQuantity(1<<20, resource.DecimalSI)
 		}, true},
-		"image":             {func(c *corev1.Container) { c.Image = "mesh:2" }, false},
-		"command":           {func(c *corev1.Container) { c.Command = nil }, false},
-		"env":               {func(c *corev1.Container) { c.Env = append(c.Env, corev1.EnvVar{Name: "A"}) }, false},
-		"divisor":           {func(c *corev1.Container) { c.Env[1].ValueFrom.ResourceFieldRef.Divisor = resource.MustParse("1") }, false},
-		"mount":             {func(c *corev1.Container) { c.VolumeMounts[0].ReadOnly = true }, false},
-		"probe":             {func(c *corev1.Container) { c.ReadinessProbe.PeriodSeconds = 4 }, false},
-		"no limit any more": {func(c *corev1.Container) { delete(c.Resources.Limits, corev1.ResourceCPU) }, false},
-		"a new limit":       {func(c *corev1.Container) { c.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("1Gi") }, false},
+		"image":         {func(c *corev1.Container) { c.Image = "mesh:2" }, false},
+		"command":       {func(c *corev1.Container) { c.Command = nil }, false},
+		"env":           {func(c *corev1.Container) { c.Env = append(c.Env, corev1.EnvVar{Name: "A"}) }, false},
+		"divisor":       {func(c *corev1.Container) { c.Env[1].ValueFrom.ResourceFieldRef.Divisor = resource.MustParse("1") }, false},
+		"mount":         {func(c *corev1.Container) { c.VolumeMounts[0].ReadOnly = true }, false},
+		"probe":         {func(c *corev1.Container) { c.ReadinessProbe.PeriodSeconds = 4 }, false},
+		"limit removed": {func(c *corev1.Container) { delete(c.Resources.Limits, corev1.ResourceCPU) }, false},
+		"a new limit":   {func(c *corev1.Container) { c.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("1Gi") }, false},
 		"storage": {func(c *corev1.Container) {
 			c.Resources.Limits[corev1.ResourceEphemeralStorage] = resource.MustParse("2Gi")
 		}, false},
@@ -73,9 +73,9 @@ func TestInjectedHash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			changed := injected()
 			c.change(changed)
-			whole := changed.DeepCopy()
+			original := changed.DeepCopy()
 			require.Equal(t, c.same, pod.ContainerHash(changed) == before)
-			require.Equal(t, whole, changed, "hashing changes nothing")
+			require.Equal(t, original, changed, "hashing must not modify its input")
 			text, err := json.Marshal(changed)
 			require.NoError(t, err)
 			var read corev1.Container
@@ -124,19 +124,19 @@ func TestSpecHash(t *testing.T) {
 		"init resources": {func(p *corev1.Pod) {
 			p.Spec.InitContainers[0].Resources.Limits = corev1.ResourceList{"cpu": resource.MustParse("1")}
 		}, true},
-		"ephemeral":    {func(p *corev1.Pod) { p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{}} }, true},
-		"command":      {func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"walk"} }, false},
-		"env":          {func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A"}} }, false},
-		"host network": {func(p *corev1.Pod) { p.Spec.HostNetwork = true }, false},
-		"grace":        {func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = &grace }, false},
-		"more":         {func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "b"}) }, false},
+		"ephemeral":       {func(p *corev1.Pod) { p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{}} }, true},
+		"command":         {func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"walk"} }, false},
+		"env":             {func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A"}} }, false},
+		"host network":    {func(p *corev1.Pod) { p.Spec.HostNetwork = true }, false},
+		"grace":           {func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = &grace }, false},
+		"added container": {func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "b"}) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := userPod()
 			c.change(p)
-			whole := p.DeepCopy()
+			original := p.DeepCopy()
 			require.Equal(t, c.same, pod.SpecHash(p) == pod.SpecHash(userPod()))
-			require.Equal(t, whole, p, "hashing changes nothing")
+			require.Equal(t, original, p, "hashing must not modify its input")
 		})
 	}
 }

@@ -84,7 +84,7 @@ type HookRun struct {
 	Again Timestamp `json:"-"`
 }
 
-// About reports whether the hook belongs to the given instance and has reached at least the given stage.
+// About reports whether the hook belongs to the given container ID and has reached at least the given stage.
 func (h HookRun) About(containerID string, stage HookStage) bool {
 	return h.ContainerID == containerID && h.Stage >= stage
 }

@@ -7,7 +7,8 @@ type ImageNeed struct {
 	Secrets []ObjectKey // image pull secrets
 	Never   bool        // every use has the pull policy Never
 	Always  bool        // some use has the pull policy Always
-	// Pod is a pod that needs the image. It gets the events of the pull, and its pull fallback applies to Always.
+	// Pod is a pod that needs the image. Pull events are recorded on it, and its annotation decides whether a failed
+	// pull with the policy Always may fall back to the cached image.
 	Pod *corev1.Pod
 }
 

@@ -12,8 +12,8 @@ import (
 // InPlaceGate is OpenKruise's readiness gate that makes a pod unready during an in-place update.
 const InPlaceGate corev1.PodConditionType = "InPlaceUpdateReady"
 
-// InPlaceGraceAnnotation is the number of seconds between closing InPlaceGate and stopping the old container, so that
-// clients notice and in-flight requests finish.
+// InPlaceGraceAnnotation is the number of seconds between setting InPlaceGate to False and stopping the old container,
+// so that clients notice and in-flight requests finish.
 const InPlaceGraceAnnotation = "nodelet.dev/inplace-update-grace-seconds"
 
 // HasInPlaceGate reports whether the agent manages InPlaceGate for a pod. For a cluster pod, a controller does.
@@ -43,11 +43,11 @@ func InPlaceGrace(p *corev1.Pod) time.Duration {
 	return d
 }
 
-// InPlace is the state of an in-place update that holds InPlaceGate closed.
+// InPlace is the state of an in-place update during which InPlaceGate is False.
 type InPlace struct {
-	// Since is when the gate closed.
+	// Since is when the gate became False.
 	Since Timestamp `json:"since"`
-	// Containers maps each container that is not ready again yet to the hash of its desired definition.
+	// Containers maps each updated container that is not yet ready to the hash of its desired spec.
 	Containers map[string]string `json:"containers"`
 }
 

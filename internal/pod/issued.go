@@ -16,7 +16,8 @@ const (
 	PrivateKeyKey   = "key"
 )
 
-// IssuedSources yields the projected volume sources of a pod whose content comes from the API server, by IssuedName.
+// IssuedSources yields a pod's service account token, trust bundle and pod certificate projections, keyed by
+// IssuedName.
 func IssuedSources(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjection] {
 	return func(yield func(string, *corev1.VolumeProjection) bool) {
 		for i := range p.Spec.Volumes {
@@ -31,8 +32,8 @@ func IssuedSources(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjection] {
 	}
 }
 
-// IssuedName returns the name of the Secret, in the pod's namespace, that holds a token, a trust bundle or a pod
-// certificate. It is "" for other sources. No object of an API server has a colon in its name.
+// IssuedName returns the name of the internal Secret, in the pod's namespace, that caches a token, a trust bundle or a
+// pod certificate. It is "" for other projections. The colon in the name prevents collisions with real Secrets.
 func IssuedName(p *corev1.Pod, s *corev1.VolumeProjection) string {
 	switch t, b := s.ServiceAccountToken, s.ClusterTrustBundle; {
 	case t != nil:
@@ -58,7 +59,7 @@ func digest(values ...any) string {
 // API server responds, optional references treat the Secret as unknown rather than absent.
 const WithheldPrefix = "withheld:"
 
-// Withheld returns the key of that marker.
+// Withheld returns the key of the placeholder for a Secret that must not be cached.
 func Withheld(secret ObjectKey) ObjectKey {
 	secret.Name = WithheldPrefix + secret.Name
 	return secret

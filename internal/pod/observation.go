@@ -196,7 +196,8 @@ func (o Observation) Newest() (Sandbox, bool) {
 	return o.Sandboxes[0], true
 }
 
-// Latest returns the newest instance of the container called name. It skips a successor that waits for a live instance.
+// Latest returns the newest CRI container called name. It skips a replacement that was created in advance while the old
+// one still runs.
 func (o Observation) Latest(name string) (Container, bool) {
 	return o.LatestIn("", name)
 }
@@ -214,7 +215,7 @@ func (o Observation) LatestIn(sandboxID, name string) (Container, bool) {
 	return Container{}, false
 }
 
-// Successor returns the newest instance that was created to replace a live one.
+// Successor returns the newest container that was created, but not yet started, to replace a running one.
 func (o Observation) Successor(live Container) (Container, bool) {
 	for _, c := range o.Containers {
 		if c.succeeds(live) {

@@ -14,7 +14,8 @@ const (
 	Startup ProbeKind = iota + 1
 	Liveness
 	Readiness
-	// Handover checks that a slot of a hot upgrade serves without the other one.
+	// Handover checks that a sidecar serves traffic by itself in a hot upgrade, which runs its old and new containers
+	// side by side.
 	Handover
 )
 
@@ -49,7 +50,7 @@ func ProbeOf(c *corev1.Container, kind ProbeKind) *corev1.Probe {
 }
 
 // handoverProbe repeats a probe of the container every second, because a failure means an outage. It prefers a network
-// probe, and tolerates the failures of a program that can bind its port only after the old slot has released it.
+// probe, and tolerates the failures of a program that can bind its port only after the old container has released it.
 func handoverProbe(c *corev1.Container) *corev1.Probe {
 	var best *corev1.Probe
 	for _, p := range []*corev1.Probe{c.ReadinessProbe, c.LivenessProbe, c.StartupProbe} {
@@ -79,13 +80,13 @@ type ProbeTarget struct {
 	Kind        ProbeKind
 	// IP is the address of the pod, empty when it has none.
 	IP string
-	// Age is the uptime of the instance when the target was computed.
+	// Age is the container's uptime when the target was computed.
 	Age time.Duration
 	// Known is the last recorded result of this probe.
 	Known ProbeResult
-	// Inherited means that the instance was running before the agent started.
+	// Inherited means that the container was running before the agent started.
 	Inherited bool
-	// Round distinguishes the Handover probes of one instance.
+	// Round is the sequence number of a Handover probe, used to discard stale results.
 	Round int32
 }
 

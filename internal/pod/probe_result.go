@@ -29,7 +29,8 @@ type ProbeResults struct {
 	Startup     ProbeResult `json:"startup,omitempty"`
 	Liveness    ProbeResult `json:"liveness,omitempty"`
 	Readiness   ProbeResult `json:"readiness,omitempty"`
-	// Handover is the result of the given Round. A restarted agent probes again.
+	// Handover is the result of the hot-upgrade probe with the sequence number Round. Neither is stored: a restarted
+	// agent probes again.
 	Handover ProbeResult `json:"-"`
 	Round    int32       `json:"-"`
 }
@@ -80,7 +81,7 @@ func (v ProbeResults) With(kind ProbeKind, result ProbeResult) ProbeResults {
 	return v
 }
 
-// Sick reports whether an instance failed its liveness or startup probe.
+// Sick reports whether a container failed its liveness or startup probe.
 func (v ProbeResults) Sick(containerID string) bool {
 	return v.ContainerID == containerID && (v.Liveness == Failed || v.Startup == Failed)
 }

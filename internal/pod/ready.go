@@ -2,18 +2,18 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// PostStartPending reports whether a running instance has a postStart hook that has not succeeded yet.
+// PostStartPending reports whether a running container has a postStart hook that has not succeeded yet.
 func (c *ContainerRecord) PostStartPending(spec *corev1.Container, containerID string) bool {
 	return HookOf(spec, PostStart) != nil && c.PostStart.ContainerID == containerID && c.PostStart.Stage != HookDone
 }
 
-// StartedAs reports whether a running instance has passed its postStart hook and startup probe, if any (INV-8).
+// StartedAs reports whether a running container has passed its postStart hook and startup probe, if any (INV-8).
 func (c *ContainerRecord) StartedAs(spec *corev1.Container, containerID string) bool {
 	passed := c.Probed.ContainerID == containerID && c.Probed.Startup == Passed
 	return !c.PostStartPending(spec, containerID) && (spec.StartupProbe == nil || passed)
 }
 
-// ReadyAs reports whether a running instance is ready: it has started, and its
+// ReadyAs reports whether a running container is ready: it has started, and its
 // readiness probe has passed if there is one.
 func (c *ContainerRecord) ReadyAs(spec *corev1.Container, containerID string) bool {
 	passed := c.Probed.ContainerID == containerID && c.Probed.Readiness == Passed

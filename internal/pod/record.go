@@ -35,7 +35,7 @@ type Record struct {
 	Resizing      *Resizing      `json:"resizing,omitempty"`
 	// Restart is the state of the latest request to restart containers in place. It is nil before the first sync.
 	Restart *Restart `json:"restart,omitempty"`
-	// InPlace is set while an in-place update holds InPlaceGate closed.
+	// InPlace is set while an in-place update keeps the readiness gate InPlaceGate False.
 	InPlace *InPlace `json:"inPlace,omitempty"`
 	// Outcome is the terminal phase. Once set, it never changes.
 	Outcome *Outcome `json:"outcome,omitempty"`
@@ -45,7 +45,8 @@ type Record struct {
 	// TornDown means that the pod's volumes and directories are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
-	// Held keeps a stored pod from creating a sandbox or swapping a container until the record is known to be current.
+	// Held blocks sandbox creation and in-place updates of a pod restored from disk, until its record is known to be up
+	// to date.
 	Held bool `json:"-"`
 	// VolumesReady means that this agent process has set up the volumes.
 	VolumesReady bool `json:"-"`
@@ -138,12 +139,13 @@ func (e *Exit) FromOutside() bool {
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated
 }
 
-// CrashOf reports whether an instance of the given definition exited by itself in the given sandbox.
+// CrashOf reports whether a container created from the spec c exited by itself in the given sandbox.
 func (e *Exit) CrashOf(c *corev1.Container, sandboxID string) bool {
 	return e.SandboxID == sandboxID && !e.FromOutside() && e.Hash == ContainerHash(c)
 }
 
-// ContainerRecord is the worker's state for one container, across its instances.
+// ContainerRecord is the worker's state for one container across its instances: the CRI containers created for it, one
+// per restart.
 type ContainerRecord struct {
 	// Attempts is the number of instances ever seen: the next attempt number,
 	// the next restartCount and the next log file index (INV-11).
@@ -164,12 +166,13 @@ type ContainerRecord struct {
 	Exit *Exit `json:"exit,omitempty"`
 	// Previous is the exit before Exit. It is the last termination state of a terminated container.
 	Previous *Exit `json:"previous,omitempty"`
-	// Replacing is the instance that is being stopped for replacement, for example by a swap or after a failed probe. A
-	// new one starts regardless of its exit code.
+	// Replacing is the instance that is being stopped for replacement, for example by an in-place update or after a
+	// failed probe. A new one starts regardless of its exit code.
 	Replacing string `json:"replacing,omitempty"`
-	// ImageCommand means that an idle slot cannot run its command, and runs the entrypoint of its image.
+	// ImageCommand means that the placeholder container of a hot upgrade cannot run its command, and falls back to its
+	// image's entrypoint.
 	ImageCommand bool `json:"imageCommand,omitempty"`
-	// Swap is the newest image swap, nil when there was none.
+	// Swap is the latest in-place image update, or nil.
 	Swap *Swap `json:"swap,omitempty"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`

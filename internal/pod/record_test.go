@@ -15,8 +15,8 @@ import (
 func TestStopRequestMerge(t *testing.T) {
 	for name, c := range map[string]struct{ a, b, want pod.StopRequest }{
 		"empty requests":        {pod.StopRequest{}, pod.StopRequest{}, pod.StopRequest{}},
-		"the smaller grace":     {pod.StopRequest{GraceSeconds: new(int64(9))}, pod.StopRequest{GraceSeconds: new(int64(4))}, pod.StopRequest{GraceSeconds: new(int64(4))}},
-		"a given grace":         {pod.StopRequest{}, pod.StopRequest{GraceSeconds: new(int64(90))}, pod.StopRequest{GraceSeconds: new(int64(90))}},
+		"shorter grace period":  {pod.StopRequest{GraceSeconds: new(int64(9))}, pod.StopRequest{GraceSeconds: new(int64(4))}, pod.StopRequest{GraceSeconds: new(int64(4))}},
+		"explicit grace period": {pod.StopRequest{}, pod.StopRequest{GraceSeconds: new(int64(90))}, pod.StopRequest{GraceSeconds: new(int64(90))}},
 		"deletion":              {pod.StopRequest{GraceSeconds: new(int64(3))}, pod.StopRequest{Delete: true}, pod.StopRequest{GraceSeconds: new(int64(3)), Delete: true}},
 		"a reason with message": {pod.StopRequest{Message: "lost"}, pod.StopRequest{Reason: "Evicted", Message: "disk"}, pod.StopRequest{Reason: "Evicted", Message: "disk"}},
 	} {
@@ -28,7 +28,7 @@ func TestStopRequestMerge(t *testing.T) {
 		})
 	}
 	first := pod.StopRequest{Reason: "Evicted", Message: "disk"}.Merge(pod.StopRequest{Reason: "Shutdown", Message: "late"})
-	require.Equal(t, "Evicted disk", first.Reason+" "+first.Message, "the first reason stays")
+	require.Equal(t, "Evicted disk", first.Reason+" "+first.Message, "the first reason wins")
 }
 
 // Modifying a clone does not affect the original.

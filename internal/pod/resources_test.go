@@ -76,14 +76,14 @@ func TestAppliedResources(t *testing.T) {
 	require.False(t, g.Holds("", b))
 
 	asked := g.Asked(corev1.ResourceMemory, b)
-	require.Nil(t, g.Intent, "it is not changed in place")
+	require.Nil(t, g.Intent, "the receiver is not modified")
 	require.Equal(t, Resources{100, 100, 20, 20}, *asked.Intent)
 	require.False(t, asked.Holds(corev1.ResourceMemory, a), "either value may be in effect")
 	require.False(t, asked.Holds(corev1.ResourceMemory, b))
 	require.True(t, asked.Holds(corev1.ResourceCPU, a))
 
 	both := asked.Asked(corev1.ResourceCPU, b)
-	require.Equal(t, b, *both.Intent, "an intent that failed is not forgotten")
+	require.Equal(t, b, *both.Intent, "the unconfirmed memory resize is preserved")
 	half := both.Confirmed(corev1.ResourceCPU, b)
 	require.Equal(t, Resources{200, 200, 10, 10}, half.Resources)
 	require.NotNil(t, half.Intent)
@@ -97,7 +97,7 @@ func TestAppliedResources(t *testing.T) {
 func TestShrinks(t *testing.T) {
 	limit := func(n int64) Resources { return Resources{MemoryLimit: n} }
 	require.True(t, limit(1).Shrinks(limit(2)))
-	require.True(t, limit(1).Shrinks(limit(0)), "a limit where there was none")
+	require.True(t, limit(1).Shrinks(limit(0)), "adding a limit counts as shrinking")
 	require.False(t, limit(2).Shrinks(limit(2)))
 	require.False(t, limit(3).Shrinks(limit(2)))
 	require.False(t, limit(0).Shrinks(limit(2)))

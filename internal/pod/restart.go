@@ -7,12 +7,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// User annotations that control restarts and swaps.
+// User annotations that control restarts and swaps. A swap is an in-place update: it recreates a container in the
+// existing sandbox.
 const (
 	// RestartAnnotation requests an in-place restart, as "TOKEN CONTAINER[,CONTAINER…]" or "TOKEN *". Each new token
 	// causes one restart.
 	RestartAnnotation = "nodelet.dev/restart"
-	// SwapOrderAnnotation selects the order in which changed images are swapped.
+	// SwapOrderAnnotation selects the order in which containers are updated in place.
 	SwapOrderAnnotation = "nodelet.dev/swap-order"
 	// SwapSerial is the value for one container at a time, each ready before the
 	// next.
@@ -48,8 +49,7 @@ func ParseRestart(text string) (RestartRequest, error) {
 	return r, nil
 }
 
-// SwapsSerially reports whether the images of a pod are swapped one container at
-// a time.
+// SwapsSerially reports whether a pod's containers are updated in place one at a time.
 func SwapsSerially(p *corev1.Pod) bool { return p.Annotations[SwapOrderAnnotation] == SwapSerial }
 
 // RestartState is the progress of one container's restart.
@@ -134,7 +134,7 @@ func (r *Restart) String() string {
 	return "request " + r.Token + ": " + strings.Join(parts, ", ")
 }
 
-// Swap is the state of a container's latest image swap.
+// Swap is the state of a container's latest in-place image update.
 type Swap struct {
 	// Good and GoodID are the last image, if any, with which the container was ready before the swap, and its digest.
 	Good   string `json:"good,omitempty"`

@@ -25,7 +25,7 @@ type Injection struct {
 	Cause string `json:"cause,omitempty"`
 	// Live means that the set was injected into a running pod, and so without its regular init containers.
 	Live bool `json:"live,omitempty"`
-	// Hot holds the slots of hot-upgrade containers, by their name in the SidecarSet.
+	// Hot holds the container pair of each hot-upgrade sidecar, by its name in the SidecarSet.
 	Hot map[string]Slots `json:"hot,omitempty"`
 	// Made holds the values that each container derived from the pod. Later changes to the pod do not update them.
 	Made map[string]Made `json:"made,omitempty"`
@@ -46,7 +46,9 @@ type Made struct {
 	Env       []corev1.EnvVar              `json:"env,omitempty"`
 }
 
-// SlotPhase is the progress of a hot upgrade.
+// SlotPhase is the progress of a hot upgrade, which replaces a sidecar without downtime. The sidecar has two
+// containers, called slots. One serves traffic while the other runs a placeholder, the empty image
+// (hotUpgradeEmptyImage). An upgrade starts the new version in the idle slot, which becomes the working slot.
 type SlotPhase string
 
 // The phases of a hot upgrade. In SlotStable, one slot serves and the other runs the empty image.
@@ -63,8 +65,8 @@ const (
 type Slots struct {
 	Phase SlotPhase `json:"phase,omitempty"`
 	Since Timestamp `json:"since,omitzero"`
-	// Working is the slot with the latest version, and Serving the one that must not be stopped. They differ until that
-	// version is proven.
+	// Working is the index of the slot with the latest version, and Serving that of the slot that must not be stopped.
+	// They differ until the latest version is known to be healthy.
 	Working int     `json:"working"`
 	Serving int     `json:"serving"`
 	Slot    [2]Slot `json:"slot"`
@@ -93,7 +95,8 @@ type Slot struct {
 	// Revision is the SidecarSet revision of the container. Empty means that it runs the empty image.
 	Revision string `json:"revision"`
 	Empty    bool   `json:"empty,omitempty"`
-	// Bare means that an empty slot inherits no hooks or probes. Those of earlier releases do, and must not restart.
+	// Bare means that the placeholder container inherits no hooks or probes. Placeholders created by earlier releases
+	// do inherit them, and must not be restarted by an agent upgrade.
 	Bare bool `json:"bare,omitempty"`
 	// Version and Alt are the versions of this slot and the other one, as exposed to the container.
 	Version int64 `json:"version"`
@@ -106,5 +109,6 @@ type Slot struct {
 // ConditionSidecarSetUpgradable reports whether all SidecarSets of a pod can update it in place.
 const ConditionSidecarSetUpgradable corev1.PodConditionType = "SidecarSetUpgradable"
 
-// ConditionSidecarSetOutdated is present while a SidecarSet cannot, and lists the immutable fields.
+// ConditionSidecarSetOutdated is present while a SidecarSet cannot update the pod in place, and lists the changed
+// immutable fields.
 const ConditionSidecarSetOutdated corev1.PodConditionType = "nodelet.dev/SidecarSetOutdated"

@@ -7,15 +7,17 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// HandoverAnnotation is how a SidecarSet directs the pod's worker during a hot upgrade. Its value is a JSON object
-// that maps the names of slots to a [SlotOverride].
+// HandoverAnnotation passes settings from a SidecarSet to the pod worker during a hot upgrade, in which a sidecar's two
+// containers (slots) hand over traffic without downtime. Its value is a JSON object that maps container names to a
+// [SlotOverride].
 const HandoverAnnotation = "nodelet.dev/handover"
 
 // SlotOverride overrides how the worker treats one slot.
 type SlotOverride struct {
-	// GraceSeconds replaces the pod's grace period for an instance of an earlier definition.
+	// GraceSeconds replaces the pod's grace period when a container with an outdated spec is stopped.
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
-	// Urgent means that the slot should serve and does not, so its swap waits for no other container.
+	// Urgent means that the slot should be serving traffic but is not, so it is recreated without waiting for other
+	// containers.
 	Urgent bool `json:"urgent,omitempty"`
 	// ProbeRound, if not zero, runs the Handover probe. A new round discards earlier results.
 	ProbeRound int32 `json:"probeRound,omitempty"`
@@ -31,7 +33,7 @@ func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
 	return overrides[c.Name]
 }
 
-// SwapGrace returns how long an instance has to stop when its definition is replaced by c.
+// SwapGrace returns the grace period of the old container in an in-place update to c.
 func SwapGrace(p *corev1.Pod, c *corev1.Container) time.Duration {
 	if grace := OverrideFor(p, c).GraceSeconds; grace != nil {
 		return time.Duration(*grace) * time.Second
@@ -39,10 +41,10 @@ func SwapGrace(p *corev1.Pod, c *corev1.Container) time.Duration {
 	return time.Duration(GracePeriod(p)) * time.Second
 }
 
-// IdleEnv marks the slot that runs the empty image.
+// IdleEnv marks the slot that runs the placeholder image (hotUpgradeEmptyImage).
 const IdleEnv = "NODELET_SLOT_IDLE"
 
-// IdleSlot reports whether a container is such a slot.
+// IdleSlot reports whether a container is the placeholder of a hot-upgrade sidecar.
 func IdleSlot(c *corev1.Container) bool {
 	_, marked := Env(c, IdleEnv)
 	return marked

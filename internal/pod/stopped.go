@@ -6,7 +6,7 @@ import corev1 "k8s.io/api/core/v1"
 const StoppedAnnotation = "nodelet.dev/stopped"
 
 // GoodImagesAnnotation lists the rollback targets of a pod as a JSON object: the image with which each container was
-// ready before its latest swap.
+// ready before its latest in-place update.
 const GoodImagesAnnotation = "nodelet.dev/last-good-images"
 
 // The values of StoppedAnnotation.

@@ -16,14 +16,14 @@ func TestLastBytes(t *testing.T) {
 		want  string
 	}{
 		"short":                               {"bye", 3, "bye"},
-		"nothing":                             {"", 3, ""},
+		"empty":                               {"", 3, ""},
 		"zero limit":                          {"bye", 0, ""},
 		"negative limit":                      {"bye", -1, ""},
 		"keeps the tail":                      {"oh, bye", 3, "bye"},
 		"between runes":                       {"aüü", 4, "üü"},
 		"not inside a rune":                   {"aüü", 3, "ü"},
 		"a long rune":                         {"a😀b", 4, "b"},
-		"no UTF-8":                            {"a\xff\xfeb", 9, "a\uFFFDb"},
+		"invalid UTF-8":                       {"a\xff\xfeb", 9, "a\uFFFDb"},
 		"only continuation bytes":             {strings.Repeat("\xbf", 9), 6, "\uFFFD"},
 		"replacement runes respect the limit": {strings.Repeat("\xffa", 9), 8, "\uFFFDa\uFFFDa"},
 	}

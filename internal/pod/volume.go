@@ -17,7 +17,7 @@ func NeedsRefresh(p *corev1.Pod) bool {
 	})
 }
 
-// VolumeOptionsAnnotation holds, on a claim that the cluster source delivers, the mount options of its NFS volume.
+// VolumeOptionsAnnotation holds the NFS mount options of a cluster PersistentVolumeClaim's volume.
 const VolumeOptionsAnnotation = "nodelet.dev/volume-options"
 
 // ClaimOf returns the claim behind a persistentVolumeClaim volume or a generic ephemeral volume.

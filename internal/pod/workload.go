@@ -10,17 +10,19 @@ import (
 const (
 	// WorkloadAnnotation names the workload that created a pod, such as "Deployment/web".
 	WorkloadAnnotation = "nodelet.dev/workload"
-	// KeepEmptyDirsAnnotation, if "true", keeps the content of emptyDir volumes when a container is swapped.
+	// KeepEmptyDirsAnnotation, if "true", keeps the content of emptyDir volumes when a container is updated in place.
 	KeepEmptyDirsAnnotation = "nodelet.dev/keep-empty-dirs"
-	// ProveLimitsAnnotation makes a container restart for a lower memory limit. A rollout sets it until a pod has
-	// proven that the program can start with that limit.
+	// ProveLimitsAnnotation makes a container restart when its memory limit is lowered. A rollout sets it until one pod
+	// has started successfully with the new limit.
 	ProveLimitsAnnotation = "nodelet.dev/prove-limits"
 )
 
-// SurgeSuffix ends the name of a workload's temporary pod. The names of its other pods end in a number.
+// SurgeSuffix is the name suffix of the extra pod created during a rolling update. A workload's other pods have a
+// numeric suffix.
 const SurgeSuffix = "-surge"
 
-// FromWorkload reports whether a local workload created the pod. Such a pod must equal a new pod after an update.
+// FromWorkload reports whether a local workload, such as a Deployment, created the pod. After an in-place update, such
+// a pod must be equivalent to a newly created one.
 func FromWorkload(p *corev1.Pod) bool {
 	return p.Annotations[WorkloadAnnotation] != "" && !FromCluster(p)
 }
