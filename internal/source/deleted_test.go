@@ -11,7 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// Only a file that a command deleted is forgotten at once, and only if its objects cannot have moved to an unread file.
+// A missing file's objects are removed without delay only if the CLI deleted it, and they cannot have moved to an
+// unread file.
 func TestDeletedFileIsNotAwaited(t *testing.T) {
 	for name, tt := range map[string]struct{ command, unread, forgotten bool }{
 		"deleted": {command: true, forgotten: true}, "vanished": {}, "moved": {command: true, unread: true},
@@ -37,7 +38,8 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 	}
 }
 
-// A deleted file overtakes one that vanished before it. A busy machine may merge both changes, hence the attempts.
+// A file deleted by the CLI is dropped before one that disappeared earlier. The test retries because a loaded host may
+// coalesce both changes.
 func TestRunRecognizesADeletion(t *testing.T) {
 	dir := t.TempDir()
 	deleted, vanished := filepath.Join(dir, "deleted.yaml"), filepath.Join(dir, "vanished.yaml")
@@ -55,5 +57,5 @@ func TestRunRecognizesADeletion(t *testing.T) {
 			waitForSet(t, out, "")
 		}
 	}
-	t.Fatal("the deleted file was awaited like the vanished one")
+	t.Fatal("the removal delay was applied to a file deleted by the CLI")
 }

@@ -139,7 +139,7 @@ func TestDirectory(t *testing.T) {
 	require.Equal(t, filepath.Join(dir, "s.yaml"), set.Annotations[pod.OriginAnnotation])
 	a := s.Pods[5]
 	require.Equal(t, "x", a.Namespace)
-	require.Empty(t, a.UID, "only the agent gives UIDs")
+	require.Empty(t, a.UID, "only the agent assigns UIDs")
 	require.Equal(t, "default", s.Pods[0].Namespace)
 	require.Empty(t, s.Pods[0].Spec.RestartPolicy, "the user's pod is not defaulted")
 	require.Equal(t, "file", pod.Source(a))
@@ -158,7 +158,7 @@ func TestLastGoodStays(t *testing.T) {
 	write(t, file, manifest("a", "two")+"---\n"+strings.Replace(manifest("b", "two"), "spec:", "spec:\n  schedulingGates: [{name: wait}]", 1))
 	s := waitForSet(t, out, "a=two b=one !Unsupported(kept)")
 	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force`, s.Problems[0].Message)
-	require.Empty(t, s.Unknown, "every name is known")
+	require.Empty(t, s.Unknown, "all objects in the file were identified")
 
 	write(t, file, manifest("a", "three")+"---\n{broken")
 	s = waitForSet(t, out, "a=three b=one !Syntax(kept)")
@@ -289,7 +289,7 @@ func TestOpenForEver(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, f.Close()) })
 	_, err = f.WriteString(manifest("p", "i"))
 	require.NoError(t, err)
-	require.Equal(t, "p=i", summary(<-start(t, &File{Path: dir})), "the first set is whole")
+	require.Equal(t, "p=i", summary(<-start(t, &File{Path: dir})), "the first update includes the open file")
 }
 
 // A mounted ConfigMap is updated by swapping the symlink ..data.
@@ -311,14 +311,14 @@ func TestDataSwap(t *testing.T) {
 
 // A change to a symlink's target outside the directory is detected.
 func TestLinkTarget(t *testing.T) {
-	dir, away := t.TempDir(), t.TempDir()
-	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
-	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
+	dir, targetDir := t.TempDir(), t.TempDir()
+	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "one"))
+	require.NoError(t, os.Symlink(filepath.Join(targetDir, "real.yaml"), filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "p=one")
-	write(t, filepath.Join(away, "real.yaml"), manifest("p", "two"))
+	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "two"))
 	waitForSet(t, out, "p=two")
-	require.NoError(t, os.Remove(filepath.Join(away, "real.yaml")))
+	require.NoError(t, os.Remove(filepath.Join(targetDir, "real.yaml")))
 	waitForSet(t, out, "p=two !Unreadable(kept)")
 }
 
@@ -351,13 +351,13 @@ func TestMissingAncestors(t *testing.T) {
 
 // A symlink that is created later is followed too.
 func TestLaterLink(t *testing.T) {
-	dir, away := t.TempDir(), t.TempDir()
+	dir, targetDir := t.TempDir(), t.TempDir()
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "")
-	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
-	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
+	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "one"))
+	require.NoError(t, os.Symlink(filepath.Join(targetDir, "real.yaml"), filepath.Join(dir, "a.yaml")))
 	waitForSet(t, out, "p=one")
-	write(t, filepath.Join(away, "real.yaml"), manifest("p", "two"))
+	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "two"))
 	waitForSet(t, out, "p=two")
 }
 
@@ -418,16 +418,16 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 		}
 		return all
 	}
-	// So do ConfigMaps and claims.
-	const words = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: words}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
+	// ConfigMaps and PersistentVolumeClaims survive it too.
+	const dataManifest = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: words}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
 		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n"
-	beside := filepath.Join(dir, "words.yaml")
-	held := parse(objects.FileSource, beside, []byte(words))
-	require.Len(t, held.items, 2)
-	write(t, beside, "{{{")
+	dataFile := filepath.Join(dir, "words.yaml")
+	dataObjects := parse(objects.FileSource, dataFile, []byte(dataManifest))
+	require.Len(t, dataObjects.items, 2)
+	write(t, dataFile, "{{{")
 	write(t, file, "{{{")
 	write(t, set, setManifest("mesh", "proxy", " new"))
-	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), beside: lastOf(held), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
+	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), dataFile: lastOf(dataObjects), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
 	s := <-out
 	require.Equal(t, "p=old !Syntax(kept) !Invalid(kept) !Syntax(kept)", summary(s))
 	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)

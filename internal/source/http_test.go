@@ -37,7 +37,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, body)
 }
 
-// TestHTTP: INV-6.
+// TestHTTP checks that a failed or invalid response is never treated as an empty pod list (INV-6).
 func TestHTTP(t *testing.T) {
 	p := &page{status: http.StatusServiceUnavailable}
 	server := httptest.NewServer(p)

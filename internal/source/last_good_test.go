@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// For any sequence of edits: no name is delivered twice, an origin owns a name for as long as it defines it, and a pod
-// is removed only if its origin is removed, or is valid and omits it (INV-25).
+// For any sequence of edits: no pod name appears twice, a manifest file (origin) owns a name for as long as it defines
+// it, and a pod is removed only if its file is removed, or is valid and omits it (INV-25).
 func TestLastGoodProperties(t *testing.T) {
 	origins, names := []string{"a", "b", "c"}, []string{"x", "y"}
 	key := func(name string) id {
@@ -22,16 +22,16 @@ func TestLastGoodProperties(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		h := newLastGoodStore(objects.FileSource, nil)
-		had := map[string]string{} // pod name -> origin
+		previous := map[string]string{} // pod name -> origin
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			origin := rapid.SampledFrom(origins).Draw(t, "origin")
-			mayGo := map[string]bool{} // of this origin
+			removable := map[string]bool{} // pods that this edit may remove
 			switch rapid.SampledFrom([]string{"replace", "replace", "fail", "forget"}).Draw(t, "what") {
 			case "fail":
 				h.fail(origin, "x")
 			case "forget":
 				h.forget(origin)
-				mayGo["x"], mayGo["y"] = true, true
+				removable["x"], removable["y"] = true, true
 			case "replace":
 				now := parsed{unknown: rapid.Bool().Draw(t, "unknown")}
 				for _, name := range names {
@@ -44,24 +44,24 @@ func TestLastGoodProperties(t *testing.T) {
 					case "broken":
 						now.broken = append(now.broken, key(name))
 					case "absent":
-						mayGo[name] = !now.unknown
+						removable[name] = !now.unknown
 					}
 				}
 				h.replace(origin, now)
 			}
-			has := map[string]string{}
+			current := map[string]string{}
 			for _, p := range h.set().Pods {
-				if has[p.Name] != "" {
+				if current[p.Name] != "" {
 					t.Fatalf("%s is delivered twice", p.Name)
 				}
-				has[p.Name] = pod.Origin(p)
+				current[p.Name] = pod.Origin(p)
 			}
-			for name, from := range had {
-				if has[name] != from && (from != origin || !mayGo[name]) {
-					t.Fatalf("%s went from %q to %q without a reason", name, from, has[name])
+			for name, from := range previous {
+				if current[name] != from && (from != origin || !removable[name]) {
+					t.Fatalf("the origin of %s changed unexpectedly from %q to %q", name, from, current[name])
 				}
 			}
-			had = has
+			previous = current
 		}
 	})
 }

@@ -22,7 +22,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	with := func(b, z int) string { return full.String() + deployment("b", b, "i") + deployment("z", z, "i") }
 	require.Empty(t, deliver(h, "/m", with(400, 600)).Problems)
-	require.Empty(t, deliver(h, "/m", with(600, 400)).Problems, "one shrinks as the other grows")
+	require.Empty(t, deliver(h, "/m", with(600, 400)).Problems, "one workload scales down as the other scales up")
 	require.NoError(t, CheckTotal(Parse("/m", []byte(with(600, 400))).Objects))
 	require.EqualError(t, CheckTotal(Parse("/m", []byte(with(601, 400))).Objects), "all workloads together would have 5001 pods; the limit is 5000")
 
@@ -32,7 +32,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 
 	h = restarted(t, s)
 	require.Equal(t, names(s.Workloads), names(deliver(h, "/a", deployment("a", 1, "i")).Workloads))
-	require.Contains(t, names(deliver(h, "/m", with(1, 1)).Workloads), "a", "admitted once there is room")
+	require.Contains(t, names(deliver(h, "/m", with(1, 1)).Workloads), "a", "admitted once the total is below the limit")
 }
 
 func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
@@ -42,7 +42,7 @@ func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
 	for _, text := range []string{deployment("web", math.MaxInt32, "i"), "{broken"} {
 		got := deliver(restarted(t, s), "/m", text)
 		require.Empty(t, got.Workloads)
-		require.Equal(t, []string{"/m"}, got.Unknown, "running pods stay")
+		require.Equal(t, []string{"/m"}, got.Unknown, "running pods are not removed")
 		require.Contains(t, messages(got.Problems), "the limit is 1000")
 	}
 }

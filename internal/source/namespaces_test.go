@@ -12,10 +12,10 @@ func TestCopiesOfANamespaceAreMerged(t *testing.T) {
 	text := func(labels string) []byte {
 		return []byte("---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {" + labels + "}}}\n")
 	}
-	held := newLastGoodStore(objects.FileSource, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
-	held.replace("a", parse(objects.FileSource, "a", append(text("team: red"), text("tier: web")...)))
-	held.replace("b", parse(objects.FileSource, "b", text("mesh: not valid")))
-	set := held.set()
+	lastGood := newLastGoodStore(objects.FileSource, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
+	lastGood.replace("a", parse(objects.FileSource, "a", append(text("team: red"), text("tier: web")...)))
+	lastGood.replace("b", parse(objects.FileSource, "b", text("mesh: not valid")))
+	set := lastGood.set()
 	labels, _ := objects.NamespaceLabels(set.Objects)
 	require.Equal(t, map[string]string{"mesh": "joined", "team": "red", "tier": "web"}, labels["shop"])
 	require.Len(t, set.Problems, 2)

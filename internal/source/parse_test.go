@@ -28,7 +28,7 @@ func TestCostOfParsing(t *testing.T) {
 	for name, text := range map[string]func(n int) string{
 		"empty objects":   func(n int) string { return strings.Repeat("{}\n", n) },
 		"documents":       func(n int) string { return strings.Repeat("---\na: b\n", n) },
-		"broken ones":     func(n int) string { return strings.Repeat("---\n: : :\n", n) },
+		"invalid YAML":    func(n int) string { return strings.Repeat("---\n: : :\n", n) },
 		"pods":            list(head + "  spec: {containers: [{name: a, image: b}]}\n"),
 		"invalid pods":    list(head + "  spec: {containers: [{name: A, image: b}]}\n"),
 		"misspelt fields": list(head + "  spec: {container: [{name: a, image: b}]}\n"),
@@ -58,9 +58,9 @@ func TestManyProblems(t *testing.T) {
 	require.Equal(t, "/m: cannot decode object 1 of the file at line 1: kind: must be set, for example to Pod", out.problems[0].Message)
 	require.Equal(t, 100, out.problems[99].Line)
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
-	require.True(t, out.unknown, "any pod may be among them")
+	require.True(t, out.unknown, "an undecodable object could be any pod")
 	services := parse(objects.FileSource, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
-	require.Len(t, services.problems, 1, "one line names them")
+	require.Len(t, services.problems, 1, "ignored objects are summarized in one message")
 	require.Contains(t, services.problems[0].Message, ", LimitRange web and 280 more")
 	require.False(t, services.unknown)
 }
@@ -132,5 +132,5 @@ func TestExportedPod(t *testing.T) {
 	require.NotContains(t, string(text), "kube-api-access")
 	require.Len(t, p.Spec.Volumes, 1)
 	require.Len(t, p.Spec.Containers[0].VolumeMounts, 1)
-	require.Empty(t, messages, "it is reported when the pod starts")
+	require.Empty(t, messages, "the dropped volume is reported only when the pod starts")
 }

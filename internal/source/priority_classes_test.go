@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// classes waits for a set with these PriorityClasses, by name and value.
-func classes(t *testing.T, out <-chan objects.Set, want string) objects.Set {
+// waitForClasses waits for a set with these PriorityClasses, by name and value.
+func waitForClasses(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	t.Helper()
 	for {
 		s := <-out
@@ -39,21 +39,21 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	}
 	write(t, file, class("gold", "1000")+class("silver", "500"))
 	out := start(t, &File{Path: dir})
-	s := classes(t, out, "gold=1000 silver=500")
+	s := waitForClasses(t, out, "gold=1000 silver=500")
 	require.Empty(t, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Namespace)
 	require.Equal(t, file, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Annotations[pod.OriginAnnotation])
 
 	write(t, file, class("gold", "2000000000")+class("silver", "501"))
-	s = classes(t, out, "gold=1000 silver=501")
+	s = waitForClasses(t, out, "gold=1000 silver=501")
 	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force", s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "gold"}, s.Problems[0].Object)
 
 	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {objects.Of[*schedulingv1.PriorityClass](s.Objects)[0], objects.Of[*schedulingv1.PriorityClass](s.Objects)[1]}}})
-	classes(t, again, "gold=1000 silver=501")
+	waitForClasses(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
 	s = waitForSet(t, out, "!Duplicate !Invalid(kept)")
 	require.Equal(t, int32(501), objects.Of[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
-	classes(t, out, "silver=7")
+	waitForClasses(t, out, "silver=7")
 }

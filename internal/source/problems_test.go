@@ -103,7 +103,7 @@ func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
 	require.True(t, slices.ContainsFunc(problems, func(p objects.Problem) bool { return p.Kind == apis.KindPersistentVolume && p.Object.Name == "v" }))
 }
 
-// INV-25.
+// An HTTP response that is not a manifest must not remove pods (INV-25).
 func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
 	p := &page{}
 	server := httptest.NewServer(p)

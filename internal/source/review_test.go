@@ -16,7 +16,7 @@ func role(name, rule string) string {
 func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 	const binding = "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: b}, " +
 		"roleRef: {kind: Role, name: r}, subjects: [{kind: ServiceAccount, name: default}]}\n"
-	const declines = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}\n"
+	const noAutomount = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}\n"
 	reads := binding + role("r", "verbs: [get], resources: [pods]")
 	policy := func(spec string) string { return document("networking.k8s.io/v1", "NetworkPolicy", "a", spec) }
 	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", ""), document("example.com/v1", "Route", "a", "")
@@ -27,7 +27,7 @@ func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 	}{
 		{text: reads, want: "podAPIAccess: true"},
 		{text: reads, access: true},
-		{text: reads + declines},
+		{text: reads + noAutomount},
 		{text: binding},
 		{text: binding + role("r", "verbs: [patch], resources: [events, pods/status]"), access: true},
 		{text: binding + role("r", "verbs: ['*'], resources: [secrets]"), access: true, want: "may write secrets"},

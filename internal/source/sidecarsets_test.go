@@ -23,8 +23,8 @@ spec:
 `, name, container, image)
 }
 
-// images waits for a set of which the SidecarSets have these images, by name.
-func images(t *testing.T, out <-chan objects.Set, want map[string]string) objects.Set {
+// waitForImages waits for an update whose SidecarSets have the given images, keyed by name.
+func waitForImages(t *testing.T, out <-chan objects.Set, want map[string]string) objects.Set {
 	t.Helper()
 	for {
 		s := <-out
@@ -44,7 +44,7 @@ func TestSidecarSetsOfFiles(t *testing.T) {
 	file := filepath.Join(dir, "mesh.yaml")
 	write(t, file, setManifest("mesh", "proxy", "v1"))
 	out := start(t, &File{Path: dir})
-	images(t, out, map[string]string{"mesh": "v1"})
+	waitForImages(t, out, map[string]string{"mesh": "v1"})
 
 	write(t, file, setManifest("mesh", "proxy", " v2"))
 	s := waitForSet(t, out, "!Invalid(kept)")
@@ -57,11 +57,11 @@ func TestSidecarSetsOfFiles(t *testing.T) {
 	require.Len(t, s.SidecarSets, 1)
 
 	write(t, file, setManifest("mesh", "proxy", "v3"))
-	images(t, out, map[string]string{"mesh": "v3"})
+	waitForImages(t, out, map[string]string{"mesh": "v3"})
 	write(t, filepath.Join(dir, "a.yaml"), setManifest("mesh", "proxy", "v4"))
 	s = waitForSet(t, out, "!Duplicate")
 	require.Equal(t, "v3", s.SidecarSets[0].Spec.Containers[0].Image)
 	require.Equal(t, "cannot use SidecarSet mesh of "+filepath.Join(dir, "a.yaml")+": "+file+" already defines it; remove or rename one of them", s.Problems[0].Message)
 	require.NoError(t, os.Remove(file))
-	images(t, out, map[string]string{"mesh": "v4"})
+	waitForImages(t, out, map[string]string{"mesh": "v4"})
 }

@@ -105,7 +105,7 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 	require.Equal(t, []objects.Object{before, secret}, kept.Objects)
 	require.Len(t, kept.Problems, 1)
 	require.Equal(t, ReasonImmutable, kept.Problems[0].Reason)
-	require.Same(t, after, set.Objects[0], "the source still owns its set")
+	require.Same(t, after, set.Objects[0], "the input is not modified")
 }
 
 func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {

@@ -35,7 +35,8 @@ items:
 	require.Contains(t, plan.Warnings[0], "without their controller: pod/web-1-y")
 }
 
-// TestDeleteReportsUpgradeHooks: such a Job may have run, so its result has to be forgotten.
+// TestDeleteReportsUpgradeHooks checks that a Helm upgrade hook Job is reported as deleted, so that its stored result
+// is cleared.
 func TestDeleteReportsUpgradeHooks(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, planApply(t, path, map[string]string{"a.yaml": `{apiVersion: batch/v1, kind: Job,
@@ -76,7 +77,7 @@ func TestResolveKind(t *testing.T) {
 	}
 }
 
-// The agent's watcher skips its wait for a vanished file only if it sees this event.
+// The agent skips the removal delay for a missing file only if its watcher sees this event.
 func TestDeleteIsRecognizedByAWatcher(t *testing.T) {
 	path := t.TempDir()
 	require.NoError(t, planApply(t, path, map[string]string{"a.yaml": configMap("settings")}).Commit(t.Context()))
