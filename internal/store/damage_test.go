@@ -28,10 +28,10 @@ func TestDamaged(t *testing.T) {
 		return data
 	}
 	damage := map[string]func([]byte) []byte{
-		"text":      func([]byte) []byte { return []byte("hello, this is no database at all") },
-		"truncated": func(b []byte) []byte { return b[:6*4096] },
-		"no metas":  func(b []byte) []byte { clear(b[:8192]); return b },
-		"zeroed":    func(b []byte) []byte { clear(b[8192:]); return b },
+		"text":          func([]byte) []byte { return []byte("hello, this is no database at all") },
+		"truncated":     func(b []byte) []byte { return b[:6*4096] },
+		"no meta pages": func(b []byte) []byte { clear(b[:8192]); return b },
+		"zeroed":        func(b []byte) []byte { clear(b[8192:]); return b },
 		"noise": func(b []byte) []byte {
 			for i := 8192; i < len(b); i += 7 {
 				b[i] ^= 0x5a
@@ -39,10 +39,10 @@ func TestDamaged(t *testing.T) {
 			return b
 		},
 	}
-	for name, spoil := range damage {
+	for name, applyDamage := range damage {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "state.db")
-			require.NoError(t, os.WriteFile(path, spoil(good(t)), 0o600))
+			require.NoError(t, os.WriteFile(path, applyDamage(good(t)), 0o600))
 			_, err := Open(path)
 			var corrupt *CorruptError
 			require.ErrorAs(t, err, &corrupt)
@@ -55,7 +55,7 @@ func TestDamaged(t *testing.T) {
 			require.NoError(t, s.RemoveDamaged(time.Date(2026, 5, 11, 3, 2, 0, 0, time.UTC)))
 			require.FileExists(t, salvage.MovedTo)
 			require.NoError(t, s.RemoveDamaged(time.Date(2026, 5, 11, 3, 2, 2, 0, time.UTC)))
-			require.NoFileExists(t, salvage.MovedTo, "it may hold Secrets")
+			require.NoFileExists(t, salvage.MovedTo, "the corrupt file must expire because it may contain Secrets")
 			require.FileExists(t, path)
 		})
 	}

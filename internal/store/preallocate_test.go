@@ -17,7 +17,7 @@ func TestRealCommitsOnFullDisk(t *testing.T) {
 	s, err := Open(filepath.Join(dir, "state.db"))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
-	require.NoError(t, s.PutMeta("large", make([]byte, headroom)), "it uses up the first headroom")
+	require.NoError(t, s.PutMeta("large", make([]byte, headroom)), "this write consumes the preallocated space")
 	require.ErrorIs(t, os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 24<<20), 0o600), syscall.ENOSPC)
 	s = reopen(t, s)
 	for i := range 100 {

@@ -109,15 +109,15 @@ func TestObjects(t *testing.T) {
 		{Kind: "ConfigMap", Key: types.NamespacedName{Namespace: "n", Name: "a"}, Origin: "/a.yaml", Raw: []byte("{1}")},
 		{Kind: "ConfigMap", Key: types.NamespacedName{Namespace: "n", Name: "b"}, Origin: "/a.yaml", Raw: []byte("{}")},
 	}, got)
-	wide, err := s.Objects("SidecarSet")
+	clusterScoped, err := s.Objects("SidecarSet")
 	require.NoError(t, err)
-	require.Equal(t, types.NamespacedName{Name: "wide"}, wide[0].Key)
+	require.Equal(t, types.NamespacedName{Name: "wide"}, clusterScoped[0].Key)
 	none, err := s.Objects("Secret")
 	require.NoError(t, err)
 	require.Empty(t, none)
 }
 
-// A note's key can be any string.
+// Notes are key-value entries of controller state. A key can be any non-empty string.
 func TestNotes(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	notes := map[string][]byte{"busybox": []byte("1"), "example.com/a/b:1": []byte("2")}
@@ -148,7 +148,7 @@ func TestReplaceObjects(t *testing.T) {
 	}, got)
 }
 
-// New specs leave the record alone.
+// PutSpecs does not overwrite the pod worker's record.
 func TestPutSpecs(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	i := instance("a")
@@ -164,7 +164,7 @@ func TestPutSpecs(t *testing.T) {
 
 func TestMeta(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
-	require.NoError(t, s.PutMeta("format", []byte("mine")), "the caller's names are his own")
+	require.NoError(t, s.PutMeta("format", []byte("mine")), "caller keys do not collide with internal keys")
 	v, err := s.Meta("format")
 	require.NoError(t, err)
 	require.Equal(t, "mine", string(v))
@@ -295,15 +295,15 @@ func TestAsync(t *testing.T) {
 		require.NoError(t, err)
 		n := commits(s)
 		async := s.Async()
-		on := func() (found []string) { // the disk, as a crash would leave it
+		onDisk := func() (found []string) { // the disk, as a crash would leave it
 			image, err := os.ReadFile(path)
 			require.NoError(t, err)
 			copied := filepath.Join(t.TempDir(), "state.db")
 			require.NoError(t, os.WriteFile(copied, image, 0o600))
-			then, err := Open(copied)
+			recovered, err := Open(copied)
 			require.NoError(t, err)
-			all, err := then.All()
-			require.NoError(t, errors.Join(err, then.Close()))
+			all, err := recovered.All()
+			require.NoError(t, errors.Join(err, recovered.Close()))
 			for _, i := range all {
 				found = append(found, fmt.Sprint(i.UID(), " ", i.Record.Container("c").Attempts))
 			}
@@ -313,7 +313,7 @@ func TestAsync(t *testing.T) {
 		require.NoError(t, async.Put(instance("a")))
 		require.NoError(t, async.PutRecord("a", record(2)))
 		require.NoError(t, async.PutMeta("m", []byte("v")))
-		require.Empty(t, on())
+		require.Empty(t, onDisk())
 		all, err := async.All()
 		require.NoError(t, err)
 		require.EqualValues(t, 2, all[0].Record.Container("c").Attempts)
@@ -322,12 +322,12 @@ func TestAsync(t *testing.T) {
 		require.Equal(t, "v", string(v))
 		time.Sleep(flushDelay)
 		synctest.Wait()
-		require.Equal(t, []string{"a 2"}, on())
+		require.Equal(t, []string{"a 2"}, onDisk())
 		require.EqualValues(t, 1, n.Load())
 
 		require.NoError(t, async.Put(instance("b")))
 		require.NoError(t, s.Put(instance("c")))
-		require.Equal(t, []string{"a 2", "b 1", "c 1"}, on(), "together")
+		require.Equal(t, []string{"a 2", "b 1", "c 1"}, onDisk(), "pending writes join the synchronous commit")
 		require.NoError(t, s.Sync("b"))
 		require.EqualValues(t, 2, n.Load(), "nothing is left to write")
 
@@ -336,14 +336,14 @@ func TestAsync(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, all, 2)
 		require.NoError(t, s.Sync("a"))
-		require.Equal(t, []string{"b 1", "c 1"}, on())
+		require.Equal(t, []string{"b 1", "c 1"}, onDisk())
 		require.EqualValues(t, 3, n.Load())
 
 		time.Sleep(time.Hour)
 		require.EqualValues(t, 3, n.Load(), "an idle store writes nothing")
 		require.NoError(t, async.Put(instance("d")))
 		require.NoError(t, s.Close())
-		require.Equal(t, []string{"b 1", "c 1", "d 1"}, on())
+		require.Equal(t, []string{"b 1", "c 1", "d 1"}, onDisk())
 	})
 }
 
@@ -388,7 +388,7 @@ func TestKill(t *testing.T) {
 			var attempts uint32
 			_, err := fmt.Sscanf(lines.Text(), "acked %s %d", &uid, &attempts)
 			if err != nil {
-				continue // the last line may be cut
+				continue // the last line may be truncated
 			}
 			acked[uid] = attempts
 			if n == 50+17*round {
