@@ -24,8 +24,8 @@ func report(uid types.UID, created int64) podsync.Report {
 func TestFindPrefersTheDesiredInstance(t *testing.T) {
 	deleted := func(r podsync.Report) podsync.Report { r.Deletion = &pod.Stop{}; return r }
 	for name, reports := range map[string][]podsync.Report{
-		"desired before newer":  {report("want", 1), deleted(report("other", 2))},
-		"newest of the deleted": {deleted(report("want", 2)), deleted(report("z", 1))},
+		"active pod beats a newer deleted one": {report("want", 1), deleted(report("other", 2))},
+		"newest deleted pod":                   {deleted(report("want", 2)), deleted(report("z", 1))},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := New()
@@ -50,7 +50,7 @@ func TestPendingPodKeepsItsAgeWhenTheReasonChanges(t *testing.T) {
 		require.True(t, found && !started)
 		require.Equal(t, "OutOfmemory", got.Status.Reason)
 		require.Equal(t, time.Minute, time.Since(got.Pod.CreationTimestamp.Time))
-		require.Zero(t, p.CreationTimestamp, "the desired pod is shared")
+		require.Zero(t, p.CreationTimestamp, "the shared pod must not be modified")
 	})
 }
 

@@ -152,9 +152,9 @@ func (w *world) drawFaults(t *rapid.T) map[string]fault {
 			continue
 		}
 		f := fault{class: pod.Class(rapid.IntRange(1, int(pod.ClassMissing)).Draw(t, "class"))} //nolint:gosec // a small number
-		f.landed = oneIn(t, 3, "landed")
+		f.takesEffect = oneIn(t, 3, "landed")
 		if oneIn(t, 4, "lies") {
-			f = fault{idle: true}
+			f = fault{noEffect: true}
 		}
 		faults[a] = f
 	}

@@ -130,7 +130,7 @@ func (w *world) checkedPlan(t *rapid.T) {
 	checkGate(t, in, p)
 	checkRecord(t, in.Record, p.Record, in.Now)
 	if !p.WakeAt.IsZero() {
-		require.Positive(t, p.WakeAt.Until(w.now), "a wake-up that has passed would spin")
+		require.Positive(t, p.WakeAt.Until(w.now), "a wake-up time in the past would cause a busy loop")
 	}
 	w.last, w.rec = p, p.Record
 }
@@ -146,10 +146,10 @@ func checkBatch(t *rapid.T, in plan.Input, p plan.Plan) {
 	newest, _ := in.Observed.Newest()
 	seen := map[string]bool{}
 	for _, a := range append(slices.Clone(p.Background), p.Wave...) {
-		begins := a.Op == plan.OpPostStart || a.Op == plan.OpCreateSandbox || a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer ||
+		starts := a.Op == plan.OpPostStart || a.Op == plan.OpCreateSandbox || a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer ||
 			a.Op == plan.OpPullImage || a.Op == plan.OpSetUpVolumes || a.Op == plan.OpRefreshVolumes
-		require.False(t, begins && in.Record.Stop != nil, "INV-3: %v after the stop", a)
-		key := a.ID // at most one action per instance
+		require.False(t, starts && in.Record.Stop != nil, "INV-3: %v after the stop", a)
+		key := a.ID // at most one action per container or sandbox
 		switch a.Op {
 		case plan.OpCreateContainer, plan.OpPullImage:
 			key = a.Op.String() + " " + a.Container
@@ -165,11 +165,11 @@ func checkBatch(t *rapid.T, in plan.Input, p plan.Plan) {
 			for _, c := range in.Observed.Containers {
 				alive := c.State == pod.StateRunning || c.State == pod.StateUnknown
 				spec, _ := pod.Find(&in.Pod.Spec, a.Container)
-				swap := a.Op == plan.OpCreateContainer && !pod.SameHash(c.Hash, pod.ContainerHash(spec))
-				require.False(t, c.Name == a.Container && alive && !swap, "INV-1: %v beside %s", a, c.ID)
+				inPlaceUpdate := a.Op == plan.OpCreateContainer && !pod.SameHash(c.Hash, pod.ContainerHash(spec))
+				require.False(t, c.Name == a.Container && alive && !inPlaceUpdate, "INV-1: %v while %s is running", a, c.ID)
 			}
 		case plan.OpCreateSandbox:
-			require.False(t, in.Observed.Live(), "INV-17: %v beside something that runs", a)
+			require.False(t, in.Observed.Live(), "INV-17: %v while a sandbox or container is running", a)
 		default:
 		}
 		checkTarget(t, in.Observed, newest.ID, a)
@@ -181,15 +181,15 @@ func checkBatch(t *rapid.T, in plan.Input, p plan.Plan) {
 func checkLaunch(t *rapid.T, in plan.Input, p plan.Plan) {
 	sandbox, _ := in.Observed.Newest()
 	for _, a := range p.Wave {
-		place := slices.IndexFunc(in.Pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container })
-		begins := a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer
-		if !begins || place < 0 || in.Record.Container(a.Container).LaunchedIn == sandbox.ID || ranInSandbox(in, a.Container, sandbox.ID) {
+		index := slices.IndexFunc(in.Pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container })
+		starts := a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer
+		if !starts || index < 0 || in.Record.Container(a.Container).LaunchedIn == sandbox.ID || ranInSandbox(in, a.Container, sandbox.ID) {
 			continue
 		}
-		mine, _ := pod.LaunchPriority(in.Pod, place) // an invalid priority is 0
+		priority, _ := pod.LaunchPriority(in.Pod, index) // an invalid priority is 0
 		for i := range in.Pod.Spec.Containers {
 			other := &in.Pod.Spec.Containers[i]
-			if n, _ := pod.LaunchPriority(in.Pod, i); n <= mine {
+			if n, _ := pod.LaunchPriority(in.Pod, i); n <= priority {
 				continue
 			}
 			inst, _ := in.Observed.LatestIn(sandbox.ID, other.Name)
@@ -224,8 +224,8 @@ func checkStopOrder(t *rapid.T, in plan.Input, p plan.Plan) {
 	}
 }
 
-// checkGate checks that the readiness gate is closed for its grace period before a swap stops an otherwise healthy
-// instance.
+// checkGate checks that the readiness gate is False for its grace period before an in-place update stops a healthy
+// container.
 func checkGate(t *rapid.T, in plan.Input, p plan.Plan) {
 	if !pod.HasInPlaceGate(in.Pod) {
 		return
@@ -234,7 +234,7 @@ func checkGate(t *rapid.T, in plan.Input, p plan.Plan) {
 		if a.Op != plan.OpStopContainer && a.Op != plan.OpPreStop || !strings.Contains(a.Message, "definition changed") || in.Record.Container(a.Container).Replacing == a.ID {
 			continue
 		}
-		require.NotNil(t, p.Record.InPlace, "%v in service", a)
+		require.NotNil(t, p.Record.InPlace, "%v while the readiness gate is True", a)
 		require.GreaterOrEqual(t, p.Record.InPlace.Since.Since(in.Now), pod.InPlaceGrace(in.Pod), "%v too early", a)
 	}
 }

@@ -40,7 +40,7 @@ func parseResources(t *testing.T, text string) *corev1.ResourceRequirements {
 func (w *world) applyResize(t rapid.TB, a plan.Action) {
 	t.Helper()
 	i := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == a.ID })
-	require.GreaterOrEqual(t, i, 0, "%v names no container", a)
+	require.GreaterOrEqual(t, i, 0, "%v targets an unknown container", a)
 	c := &w.runtime.Containers[i]
 	if c.Resources == nil {
 		return

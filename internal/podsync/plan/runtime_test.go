@@ -21,6 +21,7 @@ import (
 //	      [made={"cpuLimit":500}|made=?] [says=cpu=100m/1,memory=-/64Mi|says=nothing]
 //	web-2 gone
 //
+// made= sets the resources at creation (? for unknown), and says= those that the runtime reports.
 // The number in an ID is the attempt. A container is in the newest sandbox and
 // has the desired pod's image by default.
 func (w *world) change(t *testing.T, text string) {
@@ -157,11 +158,11 @@ func (w *world) exitContainer(c *pod.Container, code int32) {
 // With "landed" the action takes effect despite the error. With "idle" it reports
 // success and has no effect.
 type fault struct {
-	class   pod.Class
-	reason  string
-	landed  bool
-	idle    bool
-	pending bool
+	class       pod.Class
+	reason      string
+	takesEffect bool
+	noEffect    bool
+	pending     bool
 }
 
 func parseFaults(t *testing.T, text string) map[string]fault {
@@ -176,9 +177,9 @@ func parseFaults(t *testing.T, text string) map[string]fault {
 			case word == "pending":
 				f.pending = true
 			case word == "landed":
-				f.landed = true
+				f.takesEffect = true
 			case word == "idle":
-				f.idle = true
+				f.noEffect = true
 			case classNamed(word) != pod.ClassNone:
 				f.class = classNamed(word)
 			default:
@@ -218,7 +219,7 @@ func (w *world) execute(t rapid.TB, faults map[string]fault) {
 		if f.class != pod.ClassNone {
 			r.Err = pod.Errorf(f.class, f.reason, "cannot %v: %v", a.Op, f.class)
 		}
-		if f.landed || (r.Err == nil && !f.idle) {
+		if f.takesEffect || (r.Err == nil && !f.noEffect) {
 			w.effect(t, a)
 		}
 		if a.Op == plan.OpPullImage && r.Err == nil {
@@ -240,7 +241,7 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 		w.runtime.Sandboxes = append(w.runtime.Sandboxes, w.sandbox(a.Attempt))
 	case plan.OpCreateContainer:
 		c := w.container(a.Container, fmt.Sprintf("%s-%d", a.Container, a.Attempt), a.ID, a.Attempt)
-		c.State, c.ImageID, c.Uses = pod.StateCreated, a.Image, w.uses[a.Container]
+		c.State, c.ImageID, c.Uses = pod.StateCreated, a.Image, w.configHashes[a.Container]
 		if a.PreviousImage != "" {
 			spec, _ := pod.Find(&a.PodFor(w.pod).Spec, a.Container)
 			c.Image, c.Hash = spec.Image, pod.ContainerHash(spec)
@@ -259,7 +260,7 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 		w.runtime.Containers = slices.Delete(w.runtime.Containers, at, at+1)
 	case plan.OpStopSandbox, plan.OpRemoveSandbox:
 		i := slices.IndexFunc(w.runtime.Sandboxes, func(s pod.Sandbox) bool { return s.ID == a.ID })
-		require.GreaterOrEqual(t, i, 0, "%v names no sandbox", a)
+		require.GreaterOrEqual(t, i, 0, "%v targets an unknown sandbox", a)
 		w.runtime.Sandboxes[i].Ready = false
 		if a.Op == plan.OpRemoveSandbox {
 			w.runtime.Sandboxes = slices.Delete(w.runtime.Sandboxes, i, i+1)

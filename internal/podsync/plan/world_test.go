@@ -21,17 +21,17 @@ import (
 // world is a pod, a fake runtime and a clock, driven by a transcript. Like the worker, it carries the record from plan
 // to plan, executes the actions and applies their results.
 type world struct {
-	pod      *corev1.Pod
-	runtime  pod.Observation
-	rec      pod.Record
-	now      pod.Timestamp
-	mono     time.Time // orders observations, as a monotonic clock does
-	actedAt  time.Time
-	last     plan.Plan
-	shown    map[string]string // the durable record as printed last
-	stopCode int32             // exit code of stopped containers
-	uses     map[string]string
-	adopting bool // the next plan is the first after a "runtime" directive
+	pod          *corev1.Pod
+	runtime      pod.Observation
+	rec          pod.Record
+	now          pod.Timestamp
+	mono         time.Time // orders observations, as a monotonic clock does
+	actedAt      time.Time
+	last         plan.Plan
+	shown        map[string]string // the durable record as printed last
+	stopCode     int32             // exit code of stopped containers
+	configHashes map[string]string
+	adopting     bool // the next plan is the first after a "runtime" directive
 }
 
 func start() time.Time { return time.Date(2030, 1, 2, 12, 0, 0, 0, time.UTC) }
@@ -131,9 +131,9 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "objects": // a referenced object has changed
 		w.rec = plan.RetryNow(w.rec, w.now)
 	case "uses": // sets the current configuration hashes
-		w.uses = map[string]string{}
+		w.configHashes = map[string]string{}
 		for _, a := range d.CmdArgs {
-			w.uses[a.Key] = a.Vals[0]
+			w.configHashes[a.Key] = a.Vals[0]
 		}
 	case "stop-code":
 		d.ScanArgs(t, "code", &w.stopCode)
@@ -253,7 +253,7 @@ func (w *world) plan(stale, unseen bool) string {
 	before := w.rec.Phase
 	w.last = plan.Compute(plan.Input{
 		Pod: w.pod, Observed: seen, Record: w.rec,
-		ActedAt: w.actedAt, Now: w.now, Limits: plan.DefaultLimits(), Uses: w.uses,
+		ActedAt: w.actedAt, Now: w.now, Limits: plan.DefaultLimits(), Uses: w.configHashes,
 	})
 	w.rec = w.last.Record
 	return w.render(before)

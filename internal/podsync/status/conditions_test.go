@@ -25,7 +25,7 @@ func conditionLines(st corev1.PodStatus) []string {
 
 // TestConditions checks all conditions over the lifecycle of a pod.
 func TestConditions(t *testing.T) {
-	all := func(in *status.Input) {
+	allRunning := func(in *status.Input) {
 		in.Record.Initialized = pod.Initialization{SandboxID: "s0"}
 		in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 0)}
 		in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0), running("web-0", "web", 0)}
@@ -45,23 +45,23 @@ func TestConditions(t *testing.T) {
 			},
 		},
 		"a sandbox without an address": {
-			func(in *status.Input) { all(in); in.Observed.Sandboxes[0].IPs = nil },
+			func(in *status.Input) { allRunning(in); in.Observed.Sandboxes[0].IPs = nil },
 			[]string{"PodReadyToStartContainers=False", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
 		"a host network pod needs no address": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Sandboxes[0].IPs, in.Pod.Spec.HostNetwork = nil, true
 			},
 			[]string{"PodReadyToStartContainers=True", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
 		"a sandbox that is not ready": {
-			func(in *status.Input) { all(in); in.Observed.Sandboxes[0].Ready = false },
+			func(in *status.Input) { allRunning(in); in.Observed.Sandboxes[0].Ready = false },
 			[]string{"PodReadyToStartContainers=False", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
 		"initialized, before the normal container is created": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Containers = in.Observed.Containers[:1]
 			},
 			[]string{
@@ -83,7 +83,7 @@ func TestConditions(t *testing.T) {
 		},
 		"a sidecar that started and is not ready": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Containers = in.Observed.Containers[:1]
 				in.Pod.Spec.InitContainers[1].ReadinessProbe = &corev1.Probe{}
 			},
@@ -94,9 +94,9 @@ func TestConditions(t *testing.T) {
 				"PodScheduled=True",
 			},
 		},
-		"a closed gate is not reported until the containers are ready": {
+		"a False readiness gate is not reported until the containers are ready": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Containers = in.Observed.Containers[:1]
 				in.Pod.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "a/none"}}
 			},
@@ -108,12 +108,12 @@ func TestConditions(t *testing.T) {
 			},
 		},
 		"ready": {
-			all,
+			allRunning,
 			[]string{"PodReadyToStartContainers=True", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
 		"the sidecar died; the pod stays initialised": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Containers = in.Observed.Containers[1:]
 				in.Record.Containers["proxy"] = pod.ContainerRecord{Attempts: 1, Exit: exit("proxy-0", 1)}
 			},
@@ -136,9 +136,9 @@ func TestConditions(t *testing.T) {
 				"PodScheduled=True",
 			},
 		},
-		"a readiness gate is closed": {
+		"a readiness gate is False": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Pod.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "a/open"}, {ConditionType: "a/shut"}, {ConditionType: "a/none"}}
 				in.Record.Status = &corev1.PodStatus{Conditions: []corev1.PodCondition{
 					{Type: "a/open", Status: "True"}, {Type: "a/shut", Status: "False"},
@@ -152,9 +152,9 @@ func TestConditions(t *testing.T) {
 				"ContainersReady=True", "PodScheduled=True",
 			},
 		},
-		"a gate, and no status before": {
+		"a readiness gate without a previous status": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Pod.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "a/none"}}
 			},
 			[]string{
@@ -165,7 +165,7 @@ func TestConditions(t *testing.T) {
 		},
 		"RestartAllContainers": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
 				in.Record.Status = &corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: status.AllContainersRestarting, Status: "True"}}}
 			},
@@ -186,7 +186,7 @@ func TestConditions(t *testing.T) {
 		},
 		"failed": {
 			func(in *status.Input) {
-				all(in)
+				allRunning(in)
 				in.Observed.Sandboxes[0].Ready = false
 				in.Record.Phase, in.Record.Outcome = pod.PhaseTerminated, &pod.Outcome{Phase: corev1.PodFailed}
 			},

@@ -81,7 +81,7 @@ func TestContainerStatus(t *testing.T) {
 			"web", func(in *status.Input) { in.Pod.Spec.InitContainers = nil },
 			corev1.ContainerStatus{Image: "web:1", State: waits("ContainerCreating")},
 		},
-		"an ephemeral container waits for no init container": {
+		"an ephemeral container does not wait for init containers": {
 			"debug", func(*status.Input) {},
 			corev1.ContainerStatus{Image: "debug:1", State: waits("ContainerCreating")},
 		},
@@ -251,7 +251,7 @@ func TestContainerStatus(t *testing.T) {
 				}(),
 			},
 		},
-		"an instance older than the recorded exit is ignored": {
+		"a container older than the recorded exit is ignored": {
 			"web", func(in *status.Input) {
 				in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 				e := exit("web-1", 3)

@@ -41,10 +41,10 @@ func TestSwapPending(t *testing.T) {
 		waits []pod.Wait
 		want  string
 	}{
-		"stopping":      {nil, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
-		"pulling":       {[]pod.Wait{{Container: "web", Reason: "ContainerCreating"}}, "True Pulling: container web runs web:1 instead of web:2: the new image is being pulled"},
-		"a failed pull": {[]pod.Wait{{Container: "web", Reason: "ErrImagePull", Message: "no such image"}}, "True ErrImagePull: container web runs web:1 instead of web:2: no such image"},
-		"another waits": {[]pod.Wait{{Container: "proxy", Reason: "ErrImagePull"}}, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
+		"stopping":                     {nil, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
+		"pulling":                      {[]pod.Wait{{Container: "web", Reason: "ContainerCreating"}}, "True Pulling: container web runs web:1 instead of web:2: the new image is being pulled"},
+		"a failed pull":                {[]pod.Wait{{Container: "web", Reason: "ErrImagePull", Message: "no such image"}}, "True ErrImagePull: container web runs web:1 instead of web:2: no such image"},
+		"another container is waiting": {[]pod.Wait{{Container: "proxy", Reason: "ErrImagePull"}}, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inputOf(t)
@@ -82,18 +82,18 @@ func TestBlockedSidecars(t *testing.T) {
 		steps   []step
 		unready []string
 	}{
-		"pulling":                   {nil, nil},
-		"failed pull":               {[]step{pullFails}, both},
-		"successful retry":          {[]step{pullFails, pulled}, nil},
-		"reverted":                  {[]step{pullFails, image("mesh:1")}, nil},
-		"pulling a fix":             {[]step{pullFails, image("mesh:3")}, nil},
-		"failed creation":           {[]step{pulled, createFails}, both},
-		"fix after failed creation": {[]step{pulled, createFails, image("mesh:3")}, nil},
-		"failed mount":              {[]step{pulled, result(plan.OpSetUpVolumes, "", "", refused)}, both},
-		"behind a ready sidecar":    {[]step{queued}, nil},
-		"behind an unready sidecar": {[]step{queued, down}, both},
-		"not a sidecar":             {[]step{result(plan.OpPullImage, "web", "web:2", refused)}, nil},
-		"local pod":                 {[]step{pullFails, func(in *status.Input) { in.Pod.Annotations = nil }}, nil},
+		"pulling":                          {nil, nil},
+		"failed pull":                      {[]step{pullFails}, both},
+		"successful retry":                 {[]step{pullFails, pulled}, nil},
+		"reverted":                         {[]step{pullFails, image("mesh:1")}, nil},
+		"pulling a fix":                    {[]step{pullFails, image("mesh:3")}, nil},
+		"failed creation":                  {[]step{pulled, createFails}, both},
+		"fix after failed creation":        {[]step{pulled, createFails, image("mesh:3")}, nil},
+		"failed mount":                     {[]step{pulled, result(plan.OpSetUpVolumes, "", "", refused)}, both},
+		"queued behind a ready sidecar":    {[]step{queued}, nil},
+		"queued behind an unready sidecar": {[]step{queued, down}, both},
+		"not a sidecar":                    {[]step{result(plan.OpPullImage, "web", "web:2", refused)}, nil},
+		"local pod":                        {[]step{pullFails, func(in *status.Input) { in.Pod.Annotations = nil }}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inputOf(t)

@@ -19,12 +19,12 @@ func TestTerminationMessagesShareLimit(t *testing.T) {
 		message, before string // of the latest and the previous exit
 		want, wantLast  int    // their lengths after truncation
 	}{
-		"short ones stay":                         {[3]int{1, 1, 1}, "bye", "hello", 3, 5},
+		"short messages are not truncated":        {[3]int{1, 1, 1}, "bye", "hello", 3, 5},
 		"a single container gets the whole limit": {[3]int{0, 1, 0}, long(2047), long(2047), 4095, 4095},
-		"equal shares":                            {[3]int{1, 2, 1}, long(2047), "", 3071, 0},
-		"all kinds count":                         {[3]int{4, 4, 4}, long(600), "", 1023, 0},
-		"cut between runes":                       {[3]int{0, 12, 0}, long(512) + ".", "", 1024, 0},
-		"the latest exit takes precedence":        {[3]int{0, 12, 0}, long(450), long(450), 901, 123},
+		"equal shares":                     {[3]int{1, 2, 1}, long(2047), "", 3071, 0},
+		"all kinds count":                  {[3]int{4, 4, 4}, long(600), "", 1023, 0},
+		"truncated at a rune boundary":     {[3]int{0, 12, 0}, long(512) + ".", "", 1024, 0},
+		"the latest exit takes precedence": {[3]int{0, 12, 0}, long(450), long(450), 901, 123},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {

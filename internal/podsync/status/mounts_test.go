@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// IfPossible is reported as the mode that the instance actually has.
+// IfPossible is reported as the mode that the container actually has.
 func TestVolumeMounts(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers = podOf(t, `
@@ -33,17 +33,17 @@ containers:
 		{Name: "e", MountPath: "/e", ReadOnly: true, RecursiveReadOnly: &disabled},
 	}
 	mounts := func() []corev1.VolumeMountStatus { return status.Compute(in).ContainerStatuses[0].VolumeMounts }
-	require.Equal(t, want, mounts(), "before there is an instance")
+	require.Equal(t, want, mounts(), "before the container is created")
 	c := running("web-0", "web", 0)
 	in.Observed.Containers = []pod.Container{c}
 	require.Equal(t, want, mounts(), "the runtime does not support recursive read-only mounts")
 	in.Observed.Containers[0].ReadOnlyTrees = []string{"/c", "/d"}
-	can := append([]corev1.VolumeMountStatus(nil), want...)
-	can[2].RecursiveReadOnly = &enabled
-	require.Equal(t, can, mounts())
+	wantSupported := append([]corev1.VolumeMountStatus(nil), want...)
+	wantSupported[2].RecursiveReadOnly = &enabled
+	require.Equal(t, wantSupported, mounts())
 
 	e := exit("web-1", 3)
 	e.Attempt = 1
 	in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 2, Exit: e}
-	require.Equal(t, want, mounts(), "an older instance is ignored")
+	require.Equal(t, want, mounts(), "a container from an earlier attempt is ignored")
 }

@@ -225,7 +225,7 @@ func TestPhase(t *testing.T) {
 			{"main:r, main:b1", running},
 			{"main:x0, main:b1", running},
 		}},
-		"own policies": {"Always", true, []phaseCase{
+		"container-level policies": {"Always", true, []phaseCase{
 			{"main/Never:x0, main/Never:x0", succeeded},
 			{"main/Never:x1, main/Never:x0", failed},
 			{"main/Never:x1, main:x0", running},

@@ -15,19 +15,19 @@ import (
 func TestReadiness(t *testing.T) {
 	for name, c := range map[string]struct {
 		startup, readiness bool // probes that the container has
-		verdict            pod.ProbeResults
+		results            pod.ProbeResults
 		started, ready     bool
 	}{
-		"no probes":                             {false, false, pod.ProbeResults{}, true, true},
-		"startup undecided":                     {true, false, pod.ProbeResults{ContainerID: "web-0"}, false, false},
-		"startup passed":                        {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Passed}, true, true},
-		"startup failed":                        {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Failed}, false, false},
-		"startup passed for another instance":   {true, false, pod.ProbeResults{ContainerID: "web-9", Startup: pod.Passed}, false, false},
-		"readiness undecided":                   {false, true, pod.ProbeResults{}, true, false},
-		"readiness passed":                      {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, true, true},
-		"readiness failed":                      {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Failed}, true, false},
-		"readiness passed for another instance": {false, true, pod.ProbeResults{ContainerID: "web-9", Readiness: pod.Passed}, true, false},
-		"readiness passed before startup":       {true, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, false, false},
+		"no probes":                              {false, false, pod.ProbeResults{}, true, true},
+		"startup pending":                        {true, false, pod.ProbeResults{ContainerID: "web-0"}, false, false},
+		"startup passed":                         {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Passed}, true, true},
+		"startup failed":                         {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Failed}, false, false},
+		"startup passed for another container":   {true, false, pod.ProbeResults{ContainerID: "web-9", Startup: pod.Passed}, false, false},
+		"readiness pending":                      {false, true, pod.ProbeResults{}, true, false},
+		"readiness passed":                       {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, true, true},
+		"readiness failed":                       {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Failed}, true, false},
+		"readiness passed for another container": {false, true, pod.ProbeResults{ContainerID: "web-9", Readiness: pod.Passed}, true, false},
+		"readiness passed before startup":        {true, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inputOf(t)
@@ -41,7 +41,7 @@ func TestReadiness(t *testing.T) {
 			}
 			in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 			cr := in.Record.Container("web")
-			cr.Probed = c.verdict
+			cr.Probed = c.results
 			in.Record.SetContainer("web", cr)
 			s := status.Compute(in).ContainerStatuses[0]
 			require.Equal(t, c.started, *s.Started)
@@ -93,7 +93,7 @@ func TestPodLevelStatus(t *testing.T) {
 	in.Observed.Sandboxes = nil
 	in.Record = pod.Record{}
 	st = status.Compute(in)
-	require.Empty(t, st.PodIP, "not before it has a sandbox")
+	require.Empty(t, st.PodIP, "no pod IP before a sandbox exists")
 	require.Nil(t, st.StartTime)
 }
 
@@ -111,7 +111,7 @@ func TestResourcesAndUser(t *testing.T) {
 
 // A terminal phase is published only after all containers have stopped (INV-2).
 func TestPublishedPhase(t *testing.T) {
-	over := func(in *status.Input) {
+	exited := func(in *status.Input) {
 		in.Pod.Spec.RestartPolicy = corev1.RestartPolicyNever
 		in.Pod.Spec.InitContainers = nil
 		in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, Exit: exit("web-0", 0)}
@@ -121,17 +121,17 @@ func TestPublishedPhase(t *testing.T) {
 		phase           corev1.PodPhase
 		reason, message string
 	}{
-		"exited but not torn down: not terminal": {over, corev1.PodRunning, "", ""},
+		"exited but not torn down: not terminal": {exited, corev1.PodRunning, "", ""},
 		"exited before it was seen running: not terminal yet": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodPending}
 		}, corev1.PodPending, "", ""},
 		"outcome recorded while containers may run": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Phase, in.Record.Outcome = pod.PhaseTerminating, &pod.Outcome{Phase: corev1.PodFailed, Reason: "DeadlineExceeded"}
 		}, corev1.PodRunning, "", ""},
 		"outcome recorded and terminated": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Phase, in.Record.Outcome = pod.PhaseTerminated, &pod.Outcome{Phase: corev1.PodFailed, Reason: "DeadlineExceeded", Message: "late"}
 		}, corev1.PodFailed, "DeadlineExceeded", "late"},
 		"the outcome overrides later observations": {func(in *status.Input) {
@@ -139,7 +139,7 @@ func TestPublishedPhase(t *testing.T) {
 			in.Record.Phase, in.Record.Outcome = pod.PhaseFinished, &pod.Outcome{Phase: corev1.PodSucceeded}
 		}, corev1.PodSucceeded, "", ""},
 		"RestartAllContainers with Never is not terminal": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodPending}
 			in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
 		}, corev1.PodRunning, "", ""},
@@ -147,17 +147,17 @@ func TestPublishedPhase(t *testing.T) {
 			in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
 		}, corev1.PodPending, "", ""},
 		"exited after it was seen running": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 		}, corev1.PodRunning, "", ""},
 		"terminated without an outcome": {func(in *status.Input) {
-			over(in)
+			exited(in)
 			in.Record.Phase = pod.PhaseTerminated
 		}, corev1.PodRunning, "", ""},
 		"a pod-level waiting reason": {func(in *status.Input) {
 			in.Waits = []pod.Wait{{Reason: "FailedMount", Message: "cannot mount data"}}
 		}, corev1.PodPending, "FailedMount", "cannot mount data"},
-		"a container keeps running while its swap is blocked": {func(in *status.Input) {
+		"a container keeps running while its in-place update is blocked": {func(in *status.Input) {
 			in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0), running("web-0", "web", 0)}
 			in.Record.Initialized = pod.Initialization{SandboxID: "s0"}
 			in.Waits = []pod.Wait{
@@ -166,7 +166,7 @@ func TestPublishedPhase(t *testing.T) {
 				{Container: "web", Reason: "ErrImagePull", Message: "no such image"},
 			}
 		}, corev1.PodRunning, "", "container web keeps running unchanged: ErrImagePull: no such image"},
-		"a sidecar likewise": {func(in *status.Input) {
+		"a sidecar keeps running while its in-place update is blocked": {func(in *status.Input) {
 			in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0)}
 			in.Waits = []pod.Wait{{Container: "proxy", Reason: "ErrImagePull", Message: "no such image"}}
 		}, corev1.PodPending, "", "container proxy keeps running unchanged: ErrImagePull: no such image"},

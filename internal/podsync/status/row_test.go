@@ -101,7 +101,7 @@ func TestRow(t *testing.T) {
 			func(p *corev1.Pod) { p.Status.Reason, p.Status.Message = "Evicted", "the node was low on memory" },
 			status.Row{Total: 1, Status: "Evicted", Why: "the node was low on memory"},
 		},
-		"a reason beside success": {
+		"a succeeded pod with a reason": {
 			"main:x0", corev1.PodSucceeded,
 			func(p *corev1.Pod) { p.Status.Reason = "Shutdown" },
 			status.Row{Total: 1, Status: "Shutdown"},
@@ -176,12 +176,12 @@ func TestRow(t *testing.T) {
 			func(p *corev1.Pod) { p.Status.Reason, p.Status.Message = "FailedMount", "is the disk mounted?" },
 			status.Row{Total: 1, Status: "FailedMount", Why: "is the disk mounted?"},
 		},
-		"ending": {
+		"deleted while running": {
 			"main:r", corev1.PodRunning,
 			func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} },
 			status.Row{Total: 1, Status: "Terminating"},
 		},
-		"ended": {
+		"deleted after completion": {
 			"main:x0", corev1.PodSucceeded,
 			func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} },
 			status.Row{Total: 1, Status: "Completed"},
