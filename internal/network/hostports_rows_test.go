@@ -17,28 +17,28 @@ func TestHostPortRows(t *testing.T) {
 	ports := func(list string) string { return "containers: [{name: a, ports: [" + list + "]}]" }
 	for _, tt := range []struct {
 		name, one, other string
-		taken            string // empty without a conflict
+		conflict         string // empty without a conflict
 	}{
 		{"no ports", ports(""), ports(""), ""},
 		{"only container ports", ports("{containerPort: 80}"), ports("{containerPort: 80}"), ""},
 		{"other ports", ports("{hostPort: 8001}"), ports("{hostPort: 8002}"), ""},
 		{"the same port", ports("{hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
-		{"TCP is what it is without a word", ports("{hostPort: 8001}"), ports("{hostPort: 8001, protocol: TCP}"), "8001/TCP"},
+		{"protocol defaults to TCP", ports("{hostPort: 8001}"), ports("{hostPort: 8001, protocol: TCP}"), "8001/TCP"},
 		{"another protocol", ports("{hostPort: 8001, protocol: UDP}"), ports("{hostPort: 8001, protocol: TCP}"), ""},
 		{"a third protocol", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: UDP}"), ""},
 		{"the same SCTP port", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: SCTP}"), "8001/SCTP"},
 		{"other addresses", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.2}"), ""},
 		{"the same address", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"the same address, another protocol", ports("{hostPort: 8001, hostIP: 127.0.0.1, protocol: UDP}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ""},
-		{"every address and one", ports("{hostPort: 8001}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
-		{"zeros are every address", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
+		{"unset and specific address", ports("{hostPort: 8001}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
+		{"the IPv4 wildcard", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"the IPv6 wildcard", ports(`{hostPort: 8001, hostIP: "::"}`), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
-		{"every address twice", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001}"), "8001/TCP"},
-		{"one address in two ways", ports(`{hostPort: 8001, hostIP: "::ffff:10.0.0.1"}`), ports("{hostPort: 8001, hostIP: 10.0.0.1}"), "10.0.0.1:8001/TCP"},
-		{"the second of several", ports("{hostPort: 8001}, {hostPort: 8002}"), ports("{hostPort: 8003}, {hostPort: 8002}"), "8002/TCP"},
-		{"of a second container", "containers: [{name: a}, {name: b, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
-		{"of an init container", "initContainers: [{name: i, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
-		{"of a sidecar", "initContainers: [{name: s, restartPolicy: Always, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
+		{"two wildcards", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001}"), "8001/TCP"},
+		{"IPv4-mapped address", ports(`{hostPort: 8001, hostIP: "::ffff:10.0.0.1"}`), ports("{hostPort: 8001, hostIP: 10.0.0.1}"), "10.0.0.1:8001/TCP"},
+		{"conflict on the second port", ports("{hostPort: 8001}, {hostPort: 8002}"), ports("{hostPort: 8003}, {hostPort: 8002}"), "8002/TCP"},
+		{"port of a second container", "containers: [{name: a}, {name: b, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
+		{"port of an init container", "initContainers: [{name: i, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
+		{"port of a sidecar", "initContainers: [{name: s, restartPolicy: Always, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
 		{"host network", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
 		{"both on the host network", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "8001/TCP"},
 	} {
@@ -53,7 +53,7 @@ func TestHostPortRows(t *testing.T) {
 				h := NewHostPorts()
 				h.Adopt(pair[0])
 				_, err := h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
-				if tt.taken == "" {
+				if tt.conflict == "" {
 					require.NoError(t, err)
 					continue
 				}
@@ -63,11 +63,11 @@ func TestHostPortRows(t *testing.T) {
 				_, err = h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
 				require.NoError(t, err)
 			}
-			if tt.taken != "" {
+			if tt.conflict != "" {
 				h := NewHostPorts()
 				h.Adopt(one)
 				_, err := h.reserve(other, pod.HostPorts(&other.Spec))
-				require.ErrorContains(t, err, "cannot use host port "+tt.taken+" for pod")
+				require.ErrorContains(t, err, "cannot use host port "+tt.conflict+" for pod")
 			}
 		})
 	}

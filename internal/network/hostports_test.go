@@ -37,9 +37,9 @@ func TestHostPortsArbitration(t *testing.T) {
 	require.NoError(t, h.Claim(t.Context(), first))
 	require.NoError(t, h.Claim(t.Context(), first), "Claim is idempotent")
 	err := h.Claim(t.Context(), second)
-	require.Equal(t, pod.ClassConflict, pod.ClassOf(err), "one address conflicts with all")
+	require.Equal(t, pod.ClassConflict, pod.ClassOf(err), "a specific address conflicts with the wildcard")
 	require.ErrorContains(t, err, "default/first holds it")
-	require.NoError(t, h.Claim(t.Context(), udp), "another protocol is another port")
+	require.NoError(t, h.Claim(t.Context(), udp), "different protocols do not conflict")
 	h.Release(first.UID)
 	require.NoError(t, h.Claim(t.Context(), second), "released")
 }
@@ -53,19 +53,19 @@ func TestConflicts(t *testing.T) {
 	}{
 		{"none", nil, nil, false},
 		{"only container ports", []corev1.ContainerPort{{ContainerPort: 80}}, []corev1.ContainerPort{{ContainerPort: 80}}, false},
-		{"the same", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 80}}, true},
-		{"whatever it leads to", []corev1.ContainerPort{{HostPort: 80, ContainerPort: 1}}, []corev1.ContainerPort{{HostPort: 80, ContainerPort: 2}}, true},
-		{"another one", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 81}}, false},
-		{"no protocol is TCP", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 80, Protocol: corev1.ProtocolTCP}}, true},
+		{"same port", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 80}}, true},
+		{"different container ports", []corev1.ContainerPort{{HostPort: 80, ContainerPort: 1}}, []corev1.ContainerPort{{HostPort: 80, ContainerPort: 2}}, true},
+		{"different host ports", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 81}}, false},
+		{"protocol defaults to TCP", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 80, Protocol: corev1.ProtocolTCP}}, true},
 		{"another protocol", []corev1.ContainerPort{{HostPort: 80, Protocol: udp}}, []corev1.ContainerPort{{HostPort: 80}, {HostPort: 80, Protocol: sctp}}, false},
-		{"the same of several", []corev1.ContainerPort{{HostPort: 1}, {HostPort: 80, Protocol: udp}}, []corev1.ContainerPort{{HostPort: 2}, {HostPort: 80, Protocol: udp}}, true},
+		{"one of several ports conflicts", []corev1.ContainerPort{{HostPort: 1}, {HostPort: 80, Protocol: udp}}, []corev1.ContainerPort{{HostPort: 2}, {HostPort: 80, Protocol: udp}}, true},
 		{"the same address", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1"}}, true},
-		{"written otherwise", []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00::1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00:0:0::1"}}, true},
+		{"equivalent IPv6 notations", []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00::1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00:0:0::1"}}, true},
 		{"another address", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.2"}}, false},
-		{"one address and all", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "0.0.0.0"}}, true},
-		{"one address and none named", []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00::1"}}, []corev1.ContainerPort{{HostPort: 80}}, true},
-		{"both kinds of all", []corev1.ContainerPort{{HostPort: 80, HostIP: "::"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "0.0.0.0"}}, true},
-		{"one address and all, of another protocol", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1", Protocol: udp}}, []corev1.ContainerPort{{HostPort: 80}}, false},
+		{"specific and wildcard address", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "0.0.0.0"}}, true},
+		{"specific and unset address", []corev1.ContainerPort{{HostPort: 80, HostIP: "fd00::1"}}, []corev1.ContainerPort{{HostPort: 80}}, true},
+		{"IPv4 and IPv6 wildcards", []corev1.ContainerPort{{HostPort: 80, HostIP: "::"}}, []corev1.ContainerPort{{HostPort: 80, HostIP: "0.0.0.0"}}, true},
+		{"wildcard with a different protocol", []corev1.ContainerPort{{HostPort: 80, HostIP: "10.0.0.1", Protocol: udp}}, []corev1.ContainerPort{{HostPort: 80}}, false},
 	} {
 		for _, order := range [][2][]corev1.ContainerPort{{tt.a, tt.b}, {tt.b, tt.a}} {
 			for _, onHost := range []bool{false, true} {
@@ -88,7 +88,7 @@ func TestHostPortOfProcess(t *testing.T) {
 	err = h.Claim(t.Context(), p)
 	require.Equal(t, pod.ClassConflict, pod.ClassOf(err))
 	require.Equal(t, ReasonHostPort, pod.ReasonOf(err, ""))
-	require.ErrorContains(t, err, "network.test (pid ", "the holder is named")
+	require.ErrorContains(t, err, "network.test (pid ", "the error names the listening process")
 	p.Spec.HostNetwork = true
-	require.NoError(t, h.Claim(t.Context(), p), "with the host's network the container binds it itself")
+	require.NoError(t, h.Claim(t.Context(), p), "a hostNetwork container binds the port itself")
 }

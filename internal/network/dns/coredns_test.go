@@ -162,8 +162,8 @@ func TestCoreDNS(t *testing.T) {
 	for _, mode := range []string{"udp", "udp-edns", "tcp"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			ours := newRig(t, "nameserver 127.0.0.2\nnameserver 127.0.0.1", example)
-			theirs := &rig{t: t, address: startCoreDNS(t, ours.server.handler.forwarder.resolvers.port)}
+			ours := newFixture(t, "nameserver 127.0.0.2\nnameserver 127.0.0.1", fakeUpstream)
+			theirs := &fixture{t: t, address: startCoreDNS(t, ours.server.handler.forwarder.resolvers.port)}
 			theirs.requireRotation()
 			network, edns := strings.CutSuffix(mode, "-edns")
 			a, b := ours.dial(network), theirs.dial(network)

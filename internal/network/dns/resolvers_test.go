@@ -30,7 +30,7 @@ func TestResolversFollowTheFile(t *testing.T) {
 	}
 	r.prefer(r.current()[2])
 	conf = hostnet.ResolvConf{Path: conf.Path, Problem: "missing"}
-	require.Equal(t, "192.0.2.2", r.Upstream().Fallback.String(), "the last good resolver outlives the file")
+	require.Equal(t, "192.0.2.2", r.Upstream().Fallback.String(), "the last working resolver is kept when the file is missing")
 }
 
 func fixedResolvers(text string) *Resolvers {

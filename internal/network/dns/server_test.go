@@ -33,18 +33,18 @@ func listen(t *testing.T) (*net.UDPConn, net.Listener) {
 	}
 }
 
-// rig is a server whose resolvers are loopback addresses. Only 127.0.0.1 has an upstream.
-type rig struct {
+// fixture is a server whose resolvers are loopback addresses. Only 127.0.0.1 has an upstream.
+type fixture struct {
 	t       *testing.T
 	server  *Server
 	address string
 }
 
-func newRig(t *testing.T, resolvConf string, upstream func(r *rig, query *dns.Msg) *dns.Msg) *rig {
+func newFixture(t *testing.T, resolvConf string, upstream func(r *fixture, query *dns.Msg) *dns.Msg) *fixture {
 	t.Helper()
 	udp, tcp := listen(t)
 	upUDP, upTCP := listen(t)
-	r := &rig{t: t, address: tcp.Addr().String()}
+	r := &fixture{t: t, address: tcp.Addr().String()}
 	resolvers := fixedResolvers(resolvConf)
 	resolvers.port = netip.MustParseAddrPort(upTCP.Addr().String()).Port()
 	for _, s := range []*dns.Server{{PacketConn: upUDP}, {Listener: upTCP}} {
@@ -67,7 +67,7 @@ func newRig(t *testing.T, resolvConf string, upstream func(r *rig, query *dns.Ms
 	return r
 }
 
-func example(_ *rig, query *dns.Msg) *dns.Msg {
+func fakeUpstream(_ *fixture, query *dns.Msg) *dns.Msg {
 	reply, name := new(dns.Msg).SetReply(query), query.Question[0].Name
 	switch name {
 	case "www.example.test.":
@@ -95,7 +95,7 @@ func example(_ *rig, query *dns.Msg) *dns.Msg {
 
 func question(name string) *dns.Msg { return new(dns.Msg).SetQuestion(name, dns.TypeA) }
 
-func (r *rig) dial(network string) *dns.Conn {
+func (r *fixture) dial(network string) *dns.Conn {
 	r.t.Helper()
 	conn, err := dns.Dial(network, r.address)
 	require.NoError(r.t, err)
@@ -103,27 +103,27 @@ func (r *rig) dial(network string) *dns.Conn {
 	return conn
 }
 
-func (r *rig) exchange(conn *dns.Conn, query *dns.Msg) *dns.Msg {
+func (r *fixture) exchange(conn *dns.Conn, query *dns.Msg) *dns.Msg {
 	r.t.Helper()
 	reply, _, err := (&dns.Client{Timeout: testTimeout}).ExchangeWithConn(query, conn)
 	require.NoError(r.t, err)
 	return reply
 }
 
-func (r *rig) ask(conn *dns.Conn, name string) string {
+func (r *fixture) lookupA(conn *dns.Conn, name string) string {
 	r.t.Helper()
 	reply := r.exchange(conn, question(name))
 	return summary(reply.Rcode, reply.Answer)
 }
 
 func TestForwarding(t *testing.T) {
-	r := newRig(t, "nameserver 127.0.0.2\nnameserver 127.0.0.1", example)
+	r := newFixture(t, "nameserver 127.0.0.2\nnameserver 127.0.0.1", fakeUpstream)
 	for _, network := range []string{"udp", "tcp"} {
 		conn := r.dial(network)
-		require.Equal(t, "NOERROR, 192.0.2.80", r.ask(conn, "www.example.test."))
-		require.Equal(t, "NXDOMAIN", r.ask(conn, "gone.example.test."))
-		require.Equal(t, "SERVFAIL", r.ask(conn, "other.example.test."), "a reply to another question")
-		require.Equal(t, "NOERROR, www.example.test., 192.0.2.80", r.ask(conn, "out.shop.svc.cluster.local."))
+		require.Equal(t, "NOERROR, 192.0.2.80", r.lookupA(conn, "www.example.test."))
+		require.Equal(t, "NXDOMAIN", r.lookupA(conn, "gone.example.test."))
+		require.Equal(t, "SERVFAIL", r.lookupA(conn, "other.example.test."), "a reply to another question")
+		require.Equal(t, "NOERROR, www.example.test., 192.0.2.80", r.lookupA(conn, "out.shop.svc.cluster.local."))
 	}
 	require.Equal(t, "[127.0.0.1 127.0.0.2]", fmt.Sprint(r.server.handler.forwarder.resolvers.current()))
 }
@@ -133,36 +133,36 @@ const threeResolvers = "nameserver 127.0.0.1\nnameserver ::ffff:127.0.0.1\nnames
 
 func TestSlowResolversAnswer(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, threeResolvers, example)
+	r := newFixture(t, threeResolvers, fakeUpstream)
 	require.Len(t, r.server.handler.forwarder.resolvers.current(), 3)
-	require.Equal(t, "NOERROR, 192.0.2.80", r.ask(r.dial("udp"), "slow.example.test."))
+	require.Equal(t, "NOERROR, 192.0.2.80", r.lookupA(r.dial("udp"), "slow.example.test."))
 }
 
 func TestSilentResolverIsSkipped(t *testing.T) {
 	t.Parallel()
 	var queries atomic.Int32
-	r := newRig(t, threeResolvers, func(r *rig, query *dns.Msg) *dns.Msg {
+	r := newFixture(t, threeResolvers, func(r *fixture, query *dns.Msg) *dns.Msg {
 		if queries.Add(1) == 1 {
 			return nil
 		}
-		return example(r, query)
+		return fakeUpstream(r, query)
 	})
-	require.Equal(t, "NOERROR, 192.0.2.80", r.ask(r.dial("udp"), "www.example.test."))
+	require.Equal(t, "NOERROR, 192.0.2.80", r.lookupA(r.dial("udp"), "www.example.test."))
 }
 
-func (r *rig) requireRotation() {
+func (r *fixture) requireRotation() {
 	r.t.Helper()
 	conn, orders := r.dial("udp"), map[string]bool{}
 	for range 40 {
-		orders[r.ask(conn, "db.shop.svc.cluster.local.")] = true
+		orders[r.lookupA(conn, "db.shop.svc.cluster.local.")] = true
 	}
 	require.Len(r.t, orders, 2)
 }
 
-func TestAddressesRotate(t *testing.T) { newRig(t, "", example).requireRotation() }
+func TestAddressesRotate(t *testing.T) { newFixture(t, "", fakeUpstream).requireRotation() }
 
 func TestLargeAnswersNeedTCP(t *testing.T) {
-	r := newRig(t, "nameserver 127.0.0.1", example)
+	r := newFixture(t, "nameserver 127.0.0.1", fakeUpstream)
 	for _, name := range []string{"large.example.test.", "oversized.example.test.", "many.shop.svc.cluster.local."} {
 		plain := r.exchange(r.dial("udp"), question(name))
 		extended := r.exchange(r.dial("udp"), question(name).SetEdns0(4096, false))
@@ -176,29 +176,29 @@ func TestLargeAnswersNeedTCP(t *testing.T) {
 
 func TestNoResolverFailsPromptly(t *testing.T) {
 	for _, text := range []string{"", "nameserver 127.0.0.2"} {
-		r, began := newRig(t, text, example), time.Now()
-		require.Equal(t, "SERVFAIL", r.ask(r.dial("udp"), "www.example.test."))
+		r, began := newFixture(t, text, fakeUpstream), time.Now()
+		require.Equal(t, "SERVFAIL", r.lookupA(r.dial("udp"), "www.example.test."))
 		require.Less(t, time.Since(began), forwardTimeout)
-		require.Equal(t, "NOERROR, 10.96.1.1", r.ask(r.dial("udp"), web))
+		require.Equal(t, "NOERROR, 10.96.1.1", r.lookupA(r.dial("udp"), web))
 	}
 }
 
 func TestLoopEndsAfterOneRound(t *testing.T) {
 	t.Parallel()
 	var rounds atomic.Int32
-	r := newRig(t, "nameserver 127.0.0.1", func(r *rig, query *dns.Msg) *dns.Msg {
+	r := newFixture(t, "nameserver 127.0.0.1", func(r *fixture, query *dns.Msg) *dns.Msg {
 		if rounds.Add(1) > 10 {
 			return nil
 		}
 		reply, _, _ := (&dns.Client{Timeout: 2 * forwardTimeout}).Exchange(query, r.address)
 		return reply
 	})
-	require.Equal(t, "SERVFAIL", r.ask(r.dial("udp"), "www.example.test."))
+	require.Equal(t, "SERVFAIL", r.lookupA(r.dial("udp"), "www.example.test."))
 	require.EqualValues(t, 1, rounds.Load())
 }
 
 func TestForwardsAreBounded(t *testing.T) {
-	r := newRig(t, "nameserver 127.0.0.1", func(*rig, *dns.Msg) *dns.Msg { return nil })
+	r := newFixture(t, "nameserver 127.0.0.1", func(*fixture, *dns.Msg) *dns.Msg { return nil })
 	conn := r.dial("tcp") // unlike UDP, it loses no query
 	for i := range maxForwards + 1 {
 		require.NoError(t, conn.WriteMsg(question(fmt.Sprintf("n%d.example.test.", i))))
@@ -207,11 +207,11 @@ func TestForwardsAreBounded(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("n%d.example.test.", maxForwards), first.Question[0].Name)
 	require.Equal(t, dns.RcodeServerFailure, first.Rcode)
-	require.Equal(t, "NOERROR, 10.96.1.1", r.ask(r.dial("udp"), web))
+	require.Equal(t, "NOERROR, 10.96.1.1", r.lookupA(r.dial("udp"), web))
 }
 
 func TestConnectionsAreBounded(t *testing.T) {
-	r := newRig(t, "", example)
+	r := newFixture(t, "", fakeUpstream)
 	var conn *dns.Conn
 	for range maxConnections {
 		conn = r.dial("tcp")
@@ -226,8 +226,8 @@ func TestConnectionsAreBounded(t *testing.T) {
 	require.Len(t, reply.Answer, 1)
 }
 
-// answer passes a packet to a handler without resolvers, and returns its replies.
-func answer(t *testing.T, h *handler, port uint16, wire []byte) (replies []*dns.Msg) {
+// handlePacket passes a packet to a handler without resolvers, and returns its replies.
+func handlePacket(t *testing.T, h *handler, port uint16, wire []byte) (replies []*dns.Msg) {
 	t.Helper()
 	var pending sync.WaitGroup
 	var sent [][]byte
@@ -271,7 +271,7 @@ func TestOnlyAParallelSearchGetsEmptyAnswers(t *testing.T) {
 		{2, "gone.svc.cluster.local.", dns.RcodeNameError},
 		{258, "web.svc.cluster.local.", dns.RcodeNameError},
 	} {
-		require.Equal(t, step.rcode, answer(t, h, step.port, pack(t, question(step.name)))[0].Rcode, step)
+		require.Equal(t, step.rcode, handlePacket(t, h, step.port, pack(t, question(step.name)))[0].Rcode, step)
 	}
 }
 
@@ -285,7 +285,7 @@ func TestInvalidQueriesGetErrors(t *testing.T) {
 	} {
 		query := question(web)
 		change(query)
-		require.Equal(t, want, answer(t, h, 1, pack(t, query))[0].Rcode)
+		require.Equal(t, want, handlePacket(t, h, 1, pack(t, query))[0].Rcode)
 	}
 }
 
@@ -301,7 +301,7 @@ func FuzzHandler(f *testing.F) {
 	f.Add([]byte("short"), uint16(1))
 	h := offlineHandler()
 	f.Fuzz(func(t *testing.T, wire []byte, port uint16) {
-		replies := answer(t, h, port, wire)
+		replies := handlePacket(t, h, port, wire)
 		if len(wire) < 12 || wire[2]&0x80 != 0 {
 			require.Empty(t, replies)
 			return

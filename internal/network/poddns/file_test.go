@@ -12,18 +12,18 @@ import (
 func TestRewriteKeepsEditedFiles(t *testing.T) {
 	const created, second, third = "search a.test.\nnameserver 192.0.2.1\n", "search b.test.\nnameserver 192.0.2.2\n", "nameserver ::3\n"
 	path := filepath.Join(t.TempDir(), "resolv.conf")
-	after := func(content, text string) string {
+	rewritten := func(content, text string) string {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 		require.NoError(t, rewrite(path, created, text))
 		out, err := os.ReadFile(path)
 		require.NoError(t, err)
 		return string(out)
 	}
-	require.Equal(t, created, after(created, created))
-	updated := after(created, second)
+	require.Equal(t, created, rewritten(created, created))
+	updated := rewritten(created, second)
 	require.Contains(t, updated, second)
-	require.Equal(t, header(third)+third, after(updated, third))
+	require.Equal(t, header(third)+third, rewritten(updated, third))
 	for _, edited := range []string{"nameserver 10.8.0.1\n", updated + "options rotate\n", created + strings.Repeat("\n", maxFileBytes)} {
-		require.Equal(t, edited, after(edited, third))
+		require.Equal(t, edited, rewritten(edited, third))
 	}
 }

@@ -27,18 +27,18 @@ func TestClientNetworksExcludeOtherMachines(t *testing.T) {
 	host := []string{"2001:db8::1", "192.0.2.1"}
 	got := clientNetworks(nil, []netip.Addr{addr("192.0.2.7"), {}, addr("10.9.0.2"), addr("10.9.0.3"), addr("10.8.0.2")}, hostnet.Addresses{NodeIPs: host}, networks)
 	require.Equal(t, "[10.8.0.2/32 10.9.0.0/24 192.0.2.7/32]", fmt.Sprint(got))
-	require.Equal(t, "[10.9.0.0/24]", fmt.Sprint(clientNetworks(got, nil, hostnet.Addresses{NodeIPs: host}, networks)), "only the bridge outlives its pods")
+	require.Equal(t, "[10.9.0.0/24]", fmt.Sprint(clientNetworks(got, nil, hostnet.Addresses{NodeIPs: host}, networks)), "only the bridge subnet remains without pods")
 	conflict := hostnet.Addresses{Conflicts: []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}}
 	require.Equal(t, "[10.9.0.2/32]", fmt.Sprint(clientNetworks(got, []netip.Addr{addr("10.9.0.2")}, conflict, networks)))
 }
 
-// failingDNSRules refuses the rules of DNS while refuse is set.
+// failingDNSRules rejects the DNS rules while refuse is set.
 type failingDNSRules struct {
 	fakeRules
-	refuse        bool
-	next, inForce DNSRoute
-	refusals      int
-	timeouts      int // the number of calls that will time out
+	refuse       bool
+	next, active DNSRoute
+	refusals     int
+	timeouts     int // the number of calls that will time out
 }
 
 func (r *failingDNSRules) SetDNS(route DNSRoute) { r.next = route }
@@ -53,7 +53,7 @@ func (r *failingDNSRules) Apply(context.Context, []services.State) error {
 		r.refusals++
 		return errors.New("not supported")
 	}
-	r.inForce = r.next
+	r.active = r.next
 	return nil
 }
 
@@ -75,7 +75,7 @@ func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 
 		r.refuse = true
 		require.Error(t, n.apply(t.Context(), states))
-		require.Equal(t, n.route, r.inForce, "a later failure must not remove the rules that pods use")
+		require.Equal(t, n.route, r.active, "a later failure must not remove the rules that pods use")
 	})
 }
 

@@ -36,7 +36,7 @@ type lan struct {
 func newLAN(t *testing.T) *lan {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Fatal("this test makes network namespaces: run it as root")
+		t.Fatal("this test creates network namespaces: run it as root")
 	}
 	goruntime.LockOSThread() // never unlocked, so the thread exits with the test
 	l := &lan{t: t}
@@ -85,12 +85,12 @@ func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) peer {
 	p := peer{ns: l.namespace(), ip: ip}
 	l.up("lo")
 	unshare.InNetwork(l.t, l.node, func() {
-		cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
-		require.NoError(l.t, netlink.LinkAdd(cable))
+		veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
+		require.NoError(l.t, netlink.LinkAdd(veth))
 		l.up(name)
 		if bridge != nil {
-			require.NoError(l.t, netlink.LinkSetMaster(cable, bridge))
-			require.NoError(l.t, netlink.LinkSetHairpin(cable, true))
+			require.NoError(l.t, netlink.LinkSetMaster(veth, bridge))
+			require.NoError(l.t, netlink.LinkSetHairpin(veth, true))
 		}
 	})
 	l.address("eth0", ip+"/24")
@@ -143,24 +143,24 @@ type replyTo struct {
 func (r replyTo) Write(b []byte) (int, error) { return r.WriteTo(b, r.to) }
 
 // request returns the server's reply, or the error text.
-func (l *lan) request(ns netns.NsHandle, address string) (answer string) {
+func (l *lan) request(ns netns.NsHandle, address string) (response string) {
 	l.t.Helper()
 	unshare.InNetwork(l.t, ns, func() {
 		conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 		if err != nil {
-			answer = err.Error()
+			response = err.Error()
 			return
 		}
 		defer func() { _ = conn.Close() }()
 		_ = conn.SetDeadline(time.Now().Add(2 * time.Second))
 		text, err := io.ReadAll(conn)
 		if err != nil {
-			answer = err.Error()
+			response = err.Error()
 			return
 		}
-		answer = strings.TrimSpace(string(text))
+		response = strings.TrimSpace(string(text))
 	})
-	return answer
+	return response
 }
 
 // servers counts the replies of each server over many connections.

@@ -26,18 +26,18 @@ import (
 
 // fakeRules records the targets of a single Service.
 type fakeRules struct {
-	mu      sync.Mutex // guards the fields below
-	targets string
-	applied int
-	other   string
-	takes   time.Duration
+	mu         sync.Mutex // guards the fields below
+	targets    string
+	applied    int
+	otherProxy string
+	latency    time.Duration
 }
 
 func (r *fakeRules) Apply(_ context.Context, states []services.State) error {
 	r.mu.Lock()
-	takes := r.takes
+	latency := r.latency
 	r.mu.Unlock()
-	time.Sleep(takes)
+	time.Sleep(latency)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.applied++
@@ -53,7 +53,7 @@ func (r *fakeRules) Apply(_ context.Context, states []services.State) error {
 func (r *fakeRules) Check() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.other
+	return r.otherProxy
 }
 
 func (*fakeRules) SetDNS(DNSRoute) {}
@@ -64,7 +64,7 @@ func (*fakeRules) Watch(context.Context, func()) {}
 
 func (*fakeRules) Listening() map[services.LocalPort]bool { return nil }
 
-func (r *fakeRules) now() string {
+func (r *fakeRules) currentTargets() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.targets
@@ -116,9 +116,9 @@ func (b *fixture) report(name string, ready corev1.ConditionStatus, stop *pod.St
 	b.PodChanged(b.Pods.Put(r), r)
 }
 
-func (b *fixture) until(targets string) {
+func (b *fixture) waitForTargets(targets string) {
 	b.t.Helper()
-	require.Eventually(b.t, func() bool { return b.rules.now() == targets }, 10*time.Second, time.Millisecond, "last it was %q", b.rules.now())
+	require.Eventually(b.t, func() bool { return b.rules.currentTargets() == targets }, 10*time.Second, time.Millisecond, "last targets: %q", b.rules.currentTargets())
 }
 
 func web() []*corev1.Service { return []*corev1.Service{service().Service} }
@@ -130,57 +130,57 @@ func TestStopping(t *testing.T) {
 	defer b.start()()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	b.until("a")
+	b.waitForTargets("a")
 	began := time.Now()
 	b.Stopping("a", false)()
 	require.Less(t, time.Since(began), drainTime, "there is no other pod")
 	began = time.Now()
 	done := b.Stopping("a", true)
-	require.Empty(t, b.rules.now(), "connections wait for the next server")
+	require.Empty(t, b.rules.currentTargets(), "connections wait for the next endpoint")
 	require.GreaterOrEqual(t, time.Since(began), drainTime/2)
 	done()
 	b.report("a", corev1.ConditionFalse, nil)
 	b.report("a", corev1.ConditionTrue, nil)
 
 	b.report("b", corev1.ConditionTrue, nil)
-	b.until("ab")
+	b.waitForTargets("ab")
 	b.Stopping("stranger", true)()
 	b.rules.mu.Lock()
-	b.rules.takes = 50 * time.Millisecond
+	b.rules.latency = 50 * time.Millisecond
 	b.rules.mu.Unlock()
 	began = time.Now()
 	done = b.Stopping("a", true)
-	require.Equal(t, "b", b.rules.now())
+	require.Equal(t, "b", b.rules.currentTargets())
 	require.GreaterOrEqual(t, time.Since(began), 50*time.Millisecond+drainTime)
-	b.report("a", corev1.ConditionTrue, nil) // a probe was faster
+	b.report("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
 	time.Sleep(100 * time.Millisecond)
-	require.Equal(t, "b", b.rules.now())
+	require.Equal(t, "b", b.rules.currentTargets())
 	done()
 	b.report("a", corev1.ConditionFalse, nil)
 	b.report("a", corev1.ConditionTrue, nil)
-	b.until("ab")
+	b.waitForTargets("ab")
 
 	// The other pod has just become ready, and is not in the rules yet.
 	b.report("b", corev1.ConditionFalse, nil)
-	b.until("a")
+	b.waitForTargets("a")
 	b.report("b", corev1.ConditionTrue, nil)
 	b.Stopping("a", false)()
-	require.Equal(t, "b", b.rules.now())
+	require.Equal(t, "b", b.rules.currentTargets())
 	b.report("a", corev1.ConditionFalse, nil)
 	b.report("a", corev1.ConditionTrue, nil)
-	b.until("ab")
+	b.waitForTargets("ab")
 
 	b.report("b", corev1.ConditionTrue, &pod.Stop{})
-	b.until("a")
+	b.waitForTargets("a")
 	began = time.Now()
 	b.Stopping("b", true)()
 	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
 }
 
-// TestMarkWaiting checks the wait of a Service that has no endpoints.
+// TestMarkWaiting checks how long connections to a Service without endpoints are held before they are rejected.
 func TestMarkWaiting(t *testing.T) {
 	l, now := &loop{}, time.Now()
-	look := func(pods ...services.Pod) (waits bool, expires time.Duration) {
+	evaluate := func(pods ...services.Pod) (waits bool, expires time.Duration) {
 		states := []services.State{{Service: service(), Endpoints: pods}}
 		expires = l.markWaiting(states, now)
 		return states[0].Waiting, expires
@@ -192,18 +192,18 @@ func TestMarkWaiting(t *testing.T) {
 		waits   bool
 		expires time.Duration
 	}{
-		{name: "it is new", waits: true, expires: endpointWait},
-		{name: "nobody comes", after: endpointWait},
-		{name: "it has one", pods: []services.Pod{podAt("a", "10.1.0.1")}},
-		{name: "that one goes", waits: true, expires: endpointWait},
-		{name: "none comes", after: endpointWait - time.Second, waits: true, expires: time.Second},
-		{name: "none has come", after: time.Second},
-		{name: "and none comes", after: time.Hour},
-		{name: "it is back", pods: []services.Pod{podAt("a", "10.1.0.1")}},
-		{name: "it goes again", waits: true, expires: endpointWait},
+		{name: "new Service", waits: true, expires: endpointWait},
+		{name: "initial wait expires", after: endpointWait},
+		{name: "endpoint added", pods: []services.Pod{podAt("a", "10.1.0.1")}},
+		{name: "endpoint removed", waits: true, expires: endpointWait},
+		{name: "just before the timeout", after: endpointWait - time.Second, waits: true, expires: time.Second},
+		{name: "at the timeout", after: time.Second},
+		{name: "long after the timeout", after: time.Hour},
+		{name: "endpoint added again", pods: []services.Pod{podAt("a", "10.1.0.1")}},
+		{name: "endpoint removed again", waits: true, expires: endpointWait},
 	} {
 		now = now.Add(step.after)
-		waits, expires := look(step.pods...)
+		waits, expires := evaluate(step.pods...)
 		require.Equal(t, step.waits, waits, step.name)
 		require.Equal(t, step.expires, expires, step.name)
 	}
@@ -219,7 +219,7 @@ func TestWithoutServices(t *testing.T) {
 	time.Sleep(50 * time.Millisecond)
 	require.Zero(t, b.rules.applied)
 	b.Set(web())
-	b.until("a")
+	b.waitForTargets("a")
 	ip := (*b.services.Load())[0].Spec.ClusterIP
 	stop()
 
@@ -243,13 +243,13 @@ func TestWithoutServices(t *testing.T) {
 // TestKubeProxy checks that the proxy defers to kube-proxy.
 func TestKubeProxy(t *testing.T) {
 	b := newFixture(t)
-	b.rules.other = "kube-proxy"
+	b.rules.otherProxy = "kube-proxy"
 	defer b.start()()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	require.Eventually(t, func() bool { return b.List().Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
 	require.Empty(t, b.Hosts("shop"))
-	require.Empty(t, b.rules.now())
+	require.Empty(t, b.rules.currentTargets())
 }
 
 // TestOff checks that disabling Services removes the existing rules.
@@ -258,12 +258,12 @@ func TestOff(t *testing.T) {
 	stop := b.start()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	b.until("a")
+	b.waitForTargets("a")
 	stop()
 	b.off = "Services are off"
 	defer b.start()()
 	b.Set(web())
-	b.until("")
+	b.waitForTargets("")
 	require.Equal(t, "Services are off", b.List().Problem)
 	require.Empty(t, b.Env(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}))
 }

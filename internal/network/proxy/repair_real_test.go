@@ -28,7 +28,7 @@ func (l *lan) enter() {
 	}
 }
 
-// lanTable watches in the machine's namespace.
+// lanTable is a Table whose Watch runs in the node's network namespace.
 type lanTable struct {
 	*Table
 	lan *lan
@@ -39,14 +39,14 @@ func (t lanTable) Watch(ctx context.Context, changed func()) {
 	t.Table.Watch(ctx, changed)
 }
 
-// proxy runs a Proxy in the machine. The result sets the Endpoints of its only Service.
+// proxy runs a Proxy in the node's network namespace. The returned function sets the Endpoints of its only Service.
 func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 	p := New(withHost(Options{
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newFixture(l.t).store,
 		Events: events.NewLog("nodelet", "edge"), Rules: lanTable{NewTable("nodelet"), l},
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	}))
-	p.Pods.Put(podsync.Report{ // only pods and the machine reach a ClusterIP
+	p.Pods.Put(podsync.Report{ // only pods and the node reach a ClusterIP
 		Pod: &corev1.Pod{}, Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: l.c.ip}}},
 		Observed: pod.Observation{TakenAt: time.Now()},
 	})
@@ -65,10 +65,10 @@ func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 	}
 }
 
-// await polls on the test's own thread, and gives up before the periodic check could help.
-func (l *lan) await(what string, holds func() bool) {
+// await polls on the test's own thread. It times out before the periodic resync could repair the rules.
+func (l *lan) await(what string, condition func() bool) {
 	l.t.Helper()
-	for began := time.Now(); !holds(); time.Sleep(20 * time.Millisecond) {
+	for began := time.Now(); !condition(); time.Sleep(20 * time.Millisecond) {
 		require.Less(l.t, time.Since(began), checkPeriod/2, what)
 	}
 }

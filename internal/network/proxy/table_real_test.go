@@ -35,12 +35,12 @@ func service(ports ...corev1.ServicePort) services.Service {
 
 // TestRealTable routes traffic between network namespaces, with and without br_netfilter.
 func TestRealTable(t *testing.T) {
-	const shown = "/proc/sys/net/bridge/bridge-nf-call-iptables"
+	const sysctl = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	for _, filter := range []string{"1", "0"} {
 		t.Run("bridge-nf-call-iptables="+filter, func(t *testing.T) {
 			l := newLAN(t)
-			if _, err := os.Stat(shown); err == nil {
-				require.NoError(t, os.WriteFile(shown, []byte(filter), 0o600))
+			if _, err := os.Stat(sysctl); err == nil {
+				require.NoError(t, os.WriteFile(sysctl, []byte(filter), 0o600))
 			} else if filter == "1" {
 				t.Skip("the kernel has no module br_netfilter")
 			}
@@ -78,9 +78,9 @@ func TestRealTable(t *testing.T) {
 				found := l.servers(l.client.ns, address)
 				require.Equal(t, 30, found["a"]+found["b"], "%v", found)
 			}
-			require.Contains(t, l.request(l.client.ns, "192.0.2.1:80"), " 192.0.2.2", "the address of the client")
+			require.Contains(t, l.request(l.client.ns, "192.0.2.1:80"), " 192.0.2.2", "the client IP is preserved")
 			if filter == "1" {
-				require.Contains(t, l.request(l.c.ns, "10.96.0.10:80"), " "+l.c.ip, "the address of the client")
+				require.Contains(t, l.request(l.c.ns, "10.96.0.10:80"), " "+l.c.ip, "the client IP is preserved")
 			}
 			require.Contains(t, l.request(l.client.ns, "192.0.2.1:22"), "sshd", "a host process keeps its port")
 			require.Contains(t, l.request(l.c.ns, "10.96.0.10:81"), "refused")
@@ -89,10 +89,10 @@ func TestRealTable(t *testing.T) {
 			send := l.sender(l.c.ns, "10.96.0.10:53")
 			first := send()
 			require.Contains(t, []string{"a", "b"}, first)
-			stays := map[string]services.Pod{"a": b, "b": a}[first]
-			apply(stays)
-			require.Equal(t, stays.Name, send())
-			require.Equal(t, map[string]int{stays.Name: 30}, l.servers(l.c.ns, "10.96.0.10:80"))
+			remaining := map[string]services.Pod{"a": b, "b": a}[first]
+			apply(remaining)
+			require.Equal(t, remaining.Name, send())
+			require.Equal(t, map[string]int{remaining.Name: 30}, l.servers(l.c.ns, "10.96.0.10:80"))
 
 			apply()
 			for _, from := range []peer{l.c, {ns: l.node}} {
@@ -103,18 +103,18 @@ func TestRealTable(t *testing.T) {
 			states := services.Resolve([]services.Service{s}, nil, nil)
 			states[0].Waiting = true
 			require.NoError(t, table.Apply(t.Context(), states))
-			lookupResults := make(chan string, 3)
+			responses := make(chan string, 3)
 			for from, address := range map[*peer]string{&l.c: "10.96.0.10:80", {ns: l.node}: "10.96.0.10:80", &l.client: "192.0.2.1:30080"} {
 				go func() {
 					goruntime.LockOSThread() // never unlocked, because it changes the namespace
-					lookupResults <- l.request(from.ns, address)
+					responses <- l.request(from.ns, address)
 				}()
 			}
 			time.Sleep(time.Second / 4)
-			require.Empty(t, lookupResults)
+			require.Empty(t, responses)
 			apply(a)
-			for range cap(lookupResults) {
-				require.Contains(t, <-lookupResults, "a ")
+			for range cap(responses) {
+				require.Contains(t, <-responses, "a ")
 			}
 
 			s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
@@ -134,8 +134,8 @@ func TestRealTable(t *testing.T) {
 			require.NoError(t, exec.CommandContext(t.Context(), "iptables", "-t", "nat", "-N", "KUBE-SERVICES").Run())
 			require.Equal(t, "kube-proxy", table.Check())
 			require.NoError(t, table.Apply(t.Context(), nil))
-			require.Error(t, exec.CommandContext(t.Context(), "nft", "list", "table", "ip", "nodelet").Run(), "it is gone")
-			require.NoError(t, exec.CommandContext(t.Context(), "iptables", "-t", "nat", "-S", "KUBE-SERVICES").Run(), "others' rules stay")
+			require.Error(t, exec.CommandContext(t.Context(), "nft", "list", "table", "ip", "nodelet").Run(), "the table is deleted")
+			require.NoError(t, exec.CommandContext(t.Context(), "iptables", "-t", "nat", "-S", "KUBE-SERVICES").Run(), "foreign rules are preserved")
 		})
 	}
 }

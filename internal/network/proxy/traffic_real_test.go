@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// nft runs a script in the machine's namespace.
+// nft runs a script in the node's network namespace.
 func (l *lan) nft(script string) string {
 	l.t.Helper()
 	cmd := exec.Command("nft", "-f", "-")
@@ -60,14 +60,14 @@ func TestRealStaleUDPFlows(t *testing.T) {
 	}
 	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.FAMILY_V4)
 	require.NoError(t, err)
-	require.Contains(t, fmt.Sprint(flows), "src=10.9.0.4 dst=192.0.2.2", "the same port of another host")
+	require.Contains(t, fmt.Sprint(flows), "src=10.9.0.4 dst=192.0.2.2", "flows to another host are preserved")
 
 	require.NoError(t, table.Apply(t.Context(), nil))
 	require.NotEqual(t, "a", send(), "the Service was deleted")
 }
 
 // affinityLAN returns three pods, and a function that returns the pod of each of 30 clients.
-func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, ask func(first byte) string) {
+func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, backendsFor func(first byte) string) {
 	t.Helper()
 	l = newLAN(t)
 	for i, p := range []peer{l.a, l.b, l.c} {
@@ -96,44 +96,44 @@ func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, ask func(first byte
 }
 
 func TestRealAffinity(t *testing.T) {
-	l, pods, ask := affinityLAN(t)
+	l, pods, backendsFor := affinityLAN(t)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
 	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
 	l.apply(table, s, pods[0])
-	first := ask(10)
+	first := backendsFor(10)
 	l.apply(table, s, pods[:2]...)
-	second := ask(40)
+	second := backendsFor(40)
 	require.Contains(t, second, "b")
 	l.apply(table, s, pods...)
-	require.Equal(t, first+second, ask(10)+ask(40), "after scaling up")
-	require.Contains(t, ask(70), "c", "new clients use the new pod")
+	require.Equal(t, first+second, backendsFor(10)+backendsFor(40), "after scaling up")
+	require.Contains(t, backendsFor(70), "c", "new clients use the new pod")
 
 	table = NewTable("nodelet")
 	l.apply(table, s, pods...)
-	require.Equal(t, second, ask(40), "after a restart of the agent")
+	require.Equal(t, second, backendsFor(40), "after a restart of the agent")
 
 	l.apply(table, s, pods[0], pods[2])
-	moved := ask(40)
+	moved := backendsFor(40)
 	require.NotContains(t, moved, "b")
 	l.apply(table, s, pods...)
-	require.Equal(t, first+moved, ask(10)+ask(40), "after a pod left and returned")
+	require.Equal(t, first+moved, backendsFor(10)+backendsFor(40), "after a pod left and returned")
 
 	s.Spec.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: new(int32(1))}}
 	l.apply(table, s, pods...)
-	require.Equal(t, first, ask(10))
+	require.Equal(t, first, backendsFor(10))
 	time.Sleep(1100 * time.Millisecond) // any connection would renew the timeout
-	require.NotEqual(t, first, ask(10), "after the timeout")
+	require.NotEqual(t, first, backendsFor(10), "after the timeout")
 }
 
 func TestRealUpgradeKeepsClients(t *testing.T) {
-	l, pods, ask := affinityLAN(t)
+	l, pods, backendsFor := affinityLAN(t)
 	l.nft(`include "./testdata/81484f7.nft"`)
-	before := ask(10)
+	before := backendsFor(10)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
 	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
 	for _, replicas := range []int{2, 3} {
 		l.apply(table, s, pods[:replicas]...)
-		require.Equal(t, before, ask(10), "%d replicas", replicas)
+		require.Equal(t, before, backendsFor(10), "%d replicas", replicas)
 	}
 }
 

@@ -21,15 +21,15 @@ func slice(t *testing.T, service, endpoints string) *discoveryv1.EndpointSlice {
 
 func TestBackends(t *testing.T) {
 	const port, ready = "ports: [{port: 80, protocol: TCP}]", "{addresses: [192.0.2.1], hostname: one},"
-	const down, leaving = "{addresses: [192.0.2.2], conditions: {ready: false}},", "{addresses: [192.0.2.3], conditions: {ready: false, terminating: true}},"
+	const down, terminating = "{addresses: [192.0.2.2], conditions: {ready: false}},", "{addresses: [192.0.2.3], conditions: {ready: false, terminating: true}},"
 	resolve := func(spec, owner, endpoints string) []State {
 		list := Allocate([]*corev1.Service{newService(t, "db", spec)}, nil, ranges)
 		Declare(nil, []*discoveryv1.EndpointSlice{slice(t, owner, endpoints)}).Attach(list)
 		return Resolve(list, nil, nil)
 	}
 	for _, c := range []struct{ spec, owner, endpoints, want string }{
-		{port, "db", ready + ready + down + leaving, "[192.0.2.1:81] []"},
-		{port, "db", down + leaving, "[192.0.2.3:81] []"},
+		{port, "db", ready + ready + down + terminating, "[192.0.2.1:81] []"},
+		{port, "db", down + terminating, "[192.0.2.3:81] []"},
 		{port, "db", down, "[] []"},
 		{port, "db", ready + "{addresses: ['2001:db8::1']}", "[192.0.2.1:81] [IPv6"},
 		{port, "other", ready, "[] [it has no spec.selector and no endpoints"},

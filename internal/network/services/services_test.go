@@ -79,7 +79,7 @@ func TestAllocate(t *testing.T) {
 // TestAllocationsStay checks that allocations are stable and unique as Services are added and removed.
 func TestAllocationsStay(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	few := Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/26")}
+	smallRange := Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/26")}
 	stored := map[types.NamespacedName]Allocation{}
 	for range 300 {
 		var list []*corev1.Service
@@ -92,11 +92,11 @@ func TestAllocationsStay(t *testing.T) {
 			list[0].Spec.ClusterIP = stored[types.NamespacedName{Namespace: "shop", Name: "s20"}].ClusterIP
 		}
 		next, used := map[types.NamespacedName]Allocation{}, map[string]bool{}
-		for _, s := range Allocate(list, stored, few) {
+		for _, s := range Allocate(list, stored, smallRange) {
 			key, a := pod.KeyOf(s.Service), s.Allocation()
-			had, known := stored[key]
-			if known && s.Name != list[0].Name && had.ClusterIP != "" {
-				require.Equal(t, had, a)
+			previous, known := stored[key]
+			if known && s.Name != list[0].Name && previous.ClusterIP != "" {
+				require.Equal(t, previous, a)
 			}
 			require.Len(t, a.NodePorts, 2)
 			for _, one := range []string{a.ClusterIP, fmt.Sprint("TCP", a.NodePorts["TCP/1"]), fmt.Sprint("UDP", a.NodePorts["UDP/1"])} {
@@ -122,7 +122,7 @@ func TestEndpoints(t *testing.T) {
 	other, none := newPod(t, "o", "10.1.0.3", ports), newPod(t, "n", "", ports)
 	other.Namespace = "elsewhere"
 	with := func(p Pod, change func(*Pod)) Pod { change(&p); return p }
-	sick, stopping := func(p *Pod) { p.Ready = false }, func(p *Pod) { p.Stopping = true }
+	unready, stopping := func(p *Pod) { p.Ready = false }, func(p *Pod) { p.Stopping = true }
 	for _, tt := range []struct {
 		name string
 		spec string
@@ -130,14 +130,14 @@ func TestEndpoints(t *testing.T) {
 		want string
 		why  string
 	}{
-		{name: "two", pods: []Pod{a, b, other, none}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "nobody", pods: []Pod{other}, why: "no pod in namespace shop has the labels app=web"},
-		{name: "not ready", pods: []Pod{with(a, sick), none}, why: "the selector matches 2 pods, but none is ready"},
-		{name: "not ready, and wanted all the same", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, sick)}, want: "10.1.0.1:1"},
-		{name: "one stops", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
-		{name: "all stop", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "the only one has its stop signal", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
-		{name: "all stop, and one is not ready", pods: []Pod{with(with(a, stopping), sick), with(b, stopping)}, want: "10.1.0.2:8080"},
+		{name: "two ready pods", pods: []Pod{a, b, other, none}, want: "10.1.0.1:8080 10.1.0.2:8080"},
+		{name: "no matching pod", pods: []Pod{other}, why: "no pod in namespace shop has the labels app=web"},
+		{name: "not ready", pods: []Pod{with(a, unready), none}, why: "the selector matches 2 pods, but none is ready"},
+		{name: "publishNotReadyAddresses", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, unready)}, want: "10.1.0.1:1"},
+		{name: "one pod is stopping", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
+		{name: "all pods are stopping", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
+		{name: "the only pod is terminating", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
+		{name: "all pods are stopping, and one is not ready", pods: []Pod{with(with(a, stopping), unready), with(b, stopping)}, want: "10.1.0.2:8080"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			text := tt.spec
@@ -185,8 +185,8 @@ func TestHostPortsInUse(t *testing.T) {
 
 func TestNames(t *testing.T) {
 	member := newPod(t, "db-0", "10.1.0.1", `{hostname: db-0, subdomain: db}`)
-	sick := newPod(t, "db-1", "10.1.0.2", `{hostname: db-1, subdomain: db}`)
-	sick.Ready = false
+	unready := newPod(t, "db-1", "10.1.0.2", `{hostname: db-1, subdomain: db}`)
+	unready.Ready = false
 	list := Allocate([]*corev1.Service{
 		newService(t, "db", `{clusterIP: None, selector: {app: web}}`),
 		newService(t, "far", `{type: ExternalName, externalName: db.example.com.}`),
@@ -194,7 +194,7 @@ func TestNames(t *testing.T) {
 		newService(t, "web", `{clusterIP: 10.96.0.9, ports: [{port: 80}]}`),
 	}, nil, ranges)
 	require.Equal(t, []string{"db.example.com"}, ExternalNames(list, "cluster.local"))
-	names := NamesOf(Resolve(list, []Pod{member, sick}, nil), "cluster.local", map[string][]netip.Addr{"db.example.com": {netip.MustParseAddr("192.0.2.7")}})
+	names := NamesOf(Resolve(list, []Pod{member, unready}, nil), "cluster.local", map[string][]netip.Addr{"db.example.com": {netip.MustParseAddr("192.0.2.7")}})
 	require.Equal(t, `10.1.0.1	db-0.db.shop.svc.cluster.local	db-0.db.shop.svc	db-0.db.shop	db-0.db
 10.1.0.2	db-1.db.shop.svc.cluster.local	db-1.db.shop.svc	db-1.db.shop	db-1.db
 10.1.0.1	db.shop.svc.cluster.local	db.shop.svc	db.shop	db
