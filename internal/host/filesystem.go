@@ -52,10 +52,10 @@ func mountOf(path string) string {
 		err := unix.Lstat(path, &st)
 		return st.Dev, err == nil
 	}
-	own, known := device(path)
+	pathDevice, known := device(path)
 	for known && path != string(os.PathSeparator) {
-		above, known := device(filepath.Dir(path))
-		if !known || above != own {
+		parentDevice, known := device(filepath.Dir(path))
+		if !known || parentDevice != pathDevice {
 			return path
 		}
 		path = filepath.Dir(path)

@@ -47,19 +47,19 @@ func TestNodeIPs(t *testing.T) {
 	}
 }
 
-func on(link, prefix string) address {
+func linkAddress(link, prefix string) address {
 	return address{link: link, prefix: netip.MustParsePrefix(prefix), metric: noDefaultRoute}
 }
 
 func TestLosingIPv4KeepsThePrimaryFamily(t *testing.T) {
-	offline := summarize(nil, summarize([]address{on("eth0", "192.0.2.7/24")}, Addresses{}))
-	got := summarize([]address{on("eth0", "fd12::7/64"), on("veth1", "10.88.0.1/32")}, offline)
+	offline := summarize(nil, summarize([]address{linkAddress("eth0", "192.0.2.7/24")}, Addresses{}))
+	got := summarize([]address{linkAddress("eth0", "fd12::7/64"), linkAddress("veth1", "10.88.0.1/32")}, offline)
 	require.Equal(t, []string{"127.0.0.1", "fd12::7"}, got.NodeIPs)
 	require.Equal(t, "10.88.0.1", got.ContainerGateway.String())
 }
 
 func TestLANInsideAContainerNetwork(t *testing.T) {
-	got := summarize([]address{on("cni0", "10.88.0.1/16"), on("docker0", "172.17.0.1/16"), on("eth0", "10.88.5.7/24")}, Addresses{})
+	got := summarize([]address{linkAddress("cni0", "10.88.0.1/16"), linkAddress("docker0", "172.17.0.1/16"), linkAddress("eth0", "10.88.5.7/24")}, Addresses{})
 	require.Equal(t, "[10.88.0.0/16] [172.17.0.1/16]", fmt.Sprint(got.Conflicts, got.ContainerNetworks))
 }
 

@@ -15,10 +15,10 @@ import (
 )
 
 // endless is an infinite reader that counts the bytes read.
-type endless struct{ taken int }
+type endless struct{ bytesRead int }
 
 func (e *endless) Read(p []byte) (int, error) {
-	e.taken += len(p)
+	e.bytesRead += len(p)
 	return len(p), nil
 }
 
@@ -42,7 +42,7 @@ func TestAll(t *testing.T) {
 	got, err := readlimit.All(&e, 4096)
 	require.EqualError(t, err, "it is larger than 4.0 KiB")
 	require.Len(t, got, 4096)
-	require.Equal(t, 4097, e.taken)
+	require.Equal(t, 4097, e.bytesRead)
 }
 
 func TestFile(t *testing.T) {
@@ -59,7 +59,7 @@ func TestFile(t *testing.T) {
 
 	require.NoError(t, unix.Mkfifo(pipe, 0o600))
 	_, err = readlimit.File(pipe, 3)
-	require.ErrorContains(t, err, "it is not a regular file", "and it does not wait for a writer")
+	require.ErrorContains(t, err, "it is not a regular file", "a FIFO is rejected without blocking")
 	_, err = readlimit.File(filepath.Join(dir, "none"), 3)
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }

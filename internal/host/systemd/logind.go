@@ -43,7 +43,7 @@ type logindConn struct {
 }
 
 // dialLogind connects to the system bus, honouring DBUS_SYSTEM_BUS_ADDRESS, and subscribes to logind's signals.
-// The connection closes when life is done.
+// The connection closes when connCtx is done.
 func dialLogind(connCtx, ctx context.Context) (*logindConn, error) {
 	connCtx, cancel := context.WithCancel(connCtx)
 	callCtx, cancelCall := context.WithTimeout(ctx, callTimeout)

@@ -121,7 +121,7 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 	}
 }
 
-// connect connects to logind and takes the lock. The connection closes when life is done.
+// connect connects to logind and takes the lock. The connection closes when connCtx is done.
 func (w *ShutdownWatcher) connect(connCtx, ctx context.Context) (*logindConn, error) {
 	l, err := dialLogind(connCtx, ctx)
 	if err != nil {

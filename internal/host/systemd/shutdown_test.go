@@ -18,12 +18,12 @@ const testTimeout = 30 * time.Second
 
 // fixture is a fake logind with a ShutdownWatcher.
 type fixture struct {
-	t       *testing.T
-	logind  *testenv.Logind
-	w       *systemd.ShutdownWatcher
-	reports chan error
-	now     systemd.ShutdownSignal // result of Open
-	stop    func()
+	t             *testing.T
+	logind        *testenv.Logind
+	w             *systemd.ShutdownWatcher
+	reports       chan error
+	initialSignal systemd.ShutdownSignal // result of Open
+	stop          func()
 }
 
 func logind(t *testing.T, delay time.Duration) *testenv.Logind {
@@ -45,9 +45,9 @@ func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *fixture {
 	m := &fixture{t: t, logind: l, reports: make(chan error, 100)}
 	m.w = systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: delay, DropInDir: l.DropIns(), Report: func(err error) { m.reports <- err }})
 	ctx, cancel := context.WithCancel(t.Context())
-	m.now = m.w.Open(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- m.w.Run(ctx) }()
+	m.initialSignal = m.w.Open(ctx)
+	runErr := make(chan error, 1)
+	go func() { runErr <- m.w.Run(ctx) }()
 	done := false
 	m.stop = func() {
 		if done {
@@ -55,8 +55,8 @@ func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *fixture {
 		}
 		done = true
 		cancel()
-		require.NoError(t, <-ended)
-		m.locks(0)
+		require.NoError(t, <-runErr)
+		m.awaitLocks(0)
 	}
 	t.Cleanup(m.stop)
 	return m
@@ -68,7 +68,7 @@ func (m *fixture) next() systemd.ShutdownSignal {
 	case s := <-m.w.Changes():
 		return s
 	case <-time.After(testTimeout):
-		m.t.Fatal("nothing is told")
+		m.t.Fatal("timed out waiting for a shutdown signal")
 		return systemd.ShutdownSignal{}
 	}
 }
@@ -79,11 +79,11 @@ func (m *fixture) report() error {
 	case err := <-m.reports:
 		return err
 	case <-time.After(testTimeout):
-		return errors.New("nothing is reported")
+		return errors.New("timed out waiting for a report")
 	}
 }
 
-func (m *fixture) locks(n int) {
+func (m *fixture) awaitLocks(n int) {
 	m.t.Helper()
 	require.Eventually(m.t, func() bool { return m.logind.Locks() == n }, testTimeout, 10*time.Millisecond)
 }
@@ -91,19 +91,19 @@ func (m *fixture) locks(n int) {
 // TestShutdown checks that the lock is held until Release, and taken again after a cancellation.
 func TestShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), 40*time.Second)
-	require.Equal(t, systemd.ShutdownSignal{MaxDelay: time.Minute}, m.now)
-	m.locks(1)
+	require.Equal(t, systemd.ShutdownSignal{MaxDelay: time.Minute}, m.initialSignal)
+	m.awaitLocks(1)
 	m.w.Release()
-	require.Equal(t, 1, m.logind.Locks(), "nothing goes on")
+	require.Equal(t, 1, m.logind.Locks(), "Release has no effect unless a shutdown is in progress")
 	require.NoError(t, m.logind.PrepareForShutdown(true))
 	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next())
 	require.Equal(t, 1, m.logind.Locks(), "the pods must terminate first")
 	m.w.Release()
-	m.locks(0)
+	m.awaitLocks(0)
 	m.w.Release()
 	require.NoError(t, m.logind.PrepareForShutdown(false))
 	require.Equal(t, systemd.ShutdownSignal{MaxDelay: time.Minute}, m.next())
-	m.locks(1)
+	m.awaitLocks(1)
 	m.w.Release()
 	require.Equal(t, 1, m.logind.Locks(), "Release has no effect after a cancellation")
 	require.Zero(t, m.logind.Reloads(), "the delay is already sufficient")
@@ -118,16 +118,16 @@ func TestCancelledShutdown(t *testing.T) {
 	require.True(t, m.next().Active)
 	require.NoError(t, m.logind.PrepareForShutdown(false))
 	require.False(t, m.next().Active)
-	m.locks(1)
+	m.awaitLocks(1)
 	require.NoError(t, m.logind.PrepareForShutdown(true))
 	require.True(t, m.next().Active)
 	m.w.Release()
-	m.locks(0)
+	m.awaitLocks(0)
 }
 
 // TestDelay checks that a drop-in raises logind's delay, and that a failure to raise it is reported.
 func TestDelay(t *testing.T) {
-	t.Run("taken over", func(t *testing.T) {
+	t.Run("drop-in applied", func(t *testing.T) {
 		m := watch(t, logind(t, 5*time.Second), 33*time.Second+time.Millisecond)
 		require.Eventually(t, func() bool { return m.logind.Reloads() == 1 }, testTimeout, 10*time.Millisecond)
 		text, err := os.ReadFile(filepath.Join(m.logind.DropIns(), "99-nodelet.conf"))
@@ -141,7 +141,7 @@ func TestDelay(t *testing.T) {
 		m.stop()
 		require.Empty(t, m.reports)
 	})
-	t.Run("not taken over", func(t *testing.T) {
+	t.Run("drop-in ignored", func(t *testing.T) {
 		l := logind(t, 5*time.Second)
 		l.IgnoreDropIns()
 		m := watch(t, l, 33*time.Second)
@@ -155,32 +155,32 @@ func TestDelay(t *testing.T) {
 		m := watch(t, l, 33*time.Second)
 		require.ErrorContains(t, m.report(), "cannot raise systemd-logind's shutdown delay to 33s from 5s: cannot create the drop-in directory")
 		require.Zero(t, l.Reloads())
-		m.locks(1)
+		m.awaitLocks(1)
 	})
 }
 
 // TestReconnect checks that the watcher keeps its lock while it reconnects, and catches up with missed signals.
 func TestReconnect(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), time.Second)
-	m.locks(1)
+	m.awaitLocks(1)
 	m.logind.Drop()
 	require.EqualError(t, m.report(), "the connection to the system bus is lost")
-	require.NoError(t, m.report(), "it is back")
-	m.locks(1)
+	require.NoError(t, m.report(), "reconnected")
+	m.awaitLocks(1)
 
 	require.NoError(t, m.logind.PrepareForShutdown(true))
 	require.True(t, m.next().Active)
 	m.logind.Drop()
 	require.Error(t, m.report())
-	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next(), "told again: it may have been called off")
+	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next(), "the shutdown state is resent after reconnecting")
 	require.NoError(t, m.report())
-	m.locks(1)
+	m.awaitLocks(1)
 	m.logind.Drop()
 	require.NoError(t, m.logind.PrepareForShutdown(false)) // the watcher may or may not have reconnected
 	for m.next().Active {
 		continue
 	}
-	m.locks(1)
+	m.awaitLocks(1)
 }
 
 // TestStartDuringShutdown checks that an agent that starts during a shutdown detects it, although it gets no lock.
@@ -188,11 +188,11 @@ func TestStartDuringShutdown(t *testing.T) {
 	l := logind(t, time.Minute)
 	require.NoError(t, l.PrepareForShutdown(true))
 	m := watch(t, l, time.Second)
-	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.initialSignal)
 	require.Zero(t, l.Locks())
 	require.NoError(t, l.PrepareForShutdown(false))
 	require.False(t, m.next().Active)
-	m.locks(1)
+	m.awaitLocks(1)
 }
 
 // TestWithoutBus checks that a missing bus is reported once and is not fatal.
@@ -200,7 +200,7 @@ func TestWithoutBus(t *testing.T) {
 	l := logind(t, time.Minute)
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := watch(t, l, time.Second)
-	require.Equal(t, systemd.ShutdownSignal{}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{}, m.initialSignal)
 	require.ErrorContains(t, m.report(), "cannot reach the system bus: ")
 	m.w.Release()
 	_, err := systemd.MaxShutdownDelay(t.Context())

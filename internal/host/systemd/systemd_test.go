@@ -82,7 +82,7 @@ func TestWithoutManager(t *testing.T) {
 	n.Ready()
 	n.Status("alone")
 	n.Watchdog(t.Context(), func() (string, time.Duration) {
-		t.Error("nobody asked for a watchdog")
+		t.Error("the watchdog is disabled")
 		return "", 0
 	})
 	t.Setenv("NOTIFY_SOCKET", filepath.Join(t.TempDir(), "gone"))
@@ -112,12 +112,12 @@ func TestStalledLoop(t *testing.T) {
 	n := notifier(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var stuck atomic.Bool
-	var asked atomic.Int64
+	var healthChecks atomic.Int64
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		n.Watchdog(ctx, func() (string, time.Duration) {
-			asked.Add(1)
+			healthChecks.Add(1)
 			if stuck.Load() {
 				return "syncLoop", 3 * time.Minute
 			}
@@ -128,15 +128,15 @@ func TestStalledLoop(t *testing.T) {
 		require.Equal(t, "WATCHDOG=1", m.next())
 	}
 	stuck.Store(true)
-	begun := asked.Load()
-	require.Eventually(t, func() bool { return asked.Load() > begun+2 }, 30*time.Second, time.Millisecond)
+	baseline := healthChecks.Load()
+	require.Eventually(t, func() bool { return healthChecks.Load() > baseline+2 }, 30*time.Second, time.Millisecond)
 	// The marker follows all earlier pings in the socket.
 	n.Status("mark")
 	for message := m.next(); message != "STATUS=mark"; message = m.next() {
 		require.Equal(t, "WATCHDOG=1", message)
 	}
-	begun = asked.Load()
-	require.Eventually(t, func() bool { return asked.Load() > begun+5 }, 30*time.Second, time.Millisecond)
+	baseline = healthChecks.Load()
+	require.Eventually(t, func() bool { return healthChecks.Load() > baseline+5 }, 30*time.Second, time.Millisecond)
 	n.Status("still stuck")
 	require.Equal(t, "STATUS=still stuck", m.next(), "no ping is sent while the loop is stuck")
 	stuck.Store(false)
