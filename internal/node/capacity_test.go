@@ -20,7 +20,7 @@ func TestAllocatable(t *testing.T) {
 	require.Len(t, got, 3)
 	require.Equal(t, "3500m 5Gi 1Gi", got.Cpu().String()+" "+got.Memory().String()+" "+new(got["hugepages-2Mi"]).String())
 	got = Allocatable(of("1", "1Gi", "0"), corev1.ResourceList{"cpu": resource.MustParse("2")})
-	require.True(t, got.Cpu().IsZero(), "never less than nothing")
+	require.True(t, got.Cpu().IsZero(), "allocatable is never negative")
 }
 
 func TestHugepages(t *testing.T) {

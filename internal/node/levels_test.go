@@ -22,7 +22,7 @@ func write(t *testing.T, dir string, files map[string]string) string {
 func TestMemoryLevel(t *testing.T) {
 	const kibibyte = 1024
 	const meminfo = "MemTotal:   1000 kB\nMemFree:   300 kB\nInactive(file):  100 kB\nHugePages_Total:  0\n"
-	first := map[string]string{
+	cgroupV1Files := map[string]string{
 		"memory.usage_in_bytes": "700000\n", "memory.stat": "cache 500\ninactive_file 1\ntotal_inactive_file 200000\ntotal_active_file 9\n",
 	}
 	for name, c := range map[string]struct {
@@ -30,11 +30,11 @@ func TestMemoryLevel(t *testing.T) {
 		group           map[string]string
 		capacity, level int64
 	}{
-		"the first version":      {meminfo, first, 1000_000, 500_000},
+		"the first version":      {meminfo, cgroupV1Files, 1000_000, 500_000},
 		"the second version":     {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
 		"MemAvailable is lower":  {meminfo + "MemAvailable: 150 kB\n", nil, 1000 * kibibyte, 150 * kibibyte},
 		"MemAvailable is higher": {meminfo + "MemAvailable: 900 kB\n", nil, 1000 * kibibyte, 400 * kibibyte},
-		"usage exceeds capacity": {meminfo, first, 100, 0},
+		"usage exceeds capacity": {meminfo, cgroupV1Files, 100, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, group := write(t, t.TempDir(), map[string]string{"meminfo": c.meminfo}), write(t, t.TempDir(), c.group)

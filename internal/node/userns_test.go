@@ -53,10 +53,10 @@ func openRanges(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
 
 func allocate(t *testing.T, r *UserRanges, uid string) uint32 {
 	t.Helper()
-	own, err := r.Range(podOf(uid))
+	allocated, err := r.Range(podOf(uid))
 	require.NoError(t, err)
-	require.Equal(t, uint32(65536), own.Length)
-	return own.First
+	require.Equal(t, uint32(65536), allocated.Length)
+	return allocated.First
 }
 
 func TestRangesStay(t *testing.T) {
@@ -64,9 +64,9 @@ func TestRangesStay(t *testing.T) {
 	r := openRanges(t, d, "", "")
 	require.Equal(t, uint32(1<<16), allocate(t, r, "a"))
 	require.Equal(t, uint32(2<<16), allocate(t, r, "b"))
-	require.Equal(t, uint32(1<<16), allocate(t, r, "a"), "it is the same one each time")
+	require.Equal(t, uint32(1<<16), allocate(t, r, "a"), "a pod keeps its range")
 
-	r = openRanges(t, d, "", "") // another agent
+	r = openRanges(t, d, "", "") // agent restart
 	require.Equal(t, uint32(2<<16), allocate(t, r, "b"))
 	require.Equal(t, uint32(3<<16), allocate(t, r, "c"))
 	r.Release("a")
@@ -123,13 +123,13 @@ func TestDelegated(t *testing.T) {
 		"unaligned length":     {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			own, err := openRanges(t, &disk{}, tc.subUID, tc.subGID).Range(podOf("a"))
+			allocated, err := openRanges(t, &disk{}, tc.subUID, tc.subGID).Range(podOf("a"))
 			if tc.fault != "" {
 				require.ErrorContains(t, err, tc.fault)
 				return
 			}
 			require.NoError(t, err)
-			require.Equal(t, tc.first, own.First)
+			require.Equal(t, tc.first, allocated.First)
 		})
 	}
 	r := openRanges(t, &disk{}, "nodelet:524288:131072\n", "nodelet:524288:131072\n")
@@ -157,15 +157,15 @@ func TestNeverShared(t *testing.T) {
 			case 1:
 				r = loadUserRanges(d, none, none)
 			default:
-				own, err := r.Range(podOf(uid))
+				allocated, err := r.Range(podOf(uid))
 				if err != nil {
 					require.True(t, d.full)
 					continue
 				}
 				for other, theirs := range held {
-					require.Equal(t, types.UID(uid) == other, own.Overlaps(theirs), "%s and %s", uid, other)
+					require.Equal(t, types.UID(uid) == other, allocated.Overlaps(theirs), "%s and %s", uid, other)
 				}
-				held[types.UID(uid)] = own
+				held[types.UID(uid)] = allocated
 			}
 		}
 	})

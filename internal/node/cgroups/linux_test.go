@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ownRoot returns a private root cgroup for a test.
-func ownRoot(t *testing.T, l *linux) string {
+// testRoot returns a private root cgroup for a test.
+func testRoot(t *testing.T, l *linux) string {
 	t.Helper()
 	root := fmt.Sprintf("/nodelet_test_%d", os.Getpid())
 	t.Cleanup(func() {
@@ -43,14 +43,14 @@ func read(t *testing.T, l *linux, group, v1, v2 string) string {
 // TestKernel creates, updates and removes real pod cgroups.
 func TestKernel(t *testing.T) {
 	l := newLinux()
-	root := ownRoot(t, l)
+	root := testRoot(t, l)
 	o := Options{Root: root, PodPidsLimit: 50, Driver: func(context.Context) (Driver, error) { return Cgroupfs, nil }, OnUnavailable: func(err error) { require.NoError(t, err) }}
 	m := newManager(o, l)
-	p := sized("11-22", requirements("250m", "500m", "32Mi", "64Mi"))
-	require.Empty(t, m.Parent(p), "nothing is known yet")
+	p := podWithResources("11-22", requirements("250m", "500m", "32Mi", "64Mi"))
+	require.Empty(t, m.Parent(p), "cgroups are not initialized yet")
 	began := time.Now()
 	require.NoError(t, m.Ensure(t.Context(), p))
-	t.Logf("the first took %s", time.Since(began))
+	t.Logf("the first Ensure took %s", time.Since(began))
 	group := root + "/burstable/pod11-22"
 	used, known, err := m.UsageOfPod(t.Context(), p)
 	require.NoError(t, err)
@@ -79,12 +79,12 @@ func TestKernel(t *testing.T) {
 	}
 	require.Equal(t, "50", read(t, l, group, "pids/pids.max", "pids.max"))
 	began = time.Now()
-	other := sized("33", requirements("100m", "", "", ""))
+	other := podWithResources("33", requirements("100m", "", "", ""))
 	require.NoError(t, m.Ensure(t.Context(), other))
-	t.Logf("the next took %s", time.Since(began))
+	t.Logf("the second Ensure took %s", time.Since(began))
 
-	p = sized("11-22", requirements("500m", "", "32Mi", "128Mi"))
-	require.NoError(t, m.Set(t.Context(), p, sizesOf(p)))
+	p = podWithResources("11-22", requirements("500m", "", "32Mi", "128Mi"))
+	require.NoError(t, m.Set(t.Context(), p, podResources(p)))
 	require.Equal(t, "134217728", read(t, l, group, "memory/memory.limit_in_bytes", "memory.max"))
 	if !l.known.V2 {
 		require.Equal(t, "-1", read(t, l, group, "cpu/cpu.cfs_quota_us", ""))
@@ -110,19 +110,19 @@ func TestKernel(t *testing.T) {
 
 	// After a restart, only one of the two pods is known.
 	next := newManager(o, l)
-	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errClaimed, "the first still runs")
+	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errClaimed, "the previous manager still holds the lock")
 	after.release()
 	require.NoError(t, next.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("33") }))
 	require.ErrorContains(t, <-gone, "killed")
 	require.False(t, l.exists(RootName(group), Cgroupfs))
 	require.True(t, l.exists(PodName(RootName(root), other), Cgroupfs))
 	require.NoError(t, next.Remove(t.Context(), "33"))
-	require.NoError(t, next.Remove(t.Context(), "33"), "one that is gone is removed")
+	require.NoError(t, next.Remove(t.Context(), "33"), "Remove is idempotent")
 	next.Close()
 	require.False(t, l.exists(RootName(root), Cgroupfs), "Close removes empty cgroups")
 }
 
-func sized(uid string, r corev1.ResourceRequirements) *corev1.Pod {
+func podWithResources(uid string, r corev1.ResourceRequirements) *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "p", UID: types.UID(uid)},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Resources: r}}},

@@ -19,13 +19,13 @@ import (
 )
 
 type fakeKernel struct {
-	mu     sync.Mutex // guards the fields below
-	groups map[string]Values
-	procs  map[string][]int
-	fails  func(path string) error
-	stuck  error // of every removal
+	mu        sync.Mutex // guards the fields below
+	groups    map[string]Values
+	procs     map[string][]int
+	fails     func(path string) error
+	removeErr error // returned by remove
 
-	claimed bool // by another agent
+	claimed bool // another agent holds the lock
 }
 
 func newFakeKernel() *fakeKernel {
@@ -80,8 +80,8 @@ func (k *fakeKernel) stats(string) (Stats, error) { return Stats{}, nil }
 func (k *fakeKernel) remove(n Name, d Driver) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.stuck != nil {
-		return k.stuck
+	if k.removeErr != nil {
+		return k.removeErr
 	}
 	delete(k.groups, n.Path(d))
 	return nil
@@ -99,16 +99,16 @@ func (k *fakeKernel) all() []string {
 	return slices.Sorted(maps.Keys(k.groups))
 }
 
-func always(d Driver) func(context.Context) (Driver, error) {
+func fixedDriver(d Driver) func(context.Context) (Driver, error) {
 	return func(context.Context) (Driver, error) { return d, nil }
 }
 
 func TestSystemd(t *testing.T) {
 	k := newFakeKernel()
-	m := newManager(Options{Root: "/nodelet", Driver: always(Systemd)}, k)
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Systemd)}, k)
 	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}))
-	require.Empty(t, k.all(), "an agent without pods makes nothing")
-	a, b := sized("a-1", requirements("1", "", "", "")), sized("b-2", requirements("", "", "", ""))
+	require.Empty(t, k.all(), "no cgroups are created without pods")
+	a, b := podWithResources("a-1", requirements("1", "", "", "")), podWithResources("b-2", requirements("", "", "", ""))
 	require.NoError(t, m.Ensure(t.Context(), a))
 	require.NoError(t, m.Ensure(t.Context(), b))
 	require.Equal(t, "/nodelet.slice/nodelet-burstable.slice/nodelet-burstable-poda_1.slice", m.Parent(a))
@@ -118,7 +118,7 @@ func TestSystemd(t *testing.T) {
 		"/nodelet.slice/nodelet-burstable.slice", "/nodelet.slice/nodelet-burstable.slice/nodelet-burstable-poda_1.slice",
 	}, k.all())
 	require.EqualValues(t, 1024, k.groups["/nodelet.slice/nodelet-burstable.slice"].Shares)
-	next := newManager(Options{Root: "/nodelet", Driver: always(Systemd)}, k)
+	next := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Systemd)}, k)
 	require.NoError(t, next.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("b-2") }))
 	require.Equal(t, []string{"/nodelet.slice", "/nodelet.slice/nodelet-besteffort.slice", "/nodelet.slice/nodelet-besteffort.slice/nodelet-besteffort-podb_2.slice", "/nodelet.slice/nodelet-burstable.slice"}, k.all())
 }
@@ -130,10 +130,10 @@ func TestImpossible(t *testing.T) {
 		k.fails = func(string) error { return errors.New("read-only file system") }
 		var applied []string
 		m := newManager(Options{
-			Root: "/nodelet", Driver: always(Cgroupfs), Required: required,
+			Root: "/nodelet", Driver: fixedDriver(Cgroupfs), Required: required,
 			OnUnavailable: func(err error) { applied = append(applied, err.Error()) },
 		}, k)
-		p := sized("a", requirements("1", "", "", ""))
+		p := podWithResources("a", requirements("1", "", "", ""))
 		first, second := m.Ensure(t.Context(), p), m.Ensure(t.Context(), p)
 		require.Empty(t, m.Parent(p))
 		if !required {
@@ -148,7 +148,7 @@ func TestImpossible(t *testing.T) {
 		require.Empty(t, applied)
 		require.Equal(t, State{Root: "/nodelet"}, m.State())
 		k.fails = func(string) error { return nil }
-		require.NoError(t, m.Ensure(t.Context(), p), "it is tried again")
+		require.NoError(t, m.Ensure(t.Context(), p), "setup is retried")
 	}
 }
 
@@ -161,15 +161,15 @@ func TestOnePod(t *testing.T) {
 		}
 		return nil
 	}
-	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
-	require.EqualError(t, m.Ensure(t.Context(), sized("a", requirements("1", "", "", ""))), "cannot set up the control group /nodelet/burstable/poda of pod n/p: no space left on device")
-	require.NoError(t, m.Ensure(t.Context(), sized("b", requirements("1", "", "", ""))))
-	k.stuck = errors.New("device or resource busy")
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
+	require.EqualError(t, m.Ensure(t.Context(), podWithResources("a", requirements("1", "", "", ""))), "cannot set up the control group /nodelet/burstable/poda of pod n/p: no space left on device")
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "", "", ""))))
+	k.removeErr = errors.New("device or resource busy")
 	require.EqualError(t, m.Remove(t.Context(), "b"), "cannot remove the control group /nodelet/burstable/podb: device or resource busy")
-	k.stuck = nil
+	k.removeErr = nil
 	require.NoError(t, m.Remove(t.Context(), "b"))
-	require.NoError(t, m.Ensure(t.Context(), sized("c", requirements("1", "", "", ""))))
-	require.NoError(t, m.Ensure(t.Context(), sized("d", requirements("", "", "", ""))))
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("c", requirements("1", "", "", ""))))
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("d", requirements("", "", "", ""))))
 	k.procs["/nodelet/burstable/podc"] = []int{1}
 	m.Close()
 	require.Equal(t, []string{"/nodelet", "/nodelet/burstable", "/nodelet/burstable/podc"}, k.all(), "cgroups in use remain")
@@ -182,8 +182,8 @@ func TestOnePod(t *testing.T) {
 
 func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
 	k := newFakeKernel()
-	m := newManager(Options{Root: "/admin", KeepRoot: true, Driver: always(Cgroupfs)}, k)
-	require.NoError(t, m.Ensure(t.Context(), sized("a", requirements("1", "", "", ""))))
+	m := newManager(Options{Root: "/admin", KeepRoot: true, Driver: fixedDriver(Cgroupfs)}, k)
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("a", requirements("1", "", "", ""))))
 	require.NoError(t, m.Remove(t.Context(), "a"))
 	m.Close()
 	require.Equal(t, []string{"/admin"}, k.all())
@@ -192,12 +192,12 @@ func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
 // Setup waits until the runtime reports its cgroup driver.
 func TestDriver(t *testing.T) {
 	k := newFakeKernel()
-	answer := errors.New("cannot ask")
-	m := newManager(Options{Root: "/nodelet", Driver: func(context.Context) (Driver, error) { return Cgroupfs, answer }}, k)
-	p := sized("a", requirements("1", "", "", ""))
-	require.ErrorIs(t, m.Ensure(t.Context(), p), answer)
+	driverErr := errors.New("cannot ask")
+	m := newManager(Options{Root: "/nodelet", Driver: func(context.Context) (Driver, error) { return Cgroupfs, driverErr }}, k)
+	p := podWithResources("a", requirements("1", "", "", ""))
+	require.ErrorIs(t, m.Ensure(t.Context(), p), driverErr)
 	require.NoError(t, m.Unavailable())
-	answer = nil
+	driverErr = nil
 	require.NoError(t, m.Ensure(t.Context(), p))
 	require.Equal(t, "/nodelet/burstable/poda", m.Parent(p))
 
@@ -211,28 +211,28 @@ func TestDriver(t *testing.T) {
 // Adopted pods count toward the QoS shares.
 func TestAdopted(t *testing.T) {
 	k := newFakeKernel()
-	a, b := sized("a", requirements("1", "", "", "")), sized("b", requirements("500m", "", "", ""))
-	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k).Ensure(t.Context(), a))
-	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
+	a, b := podWithResources("a", requirements("1", "", "", "")), podWithResources("b", requirements("500m", "", "", ""))
+	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k).Ensure(t.Context(), a))
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	m.Adopt(a)
-	m.Adopt(sized("c", requirements("4", "", "", "")))
+	m.Adopt(podWithResources("c", requirements("4", "", "", "")))
 	require.NoError(t, m.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("a") }))
-	require.EqualValues(t, 1024, k.groups["/nodelet/burstable"].Shares, "c has no group, so it weighs nothing")
+	require.EqualValues(t, 1024, k.groups["/nodelet/burstable"].Shares, "pod c has no cgroup, so it adds no shares")
 	require.NoError(t, m.Ensure(t.Context(), b))
 	require.EqualValues(t, 1536, k.groups["/nodelet/burstable"].Shares)
-	require.Equal(t, Values{Shares: 1024}, k.groups["/nodelet/burstable/poda"], "one that runs stays as it is")
+	require.Equal(t, Values{Shares: 1024}, k.groups["/nodelet/burstable/poda"], "an adopted pod's cgroup is unchanged")
 }
 
 // The first sandbox after an agent restart or a reboot gets its pod's cgroup.
 func TestAdoptedFirst(t *testing.T) {
-	for _, booted := range []bool{false, true} {
+	for _, rebooted := range []bool{false, true} {
 		k := newFakeKernel()
-		o := Options{Root: "/nodelet", Driver: always(Cgroupfs)}
-		a := sized("a", requirements("1", "1", "100Mi", "100Mi"))
+		o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}
+		a := podWithResources("a", requirements("1", "1", "100Mi", "100Mi"))
 		require.NoError(t, newManager(o, k).Ensure(t.Context(), a))
 		before := k.groups["/nodelet/poda"]
 		require.NotZero(t, before.MemoryBytes)
-		if booted {
+		if rebooted {
 			clear(k.groups)
 		}
 		m := newManager(o, k)
@@ -246,8 +246,8 @@ func TestAdoptedFirst(t *testing.T) {
 // A pod may be adopted while another worker initializes cgroups.
 func TestAdoptedMeanwhile(t *testing.T) {
 	k := newFakeKernel()
-	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
-	a, b := sized("a", requirements("1", "", "", "")), sized("b", requirements("1", "", "", ""))
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
+	a, b := podWithResources("a", requirements("1", "", "", "")), podWithResources("b", requirements("1", "", "", ""))
 	k.fails = func(path string) error {
 		if path == "/nodelet" {
 			m.Adopt(b)
@@ -263,17 +263,17 @@ func TestAdoptedMeanwhile(t *testing.T) {
 func TestReserved(t *testing.T) {
 	const mi = 1 << 20
 	k := newFakeKernel()
-	o := Options{Root: "/nodelet", Driver: always(Cgroupfs), Node: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
+	o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs), Node: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
 	m := newManager(o, k)
 	reserved := func(group string) [2]int64 {
 		v := k.groups[group]
 		return [2]int64{v.MinBytes / mi, v.LowBytes / mi}
 	}
-	require.NoError(t, m.Ensure(t.Context(), sized("a", requirements("", "", "30Mi", ""))))
-	require.NoError(t, m.Ensure(t.Context(), sized("b", requirements("1", "1", "100Mi", "100Mi"))))
-	require.NoError(t, m.Ensure(t.Context(), sized("c", requirements("", "", "", ""))))
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("a", requirements("", "", "30Mi", ""))))
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "1", "100Mi", "100Mi"))))
+	require.NoError(t, m.Ensure(t.Context(), podWithResources("c", requirements("", "", "", ""))))
 	require.Equal(t, [2]int64{130, 30}, reserved("/nodelet"))
-	require.EqualValues(t, 512*mi, k.groups["/nodelet"].MemoryBytes, "the limit of all stays")
+	require.EqualValues(t, 512*mi, k.groups["/nodelet"].MemoryBytes, "the root cgroup keeps its limit")
 	require.Equal(t, [2]int64{0, 30}, reserved("/nodelet/burstable"))
 	require.Equal(t, [2]int64{0, 30}, reserved("/nodelet/burstable/poda"))
 	require.Equal(t, [2]int64{100, 0}, reserved("/nodelet/podb"))
@@ -283,8 +283,8 @@ func TestReserved(t *testing.T) {
 
 	o.Memory.TieredReservation = false
 	next := newManager(o, k)
-	next.Adopt(sized("a", requirements("", "", "30Mi", "")))
-	require.NoError(t, next.Ensure(t.Context(), sized("d", requirements("", "", "10Mi", ""))))
+	next.Adopt(podWithResources("a", requirements("", "", "30Mi", "")))
+	require.NoError(t, next.Ensure(t.Context(), podWithResources("d", requirements("", "", "10Mi", ""))))
 	require.Zero(t, reserved("/nodelet"))
 	require.Zero(t, reserved("/nodelet/burstable"))
 	require.Zero(t, reserved("/nodelet/burstable/podd"))
@@ -295,47 +295,47 @@ func TestReserved(t *testing.T) {
 		}
 		return nil
 	}
-	require.EqualError(t, m.Ensure(t.Context(), sized("e", requirements("", "", "10Mi", ""))), "cannot reserve the memory of pods in the control group /nodelet: no space left on device")
+	require.EqualError(t, m.Ensure(t.Context(), podWithResources("e", requirements("", "", "10Mi", ""))), "cannot reserve the memory of pods in the control group /nodelet: no space left on device")
 }
 
 // Burstable shares equal the total requests after any sequence of updates.
 func TestWeight(t *testing.T) {
 	k := newFakeKernel()
-	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
-	weighs := func(shares int64) {
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
+	requireShares := func(shares int64) {
 		t.Helper()
 		require.Equal(t, shares, k.groups["/nodelet/burstable"].Shares)
 	}
-	a, b := sized("a", requirements("1", "", "", "")), sized("b", requirements("500m", "", "", ""))
+	a, b := podWithResources("a", requirements("1", "", "", "")), podWithResources("b", requirements("500m", "", "", ""))
 	for range 2 {
 		require.NoError(t, m.Set(t.Context(), a, pod.ResourcesOfPod(a)))
 		require.NoError(t, m.Set(t.Context(), b, pod.ResourcesOfPod(b)))
 	}
-	weighs(1536)
-	a = sized("a", requirements("2", "", "", ""))
+	requireShares(1536)
+	a = podWithResources("a", requirements("2", "", "", ""))
 	require.NoError(t, m.Set(t.Context(), a, pod.ResourcesOfPod(a)))
-	weighs(2560)
+	requireShares(2560)
 	for range 2 {
 		require.NoError(t, m.Remove(t.Context(), a.UID))
-		weighs(512)
+		requireShares(512)
 	}
 	require.NoError(t, m.Remove(t.Context(), b.UID))
-	weighs(2)
+	requireShares(2)
 }
 
 // If another agent owns the root, pods wait and its cgroups are untouched.
 func TestTwoAgents(t *testing.T) {
 	k := newFakeKernel()
-	a := sized("a", requirements("1", "", "", ""))
-	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k).Ensure(t.Context(), a))
+	a := podWithResources("a", requirements("1", "", "", ""))
+	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k).Ensure(t.Context(), a))
 	before := k.all()
 	k.claimed = true
-	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
+	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	const why = "cannot use the control group /nodelet: another agent is using it; give each agent its own cgroupRoot"
 	require.EqualError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), why)
 	require.EqualError(t, m.Remove(t.Context(), a.UID), why)
-	require.EqualError(t, m.Ensure(t.Context(), sized("b", requirements("1", "", "", ""))), why)
+	require.EqualError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "", "", ""))), why)
 	require.Equal(t, before, k.all())
 	k.claimed = false
-	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), "it is tried again")
+	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), "locking is retried")
 }

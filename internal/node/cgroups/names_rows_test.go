@@ -39,7 +39,7 @@ func TestIsPodRows(t *testing.T) {
 			for _, d := range []Driver{Cgroupfs, Systemd} {
 				require.True(t, isPod(class, name.last(d), d), "%s %s %s", quality, uid, d)
 				if quality != corev1.PodQOSGuaranteed {
-					require.False(t, isPod(root, class.last(d), d), "a class is no pod")
+					require.False(t, isPod(root, class.last(d), d), "a QoS cgroup is not a pod cgroup")
 				}
 			}
 			require.False(t, isPod(class, name.Child("container.scope").last(Cgroupfs), Cgroupfs))
@@ -73,9 +73,9 @@ func TestPodValueRows(t *testing.T) {
 		{"burstable, without limits", many(r("100m", "", "100Mi", "")), Values{Shares: 102}},
 		{"burstable, with limits", many(r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 102, QuotaMicros: 20_000, MemoryBytes: 200 << 20}},
 		{"CPU limit only", many(r("100m", "200m", "100Mi", "")), Values{Shares: 102, QuotaMicros: 20_000}},
-		{"a limit of memory alone", many(r("100m", "", "100Mi", "200Mi")), Values{Shares: 102, MemoryBytes: 200 << 20}},
+		{"memory limit only", many(r("100m", "", "100Mi", "200Mi")), Values{Shares: 102, MemoryBytes: 200 << 20}},
 		{"several, one without limits", many(r("100m", "", "100Mi", ""), r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 204}},
-		{"several, each without another one", many(r("100m", "200m", "100Mi", ""), r("100m", "", "100Mi", "200Mi")), Values{Shares: 204}},
+		{"several, each missing a different limit", many(r("100m", "200m", "100Mi", ""), r("100m", "", "100Mi", "200Mi")), Values{Shares: 204}},
 		{"several, with limits", many(r("100m", "200m", "100Mi", "200Mi"), r("100m", "300m", "100Mi", "300Mi")), Values{Shares: 204, QuotaMicros: 50_000, MemoryBytes: 500 << 20}},
 		{"guaranteed", many(r("100m", "100m", "100Mi", "100Mi")), Values{Shares: 102, QuotaMicros: 10_000, MemoryBytes: 100 << 20}},
 		{"several guaranteed", many(r("100m", "100m", "100Mi", "100Mi"), r("1", "1", "1Gi", "1Gi")), Values{Shares: 1126, QuotaMicros: 110_000, MemoryBytes: 1124 << 20}},
@@ -83,7 +83,7 @@ func TestPodValueRows(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := &corev1.Pod{Spec: corev1.PodSpec{Containers: tt.containers}}
-			require.Equal(t, tt.want, PodValues(p, sizesOf(p), Options{PodPidsLimit: -1}, Machine{}))
+			require.Equal(t, tt.want, PodValues(p, podResources(p), Options{PodPidsLimit: -1}, Machine{}))
 		})
 	}
 	for milli, want := range map[int64]int64{0: 0, 5: 1000, 9: 1000, 10: 1000, 200: 20_000, 500: 50_000, 1000: 100_000, 1500: 150_000} {

@@ -14,17 +14,17 @@ import (
 
 func TestNames(t *testing.T) {
 	root := RootName("/a-b/nodelet")
-	guaranteed, half, none := sized("1-2", requirements("1", "1", "1Gi", "1Gi")), sized("1-2", requirements("1", "", "", "")), sized("1-2", requirements("", "", "", ""))
+	guaranteed, burstablePod, bestEffortPod := podWithResources("1-2", requirements("1", "1", "1Gi", "1Gi")), podWithResources("1-2", requirements("1", "", "", "")), podWithResources("1-2", requirements("", "", "", ""))
 	require.Equal(t, "/a-b/nodelet/pod1-2", PodName(root, guaranteed).Path(Cgroupfs))
-	require.Equal(t, "/a-b/nodelet/burstable/pod1-2", PodName(root, half).Path(Cgroupfs))
-	require.Equal(t, "/a-b/nodelet/besteffort/pod1-2", PodName(root, none).Path(Cgroupfs))
-	require.Equal(t, "/a_b.slice/a_b-nodelet.slice/a_b-nodelet-burstable.slice/a_b-nodelet-burstable-pod1_2.slice", PodName(root, half).Path(Systemd))
+	require.Equal(t, "/a-b/nodelet/burstable/pod1-2", PodName(root, burstablePod).Path(Cgroupfs))
+	require.Equal(t, "/a-b/nodelet/besteffort/pod1-2", PodName(root, bestEffortPod).Path(Cgroupfs))
+	require.Equal(t, "/a_b.slice/a_b-nodelet.slice/a_b-nodelet-burstable.slice/a_b-nodelet-burstable-pod1_2.slice", PodName(root, burstablePod).Path(Systemd))
 	require.Equal(t, "/a_b.slice/a_b-nodelet.slice/a_b-nodelet-pod1_2.slice", PodName(root, guaranteed).Path(Systemd))
 
-	c := config(PodName(root, half), Systemd, nil)
+	c := config(PodName(root, burstablePod), Systemd, nil)
 	require.Equal(t, []any{"a_b-nodelet-burstable-pod1_2.slice", "a_b-nodelet-burstable.slice", "", true}, []any{c.Name, c.Parent, c.Path, c.Systemd})
 	require.Equal(t, "-.slice", config(RootName("/nodelet"), Systemd, nil).Parent)
-	c = config(PodName(root, half), Cgroupfs, nil)
+	c = config(PodName(root, burstablePod), Cgroupfs, nil)
 	require.Equal(t, []any{"", "", "/a-b/nodelet/burstable/pod1-2", false}, []any{c.Name, c.Parent, c.Path, c.Systemd})
 
 	require.Equal(t, "/nodelet", DefaultRoot("/var/lib/nodelet/", "/var/lib/nodelet"))
@@ -53,8 +53,7 @@ func TestSlices(t *testing.T) {
 	})
 }
 
-// TestUnified writes the values of a pod into a recorded tree of the unified
-// hierarchy.
+// TestUnified writes a pod's limits to a cgroup v2 fixture.
 func TestUnified(t *testing.T) {
 	cgroups.TestMode = true
 	t.Cleanup(func() { cgroups.TestMode = false })
@@ -66,7 +65,7 @@ func TestUnified(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 	}
 	v2 := Machine{V2: true, HugepageSizes: []string{"2MB"}}
-	p := sized("1", requirements("250m", "500m", "32Mi", "64Mi"))
+	p := podWithResources("1", requirements("250m", "500m", "32Mi", "64Mi"))
 	write := func(v Values) {
 		r := v.resources(v2)
 		m, err := fs2.NewManager(config(RootName("/nodelet"), Cgroupfs, r), dir)
@@ -82,16 +81,16 @@ func TestUnified(t *testing.T) {
 		}
 		return got
 	}
-	write(PodValues(p, sizesOf(p), Options{PodPidsLimit: 100}, v2))
+	write(PodValues(p, podResources(p), Options{PodPidsLimit: 100}, v2))
 	require.Equal(t, map[string]string{"cpu.weight": "35", "cpu.max": "50000 100000", "memory.max": "67108864", "pids.max": "100", "hugetlb.2MB.max": "0"}, files())
-	p = sized("1", requirements("250m", "", "32Mi", ""))
-	write(PodValues(p, sizesOf(p), Options{PodPidsLimit: 100}, v2))
+	p = podWithResources("1", requirements("250m", "", "32Mi", ""))
+	write(PodValues(p, podResources(p), Options{PodPidsLimit: 100}, v2))
 	require.Equal(t, map[string]string{"cpu.weight": "35", "cpu.max": "max 100000", "memory.max": "max", "pids.max": "100", "hugetlb.2MB.max": "0"}, files())
 
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "memory.current"), []byte("90000000\n"), 0o600))
-	p = sized("1", requirements("250m", "500m", "32Mi", "64Mi"))
-	r := PodValues(p, sizesOf(p), Options{PodPidsLimit: 100}, v2).resources(v2)
+	p = podWithResources("1", requirements("250m", "500m", "32Mi", "64Mi"))
+	r := PodValues(p, podResources(p), Options{PodPidsLimit: 100}, v2).resources(v2)
 	m, err := fs2.NewManager(config(RootName("/nodelet"), Cgroupfs, r), dir)
 	require.NoError(t, err)
-	require.Error(t, m.Set(r), "the kernel would kill")
+	require.Error(t, m.Set(r), "a limit below the current usage would cause an OOM kill")
 }

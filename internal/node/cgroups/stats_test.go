@@ -11,7 +11,7 @@ import (
 
 func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
-	cgroups.TestMode = true // the files need not be the kernel's
+	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })
 	mount := t.TempDir()
 	for name, text := range files {

@@ -70,9 +70,9 @@ func TestSlicesOverTheBus(t *testing.T) {
 			require.NoError(t, cgroups.RemovePath(dir))
 		}
 	})
-	o := Options{Root: "/" + root, PodPidsLimit: 50, Driver: always(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}
+	o := Options{Root: "/" + root, PodPidsLimit: 50, Driver: fixedDriver(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}
 	m := newManager(o, l)
-	p := sized("1-2", requirements("250m", "500m", "32Mi", "64Mi"))
+	p := podWithResources("1-2", requirements("250m", "500m", "32Mi", "64Mi"))
 	require.NoError(t, m.Ensure(t.Context(), p))
 	all, burst, unit := root+".slice", root+"-burstable.slice", root+"-burstable-pod1_2.slice"
 	best := root + "-besteffort.slice"
@@ -97,8 +97,8 @@ func TestSlicesOverTheBus(t *testing.T) {
 	// They are found after a restart.
 	m.Close()
 	next := newManager(o, l)
-	require.NoError(t, next.Set(t.Context(), p, sizesOf(p)))
-	require.True(t, slices.Contains(methods(b.UnitCalls()), "SetUnitProperties "+unit), "a slice that is there is set again")
+	require.NoError(t, next.Set(t.Context(), p, podResources(p)))
+	require.True(t, slices.Contains(methods(b.UnitCalls()), "SetUnitProperties "+unit), "an existing slice is updated")
 	require.NoError(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}))
 	require.Equal(t, []string{"StopUnit " + unit, "ResetFailedUnit " + unit}, methods(b.UnitCalls()))
 	require.False(t, l.exists(PodName(RootName(root), p), Systemd))
@@ -115,8 +115,8 @@ func TestSystemdErrors(t *testing.T) {
 			require.NoError(t, cgroups.RemovePath(dir))
 		}
 	})
-	p := sized("1", requirements("1", "", "", ""))
-	m := newManager(Options{Root: root, Required: true, Driver: always(Systemd)}, l)
+	p := podWithResources("1", requirements("1", "", "", ""))
+	m := newManager(Options{Root: root, Required: true, Driver: fixedDriver(Systemd)}, l)
 	b.RefuseUnits("org.freedesktop.DBus.Error.AccessDenied", "Permission denied")
 	err := m.Ensure(t.Context(), p)
 	require.EqualError(t, err, fmt.Sprintf("cannot create the control groups of pods below /%[1]s.slice, and cgroupsPerQOS is true: systemd rejected the request for unit %[1]s.slice: Permission denied (org.freedesktop.DBus.Error.AccessDenied)", root))
@@ -136,12 +136,12 @@ func TestSystemdErrors(t *testing.T) {
 	b.SetJobResult("failed")
 	require.ErrorContains(t, m.Ensure(t.Context(), p), "got `failed`")
 	b.SetJobResult("")
-	require.NoError(t, m.Ensure(t.Context(), p), "it is tried again")
+	require.NoError(t, m.Ensure(t.Context(), p), "setup is retried")
 
 	// The manager reconnects after losing the bus.
 	b.Drop()
 	require.Eventually(t, func() bool {
-		err := m.Set(t.Context(), p, sizesOf(p))
+		err := m.Set(t.Context(), p, podResources(p))
 		require.Contains(t, []pod.Class{pod.ClassNone, pod.ClassUnavailable}, pod.ClassOf(err))
 		return err == nil
 	}, 30*time.Second, 10*time.Millisecond)
@@ -152,8 +152,8 @@ func TestNoBus(t *testing.T) {
 	b, l := bus(t), systemdKernel(t)
 	b.Drop()
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
-	m := newManager(Options{Root: "/nodelettest", Driver: always(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}, l)
-	err := m.Ensure(t.Context(), sized("1", requirements("1", "", "", "")))
+	m := newManager(Options{Root: "/nodelettest", Driver: fixedDriver(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}, l)
+	err := m.Ensure(t.Context(), podWithResources("1", requirements("1", "", "", "")))
 	require.ErrorContains(t, err, "cannot create the control groups of pods below /nodelettest.slice: systemd cannot be reached over the system bus: ")
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 	require.NoError(t, m.Unavailable())
@@ -170,11 +170,11 @@ func TestUnifiedOverTheBus(t *testing.T) {
 	}
 	l := &linux{known: Machine{V2: true, Features: Features{High: true, Reserve: true}}}
 	l.groupOf = func(c *cgroups.Cgroup) (cgroups.Manager, error) { return systemd.NewUnifiedManager(c, dir) }
-	p := sized("1", requirements("250m", "500m", "32Mi", "64Mi"))
+	p := podWithResources("1", requirements("250m", "500m", "32Mi", "64Mi"))
 	name := PodName(RootName("/nodelet"), p)
-	require.ErrorContains(t, l.apply(name, Systemd, Values{}), "invalid cgroup path", "the directory is not where groups are")
+	require.ErrorContains(t, l.apply(name, Systemd, Values{}), "invalid cgroup path", "the fixture is outside the cgroup mount")
 	require.Equal(t, []string{"StartTransientUnit nodelet-burstable-pod1.slice"}, methods(b.UnitCalls()))
-	require.NoError(t, l.set(name, Systemd, PodValues(p, sizesOf(p), Options{Memory: convert.MemoryPolicy{TieredReservation: true}}, l.known)))
+	require.NoError(t, l.set(name, Systemd, PodValues(p, podResources(p), Options{Memory: convert.MemoryPolicy{TieredReservation: true}}, l.known)))
 	calls := b.UnitCalls()
 	require.Equal(t, []string{"SetUnitProperties nodelet-burstable-pod1.slice"}, methods(calls))
 	require.Equal(t, map[string]any{

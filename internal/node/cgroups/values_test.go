@@ -29,7 +29,7 @@ func requirements(cpuRequest, cpuLimit, memoryRequest, memoryLimit string) corev
 	return corev1.ResourceRequirements{Requests: list(cpuRequest, memoryRequest), Limits: list(cpuLimit, memoryLimit)}
 }
 
-func sizesOf(p *corev1.Pod) pod.Resources { return pod.ResourcesOfPod(p) }
+func podResources(p *corev1.Pod) pod.Resources { return pod.ResourcesOfPod(p) }
 
 func TestPodValues(t *testing.T) {
 	always := corev1.ContainerRestartPolicyAlways
@@ -48,9 +48,9 @@ func TestPodValues(t *testing.T) {
 		spec corev1.PodSpec
 		want Values
 	}{
-		{"nothing is asked for", corev1.PodSpec{Containers: []corev1.Container{container("a", corev1.ResourceRequirements{})}}, Values{Shares: 2, Hugepages: none}},
+		{"no requests or limits", corev1.PodSpec{Containers: []corev1.Container{container("a", corev1.ResourceRequirements{})}}, Values{Shares: 2, Hugepages: none}},
 		{
-			"the sum of two",
+			"two containers are summed",
 			corev1.PodSpec{Containers: []corev1.Container{container("a", limits), container("b", limits)}},
 			Values{Shares: 204, QuotaMicros: 200_000, MemoryBytes: 128 << 20, Hugepages: none},
 		},
@@ -68,7 +68,7 @@ func TestPodValues(t *testing.T) {
 			Values{Shares: 2150, QuotaMicros: 300_000, MemoryBytes: 1088 << 20, Hugepages: none},
 		},
 		{
-			"the pod's own limits over those of its containers",
+			"pod-level limits override container limits",
 			corev1.PodSpec{
 				Resources:  &corev1.ResourceRequirements{Requests: requirements("500m", "", "", "").Requests, Limits: requirements("", "2", "", "1Gi").Limits},
 				Containers: []corev1.Container{container("a", corev1.ResourceRequirements{}), container("b", limits)},
@@ -92,10 +92,10 @@ func TestPodValues(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			p := &corev1.Pod{Spec: tt.spec}
-			require.Equal(t, tt.want, PodValues(p, sizesOf(p), Options{PodPidsLimit: -1}, pages))
+			require.Equal(t, tt.want, PodValues(p, podResources(p), Options{PodPidsLimit: -1}, pages))
 			limited := tt.want
 			limited.Pids = 100
-			require.Equal(t, limited, PodValues(p, sizesOf(p), Options{PodPidsLimit: 100}, pages))
+			require.Equal(t, limited, PodValues(p, podResources(p), Options{PodPidsLimit: 100}, pages))
 		})
 	}
 }
@@ -111,7 +111,7 @@ func TestCPUPolicy(t *testing.T) {
 		{convert.CPUPolicy{PeriodMicros: 10_000}, 20_000, 10_000},
 		{convert.CPUPolicy{Unlimited: true}, -1, 100_000},
 	} {
-		r := PodValues(p, sizesOf(p), Options{CPU: tt.policy}, Machine{}).resources(Machine{})
+		r := PodValues(p, podResources(p), Options{CPU: tt.policy}, Machine{}).resources(Machine{})
 		require.Equal(t, tt.quota, r.CpuQuota)
 		require.EqualValues(t, tt.period, r.CpuPeriod)
 	}
@@ -127,7 +127,7 @@ func TestResources(t *testing.T) {
 	require.Equal(t, &want, v.resources(Machine{}))
 	want.CpuShares, want.CpuWeight, want.MemoryCheckBeforeUpdate = 0, 100, true
 	require.Equal(t, &want, v.resources(Machine{V2: true}))
-	require.Equal(t, &cgroups.Resources{CpuQuota: -1, CpuPeriod: 100_000, Memory: -1, SkipDevices: true, SkipFreezeOnSet: true}, Values{}.resources(Machine{}), "a limit that is taken back is lifted")
+	require.Equal(t, &cgroups.Resources{CpuQuota: -1, CpuPeriod: 100_000, Memory: -1, SkipDevices: true, SkipFreezeOnSet: true}, Values{}.resources(Machine{}), "unset limits become unlimited")
 }
 
 func TestHugepageSize(t *testing.T) {
@@ -141,7 +141,7 @@ func TestHugepageSize(t *testing.T) {
 // Memory protection follows the QoS class, and memory.high needs pod-level resources.
 func TestMemoryOfPods(t *testing.T) {
 	tiered := convert.MemoryPolicy{TieredReservation: true, ThrottlingFactor: 0.5}
-	whole := func(p *corev1.Pod) *corev1.Pod {
+	withPodLimits := func(p *corev1.Pod) *corev1.Pod {
 		p.Spec.Resources = new(requirements("", "", "64Mi", "128Mi"))
 		return p
 	}
@@ -150,15 +150,15 @@ func TestMemoryOfPods(t *testing.T) {
 		policy         convert.MemoryPolicy
 		min, low, high int64
 	}{
-		"best effort":               {sized("a", requirements("", "", "", "")), tiered, 0, 0, 0},
-		"burstable":                 {sized("a", requirements("", "", "32Mi", "64Mi")), tiered, 0, 32 << 20, 0},
-		"guaranteed":                {sized("a", requirements("1", "1", "32Mi", "32Mi")), tiered, 32 << 20, 0, 0},
-		"limited as a whole":        {whole(sized("a", requirements("", "", "", ""))), tiered, 0, 64 << 20, 96 << 20},
-		"nothing is reserved":       {sized("a", requirements("1", "1", "32Mi", "32Mi")), convert.MemoryPolicy{}, 0, 0, 0},
-		"limited, nothing reserved": {whole(sized("a", requirements("", "", "", ""))), convert.MemoryPolicy{}, 0, 0, 0},
+		"best effort":           {podWithResources("a", requirements("", "", "", "")), tiered, 0, 0, 0},
+		"burstable":             {podWithResources("a", requirements("", "", "32Mi", "64Mi")), tiered, 0, 32 << 20, 0},
+		"guaranteed":            {podWithResources("a", requirements("1", "1", "32Mi", "32Mi")), tiered, 32 << 20, 0, 0},
+		"pod-level limits":      {withPodLimits(podWithResources("a", requirements("", "", "", ""))), tiered, 0, 64 << 20, 96 << 20},
+		"no reservation policy": {podWithResources("a", requirements("1", "1", "32Mi", "32Mi")), convert.MemoryPolicy{}, 0, 0, 0},
+		"pod-level limits, no reservation policy": {withPodLimits(podWithResources("a", requirements("", "", "", ""))), convert.MemoryPolicy{}, 0, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := PodValues(tc.pod, sizesOf(tc.pod), Options{Memory: tc.policy}, Machine{})
+			v := PodValues(tc.pod, podResources(tc.pod), Options{Memory: tc.policy}, Machine{})
 			require.Equal(t, []int64{tc.min, tc.low, tc.high}, []int64{v.MinBytes, v.LowBytes, v.HighBytes})
 		})
 	}
@@ -170,9 +170,9 @@ func TestRecordedTree(t *testing.T) {
 	t.Cleanup(func() { cgroups.TestMode = false })
 	v := Values{Shares: 1024, MemoryBytes: 64 << 20, Pids: 9, MinBytes: 8192, LowBytes: 4096, HighBytes: 12288}
 	for name, tc := range map[string]struct {
-		values Values
-		can    Features
-		want   map[string]string
+		values   Values
+		features Features
+		want     map[string]string
 	}{
 		"all of it": {v, Features{High: true, Reserve: true}, map[string]string{
 			"memory.max": "67108864", "memory.min": "8192", "memory.low": "4096", "memory.high": "12288", "pids.max": "9",
@@ -185,7 +185,7 @@ func TestRecordedTree(t *testing.T) {
 			for file, text := range map[string]string{"cgroup.controllers": "cpu memory pids\n", "memory.current": "4096\n", "cpu.weight": "100\n"} {
 				require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 			}
-			r := tc.values.resources(Machine{V2: true, Features: tc.can})
+			r := tc.values.resources(Machine{V2: true, Features: tc.features})
 			m, err := fs2.NewManager(&cgroups.Cgroup{Resources: r}, dir)
 			require.NoError(t, err)
 			require.NoError(t, m.Set(r))

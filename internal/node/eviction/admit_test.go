@@ -23,7 +23,7 @@ func TestHoldTimeAcrossReboot(t *testing.T) {
 		"same boot":                    {"first", time.Hour + time.Minute, time.Minute, false},
 	} {
 		now := pod.Timestamp{BootID: c.boot, Boot: c.uptime, Wall: evicted.Wall.Add(c.wall)}
-		_, resumes := eviction.NextToRestore([]eviction.Evicted{{Pod: ofPriority("a", 0, "", ""), At: evicted}}, nil, now, 5*time.Minute)
+		_, resumes := eviction.NextToRestore([]eviction.Evicted{{Pod: newPod("a", 0, "", ""), At: evicted}}, nil, now, 5*time.Minute)
 		require.Equal(t, c.resumes, resumes, name)
 	}
 }

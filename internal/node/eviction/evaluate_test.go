@@ -17,28 +17,28 @@ const (
 	hold = 5 * time.Minute
 )
 
-// at is a moment after the machine was booted.
+// at returns the timestamp at an uptime of d.
 func at(d time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: d, BootID: "boot"}
 }
 
-func bytes(n int64) eviction.Amount     { return eviction.Amount{Quantity: n} }
-func share(p float64) eviction.Amount   { return eviction.Amount{Percent: p} }
-func left(n, of int64) eviction.Reading { return eviction.Reading{Available: n, Capacity: of} }
+func bytes(n int64) eviction.Amount        { return eviction.Amount{Quantity: n} }
+func percent(p float64) eviction.Amount    { return eviction.Amount{Percent: p} }
+func reading(n, of int64) eviction.Reading { return eviction.Reading{Available: n, Capacity: of} }
 
-// watch evaluates successive readings.
-type watch struct {
+// evaluator evaluates successive readings.
+type evaluator struct {
 	thresholds []eviction.Threshold
 	last       eviction.Result
 }
 
-func (w *watch) observe(d time.Duration, r eviction.Readings) eviction.Result {
+func (w *evaluator) observe(d time.Duration, r eviction.Readings) eviction.Result {
 	w.last = eviction.Evaluate(w.last.History, w.thresholds, r, at(d), hold)
 	return w.last
 }
 
-func (w *watch) memory(d time.Duration, available int64) eviction.Result {
-	return w.observe(d, eviction.Readings{eviction.Memory: left(available, 10*gi)})
+func (w *evaluator) memory(d time.Duration, available int64) eviction.Result {
+	return w.observe(d, eviction.Readings{eviction.Memory: reading(available, 10*gi)})
 }
 
 func conditions(v eviction.Result) []corev1.NodeConditionType {
@@ -59,9 +59,9 @@ func signals(v eviction.Result) []eviction.Signal {
 
 // TestHard checks that a hard threshold applies at once, and that its condition lasts for the transition period.
 func TestHard(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}}}
 	v := w.memory(0, 100*mi)
-	require.Empty(t, v.Met, "as much as the threshold is enough")
+	require.Empty(t, v.Met, "a reading equal to the threshold does not meet it")
 	require.Empty(t, v.Pressures)
 	require.False(t, v.Changed)
 
@@ -71,7 +71,7 @@ func TestHard(t *testing.T) {
 		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 100.0 MiB of 10.0 GiB, below the threshold of 100.0 MiB",
 	}}, v.Pressures)
 	require.True(t, v.Changed)
-	require.False(t, w.memory(20*time.Second, mi).Changed, "it lasts")
+	require.False(t, w.memory(20*time.Second, mi).Changed, "continued pressure is not a change")
 
 	v = w.memory(30*time.Second, gi)
 	require.Empty(t, v.Met)
@@ -86,7 +86,7 @@ func TestHard(t *testing.T) {
 
 // Each crossing restarts the transition period.
 func TestFlapping(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: share(10)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: percent(10)}}}
 	require.Len(t, w.memory(0, gi-1).Met, 1)
 	require.Empty(t, w.memory(time.Minute, gi).Met)
 	require.Len(t, w.memory(4*time.Minute, gi-1).Met, 1)
@@ -97,7 +97,7 @@ func TestFlapping(t *testing.T) {
 
 // A soft threshold sets the condition at once, but evicts only after its whole grace period.
 func TestSoft(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{
+	w := &evaluator{thresholds: []eviction.Threshold{
 		{Signal: eviction.Memory, Hard: true, Below: bytes(mi)},
 		{Signal: eviction.Memory, Below: bytes(gi), Grace: time.Minute},
 	}}
@@ -112,12 +112,12 @@ func TestSoft(t *testing.T) {
 	require.False(t, v.Met[0].Hard)
 	v = w.memory(131*time.Second, 1)
 	require.Len(t, v.Met, 2)
-	require.True(t, v.Met[0].Hard, "the hard one first")
+	require.True(t, v.Met[0].Hard, "hard thresholds come first")
 }
 
 // A met threshold clears only after the minimum reclaim.
 func TestReclaim(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: share(10)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: percent(10)}}}
 	require.Empty(t, w.memory(0, gi).Met)
 	require.Len(t, w.memory(time.Second, gi-1).Met, 1)
 	require.Len(t, w.memory(2*time.Second, gi).Met, 1)
@@ -128,14 +128,14 @@ func TestReclaim(t *testing.T) {
 
 // Memory comes first, and each condition is reported once.
 func TestOrder(t *testing.T) {
-	w := &watch{}
+	w := &evaluator{}
 	for _, s := range []eviction.Signal{eviction.PIDs, eviction.ImageFSInodes, eviction.ImageFS, eviction.NodeFSInodes, eviction.NodeFS, eviction.Memory} {
 		w.thresholds = append(w.thresholds, eviction.Threshold{Signal: s, Hard: true, Below: bytes(10)})
 	}
 	w.thresholds = eviction.WithAllocatable(w.thresholds)
 	all := eviction.Readings{}
 	for _, s := range eviction.Signals() {
-		all[s] = left(9, 100)
+		all[s] = reading(9, 100)
 	}
 	v := w.observe(0, all)
 	require.Equal(t, eviction.Signals(), signals(v))
@@ -144,7 +144,7 @@ func TestOrder(t *testing.T) {
 
 // A missing reading neither evicts nor clears a condition.
 func TestUnmeasured(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	require.Empty(t, w.observe(0, nil).History)
 	w.memory(time.Second, 1)
 	v := w.observe(time.Hour, nil)
@@ -155,11 +155,11 @@ func TestUnmeasured(t *testing.T) {
 
 // The stored history survives an agent restart, and a reboot by using the wall clock.
 func TestRemembered(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)
 	w.memory(time.Minute, gi)
 	booted := pod.Timestamp{Wall: at(time.Minute + hold - time.Second).Wall, Boot: time.Second, BootID: "next"}
-	v := eviction.Evaluate(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: left(gi, 10*gi)}, booted, hold)
+	v := eviction.Evaluate(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: reading(gi, 10*gi)}, booted, hold)
 	require.NotEmpty(t, v.Pressures)
 	v = eviction.Evaluate(v.History, w.thresholds, nil, booted.Add(time.Second), hold)
 	require.Empty(t, v.Pressures)
@@ -167,7 +167,7 @@ func TestRemembered(t *testing.T) {
 
 // TestForgotten checks that removing a threshold clears its condition.
 func TestForgotten(t *testing.T) {
-	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)
 	w.thresholds = nil
 	v := w.memory(time.Second, 1)
@@ -180,32 +180,32 @@ func TestSudden(t *testing.T) {
 	hard := []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}, {Signal: eviction.NodeFS, Hard: true, Below: bytes(100 * mi)}}
 	all := eviction.WithAllocatable(hard)
 	soft := []eviction.Threshold{{Signal: eviction.Memory, Below: bytes(100 * mi)}}
-	low, enough := left(99*mi, gi), left(100*mi, gi)
-	known := eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low}, pod.Timestamp{}, time.Minute).History
-	over := eviction.Evaluate(known, all, eviction.Readings{eviction.Memory: enough}, pod.Timestamp{}, time.Minute).History
+	low, enough := reading(99*mi, gi), reading(100*mi, gi)
+	alreadyMet := eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low}, pod.Timestamp{}, time.Minute).History
+	recovered := eviction.Evaluate(alreadyMet, all, eviction.Readings{eviction.Memory: enough}, pod.Timestamp{}, time.Minute).History
 	for name, c := range map[string]struct {
 		before     eviction.History
 		thresholds []eviction.Threshold
 		readings   eviction.Readings
 		want       bool
 	}{
-		"short":                {nil, all, eviction.Readings{eviction.Memory: low}, true},
-		"enough":               {nil, all, eviction.Readings{eviction.Memory: enough}, false},
-		"of what pods have":    {nil, all, eviction.Readings{eviction.Memory: enough, eviction.AllocatableMemory: low}, true},
-		"on disk":              {nil, all, eviction.Readings{eviction.NodeFS: low}, false},
-		"soft":                 {nil, soft, eviction.Readings{eviction.Memory: low}, false},
-		"known":                {known, all, eviction.Readings{eviction.Memory: low}, false},
-		"again, after an end":  {over, all, eviction.Readings{eviction.Memory: low}, true},
-		"not measured":         {nil, all, nil, false},
-		"nothing is watched":   {nil, nil, eviction.Readings{eviction.Memory: low}, false},
-		"the other is known":   {known, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, true},
-		"both, and both known": {eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, pod.Timestamp{}, time.Minute).History, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, false},
+		"low memory":               {nil, all, eviction.Readings{eviction.Memory: low}, true},
+		"enough memory":            {nil, all, eviction.Readings{eviction.Memory: enough}, false},
+		"low allocatable memory":   {nil, all, eviction.Readings{eviction.Memory: enough, eviction.AllocatableMemory: low}, true},
+		"low disk space":           {nil, all, eviction.Readings{eviction.NodeFS: low}, false},
+		"soft":                     {nil, soft, eviction.Readings{eviction.Memory: low}, false},
+		"already met":              {alreadyMet, all, eviction.Readings{eviction.Memory: low}, false},
+		"met again after recovery": {recovered, all, eviction.Readings{eviction.Memory: low}, true},
+		"not measured":             {nil, all, nil, false},
+		"no thresholds":            {nil, nil, eviction.Readings{eviction.Memory: low}, false},
+		"second signal newly met":  {alreadyMet, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, true},
+		"both signals already met": {eviction.Evaluate(nil, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, pod.Timestamp{}, time.Minute).History, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, false},
 	} {
 		require.Equal(t, c.want, eviction.MemoryCritical(c.before, c.thresholds, c.readings), name)
 	}
 }
 
 func TestPlenty(t *testing.T) {
-	require.True(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: left(gi, 3*gi)}))
-	require.False(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: left(gi, 3*gi), eviction.AllocatableMemory: left(gi, 4*gi)}))
+	require.True(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: reading(gi, 3*gi)}))
+	require.False(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: reading(gi, 3*gi), eviction.AllocatableMemory: reading(gi, 4*gi)}))
 }

@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ofPriority returns a pod with a priority, and memory and disk requests.
-func ofPriority(name string, priority int32, memory, disk string) *corev1.Pod {
+// newPod returns a pod with a priority, and memory and disk requests.
+func newPod(name string, priority int32, memory, disk string) *corev1.Pod {
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}, Spec: corev1.PodSpec{Priority: &priority, Containers: []corev1.Container{{Name: "c"}}}}
 	requests := corev1.ResourceList{}
 	if memory != "" {
@@ -28,8 +28,8 @@ func ofPriority(name string, priority int32, memory, disk string) *corev1.Pod {
 	return p
 }
 
-// uses returns a pod with the given usage.
-func uses(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) eviction.Pod {
+// withUsage returns a pod with the given usage.
+func withUsage(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) eviction.Pod {
 	return eviction.Pod{
 		Pod: p, MemoryBytes: memory, Processes: processes,
 		Containers: []eviction.Container{{Name: "c", MemoryBytes: memory, RootFS: eviction.Usage{Bytes: rootfs, Inodes: rootfs / mi}, Logs: eviction.Usage{Bytes: logs, Inodes: 1}}},
@@ -57,7 +57,7 @@ func order(s eviction.Signal, split bool, pods []eviction.Pod) []string {
 }
 
 func TestVictims(t *testing.T) {
-	critical := uses(ofPriority("critical", pod.CriticalPriority, "", ""), 99*gi, 999, 99*gi, 99*gi, 99*gi)
+	critical := withUsage(newPod("critical", pod.CriticalPriority, "", ""), 99*gi, 999, 99*gi, 99*gi, 99*gi)
 	for _, c := range []struct {
 		name  string
 		s     eviction.Signal
@@ -65,37 +65,37 @@ func TestVictims(t *testing.T) {
 		pods  []eviction.Pod
 		want  []string
 	}{
-		{"memory: who takes more than it asked for, then priority, then how much more", eviction.Memory, false, []eviction.Pod{
-			uses(ofPriority("within-low", 0, "2Gi", ""), gi, 0, 0, 0, 0),
-			uses(ofPriority("within-lower-use", 0, "2Gi", ""), mi, 0, 0, 0, 0),
-			uses(ofPriority("over-high", 9, "", ""), 9*gi, 0, 0, 0, 0),
-			uses(ofPriority("over-low-little", 1, "1Gi", ""), gi+mi, 0, 0, 0, 0),
-			uses(ofPriority("over-low-much", 1, "", ""), gi, 0, 0, 0, 0),
+		{"memory: exceeds request, then priority, then excess usage", eviction.Memory, false, []eviction.Pod{
+			withUsage(newPod("within-low", 0, "2Gi", ""), gi, 0, 0, 0, 0),
+			withUsage(newPod("within-lower-use", 0, "2Gi", ""), mi, 0, 0, 0, 0),
+			withUsage(newPod("over-high", 9, "", ""), 9*gi, 0, 0, 0, 0),
+			withUsage(newPod("over-low-little", 1, "1Gi", ""), gi+mi, 0, 0, 0, 0),
+			withUsage(newPod("over-low-much", 1, "", ""), gi, 0, 0, 0, 0),
 		}, []string{"over-low-much", "over-low-little", "over-high", "within-low", "within-lower-use"}},
-		{"allocatable memory is memory", eviction.AllocatableMemory, false, []eviction.Pod{
-			uses(ofPriority("a", 0, "2Gi", ""), gi, 0, 0, 0, 0), uses(ofPriority("b", 9, "", ""), mi, 0, 0, 0, 0),
+		{"allocatable memory ranks like memory", eviction.AllocatableMemory, false, []eviction.Pod{
+			withUsage(newPod("a", 0, "2Gi", ""), gi, 0, 0, 0, 0), withUsage(newPod("b", 9, "", ""), mi, 0, 0, 0, 0),
 		}, []string{"b", "a"}},
-		{"processes: priority, then how many", eviction.PIDs, false, []eviction.Pod{
-			uses(ofPriority("few", 0, "", ""), 9*gi, 1, 0, 0, 0), uses(ofPriority("important", 1, "", ""), 0, 100, 0, 0, 0), uses(ofPriority("many", 0, "", ""), 0, 9, 0, 0, 0),
+		{"PIDs: priority, then process count", eviction.PIDs, false, []eviction.Pod{
+			withUsage(newPod("few", 0, "", ""), 9*gi, 1, 0, 0, 0), withUsage(newPod("important", 1, "", ""), 0, 100, 0, 0, 0), withUsage(newPod("many", 0, "", ""), 0, 9, 0, 0, 0),
 		}, []string{"many", "few", "important"}},
-		{"disk, all on one: everything counts", eviction.NodeFS, false, []eviction.Pod{
-			uses(ofPriority("rootfs", 0, "", ""), 0, 0, 3*gi, 0, 0), uses(ofPriority("logs", 0, "", ""), 0, 0, 0, 2*gi, 0),
-			uses(ofPriority("volume", 0, "", ""), 0, 0, 0, 0, gi), uses(ofPriority("within", 0, "", "9Gi"), 0, 0, 8*gi, 0, 0),
-			uses(ofPriority("important", 5, "", ""), 0, 0, 9*gi, 0, 0),
+		{"single file system: rootfs, logs and volumes", eviction.NodeFS, false, []eviction.Pod{
+			withUsage(newPod("rootfs", 0, "", ""), 0, 0, 3*gi, 0, 0), withUsage(newPod("logs", 0, "", ""), 0, 0, 0, 2*gi, 0),
+			withUsage(newPod("volume", 0, "", ""), 0, 0, 0, 0, gi), withUsage(newPod("within", 0, "", "9Gi"), 0, 0, 8*gi, 0, 0),
+			withUsage(newPod("important", 5, "", ""), 0, 0, 9*gi, 0, 0),
 		}, []string{"rootfs", "logs", "volume", "important", "within"}},
-		{"disk, of the pods' own: logs and volumes", eviction.NodeFS, true, []eviction.Pod{
-			uses(ofPriority("rootfs", 0, "", ""), 0, 0, 9*gi, 0, 0), uses(ofPriority("both", 0, "", ""), 0, 0, 0, gi, gi), uses(ofPriority("volume", 0, "", ""), 0, 0, 0, 0, gi),
+		{"separate nodefs: logs and volumes", eviction.NodeFS, true, []eviction.Pod{
+			withUsage(newPod("rootfs", 0, "", ""), 0, 0, 9*gi, 0, 0), withUsage(newPod("both", 0, "", ""), 0, 0, 0, gi, gi), withUsage(newPod("volume", 0, "", ""), 0, 0, 0, 0, gi),
 		}, []string{"both", "volume", "rootfs"}},
-		{"disk, of the images: what is written over them", eviction.ImageFS, true, []eviction.Pod{
-			uses(ofPriority("logs", 0, "", ""), 0, 0, 0, 9*gi, 9*gi), uses(ofPriority("rootfs", 0, "", ""), 0, 0, mi, 0, 0),
+		{"separate imagefs: writable layers", eviction.ImageFS, true, []eviction.Pod{
+			withUsage(newPod("logs", 0, "", ""), 0, 0, 0, 9*gi, 9*gi), withUsage(newPod("rootfs", 0, "", ""), 0, 0, mi, 0, 0),
 		}, []string{"rootfs", "logs"}},
-		{"inodes: nobody asks for them", eviction.NodeFSInodes, true, []eviction.Pod{
-			uses(ofPriority("few", 0, "", "9Gi"), 0, 0, 0, 0, mi), uses(ofPriority("many", 0, "", "9Gi"), 0, 0, 0, 0, 9*mi),
+		{"inodes: requests are ignored", eviction.NodeFSInodes, true, []eviction.Pod{
+			withUsage(newPod("few", 0, "", "9Gi"), 0, 0, 0, 0, mi), withUsage(newPod("many", 0, "", "9Gi"), 0, 0, 0, 0, 9*mi),
 		}, []string{"many", "few"}},
-		{"equal ones by name", eviction.Memory, false, []eviction.Pod{
-			uses(ofPriority("b", 0, "", ""), gi, 0, 0, 0, 0), uses(ofPriority("a", 0, "", ""), gi, 0, 0, 0, 0),
+		{"ties are broken by name", eviction.Memory, false, []eviction.Pod{
+			withUsage(newPod("b", 0, "", ""), gi, 0, 0, 0, 0), withUsage(newPod("a", 0, "", ""), gi, 0, 0, 0, 0),
 		}, []string{"a", "b"}},
-		{"nobody", eviction.Memory, false, nil, nil},
+		{"no candidates", eviction.Memory, false, nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.Equal(t, c.want, order(c.s, c.split, append(c.pods, critical)))
@@ -114,8 +114,8 @@ func TestVictimProperty(t *testing.T) {
 			if priority < pod.CriticalPriority {
 				ordinary++
 			}
-			p := ofPriority(string(rune('a'+i)), priority, []string{"", "1Gi"}[rnd.IntN(2)], []string{"", "1Gi"}[rnd.IntN(2)])
-			pods = append(pods, uses(p, rnd.Int64N(2*gi), rnd.Int64N(9), rnd.Int64N(2*gi), rnd.Int64N(2*gi), rnd.Int64N(2*gi)))
+			p := newPod(string(rune('a'+i)), priority, []string{"", "1Gi"}[rnd.IntN(2)], []string{"", "1Gi"}[rnd.IntN(2)])
+			pods = append(pods, withUsage(p, rnd.Int64N(2*gi), rnd.Int64N(9), rnd.Int64N(2*gi), rnd.Int64N(2*gi), rnd.Int64N(2*gi)))
 		}
 		for _, s := range eviction.Signals() {
 			split := rnd.IntN(2) == 0
@@ -129,7 +129,7 @@ func TestVictimProperty(t *testing.T) {
 
 func TestOver(t *testing.T) {
 	limited := func(limits ...string) *corev1.Pod {
-		p := ofPriority("a", 0, "", "")
+		p := newPod("a", 0, "", "")
 		p.Spec.Containers = nil
 		for i, l := range limits {
 			c := corev1.Container{Name: []string{"c", "d"}[i]}
@@ -154,17 +154,17 @@ func TestOver(t *testing.T) {
 		limited bool
 		want    *eviction.Excess
 	}{
-		{"no limits", uses(limited(""), 0, 0, 9*gi, 9*gi, 9*gi), false, nil},
-		{"an emptyDir at its size", uses(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi), true, nil},
+		{"no limits", withUsage(limited(""), 0, 0, 9*gi, 9*gi, 9*gi), false, nil},
+		{"emptyDir at its sizeLimit", withUsage(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi), true, nil},
 		{
-			"an emptyDir over it", uses(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi+1), true,
+			"emptyDir over its sizeLimit", withUsage(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi+1), true,
 			&eviction.Excess{Signal: eviction.EmptyDirLimit, Message: `Usage of EmptyDir volume "v" exceeds the limit "1Mi".`, Volumes: []string{"v"}},
 		},
-		{"an emptyDir in memory", uses(withVolume(limited(""), "1Mi", corev1.StorageMediumMemory), 0, 0, 0, 0, gi), false, nil},
-		{"a size of zero is none", uses(withVolume(limited(""), "0", ""), 0, 0, 0, 0, gi), false, nil},
-		{"a container at its limit", uses(limited("2Mi"), 0, 0, mi, mi, 0), true, nil},
+		{"an emptyDir in memory", withUsage(withVolume(limited(""), "1Mi", corev1.StorageMediumMemory), 0, 0, 0, 0, gi), false, nil},
+		{"zero sizeLimit is unlimited", withUsage(withVolume(limited(""), "0", ""), 0, 0, 0, 0, gi), false, nil},
+		{"a container at its limit", withUsage(limited("2Mi"), 0, 0, mi, mi, 0), true, nil},
 		{
-			"the pod over the sum", uses(withVolume(limited("1Mi"), "", ""), 0, 0, mi, 0, 1), true,
+			"pod over the sum of container limits", withUsage(withVolume(limited("1Mi"), "", ""), 0, 0, mi, 0, 1), true,
 			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", Volumes: []string{"v"}},
 		},
 		{
@@ -174,10 +174,10 @@ func TestOver(t *testing.T) {
 			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."},
 		},
 		{
-			"one container over its own limit, within the sum", uses(limited("1Mi", "1Gi"), 0, 0, mi, 1, 0), true,
+			"one container over its own limit, within the sum", withUsage(limited("1Mi", "1Gi"), 0, 0, mi, 1, 0), true,
 			&eviction.Excess{Signal: eviction.ContainerLimit, Message: `Container c exceeded its local ephemeral storage limit "1Mi".`},
 		},
-		{"the other one has no limit", uses(limited("1Gi", ""), 0, 0, mi, 1, 0), true, nil},
+		{"second container has no limit", withUsage(limited("1Gi", ""), 0, 0, mi, 1, 0), true, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.Equal(t, c.limited, eviction.Limited(c.p.Pod))
@@ -187,7 +187,7 @@ func TestOver(t *testing.T) {
 }
 
 func TestHolds(t *testing.T) {
-	p := ofPriority("a", 0, "", "")
+	p := newPod("a", 0, "", "")
 	p.Spec.Volumes = []corev1.Volume{
 		{Name: "d", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
 		{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}},
@@ -210,9 +210,9 @@ func TestRefuses(t *testing.T) {
 		return out
 	}
 	memory, disk := under(corev1.NodeMemoryPressure), under(corev1.NodeDiskPressure)
-	bestEffort, burstable := ofPriority("a", 0, "", ""), ofPriority("b", 0, "1Mi", "")
-	critical := ofPriority("c", pod.CriticalPriority, "", "")
-	tolerant := ofPriority("d", 0, "", "")
+	bestEffort, burstable := newPod("a", 0, "", ""), newPod("b", 0, "1Mi", "")
+	critical := newPod("c", pod.CriticalPriority, "", "")
+	tolerant := newPod("d", 0, "", "")
 	tolerant.Spec.Tolerations = []corev1.Toleration{{Key: corev1.TaintNodeMemoryPressure, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}}
 	require.Empty(t, eviction.RejectionMessage(nil, bestEffort))
 	require.Equal(t, "The node had condition: [MemoryPressure].", eviction.RejectionMessage(memory, bestEffort))
@@ -228,7 +228,7 @@ func TestRefuses(t *testing.T) {
 // Pods are restored one at a time, and only when eligible.
 func TestNext(t *testing.T) {
 	wait := func(name string, priority int32, memory string, s eviction.Signal, since time.Duration) eviction.Evicted {
-		return eviction.Evicted{Pod: ofPriority(name, priority, memory, ""), Signal: s, At: at(since)}
+		return eviction.Evicted{Pod: newPod(name, priority, memory, ""), Signal: s, At: at(since)}
 	}
 	now := at(time.Hour)
 	next := func(pressures []eviction.Pressure, waiting ...eviction.Evicted) string {
@@ -243,10 +243,10 @@ func TestNext(t *testing.T) {
 	require.Empty(t, next(nil))
 	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, 0), wait("b", 5, "", eviction.PIDs, time.Minute)))
 	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, time.Minute), wait("b", 0, "", eviction.Memory, 0)))
-	require.Empty(t, next(nil, wait("a", 0, "", eviction.Memory, time.Hour-hold+1)), "it has not waited long enough")
+	require.Empty(t, next(nil, wait("a", 0, "", eviction.Memory, time.Hour-hold+1)), "the hold time has not elapsed")
 	require.Empty(t, next(memory, wait("a", 0, "1Mi", eviction.Memory, 0)), "the pressure persists")
 	require.Equal(t, "a", next(memory, wait("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "a pod limit is independent of node pressure")
-	require.Empty(t, next(memory, wait("a", 0, "", eviction.EmptyDirLimit, 0)), "it could not start now")
+	require.Empty(t, next(memory, wait("a", 0, "", eviction.EmptyDirLimit, 0)), "admission would reject the pod")
 	require.Empty(t, next(disk, wait("a", 0, "1Mi", eviction.Memory, 0)))
 	require.Empty(t, next(memory, wait("a", 0, "1Mi", "", 0)), "an unknown signal waits for all conditions")
 	require.Equal(t, "a", next(nil, wait("a", 0, "1Mi", "", 0)))

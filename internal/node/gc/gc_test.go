@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func box(id string, attempt uint32, ready bool) pod.Sandbox {
+func newSandbox(id string, attempt uint32, ready bool) pod.Sandbox {
 	return pod.Sandbox{ID: id, Attempt: attempt, Ready: ready}
 }
 
@@ -28,9 +28,9 @@ func TestVictims(t *testing.T) {
 		pod    pod.Observation
 		expect Choice
 	}{
-		"one dead instance of each name stays": {
+		"the last exited container of each name is kept": {
 			pod: pod.Observation{
-				Sandboxes: []pod.Sandbox{box("s", 0, true)},
+				Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{
 					ctr("a0", "a", "s", 0, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateExited),
 					ctr("a2", "a", "s", 2, pod.StateRunning), ctr("b0", "b", "s", 0, pod.StateExited),
@@ -40,7 +40,7 @@ func TestVictims(t *testing.T) {
 		},
 		"possibly running containers are kept": {
 			pod: pod.Observation{
-				Sandboxes: []pod.Sandbox{box("s", 0, true)},
+				Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{
 					ctr("a0", "a", "s", 0, pod.StateUnknown), ctr("a1", "a", "s", 1, pod.StateRunning), ctr("b0", "b", "s", 0, pod.StateCreated),
 				},
@@ -48,44 +48,44 @@ func TestVictims(t *testing.T) {
 		},
 		"a superseded created container is removed": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s", 0, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateCreated), ctr("a1", "a", "s", 1, pod.StateRunning)},
 			},
 			expect: Choice{Containers: []string{"a0"}},
 		},
-		"an empty old sandbox goes, the newest stays": {
+		"an empty old sandbox is removed, the newest is kept": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s0", 0, false), box("s1", 1, false), box("s2", 2, false)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, false), newSandbox("s2", 2, false)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited)},
 			},
 			expect: Choice{Sandboxes: []string{"s1"}},
 		},
-		"a sandbox goes together with its last container": {
+		"a sandbox is removed with its last container": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s0", 0, false), box("s1", 1, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("a1", "a", "s1", 1, pod.StateExited)},
 			},
 			expect: Choice{Containers: []string{"a0"}, Sandboxes: []string{"s0"}},
 		},
 		"a sandbox that is ready is not garbage": {
-			pod: pod.Observation{Sandboxes: []pod.Sandbox{box("s0", 0, true), box("s1", 1, true)}},
+			pod: pod.Observation{Sandboxes: []pod.Sandbox{newSandbox("s0", 0, true), newSandbox("s1", 1, true)}},
 		},
-		"nothing there": {},
-		"all run": {
+		"empty pod": {},
+		"all containers running": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s", 0, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateRunning), ctr("b0", "b", "s", 0, pod.StateRunning)},
 			},
 		},
-		"one dead and none that runs": {
+		"a single exited container is kept": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s", 0, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateExited)},
 			},
 		},
-		"of many dead the oldest go first": {
+		"the oldest exited containers are removed first": {
 			pod: pod.Observation{
-				Sandboxes: []pod.Sandbox{box("s", 0, true)},
+				Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{
 					ctr("a2", "a", "s", 2, pod.StateExited), ctr("a0", "a", "s", 0, pod.StateExited),
 					ctr("a3", "a", "s", 3, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateExited),
@@ -95,7 +95,7 @@ func TestVictims(t *testing.T) {
 		},
 		"the limit is per container name": {
 			pod: pod.Observation{
-				Sandboxes: []pod.Sandbox{box("s", 0, true)},
+				Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{
 					ctr("a0", "a", "s", 0, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateExited),
 					ctr("b0", "b", "s", 0, pod.StateExited), ctr("b1", "b", "s", 1, pod.StateExited),
@@ -103,30 +103,30 @@ func TestVictims(t *testing.T) {
 			},
 			expect: Choice{Containers: []string{"a0", "b0"}},
 		},
-		"the newest is about to start": {
+		"the newest container is created but not started": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s", 0, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateCreated)},
 			},
 		},
 		"a dead sandbox stays while a container in it may run": {
 			pod: pod.Observation{
-				Sandboxes: []pod.Sandbox{box("s0", 0, false), box("s1", 1, true)},
+				Sandboxes: []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 				Containers: []pod.Container{
 					ctr("a0", "a", "s0", 0, pod.StateUnknown), ctr("b0", "b", "s0", 0, pod.StateRunning), ctr("a1", "a", "s1", 1, pod.StateRunning),
 				},
 			},
 		},
-		"the only sandbox stays, dead and empty": {
-			pod: pod.Observation{Sandboxes: []pod.Sandbox{box("s0", 0, false)}},
+		"the only sandbox is kept even if stopped and empty": {
+			pod: pod.Observation{Sandboxes: []pod.Sandbox{newSandbox("s0", 0, false)}},
 		},
 		"sandboxes with the same attempt": {
-			pod:    pod.Observation{Sandboxes: []pod.Sandbox{box("s0", 1, false), box("s1", 1, false)}},
+			pod:    pod.Observation{Sandboxes: []pod.Sandbox{newSandbox("s0", 1, false), newSandbox("s1", 1, false)}},
 			expect: Choice{Sandboxes: []string{"s0"}},
 		},
 		"the sandbox of a retained container is kept": {
 			pod: pod.Observation{
-				Sandboxes:  []pod.Sandbox{box("s0", 0, false), box("s1", 1, true)},
+				Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("b1", "b", "s1", 0, pod.StateRunning)},
 			},
 		},
@@ -143,7 +143,7 @@ func TestVictims(t *testing.T) {
 // Under disk pressure, all dead instances of a completed pod are removed, and no others.
 func TestVictimsOfEnded(t *testing.T) {
 	o := pod.Observation{
-		Sandboxes: []pod.Sandbox{box("s0", 0, false), box("s1", 1, false)},
+		Sandboxes: []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, false)},
 		Containers: []pod.Container{
 			ctr("a0", "a", "s0", 0, pod.StateExited), ctr("b0", "b", "s1", 0, pod.StateExited), ctr("c0", "c", "s1", 0, pod.StateUnknown),
 		},
@@ -178,7 +178,7 @@ func (f *fakeRuntime) RemoveSandbox(ctx context.Context, id string) error {
 
 func TestRoundGoesOnAfterFailure(t *testing.T) {
 	o := pod.Observation{
-		Sandboxes:  []pod.Sandbox{box("s0", 0, false), box("s1", 1, true)},
+		Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 		Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("a1", "a", "s1", 1, pod.StateExited)},
 	}
 	o.Sort()
@@ -193,5 +193,5 @@ func TestRoundGoesOnAfterFailure(t *testing.T) {
 	require.Equal(t, []string{"a0", "s0"}, rt.removed)
 	left, err := os.ReadDir(links)
 	require.NoError(t, err)
-	require.Len(t, left, 2, "only the dead link of ours is removed")
+	require.Len(t, left, 2, "only dangling links into the pod log directory are removed")
 }

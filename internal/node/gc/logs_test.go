@@ -13,18 +13,18 @@ import (
 
 func TestLogVictims(t *testing.T) {
 	for name, tc := range map[string]struct{ logs, present, want []uint32 }{
-		"the running one and the one before stay": {[]uint32{3, 0, 2, 1}, []uint32{3, 2}, []uint32{0, 1}},
-		"what the runtime has stays":              {[]uint32{0, 5, 6, 7}, []uint32{0, 7}, []uint32{5}},
-		"pruned ones can still be read":           {[]uint32{4, 5}, nil, nil},
-		"an instance that is newer than the list": {[]uint32{6, 7, 8}, []uint32{6, 7}, nil},
-		"none": {},
+		"current and previous logs are kept":       {[]uint32{3, 0, 2, 1}, []uint32{3, 2}, []uint32{0, 1}},
+		"logs of existing containers are kept":     {[]uint32{0, 5, 6, 7}, []uint32{0, 7}, []uint32{5}},
+		"the latest logs outlive their containers": {[]uint32{4, 5}, nil, nil},
+		"container created after the listing":      {[]uint32{6, 7, 8}, []uint32{6, 7}, nil},
+		"none":                                     {},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, tc.want, LogVictims(tc.logs, tc.present)) })
 	}
 }
 
 func TestLogsGoWithTheirContainers(t *testing.T) {
-	s := box("s", 0, true)
+	s := newSandbox("s", 0, true)
 	s.Key = types.NamespacedName{Namespace: "shop", Name: "web"}
 	o := pod.Observation{Sandboxes: []pod.Sandbox{s}, Containers: []pod.Container{
 		ctr("a3", "a", "s", 3, pod.StateRunning), ctr("a2", "a", "s", 2, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateExited),
@@ -80,7 +80,7 @@ func TestLogsAreCollectedUnderEveryNameOfAPod(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, nil, 0o600))
 		files = append(files, path)
 	}
-	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": {Sandboxes: []pod.Sandbox{box("s", 0, true)}}}}
+	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": {Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)}}}}
 	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs}
 	require.NoError(t, c.Round(t.Context()))
 	left, err := filepath.Glob(filepath.Join(logs, "*/*/*"))

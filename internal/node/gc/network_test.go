@@ -20,9 +20,9 @@ func TestNetworkState(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Now(), Boot: time.Hour, BootID: "second"}
 	const old, recent = 2 * time.Hour, time.Minute
 	files := map[string]struct {
-		age  time.Duration
-		text string
-		goes bool
+		age         time.Duration
+		text        string
+		wantRemoved bool
 	}{
 		"results/bridge-dead-eth0":           {old, "", true},
 		"results/cni-loopback-dead-lo":       {recent, "{\x00", true}, // the clock was behind when the power failed
@@ -60,13 +60,13 @@ func TestNetworkState(t *testing.T) {
 	require.Equal(t, []int{5, 2}, []int{removed, empty})
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		_, err := os.Lstat(filepath.Join(n.Dir, name))
-		require.Equal(t, files[name].goes, os.IsNotExist(err), name)
+		require.Equal(t, files[name].wantRemoved, os.IsNotExist(err), name)
 	}
 	removed, _, err = n.Clear()
 	require.NoError(t, err)
 	require.Zero(t, removed)
 
-	// The power failed before the runtime had noted any sandbox of a network.
+	// The power failed before the runtime had recorded any sandbox on the network.
 	path := filepath.Join(n.Dir, "networks/podman/10.89.0.2")
 	n.Networks = []string{"podman"}
 	removed, empty, err = n.Clear()
@@ -76,6 +76,6 @@ func TestNetworkState(t *testing.T) {
 
 	n.Dir = filepath.Join(n.Dir, "none")
 	removed, _, err = n.Clear()
-	require.NoError(t, err, "a machine without networks of pods")
+	require.NoError(t, err, "a missing CNI directory is not an error")
 	require.Zero(t, removed)
 }

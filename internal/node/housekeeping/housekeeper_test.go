@@ -47,7 +47,7 @@ type knownPods map[types.UID]bool
 func (k knownPods) Knows(uid types.UID) bool   { return k[uid] }
 func (k knownPods) Known() iter.Seq[types.UID] { return maps.Keys(k) }
 
-// TestSweepDoesNotWaitForCSI: the record lists an orphan, a pod that has ended and one that runs.
+// TestSweepDoesNotWaitForCSI uses a volume record that lists an orphaned, a terminated and a running pod.
 func TestSweepDoesNotWaitForCSI(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root, log := t.TempDir(), events.NewLog("test", "node")

@@ -54,7 +54,7 @@ func TestTerminationMessages(t *testing.T) {
 	require.Empty(t, l.TerminationMessage(p, with(func(c *pod.Container) { c.LogTells = false })))
 
 	require.NoError(t, os.WriteFile(file, []byte("so long"), 0o600))
-	require.Equal(t, "so long", l.TerminationMessage(p, c), "the file comes first")
+	require.Equal(t, "so long", l.TerminationMessage(p, c), "the file takes precedence over the log")
 	require.NoError(t, os.Remove(file))
 
 	var many []string
@@ -64,7 +64,7 @@ func TestTerminationMessages(t *testing.T) {
 	logged(many...)
 	require.Equal(t, strings.Join(many[20:], "\n")+"\n", l.TerminationMessage(p, c), "80 lines")
 	logged(strings.Repeat("ü", 2000))
-	require.Equal(t, strings.Repeat("ü", 1023)+"\n", l.TerminationMessage(p, c), "2048 bytes, and no half of a rune")
+	require.Equal(t, strings.Repeat("ü", 1023)+"\n", l.TerminationMessage(p, c), "truncated to 2048 bytes at a rune boundary")
 
 	require.NoError(t, os.Mkdir(file, 0o700))
 	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "a read error must not fall back to the log")
@@ -80,7 +80,7 @@ func TestFailedRemovalIsRetried(t *testing.T) {
 	require.NoError(t, unix.Mount(busy, busy, "", unix.MS_BIND, ""))
 	m.Remove("u1", types.NamespacedName{Namespace: "shop", Name: "web"})
 	m.RetryRemovals()
-	require.DirExists(t, busy, "somebody has mounted it")
+	require.DirExists(t, busy, "a mount point cannot be removed")
 	require.NoError(t, unix.Unmount(busy, 0))
 	m.RetryRemovals()
 	require.NoDirExists(t, filepath.Join(m.dir, "shop_web_u1"))

@@ -153,7 +153,7 @@ func TestUsage(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 3, m.usageCalls)
 		time.Sleep(time.Hour)
-		require.Equal(t, 3, m.usageCalls, "nobody asks")
+		require.Equal(t, 3, m.usageCalls, "no sampling without requests")
 		s, err = p.Usage(t.Context(), pods())
 		require.NoError(t, err)
 		require.Equal(t, 5, m.usageCalls, "a stale sample is not used for the rate")
@@ -198,7 +198,7 @@ func TestSummary(t *testing.T) {
 		require.EqualValues(t, 10, *web.EphemeralStorage.InodesUsed)
 		used, err := p.Usage(t.Context(), pods())
 		require.NoError(t, err)
-		require.Nil(t, used.Pods[0].Containers[0].Logs, "it has its own")
+		require.Nil(t, used.Pods[0].Containers[0].Logs, "Summary must not modify the cached usage")
 
 		_, err = p.Summary(t.Context(), pods())
 		require.NoError(t, err)

@@ -78,7 +78,7 @@ func (d *crashingDisk) RemoveTree(ctx context.Context, name string) error {
 	return d.step(func() error { return d.rootDisk.RemoveTree(ctx, name) }, func() error {
 		return fs.WalkDir(d.rootDisk, name, func(path string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() {
-				err = errors.Join(d.rootDisk.Remove(path), fs.SkipAll) // the first file alone
+				err = errors.Join(d.rootDisk.Remove(path), fs.SkipAll) // remove only the first file
 			}
 			return err
 		})
@@ -159,7 +159,7 @@ func TestWriterIsAtomic(t *testing.T) {
 			was, want := render(before, group), render(after, group)
 			d := &crashingDisk{rootDisk: plain, left: rapid.IntRange(-1, 40).Draw(t, "crash"), after: func() {
 				if now := read(t, dir, before, after); now != was {
-					require.Equal(t, want, now, "a mixture")
+					require.Equal(t, want, now, "the reader sees a mix of old and new content")
 				}
 			}}
 			if d.left < 0 {

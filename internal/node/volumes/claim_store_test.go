@@ -121,7 +121,7 @@ func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 			err := m.SetUp(t.Context(), p)
 			require.ErrorContains(t, err, "is the disk mounted?")
 			require.Equal(t, ReasonFailedMount, pod.ReasonOf(err, ""))
-			require.NoError(t, os.Mkdir(path, 0o700), "it was not created")
+			require.NoError(t, os.Mkdir(path, 0o700), "SetUp must not create the directory")
 			require.NoError(t, m.SetUp(t.Context(), p))
 			require.EqualValues(t, 77, groupOf(t, path))
 

@@ -47,8 +47,8 @@ func TestClaims(t *testing.T) {
 	declare(m.Claims, claims.Manifests{})
 	require.NoError(t, m.SetUp(t.Context(), p), "its current pod keeps the claim")
 	require.NoError(t, m.TearDown(t.Context(), uid))
-	require.FileExists(t, file, "it outlives its pods")
-	require.Equal(t, pod.ClassMissing, pod.ClassOf(m.SetUp(t.Context(), p)), "another pod does not get it")
+	require.FileExists(t, file, "the data outlives the pod")
+	require.Equal(t, pod.ClassMissing, pod.ClassOf(m.SetUp(t.Context(), p)), "a new pod cannot use a removed claim")
 	left, err = m.Claims.List()
 	require.NoError(t, err)
 	require.Equal(t, []Claim{{Key: key, Path: m.Claims.dir(key)}}, left)
@@ -119,11 +119,11 @@ func TestApplyFSGroup(t *testing.T) {
 			require.Equal(t, mode, info.Mode())
 		}
 	}
-	give := func(group int64, policy corev1.PodFSGroupChangePolicy) {
+	apply := func(group int64, policy corev1.PodFSGroupChangePolicy) {
 		t.Helper()
 		applyFSGroup(t, dir, group, &policy)
 	}
-	give(77, corev1.FSGroupChangeAlways)
+	apply(77, corev1.FSGroupChangeAlways)
 	for _, path := range []string{"", "d", "d/e"} {
 		check(filepath.Join(dir, path), 0, 77)
 	}
@@ -134,9 +134,9 @@ func TestApplyFSGroup(t *testing.T) {
 	check(filepath.Join(dir, "mnt"), fs.ModeDir|0o700, 0)
 
 	require.NoError(t, os.Lchown(filepath.Join(dir, "d/e/f"), -1, 0))
-	give(77, corev1.FSGroupChangeOnRootMismatch)
+	apply(77, corev1.FSGroupChangeOnRootMismatch)
 	check(filepath.Join(dir, "d/e/f"), 0o761, 0)
-	give(78, corev1.FSGroupChangeOnRootMismatch)
+	apply(78, corev1.FSGroupChangeOnRootMismatch)
 	check(filepath.Join(dir, "d/e/f"), 0o761, 78)
 	require.NoError(t, os.Lchown(filepath.Join(dir, "d/e/f"), -1, 0))
 	applyFSGroup(t, dir, 78, nil)

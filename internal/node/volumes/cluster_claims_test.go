@@ -58,7 +58,7 @@ func TestVolumeGroupIsSupplemental(t *testing.T) {
 	annotations[claims.GroupAnnotation] = "1234"
 	m, p := withClusterClaim(t, annotations)
 	require.Equal(t, []int64{1234}, m.WithVolumeGroups(p).Spec.SecurityContext.SupplementalGroups)
-	require.Nil(t, p.Spec.SecurityContext, "specs are shared")
+	require.Nil(t, p.Spec.SecurityContext, "the shared spec is not modified")
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{SupplementalGroups: []int64{1234, 5}}
 	require.Equal(t, []int64{1234, 5}, m.WithVolumeGroups(p).Spec.SecurityContext.SupplementalGroups)
 

@@ -191,7 +191,7 @@ func TestContent(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, at("kubernetes.io~configmap/cm"), got[0].HostPath)
 	for _, mount := range got[:5] {
-		require.True(t, mount.ReadOnly, "VOL: what is filled from elsewhere is not for containers to change")
+		require.True(t, mount.ReadOnly, "content volumes are mounted read-only")
 	}
 	key, err := os.ReadFile(got[4].HostPath)
 	require.NoError(t, err)
@@ -199,7 +199,7 @@ func TestContent(t *testing.T) {
 	p.Spec.Containers[0].VolumeMounts = mounts
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 	require.ErrorContains(t, err, `cannot mount subPath "none" of volume "cm" in container "c"`)
-	require.Equal(t, pod.ClassMissing, pod.ClassOf(err), "the key may come")
+	require.Equal(t, pod.ClassMissing, pod.ClassOf(err), "the key may be added later")
 	require.NoFileExists(t, at("kubernetes.io~configmap/cm/none"))
 
 	// Updates propagate, and deletions do not.

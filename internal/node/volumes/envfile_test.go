@@ -90,7 +90,7 @@ func TestUsage(t *testing.T) {
 	after, err := m.Usage(t.Context(), uid, "e")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, after.Bytes-before.Bytes, int64(len(data)))
-	require.Less(t, after.Bytes-before.Bytes, int64(len(data)+len(data)/2), "once, and nothing from elsewhere")
+	require.Less(t, after.Bytes-before.Bytes, int64(len(data)+len(data)/2), "hard links count once; symlink targets and nested mounts are excluded")
 	require.Equal(t, int64(3), after.Inodes-before.Inodes, "a directory, a file with two names, and a link")
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -147,7 +147,7 @@ func TestUnchangeableFilesDoNotBlockThePod(t *testing.T) {
 		result <- errors.Join(unix.Setfsgid(7), unix.Setfsuid(65534), Ownership{m.events}.Apply(t.Context(), p, "."))
 	}()
 	require.NoError(t, <-result)
-	require.EqualValues(t, 0o660, modeOf(t, dir+"/rows"), "the pass continues")
+	require.EqualValues(t, 0o660, modeOf(t, dir+"/rows"), "the walk continues after an error")
 	require.Contains(t, fmt.Sprint(m.events.List()), "operation not permitted")
 
 	require.NoError(t, unix.Mount("", filepath.Dir(dir), "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))

@@ -111,7 +111,7 @@ func TestNFSClaim(t *testing.T) {
 	m = contentManager(t, objects)
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.True(t, strings.HasSuffix(textOf(t, "/sbin/calls"), "kubernetes.io~nfs/shared -o rw,soft"))
-	require.Empty(t, m.ClusterClaims(p), "it is not measured")
+	require.Empty(t, m.ClusterClaims(p), "NFS volumes have no stats")
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 

@@ -156,8 +156,8 @@ func TestSubPathSwappedLater(t *testing.T) {
 func TestForeignMount(t *testing.T) {
 	for _, medium := range []corev1.StorageMedium{corev1.StorageMediumDefault, corev1.StorageMediumMemory} {
 		m := newManager(t)
-		treasure := t.TempDir()
-		require.NoError(t, os.WriteFile(filepath.Join(treasure, "gold"), nil, 0o600))
+		foreignDir := t.TempDir()
+		require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "gold"), nil, 0o600))
 		v := emptyDirVolume("e")
 		v.EmptyDir.Medium = medium
 		p := testPod([]corev1.Volume{v, memoryVolume("other", "")}, corev1.VolumeMount{Name: "other", MountPath: "/o", SubPath: "s"})
@@ -166,17 +166,17 @@ func TestForeignMount(t *testing.T) {
 		require.NoError(t, err)
 		inside := filepath.Join(m.emptyDir(uid, "e"), "deep", "mnt")
 		require.NoError(t, os.MkdirAll(inside, 0o700))
-		require.NoError(t, unix.Mount(treasure, inside, "", unix.MS_BIND, ""))
+		require.NoError(t, unix.Mount(foreignDir, inside, "", unix.MS_BIND, ""))
 
 		err = m.TearDown(t.Context(), uid)
 		require.ErrorContains(t, err, "cannot tear down the volumes of pod "+string(uid)+": ")
 		require.ErrorContains(t, err, "mounted by someone else")
-		require.FileExists(t, filepath.Join(treasure, "gold"))
+		require.FileExists(t, filepath.Join(foreignDir, "gold"))
 		require.FileExists(t, filepath.Join(inside, "gold"))
 		require.NoError(t, unix.Unmount(inside, 0))
 		require.NoError(t, m.TearDown(t.Context(), uid))
 		require.NoDirExists(t, m.PodDir(uid))
-		require.FileExists(t, filepath.Join(treasure, "gold"))
+		require.FileExists(t, filepath.Join(foreignDir, "gold"))
 	}
 }
 
@@ -184,14 +184,14 @@ func TestForeignMount(t *testing.T) {
 func TestRemoveStopsAtMounts(t *testing.T) {
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m)
-	treasure := filepath.Join(filepath.Dir(m.pods), "treasure")
-	require.NoError(t, os.Mkdir(treasure, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(treasure, "gold"), nil, 0o600))
+	foreignDir := filepath.Join(filepath.Dir(m.pods), "treasure")
+	require.NoError(t, os.Mkdir(foreignDir, 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "gold"), nil, 0o600))
 	inside := filepath.Join(dir, "mnt")
 	require.NoError(t, os.Mkdir(inside, 0o700))
-	require.NoError(t, unix.Mount(treasure, inside, "", unix.MS_BIND, ""))
+	require.NoError(t, unix.Mount(foreignDir, inside, "", unix.MS_BIND, ""))
 	require.ErrorContains(t, removeTree(t.Context(), m.PodDir(p.UID)), inside+": it is a mount")
-	require.FileExists(t, filepath.Join(treasure, "gold"))
+	require.FileExists(t, filepath.Join(foreignDir, "gold"))
 }
 
 // Symlinks, large directories, deep trees and unusual names are removed. Symlink targets are kept.

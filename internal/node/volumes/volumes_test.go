@@ -255,11 +255,11 @@ func TestMounts(t *testing.T) {
 	require.NoError(t, err)
 	info, err := os.Stat(got[2].HostPath)
 	require.NoError(t, err)
-	require.EqualValues(t, len("new\n"+hostsEnd), info.Size(), "it is cut")
+	require.EqualValues(t, len("new\n"+hostsEnd), info.Size(), "the file is truncated")
 
 	got, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 5})
 	require.NoError(t, err)
-	require.Len(t, got, 3, "no text, no file")
+	require.Len(t, got, 3, "no hosts file is mounted without HostsText")
 
 	p.Spec.Containers[0].VolumeMounts[0].MountPath = "/etc//hosts"
 	p.Spec.Containers[0].VolumeMounts[1].MountPath = "/dev/termination-log"
@@ -298,7 +298,7 @@ func TestTerminationMessage(t *testing.T) {
 	require.Contains(t, m.TerminationMessage(uid, "c", 9), "cannot read the termination message")
 	require.Contains(t, m.TerminationMessage("../x", "c", 0), "cannot use")
 	write(5, "")
-	require.NoFileExists(t, m.TerminationMessagePath(uid, "c", 0), "old ones go")
+	require.NoFileExists(t, m.TerminationMessagePath(uid, "c", 0), "old message files are removed")
 	require.FileExists(t, m.TerminationMessagePath(uid, "c", 1))
 }
 

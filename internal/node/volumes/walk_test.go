@@ -61,7 +61,7 @@ func TestWalkDeepTree(t *testing.T) {
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &few))
 	err = m.TearDown(t.Context(), uid)
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_NOFILE, &files))
-	require.True(t, err == nil, "the path is too long to be shown") //nolint:testifylint // NoError would print the long path
+	require.True(t, err == nil, "TearDown failed") //nolint:testifylint // NoError would print the long path
 	require.NoDirExists(t, m.PodDir(uid))
 	require.Equal(t, before, openFiles(t))
 }

@@ -109,8 +109,7 @@ func (c *container) read(tail int64, o Options) string {
 	return b.String()
 }
 
-// files returns the names of the segments and how many bytes each has, all in
-// order of their names.
+// files returns the sorted file names in the log directory.
 func (c *container) files() []string {
 	c.Helper()
 	entries, err := os.ReadDir(filepath.Dir(c.path))

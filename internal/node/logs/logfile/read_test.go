@@ -349,7 +349,7 @@ func TestFollow(t *testing.T) {
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Rename(c.path+".20260203-040500", c.path))
 		c.write(5)
-		eventually(t, "the others", func() bool { return output.String() == lines(0, 10) })
+		eventually(t, "the remaining lines", func() bool { return output.String() == lines(0, 10) })
 		end()
 	})
 	t.Run("a truncated file", func(t *testing.T) {
@@ -359,7 +359,7 @@ func TestFollow(t *testing.T) {
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Truncate(c.path, 0))
 		c.write(2)
-		eventually(t, "the others", func() bool { return output.String() == lines(0, 7) })
+		eventually(t, "the remaining lines", func() bool { return output.String() == lines(0, 7) })
 		end()
 	})
 	t.Run("cancellation", func(t *testing.T) {

@@ -21,7 +21,7 @@ func TestRotate(t *testing.T) {
 	c := newContainer(t)
 	acted, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 	require.NoError(t, err)
-	require.False(t, acted, "it is small")
+	require.False(t, acted, "the log is below the size limit")
 
 	for i := range 4 {
 		c.write(10)
@@ -39,7 +39,7 @@ func TestRotate(t *testing.T) {
 	_, err = c.rotator(rotationTime(30)).Check(t.Context(), c.path)
 	require.NoError(t, err)
 	require.Len(t, c.files(), 5, "MaxFiles includes the current file")
-	require.Equal(t, lines(10, 51), c.read(-1, Options{}), "the oldest went")
+	require.Equal(t, lines(10, 51), c.read(-1, Options{}), "the oldest segment is removed")
 }
 
 // Segment names stay unique and ordered within one second and after a backward clock step.
@@ -124,7 +124,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 		steps := 0
 		t.Run(strconv.Itoa(crashStep), func(t *testing.T) {
 			c := newContainer(t)
-			whole := func() {
+			requireAllLines := func() {
 				t.Helper()
 				require.Equal(t, lines(0, c.next), c.read(-1, Options{}))
 			}
@@ -136,7 +136,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 				r.afterStep = func(step string) error {
 					steps++
 					c.write(1)
-					whole()
+					requireAllLines()
 					if steps == crashStep {
 						hit = step
 						return crash
@@ -152,16 +152,16 @@ func TestCrashAtEveryStep(t *testing.T) {
 			}
 			t.Log("crashed after: ", hit)
 			c.write(3)
-			whole()
+			requireAllLines()
 			for i := range 4 { // after a restart, it cleans up and then rotates
 				r := c.rotator(rotationTime(30 + i))
 				r.Policy.MaxFiles = 10
 				require.NoError(t, r.CleanUp(t.Context(), c.path))
-				whole()
+				requireAllLines()
 				_, err := r.Check(t.Context(), c.path)
 				require.NoError(t, err)
 				c.write(10)
-				whole()
+				requireAllLines()
 			}
 			for i, name := range c.files() {
 				require.NotContains(t, name, tempSuffix)
@@ -232,7 +232,7 @@ func TestAttempts(t *testing.T) {
 	}
 	left, err := list(dir)
 	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"11.log", "x.log", "4.log.old", "7"}, left, "only what is ours")
+	require.ElementsMatch(t, []string{"11.log", "x.log", "4.log.old", "7"}, left, "unrelated files are kept")
 	found, err = Attempts(filepath.Join(dir, "none"))
 	require.NoError(t, err)
 	require.Empty(t, found)

@@ -115,7 +115,7 @@ func TestDriverMayRefuseToUndoOnlyARefusedPublish(t *testing.T) {
 
 		n.handle("Publish", failsAfter)
 		n.requirePublishError(claimOf("a", "1"), "injected")
-		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "it is mounted")
+		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "the target is still mounted")
 	})
 }
 

@@ -45,7 +45,7 @@ func TestPodsShareOneStage(t *testing.T) {
 		n.publish(reader)
 		n.requireCalls("Stage", "Publish", "Publish")
 		require.Equal(n.t, []corev1.UniqueVolumeName{"kubernetes.io/csi/mock.example.com^1"}, n.InUse())
-		require.Equal(n.t, []int64{7}, n.groups, "not for the reader")
+		require.Equal(n.t, []int64{7}, n.groups, "fsGroup is not applied for the read-only pod")
 		require.NotContains(n.t, n.records(), "hidden")
 
 		stage, publish := lastRequest[*spec.NodeStageVolumeRequest](n, "Stage"), lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")

@@ -41,15 +41,15 @@ func TestExpansion(t *testing.T) {
 		current, allocated, pv, want int64
 		shared, unneeded, report     bool
 	}{
-		"unchanged":             {current: 1, pv: 1, shared: true},
-		"pending":               {status: corev1.PersistentVolumeClaimNodeResizePending, current: 1, allocated: 2, pv: 3, want: 2, report: true},
-		"interrupted":           {status: corev1.PersistentVolumeClaimNodeResizeInProgress, current: 1, pv: 3, want: 3, report: true},
-		"controller is working": {status: corev1.PersistentVolumeClaimControllerResizeInProgress, current: 1, allocated: 2, pv: 2},
-		"infeasible":            {status: corev1.PersistentVolumeClaimNodeResizeInfeasible, current: 1, allocated: 2, pv: 2},
-		"older resizer":         {current: 1, pv: 2, want: 2, report: true},
-		"done":                  {current: 2, allocated: 2, pv: 2},
-		"done by another node":  {current: 2, allocated: 2, pv: 2, shared: true, want: 2},
-		"no node has work":      {current: 2, allocated: 2, pv: 2, shared: true, unneeded: true},
+		"unchanged":                   {current: 1, pv: 1, shared: true},
+		"pending":                     {status: corev1.PersistentVolumeClaimNodeResizePending, current: 1, allocated: 2, pv: 3, want: 2, report: true},
+		"interrupted":                 {status: corev1.PersistentVolumeClaimNodeResizeInProgress, current: 1, pv: 3, want: 3, report: true},
+		"controller is working":       {status: corev1.PersistentVolumeClaimControllerResizeInProgress, current: 1, allocated: 2, pv: 2},
+		"infeasible":                  {status: corev1.PersistentVolumeClaimNodeResizeInfeasible, current: 1, allocated: 2, pv: 2},
+		"older resizer":               {current: 1, pv: 2, want: 2, report: true},
+		"done":                        {current: 2, allocated: 2, pv: 2},
+		"done by another node":        {current: 2, allocated: 2, pv: 2, shared: true, want: 2},
+		"node expansion not required": {current: 2, allocated: 2, pv: 2, shared: true, unneeded: true},
 	} {
 		var claim corev1.PersistentVolumeClaim
 		claim.Status.Capacity = size(c.current)
