@@ -43,7 +43,7 @@ func TestEvents(t *testing.T) {
 		s.api.Start()
 		s.settle()
 		require.Equal(s, []string{"Pulling web", "Failed web", "BackOff web"}, s.apiEvents()[2:])
-		require.Len(s, s.requests(before, "events", http.MethodPost), 3, "each of them once")
+		require.Len(s, s.requests(before, "events", http.MethodPost), 3, "one request per distinct event")
 
 		before = len(s.api.Requests())
 		s.events.Pod(web, "main", corev1.EventTypeWarning, "Failed", "It is so")

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func projecting(s corev1.VolumeProjection) *corev1.Pod {
+func podWithProjection(s corev1.VolumeProjection) *corev1.Pod {
 	return podWithVolume("web", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{s}}})
 }
 
@@ -64,7 +64,7 @@ func TestTrustBundleSelection(t *testing.T) {
 				s.api.Create(bundle("one", "a/b", "live", "a comment\n"+pemOf("b", "a")))
 				s.api.Create(bundle("two", "a/b", "next", pemOf("b", "c")))
 				s.api.Create(bundle("foreign", "c/d", "live", pemOf("d")))
-				s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &c.selection}))
+				s.api.Create(podWithProjection(corev1.VolumeProjection{ClusterTrustBundle: &c.selection}))
 			}, func(s *fixture) {
 				got, problem := s.issued()
 				require.Equal(s, []string{c.want, c.problem}, []string{got, problem})
@@ -76,22 +76,22 @@ func TestTrustBundleSelection(t *testing.T) {
 func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
 	b := bundle("one", "", "", pemOf("a"))
 	withFixture(t, func(s *fixture) {
-		s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: &b.Name}}))
+		s.api.Create(podWithProjection(corev1.VolumeProjection{ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: &b.Name}}))
 	}, func(s *fixture) {
-		is := func(want string) {
+		requireIssued := func(want string) {
 			s.settle()
 			got, _ := s.issued()
 			require.Equal(s, want, got)
 		}
 		s.api.Create(b)
-		is(pemOf("a"))
+		requireIssued(pemOf("a"))
 		s.api.Update(b, func() { b.Spec.TrustBundle = pemOf("b") })
-		is(pemOf("b"))
+		requireIssued(pemOf("b"))
 		sets := len(s.sets())
 		s.api.Stop()
-		is(pemOf("b"))
+		requireIssued(pemOf("b"))
 		s.api.Start()
-		is(pemOf("b"))
+		requireIssued(pemOf("b"))
 		require.Len(s, s.sets(), sets, "unchanged content is not delivered again")
 	})
 }
@@ -115,11 +115,11 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "default"}}
 	withFixture(t, func(s *fixture) {
 		s.api.Create(account)
-		s.api.Create(projecting(corev1.VolumeProjection{PodCertificate: &corev1.PodCertificateProjection{
+		s.api.Create(podWithProjection(corev1.VolumeProjection{PodCertificate: &corev1.PodCertificateProjection{
 			SignerName: "a/b", KeyType: "ECDSAP256", CredentialBundlePath: "bundle", UserAnnotations: map[string]string{"a/c": "d"},
 		}}))
 	}, func(s *fixture) {
-		answer := func(condition, chain string) {
+		respond := func(condition, chain string) {
 			r := s.pendingRequest()
 			s.api.Update(r, func() {
 				r.Status = certificatesv1.PodCertificateRequestStatus{
@@ -129,28 +129,28 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 			})
 			s.settle()
 		}
-		is := func(want, problem string) {
+		requireIssued := func(want, problem string) {
 			got, why := s.issued()
 			require.Equal(s, want, got)
 			require.Regexp(s, problem, why)
 		}
-		is("", "signer a/b has not answered")
+		requireIssued("", "signer a/b has not answered")
 		s.api.DeleteNow(s.pendingRequest())
 		s.settle()
 		spec := s.pendingRequest().Spec
 		require.Equal(s, []any{s.pod("web").UID, account.UID, map[string]string{"a/c": "d"}},
 			[]any{spec.PodUID, spec.ServiceAccountUID, spec.UnverifiedUserAnnotations})
-		answer(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("leaf", "ca"))
-		is(pemOf("leaf", "ca"), "^$")
+		respond(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("leaf", "ca"))
+		requireIssued(pemOf("leaf", "ca"), "^$")
 
 		time.Sleep(time.Hour)
 		require.NotEqual(s, spec.StubPKCS10Request, s.pendingRequest().Spec.StubPKCS10Request)
-		is(pemOf("leaf", "ca"), "^$")
-		answer(certificatesv1.PodCertificateRequestConditionTypeDenied, "")
-		is("", "signer a/b refused .*: Policy: no")
+		requireIssued(pemOf("leaf", "ca"), "^$")
+		respond(certificatesv1.PodCertificateRequestConditionTypeDenied, "")
+		requireIssued("", "signer a/b refused .*: Policy: no")
 		time.Sleep(deniedRetry)
-		answer(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("next"))
-		is(pemOf("next"), "^$")
+		respond(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("next"))
+		requireIssued(pemOf("next"), "^$")
 	})
 }
 

@@ -32,7 +32,7 @@ func TestMirror(t *testing.T) {
 		s.put(proxy, corev1.PodRunning)
 		s.settle()
 		first := s.requireMirror()
-		require.Empty(s, names(s.set()), "the node does not run it twice")
+		require.Empty(s, names(s.set()), "a mirror pod is not delivered as a pod to run")
 
 		s.api.DeleteNow(first)
 		s.settle()
@@ -118,7 +118,8 @@ func TestLateLocalPod(t *testing.T) {
 	})
 }
 
-// TestMirrorHashWaitsForSwap: kubeadm takes a new hash with the phase Running as proof of an upgrade.
+// TestMirrorHashWaitsForSwap checks that the hash changes only after an in-place update completes: kubeadm takes a new
+// hash with the phase Running as proof of an upgrade.
 func TestMirrorHashWaitsForSwap(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		report := func(p *corev1.Pod, main corev1.ContainerStatus) *corev1.Pod {
@@ -158,12 +159,12 @@ func TestMirrorPriority(t *testing.T) {
 		priority    *int32
 		forbidden   bool
 	}{
-		"none":                    {},
-		"system class":            {class: "system-node-critical", want: "system-node-critical"},
-		"critical number":         {priority: new(int32(2000000000)), want: "system-cluster-critical"},
-		"class of both":           {class: "high", priority: new(int32(7)), want: "high"},
-		"class of this machine":   {class: "high", priority: new(int32(7)), forbidden: true},
-		"forbidden for some time": {class: "system-node-critical", want: "system-node-critical", forbidden: true},
+		"none":                       {},
+		"system class":               {class: "system-node-critical", want: "system-node-critical"},
+		"critical priority value":    {priority: new(int32(2000000000)), want: "system-cluster-critical"},
+		"class known to the cluster": {class: "high", priority: new(int32(7)), want: "high"},
+		"node-local class":           {class: "high", priority: new(int32(7)), forbidden: true},
+		"temporarily forbidden":      {class: "system-node-critical", want: "system-node-critical", forbidden: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, nil, func(s *fixture) {

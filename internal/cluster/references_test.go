@@ -67,9 +67,9 @@ func TestUnresolvedReferences(t *testing.T) {
 
 				// A terminating pod does not wait.
 				s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})
-				leaving := podWithVolume("leaving", c.volume)
-				s.api.Create(leaving)
-				s.api.Delete(leaving)
+				terminating := podWithVolume("leaving", c.volume)
+				s.api.Create(terminating)
+				s.api.Delete(terminating)
 				s.settle()
 				require.Equal(s, "db leaving web", names(s.set()))
 			})
@@ -80,7 +80,7 @@ func TestUnresolvedReferences(t *testing.T) {
 // TestReferences checks that an object is watched and delivered for as long as a pod refers to it.
 func TestReferences(t *testing.T) {
 	settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}}
-	refreshAt := settings.DeepCopy()
+	recreated := settings.DeepCopy()
 	withFixture(t, func(s *fixture) {
 		s.api.Create(settings)
 		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "other"}})
@@ -99,7 +99,7 @@ func TestReferences(t *testing.T) {
 		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
 		require.Equal(s, "db web", names(s.set()))
 
-		s.api.Create(refreshAt)
+		s.api.Create(recreated)
 		s.api.DeleteNow(newPod("web"))
 		s.settle()
 		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
@@ -115,25 +115,25 @@ func TestReferences(t *testing.T) {
 func TestTokens(t *testing.T) {
 	withFixture(t, func(s *fixture) { s.api.Create(podWithVolume("web", fromToken(3600))) }, func(s *fixture) {
 		web := s.pod("web")
-		is := func(number string) {
+		requireToken := func(number string) {
 			s.Helper()
 			require.Len(s, objects.Of[*corev1.Secret](s.set().Objects), 1)
 			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.set().Objects)[0].Data[pod.TokenKey]))
 			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.Of[*corev1.Secret](s.set().Objects)[0].Name)
 			require.Equal(s, "web", names(s.set()))
 		}
-		is("1")
+		requireToken("1")
 		time.Sleep(40 * time.Minute)
-		is("1")
+		requireToken("1")
 		time.Sleep(10 * time.Minute)
-		is("2")
+		requireToken("2")
 
 		s.api.Stop()
 		time.Sleep(2 * time.Hour)
-		is("2")
+		requireToken("2")
 		s.api.Start()
 		s.settle()
-		is("3")
+		requireToken("3")
 
 		s.api.DeleteNow(newPod("web"))
 		s.settle()

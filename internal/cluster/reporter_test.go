@@ -34,7 +34,7 @@ func TestNewestStatus(t *testing.T) {
 		status := s.stored("web").Status
 		require.Equal(s, corev1.PodRunning, status.Phase)
 		require.Len(s, status.Conditions, 2)
-		require.Contains(s, status.Conditions, gate, "it is somebody else's")
+		require.Contains(s, status.Conditions, gate, "another controller's condition is preserved")
 
 		version := s.stored("web").ResourceVersion
 		s.put(web, corev1.PodRunning)

@@ -30,7 +30,7 @@ func TestFirstSet(t *testing.T) {
 		s.api.Start()
 		s.settle()
 		require.False(s, s.source.Waiting())
-		require.Empty(s, s.sets(), "its Services are part of a set")
+		require.Empty(s, s.sets(), "no set is delivered until Services are synced")
 		heal()
 		s.settle()
 		require.Len(s, s.sets(), 1)
@@ -110,7 +110,7 @@ func TestLostWatches(t *testing.T) {
 		}{
 			{"dropped", s.api.DropWatches, func() {}},
 			{"compacted", func() { s.api.Stop(); s.api.Compact() }, s.api.Start},
-			{"away", s.api.Stop, func() { s.settle(); s.api.Start() }},
+			{"outage", s.api.Stop, func() { s.settle(); s.api.Start() }},
 		} {
 			s.api.Create(newPod("old"))
 			s.settle()
@@ -125,7 +125,7 @@ func TestLostWatches(t *testing.T) {
 			s.settle()
 		}
 		for _, set := range s.sets()[before:] {
-			require.True(s, slices.Contains(set.Pods, steady), "it did not change")
+			require.True(s, slices.Contains(set.Pods, steady), "an unchanged pod keeps its pointer")
 			require.Len(s, objects.Of[*corev1.ConfigMap](set.Objects), 1)
 		}
 	})

@@ -84,7 +84,7 @@ func TestEmbeddedCertificateIsRenewed(t *testing.T) {
 	embed(t, fakeapi.New(t), c.Kubeconfig, time.Hour)
 	restarted, err = c.Connect(t.Context())
 	require.NoError(t, err)
-	require.Less(t, time.Until(restarted.Renewable().NotAfter()), 2*time.Hour, "that of another cluster must")
+	require.Less(t, time.Until(restarted.Renewable().NotAfter()), 2*time.Hour, "a certificate from another cluster replaces the stored one")
 }
 
 func TestExpiredCertificateIsBootstrappedAgain(t *testing.T) {

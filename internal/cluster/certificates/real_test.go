@@ -22,7 +22,7 @@ func TestRealCertificates(t *testing.T) {
 	require.NoError(t, err)
 	kubeconfig := filepath.Join(dir, "kubeconfig")
 	require.NoError(t, obtain(t.Context(), kubeconfig, bootstrap, dir))
-	own := func() (string, *kubeclient.Client) {
+	connectAsNode := func() (string, *kubeclient.Client) {
 		config, err := kubeclient.Load(kubeconfig)
 		require.NoError(t, err)
 		client, err := kubeclient.New(config, "test")
@@ -31,7 +31,7 @@ func TestRealCertificates(t *testing.T) {
 		require.True(t, apierrors.IsNotFound(err), "the node is authorized but not registered: %v", err)
 		return clientDir(config), client
 	}
-	certificateDir, client := own()
+	certificateDir, client := connectAsNode()
 
 	c := NewClient(certificateDir, "edge")
 	first := c.current.Load()
@@ -43,5 +43,5 @@ func TestRealCertificates(t *testing.T) {
 	for deadline := time.Now().Add(time.Minute); c.current.Load().Leaf.Equal(first.Leaf); time.Sleep(100 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "the certificate was not rotated")
 	}
-	own()
+	connectAsNode()
 }

@@ -74,14 +74,14 @@ func (a *apiServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	if fault != nil {
 		err = fault(call, r)
 	}
-	var answer any
+	var response any
 	if err == nil {
 		var body []byte
 		if r.Body != nil {
 			body, err = io.ReadAll(r.Body)
 			require.NoError(a.t, err)
 		}
-		answer, err = a.serve(call, r, body)
+		response, err = a.serve(call, r, body)
 	}
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Type", "application/json")
@@ -92,10 +92,10 @@ func (a *apiServer) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 		s := status.Status()
 		s.Kind, s.APIVersion = "Status", "v1"
-		answer = s
+		response = s
 		w.WriteHeader(int(s.Code))
 	}
-	require.NoError(a.t, json.NewEncoder(w).Encode(answer))
+	require.NoError(a.t, json.NewEncoder(w).Encode(response))
 	return w.Result(), nil
 }
 
@@ -172,7 +172,7 @@ func (a *apiServer) patch(call, kind string, body []byte) {
 	case types.MergePatchType:
 		text, err = jsonpatch.MergePatch(old, body)
 	default:
-		require.Fail(a.t, "no patch of this kind", kind)
+		require.Fail(a.t, "unsupported patch type", kind)
 	}
 	require.NoError(a.t, err)
 	next := &corev1.Node{}
@@ -194,13 +194,13 @@ func strategicMerge(old, patch []byte) ([]byte, error) {
 	type object struct {
 		Status map[string]any `json:"status"`
 	}
-	var has, changes object
-	if err := errors.Join(json.Unmarshal(old, &has), json.Unmarshal(patch, &changes)); err != nil {
+	var existing, changes object
+	if err := errors.Join(json.Unmarshal(old, &existing), json.Unmarshal(patch, &changes)); err != nil {
 		return nil, err
 	}
 	for _, list := range []string{"conditions", "addresses"} {
 		items, _ := changes.Status[list].([]any)
-		before, _ := has.Status[list].([]any)
+		before, _ := existing.Status[list].([]any)
 		if items != nil {
 			changes.Status[list] = mergeByType(before, items)
 		}
@@ -212,7 +212,7 @@ func strategicMerge(old, patch []byte) ([]byte, error) {
 	return jsonpatch.MergePatch(old, whole)
 }
 
-func mergeByType(has, items []any) []any {
+func mergeByType(existing, items []any) []any {
 	isDirective := func(item any) bool { return reflect.DeepEqual(item, map[string]any{"$patch": "replace"}) }
 	if slices.ContainsFunc(items, isDirective) {
 		return slices.DeleteFunc(items, isDirective)
@@ -223,13 +223,13 @@ func mergeByType(has, items []any) []any {
 			o, _ := other.(map[string]any)
 			return o["type"] == fields["type"]
 		}
-		if i := slices.IndexFunc(has, same); i < 0 {
-			has = append(has, item)
-		} else if old, ok := has[i].(map[string]any); ok {
+		if i := slices.IndexFunc(existing, same); i < 0 {
+			existing = append(existing, item)
+		} else if old, ok := existing[i].(map[string]any); ok {
 			maps.Copy(old, fields)
 		}
 	}
-	return has
+	return existing
 }
 
 // change modifies the objects as another client would.

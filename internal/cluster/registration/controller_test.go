@@ -25,15 +25,15 @@ import (
 type cluster struct {
 	*testing.T
 	*apiServer
-	controller *Controller
-	log        *events.Log
-	self       atomic.Pointer[Description]
-	observed   atomic.Pointer[corev1.Node]
-	changed    chan struct{}
+	controller  *Controller
+	log         *events.Log
+	description atomic.Pointer[Description]
+	observed    atomic.Pointer[corev1.Node]
+	changed     chan struct{}
 }
 
-// described returns a node with some labels that is ready unless there are problems.
-func described(labels map[string]string, problems ...string) *Description {
+// newDescription returns a node with some labels that is ready unless there are problems.
+func newDescription(labels map[string]string, problems ...string) *Description {
 	return &Description{Labels: labels, Status: corev1.NodeStatus{
 		Capacity:    corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("4"), "hugepages-2Mi": resource.MustParse("64Mi")},
 		Allocatable: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("3500m"), "hugepages-2Mi": resource.MustParse("64Mi")},
@@ -54,13 +54,13 @@ func inCluster(t *testing.T, prepare func(c *cluster), test func(c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
 		c := &cluster{T: t, apiServer: newAPIServer(t), log: events.NewLog("nodelet", "edge"), changed: make(chan struct{})}
-		c.self.Store(described(map[string]string{"site": "north"}))
+		c.description.Store(newDescription(map[string]string{"site": "north"}))
 		client, err := kubeclient.New(&rest.Config{Host: "http://api", Transport: c.apiServer}, "nodelet/test")
 		require.NoError(t, err)
 		c.controller = New(Options{
 			Client: client, Events: c.log, Name: "edge", ProviderID: "metal://7", LeaseSeconds: 40, ReportPeriod: 5 * time.Minute,
 			Taints:   []corev1.Taint{{Key: "edge", Effect: corev1.TaintEffectNoSchedule}},
-			Describe: func(context.Context) Description { return *c.self.Load() },
+			Describe: func(context.Context) Description { return *c.description.Load() },
 			Observe:  func(_ context.Context, node *corev1.Node) { c.observed.Store(node) }, Changed: c.changed,
 		})
 		if prepare != nil {
@@ -172,7 +172,7 @@ func TestExistingNode(t *testing.T) {
 		require.Equal(c, "4", node.Labels["rack"])
 		require.Equal(c, "true", node.Annotations[attachDetach])
 		require.Equal(c, "metal://1", node.Spec.ProviderID)
-		require.Empty(c, node.Spec.Taints, "a node may not change them")
+		require.Empty(c, node.Spec.Taints, "a node cannot change its taints after registration")
 		require.Len(c, node.Status.VolumesAttached, 1)
 		require.Len(c, node.Status.Capacity, 3, "extended resources are kept, and stale huge pages removed: %v", node.Status.Capacity)
 		require.True(c, node.Status.Allocatable["example.com/dongle"].Equal(resource.MustParse("3")))
@@ -191,12 +191,12 @@ func TestExistingNode(t *testing.T) {
 // TestChanges checks that removed values are deleted, and that Changed triggers an immediate update.
 func TestChanges(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
-		now := described(nil, "node is shutting down")
+		now := newDescription(nil, "node is shutting down")
 		now.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "10.0.0.2"}, {Type: corev1.NodeHostName, Address: "edge"}}
 		now.Status.Images, now.Status.Features = nil, nil
 		delete(now.Status.Capacity, "hugepages-2Mi")
 		c.change(func() { c.node.Labels["rack"] = "4" })
-		c.self.Store(now)
+		c.description.Store(now)
 		time.Sleep(time.Second)
 		before := time.Now()
 		c.changed <- struct{}{}
@@ -214,10 +214,10 @@ func TestChanges(t *testing.T) {
 		require.Equal(c, "Node edge is not ready: node is shutting down", c.message("NodeNotReady"))
 		c.takeCounts()
 
-		c.self.Store(described(nil))
+		c.description.Store(newDescription(nil))
 		time.Sleep(updatePeriod + time.Second)
 		node, _ = c.snapshot()
-		require.Equal(c, described(nil).Status.Addresses, node.Status.Addresses)
+		require.Equal(c, newDescription(nil).Status.Addresses, node.Status.Addresses)
 		require.Len(c, node.Status.Images, 1)
 		require.Equal(c, 1, c.takeCounts()[patchStatus])
 	})
@@ -225,19 +225,19 @@ func TestChanges(t *testing.T) {
 
 // TestStart checks that a starting node is polled more often.
 func TestStart(t *testing.T) {
-	inCluster(t, func(c *cluster) { c.self.Store(described(nil, "the network is not ready")) }, func(c *cluster) {
+	inCluster(t, func(c *cluster) { c.description.Store(newDescription(nil, "the network is not ready")) }, func(c *cluster) {
 		time.Sleep(20 * time.Second)
-		c.self.Store(described(nil))
+		c.description.Store(newDescription(nil))
 		time.Sleep(time.Second)
 		node, _ := c.snapshot()
 		require.Equal(c, corev1.ConditionTrue, condition(c.T, node, corev1.NodeReady).Status)
 		require.Equal(c, 1, c.takeCounts()[patchStatus])
 	})
-	inCluster(t, func(c *cluster) { c.self.Store(described(nil, "the network is not ready")) }, func(c *cluster) {
+	inCluster(t, func(c *cluster) { c.description.Store(newDescription(nil, "the network is not ready")) }, func(c *cluster) {
 		time.Sleep(startupPeriod + updatePeriod)
 		c.takeCounts()
 		time.Sleep(time.Minute)
-		require.Equal(c, 6, c.takeCounts()[getNode], "there is something wrong, and it takes longer")
+		require.Equal(c, 6, c.takeCounts()[getNode], "polling slows down after the startup period")
 	})
 }
 
@@ -260,8 +260,8 @@ func TestConflict(t *testing.T) {
 func TestFaults(t *testing.T) {
 	nodes := schema.GroupResource{Resource: "nodes"}
 	for name, test := range map[string]struct {
-		fault func(call string, r *http.Request) error
-		says  string
+		fault       func(call string, r *http.Request) error
+		wantMessage string
 	}{
 		"refused": {func(string, *http.Request) error { return errors.New("connection refused") }, `: Get "http://api/api/v1/nodes/edge": connection refused; check the network and the API server at http://api`},
 		"broken":  {func(string, *http.Request) error { return apierrors.NewInternalError(errors.New("no leader")) }, ": Internal error occurred: no leader"},
@@ -279,7 +279,7 @@ func TestFaults(t *testing.T) {
 			inCluster(t, func(c *cluster) { c.breakFor(time.Minute, test.fault) }, func(c *cluster) {
 				time.Sleep(time.Minute)
 				require.Less(c, c.takeCounts()[getNode], 20)
-				require.Equal(c, "Cannot update the status of Node edge"+test.says, c.message("NodeStatusUpdateFailed"))
+				require.Equal(c, "Cannot update the status of Node edge"+test.wantMessage, c.message("NodeStatusUpdateFailed"))
 				require.Equal(c, 1, c.reasons()["NodeStatusUpdateFailed"])
 				time.Sleep(20 * time.Second)
 				node, lease := c.snapshot()
@@ -323,7 +323,7 @@ func TestLabelsForbidden(t *testing.T) {
 // TestReservedLabels: the API server would refuse the whole Node for one of them.
 func TestReservedLabels(t *testing.T) {
 	inCluster(t, func(c *cluster) {
-		c.self.Store(described(map[string]string{
+		c.description.Store(newDescription(map[string]string{
 			"site": "north", "node.kubernetes.io/instance-type": "pi", "topology.kubernetes.io/zone": "a", "node-role.kubernetes.io/worker": "",
 			"node-restriction.kubernetes.io/team": "red", "cluster.k8s.io/x": "y", "notkubernetes.io/x": "y", "kubernetes.io": "z",
 		}))
@@ -353,7 +353,7 @@ func TestShutdown(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.controller.o.Describe = func(ctx context.Context) Description {
 			<-ctx.Done()
-			return *described(nil, "the runtime does not answer")
+			return *newDescription(nil, "the runtime does not answer")
 		}
 	}, func(c *cluster) {
 		time.Sleep(time.Minute)

@@ -46,7 +46,7 @@ func withDrivers(t *testing.T, test func(r *csiRig)) {
 // restart starts a new Controller, which has no drivers yet.
 func (r *csiRig) restart() {
 	r.stop()
-	r.self.Store(described(map[string]string{"site": "north"}))
+	r.self.Store(newDescription(map[string]string{"site": "north"}))
 	client, err := kubeclient.New(r.api.Config(), "nodelet/test")
 	require.NoError(r, err)
 	c := New(Options{

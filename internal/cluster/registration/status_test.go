@@ -33,7 +33,7 @@ func TestStatus(t *testing.T) {
 	})
 	yes, no := true, false
 	pods := resource.MustParse("110")
-	require.Len(t, facts.Capacity, 1, "it belongs to others")
+	require.Len(t, facts.Capacity, 1, "the input is not modified")
 	require.True(t, got.Capacity.Pods().Equal(pods))
 	require.True(t, got.Allocatable.Pods().Equal(pods))
 	require.True(t, got.Capacity.Memory().Equal(memory))

@@ -55,9 +55,9 @@ func TestAwaitNodeCreatesNothing(t *testing.T) {
 
 func TestDroppedFieldsAreNoChange(t *testing.T) {
 	declare := func(c *cluster, features ...string) {
-		d := described(nil)
+		d := newDescription(nil)
 		d.Status.DeclaredFeatures = features
-		c.self.Store(d)
+		c.description.Store(d)
 	}
 	inCluster(t, func(c *cluster) { c.old = true; declare(c, "A") }, func(c *cluster) {
 		time.Sleep(4 * time.Minute)
@@ -81,7 +81,7 @@ func TestCloudProviderOwnsAddresses(t *testing.T) {
 		initial    []corev1.NodeAddress
 	}{
 		"detected":   {initial: []corev1.NodeAddress{{Type: corev1.NodeHostName, Address: "edge"}}},
-		"configured": {[]string{"10.0.0.1", "fd00::1"}, "10.0.0.1,fd00::1", described(nil).Status.Addresses},
+		"configured": {[]string{"10.0.0.1", "fd00::1"}, "10.0.0.1,fd00::1", newDescription(nil).Status.Addresses},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, func(c *cluster) { c.controller.o.ExternalCloud, c.controller.o.NodeIPs = true, tt.nodeIPs }, func(c *cluster) {
