@@ -77,12 +77,12 @@ func TestServeMetrics(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	address := taken.Addr().String()
-	ctx, leave := context.WithCancel(t.Context())
-	told := make(chan error, 10)
+	ctx, cancel := context.WithCancel(t.Context())
+	reports := make(chan error, 10)
 	ended := make(chan error, 1)
 	a := &fakeAgent{debug: server.Debug{Profiling: true, State: func(context.Context) any { return 1 }}}
-	go func() { ended <- server.ServeMetrics(ctx, address, a, func(err error) { told <- err }) }()
-	err = <-told
+	go func() { ended <- server.ServeMetrics(ctx, address, a, func(err error) { reports <- err }) }()
+	err = <-reports
 	require.ErrorContains(t, err, "cannot serve the metrics on "+address+" (metricsBindAddress): ")
 	require.ErrorContains(t, err, "address already in use; retrying every 5s")
 	require.NoError(t, taken.Close())
@@ -90,8 +90,8 @@ func TestServeMetrics(t *testing.T) {
 		code, _ := fetch(t, "http://"+address+"/healthz")
 		return code == http.StatusOK
 	}, time.Minute, 50*time.Millisecond)
-	require.NoError(t, <-told)
-	require.Empty(t, told, "it is told once")
+	require.NoError(t, <-reports)
+	require.Empty(t, reports, "the error is reported once")
 	code, body := fetch(t, "http://"+address+"/metrics")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "a_metric 1\n", body)
@@ -102,7 +102,7 @@ func TestServeMetrics(t *testing.T) {
 		code, _ := fetch(t, "http://"+address+path)
 		require.Equal(t, http.StatusNotFound, code, path)
 	}
-	leave()
+	cancel()
 	require.NoError(t, <-ended)
 }
 
@@ -111,6 +111,6 @@ func TestServeMetricsStopsRetrying(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, taken.Close()) }()
-	ctx, leave := context.WithCancel(t.Context())
-	require.NoError(t, server.ServeMetrics(ctx, taken.Addr().String(), &fakeAgent{}, func(error) { leave() }))
+	ctx, cancel := context.WithCancel(t.Context())
+	require.NoError(t, server.ServeMetrics(ctx, taken.Addr().String(), &fakeAgent{}, func(error) { cancel() }))
 }

@@ -55,7 +55,7 @@ func TestIdleConnections(t *testing.T) {
 		for range 1000 {
 			require.True(t, connect())
 		}
-		require.False(t, connect(), "more wait")
+		require.False(t, connect(), "connections over the limit are not accepted")
 
 		client := clients[0]
 		_, err := io.WriteString(client, "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -67,7 +67,7 @@ func TestIdleConnections(t *testing.T) {
 		_, err = client.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF)
 		require.Equal(t, 10*time.Second, time.Since(began))
-		require.True(t, connect(), "there is room again")
+		require.True(t, connect(), "closing idle connections frees capacity")
 		cancel()
 		require.NoError(t, <-ended)
 	})

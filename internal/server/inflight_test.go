@@ -15,7 +15,7 @@ import (
 
 // Shutdown waits for a handler even if its connection was hijacked.
 func TestServeWaits(t *testing.T) {
-	for name, takesOver := range map[string]bool{"an answer": false, "a connection taken over": true} {
+	for name, hijack := range map[string]bool{"an answer": false, "a connection taken over": true} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "s")
 			l, err := Listen(path, "no such group")
@@ -28,7 +28,7 @@ func TestServeWaits(t *testing.T) {
 				served <- serve(ctx, l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					defer close(ended)
 					close(began)
-					if !takesOver {
+					if !hijack {
 						<-r.Context().Done()
 						return
 					}
@@ -71,6 +71,6 @@ func TestShutdownWaitTimesOut(t *testing.T) {
 		synctest.Wait()
 		require.True(t, c.wait())
 		require.Equal(t, shutdownTimeout, time.Since(began))
-		require.True(t, new(inFlightHandler).wait(), "nobody is there")
+		require.True(t, new(inFlightHandler).wait(), "no requests are in flight")
 	})
 }

@@ -13,20 +13,20 @@ import (
 // Restart requests reach the agent, and its errors reach the client.
 func TestRestart(t *testing.T) {
 	a := &fakeAgent{}
-	ask := func(method, path string) (code int, body string) {
+	send := func(method, path string) (code int, body string) {
 		w := httptest.NewRecorder()
 		server.Handler(a).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, http.NoBody))
 		return w.Code, w.Body.String()
 	}
-	code, body := ask(http.MethodPost, "/restart/shop/web?container=app&container=db")
+	code, body := send(http.MethodPost, "/restart/shop/web?container=app&container=db")
 	require.Equal(t, http.StatusOK, code)
 	require.JSONEq(t, `{"token": "t1"}`, body)
 	require.Equal(t, []string{"shop", "web", "app", "db"}, a.restarted)
-	code, body = ask(http.MethodPost, "/restart/shop/nope")
+	code, body = send(http.MethodPost, "/restart/shop/nope")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Equal(t, "no such pod\n", body)
-	code, _ = ask(http.MethodPost, "/restart/shop/web?container=")
+	code, _ = send(http.MethodPost, "/restart/shop/web?container=")
 	require.Equal(t, http.StatusBadRequest, code)
-	code, _ = ask(http.MethodGet, "/restart/shop/web")
+	code, _ = send(http.MethodGet, "/restart/shop/web")
 	require.Equal(t, http.StatusMethodNotAllowed, code)
 }

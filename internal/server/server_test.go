@@ -169,13 +169,13 @@ func TestReadyz(t *testing.T) {
 		code   int
 		body   string
 	}{
-		{"all is well", healthy, "", 200, "ok"},
-		{"all is well, in detail", healthy, "?verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
-		{"something is wrong", unhealthy, "", 503, "[+]ping ok\n[-]runtime failed: connection refused\n[-]pleg failed: not yet\nreadyz check failed\n"},
+		{"healthy", healthy, "", 200, "ok"},
+		{"healthy, verbose", healthy, "?verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
+		{"failing checks", unhealthy, "", 503, "[+]ping ok\n[-]runtime failed: connection refused\n[-]pleg failed: not yet\nreadyz check failed\n"},
 		{"verbose failure", unhealthy, "?verbose", 503, "[+]ping ok\n[-]runtime failed: connection refused\n[-]pleg failed: not yet\nreadyz check failed\n"},
-		{"one left out", unhealthy, "?exclude=runtime", 503, "[+]ping ok\n[+]runtime excluded: ok\n[-]pleg failed: not yet\nreadyz check failed\n"},
+		{"one check excluded", unhealthy, "?exclude=runtime", 503, "[+]ping ok\n[+]runtime excluded: ok\n[-]pleg failed: not yet\nreadyz check failed\n"},
 		{"all failing checks excluded", unhealthy, "?exclude=runtime&exclude=pleg", 200, "ok"},
-		{"and told", unhealthy, "?verbose=true&exclude=runtime&exclude=pleg", 200, "[+]ping ok\n[+]runtime excluded: ok\n[+]pleg excluded: ok\nreadyz check passed\n"},
+		{"all failing checks excluded, verbose", unhealthy, "?verbose=true&exclude=runtime&exclude=pleg", 200, "[+]ping ok\n[+]runtime excluded: ok\n[+]pleg excluded: ok\nreadyz check passed\n"},
 		{"unknown check excluded", healthy, "?exclude=nothing&verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -288,7 +288,7 @@ func TestServe(t *testing.T) {
 	case err := <-ended:
 		require.NoError(t, err)
 	case <-time.After(time.Minute):
-		require.Fail(t, "it does not end")
+		require.Fail(t, "Serve did not return")
 	}
 	require.NoError(t, idle.Close())
 	require.NoFileExists(t, path)

@@ -116,8 +116,8 @@ func randomPolicy(random *rand.Rand, accounts int) string {
 	return b.String()
 }
 
-// judgedRequests lists every built-in kind, and has all forms of request for some.
-func judgedRequests() []string {
+// requestsToCompare lists every built-in kind, and has all forms of request for some.
+func requestsToCompare() []string {
 	targets := []string{"/version", "/apis", "/livez", "/metrics/slis", "/api/v1/namespaces/shop", podsPath + "/x/log", podsPath + "/y/log"}
 	for _, k := range newCatalog(nil, "v1.0.0").kinds {
 		if slices.Contains(k.verbs[""], "watch") {
@@ -167,17 +167,17 @@ func TestRealRBACVerdicts(t *testing.T) {
 		require.NoError(t, response.Body.Close())
 		return response.StatusCode == http.StatusForbidden
 	}
-	verdicts, settled := map[bool]int{}, time.Now().Add(time.Minute)
-	for _, target := range judgedRequests() {
+	counts, settled := map[bool]int{}, time.Now().Add(time.Minute)
+	for _, target := range requestsToCompare() {
 		for account := range accounts {
-			verdict := forbidden(ours.URL+target, account)
-			for forbidden(plane.Server()+target, account) != verdict { // the controller aggregates roles in the background
-				require.True(t, time.Now().Before(settled), "account a%d, %s: nodelet forbids it: %t", account, target, verdict)
+			denied := forbidden(ours.URL+target, account)
+			for forbidden(plane.Server()+target, account) != denied { // the controller aggregates roles in the background
+				require.True(t, time.Now().Before(settled), "account a%d, %s: nodelet forbids it: %t", account, target, denied)
 				time.Sleep(100 * time.Millisecond)
 			}
-			verdicts[verdict]++
+			counts[denied]++
 		}
 	}
-	t.Logf("%d allowed, %d forbidden", verdicts[false], verdicts[true])
-	require.Greater(t, min(verdicts[false], verdicts[true]), 300)
+	t.Logf("%d allowed, %d forbidden", counts[false], counts[true])
+	require.Greater(t, min(counts[false], counts[true]), 300)
 }

@@ -173,7 +173,7 @@ func TestSlowWatcherIsDisconnected(t *testing.T) {
 			defer func() { _ = slow.Body.Close() }()
 			quick := startWatch(t, c, "")
 			time.Sleep(time.Hour)
-			require.EqualValues(t, 2, open.Load(), "an idle watch stays")
+			require.EqualValues(t, 2, open.Load(), "idle watches stay open")
 			for _, text := range "abcdefghij" { // more than the HTTP/2 client buffers
 				a.set(bulkyPod(string(text)))
 				require.Regexp(t, "^(ADDED|MODIFIED) bulky$", quick.take())

@@ -49,7 +49,7 @@ func TestAttributes(t *testing.T) {
 			require.Equal(t, http.StatusForbidden, code)
 			require.Contains(t, body, `user "alice" cannot `)
 			var asked []string
-			for _, spec := range api.asked {
+			for _, spec := range api.accessReviews {
 				asked = append(asked, spec.ResourceAttributes.Verb+" "+spec.ResourceAttributes.Subresource)
 				require.Equal(t, authorizationv1.SubjectAccessReviewSpec{
 					User: "alice", Groups: []string{"dev"}, Extra: map[string]authorizationv1.ExtraValue{"a": {"b"}},
@@ -73,7 +73,7 @@ func TestAllowed(t *testing.T) {
 		require.Equal(t, "ok", body)
 	}
 	require.Equal(t, 1, api.tokens)
-	require.Len(t, api.asked, 2)
+	require.Len(t, api.accessReviews, 2)
 	code, body := doRequest(t, h, "alice's", http.MethodGet, "/metrics")
 	require.Equal(t, http.StatusForbidden, code)
 	require.Equal(t, "user \"alice\" cannot get nodes/metrics of node \"edge\": grant it by a ClusterRole with verb get on nodes/metrics\n", body)
@@ -109,7 +109,7 @@ func TestUnauthorized(t *testing.T) {
 	code, _ = doRequest(t, newHandler(options(&agent{}, client, off)), "alice's", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Equal(t, 1, api.tokens)
-	require.Empty(t, api.asked)
+	require.Empty(t, api.accessReviews)
 }
 
 // TestClientCertificates checks that the CA file is reloaded.
@@ -139,11 +139,11 @@ func TestClientCertificates(t *testing.T) {
 	code, body = request(admin, "/metrics")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "a_metric 1\n", body)
-	require.Empty(t, api.asked, "they may do everything")
+	require.Empty(t, api.accessReviews, "system:masters needs no access review")
 	code, _ = request(good.client("carol", "ops"), "/healthz")
 	require.Equal(t, http.StatusOK, code)
-	require.Equal(t, "carol", api.asked[0].User)
-	require.Equal(t, []string{"ops", "system:authenticated"}, api.asked[0].Groups)
+	require.Equal(t, "carol", api.accessReviews[0].User)
+	require.Equal(t, []string{"ops", "system:authenticated"}, api.accessReviews[0].Groups)
 	code, body = request(bad.client("admin", "system:masters"), "/metrics")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Contains(t, body, "the client certificate is not valid: ")

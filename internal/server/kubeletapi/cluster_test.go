@@ -43,10 +43,10 @@ type cluster struct {
 	codecs  serializer.CodecFactory
 	granted map[string]bool // as in "get metrics"
 
-	mu     sync.Mutex // guards the fields below
-	down   bool
-	tokens int // reviewed
-	asked  []authorizationv1.SubjectAccessReviewSpec
+	mu            sync.Mutex // guards the fields below
+	down          bool
+	tokens        int // number of TokenReviews
+	accessReviews []authorizationv1.SubjectAccessReviewSpec
 }
 
 func newCluster(t *testing.T, granted ...string) (*cluster, *kubeclient.Client) {
@@ -95,7 +95,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	case *authorizationv1.SubjectAccessReview:
-		c.asked = append(c.asked, review.Spec)
+		c.accessReviews = append(c.accessReviews, review.Spec)
 		review.Status.Allowed = c.granted[review.Spec.ResourceAttributes.Verb+" "+review.Spec.ResourceAttributes.Subresource]
 		review.Spec.Groups = []string{"echo"} // must not reach the cached user, whom concurrent requests share
 	}
@@ -148,12 +148,12 @@ func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, e
 	return a.runtime, nil
 }
 
-func answering(text string) http.Handler {
+func staticHandler(text string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, text) })
 }
 
-func (*agent) Metrics() http.Handler      { return answering("a_metric 1\n") }
-func (*agent) ProbeMetrics() http.Handler { return answering("a_probe 1\n") }
+func (*agent) Metrics() http.Handler      { return staticHandler("a_metric 1\n") }
+func (*agent) ProbeMetrics() http.Handler { return staticHandler("a_probe 1\n") }
 
 func options(a server.Agent, client *kubeclient.Client, c config.Configuration) Options {
 	return Options{

@@ -85,11 +85,11 @@ func TestPods(t *testing.T) {
 func TestMirrorPods(t *testing.T) {
 	a := &agent{}
 	get := open(t, func(o *Options) { o.Agent = a })
-	for asked, want := range map[string]string{"web": "web", "db-edge": "db", "x-edge": "x-edge"} {
-		code, _ := get("/containerLogs/shop/" + asked + "/app")
+	for requested, want := range map[string]string{"web": "web", "db-edge": "db", "x-edge": "x-edge"} {
+		code, _ := get("/containerLogs/shop/" + requested + "/app")
 		require.Equal(t, http.StatusOK, code)
 		require.Equal(t, want, a.logged.Pod)
-		code, _ = get("/attach/shop/" + asked + "/app?output=1")
+		code, _ = get("/attach/shop/" + requested + "/app?output=1")
 		require.Equal(t, http.StatusNotFound, code)
 		require.Equal(t, want, a.streamed.Pod)
 	}
@@ -203,18 +203,18 @@ func TestRun(t *testing.T) {
 		RootDirectory: dir, Address: "127.0.0.1", Port: int32(at.Port), //nolint:gosec // a port fits
 		Authentication: config.Authentication{X509: config.X509{ClientCAFile: filepath.Join(dir, "ca.crt")}},
 	})
-	ctx, leave := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- Run(ctx, o) }()
-	told := func(reason string) func() bool {
+	lastEventIs := func(reason string) func() bool {
 		return func() bool {
 			list := o.Events.List()
 			return len(list) > 0 && list[len(list)-1].Reason == reason
 		}
 	}
-	require.Eventually(t, told("KubeletAPIUnavailable"), time.Minute, 10*time.Millisecond)
+	require.Eventually(t, lastEventIs("KubeletAPIUnavailable"), time.Minute, 10*time.Millisecond)
 	require.NoError(t, taken.Close())
-	require.Eventually(t, told("KubeletAPIAvailable"), time.Minute, 10*time.Millisecond)
+	require.Eventually(t, lastEventIs("KubeletAPIAvailable"), time.Minute, 10*time.Millisecond)
 
 	admin := ca.client("admin", "system:masters")
 	trust := &tls.Config{Certificates: []tls.Certificate{admin}, InsecureSkipVerify: true} //nolint:gosec // the certificate is self-signed
@@ -241,7 +241,7 @@ func TestRun(t *testing.T) {
 	line, err := in.ReadString('\n')
 	require.NoError(t, err)
 	require.Equal(t, "are you there\n", line)
-	leave()
+	cancel()
 	require.NoError(t, <-ended)
 	_, err = in.ReadString('\n')
 	require.Error(t, err, "streams end with the server")
@@ -284,7 +284,7 @@ func TestCertificateFollowsTheAddress(t *testing.T) {
 	o.HostIPs = func() []string { return []string{ip} }
 	get, err := o.certificate()
 	require.NoError(t, err)
-	for _, ip = range []string{"192.0.2.8", "127.0.0.1"} { // going offline keeps it
+	for _, ip = range []string{"192.0.2.8", "127.0.0.1"} { // the last real IP is kept while offline
 		served, err := get(nil)
 		require.NoError(t, err)
 		require.NoError(t, served.Leaf.VerifyHostname("192.0.2.8"))

@@ -30,7 +30,7 @@ type fixture struct {
 	reports chan error
 }
 
-func newMachine(t *testing.T) *fixture {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, err)
@@ -117,21 +117,21 @@ func occupy(t *testing.T, address string) net.Listener {
 }
 
 func TestOnlyIssuedCredentialsAreAdmitted(t *testing.T) {
-	m := newMachine(t)
+	m := newFixture(t)
 	g := m.open()
 	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
 	require.Equal(t, "{nodelet-admin false}", m.whoami(admin))
 	require.Equal(t, "{nodelet-view true}", m.whoami(view))
 	require.Contains(t, m.whoami(rest.AnonymousClientConfig(admin)), "error: ")
 
-	other := newMachine(t)
+	other := newFixture(t)
 	foreign := other.enable(other.open(), anyPort, false)
 	foreign.Host, foreign.CAData = admin.Host, admin.CAData
 	require.Contains(t, m.whoami(foreign), "error: ")
 }
 
 func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
-	m := newMachine(t)
+	m := newFixture(t)
 	g := m.open()
 	old := m.enable(g, anyPort, false)
 	watch, err := m.request(old, "/watch")
@@ -153,7 +153,7 @@ func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
 
 func TestRestartWaitsForItsPort(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t)
+	m := newFixture(t)
 	g := m.open()
 	admin := m.enable(g, anyPort, false)
 	g.Close()
@@ -171,7 +171,7 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 }
 
 func TestBadAddressKeepsTheListener(t *testing.T) {
-	m := newMachine(t)
+	m := newFixture(t)
 	g := m.open()
 	admin := m.enable(g, anyPort, false)
 	for address, want := range map[string]string{
@@ -214,7 +214,7 @@ func TestCertificatesIgnoreTheClock(t *testing.T) {
 }
 
 func TestWildcardAddressNamesTheHost(t *testing.T) {
-	g := newMachine(t).open()
+	g := newFixture(t).open()
 	ca, err := newAuthority()
 	require.NoError(t, err)
 	for address, want := range map[string]string{"0.0.0.0:6443": "192.0.2.7:6443", "[::]:1": "192.0.2.7:1", "[::1]:1": "[::1]:1"} {
@@ -227,7 +227,7 @@ func TestWildcardAddressNamesTheHost(t *testing.T) {
 }
 
 func TestDamagedSettingsAreReported(t *testing.T) {
-	m := newMachine(t)
+	m := newFixture(t)
 	require.NoError(t, m.store.PutMeta(string(storedSettings), []byte("{")))
 	g := m.open()
 	require.ErrorContains(t, <-m.reports, "nodelet kubeconfig --disable")

@@ -20,12 +20,12 @@ import (
 )
 
 func TestTokenEndsWithItsPod(t *testing.T) {
-	m, pods := newMachine(t), cache.New()
+	m, pods := newFixture(t), cache.New()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
 	tokenOf := func(m *fixture) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
 	token := tokenOf(m)
 	require.NoError(t, m.open().Disable())
-	g := NewPodGate(m.store, pods, objects.NewHolder()) // the next agent
+	g := NewPodGate(m.store, pods, objects.NewHolder()) // agent restart
 	require.Nil(t, g.Issue(p, nil), "the account has no binding")
 
 	s := httptest.NewUnstartedServer(g.authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -51,7 +51,7 @@ func TestTokenEndsWithItsPod(t *testing.T) {
 	pods.Put(podsync.Report{Pod: p, Record: pod.Record{Suspension: &pod.Suspension{}}})
 	watch(token, http.StatusUnauthorized)
 	pods.Put(podsync.Report{Pod: p})
-	for _, bad := range []string{"", "..", token[:len(token)-1], tokenOf(newMachine(t))} {
+	for _, bad := range []string{"", "..", token[:len(token)-1], tokenOf(newFixture(t))} {
 		watch(bad, http.StatusUnauthorized)
 	}
 	open := watch(token, http.StatusOK)
@@ -67,7 +67,7 @@ func TestTokenEndsWithItsPod(t *testing.T) {
 
 func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 	pods := cache.New()
-	g := NewPodGate(newMachine(t).store, pods, nil)
+	g := NewPodGate(newFixture(t).store, pods, nil)
 	admitted := func() (out []string) {
 		for _, ip := range []string{"198.51.100.2", "198.51.100.3", "127.0.0.1"} {
 			if g.admits(netip.MustParseAddr(ip)) {
@@ -83,7 +83,7 @@ func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 }
 
 func TestOtherClientsLeaveTheAdministratorConnections(t *testing.T) {
-	m := newMachine(t)
+	m := newFixture(t)
 	g := m.open()
 	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
 	require.Equal(t, addressOf(admin), g.Address())
