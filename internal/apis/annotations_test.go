@@ -31,17 +31,17 @@ func TestPullFallback(t *testing.T) {
 func TestVariables(t *testing.T) {
 	env := func(name, value string) corev1.EnvVar { return corev1.EnvVar{Name: name, Value: value} }
 	from := corev1.EnvVar{Name: "KRUISE_CONTAINER_PRIORITY", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}}
-	const wrong = "the environment variable KRUISE_CONTAINER_PRIORITY must be an integer, such as 10"
+	const wantErr = "the environment variable KRUISE_CONTAINER_PRIORITY must be an integer, such as 10"
 	for _, tc := range []struct {
 		env  corev1.EnvVar
 		want string
 	}{
 		{env("KRUISE_CONTAINER_PRIORITY", "-7"), ""},
-		{env("KRUISE_CONTAINER_PRIORITY", "high"), `spec.containers[0].env[KRUISE_CONTAINER_PRIORITY]: Invalid value: "high": ` + wrong},
+		{env("KRUISE_CONTAINER_PRIORITY", "high"), `spec.containers[0].env[KRUISE_CONTAINER_PRIORITY]: Invalid value: "high": ` + wantErr},
 		{env("KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT", "false"), ""},
 		{env("KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT", "yes"), `spec.containers[0].env[KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT]: Unsupported value: "yes": supported values: "true", "false"`},
 		{env("KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE", "1"), `spec.containers[0].env[KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE]: Unsupported value: "1": supported values: "true", "false"`},
-		{from, `spec.containers[0].env[KRUISE_CONTAINER_PRIORITY]: Invalid value: "": ` + wrong},
+		{from, `spec.containers[0].env[KRUISE_CONTAINER_PRIORITY]: Invalid value: "": ` + wantErr},
 	} {
 		p := apis.Default(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "default"},
@@ -66,22 +66,22 @@ func TestVariablesWithoutEffect(t *testing.T) {
 		return c
 	}
 	const (
-		sidecar = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT"
-		mute    = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
-		image   = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
+		sidecar    = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT"
+		ignoreExit = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
+		image      = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
 	)
 	for name, c := range map[string]struct {
 		policy            corev1.RestartPolicy
 		inits, containers []corev1.Container
 		want              []string
 	}{
-		"a job": {"Never", nil, []corev1.Container{with("log", sidecar, mute), with("main")}, nil},
-		"no job": {"Always", nil, []corev1.Container{with("log", sidecar), with("main")}, []string{
+		"a job": {"Never", nil, []corev1.Container{with("log", sidecar, ignoreExit), with("main")}, nil},
+		"restartPolicy Always": {"Always", nil, []corev1.Container{with("log", sidecar), with("main")}, []string{
 			"spec.containers[0].env[" + sidecar + "] has no effect: with the restart policy Always the other containers never complete",
 		}},
-		"only sidecars": {"Never", nil, []corev1.Container{with("log", sidecar, mute)}, []string{
+		"only sidecars": {"Never", nil, []corev1.Container{with("log", sidecar, ignoreExit)}, []string{
 			"spec.containers[0].env[" + sidecar + "] has no effect: the pod has no other containers to wait for",
-			"spec.containers[0].env[" + mute + "] has no effect: it applies only to a job sidecar, marked with " + sidecar,
+			"spec.containers[0].env[" + ignoreExit + "] has no effect: it applies only to a job sidecar, marked with " + sidecar,
 		}},
 		"exit image": {"Never", nil, []corev1.Container{with("main"), with("log", image)}, []string{
 			"spec.containers[1].env[" + image + "] has no effect: nodelet stops sidecars directly and needs no exit image",

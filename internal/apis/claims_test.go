@@ -9,17 +9,17 @@ import (
 
 // Requests that a local directory cannot satisfy are reported.
 func TestClaimsOfAnyClass(t *testing.T) {
-	notes := func(spec string) []string {
+	warnings := func(spec string) []string {
 		documents, errs := decodeAll([]byte("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {" + spec + "}\n"))
 		require.Empty(t, errs)
 		require.Empty(t, ValidateObject(DefaultObject(documents[0].Object)))
 		return WithoutEffect(documents[0].Object)
 	}
 	const size = "spec.resources.requests has no effect: the size is not enforced, and only selects a PersistentVolume"
-	require.Equal(t, []string{size}, notes("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
+	require.Equal(t, []string{size}, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
 	require.Equal(t, []string{
 		"spec.accessModes has no effect: ReadWriteOncePod is not enforced", size,
-	}, notes("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}, storageClassName: longhorn"))
+	}, warnings("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}, storageClassName: longhorn"))
 }
 
 // Claims are validated as by the API server and get the local storage class. Unsupported fields are rejected.
@@ -33,7 +33,7 @@ func TestClaims(t *testing.T) {
 		{name: "local class", spec: plain + ", storageClassName: nodelet.dev/local, volumeMode: Filesystem"},
 		{name: "another class", spec: plain + ", storageClassName: fast"},
 		{name: "no class at all", spec: plain + `, storageClassName: ""`},
-		{name: "a volume", spec: plain + ", volumeName: pv1, selector: {matchLabels: {a: b}}"},
+		{name: "volumeName and selector", spec: plain + ", volumeName: pv1, selector: {matchLabels: {a: b}}"},
 		{name: "data source", spec: plain + ", dataSource: {kind: PersistentVolumeClaim, name: x}", want: []string{"spec.dataSource"}},
 		{name: "block", spec: plain + ", volumeMode: Block", want: []string{"spec.volumeMode"}},
 		{name: "ReadWriteOncePod", spec: "accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}"},

@@ -27,7 +27,7 @@ func TestExplainIsComplete(t *testing.T) {
 			require.NotEmpty(t, row.Reason, path)
 		}
 	}
-	met := 0
+	visited := 0
 	var visit func(typ reflect.Type, path string)
 	visit = func(typ reflect.Type, path string) {
 		for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice {
@@ -44,7 +44,7 @@ func TestExplainIsComplete(t *testing.T) {
 			}
 			row, ok := rows[path+"."+name]
 			require.True(t, ok, "%s.%s is not explained", path, name)
-			met++
+			visited++
 			if row.Support == SupportHonoured {
 				visit(f.Type, path+"."+name)
 			}
@@ -64,35 +64,35 @@ func TestExplainIsComplete(t *testing.T) {
 	for _, k := range workloadKinds() {
 		visit(k.typ(), k.name)
 	}
-	require.Len(t, rows, met, "nothing is explained that does not exist")
-	require.Greater(t, met, 500)
+	require.Len(t, rows, visited, "every row must match an API field")
+	require.Greater(t, visited, 500)
 }
 
 func TestExplain(t *testing.T) {
-	one := func(path string) FieldSupport {
+	firstRow := func(path string) FieldSupport {
 		t.Helper()
 		rows, err := Explain(path)
 		require.NoError(t, err)
 		require.NotEmpty(t, rows)
 		return rows[0]
 	}
-	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.containers[].image", Support: SupportHonoured}, one("pod.spec.containers.image"))
-	require.Equal(t, one("Pod.spec.containers.image"), one("po.spec.containers[].image"))
-	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.os", Support: SupportRejected, Reason: "not supported yet: operating systems other than linux", Accepts: "name: linux"}, one("pods.spec.os"))
-	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportNone, Reason: one("pod.spec.affinity.podAffinity").Reason}, one("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
+	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.containers[].image", Support: SupportHonoured}, firstRow("pod.spec.containers.image"))
+	require.Equal(t, firstRow("Pod.spec.containers.image"), firstRow("po.spec.containers[].image"))
+	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.os", Support: SupportRejected, Reason: "not supported yet: operating systems other than linux", Accepts: "name: linux"}, firstRow("pods.spec.os"))
+	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportNone, Reason: firstRow("pod.spec.affinity.podAffinity").Reason}, firstRow("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
 		"descendants inherit the row")
-	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, one("cm.data"))
+	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, firstRow("cm.data"))
 	require.Equal(t, FieldSupport{
 		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportNone, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
-	}, one("pvc.spec.accessModes"))
-	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "spec.containers[].upgradeStrategy.upgradeType", Support: SupportHonoured}, one("sidecarsets.spec.containers.upgradeStrategy.upgradeType"))
-	require.Equal(t, SupportRejected, one("sidecarset.spec.containers.volumeDevices").Support)
-	require.Equal(t, SupportNone, one("sidecarset.spec.initContainers.shareVolumeDevicePolicy.type").Support)
-	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "metadata.namespace", Support: SupportNone, Reason: "a SidecarSet is for the whole node"}, one("sidecarset.metadata.namespace"))
-	require.Equal(t, SupportHonoured, one("pod.metadata.namespace").Support)
-	require.Equal(t, FieldSupport{Kind: "Deployment", Field: "spec.template", Support: SupportHonoured, Reason: "its fields are those of a Pod"}, one("deploy.spec.template"))
-	require.Equal(t, one("pod.spec.os"), one("cronjob.spec.jobTemplate.spec.template.spec.os"))
-	limits := one("pod.spec.containers.resources.limits")
+	}, firstRow("pvc.spec.accessModes"))
+	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "spec.containers[].upgradeStrategy.upgradeType", Support: SupportHonoured}, firstRow("sidecarsets.spec.containers.upgradeStrategy.upgradeType"))
+	require.Equal(t, SupportRejected, firstRow("sidecarset.spec.containers.volumeDevices").Support)
+	require.Equal(t, SupportNone, firstRow("sidecarset.spec.initContainers.shareVolumeDevicePolicy.type").Support)
+	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "metadata.namespace", Support: SupportNone, Reason: "a SidecarSet is for the whole node"}, firstRow("sidecarset.metadata.namespace"))
+	require.Equal(t, SupportHonoured, firstRow("pod.metadata.namespace").Support)
+	require.Equal(t, FieldSupport{Kind: "Deployment", Field: "spec.template", Support: SupportHonoured, Reason: "its fields are those of a Pod"}, firstRow("deploy.spec.template"))
+	require.Equal(t, firstRow("pod.spec.os"), firstRow("cronjob.spec.jobTemplate.spec.template.spec.os"))
+	limits := firstRow("pod.spec.containers.resources.limits")
 	require.Equal(t, SupportHonoured, limits.Support)
 	require.Contains(t, limits.Reason, "resources other than ")
 	below, err := Explain("pod.spec.securityContext")

@@ -27,7 +27,7 @@ func TestValidateUpdate(t *testing.T) {
 	}{
 		{name: "not immutable", before: configMap(nil, "1"), after: configMap(nil, "2")},
 		{name: "becomes immutable", before: configMap(new(false), "1"), after: configMap(new(true), "2")},
-		{name: "the same", before: configMap(new(true), "1"), after: configMap(new(true), "1")},
+		{name: "unchanged", before: configMap(new(true), "1"), after: configMap(new(true), "1")},
 		{name: "labels", before: configMap(new(true), "1"), after: labelled},
 		{name: "data", before: configMap(new(true), "1"), after: configMap(new(true), "2"), want: []string{"data"}},
 		{name: "both", before: configMap(new(true), "1"), after: configMap(nil, "2"), want: []string{"immutable", "data"}},
@@ -67,7 +67,7 @@ func TestValidateClaimTemplateUpdate(t *testing.T) {
 		{"replaces a claim", spec("", volume("persistentVolumeClaim: {claimName: x}")), spec(data, mount), shadows},
 		{"replaces a hostPath", spec("", volume("hostPath: {path: /x}")), spec(data, mount), shadows},
 		{"replaces a shared claim", "replicas: 2, " + spec("", own), spec(data, mount), shadows},
-		{"gives the same claim", spec("", own), spec(data, mount), ""},
+		{"resolves to the same claim", spec("", own), spec(data, mount), ""},
 		{"replaces an emptyDir", spec("", volume("emptyDir: {}")), spec(data, mount), ""},
 		{"added", spec(data, mount), spec(logs+","+data, mount), ""},
 		{"removed when unmounted", spec(data+","+logs, mount), spec(data, mount), ""},

@@ -42,17 +42,17 @@ func FuzzSidecarSet(f *testing.F) {
 			if !ok {
 				continue
 			}
-			full := as[*kruise.SidecarSet](t, DefaultObject(set))
-			if len(ValidateObject(full)) > 0 {
+			defaulted := as[*kruise.SidecarSet](t, DefaultObject(set))
+			if len(ValidateObject(defaulted)) > 0 {
 				continue
 			}
-			require.Equal(t, full, DefaultObject(full))
-			raw, err := json.Marshal(full)
+			require.Equal(t, defaulted, DefaultObject(defaulted))
+			raw, err := json.Marshal(defaulted)
 			require.NoError(t, err)
 			again := &kruise.SidecarSet{}
 			require.NoError(t, json.Unmarshal(raw, again))
-			require.Equal(t, sidecarset.Hash(full), sidecarset.Hash(again))
-			require.Equal(t, sidecarset.HashWithoutImage(full), sidecarset.HashWithoutImage(again))
+			require.Equal(t, sidecarset.Hash(defaulted), sidecarset.Hash(again))
+			require.Equal(t, sidecarset.HashWithoutImage(defaulted), sidecarset.HashWithoutImage(again))
 			require.Empty(t, ValidateObject(as[*kruise.SidecarSet](t, DefaultObject(again))))
 		}
 	})
@@ -69,14 +69,14 @@ func FuzzSidecarSetShapes(f *testing.F) {
 		fill.Fill(&set.Annotations)
 		fill.Fill(&p.Spec)
 		set.Name = "s"
-		full := as[*kruise.SidecarSet](t, DefaultObject(set.DeepCopy()))
-		ValidateObject(full)
-		sidecarset.Hash(full)
-		sidecarset.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{full}, &corev1.ConfigMap{})
-		for _, s := range []*kruise.SidecarSet{set, full} {
+		defaulted := as[*kruise.SidecarSet](t, DefaultObject(set.DeepCopy()))
+		ValidateObject(defaulted)
+		sidecarset.Hash(defaulted)
+		sidecarset.Resolve([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{defaulted}, &corev1.ConfigMap{})
+		for _, s := range []*kruise.SidecarSet{set, defaulted} {
 			sidecarset.Matches(s, p, nil)
-			has := sidecarset.NewInjections([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
-			if _, err := sidecarset.Inject(p, has, sidecarset.Library{"r": s}); err != nil {
+			injections := sidecarset.NewInjections([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
+			if _, err := sidecarset.Inject(p, injections, sidecarset.Library{"r": s}); err != nil {
 				require.ErrorContains(t, err, "cannot inject SidecarSet s: ")
 			}
 		}

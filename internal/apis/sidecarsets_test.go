@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-func setsIn(t *testing.T, file string) (written, full *kruise.SidecarSet) {
+func loadSidecarSet(t *testing.T, file string) (written, defaulted *kruise.SidecarSet) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "sidecarsets", file))
 	require.NoError(t, err)
@@ -26,16 +26,16 @@ func setsIn(t *testing.T, file string) (written, full *kruise.SidecarSet) {
 	written = as[*kruise.SidecarSet](t, documents[0].Object)
 	require.Equal(t, kruise.V1Beta1, written.APIVersion)
 	before := written.DeepCopy()
-	full = as[*kruise.SidecarSet](t, DefaultObject(written))
+	defaulted = as[*kruise.SidecarSet](t, DefaultObject(written))
 	require.Equal(t, before, written, "the input must not be modified")
-	require.Empty(t, ValidateObject(full))
-	require.Equal(t, full, DefaultObject(full), "defaults once given stay")
-	return written, full
+	require.Empty(t, ValidateObject(defaulted))
+	require.Equal(t, defaulted, DefaultObject(defaulted), "defaulting must be idempotent")
+	return written, defaulted
 }
 
 // Realistic manifests are accepted in both API versions.
 func TestSidecarSets(t *testing.T) {
-	_, cold := setsIn(t, "cold-v1beta1.yaml")
+	_, cold := loadSidecarSet(t, "cold-v1beta1.yaml")
 	require.Equal(t, "2024-05", cold.Spec.CustomVersion)
 	shipper := cold.Spec.Containers[0]
 	require.Equal(t, []string{"SERVICE_NAME", "SERVICE_ZONE"}, shipper.TransferEnv[0].EnvNames)
@@ -47,7 +47,7 @@ func TestSidecarSets(t *testing.T) {
 	require.Equal(t, corev1.TerminationMessagePathDefault, shipper.TerminationMessagePath)
 	require.Equal(t, int32(0o644), *cold.Spec.Volumes[0].ConfigMap.DefaultMode)
 
-	written, alpha := setsIn(t, "cold-v1alpha1.yaml")
+	written, alpha := loadSidecarSet(t, "cold-v1alpha1.yaml")
 	require.Equal(t, &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "shop"}}, alpha.Spec.NamespaceSelector)
 	require.Equal(t, "v7", alpha.Spec.CustomVersion)
 	require.Equal(t, map[string]string{"team": "platform"}, alpha.Labels)
@@ -56,16 +56,16 @@ func TestSidecarSets(t *testing.T) {
 	require.Equal(t, corev1.PullIfNotPresent, alpha.Spec.InitContainers[0].ImagePullPolicy)
 	require.Equal(t, kruise.AfterApp, alpha.Spec.InitContainers[0].PodInjectPolicy)
 
-	_, hot := setsIn(t, "hot-v1alpha1.yaml")
+	_, hot := loadSidecarSet(t, "hot-v1alpha1.yaml")
 	require.Equal(t, kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "registry.example/mesh/empty:v1"}, hot.Spec.Containers[0].UpgradeStrategy)
 
-	_, native := setsIn(t, "native-v1beta1.yaml")
+	_, native := loadSidecarSet(t, "native-v1beta1.yaml")
 	require.Equal(t, corev1.ContainerRestartPolicyAlways, *native.Spec.InitContainers[0].RestartPolicy)
 }
 
 // Making a default explicit does not change the revision.
 func TestDefaultsBeforeTheHash(t *testing.T) {
-	_, a := setsIn(t, "cold-v1beta1.yaml")
+	_, a := loadSidecarSet(t, "cold-v1beta1.yaml")
 	text, err := os.ReadFile(filepath.Join("testdata", "sidecarsets", "cold-v1beta1.yaml"))
 	require.NoError(t, err)
 	documents, errs := decodeAll([]byte(strings.Replace(string(text), "name: shipper\n", "name: shipper\n    imagePullPolicy: IfNotPresent\n    terminationMessagePolicy: File\n", 1)))
@@ -77,12 +77,12 @@ func TestDefaultsBeforeTheHash(t *testing.T) {
 // Unknown fields are reported in both API versions.
 func TestDecodeSidecarSetErrors(t *testing.T) {
 	for name, c := range map[string]struct{ version, spec, want string }{
-		"unknown":                    {"v1beta1", "\n  selektor: {}", `cannot decode SidecarSet "mesh" at line 5: spec.selektor: unknown field; did you mean "selector"?`},
-		"unknown in a container":     {"v1alpha1", "\n  containers:\n  - name: a\n    imagePulPolicy: Always", `at line 7: spec.containers[0].imagePulPolicy: unknown field; did you mean "imagePullPolicy"?`},
-		"unknown beside a container": {"v1beta1", "\n  containers:\n  - name: a\n    shareVolumePolicy: {kind: enabled}", `at line 7: spec.containers[0].shareVolumePolicy.kind: unknown field`},
-		"v1alpha1 field in v1beta1":  {"v1beta1", "\n  namespace: shop", `at line 5: spec.namespace: unknown field`},
-		"v1beta1 field in v1alpha1":  {"v1alpha1", "\n  customVersion: seven", `at line 5: spec.customVersion: unknown field in apps.kruise.io/v1alpha1: there it is the label apps.kruise.io/sidecarset-custom-version`},
-		"type":                       {"v1alpha1", "\n  updateStrategy:\n    paused: perhaps", `at line 6: spec.updateStrategy.paused: must be true or false, got string`},
+		"unknown":                     {"v1beta1", "\n  selektor: {}", `cannot decode SidecarSet "mesh" at line 5: spec.selektor: unknown field; did you mean "selector"?`},
+		"unknown in a container":      {"v1alpha1", "\n  containers:\n  - name: a\n    imagePulPolicy: Always", `at line 7: spec.containers[0].imagePulPolicy: unknown field; did you mean "imagePullPolicy"?`},
+		"unknown in a sidecar policy": {"v1beta1", "\n  containers:\n  - name: a\n    shareVolumePolicy: {kind: enabled}", `at line 7: spec.containers[0].shareVolumePolicy.kind: unknown field`},
+		"v1alpha1 field in v1beta1":   {"v1beta1", "\n  namespace: shop", `at line 5: spec.namespace: unknown field`},
+		"v1beta1 field in v1alpha1":   {"v1alpha1", "\n  customVersion: seven", `at line 5: spec.customVersion: unknown field in apps.kruise.io/v1alpha1: there it is the label apps.kruise.io/sidecarset-custom-version`},
+		"type":                        {"v1alpha1", "\n  updateStrategy:\n    paused: perhaps", `at line 6: spec.updateStrategy.paused: must be true or false, got string`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			documents, errs := decodeAll([]byte("apiVersion: apps.kruise.io/" + c.version + "\nkind: SidecarSet\nmetadata: {name: mesh}\nspec:" + c.spec + "\n"))
@@ -97,7 +97,7 @@ func TestDecodeSidecarSetErrors(t *testing.T) {
 func TestValidateSidecarSet(t *testing.T) {
 	one := "containers: [{name: c, image: x}]\n"
 	for name, c := range map[string]struct{ spec, want string }{
-		"right":                    {one, ""},
+		"valid":                    {one, ""},
 		"init containers alone":    {"initContainers: [{name: app, image: x}]", ""},
 		"no image":                 {"containers: [{name: c}]", "spec.containers[0].image: Required value"},
 		"an image with a space":    {"containers: [{name: c, image: ' x'}]", `spec.containers[0].image: Invalid value: " x"`},
@@ -106,41 +106,41 @@ func TestValidateSidecarSet(t *testing.T) {
 		"duplicate container name": {"initContainers: [{name: c, image: x}]\n" + one, `spec.initContainers[0].name: Duplicate value: "c"`},
 		"missing volume":           {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}]}]", `spec.containers[0].volumeMounts[0].name: Not found: "v"`},
 		"two mounts at one path":   {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}, {name: v, mountPath: /v}]}]\nvolumes: [{name: v, emptyDir: {}}]", `spec.containers[0].volumeMounts[1].mountPath: Invalid value: "/v": must be unique`},
-		"a mount where a device is": {
+		"mount at a device path": {
 			"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}], volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: v, emptyDir: {}}, {name: w, persistentVolumeClaim: {claimName: w}}]",
 			`spec.containers[0].volumeMounts[0].mountPath: Invalid value: "/v": must not already exist as a path in volumeDevices`,
 		},
-		"duplicate volumes":           {one + "volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]", `spec.volumes[1].name: Duplicate value: "v"`},
-		"relative hostPath":           {one + "volumes: [{name: v, hostPath: {path: ../x}}]", "spec.volumes[0].hostPath.path"},
-		"a downward volume":           {one + "volumes: [{name: v, downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}]", ""},
-		"a probe":                     {"containers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 0}}}]", "spec.containers[0].livenessProbe.tcpSocket.port: Invalid value: 0"},
-		"probe on an init container":  {"initContainers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 1}}}]", "spec.initContainers[0].livenessProbe: Forbidden"},
-		"unsupported field":           {"containers: [{name: c, image: x, volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: w, persistentVolumeClaim: {claimName: w}}]", "spec.containers[0].volumeDevices: Forbidden: not supported yet: block volumes"},
-		"a volume of a storage class": {one + "volumes: [{name: v, fc: {wwids: [a]}}]", "spec.volumes[0].fc: Forbidden: not supported yet: storage plug-ins"},
-		"SidecarSet-specific rule":    {"containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle"`},
+		"duplicate volumes":          {one + "volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]", `spec.volumes[1].name: Duplicate value: "v"`},
+		"relative hostPath":          {one + "volumes: [{name: v, hostPath: {path: ../x}}]", "spec.volumes[0].hostPath.path"},
+		"a downward volume":          {one + "volumes: [{name: v, downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}]", ""},
+		"a probe":                    {"containers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 0}}}]", "spec.containers[0].livenessProbe.tcpSocket.port: Invalid value: 0"},
+		"probe on an init container": {"initContainers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 1}}}]", "spec.initContainers[0].livenessProbe: Forbidden"},
+		"unsupported field":          {"containers: [{name: c, image: x, volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: w, persistentVolumeClaim: {claimName: w}}]", "spec.containers[0].volumeDevices: Forbidden: not supported yet: block volumes"},
+		"unsupported volume plugin":  {one + "volumes: [{name: v, fc: {wwids: [a]}}]", "spec.volumes[0].fc: Forbidden: not supported yet: storage plug-ins"},
+		"SidecarSet-specific rule":   {"containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			text := "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: Mesh}\nspec:\n" + indent("selector: {matchLabels: {app: web}}\n"+c.spec)
 			documents, errs := decodeAll([]byte(text))
 			require.Empty(t, errs)
-			var said []string
+			var messages []string
 			for _, e := range ValidateObject(DefaultObject(documents[0].Object)) {
-				said = append(said, e.Error())
+				messages = append(messages, e.Error())
 			}
 			if c.want == "" {
-				require.Empty(t, said)
+				require.Empty(t, messages)
 				return
 			}
-			require.Contains(t, strings.Join(said, "\n"), c.want)
+			require.Contains(t, strings.Join(messages, "\n"), c.want)
 		})
 	}
-	_, hot := setsIn(t, "hot-v1alpha1.yaml")
+	_, hot := loadSidecarSet(t, "hot-v1alpha1.yaml")
 	hot.Annotations = map[string]string{kruise.AnnotationEmptySlot: `{"proxy": {"livenessProbe": {"tcpSocket": {"port": 0}}}}`}
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), "metadata.annotations[nodelet.dev/empty-slot]: Invalid value: ")
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), ".livenessProbe.tcpSocket.port: Invalid value: 0")
 	hot.Annotations[kruise.AnnotationEmptySlot] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
 	require.Empty(t, ValidateObject(hot))
-	_, cold := setsIn(t, "cold-v1beta1.yaml")
+	_, cold := loadSidecarSet(t, "cold-v1beta1.yaml")
 	require.Empty(t, WithoutEffect(cold))
 	cold.Spec.Containers[0].ShareVolumeDevicePolicy = &kruise.SharePolicy{Type: kruise.ShareDisabled}
 	require.Empty(t, WithoutEffect(cold))
@@ -168,7 +168,7 @@ upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]}}`)) {
 }
 
 func TestPatchMayDependOnThePod(t *testing.T) {
-	_, set := setsIn(t, "hot-v1alpha1.yaml")
+	_, set := loadSidecarSet(t, "hot-v1alpha1.yaml")
 	set.Spec.PatchPodMetadata = []kruise.MetadataPatch{{
 		Annotations: map[string]string{pod.RestartOnChangeAnnotation: "proxy", pod.InPlaceGraceAnnotation: "5"},
 	}}
@@ -181,14 +181,14 @@ func TestDrainSeconds(t *testing.T) {
 		{"hot-v1alpha1.yaml", "86401", "must be at most 86400"},
 		{"cold-v1beta1.yaml", "60", "no container with upgradeType HotUpgrade"},
 	} {
-		_, set := setsIn(t, c.file)
+		_, set := loadSidecarSet(t, c.file)
 		set.Annotations = map[string]string{kruise.AnnotationDrain: c.value}
 		require.ErrorContains(t, ValidateObject(set).ToAggregate(), c.want)
 	}
 }
 
 func TestUnknownSetAnnotation(t *testing.T) {
-	_, set := setsIn(t, "hot-v1alpha1.yaml")
+	_, set := loadSidecarSet(t, "hot-v1alpha1.yaml")
 	set.Annotations = map[string]string{"nodelet.dev/drain": "5", kruise.AnnotationDrain: "5", pod.OriginAnnotation: "/a", "team": "a"}
 	ignored := IgnoredFields(set)
 	require.Len(t, ignored, 1)

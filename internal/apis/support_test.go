@@ -24,13 +24,13 @@ func TestSupportTableIsComplete(t *testing.T) {
 			visit(typ.Elem())
 		case reflect.Struct:
 			name := tableName(typ)
-			selects := typ == reflect.TypeFor[metav1.LabelSelector]() || typ == reflect.TypeFor[metav1.LabelSelectorRequirement]()
-			own := strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") || strings.HasPrefix(name, "kruise.") || selects
-			if reached[name] || !own && typ != reflect.TypeFor[metav1.ObjectMeta]() {
+			isSelector := typ == reflect.TypeFor[metav1.LabelSelector]() || typ == reflect.TypeFor[metav1.LabelSelectorRequirement]()
+			isAPIType := strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") || strings.HasPrefix(name, "kruise.") || isSelector
+			if reached[name] || !isAPIType && typ != reflect.TypeFor[metav1.ObjectMeta]() {
 				return
 			}
 			reached[name] = true
-			of, ok := table[name]
+			rules, ok := table[name]
 			if !ok {
 				t.Errorf("type %s is honoured and has no table", typ.Name())
 				return
@@ -38,7 +38,7 @@ func TestSupportTableIsComplete(t *testing.T) {
 			names := map[string]bool{}
 			for _, f := range fieldsOf(typ) {
 				names[f.name] = true
-				r, ok := of[f.name]
+				r, ok := rules[f.name]
 				if !ok {
 					t.Errorf("%s.%s is not classified", typ.Name(), f.name)
 					continue
@@ -50,7 +50,7 @@ func TestSupportTableIsComplete(t *testing.T) {
 					visit(f.t)
 				}
 			}
-			for name := range of {
+			for name := range rules {
 				if !names[name] {
 					t.Errorf("%s.%s does not exist", typ.Name(), name)
 				}

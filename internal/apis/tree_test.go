@@ -55,7 +55,7 @@ func TestDocumentMarkers(t *testing.T) {
 		"text after a marker":             one + "--- # two\n" + two,
 		"byte order mark":                 "\ufeff" + one + "---\n" + two,
 		"JSON":                            `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}}` + "\n---\n" + `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
-		"JSON without a border":           `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}} {"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
+		"JSON without a separator":        `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}} {"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Regexp(t, `^one:\d+ two:\d+$`, summarize([]byte(text)))

@@ -24,16 +24,16 @@ func randomStorage(t *testing.T, groups int) (m Manifests) {
 	rng := rand.New(rand.NewPCG(26, 1))
 	pick := func(list ...string) string { return list[rng.IntN(len(list))] }
 	for g := range groups {
-		own := strings.NewReplacer("#", fmt.Sprintf("g%d", g)).Replace
+		inGroup := strings.NewReplacer("#", fmt.Sprintf("g%d", g)).Replace
 		for i, size := range rng.Perm(4)[:3] {
 			spec := fmt.Sprintf("capacity: {storage: %dGi}, storageClassName: %s, accessModes: [%s]", size+1, pick("#", "#", "#", "#-other"),
 				pick("ReadWriteOnce", "ReadWriteOnce", "ReadWriteOnce, ReadWriteMany", "ReadWriteMany"))
 			if i == 0 {
 				spec += pick("", ", claimRef: {namespace: default, name: #}", ", claimRef: {namespace: default, name: #}", ", claimRef: {namespace: default, name: other}")
 			}
-			m.Volumes = append(m.Volumes, volume(t, own(fmt.Sprintf("#-%d", i)), own(spec)))
+			m.Volumes = append(m.Volumes, volume(t, inGroup(fmt.Sprintf("#-%d", i)), inGroup(spec)))
 		}
-		m.Claims = append(m.Claims, claim(t, own("#"), own("storageClassName: #"+pick("", "", "", ", volumeName: #-0", ", volumeName: #-1")+
+		m.Claims = append(m.Claims, claim(t, inGroup("#"), inGroup("storageClassName: #"+pick("", "", "", ", volumeName: #-0", ", volumeName: #-1")+
 			pick("", "", "", ", selector: {matchLabels: {disk: #-2}}"))))
 	}
 	return m
@@ -54,7 +54,7 @@ func TestRealControllerBindsAlike(t *testing.T) {
 	}
 
 	m := randomStorage(t, 50)
-	// The controller has one worker for claims: when it has bound the last one, it has decided on all.
+	// The controller has one claim worker, so all claims are processed once the last one is bound.
 	m.Volumes, m.Claims = append(m.Volumes, volume(t, "last", "")), append(m.Claims, claim(t, "last", ""))
 	for _, v := range m.Volumes {
 		require.NoError(t, client.Core.Post().Resource("persistentvolumes").Body(v).Do(t.Context()).Error())

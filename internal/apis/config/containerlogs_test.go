@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// TestContainerLogs: the kubelet's fields mean the same here.
+// The log rotation fields have the same meaning as in the kubelet.
 func TestContainerLogs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		text    string
@@ -20,8 +20,8 @@ func TestContainerLogs(t *testing.T) {
 		"the default":            {"", 10 << 20, true, ""},
 		"kubelet settings":       {"containerLogMaxSize: 50Mi\ncontainerLogMaxFiles: 3\n", 50 << 20, true, ""},
 		"zeros mean the default": {"containerLogMaxSize: \"\"\ncontainerLogMaxFiles: 0\ncontainerLogMonitorInterval: 0s\n", 10 << 20, true, ""},
-		"never":                  {"containerLogMaxSize: \"-1\"\n", -1, false, ""},
-		"no size":                {"containerLogMaxSize: big\n", 0, false, `containerLogMaxSize: "big" is not a size, such as 10Mi, or a negative one for no rotation`},
+		"rotation disabled":      {"containerLogMaxSize: \"-1\"\n", -1, false, ""},
+		"invalid size":           {"containerLogMaxSize: big\n", 0, false, `containerLogMaxSize: "big" is not a size, such as 10Mi, or a negative one for no rotation`},
 		"too few files":          {"containerLogMaxFiles: 1\n", 0, false, "containerLogMaxFiles: 1 is less than two"},
 		"negative workers":       {"containerLogMaxWorkers: -1\n", 0, false, "containerLogMaxWorkers: -1 is less than one"},
 		"interval too short":     {"containerLogMonitorInterval: 10ms\n", 0, false, "containerLogMonitorInterval: 10ms is less than 1s"},

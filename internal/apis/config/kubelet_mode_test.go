@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// asKubelet loads the sources of the kubelet's flags, without the machine's own drop-ins.
+// asKubelet loads the configuration from kubelet flags, ignoring the host's drop-ins.
 func asKubelet(flags map[string]string) (config.Loaded, error) {
 	s := config.FindKubelet(flags)
 	s.Dir = ""
@@ -153,7 +153,7 @@ func FuzzKubeletFlags(f *testing.F) {
 	f.Fuzz(func(t *testing.T, i uint8, text string) {
 		flag := flags[int(i)%len(flags)]
 		if flag.Name == config.FlagConfig || flag.Name == config.FlagConfigDir {
-			return // they name files of the machine
+			return // these flags would read host files
 		}
 		l, err := asKubelet(map[string]string{flag.Name: text})
 		if err != nil {
@@ -161,7 +161,7 @@ func FuzzKubeletFlags(f *testing.F) {
 			return
 		}
 		if text != "7" && text != "true" || flag.Name == "protect-kernel-defaults" {
-			return // the value may be what nodelet does anyway
+			return // the value may match nodelet's fixed behavior
 		}
 		seen := len(l.Ignored) > 0
 		for _, origin := range l.Origins {

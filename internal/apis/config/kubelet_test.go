@@ -34,15 +34,15 @@ func writeFields(b *strings.Builder, path string, t reflect.Type) {
 			}
 			continue
 		}
-		full, below := path+name, f.Type
-		if below.Kind() == reflect.Pointer {
-			below = below.Elem()
+		full, child := path+name, f.Type
+		if child.Kind() == reflect.Pointer {
+			child = child.Elem()
 		}
-		if below.Kind() == reflect.Slice && isObject(below.Elem()) {
-			full, below = full+"[]", below.Elem()
+		if child.Kind() == reflect.Slice && isObject(child.Elem()) {
+			full, child = full+"[]", child.Elem()
 		}
-		if isObject(below) {
-			writeFields(b, full+".", below)
+		if isObject(child) {
+			writeFields(b, full+".", child)
 			continue
 		}
 		b.WriteString(full + "\n")

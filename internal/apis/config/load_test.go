@@ -226,7 +226,7 @@ func TestNoDocument(t *testing.T) {
 		{"no-break space after a value", head + "maxPods: 7\u00a0\n", ":3:10: found a no-break space U+00A0"},
 		{"not UTF-8", "\xff\xfe\x00", ":1:1: the file is not UTF-8 text"},
 		{"too large", head + "# " + strings.Repeat("x", 1<<20), ":1:1: the file is larger than 1.0 MiB"},
-		{"another case", head + "NodeName: a\n", `:3:1: unknown field "NodeName" (did you mean nodeName?)`},
+		{"wrong capitalization", head + "NodeName: a\n", `:3:1: unknown field "NodeName" (did you mean nodeName?)`},
 		{"prefix of a field", head + "crash: {}\n", `:3:1: unknown field "crash" (did you mean crashLoopBackOff?)`},
 		{"no similar field", head + "swap: {}\n", `:3:1: unknown field "swap"`},
 	} {

@@ -9,17 +9,16 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// TestSecurity: the kubelet's fields mean the same here, and levels are those of
-// the standards.
+// The security fields match the kubelet's, and the levels match the Pod Security Standards.
 func TestSecurity(t *testing.T) {
 	const own = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
 	const kubelet = kubeletHead
 	for name, tc := range map[string]struct{ text, message string }{
-		"nothing":                {own, ""},
-		"a kubelet's":            {kubelet + "seccompDefault: true\nallowedUnsafeSysctls: [net.core.somaxconn, \"kernel.msg*\", net/ipv4/route/min_pmtu, \"net.ipv4.*\"]\n", ""},
+		"defaults":               {own, ""},
+		"kubelet settings":       {kubelet + "seccompDefault: true\nallowedUnsafeSysctls: [net.core.somaxconn, \"kernel.msg*\", net/ipv4/route/min_pmtu, \"net.ipv4.*\"]\n", ""},
 		"levels":                 {own + "podSecurity: {enforce: baseline, warn: restricted}\n", ""},
 		"not namespaced":         {own + "allowedUnsafeSysctls: [vm.swappiness]\n", `allowedUnsafeSysctls[0]: "vm.swappiness" is not namespaced per pod: it would change the whole machine`},
-		"everything":             {own + "allowedUnsafeSysctls: [\"*\"]\n", `allowedUnsafeSysctls[0]: "*" is neither a sysctl, such as net.core.somaxconn, nor a prefix followed by *`},
+		"bare wildcard":          {own + "allowedUnsafeSysctls: [\"*\"]\n", `allowedUnsafeSysctls[0]: "*" is neither a sysctl, such as net.core.somaxconn, nor a prefix followed by *`},
 		"kernel wildcard":        {own + "allowedUnsafeSysctls: [\"kernel.*\"]\n", `allowedUnsafeSysctls[0]: "kernel.*" is not namespaced per pod: it would change the whole machine`},
 		"user namespace":         {own + "allowedUnsafeSysctls: [user.max_user_namespaces]\n", `"user.max_user_namespaces" is not namespaced per pod`},
 		"wildcard in the middle": {own + "allowedUnsafeSysctls: [\"net.*.x\"]\n", `"net.*.x" is neither a sysctl`},

@@ -21,7 +21,7 @@ func TestShutdown(t *testing.T) {
 		want    []config.ShutdownLevel
 		message string
 	}{
-		"nothing":                        {head, two(20*s, 10*s), ""},
+		"defaults":                       {head, two(20*s, 10*s), ""},
 		"kubelet zero values":            {kubeletHead + "shutdownGracePeriod: 0s\nshutdownGracePeriodCriticalPods: 0s\n", two(20*s, 10*s), ""},
 		"off":                            {head + "shutdownGracePeriod: 0s\n", nil, ""},
 		"both":                           {kubeletHead + "shutdownGracePeriod: 1m\nshutdownGracePeriodCriticalPods: 15s\n", two(45*s, 15*s), ""},

@@ -25,8 +25,7 @@ tracing: {endpoint: "localhost:4317", samplingRatePerMillion: 100}
 enableStateDump: true
 `
 
-// TestView: the merged result is a configuration, with an origin in each line,
-// and without secrets unless they are asked for.
+// The merged view is a loadable configuration with an origin on each line. Secrets are redacted unless requested.
 func TestView(t *testing.T) {
 	dir := writeFiles(t, map[string]string{"c.yaml": viewed + "memoryThrottlingFactor: 0.9\n"})
 	l, err := config.Load(config.Sources{File: filepath.Join(dir, "c.yaml"), Flags: map[string]string{"v": "3"}})

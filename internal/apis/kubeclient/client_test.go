@@ -15,9 +15,9 @@ import (
 
 // Each group uses its own API path, and JSON responses are accepted too.
 func TestPaths(t *testing.T) {
-	var asked []string
+	var paths []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked = append(asked, r.URL.Path)
+		paths = append(paths, r.URL.Path)
 		w.Header().Set("Content-Type", "application/json")
 		_, err := w.Write([]byte(`{"metadata": {"name": "edge"}}`))
 		require.NoError(t, err)
@@ -31,7 +31,7 @@ func TestPaths(t *testing.T) {
 	var lease coordinationv1.Lease
 	require.NoError(t, c.Coordination.Get().Namespace("kube-node-lease").Resource("leases").Name("edge").Do(t.Context()).Into(&lease))
 	require.Equal(t, "edge", lease.Name)
-	require.Equal(t, []string{"/api/v1/namespaces/shop/pods/edge", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/edge"}, asked)
+	require.Equal(t, []string{"/api/v1/namespaces/shop/pods/edge", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/edge"}, paths)
 }
 
 func TestLoad(t *testing.T) {

@@ -25,37 +25,37 @@ func secret(name, value string) *corev1.Secret {
 func TestReplace(t *testing.T) {
 	h := objects.NewHolder()
 	key := func(name string) types.NamespacedName { return types.NamespacedName{Namespace: "shop", Name: name} }
-	own := func(name string) pod.ObjectKey { return pod.ObjectKey{NamespacedName: key(name)} }
+	localKey := func(name string) pod.ObjectKey { return pod.ObjectKey{NamespacedName: key(name)} }
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}, {Kind: "Secret", NamespacedName: key("s")}},
 		h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
 	require.Empty(t, h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}},
 		h.Replace("file", configMap("a", "2"), secret("s", "1")))
-	a, ok := h.ConfigMap(own("a"))
+	a, ok := h.ConfigMap(localKey("a"))
 	require.True(t, ok)
 	require.Equal(t, "2", a.Data["k"])
-	_, ok = h.ConfigMap(own("b"))
+	_, ok = h.ConfigMap(localKey("b"))
 	require.False(t, ok)
 	_, ok = h.Secret(pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "other", Name: "s"}})
 	require.False(t, ok)
 
 	h.Replace("http", configMap("a", "3"), configMap("c", "3"))
-	a, _ = h.ConfigMap(own("a"))
-	require.Equal(t, "2", a.Data["k"], "the first source by name")
-	_, ok = h.ConfigMap(own("c"))
+	a, _ = h.ConfigMap(localKey("a"))
+	require.Equal(t, "2", a.Data["k"], "the first source by name wins")
+	_, ok = h.ConfigMap(localKey("c"))
 	require.True(t, ok)
 	h.Replace("file")
-	a, _ = h.ConfigMap(own("a"))
+	a, _ = h.ConfigMap(localKey("a"))
 	require.Equal(t, "3", a.Data["k"])
 }
 
 // Cluster pods see only cluster objects, and local pods only local ones.
 func TestCluster(t *testing.T) {
-	ofMachine, ofCluster := &corev1.Pod{}, &corev1.Pod{}
-	ofMachine.Namespace, ofCluster.Namespace = "shop", "shop"
-	ofCluster.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
-	theirs := configMap("a", "theirs")
-	theirs.Annotations = ofCluster.Annotations
+	localPod, clusterPod := &corev1.Pod{}, &corev1.Pod{}
+	localPod.Namespace, clusterPod.Namespace = "shop", "shop"
+	clusterPod.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+	clusterConfigMap := configMap("a", "theirs")
+	clusterConfigMap.Annotations = clusterPod.Annotations
 
 	h := objects.NewHolder()
 	value := func(p *corev1.Pod) string {
@@ -65,14 +65,14 @@ func TestCluster(t *testing.T) {
 		}
 		return o.Data["k"]
 	}
-	h.Replace(pod.ClusterSource, theirs)
-	require.Equal(t, "theirs", value(ofCluster))
-	require.Empty(t, value(ofMachine))
+	h.Replace(pod.ClusterSource, clusterConfigMap)
+	require.Equal(t, "theirs", value(clusterPod))
+	require.Empty(t, value(localPod))
 	h.Replace("file", configMap("a", "ours"))
-	require.Equal(t, "theirs", value(ofCluster))
-	require.Equal(t, "ours", value(ofMachine))
+	require.Equal(t, "theirs", value(clusterPod))
+	require.Equal(t, "ours", value(localPod))
 	h.Replace(pod.ClusterSource)
-	require.Empty(t, value(ofCluster))
+	require.Empty(t, value(clusterPod))
 }
 
 // If several sources declare a class, the first source by name wins.

@@ -42,14 +42,14 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		edit func(*corev1.Pod)
 		want Class
 	}{
-		{"nothing", nil, func(*corev1.Pod) {}, None},
+		{"no change", nil, func(*corev1.Pod) {}, None},
 		{"an explicit default", nil, func(p *corev1.Pod) {
 			p.Spec.RestartPolicy = corev1.RestartPolicyAlways
 			p.Spec.Containers[0].TerminationMessagePath = "/dev/termination-log"
 			p.Spec.EnableServiceLinks = new(true)
 			p.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1024Mi")
 		}, None},
-		{"another file", nil, func(p *corev1.Pod) {
+		{"moved to another manifest file", nil, func(p *corev1.Pod) {
 			p.Annotations = map[string]string{pod.OriginAnnotation: "/b", "kubernetes.io/config.seen": "now"}
 		}, None},
 		{"label", nil, func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"} }, Metadata},
@@ -59,7 +59,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"ephemeral added", nil, withDebug, Metadata},
 		{"ephemeral removed", userPod(withDebug), func(*corev1.Pod) {}, Metadata},
 		{"image", nil, image("busybox:2"), Swap},
-		{"image, and with it the default pull policy", nil, image("busybox:latest"), Swap},
+		{"image change that alters the default pull policy", nil, image("busybox:latest"), Swap},
 		{"ephemeral changed", userPod(withDebug), func(p *corev1.Pod) {
 			withDebug(p)
 			p.Spec.EphemeralContainers[0].Image = "y"
@@ -84,13 +84,13 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"the same cpu in another notation", nil, func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("1000m")
 		}, None},
-		{"a limit where there was none", userPod(func(p *corev1.Pod) {
+		{"limit added", userPod(func(p *corev1.Pod) {
 			delete(p.Spec.Containers[0].Resources.Limits, corev1.ResourceMemory)
 			p.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
 		}), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Requests[corev1.ResourceMemory] = resource.MustParse("1Gi")
 		}, Resize},
-		{"a limit taken away", nil, func(p *corev1.Pod) {
+		{"limit removed", nil, func(p *corev1.Pod) {
 			delete(p.Spec.Containers[0].Resources.Limits, corev1.ResourceCPU)
 		}, Replace},
 		{"a limit set to zero", nil, func(p *corev1.Pod) {
@@ -99,7 +99,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"a removed request defaults to the limit", nil, func(p *corev1.Pod) {
 			delete(p.Spec.Containers[0].Resources.Requests, corev1.ResourceCPU)
 		}, Resize},
-		{"a request taken away", userPod(func(p *corev1.Pod) {
+		{"request removed", userPod(func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits = nil
 		}), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources = corev1.ResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}}
@@ -134,9 +134,9 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 			if before == nil {
 				before = userPod()
 			}
-			kept := before.DeepCopy()
+			original := before.DeepCopy()
 			require.Equal(t, tt.want, Classify(before, after))
-			require.Equal(t, kept, before, "the inputs are not changed")
+			require.Equal(t, original, before, "the inputs are not changed")
 		})
 	}
 }
@@ -149,19 +149,19 @@ func podLevel(cpu string) func(*corev1.Pod) {
 }
 
 func TestWithResourcesReplacesOnlyResources(t *testing.T) {
-	granted := userPod(podLevel("2"))
+	allocated := userPod(podLevel("2"))
 	desired := userPod(podLevel("3"), func(p *corev1.Pod) {
 		p.Spec.Containers[0].Image = "busybox:2"
 		p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("7")
 	})
-	require.False(t, pod.SameResources(granted, desired))
-	require.False(t, pod.SameImages(granted, desired))
-	kept := desired.DeepCopy()
-	got := pod.WithResources(desired, granted)
-	require.Equal(t, kept, desired, "the inputs are not changed")
-	require.True(t, pod.SameResources(granted, got))
+	require.False(t, pod.SameResources(allocated, desired))
+	require.False(t, pod.SameImages(allocated, desired))
+	original := desired.DeepCopy()
+	got := pod.WithResources(desired, allocated)
+	require.Equal(t, original, desired, "the inputs are not changed")
+	require.True(t, pod.SameResources(allocated, got))
 	require.True(t, pod.SameImages(desired, got))
-	require.Same(t, got, pod.WithResources(got, granted), "nothing to do")
+	require.Same(t, got, pod.WithResources(got, allocated), "equal resources need no copy")
 }
 
 func TestApplyDefaultsAndKeepsInstanceFields(t *testing.T) {
