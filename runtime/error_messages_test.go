@@ -16,12 +16,12 @@ import (
 
 // Both return Unimplemented, but a disabled CRI service counts as unavailable and a missing method does not.
 func TestCRIDisabled(t *testing.T) {
-	none := status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")
-	lacks := status.Error(codes.Unimplemented, "unknown method RuntimeConfig for service runtime.v1.RuntimeService")
-	require.Equal(t, pod.ClassUnavailable, classOf(none))
-	require.Equal(t, pod.ClassInvalid, classOf(lacks))
-	require.EqualError(t, wrapError(none, "", "list pods"), "cannot list pods: "+noCRI)
-	require.EqualError(t, wrapError(lacks, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
+	noService := status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")
+	noMethod := status.Error(codes.Unimplemented, "unknown method RuntimeConfig for service runtime.v1.RuntimeService")
+	require.Equal(t, pod.ClassUnavailable, classOf(noService))
+	require.Equal(t, pod.ClassInvalid, classOf(noMethod))
+	require.EqualError(t, wrapError(noService, "", "list pods"), "cannot list pods: "+noCRI)
+	require.EqualError(t, wrapError(noMethod, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 }
 
 func TestUnreachable(t *testing.T) {

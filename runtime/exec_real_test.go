@@ -30,8 +30,8 @@ func processesOf(t *testing.T, containerID string) map[int]string {
 		}
 		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 		require.NoError(t, err)
-		words, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-		found[pid] = strings.ReplaceAll(string(words), "\x00", " ")
+		cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		found[pid] = strings.ReplaceAll(string(cmdline), "\x00", " ")
 	}
 	return found
 }
@@ -53,15 +53,15 @@ func openFiles(t *testing.T, pid int) int {
 	return len(entries)
 }
 
-// daemonOf returns the process ID of the containerd whose files are in a directory.
-func daemonOf(t *testing.T, dir string) int {
+// containerdPID returns the process ID of the containerd whose files are in a directory.
+func containerdPID(t *testing.T, dir string) int {
 	t.Helper()
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	require.NoError(t, err)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
-		words := strings.Split(string(text), "\x00")
-		if err == nil && filepath.Base(words[0]) == "containerd" && strings.Contains(string(text), dir) {
+		cmdline := strings.Split(string(text), "\x00")
+		if err == nil && filepath.Base(cmdline[0]) == "containerd" && strings.Contains(string(text), dir) {
 			pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
 			require.NoError(t, err)
 			return pid
@@ -92,13 +92,13 @@ func TestRealExec(t *testing.T) {
 			require.Zero(t, code)
 			require.Len(t, output, 100)
 			_, _, err = run(time.Minute, "/no/such/program")
-			require.Equal(t, pod.ClassUnknown, pod.ClassOf(err), "it was not run: %v", err)
+			require.Equal(t, pod.ClassUnknown, pod.ClassOf(err), "the command must fail to start: %v", err)
 
 			// left counts the container's processes, excluding the main shell and its sleep.
 			left := func() int {
 				n := 0
-				for _, words := range processesOf(t, id) {
-					if strings.Contains(words, "sleep") && words != "sleep 0.5 " && !strings.Contains(words, "while :; do sleep 0.5; done") {
+				for _, cmdline := range processesOf(t, id) {
+					if strings.Contains(cmdline, "sleep") && cmdline != "sleep 0.5 " && !strings.Contains(cmdline, "while :; do sleep 0.5; done") {
 						n++
 					}
 				}
@@ -106,13 +106,13 @@ func TestRealExec(t *testing.T) {
 			}
 			require.Zero(t, left())
 			shim := 0
-			for pid, words := range processesOf(t, id) {
-				if strings.HasPrefix(words, "sh ") {
+			for pid, cmdline := range processesOf(t, id) {
+				if strings.HasPrefix(cmdline, "sh ") {
 					shim = parentOf(t, pid)
 				}
 			}
 			require.NotZero(t, shim)
-			daemon := daemonOf(t, r.containerd.Dir())
+			daemon := containerdPID(t, r.containerd.Dir())
 			shimFiles, daemonFiles := openFiles(t, shim), openFiles(t, daemon)
 			for _, script := range []string{
 				"sleep 1000", "sleep 1001 & sleep 1002; true", "(sleep 1003 &) ; sleep 1004", "trap '' TERM; while :; do sleep 1005; done",
@@ -148,9 +148,9 @@ func TestRealExec(t *testing.T) {
 			require.Equal(t, "said\n", output)
 			require.Equal(t, 7, code)
 			require.Zero(t, left(), "%v", processesOf(t, id))
-			require.Eventually(t, func() bool { return len(processesOf(t, id)) <= 2 }, time.Minute, 50*time.Millisecond, "not even the dead: %v", processesOf(t, id))
+			require.Eventually(t, func() bool { return len(processesOf(t, id)) <= 2 }, time.Minute, 50*time.Millisecond, "zombies must be reaped too: %v", processesOf(t, id))
 			require.Eventually(t, func() bool { return openFiles(t, shim) <= shimFiles+2 && openFiles(t, daemon) <= daemonFiles+5 }, time.Minute, 50*time.Millisecond,
-				"descriptors of the shim %d and then %d, of containerd %d and then %d", shimFiles, openFiles(t, shim), daemonFiles, openFiles(t, daemon))
+				"descriptor leak: shim %d -> %d, containerd %d -> %d", shimFiles, openFiles(t, shim), daemonFiles, openFiles(t, daemon))
 
 			// Processes in other sessions survive, regardless of when they started.
 			_, code, err = run(time.Minute, "sh", "-c", "setsid sleep 2000 >/dev/null 2>&1 &")
@@ -161,10 +161,10 @@ func TestRealExec(t *testing.T) {
 			require.Eventually(t, func() bool { return left() == 1 }, time.Minute, 50*time.Millisecond)
 
 			// A canceled command is killed too.
-			given, abort := context.WithCancel(ctx)
+			execCtx, abort := context.WithCancel(ctx)
 			ended := make(chan error, 1)
 			go func() {
-				_, _, err := r.ExecSync(given, id, []string{"sleep", "3000"}, time.Hour, 100)
+				_, _, err := r.ExecSync(execCtx, id, []string{"sleep", "3000"}, time.Hour, 100)
 				ended <- err
 			}()
 			require.Eventually(t, func() bool { return left() == 2 }, time.Minute, 50*time.Millisecond)

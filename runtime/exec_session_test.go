@@ -34,21 +34,21 @@ func newFakeContainer(t *testing.T) *fakeContainer {
 }
 
 // start starts a process and returns its PID and a channel that is closed when it exits.
-func (p *fakeContainer) start(args ...string) (pid int, ended <-chan struct{}) {
+func (p *fakeContainer) start(args ...string) (pid int, exited <-chan struct{}) {
 	p.t.Helper()
 	c := exec.Command(args[0], args[1:]...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	require.NoError(p.t, c.Start())
-	over := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
 		_ = c.Wait() // the exit status is irrelevant
-		close(over)
+		close(done)
 	}()
 	p.t.Cleanup(func() {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
-		<-over
+		<-done
 	})
-	return c.Process.Pid, over
+	return c.Process.Pid, done
 }
 
 func (p *fakeContainer) session(args ...string) *execSession {
@@ -56,9 +56,9 @@ func (p *fakeContainer) session(args ...string) *execSession {
 }
 
 // keepsRunning reports whether a process is still running after a short wait.
-func keepsRunning(ended <-chan struct{}) bool {
+func keepsRunning(exited <-chan struct{}) bool {
 	select {
-	case <-ended:
+	case <-exited:
 		return false
 	case <-time.After(200 * time.Millisecond):
 		return true
@@ -81,8 +81,8 @@ func TestAbortSparesOtherCommands(t *testing.T) {
 		p.results <- execResult{}
 	}()
 	s.abort(t.Context(), p.results)
-	for _, ended := range <-others {
-		require.True(t, keepsRunning(ended))
+	for _, exited := range <-others {
+		require.True(t, keepsRunning(exited))
 	}
 }
 
@@ -92,14 +92,14 @@ func TestAbortBeforeStart(t *testing.T) {
 	s := p.session("sleep", "1001")
 	s.abortedAt = sinceBoot()
 	time.Sleep(2 * clockTick) // the resolution of process start times
-	look := func() {
+	scanAndKill := func() {
 		s.scan(t.Context())
 		s.kill()
 	}
 	_, hook := p.start("sleep", "1002")
-	look()
+	scanAndKill()
 	_, probe := p.start("sleep", "1001")
-	look()
+	scanAndKill()
 	<-probe
 	require.True(t, keepsRunning(hook))
 }
@@ -108,23 +108,23 @@ func TestAbortBeforeStart(t *testing.T) {
 // candidate.
 func TestKillPrefersOrphans(t *testing.T) {
 	p := newFakeContainer(t)
-	door := filepath.Join(t.TempDir(), "door")
-	t.Setenv("DOOR", door)
+	gateFile := filepath.Join(t.TempDir(), "door")
+	t.Setenv("DOOR", gateFile)
 	script := []string{"sh", "-c", `sleep 1001 & until [ -e "$DOOR" ]; do sleep 0.01; done; [ -z "$STAYS" ] || sleep 1002; true`}
 	s := p.session(script...)
-	pid, ended := p.start(script...)
+	pid, exited := p.start(script...)
 	t.Setenv("STAYS", "yes")
 	_, sibling := p.start(script...)
 	require.Eventually(t, func() bool {
 		s.scan(t.Context())
 		return len(s.leaders) == 2
 	}, time.Minute, time.Millisecond)
-	require.NoError(t, os.WriteFile(door, nil, 0o600))
-	<-ended
+	require.NoError(t, os.WriteFile(gateFile, nil, 0o600))
+	<-exited
 	s.kill()
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(processes(), func(q process) bool { return q.session == pid && !q.zombie })
-	}, time.Minute, time.Millisecond, "the orphaned sleep")
+	}, time.Minute, time.Millisecond, "the orphaned sleep must be killed")
 	require.True(t, keepsRunning(sibling))
 	s.kill()
 	<-sibling
@@ -136,8 +136,8 @@ func TestOrphans(t *testing.T) {
 	p := newFakeContainer(t)
 	script := []string{"sh", "-c", "sleep 1001 & exit 0"}
 	s := p.session(script...)
-	other, ended := p.start(script...) // its output goes to /dev/null
-	<-ended
+	other, exited := p.start(script...) // its output goes to /dev/null
+	<-exited
 	command := exec.Command(script[0], script[1:]...)
 	command.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	output, err := command.StdoutPipe()

@@ -127,14 +127,14 @@ func TestSandboxStarts(t *testing.T) {
 	server := fakecri.Options{Latency: map[string]time.Duration{"RunPodSandbox": time.Second}}
 	withFake(t, server, runtime.Options{MaxSandboxStarts: 3}, func(f fake) {
 		began := time.Now()
-		var making sync.WaitGroup
+		var creators sync.WaitGroup
 		for i := range 9 {
-			making.Go(func() {
+			creators.Go(func() {
 				_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: newPod(fmt.Sprintf("p%d", i))})
 				require.NoError(f, err)
 			})
 		}
-		making.Wait()
+		creators.Wait()
 		require.Equal(f, 3*time.Second, time.Since(began))
 	})
 }
@@ -203,10 +203,10 @@ func TestHungRuntime(t *testing.T) {
 			want time.Duration
 			call func(context.Context) error
 		}{
-			"list":    {2 * time.Minute, func(ctx context.Context) error { _, err := f.List(ctx); return err }},
-			"stop":    {2*time.Minute + 30*time.Second, func(ctx context.Context) error { return f.StopContainer(ctx, "c", 30*time.Second) }},
-			"kill":    {2 * time.Minute, func(ctx context.Context) error { return f.KillContainer(ctx, "c") }},
-			"no time": {2*time.Minute + 2*time.Second, func(ctx context.Context) error { return f.StopContainer(ctx, "c", 0) }},
+			"list":       {2 * time.Minute, func(ctx context.Context) error { _, err := f.List(ctx); return err }},
+			"stop":       {2*time.Minute + 30*time.Second, func(ctx context.Context) error { return f.StopContainer(ctx, "c", 30*time.Second) }},
+			"kill":       {2 * time.Minute, func(ctx context.Context) error { return f.KillContainer(ctx, "c") }},
+			"zero grace": {2*time.Minute + 2*time.Second, func(ctx context.Context) error { return f.StopContainer(ctx, "c", 0) }},
 		} {
 			began := time.Now()
 			err := test.call(f.Context())
@@ -277,10 +277,10 @@ func TestForeign(t *testing.T) {
 		p := newPod("mine")
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
-		theirs := runForeign(f, f.server)
+		foreignID := runForeign(f, f.server)
 		listing, err := f.List(f.Context())
 		require.NoError(f, err)
-		require.Equal(f, []string{theirs}, listing.Foreign)
+		require.Equal(f, []string{foreignID}, listing.Foreign)
 		require.Len(f, listing.Pods, 1)
 		o, err := f.Inspect(f.Context(), "uid-theirs")
 		require.NoError(f, err)
@@ -319,8 +319,8 @@ func TestEvents(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
 	withFake(t, server, runtime.Options{}, func(f fake) {
 		out := make(chan runtime.Hint, 100)
-		broke := make(chan error, 1)
-		go func() { broke <- f.Events(f.Context(), out) }()
+		streamErr := make(chan error, 1)
+		go func() { streamErr <- f.Events(f.Context(), out) }()
 		synctest.Wait()
 		runForeign(f, f.server)
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
@@ -336,7 +336,7 @@ func TestEvents(t *testing.T) {
 		require.NoError(f, err)
 		require.Equal(f, runtime.EventsCRI, got.Events)
 		f.server.Crash()
-		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(<-broke))
+		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(<-streamErr))
 		require.Equal(f, pod.ClassUnavailable, pod.ClassOf(f.Events(f.Context(), out)))
 		require.NoError(f, f.server.Resume())
 		ctx, cancel := context.WithTimeout(f.Context(), time.Minute)

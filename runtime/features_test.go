@@ -56,12 +56,12 @@ func TestAbilitiesMissing(t *testing.T) {
 		spec   corev1.PodSpec
 		want   string
 	}{
-		"users, old":         {fakecri.Containerd16, corev1.PodSpec{HostUsers: new(false)}, convert.ReasonUserNamespaces},
-		"users, new":         {fakecri.Containerd24, corev1.PodSpec{HostUsers: new(false)}, convert.ReasonUserNamespaces},
-		"strict groups, old": {fakecri.Containerd16, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, convert.ReasonStrictGroups},
-		"strict groups, new": {fakecri.Containerd24, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, ""},
-		"image volume, old":  {fakecri.Containerd16, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, convert.ReasonImageVolumes},
-		"image volume, new":  {fakecri.Containerd24, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, ""},
+		"user namespace, old runtime": {fakecri.Containerd16, corev1.PodSpec{HostUsers: new(false)}, convert.ReasonUserNamespaces},
+		"user namespace, new runtime": {fakecri.Containerd24, corev1.PodSpec{HostUsers: new(false)}, convert.ReasonUserNamespaces},
+		"strict groups, old runtime":  {fakecri.Containerd16, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, convert.ReasonStrictGroups},
+		"strict groups, new runtime":  {fakecri.Containerd24, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{SupplementalGroupsPolicy: &strict}}, ""},
+		"image volume, old runtime":   {fakecri.Containerd16, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, convert.ReasonImageVolumes},
+		"image volume, new runtime":   {fakecri.Containerd24, corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{Reference: "x"}}}}}, ""},
 		"AppArmor": {fakecri.Containerd24, corev1.PodSpec{SecurityContext: &corev1.PodSecurityContext{
 			AppArmorProfile: &corev1.AppArmorProfile{Type: corev1.AppArmorProfileTypeRuntimeDefault},
 		}}, convert.ReasonAppArmor},
@@ -156,7 +156,7 @@ func TestImageMounts(t *testing.T) {
 			return err
 		}
 		require.NoError(f, create(ref, 0))
-		require.Equal(f, pod.ClassNotFound, pod.ClassOf(create("sha256:none", 1)), "it is pulled again")
+		require.Equal(f, pod.ClassNotFound, pod.ClassOf(create("sha256:none", 1)), "a missing image must trigger another pull")
 		for _, call := range f.server.Calls() {
 			if r, ok := call.Request.(*runtimeapi.CreateContainerRequest); ok && r.GetConfig().GetMetadata().GetAttempt() == 0 {
 				m := r.GetConfig().GetMounts()[0]

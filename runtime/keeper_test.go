@@ -19,7 +19,7 @@ func TestKeptConnection(t *testing.T) {
 	conn, err := dialKept(t.Context(), "unix://"+socket)
 	require.NoError(t, err)
 	kept, ok := conn.(*keptConn)
-	require.True(t, ok, "there is a keeper")
+	require.True(t, ok, "the connection must have a keeper process")
 	peer, err := l.Accept()
 	require.NoError(t, err)
 
@@ -40,5 +40,5 @@ func TestKeptConnection(t *testing.T) {
 	kept.stopKeeper()
 	require.NoError(t, peer.SetReadDeadline(time.Now().Add(time.Minute)))
 	_, err = peer.Read(make([]byte, 1))
-	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the keeper is gone, and with it the connection")
+	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "stopping the keeper must close the connection")
 }

@@ -28,15 +28,15 @@ type tracer struct {
 }
 
 func (r *tracer) trace(ctx context.Context, op string) (traced context.Context, end func(error)) {
-	who, _ := ctx.Value(spanKey{}).(string)
+	caller, _ := ctx.Value(spanKey{}).(string)
 	return ctx, func(err error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		how := "ok"
+		outcome := "ok"
 		if err != nil {
-			how = "failed"
+			outcome = "failed"
 		}
-		r.calls = append(r.calls, op+" for "+who+": "+how)
+		r.calls = append(r.calls, op+" for "+caller+": "+outcome)
 	}
 }
 
@@ -66,22 +66,22 @@ func TestTrace(t *testing.T) {
 		{Ref: "example/b:1", PullError: status.Error(codes.NotFound, "not found")},
 	}}
 	withFake(t, server, runtime.Options{Trace: r.trace, Pulled: r.pulled}, func(f fake) {
-		var wanting sync.WaitGroup
-		for _, who := range []string{"first", "second"} {
-			ctx := context.WithValue(f.Context(), spanKey{}, who)
-			wanting.Go(func() {
+		var pullers sync.WaitGroup
+		for _, caller := range []string{"first", "second"} {
+			ctx := context.WithValue(f.Context(), spanKey{}, caller)
+			pullers.Go(func() {
 				_, err := f.pull(ctx, "example/a:1")
 				require.NoError(f, err)
 			})
 			synctest.Wait()
 		}
-		wanting.Wait()
+		pullers.Wait()
 		require.Equal(f, 1, r.count("PullImage for first: ok"))
 		require.Zero(f, r.count("PullImage for second: ok"))
 		_, err := f.pull(context.WithValue(f.Context(), spanKey{}, "third"), "example/b:1")
 		require.Error(f, err)
 		require.Equal(f, 1, r.count("PullImage for third: failed"))
-		require.Equal(f, []time.Duration{time.Minute}, r.pulls, "one for two callers, none for a failure")
+		require.Equal(f, []time.Duration{time.Minute}, r.pulls, "a shared pull is reported once, and a failed one is not reported")
 		require.Equal(f, []int64{7 << 20}, r.sizes)
 	})
 }
@@ -104,7 +104,7 @@ func TestPullOutlivesFirstCaller(t *testing.T) {
 	})
 }
 
-// TestPullsWaiting counts the pulls that wait for a slot or for the rate.
+// PullsWaiting counts the pulls blocked by the concurrency or rate limit.
 func TestPullsWaiting(t *testing.T) {
 	var images []fakecri.Image
 	for _, ref := range []string{"example/a:1", "example/b:1", "example/c:1"} {
@@ -112,9 +112,9 @@ func TestPullsWaiting(t *testing.T) {
 	}
 	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1}, func(f fake) {
 		require.Zero(f, f.PullsWaiting())
-		var wanting sync.WaitGroup
+		var pullers sync.WaitGroup
 		for _, image := range images {
-			wanting.Go(func() {
+			pullers.Go(func() {
 				_, err := f.pull(f.Context(), image.Ref)
 				require.NoError(f, err)
 			})
@@ -126,7 +126,7 @@ func TestPullsWaiting(t *testing.T) {
 			seen = append(seen, f.PullsWaiting())
 			time.Sleep(time.Minute - time.Second)
 		}
-		wanting.Wait()
+		pullers.Wait()
 		require.Equal(f, []int{2, 1, 0}, seen)
 	})
 }

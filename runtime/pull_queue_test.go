@@ -25,16 +25,16 @@ func TestPullQueue(t *testing.T) {
 	}
 	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 2, PullQPS: 1, PullBurst: 1}, func(f fake) {
 		began := time.Now()
-		var wanting sync.WaitGroup
+		var pullers sync.WaitGroup
 		for i := range images {
-			wanting.Go(func() {
+			pullers.Go(func() {
 				image, err := f.pull(f.Context(), images[i].Ref)
 				require.NoError(f, err)
 				require.Equal(f, 10*time.Second, image.Took)
 				require.LessOrEqual(f, image.Waited, 21*time.Second)
 			})
 		}
-		wanting.Wait()
+		pullers.Wait()
 		// Two pulls of ten seconds run at a time, and the rate limit staggers them by one second.
 		require.Equal(f, 31*time.Second, time.Since(began))
 		var starts []time.Duration
@@ -77,7 +77,7 @@ func TestPullShared(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Minute}}}
 	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("pulls", corev1.Container{Name: "main", Image: "example/a:1", ImagePullPolicy: corev1.PullAlways})
-		var wanting sync.WaitGroup
+		var pullers sync.WaitGroup
 		results := make([]error, 6)
 		for i := range results {
 			ctx, cancel := context.WithCancel(f.Context())
@@ -90,15 +90,15 @@ func TestPullShared(t *testing.T) {
 			if i == 5 {
 				request.Auths = []runtime.Auth{{Username: "somebody"}}
 			}
-			wanting.Go(func() { _, results[i] = f.PullImage(ctx, request) })
+			pullers.Go(func() { _, results[i] = f.PullImage(ctx, request) })
 			synctest.Wait()
 		}
-		wanting.Wait()
+		pullers.Wait()
 		require.Equal(f, pod.ClassDeadline, pod.ClassOf(results[0]))
 		for _, err := range results[1:] {
 			require.NoError(f, err)
 		}
-		require.Equal(f, 2, f.count("PullImage"), "one for each set of credentials")
+		require.Equal(f, 2, f.count("PullImage"), "one pull per set of credentials")
 
 		// Once all callers cancel, the RPC is canceled and the next caller starts a new pull.
 		ctx, cancel := context.WithTimeout(f.Context(), time.Second)

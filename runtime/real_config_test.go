@@ -44,9 +44,9 @@ func TestRealConfig(t *testing.T) {
 			t.Run("shared processes", func(t *testing.T) { sharedProcesses(t, r) })
 			t.Run("target", func(t *testing.T) { targetProcesses(t, r) })
 			t.Run("users", func(t *testing.T) { users(t, r) })
-			t.Run("RES limits", func(t *testing.T) { limits(t, r) })
+			t.Run("resource limits", func(t *testing.T) { limits(t, r) })
 			t.Run("host ports", func(t *testing.T) { hostPorts(t, r) })
-			t.Run("HN and DNS", func(t *testing.T) { names(t, r) })
+			t.Run("hostname and DNS", func(t *testing.T) { names(t, r) })
 		})
 	}
 }

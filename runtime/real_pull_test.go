@@ -85,7 +85,7 @@ func TestRealPullErrors(t *testing.T) {
 			var listen net.ListenConfig
 			closed, err := listen.Listen(t.Context(), "tcp", "127.0.0.1:0")
 			require.NoError(t, err)
-			nobody := closed.Addr().String()
+			closedAddress := closed.Addr().String()
 			require.NoError(t, closed.Close())
 
 			for _, test := range []struct {
@@ -95,7 +95,7 @@ func TestRealPullErrors(t *testing.T) {
 				{"no such repository", registry.Address() + "/shop/absent:1", runtime.ReasonPull, pod.ClassNotFound},
 				{"no such manifest", registry.Address() + "/shop/hidden:1", runtime.ReasonPull, pod.ClassNotFound},
 				{"credentials required", registry.Address() + "/shop/private:1", runtime.ReasonPull, pod.ClassUnauthorized},
-				{"unreachable", nobody + "/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
+				{"unreachable", closedAddress + "/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
 				{"no such host", "registry.invalid/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
 				{"bad name", "Shop//web:1", runtime.ReasonInvalidImage, pod.ClassInvalid},
 			} {
@@ -120,17 +120,17 @@ func TestRealPullShared(t *testing.T) {
 			registry := registryWith(t, "shop/big:1")
 			registry.Stall("shop/big")
 			image := registry.Address() + "/shop/big:1"
-			impatient, abort := context.WithCancel(t.Context())
+			firstCtx, abort := context.WithCancel(t.Context())
 			const callers = 5
 			errs := make([]error, callers)
-			var wanting sync.WaitGroup
+			var pullers sync.WaitGroup
 			canceled := make(chan struct{})
 			for i := range callers {
 				ctx := t.Context()
 				if i == 0 {
-					ctx = impatient
+					ctx = firstCtx
 				}
-				wanting.Go(func() {
+				pullers.Go(func() {
 					_, errs[i] = r.pull(ctx, image, corev1.PullIfNotPresent)
 					if i == 0 {
 						close(canceled)
@@ -141,7 +141,7 @@ func TestRealPullShared(t *testing.T) {
 			abort()
 			<-canceled
 			registry.Resume("shop/big")
-			wanting.Wait()
+			pullers.Wait()
 			require.Equal(t, pod.ClassCancelled, pod.ClassOf(errs[0]), "%v", errs[0])
 			for _, err := range errs[1:] {
 				require.NoError(t, err)

@@ -188,7 +188,7 @@ func TestRealPodLife(t *testing.T) {
 			require.Equal(t, map[string]int{"ListPodSandbox": 1, "ListContainers": 1}, r.calls.take())
 			require.Equal(t, o, withTimesOf(o, again))
 
-			// The attempt is the compare-and-swap token.
+			// Reusing an attempt number fails, which prevents duplicates.
 			_, err = r.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p})
 			require.Equal(t, pod.ClassExists, pod.ClassOf(err), "%v", err)
 			_, err = r.CreateContainer(ctx, runtime.ContainerRequest{Pod: p, Name: "main", Sandbox: sandbox, ImageRef: main.ImageID})
@@ -268,15 +268,15 @@ func (h *hints) has(wanted runtime.Hint) bool {
 	return slices.Contains(h.seen, wanted)
 }
 
-func follow(t *testing.T, c *runtime.Client) (*hints, <-chan error) {
+func watchEvents(t *testing.T, c *runtime.Client) (*hints, <-chan error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	out := make(chan runtime.Hint)
-	broke := make(chan error, 1)
+	streamErr := make(chan error, 1)
 	seen := &hints{}
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
-		broke <- c.Events(ctx, out)
+		streamErr <- c.Events(ctx, out)
 		close(out)
 	})
 	tasks.Go(func() {
@@ -290,14 +290,14 @@ func follow(t *testing.T, c *runtime.Client) (*hints, <-chan error) {
 		cancel()
 		tasks.Wait()
 	})
-	return seen, broke
+	return seen, streamErr
 }
 
 func TestRealEvents(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
-			seen, broke := follow(t, r.Client)
+			seen, streamErr := watchEvents(t, r.Client)
 			source := map[testenv.Flavor]string{testenv.Debian: runtime.EventsContainerd, testenv.V2: runtime.EventsCRI}[r.containerd.Flavor()]
 			require.Eventually(t, func() bool {
 				status, err := r.Status(t.Context())
@@ -325,10 +325,10 @@ func TestRealEvents(t *testing.T) {
 
 			require.NoError(t, r.containerd.Kill9(t.Context()))
 			select {
-			case err := <-broke:
+			case err := <-streamErr:
 				require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err), "%v", err)
 			case <-time.After(waitTimeout):
-				t.Fatal("the stream outlives the runtime")
+				t.Fatal("the event stream did not fail after the runtime was killed")
 			}
 		})
 	}
@@ -353,7 +353,7 @@ func TestRealReconnect(t *testing.T) {
 			require.Equal(t, before.Containers, after.Containers)
 			require.Equal(t, before.Sandboxes, after.Sandboxes)
 			require.NoError(t, r.StopContainer(ctx, ids["main"], time.Second))
-			seen, _ := follow(t, r.Client)
+			seen, _ := watchEvents(t, r.Client)
 			other := newPod("later", shell("main", "true"))
 			_, ids = r.start(t, other)
 			require.Eventually(t, func() bool {

@@ -27,8 +27,8 @@ func TestUsageBesideStuckShim(t *testing.T) {
 		require.Len(f, all, 3)
 
 		defer f.server.Inject(fakecri.Fault{RPC: "ListContainerStats", Mode: fakecri.HangBefore, Times: -1, Match: func(c fakecri.Call) bool {
-			of := c.Request.(*runtimeapi.ListContainerStatsRequest).GetFilter().GetLabelSelector()[convert.LabelPodUID]
-			return of == "" || of == string(uids[2])
+			podUID := c.Request.(*runtimeapi.ListContainerStatsRequest).GetFilter().GetLabelSelector()[convert.LabelPodUID]
+			return podUID == "" || podUID == string(uids[2])
 		}})()
 		began := time.Now()
 		all, err = f.Usage(f.Context(), uids)

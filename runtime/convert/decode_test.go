@@ -45,18 +45,18 @@ func TestIdentityRoundTrip(t *testing.T) {
 	})
 }
 
-// TestContainerHash: a cluster pod carries the kubelet's hash, and nodelet still finds its own (INV-21).
+// A cluster pod's container carries the kubelet's hash, and nodelet's hash is still decoded from it (INV-21).
 func TestContainerHash(t *testing.T) {
 	c := &corev1.Container{Name: "web", Image: "nginx:1.27", Args: []string{"-g", "daemon off;"}}
-	own := pod.ContainerHash(c)
+	nodeletHash := pod.ContainerHash(c)
 	for source, want := range map[string]string{
-		pod.ClusterSource: "b912efa4", // from HashContainer of Kubernetes 1.30.10
-		"file":            own,        // as earlier releases wrote it for all pods
+		pod.ClusterSource: "b912efa4",  // from HashContainer of Kubernetes 1.30.10
+		"file":            nodeletHash, // as earlier releases wrote it for all pods
 	} {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{pod.SourceAnnotation: source}}}
 		annotations := containerAnnotations(ContainerInput{Pod: p, Container: c})
 		require.Equal(t, want, annotations[AnnotationHash], source)
-		require.Equal(t, own, Container(&runtimeapi.Container{Annotations: annotations}).Hash, source)
+		require.Equal(t, nodeletHash, Container(&runtimeapi.Container{Annotations: annotations}).Hash, source)
 	}
 }
 
@@ -65,11 +65,11 @@ func TestOwned(t *testing.T) {
 		labels map[string]string
 		want   bool
 	}{
-		"nothing":         {nil, false},
-		"another agent's": {map[string]string{LabelPodUID: "u", LabelPodName: "n"}, false},
-		"no uid":          {map[string]string{LabelOwned: "true"}, false},
-		"not true":        {map[string]string{LabelOwned: "yes", LabelPodUID: "u"}, false},
-		"ours":            {map[string]string{LabelOwned: "true", LabelPodUID: "u"}, true},
+		"no labels":               {nil, false},
+		"another agent's pod":     {map[string]string{LabelPodUID: "u", LabelPodName: "n"}, false},
+		"no uid":                  {map[string]string{LabelOwned: "true"}, false},
+		"invalid ownership label": {map[string]string{LabelOwned: "yes", LabelPodUID: "u"}, false},
+		"owned by nodelet":        {map[string]string{LabelOwned: "true", LabelPodUID: "u"}, true},
 	} {
 		_, got := Owned(test.labels)
 		require.Equal(t, test.want, got, name)
@@ -100,7 +100,7 @@ func TestSandboxDetails(t *testing.T) {
 
 // As in the kubelet's tests, a pod has at most one IP per family, IPv4 first.
 func TestPodIPs(t *testing.T) {
-	for _, tt := range []struct{ told, want []string }{
+	for _, tt := range []struct{ reported, want []string }{
 		{nil, nil},
 		{[]string{""}, nil},
 		{[]string{"10.0.0.1"}, []string{"10.0.0.1"}},
@@ -112,7 +112,7 @@ func TestPodIPs(t *testing.T) {
 		{[]string{"10.0.0.1", "192.168.1.1.", "fd00::6"}, []string{"10.0.0.1", "fd00::6"}},
 		{[]string{"::ffff:10.0.0.1", "FD01:0::1234"}, []string{"10.0.0.1", "fd01::1234"}},
 	} {
-		require.Equal(t, tt.want, podIPs(tt.told), "%v", tt.told)
+		require.Equal(t, tt.want, podIPs(tt.reported), "%v", tt.reported)
 	}
 }
 

@@ -43,7 +43,7 @@ func TestEnvResolution(t *testing.T) {
 		class           pod.Class
 		fails           string
 	}{
-		{name: "nothing", container: ``},
+		{name: "no variables", container: ``},
 		{name: "literal and empty values", container: `env: [{name: A, value: x}, {name: B}]`, want: []string{"A=x", "B="}},
 		{name: "backward reference", container: `env: [` + name + `, {name: TWO, value: "2-$(POD)"}, {name: THREE, value: "$(TWO)-3"}]`, want: []string{"POD=web", "TWO=2-web", "THREE=2-web-3"}},
 		{name: "forward reference is not expanded", container: `env: [{name: EARLY, value: "$(LATE)"}, {name: LATE, value: x}]`, want: []string{"EARLY=$(LATE)", "LATE=x"}},

@@ -82,10 +82,10 @@ func TestEnvFromFile(t *testing.T) {
 // Without runtime support, Enabled is rejected and IfPossible is ignored.
 func TestRecursiveReadOnly(t *testing.T) {
 	for _, tt := range []struct {
-		mode corev1.RecursiveReadOnlyMode
-		can  bool
-		want bool
-		ok   bool
+		mode      corev1.RecursiveReadOnlyMode
+		supported bool
+		want      bool
+		ok        bool
 	}{
 		{"", true, false, true},
 		{corev1.RecursiveReadOnlyDisabled, true, false, true},
@@ -95,7 +95,7 @@ func TestRecursiveReadOnly(t *testing.T) {
 		{corev1.RecursiveReadOnlyEnabled, false, false, false},
 	} {
 		in := mountInput(t, "{name: c}")
-		in.RecursiveReadOnly = tt.can
+		in.RecursiveReadOnly = tt.supported
 		in.Mounts = []pod.Mount{{ContainerPath: "/a", HostPath: "/a", ReadOnly: true, RecursiveReadOnly: tt.mode}}
 		got, err := ContainerConfig(in)
 		if !tt.ok {

@@ -37,7 +37,7 @@ func TestHostname(t *testing.T) {
 	}{
 		{"pod name", podNamed("web", nil), "web", "", "web", ""},
 		{"truncated and trimmed", podNamed(long, nil), strings.Repeat("a", 62), "", strings.Repeat("a", 62), ""},
-		{"own", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "box" }), "box", "", "box", ""},
+		{"spec.hostname", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "box" }), "box", "", "box", ""},
 		{"invalid", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "Box" }), "", "", "", "spec.hostname"},
 		{"override", podNamed("web", func(s *corev1.PodSpec) {
 			s.Hostname, s.Subdomain, s.HostnameOverride = "box", "sub", new("a.b.c")
@@ -108,7 +108,7 @@ func TestDNS(t *testing.T) {
 		{"no cluster DNS warning on the host network", policy(corev1.DNSClusterFirst, true), none, host, ""},
 		{"with host network", policy(corev1.DNSClusterFirstWithHostNet, true), testNode(), cluster, ""},
 		{"default", policy(corev1.DNSDefault, false), testNode(), host, ""},
-		{"no file", policy(corev1.DNSDefault, false), bare, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
+		{"no resolv.conf", policy(corev1.DNSDefault, false), bare, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
 		{"cluster first drops the root domain", policy(corev1.DNSClusterFirst, false), bare, &runtimeapi.DNSConfig{
 			Servers: cluster.Servers, Searches: cluster.Searches[:3], Options: cluster.Options,
 		}, ""},
@@ -142,8 +142,8 @@ func TestDNSLimits(t *testing.T) {
 		require.LessOrEqual(t, len(got.Servers), 3)
 		require.LessOrEqual(t, len(got.Searches), 32)
 		require.LessOrEqual(t, len(strings.Join(got.Searches, " ")), 2048)
-		cut := len(got.Servers) < len(servers) || len(got.Searches) < len(searches)
-		require.Equal(t, cut, len(warnings) == 1)
+		truncated := len(got.Servers) < len(servers) || len(got.Searches) < len(searches)
+		require.Equal(t, truncated, len(warnings) == 1)
 		rest := searches
 		for _, s := range got.Searches {
 			at := slices.Index(rest, s)
@@ -153,8 +153,7 @@ func TestDNSLimits(t *testing.T) {
 	})
 }
 
-// TestEnvOrder: each name appears once, where it is declared last, and no
-// value depends on what comes after it.
+// Each variable appears once, at its last declaration, and no value depends on later variables.
 func TestEnvOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var env []corev1.EnvVar
@@ -333,8 +332,8 @@ func TestDNSLimitsAndPrecedence(t *testing.T) {
 		return got, len(warnings)
 	}
 	for name, c := range map[string]struct {
-		asked, want, warnings int
-		searches              []string
+		requested, want, warnings int
+		searches                  []string
 	}{
 		"maximum count":        {32, 32, 0, many(32, 3)},
 		"one too many":         {33, 32, 1, many(33, 3)},
@@ -343,7 +342,7 @@ func TestDNSLimitsAndPrecedence(t *testing.T) {
 		"domain too long":      {2, 1, 1, append(many(1, 253), strings.Repeat("x", 254))},
 	} {
 		got, warnings := resolve(corev1.DNSNone, &corev1.PodDNSConfig{Searches: c.searches})
-		require.Len(t, c.searches, c.asked, name)
+		require.Len(t, c.searches, c.requested, name)
 		require.Equal(t, []int{c.want, c.warnings}, []int{len(got.Searches), warnings}, name)
 	}
 	got, warnings := resolve(corev1.DNSNone, &corev1.PodDNSConfig{Nameservers: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}})

@@ -12,14 +12,14 @@ import (
 )
 
 // securityInput returns the input for the container "main", given the pod and container security contexts as YAML.
-func securityInput(t *testing.T, podContext, own string) ContainerInput {
+func securityInput(t *testing.T, podContext, container string) ContainerInput {
 	t.Helper()
 	p := podNamed("web", nil)
 	if podContext != "" {
 		require.NoError(t, yaml.UnmarshalStrict([]byte(podContext), &p.Spec.SecurityContext))
 	}
-	if own != "" {
-		require.NoError(t, yaml.UnmarshalStrict([]byte(own), &p.Spec.Containers[0].SecurityContext))
+	if container != "" {
+		require.NoError(t, yaml.UnmarshalStrict([]byte(container), &p.Spec.Containers[0].SecurityContext))
 	}
 	return ContainerInput{Pod: p, Container: &p.Spec.Containers[0], Node: testNode(), ImageUser: ImageUser{UID: new(int64(1001))}}
 }
@@ -28,41 +28,41 @@ func securityInput(t *testing.T, podContext, own string) ContainerInput {
 func TestRunAsUser(t *testing.T) {
 	number := func(n int64) ImageUser { return ImageUser{UID: &n} }
 	for _, tt := range []struct {
-		name, pod, own string
-		image          ImageUser
-		uid            int64
-		user           string
-		gid            *int64
-		wantErr        string // the error after the field prefix
+		name, pod, container string
+		image                ImageUser
+		uid                  int64
+		user                 string
+		gid                  *int64
+		wantErr              string // the error after the field prefix
 	}{
 		{name: "unset", uid: 0},
 		{name: "image UID", image: number(7), uid: 7},
 		{name: "image user name", image: ImageUser{Name: "web"}, user: "web"},
 		{name: "pod overrides image UID", pod: "{runAsUser: 1}", image: number(7), uid: 1},
 		{name: "pod overrides image user name", pod: "{runAsUser: 1}", image: ImageUser{Name: "web"}, uid: 1},
-		{name: "container overrides pod", pod: "{runAsUser: 1}", own: "{runAsUser: 2}", image: number(7), uid: 2},
-		{name: "container UID 0 overrides pod", pod: "{runAsUser: 1}", own: "{runAsUser: 0}", image: number(7), uid: 0},
-		{name: "context without runAsUser", pod: "{runAsUser: 1}", own: "{readOnlyRootFilesystem: true}", uid: 1},
-		{name: "the group of the pod", pod: "{runAsGroup: 5}", image: number(7), uid: 7, gid: new(int64(5))},
-		{name: "the group of the container", pod: "{runAsUser: 1, runAsGroup: 5}", own: "{runAsGroup: 6}", uid: 1, gid: new(int64(6))},
-		{name: "group without user", own: "{runAsGroup: 6}", uid: 0, gid: new(int64(6))},
-		{name: "group with image user name", own: "{runAsGroup: 6}", image: ImageUser{Name: "web"}, user: "web", gid: new(int64(6))},
+		{name: "container overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 2}", image: number(7), uid: 2},
+		{name: "container UID 0 overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 0}", image: number(7), uid: 0},
+		{name: "context without runAsUser", pod: "{runAsUser: 1}", container: "{readOnlyRootFilesystem: true}", uid: 1},
+		{name: "pod runAsGroup", pod: "{runAsGroup: 5}", image: number(7), uid: 7, gid: new(int64(5))},
+		{name: "container runAsGroup", pod: "{runAsUser: 1, runAsGroup: 5}", container: "{runAsGroup: 6}", uid: 1, gid: new(int64(6))},
+		{name: "group without user", container: "{runAsGroup: 6}", uid: 0, gid: new(int64(6))},
+		{name: "group with image user name", container: "{runAsGroup: 6}", image: ImageUser{Name: "web"}, user: "web", gid: new(int64(6))},
 
 		{name: "runAsNonRoot with runAsUser", pod: "{runAsNonRoot: true, runAsUser: 1}", uid: 1},
 		{name: "runAsNonRoot with image UID", pod: "{runAsNonRoot: true}", image: number(7), uid: 7},
-		{name: "runAsNonRoot, UID overrides name", own: "{runAsNonRoot: true, runAsUser: 3}", image: ImageUser{Name: "web"}, uid: 3},
-		{name: "runAsNonRoot with UID 0", own: "{runAsNonRoot: true, runAsUser: 0}", image: number(7), wantErr: "runAsUser is 0, and runAsNonRoot is set"},
-		{name: "runAsNonRoot with root image", own: "{runAsNonRoot: true}", image: number(0), wantErr: `runAsNonRoot is set, and image "example/main:1" runs as root`},
-		{name: "runAsNonRoot without image user", own: "{runAsNonRoot: true}", wantErr: `runAsNonRoot is set, and image "example/main:1" specifies no user, so it runs as root`},
-		{name: "runAsNonRoot with image user name", own: "{runAsNonRoot: true}", image: ImageUser{Name: "root"}, wantErr: `runAsNonRoot is set, and image "example/main:1" has the non-numeric user "root", which could be root; set runAsUser`},
-		{name: "pod-level runAsNonRoot", pod: "{runAsNonRoot: true}", own: "{runAsUser: 0}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
-		{name: "runAsNonRoot with pod UID 0", pod: "{runAsUser: 0}", own: "{runAsNonRoot: true}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
-		{name: "container disables runAsNonRoot", pod: "{runAsNonRoot: true, runAsUser: 0}", own: "{runAsNonRoot: false}", uid: 0},
-		{name: "runAsNonRoot with container UID", pod: "{runAsNonRoot: false, runAsUser: 0}", own: "{runAsNonRoot: true, runAsUser: 4}", uid: 4},
+		{name: "runAsNonRoot, UID overrides name", container: "{runAsNonRoot: true, runAsUser: 3}", image: ImageUser{Name: "web"}, uid: 3},
+		{name: "runAsNonRoot with UID 0", container: "{runAsNonRoot: true, runAsUser: 0}", image: number(7), wantErr: "runAsUser is 0, and runAsNonRoot is set"},
+		{name: "runAsNonRoot with root image", container: "{runAsNonRoot: true}", image: number(0), wantErr: `runAsNonRoot is set, and image "example/main:1" runs as root`},
+		{name: "runAsNonRoot without image user", container: "{runAsNonRoot: true}", wantErr: `runAsNonRoot is set, and image "example/main:1" specifies no user, so it runs as root`},
+		{name: "runAsNonRoot with image user name", container: "{runAsNonRoot: true}", image: ImageUser{Name: "root"}, wantErr: `runAsNonRoot is set, and image "example/main:1" has the non-numeric user "root", which could be root; set runAsUser`},
+		{name: "pod-level runAsNonRoot", pod: "{runAsNonRoot: true}", container: "{runAsUser: 0}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
+		{name: "runAsNonRoot with pod UID 0", pod: "{runAsUser: 0}", container: "{runAsNonRoot: true}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
+		{name: "container disables runAsNonRoot", pod: "{runAsNonRoot: true, runAsUser: 0}", container: "{runAsNonRoot: false}", uid: 0},
+		{name: "runAsNonRoot with container UID", pod: "{runAsNonRoot: false, runAsUser: 0}", container: "{runAsNonRoot: true, runAsUser: 4}", uid: 4},
 		{name: "runAsNonRoot false", pod: "{runAsNonRoot: false}", image: number(0), uid: 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			in := securityInput(t, tt.pod, tt.own)
+			in := securityInput(t, tt.pod, tt.container)
 			in.ImageUser = tt.image
 			got, err := containerSecurity(in)
 			if tt.wantErr != "" {
@@ -94,7 +94,7 @@ func TestSupplementalGroups(t *testing.T) {
 		{"none", "{runAsUser: 1}", nil, merge},
 		{"fsGroup", "{fsGroup: 5}", []int64{5}, merge},
 		{"fsGroup 0", "{fsGroup: 0}", []int64{0}, merge},
-		{"others", "{supplementalGroups: [7, 6]}", []int64{7, 6}, merge},
+		{"supplementalGroups", "{supplementalGroups: [7, 6]}", []int64{7, 6}, merge},
 		{"supplementalGroups and fsGroup", "{supplementalGroups: [7, 6], fsGroup: 5}", []int64{7, 6, 5}, merge},
 		{"fsGroup in supplementalGroups", "{supplementalGroups: [7, 5], fsGroup: 5}", []int64{7, 5}, merge},
 		{"Merge policy", "{supplementalGroups: [7], supplementalGroupsPolicy: Merge}", []int64{7}, merge},
@@ -116,33 +116,33 @@ func TestSupplementalGroups(t *testing.T) {
 
 func TestPrivileges(t *testing.T) {
 	for _, tt := range []struct {
-		name, own  string
-		noNewPrivs bool
-		open       bool // /proc is not masked
-		add, drop  []string
-		wantErr    string
+		name, container string
+		noNewPrivs      bool
+		unmasked        bool // /proc is not masked
+		add, drop       []string
+		wantErr         string
 	}{
 		{name: "no context"},
-		{name: "unset", own: "{runAsUser: 1}"},
-		{name: "escalation allowed", own: "{allowPrivilegeEscalation: true}"},
-		{name: "escalation denied", own: "{allowPrivilegeEscalation: false}", noNewPrivs: true},
-		{name: "escalation denied, privileged", own: "{allowPrivilegeEscalation: false, privileged: true}"},
-		{name: "escalation denied, unprivileged", own: "{allowPrivilegeEscalation: false, privileged: false}", noNewPrivs: true},
-		{name: "it has SYS_ADMIN already", own: "{allowPrivilegeEscalation: false, capabilities: {add: [CAP_SYS_ADMIN]}}", add: []string{"SYS_ADMIN"}},
-		{name: "escalation denied, other capability", own: "{allowPrivilegeEscalation: false, capabilities: {add: [NET_ADMIN]}}", noNewPrivs: true, add: []string{"NET_ADMIN"}},
-		{name: "empty capabilities", own: "{capabilities: {}}"},
-		{name: "add and drop", own: "{capabilities: {add: [NET_ADMIN], drop: [KILL, MKNOD]}}", add: []string{"NET_ADMIN"}, drop: []string{"KILL", "MKNOD"}},
-		{name: "all but one", own: "{capabilities: {add: [NET_BIND_SERVICE], drop: [ALL]}}", add: []string{"NET_BIND_SERVICE"}, drop: []string{"ALL"}},
-		{name: "all capabilities", own: "{capabilities: {add: [all]}}", add: []string{"ALL"}},
-		{name: "names are normalized", own: "{capabilities: {add: [cap_net_raw], drop: [Kill]}}", add: []string{"NET_RAW"}, drop: []string{"KILL"}},
-		{name: "add unknown capability", own: "{capabilities: {add: [KILL, FLY]}}", wantErr: `securityContext.capabilities.add[1] is not a Linux capability: "FLY"`},
-		{name: "drop unknown capability", own: "{capabilities: {drop: [FLY]}}", wantErr: `securityContext.capabilities.drop[0] is not a Linux capability: "FLY"`},
-		{name: "/proc as ever", own: "{procMount: Default}"},
-		{name: "/proc as it is", own: "{procMount: Unmasked}", open: true},
-		{name: "privileged, /proc as ever", own: "{privileged: true}"},
+		{name: "unset", container: "{runAsUser: 1}"},
+		{name: "escalation allowed", container: "{allowPrivilegeEscalation: true}"},
+		{name: "escalation denied", container: "{allowPrivilegeEscalation: false}", noNewPrivs: true},
+		{name: "escalation denied, privileged", container: "{allowPrivilegeEscalation: false, privileged: true}"},
+		{name: "escalation denied, unprivileged", container: "{allowPrivilegeEscalation: false, privileged: false}", noNewPrivs: true},
+		{name: "escalation denied, SYS_ADMIN", container: "{allowPrivilegeEscalation: false, capabilities: {add: [CAP_SYS_ADMIN]}}", add: []string{"SYS_ADMIN"}},
+		{name: "escalation denied, other capability", container: "{allowPrivilegeEscalation: false, capabilities: {add: [NET_ADMIN]}}", noNewPrivs: true, add: []string{"NET_ADMIN"}},
+		{name: "empty capabilities", container: "{capabilities: {}}"},
+		{name: "add and drop", container: "{capabilities: {add: [NET_ADMIN], drop: [KILL, MKNOD]}}", add: []string{"NET_ADMIN"}, drop: []string{"KILL", "MKNOD"}},
+		{name: "drop all but one", container: "{capabilities: {add: [NET_BIND_SERVICE], drop: [ALL]}}", add: []string{"NET_BIND_SERVICE"}, drop: []string{"ALL"}},
+		{name: "all capabilities", container: "{capabilities: {add: [all]}}", add: []string{"ALL"}},
+		{name: "names are normalized", container: "{capabilities: {add: [cap_net_raw], drop: [Kill]}}", add: []string{"NET_RAW"}, drop: []string{"KILL"}},
+		{name: "add unknown capability", container: "{capabilities: {add: [KILL, FLY]}}", wantErr: `securityContext.capabilities.add[1] is not a Linux capability: "FLY"`},
+		{name: "drop unknown capability", container: "{capabilities: {drop: [FLY]}}", wantErr: `securityContext.capabilities.drop[0] is not a Linux capability: "FLY"`},
+		{name: "default procMount", container: "{procMount: Default}"},
+		{name: "unmasked procMount", container: "{procMount: Unmasked}", unmasked: true},
+		{name: "privileged, default procMount", container: "{privileged: true}"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			in := securityInput(t, "", tt.own)
+			in := securityInput(t, "", tt.container)
 			got, err := containerSecurity(in)
 			if tt.wantErr != "" {
 				require.EqualError(t, err, "cannot configure container main of pod shop/web: spec.containers[0]."+tt.wantErr)
@@ -150,15 +150,15 @@ func TestPrivileges(t *testing.T) {
 			}
 			require.NoError(t, err)
 			require.Equal(t, tt.noNewPrivs, got.GetNoNewPrivs())
-			require.Equal(t, tt.open, len(got.GetMaskedPaths()) == 0)
-			require.Equal(t, tt.open, len(got.GetReadonlyPaths()) == 0)
+			require.Equal(t, tt.unmasked, len(got.GetMaskedPaths()) == 0)
+			require.Equal(t, tt.unmasked, len(got.GetReadonlyPaths()) == 0)
 			require.Equal(t, tt.add, got.GetCapabilities().GetAddCapabilities())
 			require.Equal(t, tt.drop, got.GetCapabilities().GetDropCapabilities())
 			require.False(t, got.GetReadonlyRootfs())
 		})
 	}
-	for own, want := range map[string]bool{"": false, "{readOnlyRootFilesystem: false}": false, "{readOnlyRootFilesystem: true}": true} {
-		got, err := containerSecurity(securityInput(t, "", own))
+	for container, want := range map[string]bool{"": false, "{readOnlyRootFilesystem: false}": false, "{readOnlyRootFilesystem: true}": true} {
+		got, err := containerSecurity(securityInput(t, "", container))
 		require.NoError(t, err)
 		require.Equal(t, want, got.GetReadonlyRootfs())
 	}
@@ -168,39 +168,39 @@ func TestPrivileges(t *testing.T) {
 func TestSecurityProfiles(t *testing.T) {
 	const unconfined, standard = "Unconfined", "RuntimeDefault"
 	for _, tt := range []struct {
-		name, pod, own string
-		seccompDefault bool   // seccompDefault of the node
-		annotation     string // the deprecated AppArmor annotation
-		seccomp        string
-		appArmor       string // empty leaves it to the runtime
-		label          string // user:role:type:level
+		name, pod, container string
+		seccompDefault       bool   // seccompDefault of the node
+		annotation           string // the deprecated AppArmor annotation
+		seccomp              string
+		appArmor             string // empty leaves it to the runtime
+		label                string // user:role:type:level
 	}{
-		{name: "nothing", seccomp: unconfined},
+		{name: "unset", seccomp: unconfined},
 		{name: "unset with seccompDefault", seccompDefault: true, seccomp: standard},
 		{name: "pod seccomp", pod: "{seccompProfile: {type: RuntimeDefault}}", seccomp: standard},
-		{name: "container seccomp", own: "{seccompProfile: {type: RuntimeDefault}}", seccomp: standard},
-		{name: "container unconfined", pod: "{seccompProfile: {type: RuntimeDefault}}", own: "{seccompProfile: {type: Unconfined}}", seccomp: unconfined},
+		{name: "container seccomp", container: "{seccompProfile: {type: RuntimeDefault}}", seccomp: standard},
+		{name: "container unconfined", pod: "{seccompProfile: {type: RuntimeDefault}}", container: "{seccompProfile: {type: Unconfined}}", seccomp: unconfined},
 		{name: "pod unconfined with seccompDefault", pod: "{seccompProfile: {type: Unconfined}}", seccompDefault: true, seccomp: unconfined},
 		{name: "localhost profile", pod: "{seccompProfile: {type: Localhost, localhostProfile: a/b.json}}", seccomp: "Localhost /var/lib/nodelet/seccomp/a/b.json"},
-		{name: "container localhost profile", pod: "{seccompProfile: {type: Localhost, localhostProfile: a.json}}", own: "{seccompProfile: {type: Localhost, localhostProfile: b.json}}", seccomp: "Localhost /var/lib/nodelet/seccomp/b.json"},
-		{name: "privileged", pod: "{seccompProfile: {type: RuntimeDefault}}", own: "{privileged: true}", seccompDefault: true, seccomp: unconfined},
-		{name: "privileged, with a profile", own: "{privileged: true, seccompProfile: {type: Localhost, localhostProfile: b.json}}", seccomp: unconfined},
+		{name: "container localhost profile", pod: "{seccompProfile: {type: Localhost, localhostProfile: a.json}}", container: "{seccompProfile: {type: Localhost, localhostProfile: b.json}}", seccomp: "Localhost /var/lib/nodelet/seccomp/b.json"},
+		{name: "privileged", pod: "{seccompProfile: {type: RuntimeDefault}}", container: "{privileged: true}", seccompDefault: true, seccomp: unconfined},
+		{name: "privileged, with a profile", container: "{privileged: true, seccompProfile: {type: Localhost, localhostProfile: b.json}}", seccomp: unconfined},
 
 		{name: "AppArmor of the pod", pod: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: standard},
-		{name: "AppArmor of the container", pod: "{appArmorProfile: {type: RuntimeDefault}}", own: "{appArmorProfile: {type: Localhost, localhostProfile: tight}}", seccomp: unconfined, appArmor: "Localhost tight"},
-		{name: "no AppArmor", pod: "{appArmorProfile: {type: RuntimeDefault}}", own: "{appArmorProfile: {type: Unconfined}}", seccomp: unconfined, appArmor: unconfined},
+		{name: "AppArmor of the container", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{appArmorProfile: {type: Localhost, localhostProfile: tight}}", seccomp: unconfined, appArmor: "Localhost tight"},
+		{name: "no AppArmor", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{appArmorProfile: {type: Unconfined}}", seccomp: unconfined, appArmor: unconfined},
 		{name: "AppArmor by annotation", annotation: "localhost/old", pod: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: "Localhost old"},
-		{name: "field overrides annotation", annotation: "localhost/old", own: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: standard},
+		{name: "field overrides annotation", annotation: "localhost/old", container: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: standard},
 		{name: "no AppArmor by annotation", annotation: "unconfined", seccomp: unconfined, appArmor: unconfined},
 		{name: "runtime default by annotation", annotation: "runtime/default", seccomp: unconfined, appArmor: standard},
-		{name: "AppArmor, privileged", pod: "{appArmorProfile: {type: RuntimeDefault}}", own: "{privileged: true}", seccomp: unconfined},
+		{name: "AppArmor, privileged", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{privileged: true}", seccomp: unconfined},
 
 		{name: "pod SELinux label", pod: "{seLinuxOptions: {user: u, role: r, type: t, level: l}}", seccomp: unconfined, label: "u:r:t:l"},
-		{name: "container SELinux label", own: "{seLinuxOptions: {level: l}}", seccomp: unconfined, label: ":::l"},
-		{name: "SELinux labels are not merged", pod: "{seLinuxOptions: {user: u, role: r, type: t, level: l}}", own: "{seLinuxOptions: {type: x}}", seccomp: unconfined, label: "::x:"},
+		{name: "container SELinux label", container: "{seLinuxOptions: {level: l}}", seccomp: unconfined, label: ":::l"},
+		{name: "SELinux labels are not merged", pod: "{seLinuxOptions: {user: u, role: r, type: t, level: l}}", container: "{seLinuxOptions: {type: x}}", seccomp: unconfined, label: "::x:"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			in := securityInput(t, tt.pod, tt.own)
+			in := securityInput(t, tt.pod, tt.container)
 			in.Node.SeccompDefault = tt.seccompDefault
 			if tt.annotation != "" {
 				in.Pod.Annotations = map[string]string{corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix + "main": tt.annotation}
@@ -230,19 +230,19 @@ func TestSecurityProfiles(t *testing.T) {
 
 // TestNamespaceModes covers the network, PID and IPC namespace modes. Only an ephemeral container has a target.
 func TestNamespaceModes(t *testing.T) {
-	const own, shared, node, target = runtimeapi.NamespaceMode_CONTAINER, runtimeapi.NamespaceMode_POD, runtimeapi.NamespaceMode_NODE, runtimeapi.NamespaceMode_TARGET
+	const container, shared, node, target = runtimeapi.NamespaceMode_CONTAINER, runtimeapi.NamespaceMode_POD, runtimeapi.NamespaceMode_NODE, runtimeapi.NamespaceMode_TARGET
 	for _, tt := range []struct {
 		name, spec        string
 		target            string
 		network, pid, ipc runtimeapi.NamespaceMode
 	}{
-		{"nothing", "{}", "", shared, own, shared},
-		{"hostNetwork", "{hostNetwork: true}", "", node, own, shared},
+		{"defaults", "{}", "", shared, container, shared},
+		{"hostNetwork", "{hostNetwork: true}", "", node, container, shared},
 		{"hostPID", "{hostPID: true}", "", shared, node, shared},
-		{"hostIPC", "{hostIPC: true}", "", shared, own, node},
+		{"hostIPC", "{hostIPC: true}", "", shared, container, node},
 		{"all host namespaces", "{hostNetwork: true, hostPID: true, hostIPC: true}", "", node, node, node},
 		{"shareProcessNamespace", "{shareProcessNamespace: true}", "", shared, shared, shared},
-		{"shareProcessNamespace false", "{shareProcessNamespace: false}", "", shared, own, shared},
+		{"shareProcessNamespace false", "{shareProcessNamespace: false}", "", shared, container, shared},
 		{"target container", "{}", "t", shared, target, shared},
 		{"target with shareProcessNamespace", "{shareProcessNamespace: true}", "t", shared, shared, shared},
 		{"target with hostPID", "{hostPID: true}", "t", shared, node, shared},
@@ -267,11 +267,11 @@ func TestSandboxSecurity(t *testing.T) {
 		group      int64
 		label      string
 	}{
-		{"nothing", "{}", false, -1, -1, ""},
+		{"defaults", "{}", false, -1, -1, ""},
 		{"unprivileged container", "{containers: [{name: a, securityContext: {privileged: false, runAsUser: 5}}]}", false, -1, -1, ""},
-		{"a container", "{containers: [{name: a}, {name: b, " + yes + "}]}", true, -1, -1, ""},
-		{"an init container", "{initContainers: [{name: a, " + yes + "}], containers: [{name: b}]}", true, -1, -1, ""},
-		{"an ephemeral container", "{containers: [{name: b}], ephemeralContainers: [{name: a, " + yes + "}]}", true, -1, -1, ""},
+		{"privileged container", "{containers: [{name: a}, {name: b, " + yes + "}]}", true, -1, -1, ""},
+		{"privileged init container", "{initContainers: [{name: a, " + yes + "}], containers: [{name: b}]}", true, -1, -1, ""},
+		{"privileged ephemeral container", "{containers: [{name: b}], ephemeralContainers: [{name: a, " + yes + "}]}", true, -1, -1, ""},
 		{"user and group", "{securityContext: {runAsUser: 5, runAsGroup: 6}}", false, 5, 6, ""},
 		{"a user", "{securityContext: {runAsUser: 5}}", false, 5, -1, ""},
 		{"a group without a user is dropped", "{securityContext: {runAsGroup: 6}}", false, -1, -1, ""},

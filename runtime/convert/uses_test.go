@@ -27,7 +27,7 @@ func (h fakeObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 	return o, ok
 }
 
-// The hash changes only with data that a running container does not receive updates of.
+// The hash covers only ConfigMap and Secret data that is not updated live in a running container.
 func TestUses(t *testing.T) {
 	objects := func(a, b string) fakeObjects {
 		return fakeObjects{
@@ -41,7 +41,7 @@ func TestUses(t *testing.T) {
 		a, b      bool // whether the hash depends on the keys a and b
 		none      bool // the hash is empty
 	}{
-		{name: "nothing", container: `{name: c, env: [{name: X, value: x}]}`, none: true},
+		{name: "no references", container: `{name: c, env: [{name: X, value: x}]}`, none: true},
 		{name: "a key", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
 		{name: "a key of a Secret", container: `{name: c, env: [{name: X, valueFrom: {secretKeyRef: {name: sec, key: b}}}]}`, b: true},
 		{name: "all keys", container: `{name: c, envFrom: [{configMapRef: {name: cm}}]}`, a: true, b: true},
@@ -68,12 +68,12 @@ func TestUses(t *testing.T) {
 					{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "cm"}, Items: []corev1.KeyToPath{{Key: "b", Path: "t"}}}},
 				}}}},
 			}
-			sum := func(a, b string) string { return UsesKey("k").Uses(in.Pod, in.Container, objects(a, b), "") }
-			first := sum("1", "1")
-			require.Equal(t, first, sum("1", "1"))
+			hash := func(a, b string) string { return UsesKey("k").Uses(in.Pod, in.Container, objects(a, b), "") }
+			first := hash("1", "1")
+			require.Equal(t, first, hash("1", "1"))
 			require.Equal(t, tt.none, first == "")
-			require.Equal(t, tt.a, sum("2", "1") != first)
-			require.Equal(t, tt.b, sum("1", "2") != first)
+			require.Equal(t, tt.a, hash("2", "1") != first)
+			require.Equal(t, tt.b, hash("1", "2") != first)
 		})
 	}
 	in := mountInput(t, `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a, optional: true}}}]}`)
@@ -91,7 +91,7 @@ func TestUsesKey(t *testing.T) {
 	}
 	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older release
 	require.Equal(t, legacyHash, uses("k", "1234", legacyHash))
-	require.False(t, pod.SameHash(legacyHash, uses("k", "4321", legacyHash)), "it changed")
+	require.False(t, pod.SameHash(legacyHash, uses("k", "4321", legacyHash)), "a changed Secret must change the hash")
 	now := uses("k", "1234", "")
 	require.Equal(t, now, uses("k", "1234", now))
 	require.False(t, pod.SameHash(now, uses("k", "4321", now)))
@@ -101,6 +101,6 @@ func TestUsesKey(t *testing.T) {
 
 func TestDeprecatedUsesReturnsTheUnkeyedSum(t *testing.T) {
 	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
-	sum := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
-	require.Equal(t, "v1-"+hex.EncodeToString(sum[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))
+	hash := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
+	require.Equal(t, "v1-"+hex.EncodeToString(hash[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))
 }

@@ -45,7 +45,7 @@ func withFixture(t *testing.T, o fakecri.Options, test func(b *fixture)) {
 }
 
 func (b *fixture) create(ctx context.Context, name string, attempt uint32, command ...string) (string, error) {
-	made, err := b.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
+	response, err := b.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: b.sandbox, SandboxConfig: b.config,
 		Config: &runtimeapi.ContainerConfig{
 			Metadata: &runtimeapi.ContainerMetadata{Name: name, Attempt: attempt},
@@ -56,7 +56,7 @@ func (b *fixture) create(ctx context.Context, name string, attempt uint32, comma
 			}},
 		},
 	})
-	return made.GetContainerId(), err
+	return response.GetContainerId(), err
 }
 
 func (b *fixture) start(t *testing.T, name string, attempt uint32, command ...string) string {
@@ -222,7 +222,7 @@ func TestEventsReachEverySubscriberAndLateOnes(t *testing.T) {
 		b.Inject(fakecri.Fault{RPC: "Event", Container: "c", Nth: 2})
 		b.start(t, "c", 0, "true")
 		stopped := runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT
-		require.Equal(t, []runtimeapi.ContainerEventType{created, stopped}, receive(first, 2), "the second was lost")
+		require.Equal(t, []runtimeapi.ContainerEventType{created, stopped}, receive(first, 2), "the second event is dropped")
 		require.Equal(t, []runtimeapi.ContainerEventType{created, stopped}, receive(second, 2))
 	})
 }
