@@ -40,13 +40,13 @@ func TestHookIsOnDiskFirst(t *testing.T) {
 		require.Equal(b, pod.HookDone, b.disk.record(p.UID).Containers["main"].PostStart.Stage)
 
 		b.delay["hook"] = 10 * time.Second
-		asked := time.Now()
+		requestedAt := time.Now()
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(9 * time.Second)
-		require.Equal(b, 3*time.Second, b.callTimes("hook")[1].Sub(asked))
+		require.Equal(b, 3*time.Second, b.callTimes("hook")[1].Sub(requestedAt))
 		require.Equal(b, pod.HookStarted, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
 		time.Sleep(time.Minute)
-		require.Equal(b, []string{"main 17s"}, b.stopCalls(), "30s without the write and the hook")
+		require.Equal(b, []string{"main 17s"}, b.stopCalls(), "the 30s grace period minus the flush and hook durations")
 		require.Equal(b, 2, b.callCount("hook"))
 	})
 }
@@ -95,17 +95,17 @@ func TestSlowStopDoesNotBlock(t *testing.T) {
 		p := newPod("p", container("main"), withHooks("db", pod.PreStop))
 		queue := b.start(p)
 		b.settle()
-		swapped := p.DeepCopy()
-		swapped.Spec.Containers[0].Image = "main:2"
-		queue.Add(podworkers.Update{Pod: swapped})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[0].Image = "main:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.stopCalls())
 		b.exit(p.UID, "db", 1)
-		ended := time.Now()
+		exitedAt := time.Now()
 		b.sendStatus(queue, p)
 		b.settle()
 		require.Equal(b, map[string]string{"main": "created", "db": "running"}, b.states(p.UID), "the replacement of main must not start yet")
-		require.Less(b, time.Since(ended), time.Second)
+		require.Less(b, time.Since(exitedAt), time.Second)
 
 		b.delay["hook"] = 3 * time.Second
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})

@@ -33,12 +33,12 @@ func TestIntentIsWrittenFirst(t *testing.T) {
 		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 3*time.Second)
-		ended := time.Now()
+		exitedAt := time.Now()
 		b.exit(p.UID, "main", 4)
 		b.sendStatus(queue, p)
 		time.Sleep(5 * time.Second)
-		require.InDelta(b, 0, b.callTimes("create")[1].Sub(ended).Seconds(), 0.1)
-		require.InDelta(b, 3, b.callTimes("start")[1].Sub(ended).Seconds(), 0.1)
+		require.InDelta(b, 0, b.callTimes("create")[1].Sub(exitedAt).Seconds(), 0.1)
+		require.InDelta(b, 3, b.callTimes("start")[1].Sub(exitedAt).Seconds(), 0.1)
 		require.EqualValues(b, 4, b.disk.onDisk(p.UID).Containers["main"].Exit.ExitCode)
 	})
 }
@@ -59,11 +59,11 @@ func TestStartWaitsForNoDisk(t *testing.T) {
 
 // A pod that exists only in the store is flushed before its containers start. The preceding steps do not wait.
 func TestCheckpointBeforeStart(t *testing.T) {
-	ofCluster := newPod("p")
-	ofCluster.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+	clusterPod := newPod("p")
+	clusterPod.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 	withSidecar := newPod("p")
 	withSidecar.Spec.Containers = append(withSidecar.Spec.Containers, injected("mesh", "info"))
-	for _, p := range []*corev1.Pod{ofCluster, withSidecar} {
+	for _, p := range []*corev1.Pod{clusterPod, withSidecar} {
 		withWorkers(t, func(b *fixture) {
 			b.disk.set(false, 3*time.Second)
 			started := time.Now()
@@ -76,7 +76,7 @@ func TestCheckpointBeforeStart(t *testing.T) {
 				queue.Add(podworkers.Update{})
 				b.settle()
 			}
-			require.Equal(b, written, b.disk.written(), "reported once")
+			require.Equal(b, written, b.disk.written(), "unchanged syncs must not flush again")
 
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = "main:2"
@@ -120,7 +120,7 @@ func TestFullDiskHoldsRestarts(t *testing.T) {
 		before := b.disk.written()
 		time.Sleep(10 * time.Minute)
 		require.Equal(b, 1, b.callCount("start"))
-		require.InDelta(b, 120, b.disk.written()-before, 5, "every five seconds")
+		require.InDelta(b, 120, b.disk.written()-before, 5, "the flush is retried every five seconds")
 		for range 50 {
 			queue.Add(podworkers.Update{})
 			b.settle()
@@ -212,7 +212,7 @@ func TestShutdownStoresResults(t *testing.T) {
 		b.restart()
 		b.resume(p, rec)
 		b.settle()
-		require.Equal(b, 1, b.callCount("start"), "INV-7")
+		require.Equal(b, 1, b.callCount("start"), "INV-7: the container must not run again")
 	})
 }
 
@@ -238,9 +238,9 @@ func TestSyncDuringAFlushKeepsTheIntent(t *testing.T) {
 		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 5*time.Second)
-		swapped := p.DeepCopy()
-		swapped.Spec.Containers[0].Image = "main:2"
-		queue.Add(podworkers.Update{Pod: swapped})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[0].Image = "main:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
 		replacing := b.disk.record(p.UID).Containers["main"].Replacing
 		require.NotEmpty(b, replacing)

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// A miniature node agent. It starts a pod, restarts its crashed container, waits for the readiness probe, swaps the
+// A miniature node agent. It starts a pod, restarts its crashed container, waits for the readiness probe, updates the
 // image in place and deletes the pod. Run it as root, with CONTAINER_RUNTIME_ENDPOINT set to containerd's socket.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
@@ -69,7 +69,7 @@ func Example() {
 	}
 }
 
-// editWhenReady plays the user, who first swaps the image and then deletes the pod.
+// editWhenReady simulates a user who first updates the image and then deletes the pod.
 func editWhenReady(p *corev1.Pod, s corev1.ContainerStatus) (edited bool) {
 	c := &p.Spec.Containers[0]
 	if !s.Ready || s.Image != c.Image || p.DeletionTimestamp != nil {

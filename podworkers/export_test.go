@@ -4,7 +4,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// UpdateQueue lets tests play the PLEG and the probe manager.
+// UpdateQueue lets tests stand in for the PLEG and the probe manager.
 type UpdateQueue = updateQueue
 
 func (w *Workers) Queue(uid types.UID) *UpdateQueue { return w.pods[uid].updates }

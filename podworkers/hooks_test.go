@@ -39,8 +39,8 @@ func TestHookExec(t *testing.T) {
 		err  error
 		want string
 	}{
-		"good":                {},
-		"bad":                 {code: 7, want: `command "warm $(A)" exited with 7`},
+		"success":             {},
+		"non-zero exit":       {code: 7, want: `command "warm $(A)" exited with 7`},
 		"cannot be run":       {err: pod.Errorf(pod.ClassUnknown, "", "no such file"), want: `cannot run "warm $(A)": no such file`},
 		"runtime unavailable": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
 	} {
@@ -48,7 +48,7 @@ func TestHookExec(t *testing.T) {
 			r := podworkers.HookRunner{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
 				require.Equal(t, "web-0", id)
 				require.Equal(t, []string{"warm", "$(A)"}, command)
-				require.Greater(t, timeout, 24*time.Hour, "it has no timeout of its own")
+				require.Greater(t, timeout, 24*time.Hour, "an exec hook has no timeout")
 				return "a secret", c.code, c.err
 			})}
 			err := r.Run(t.Context(), request(corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm", "$(A)"}}}))
@@ -78,11 +78,11 @@ func get(t *testing.T, address string, change func(*corev1.HTTPGetAction)) corev
 // The request goes to the pod with the hook's headers. Any status is a success, and certificates are not verified.
 func TestHookHTTP(t *testing.T) {
 	var got *http.Request
-	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = r.Clone(context.Background())
 		w.WriteHeader(http.StatusInternalServerError)
 	})
-	plain, secure := httptest.NewServer(answer), httptest.NewTLSServer(answer)
+	plain, secure := httptest.NewServer(handler), httptest.NewTLSServer(handler)
 	defer plain.Close()
 	defer secure.Close()
 	r := podworkers.HookRunner{}
@@ -101,9 +101,9 @@ func TestHookHTTP(t *testing.T) {
 
 // A redirect to another host is not followed, because that would leak the hook's headers and expose the node's network.
 func TestHookRedirect(t *testing.T) {
-	var asked []string
+	var requests []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		asked = append(asked, r.Host+r.URL.Path)
+		requests = append(requests, r.Host+r.URL.Path)
 		if to := r.URL.Query().Get("to"); to != "" {
 			http.Redirect(w, r, to, http.StatusFound)
 		}
@@ -116,7 +116,7 @@ func TestHookRedirect(t *testing.T) {
 		r := podworkers.HookRunner{}
 		require.NoError(t, r.Run(t.Context(), request(get(t, server.URL, func(a *corev1.HTTPGetAction) { a.Path = "/hook?to=" + to }))))
 	}
-	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, asked)
+	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, requests)
 }
 
 // If the server does not support TLS, the request is resent over HTTP without credentials, and an event is recorded.

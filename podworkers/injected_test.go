@@ -41,7 +41,7 @@ func TestInjected(t *testing.T) {
 		}
 		setUps := b.volumes.setUps
 		require.Equal(b, []string{"pull mesh:1", "create mesh", "start mesh"}, after(with("certificates", injected("mesh", "info"))))
-		require.Equal(b, setUps+1, b.volumes.setUps, "its volume is set up, too")
+		require.Equal(b, setUps+1, b.volumes.setUps, "the sidecar's volume must be set up")
 		require.Len(b, b.sink.report(p.UID).Status.ContainerStatuses, 2)
 
 		require.Empty(b, after(with("certificates", injected("mesh", "info"))))

@@ -54,7 +54,7 @@ func TestProbeLifecycle(t *testing.T) {
 		require.NotEqual(b, first, second)
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed, Readiness: pod.Passed})
 		b.settle()
-		require.False(b, ready(b, p, "main"), "INV-10: that was about the instance before")
+		require.False(b, ready(b, p, "main"), "INV-10: results for the previous container are ignored")
 
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: second, Startup: pod.Passed, Readiness: pod.Passed})
 		b.settle()
@@ -82,9 +82,9 @@ func TestProbeResultDuringStop(t *testing.T) {
 			id[c.Name] = c.ID
 		}
 		b.exitDelay["side"] = 25 * time.Second
-		swap := p.DeepCopy()
-		swap.Spec.Containers[1].Image = "side:2"
-		queue.Add(podworkers.Update{Pod: swap})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[1].Image = "side:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
 		require.Equal(b, []string{"side 30s"}, b.stopCalls())
 		b.prober.take(p.UID)
@@ -94,7 +94,7 @@ func TestProbeResultDuringStop(t *testing.T) {
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"))
-		require.Equal(b, pod.Passed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "on disk at once")
+		require.Equal(b, pod.Passed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "the result is stored immediately")
 		time.Sleep(time.Minute)
 	})
 }
@@ -148,9 +148,9 @@ func TestProbeResultsPublishedAfterFlush(t *testing.T) {
 
 		// The same holds during a batch, whether or not the batch has its own flush in flight.
 		b.exitDelay["side"] = 25 * time.Second
-		swap := p.DeepCopy()
-		swap.Spec.Containers[1].Image = "side:2"
-		queue.Add(podworkers.Update{Pod: swap})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[1].Image = "side:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		time.Sleep(500 * time.Millisecond)
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Failed})
 		time.Sleep(time.Second)

@@ -122,7 +122,7 @@ func gaps(at []time.Time) []int {
 	return list
 }
 
-// A container that exits while its new image cannot be pulled restarts with the old image, and is swapped once the pull
+// A container that exits while its new image cannot be pulled restarts with the old image, and is updated once the pull
 // succeeds.
 func TestRunsOnWithoutNewImage(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
@@ -131,9 +131,9 @@ func TestRunsOnWithoutNewImage(t *testing.T) {
 		b.settle()
 		oldImageID := b.podStatus(p.UID).Containers[0].ImageID
 		b.fails["pull"] = slices.Repeat([]error{errors.New("no such tag")}, 3)
-		swapped := p.DeepCopy()
-		swapped.Spec.Containers[0].Image = "main:2"
-		queue.Add(podworkers.Update{Pod: swapped})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[0].Image = "main:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
 		b.exit(p.UID, "main", 1)
 		queue.Add(podworkers.Update{Status: new(b.podStatus(p.UID))})

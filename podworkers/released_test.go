@@ -45,13 +45,13 @@ func (deprecatedRuntime) Set(_ *corev1.Pod, targets []pod.ProbeTarget, queue *po
 
 func TestReleasedAPIRunsAPod(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
-		m, beside := deprecatedRuntime{b.testRuntime}, 0
+		m, background := deprecatedRuntime{b.testRuntime}, 0
 		deps := &podworkers.Deps{
 			Runtime: m, Prober: m, Volumes: b.volumes, Messages: b.volumes, Hooks: m, Ports: b.ports, Store: b.disk, Now: b.now,
 			HostIPs: []string{"192.0.2.9"}, RuntimeName: "cri",
 			Begin: func(ctx context.Context, w podworkers.Wave) (context.Context, func([]plan.Result)) {
 				if w.Beside {
-					beside++
+					background++
 				}
 				return ctx, func([]plan.Result) {}
 			},
@@ -74,6 +74,6 @@ func TestReleasedAPIRunsAPod(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
 		require.NotNil(b, podworkers.Deletion(b.disk.record(p.UID)))
-		require.Equal(b, 1, beside)
+		require.Equal(b, 1, background)
 	})
 }

@@ -35,8 +35,8 @@ func TestEffectiveGrace(t *testing.T) {
 		{name: "from the spec", spec: new(int64(12)), want: "main 12s"},
 		{name: "a request is shorter", spec: new(int64(12)), request: new(int64(5)), want: "main 5s"},
 		{name: "a request is longer than the spec and wins over it", spec: new(int64(12)), request: new(int64(20)), want: "main 20s"},
-		{name: "the deletion's is shorter than the request", spec: new(int64(12)), deletion: new(int64(6)), request: new(int64(9)), want: "main 6s"},
-		{name: "the request is shorter than the deletion's", spec: new(int64(12)), deletion: new(int64(9)), request: new(int64(6)), want: "main 6s"},
+		{name: "deletionGracePeriodSeconds is shorter than the request", spec: new(int64(12)), deletion: new(int64(6)), request: new(int64(9)), want: "main 6s"},
+		{name: "the request is shorter than deletionGracePeriodSeconds", spec: new(int64(12)), deletion: new(int64(9)), request: new(int64(6)), want: "main 6s"},
 		{name: "clamped to the minimum", spec: new(int64(30)), request: new(int64(0)), want: "main 2s"},
 		{name: "none in the spec", want: "main 30s"},
 	} {
@@ -95,7 +95,7 @@ func TestGraceIsCountedFromTheRequest(t *testing.T) {
 		startedAt := time.Now()
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(40 * time.Second)
-		require.Equal(b, []string{"main 30s", "proxy 5s"}, b.stopCalls(), "INV-9: the sidecar last, with what is left")
+		require.Equal(b, []string{"main 30s", "proxy 5s"}, b.stopCalls(), "INV-9: the sidecar stops last, with the remaining grace period")
 		require.Len(b, b.sink.finishedPods(), 1)
 		require.Less(b, b.callTimes("remove-sandbox")[0].Sub(startedAt), 31*time.Second)
 	})
@@ -125,7 +125,7 @@ func TestStopCancelsStart(t *testing.T) {
 	}
 }
 
-// Neither an image swap nor a status update starts a container in a terminating pod (INV-3).
+// Neither an in-place image update nor a status update starts a container in a terminating pod (INV-3).
 func TestNoStartAfterStop(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"] = 20 * time.Second
@@ -135,9 +135,9 @@ func TestNoStartAfterStop(t *testing.T) {
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		before := len(b.ops())
-		swap := p.DeepCopy()
-		swap.Spec.Containers[0].Image = "main:2"
-		queue.Add(podworkers.Update{Pod: swap})
+		updated := p.DeepCopy()
+		updated.Spec.Containers[0].Image = "main:2"
+		queue.Add(podworkers.Update{Pod: updated})
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: b.containerID(p.UID, "main"), Liveness: pod.Failed})
 		b.sendStatus(queue, p)
 		time.Sleep(time.Minute)

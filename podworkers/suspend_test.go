@@ -21,17 +21,17 @@ func TestPause(t *testing.T) {
 		queue.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))}})
 		b.settle()
 		require.Equal(b, []string{"main 7s"}, b.stopCalls())
-		shown := b.sink.report(p.UID).Status
-		require.Equal(b, []string{"Pending", "Stopped", "for a while"}, []string{string(shown.Phase), shown.Reason, shown.Message})
+		reported := b.sink.report(p.UID).Status
+		require.Equal(b, []string{"Pending", "Stopped", "for a while"}, []string{string(reported.Phase), reported.Reason, reported.Message})
 		require.Empty(b, b.sink.finishedPods())
 		time.Sleep(time.Hour)
 		require.Equal(b, []string{"main 7s"}, b.stopCalls(), "nothing happens while the pod is suspended")
 
 		queue.Add(podworkers.Update{Resume: true})
 		b.settle()
-		shown = b.sink.report(p.UID).Status
-		require.Equal(b, corev1.PodRunning, shown.Phase)
-		require.Equal(b, int32(1), shown.ContainerStatuses[0].RestartCount)
+		reported = b.sink.report(p.UID).Status
+		require.Equal(b, corev1.PodRunning, reported.Phase)
+		require.Equal(b, int32(1), reported.ContainerStatuses[0].RestartCount)
 	})
 }
 

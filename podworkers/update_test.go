@@ -34,7 +34,7 @@ func TestUpdateQueue(t *testing.T) {
 	require.Equal(t, now, got.update.Status.TakenAt)
 	require.Equal(t, map[string]pod.ProbeResults{
 		"a1": {ContainerID: "a1", Readiness: pod.Failed}, "b1": {ContainerID: "b1", Readiness: pod.Passed, Liveness: pod.Failed},
-	}, got.probeResults, "the newest of each kind")
+	}, got.probeResults, "the latest result of each probe kind is kept")
 	require.Nil(t, got.update.Stop)
 	require.Equal(t, pendingWork{}, m.take())
 }
