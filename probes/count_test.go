@@ -16,7 +16,7 @@ import (
 func TestCount(t *testing.T) {
 	for name, c := range map[string]struct {
 		success, failure int32
-		held             pod.ProbeResult
+		current          pod.ProbeResult
 		results, want    string
 	}{
 		"the first success counts":              {1, 3, pod.NoResult, "s", "p"},
@@ -35,11 +35,11 @@ func TestCount(t *testing.T) {
 			probe := &corev1.Probe{SuccessThreshold: c.success, FailureThreshold: c.failure}
 			var counter Counter
 			var got strings.Builder
-			verdict := c.held
+			state := c.current
 			for _, letter := range c.results {
 				result := map[rune]Result{'s': Success, 'f': Failure, 't': Timeout, 'w': Warning, '?': None}[letter]
-				counter, verdict = Count(counter, result, probe, verdict)
-				got.WriteString(map[pod.ProbeResult]string{pod.NoResult: "-", pod.Passed: "p", pod.Failed: "f"}[verdict])
+				counter, state = Count(counter, result, probe, state)
+				got.WriteString(map[pod.ProbeResult]string{pod.NoResult: "-", pod.Passed: "p", pod.Failed: "f"}[state])
 			}
 			require.Equal(t, c.want, got.String())
 		})
@@ -52,31 +52,31 @@ func TestCountAgainstHistory(t *testing.T) {
 		probe := &corev1.Probe{
 			SuccessThreshold: rapid.Int32Range(1, 4).Draw(t, "success"), FailureThreshold: rapid.Int32Range(1, 4).Draw(t, "failure"),
 		}
-		held := rapid.SampledFrom([]pod.ProbeResult{pod.NoResult, pod.Passed, pod.Failed}).Draw(t, "held")
+		current := rapid.SampledFrom([]pod.ProbeResult{pod.NoResult, pod.Passed, pod.Failed}).Draw(t, "held")
 		var counter Counter
 		var history []bool
 		for range rapid.IntRange(0, 30).Draw(t, "length") {
 			r := rapid.SampledFrom([]Result{None, Success, Failure, Timeout, Warning}).Draw(t, "result")
-			before := held
-			counter, held = Count(counter, r, probe, held)
+			before := current
+			counter, current = Count(counter, r, probe, current)
 			if r == None {
-				require.Equal(t, before, held)
+				require.Equal(t, before, current)
 				continue
 			}
 			passes := r == Success || r == Warning
 			history = append(history, passes)
-			row := int32(0)
+			streak := int32(0)
 			for i := len(history) - 1; i >= 0 && history[i] == history[len(history)-1]; i-- {
-				row++
+				streak++
 			}
 			want := before
 			switch {
-			case !passes && row >= probe.FailureThreshold:
+			case !passes && streak >= probe.FailureThreshold:
 				want = pod.Failed
-			case passes && row >= probe.SuccessThreshold:
+			case passes && streak >= probe.SuccessThreshold:
 				want = pod.Passed
 			}
-			require.Equal(t, want, held)
+			require.Equal(t, want, current)
 		}
 	})
 }

@@ -91,7 +91,7 @@ func (s *fixture) ExecSync(ctx context.Context, id string, command []string, tim
 	s.running++
 	s.maxRunning = max(s.maxRunning, s.running)
 	s.overlap = s.overlap || s.inFlight[name] > 1
-	answer := s.handlers[command[0]]
+	handler := s.handlers[command[0]]
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
@@ -99,12 +99,12 @@ func (s *fixture) ExecSync(ctx context.Context, id string, command []string, tim
 		s.inFlight[name]--
 		s.running--
 	}()
-	if answer == nil {
+	if handler == nil {
 		return "", 0, nil
 	}
-	bound, cancel := context.WithTimeout(ctx, timeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	code, err = answer(bound)
+	code, err = handler(timeoutCtx)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = pod.Errorf(pod.ClassDeadline, "", "late")
 	}
@@ -282,9 +282,9 @@ func TestOutage(t *testing.T) {
 		s.Set(s.pod, []pod.ProbeTarget{target("c1", pod.Readiness), target("c1", pod.Liveness)}, s)
 		synctest.Wait()
 		require.Equal(s, []string{"0s c1 none/none/passed", "0s c1 none/passed/none"}, sorted(s.take(&s.published)))
-		away := func(context.Context) (int, error) { return 0, pod.Errorf(pod.ClassUnavailable, "", "away") }
-		s.setHandler("readiness", away)
-		s.setHandler("liveness", away)
+		unavailable := func(context.Context) (int, error) { return 0, pod.Errorf(pod.ClassUnavailable, "", "away") }
+		s.setHandler("readiness", unavailable)
+		s.setHandler("liveness", unavailable)
 		before := len(s.times("c1 readiness"))
 		time.Sleep(time.Hour)
 		require.Empty(s, s.take(&s.published))

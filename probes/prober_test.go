@@ -127,14 +127,14 @@ func TestHTTPRequest(t *testing.T) {
 
 // Redirects are followed only on the same host, up to ten times.
 func TestHTTPRedirects(t *testing.T) {
-	var asked atomic.Int32
+	var requests atomic.Int32
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	mux.HandleFunc("/ok", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("/bad", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	mux.HandleFunc("/loop", func(w http.ResponseWriter, r *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		http.Redirect(w, r, "/loop", http.StatusFound)
 	})
 	mux.HandleFunc("/to", func(w http.ResponseWriter, r *http.Request) {
@@ -151,7 +151,7 @@ func TestHTTPRedirects(t *testing.T) {
 			require.Contains(t, message, "Probe terminated redirects")
 		case path == "/loop":
 			require.Contains(t, message, "stopped after 10 redirects")
-			require.EqualValues(t, 10, asked.Load())
+			require.EqualValues(t, 10, requests.Load())
 		}
 	}
 }
@@ -226,10 +226,10 @@ func TestTCP(t *testing.T) {
 		t.Container.Ports = []corev1.ContainerPort{{Name: "other", ContainerPort: 1}, {Name: "web", ContainerPort: port.IntVal}}
 	}
 	for name, one := range map[string]*pod.ProbeTarget{
-		"number":            target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port}}),
-		"numeric string":    target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString(port.String())}}),
-		"name":              target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString("web")}}, named),
-		"host of the probe": target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port, Host: "localhost"}}, func(t *pod.ProbeTarget) { t.IP = "" }),
+		"number":         target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port}}),
+		"numeric string": target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString(port.String())}}),
+		"name":           target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString("web")}}, named),
+		"explicit host":  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port, Host: "localhost"}}, func(t *pod.ProbeTarget) { t.IP = "" }),
 	} {
 		r, message := probeOnce(t, one, 10*oneSecond)
 		require.Equal(t, Success, r, "%s: %s", name, message)
@@ -257,10 +257,10 @@ func TestGRPC(t *testing.T) {
 		want    Result
 		message string
 	}{
-		"the server as a whole": {nil, Success, "service healthy"},
-		"no name":               {new(""), Success, "service healthy"},
-		"not serving":           {new("sick"), Failure, `responded with "NOT_SERVING"`},
-		"unknown":               {new("nobody"), Failure, "unknown service"},
+		"no service name":    {nil, Success, "service healthy"},
+		"empty service name": {new(""), Success, "service healthy"},
+		"not serving":        {new("sick"), Failure, `responded with "NOT_SERVING"`},
+		"unknown":            {new("nobody"), Failure, "unknown service"},
 	} {
 		r, message := probeOnce(t, probe(port, c.service), 10*oneSecond)
 		require.Equal(t, c.want, r, "%s: %s", name, message)
@@ -284,7 +284,7 @@ func TestGRPC(t *testing.T) {
 	require.Contains(t, message, "did not complete within 1s")
 	server.Stop()
 	r, _ = probeOnce(t, probe(port, nil), 10*oneSecond)
-	require.Equal(t, Failure, r, "refused")
+	require.Equal(t, Failure, r, "a refused connection is a failure")
 }
 
 // execFunc adapts a function to Execer.
@@ -302,7 +302,7 @@ func TestExec(t *testing.T) {
 		message string
 		failed  bool
 	}{
-		"zero":                {want: Success},
+		"zero exit":           {want: Success},
 		"non-zero exit":       {code: 3, want: Failure, message: "the output"},
 		"timeout":             {err: pod.Errorf(pod.ClassDeadline, "", "late"), want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
 		"plain deadline":      {err: context.DeadlineExceeded, want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
