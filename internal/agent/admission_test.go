@@ -65,7 +65,7 @@ func TestRoom(t *testing.T) {
 		require.Equal(s, []string{"important main", "z main"}, s.running())
 		s.send("file", c, d, podWithCPU("b", "2"), podWithCPU("z", "1"))
 		s.advance(5 * time.Second)
-		require.Equal(s, []string{"c main", "z main"}, s.running(), "b comes first by name, but came later")
+		require.Equal(s, []string{"c main", "z main"}, s.running(), "c has waited longer than b, which sorts first by name")
 		s.send("file", d, podWithCPU("z", "1"))
 		s.advance(5 * time.Second)
 		require.Equal(s, []string{"d main", "z main"}, s.running())

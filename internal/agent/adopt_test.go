@@ -37,7 +37,7 @@ func TestRestart(t *testing.T) {
 		before, done := s.getPod("a"), countMutatingCalls(s)
 		for range 3 {
 			s.restart()
-			require.True(s, before.Status.StartTime.Equal(s.getPod("a").Status.StartTime), "listed before any source has delivered")
+			require.True(s, before.Status.StartTime.Equal(s.getPod("a").Status.StartTime), "the pod is listed before any source has sent an update")
 			s.send("file", p)
 			s.advance(10 * time.Minute)
 		}
@@ -79,17 +79,17 @@ func TestLostState(t *testing.T) {
 }
 
 // A running pod with a different spec is terminated first, with the grace period from its labels. If only images
-// differ, they are swapped in place.
+// differ, they are updated in place.
 func TestLostStateAndChange(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		deaf := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
-		s.send("file", deaf, newPod("b"))
+		ignoresTerm := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
+		s.send("file", ignoresTerm, newPod("b"))
 		a, b := s.uid("a"), s.uid("b")
 		s.stop()
 		s.loseState()
 		s.start()
 		s.send("file",
-			editedPod(deaf, func(p *corev1.Pod) {
+			editedPod(ignoresTerm, func(p *corev1.Pod) {
 				p.Spec.HostNetwork = true
 				p.Spec.TerminationGracePeriodSeconds = new(int64(1))
 			}),
@@ -99,7 +99,7 @@ func TestLostStateAndChange(t *testing.T) {
 		s.advance(15 * time.Second)
 		require.NotEqual(s, a, s.uid("a"))
 		require.Equal(s, []int64{20}, s.stopTimeouts("a"))
-		require.False(s, s.calls("RunPodSandbox", "a")[1].Began.Before(s.calls("RemovePodSandbox", "a")[0].Ended), "INV-4")
+		require.False(s, s.calls("RunPodSandbox", "a")[1].Began.Before(s.calls("RemovePodSandbox", "a")[0].Ended), "INV-4: the new sandbox must wait for the old one's removal")
 		require.Equal(s, b, s.uid("b"))
 		require.Len(s, s.calls("RunPodSandbox", "b"), 1)
 		require.EqualValues(s, 1, s.getPod("b").Status.ContainerStatuses[0].RestartCount)
@@ -110,12 +110,12 @@ func TestLostStateAndChange(t *testing.T) {
 // The decision to replace an adopted pod survives an immediate agent restart.
 func TestReplacementSurvivesRestart(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		deaf := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
-		s.send("file", deaf)
+		ignoresTerm := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
+		s.send("file", ignoresTerm)
 		s.stop()
 		s.loseState()
 		s.start()
-		next := editedPod(deaf, func(p *corev1.Pod) { p.Spec.HostNetwork = true })
+		next := editedPod(ignoresTerm, func(p *corev1.Pod) { p.Spec.HostNetwork = true })
 		s.sourceChannels["file"] <- objects.Set{Source: "file", Pods: []*corev1.Pod{fromSource("file", next)}}
 		s.restart()
 		s.send("file", next)
@@ -128,12 +128,12 @@ func TestReplacementSurvivesRestart(t *testing.T) {
 // An orphaned pod is terminated with its own grace period, once its source has delivered.
 func TestOrphanedPods(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
-		deaf := editedPod(newPod("a"), func(p *corev1.Pod) {
+		ignoresTerm := editedPod(newPod("a"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"}
 			p.Spec.TerminationGracePeriodSeconds = new(int64(40))
 		})
 		s.send("http")
-		s.send("file", deaf, newPod("b"))
+		s.send("file", ignoresTerm, newPod("b"))
 		s.stop()
 		s.loseState()
 		s.start()

@@ -38,8 +38,8 @@ func claimStates(s *testAgent) map[string]string {
 	return states
 }
 
-// writeBelowClaims creates a file below the claims of namespace shop.
-func writeBelowClaims(s *testAgent, name string) string {
+// writeClaimFile creates a file below the claims of namespace shop.
+func writeClaimFile(s *testAgent, name string) string {
 	s.Helper()
 	path := filepath.Join(s.cfg.RootDirectory, "claims", "shop", name)
 	require.NoError(s, os.MkdirAll(filepath.Dir(path), 0o700))
@@ -51,7 +51,7 @@ func writeBelowClaims(s *testAgent, name string) string {
 func TestOnlyCommandDeletesClaims(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		// A backup is restored before its manifest exists, next to other copies of the data.
-		files := []string{writeBelowClaims(s, "data/rows"), writeBelowClaims(s, "data.bak/rows"), writeBelowClaims(s, "data.tgz")}
+		files := []string{writeClaimFile(s, "data/rows"), writeClaimFile(s, "data.bak/rows"), writeClaimFile(s, "data.tgz")}
 		broken := objects.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
 		for _, set := range []objects.Set{
 			{},
@@ -98,7 +98,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 				s.sendSet(podWithClaim("data"))
-				rows := writeBelowClaims(s, "data/rows")
+				rows := writeClaimFile(s, "data/rows")
 				s.stop()
 				require.NoError(s, lose(filepath.Join(s.cfg.RootDirectory, stateFile)))
 				s.start()
@@ -122,7 +122,7 @@ func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
 		s.sendSet(set)
 		require.Empty(s, s.running())
 		require.Equal(s, agentapi.ClaimPending, claimStates(s)["data"])
-		writeBelowClaims(s, "data/rows")
+		writeClaimFile(s, "data/rows")
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Contains(s, s.eventCounts("data"), "VolumeMismatch")

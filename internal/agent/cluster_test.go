@@ -66,17 +66,17 @@ func (m *clusterNode) clusterMismatch(want int) string {
 	var list corev1.PodList
 	m.api.List(&list)
 	var text strings.Builder
-	has := map[string]bool{}
+	knownUIDs := map[string]bool{}
 	for i := range list.Items {
 		text.WriteString(podMismatch(&list.Items[i]))
-		has[string(list.Items[i].UID)] = true
-		has[list.Items[i].Annotations[corev1.MirrorPodAnnotationKey]] = true
+		knownUIDs[string(list.Items[i].UID)] = true
+		knownUIDs[list.Items[i].Annotations[corev1.MirrorPodAnnotationKey]] = true
 	}
 	if len(list.Items) != want {
 		fmt.Fprintf(&text, "there are %d pods\n", len(list.Items))
 	}
 	for _, b := range m.cri.Snapshot().Sandboxes {
-		if !has[b.UID] {
+		if !knownUIDs[b.UID] {
 			fmt.Fprintf(&text, "%s is still there\n", b.Pod)
 		}
 	}
@@ -120,14 +120,14 @@ func TestMember(t *testing.T) {
 	job := newPod("job")
 	job.Spec.RestartPolicy, job.Spec.Containers[0].Name = corev1.RestartPolicyNever, "once"
 	m.createBoundPod(job)
-	m.eventually("all are reported", func() string { return m.clusterMismatch(3) })
+	m.eventually("all pods are reported", func() string { return m.clusterMismatch(3) })
 	require.Equal(t, "red", m.env("web")["color"])
 
 	m.api.Delete(web)
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain.yaml")))
-	m.eventually("two are gone", func() string { return m.clusterMismatch(1) })
+	m.eventually("two pods are removed", func() string { return m.clusterMismatch(1) })
 	m.api.Delete(job)
-	m.eventually("all are gone", func() string { return m.clusterMismatch(0) })
+	m.eventually("all pods are removed", func() string { return m.clusterMismatch(0) })
 	var events corev1.EventList
 	m.api.List(&events)
 	require.True(t, slices.ContainsFunc(events.Items, func(e corev1.Event) bool { return e.InvolvedObject.UID == web.UID && e.Reason == "Killing" }))
@@ -149,7 +149,7 @@ func TestStartDuringAPIServerOutage(t *testing.T) {
 	})
 	m.createBoundPod(crashing)
 	m.start()
-	m.eventually("both run", func() string { return m.clusterMismatch(2) })
+	m.eventually("both pods run", func() string { return m.clusterMismatch(2) })
 	require.True(t, m.api.Get(steady))
 	m.api.Stop()
 	m.stop()
@@ -158,7 +158,7 @@ func TestStartDuringAPIServerOutage(t *testing.T) {
 	m.write(plain)
 	m.start()
 	defer m.stop()
-	m.eventually("all run", func() string {
+	m.eventually("all pods run", func() string {
 		return m.statusMismatch(map[string]string{"steady": "app:1", "crashing": "app:1", "plain": "app:1"})
 	})
 	for _, c := range m.cri.Calls()[calls:] {
@@ -207,7 +207,7 @@ func TestRebootDuringAPIServerOutage(t *testing.T) {
 	addServiceAccountVolume(web)
 	m.createBoundPod(web)
 	m.start()
-	m.eventually("it runs", func() string { return m.clusterMismatch(1) })
+	m.eventually("the pod runs", func() string { return m.clusterMismatch(1) })
 	m.api.Stop()
 	m.stop()
 	m.cri.Reboot()
@@ -216,10 +216,10 @@ func TestRebootDuringAPIServerOutage(t *testing.T) {
 	require.NoError(t, m.cri.Resume())
 	m.start()
 	defer m.stop()
-	m.eventually("it runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
+	m.eventually("the pod runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
 	m.api.Start()
 	m.api.Delete(web)
-	m.eventually("it is gone", func() string { return m.clusterMismatch(0) })
+	m.eventually("the pod is removed", func() string { return m.clusterMismatch(0) })
 }
 
 // injectAPIFault injects a random temporary fault between the agent and the API server.
@@ -237,7 +237,7 @@ func TestUnreliableCluster(t *testing.T) {
 	m.write(newPod("plain-local"))
 	m.start()
 	defer func() { m.stop() }()
-	var there []*corev1.Pod
+	var existing []*corev1.Pod
 	for round := range 12 {
 		for i, p := range samplePods() {
 			if random.IntN(3) > 0 {
@@ -247,22 +247,22 @@ func TestUnreliableCluster(t *testing.T) {
 			if i%2 == 1 {
 				addServiceAccountVolume(p)
 			}
-			there = append(there, m.createBoundPod(p))
+			existing = append(existing, m.createBoundPod(p))
 		}
 		m.injectAPIFault(random)
 		time.Sleep(time.Duration(random.IntN(800)) * time.Millisecond)
-		if len(there) > 0 && random.IntN(2) == 0 {
-			i := random.IntN(len(there))
-			if p := there[i]; random.IntN(3) == 0 {
+		if len(existing) > 0 && random.IntN(2) == 0 {
+			i := random.IntN(len(existing))
+			if p := existing[i]; random.IntN(3) == 0 {
 				m.api.DeleteNow(p)
 				p = p.DeepCopy() // as a StatefulSet does
 				p.ObjectMeta = metav1.ObjectMeta{Namespace: p.Namespace, Name: p.Name}
-				there[i] = m.createBoundPod(p)
+				existing[i] = m.createBoundPod(p)
 			} else {
 				if m.api.Get(p) {
 					m.api.Delete(p)
 				}
-				there = slices.Delete(there, i, i+1)
+				existing = slices.Delete(existing, i, i+1)
 			}
 		}
 		if round%5 == 4 {
@@ -272,12 +272,12 @@ func TestUnreliableCluster(t *testing.T) {
 		}
 	}
 	m.api.Heal()
-	m.eventually(fmt.Sprintf("seed %d: all pods have converged", seed), func() string { return m.clusterMismatch(len(there) + 1) })
+	m.eventually(fmt.Sprintf("seed %d: all pods have converged", seed), func() string { return m.clusterMismatch(len(existing) + 1) })
 	m.checkInvariants()
 
-	for _, p := range there {
+	for _, p := range existing {
 		m.api.Delete(p)
 	}
 	require.NoError(t, os.Remove(filepath.Join(m.manifests, "plain-local.yaml")))
-	m.eventually(fmt.Sprintf("seed %d: all are gone", seed), func() string { return m.clusterMismatch(0) })
+	m.eventually(fmt.Sprintf("seed %d: all pods are removed", seed), func() string { return m.clusterMismatch(0) })
 }

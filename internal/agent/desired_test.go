@@ -50,7 +50,7 @@ func TestIdleAgent(t *testing.T) {
 			require.Contains(s, []string{"ListContainers", "ListPodSandbox", "ListImages", "ImageFsInfo"}, c.RPC)
 			lists++
 		}
-		require.LessOrEqual(s, lists, 2*(60+60)+3*12+10, "the relist and the collectors")
+		require.LessOrEqual(s, lists, 2*(60+60)+3*12+10, "only relists and garbage collection call the runtime")
 	})
 }
 
@@ -68,7 +68,7 @@ func TestReplace(t *testing.T) {
 		}))
 		s.advance(19 * time.Second)
 		require.Equal(s, old, s.uid("a"))
-		require.InDelta(s, 0, time.Until(s.getPod("a").DeletionTimestamp.Time).Seconds(), 2, "it is about to be killed")
+		require.InDelta(s, 0, time.Until(s.getPod("a").DeletionTimestamp.Time).Seconds(), 2, "the grace period is about to expire")
 		require.EqualValues(s, 20, *s.getPod("a").DeletionGracePeriodSeconds)
 		s.advance(5 * time.Second)
 		require.NotEqual(s, old, s.uid("a"))

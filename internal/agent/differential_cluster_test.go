@@ -201,8 +201,8 @@ func (c *clusterRun) record(e watch.Event) {
 	}
 }
 
-// advance does the kubelet's next piece of work, and reports whether there was any: all terminating pods stop, or else
-// all new ones start.
+// advance simulates the kubelet's next step, and reports whether it did anything. It stops all terminating pods or, if
+// there are none, starts all new ones.
 func (c *clusterRun) advance(pods []corev1.Pod) (worked bool) {
 	for _, p := range pods {
 		if p.DeletionTimestamp != nil && *p.DeletionGracePeriodSeconds > 0 {
@@ -260,7 +260,7 @@ func (c *clusterRun) exit(p *corev1.Pod, code int32) {
 	require.NoError(c, c.patchStatus("Pod", metav1.ObjectMeta{Name: p.Name}, status))
 }
 
-// workloadObject is what the test reads of a workload of any kind.
+// workloadObject holds the fields that the test reads from workloads of any kind.
 type workloadObject struct {
 	metav1.ObjectMeta `json:"metadata"`
 	Spec              struct{ Replicas int }

@@ -58,7 +58,8 @@ type scenarioStep struct {
 
 	// Kubernetes is the observation in a cluster; see observe.
 	Kubernetes string
-	// Nodelet is the observation from files if it differs, and Because the field under which the guide lists that.
+	// Nodelet is nodelet's observation, if it differs. Because names the field under which the guide lists the
+	// difference.
 	Nodelet, Because string
 }
 

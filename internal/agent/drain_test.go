@@ -14,11 +14,11 @@ import (
 // across agent restarts, until the node is undrained.
 func TestDrainLevels(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
-		vital := slowStoppingPod("vital", 2_000_000_000)
-		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), vital}
+		critical := slowStoppingPod("vital", 2_000_000_000)
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), critical}
 		s.send("file", pods...)
 		require.NoError(s, s.a.Drain(s.Context()))
-		require.NoError(s, s.a.Drain(s.Context()), "it is drained already")
+		require.NoError(s, s.a.Drain(s.Context()), "draining is idempotent")
 		s.settle()
 		require.Equal(s, []string{"slow main", "vital main"}, s.running())
 		require.Equal(s, []int64{60}, s.stopTimeouts("slow"))
@@ -29,7 +29,7 @@ func TestDrainLevels(t *testing.T) {
 		require.Equal(s, []string{"shop/slow", "shop/vital"}, state.Left)
 		require.Empty(s, s.notReady(), "a drain does not fail the readiness checks")
 
-		pods = append(pods, newPod("new"), editedPod(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
+		pods = append(pods, newPod("new"), editedPod(critical, func(p *corev1.Pod) { p.Name = "vital-new" }))
 		s.send("file", pods...)
 		require.Equal(s, []string{"slow main", "vital main"}, s.running())
 		for _, name := range []string{"new", "vital-new"} {
@@ -69,17 +69,17 @@ func TestDrainLevels(t *testing.T) {
 
 // A node shutdown during a drain shortens the grace periods, and the node is still drained after the reboot.
 func TestDrainAndShutdown(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
 		require.NoError(s, s.a.Drain(s.Context()))
 		s.settle()
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.advance(35 * time.Second)
 		require.Empty(s, s.running())
-		require.EqualValues(s, 1, power.released.Load())
+		require.EqualValues(s, 1, logind.released.Load())
 		require.Equal(s, "Drained", s.getPod("slow").Status.Reason)
-		power.cancelShutdown()
+		logind.cancelShutdown()
 		s.advance(time.Minute)
 		require.Empty(s, s.running())
 		require.NoError(s, s.a.Undrain(s.Context()))

@@ -24,9 +24,9 @@ type editGenerator struct {
 
 func (g *editGenerator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
 
-// shape picks the containers' variables and mounts. Those that force a replacement are rare, because they hide other
+// setup picks the containers' variables and mounts. Those that force a replacement are rare, because they hide other
 // bugs.
-func (g *editGenerator) shape() string {
+func (g *editGenerator) setup() string {
 	var edits []string
 	for _, c := range []string{"init", "proxy", "main", "helper"} {
 		for _, feature := range []struct {
@@ -73,7 +73,7 @@ func (g *editGenerator) edit() string {
 		return "limit " + c + " cpu " + g.pick("100m", "200m", "300m")
 	case n < 88:
 		return "request " + c + " " + g.pick("cpu 5m", "cpu 20m", "memory 8Mi", "memory 32Mi")
-	case n < 98: // a value alone starts no rollout
+	case n < 98: // changing only the ConfigMap and Secret starts no rollout
 		return fmt.Sprintf("value %s, label release r%d", g.pick("a", "b", "c"), g.serial)
 	}
 	return fmt.Sprintf("set %s V%d x", c, g.serial)
@@ -101,7 +101,7 @@ func TestUpdatedPodEqualsNewPod(t *testing.T) {
 	for seed := *equalSeed; seed < *equalSeed+*equalN; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			for _, result := range randomRollouts(t, seed) {
-				requireEqualToNew(t, result.app, result.facts, result.history)
+				requireEqualToNew(t, result.app, result.state, result.history)
 				rollouts++
 				if result.inPlace {
 					inPlace++
@@ -116,7 +116,7 @@ func TestUpdatedPodEqualsNewPod(t *testing.T) {
 
 type rolloutResult struct {
 	app     *webApp
-	facts   map[string]string
+	state   map[string]string
 	history string
 	inPlace bool
 }
@@ -124,10 +124,10 @@ type rolloutResult struct {
 func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 	t.Helper()
 	g := &editGenerator{Rand: rand.New(rand.NewPCG(seed, 0))}
-	shape := g.shape()
-	app := newWebApp(g.pick("Deployment", "StatefulSet", "DaemonSet")).edit(shape)
+	setup := g.setup()
+	app := newWebApp(g.pick("Deployment", "StatefulSet", "DaemonSet")).edit(setup)
 	app.replicas += g.Int32N(2)
-	history := []string{fmt.Sprintf("repeat with -equal.seed=%d -equal.n=1\n%s of %d: %s", seed, app.kind, app.replicas, shape)}
+	history := []string{fmt.Sprintf("repeat with -equal.seed=%d -equal.n=1\n%s of %d: %s", seed, app.kind, app.replicas, setup)}
 	withWebApp(t, app, func(r *webRig) {
 		for range 4 {
 			uid := r.uid("web-0")

@@ -239,8 +239,8 @@ func (r *webRig) apply(edits string) {
 	r.advance(90 * time.Second)
 }
 
-// program copies its image name and the input that is fixed at its start into each writable emptyDir, unless a copy is
-// there. It crashes if its tag is bad or it starts with less than 32Mi, and takes 2 s to stop.
+// program writes its image name and its startup environment and files to each writable emptyDir, unless already
+// written. It crashes if its tag is "bad" or its memory limit at startup is below 32Mi, and takes 2 s to stop.
 func (r *webRig) program(ctx context.Context, p *fakecri.Process) int {
 	created := r.created(p.UID, p.Name, p.Attempt)
 	image := created.GetAnnotations()[convert.AnnotationContainerImage]
@@ -303,21 +303,21 @@ func contentOf(path string) string {
 
 // observedState returns the state of all pods in the runtime and the file system, keyed by "POD CONTAINER ASPECT".
 func (r *webRig) observedState() map[string]string {
-	facts := map[string]string{}
+	state := map[string]string{}
 	for _, p := range r.a.Pods(r.Context()).Items {
-		facts[p.Name] = fmt.Sprint(p.Labels, p.Status.Phase, p.Status.QOSClass, *p.Spec.Priority, p.Spec.Overhead.Cpu())
+		state[p.Name] = fmt.Sprint(p.Labels, p.Status.Phase, p.Status.QOSClass, *p.Spec.Priority, p.Spec.Overhead.Cpu())
 	}
 	for _, c := range r.cri.Snapshot().Containers {
 		if c.State == runtimeapi.ContainerState_CONTAINER_EXITED && c.Name != "init" {
 			continue
 		}
 		at, created := c.Labels[convert.LabelPodName]+" "+c.Name+" ", proto.CloneOf(r.created(c.UID, c.Name, c.Attempt))
-		facts[at+"state"] += c.State.String()
+		state[at+"state"] += c.State.String()
 		for _, e := range created.GetEnvs() {
-			facts[at+"$"+e.GetKey()] = string(e.GetValue())
+			state[at+"$"+e.GetKey()] = string(e.GetValue())
 		}
 		for _, m := range created.GetMounts() {
-			r.addMountState(facts, at, m)
+			r.addMountState(state, at, m)
 			m.HostPath = ""
 		}
 		if c.Name != "init" {
@@ -327,7 +327,7 @@ func (r *webRig) observedState() map[string]string {
 			effective.OomScoreAdj = 0 // follows the memory request, but CRI cannot change it in a running container
 			// containerd reads a missing swap limit as the memory limit.
 			effective.MemorySwapLimitInBytes = cmp.Or(effective.GetMemorySwapLimitInBytes(), effective.GetMemoryLimitInBytes())
-			facts[at+"resources"] = effective.String()
+			state[at+"resources"] = effective.String()
 		}
 		created.Envs, created.Linux.Resources, created.Metadata.Attempt, created.LogPath = nil, nil, 0, ""
 		delete(created.Labels, convert.LabelPodUID)
@@ -335,27 +335,27 @@ func (r *webRig) observedState() map[string]string {
 		for _, name := range []string{convert.AnnotationRestartCount, convert.AnnotationSizes, convert.AnnotationUses, convert.AnnotationHash} {
 			delete(created.Annotations, name)
 		}
-		facts[at+"config"] = created.String()
+		state[at+"config"] = created.String()
 	}
-	return facts
+	return state
 }
 
-func (r *webRig) addMountState(facts map[string]string, at string, m *runtimeapi.Mount) {
+func (r *webRig) addMountState(state map[string]string, at string, m *runtimeapi.Mount) {
 	path := m.GetContainerPath()
 	if path == "/etc/hosts" { // contains the IP address
 		return
 	}
 	info, err := os.Stat(m.GetHostPath())
 	require.NoError(r, err)
-	facts[at+path] = info.Mode().String() + " " + contentOf(m.GetHostPath())
+	state[at+path] = info.Mode().String() + " " + contentOf(m.GetHostPath())
 	if strings.HasPrefix(path, "/memory") {
 		var stat unix.Statfs_t
 		require.NoError(r, unix.Statfs(m.GetHostPath(), &stat))
-		facts[at+path+" size"] = fmt.Sprintf("%d blocks", stat.Blocks)
+		state[at+path+" size"] = fmt.Sprintf("%d blocks", stat.Blocks)
 	}
 }
 
-// requireEqualToNew compares facts with those of an agent that has never seen another version of the app.
+// requireEqualToNew compares the observed state with that of a fresh agent that runs only this version of the app.
 func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history string) {
 	t.Helper()
 	var want map[string]string

@@ -23,7 +23,7 @@ func TestSmallestAction(t *testing.T) {
 		return
 	}
 	const image, label, more, less = "image main 2", "label tier v2", "limit main memory 256Mi", "limit main memory 64Mi"
-	for _, c := range []struct{ name, shape, edit, action, why string }{
+	for _, c := range []struct{ name, setup, edit, action, reason string }{
 		{"image", "env main tier, env helper config, mount main config, mount helper disk, label logs v2", image, "start main", ""},
 		{"image of a native sidecar", "mount proxy disk", "image proxy 2", "start proxy", ""},
 		{"image of an init container", "", "image init 2", "replace", "spec.initContainers[0].image changed"},
@@ -50,33 +50,33 @@ func TestSmallestAction(t *testing.T) {
 		{"smaller memory emptyDir", "mount main memory", less, "replace", "gets smaller"},
 		{"lower memory limit", "", less, "start main", ""},
 		{"lower memory limit of an init container", "", "limit init memory 64Mi", "replace", "lower memory limit"},
-		{"value in the swapped container", "env main config, mount helper config", "value b, " + image, "start main", ""},
+		{"changed ConfigMap in the updated container", "env main config, mount helper config", "value b, " + image, "start main", ""},
 		{"outdated ConfigMap", "mount helper config/value", "value b, " + image, "replace", "helper has outdated values"},
 		{"outdated Secret", "env init secret", "value b, " + image, "replace", "init has outdated values"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			requireAction(t, newWebApp("StatefulSet").edit(c.shape), func(*webRig) {}, c.edit, c.action, c.why)
+			requireAction(t, newWebApp("StatefulSet").edit(c.setup), func(*webRig) {}, c.edit, c.action, c.reason)
 		})
 	}
 }
 
-func requireAction(t *testing.T, app *webApp, prepare func(r *webRig), edit, action, why string) {
+func requireAction(t *testing.T, app *webApp, prepare func(r *webRig), edit, action, reason string) {
 	t.Helper()
-	var facts map[string]string
+	var state map[string]string
 	withWebApp(t, app, func(r *webRig) {
 		prepare(r)
 		require.Equal(r, action, r.actions(edit)["web-0"])
 		if action == "replace" {
-			require.Contains(r, strings.Join(r.eventsWithReason("web-0", "Replacing"), "\n"), why)
+			require.Contains(r, strings.Join(r.eventsWithReason("web-0", "Replacing"), "\n"), reason)
 		}
-		facts = r.observedState()
+		state = r.observedState()
 	})
-	requireEqualToNew(t, app, facts, edit)
+	requireEqualToNew(t, app, state, edit)
 }
 
 // A change outside the template disturbs no pod, but the next edit must catch up with it.
 func TestEditCatchesUpWithOtherObjects(t *testing.T) {
-	for why, change := range map[string]func(r *webRig){
+	for reason, change := range map[string]func(r *webRig){
 		"PriorityClass":   func(r *webRig) { r.app.priority = 5 },
 		"RuntimeClass":    func(r *webRig) { r.app.overhead = "20m"; r.configureRuntimeClass() },
 		"outdated values": func(r *webRig) { r.app.value = "b" },
@@ -84,10 +84,10 @@ func TestEditCatchesUpWithOtherObjects(t *testing.T) {
 			r.app.sidecarSet = strings.Replace(r.app.sidecarSet, "log:1", "log:2", 1) + "\nupdateStrategy: {type: NotUpdate}"
 		},
 	} {
-		t.Run(why, func(t *testing.T) {
+		t.Run(reason, func(t *testing.T) {
 			app := newWebApp("Deployment").edit("label logs v2, env helper config")
 			app.Spec.RuntimeClassName = new("vm")
-			requireAction(t, app, func(r *webRig) { change(r); require.Empty(r, r.actions("")) }, "image main 2", "replace", why)
+			requireAction(t, app, func(r *webRig) { change(r); require.Empty(r, r.actions("")) }, "image main 2", "replace", reason)
 		})
 	}
 }
@@ -106,10 +106,10 @@ func TestEditDuringSwap(t *testing.T) {
 }
 
 func TestSwapKeepsEmptyDirs(t *testing.T) {
-	const shape = "mount main disk-main, mount main disk, mount helper disk"
+	const setup = "mount main disk-main, mount main disk, mount helper disk"
 	for name, app := range map[string]*webApp{
-		"annotation": newWebApp("Deployment").edit(shape + ", annotate " + pod.KeepEmptyDirsAnnotation + " true"),
-		"bare Pod":   newWebApp("Pod").edit(shape),
+		"annotation": newWebApp("Deployment").edit(setup + ", annotate " + pod.KeepEmptyDirsAnnotation + " true"),
+		"bare Pod":   newWebApp("Pod").edit(setup),
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWebApp(t, app, func(r *webRig) {
@@ -165,12 +165,12 @@ func TestFirstPodProvesLowerMemoryLimit(t *testing.T) {
 }
 
 func TestSwapsFollowLaunchPriority(t *testing.T) {
-	const shape = "set helper KRUISE_CONTAINER_PRIORITY 10"
-	probed := newWebApp("Pod").edit(shape + ", annotate nodelet.dev/swap-order serial")
+	const setup = "set helper KRUISE_CONTAINER_PRIORITY 10"
+	probed := newWebApp("Pod").edit(setup + ", annotate nodelet.dev/swap-order serial")
 	probed.container("helper").ReadinessProbe = &corev1.Probe{
 		InitialDelaySeconds: 2, PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}},
 	}
-	for name, app := range map[string]*webApp{"serial with a probe": probed, "workload": newWebApp("StatefulSet").edit(shape)} {
+	for name, app := range map[string]*webApp{"serial with a probe": probed, "workload": newWebApp("StatefulSet").edit(setup)} {
 		t.Run(name, func(t *testing.T) {
 			withWebApp(t, app, func(r *webRig) {
 				require.Equal(r, "start helper, start main", r.actions("image main 2, image helper 2")["web-0"])
@@ -208,7 +208,7 @@ func (r *webRig) restartFromEarlierRelease() {
 	r.start()
 }
 
-// INV-21.
+// Upgrading nodelet restarts no workload (INV-21).
 func TestUpgradeRestartsNoWorkload(t *testing.T) {
 	for _, kind := range []string{"Deployment", "StatefulSet", "DaemonSet"} {
 		t.Run(kind, func(t *testing.T) {
@@ -218,7 +218,7 @@ func TestUpgradeRestartsNoWorkload(t *testing.T) {
 				require.Len(r, r.calls("CreateContainer", ""), 4)
 				require.Empty(r, r.calls("StopContainer", ""))
 				require.Equal(r, apps.ReasonAvailable, r.a.Status(r.Context()).Workloads[0].Status.Reason)
-			}, "label tier v2", "replace", "container main reads") // the old hash cannot trigger a swap
+			}, "label tier v2", "replace", "container main reads") // the old hash cannot trigger an in-place update
 		})
 	}
 }

@@ -21,7 +21,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 		require.Equal(t, 1, s.eventCounts("web")["Started"])
 		s.restart()
 		s.send("file", newPod("web"))
-		require.Equal(t, 1, s.eventCounts("web")["Started"], "it was adopted")
+		require.Equal(t, 1, s.eventCounts("web")["Started"], "an adopted pod is not started again")
 		require.Equal(t, 2, s.eventCounts("edge")["Starting"])
 		require.Zero(t, s.eventCounts("edge")["Rebooted"])
 
@@ -89,9 +89,9 @@ func TestWeekOfRestarts(t *testing.T) {
 	t.Setenv("TMPDIR", "/dev/shm") // thousands of records are synced
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"crash": crash}, JournalSize: 1000}, []string{"file"}, func(s *testAgent) {
-		loop, lacking := newPod("loop"), newPod("lacking")
+		loop, missingImage := newPod("loop"), newPod("lacking")
 		loop.Spec.Containers[0].Name = "crash"
-		lacking.Spec.Containers[0].Image = "missing:1"
+		missingImage.Spec.Containers[0].Image = "missing:1"
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "missing:1", Times: -1})
 		size := func() int64 {
 			info, err := os.Stat(filepath.Join(s.cfg.RootDirectory, stateFile))
@@ -104,7 +104,7 @@ func TestWeekOfRestarts(t *testing.T) {
 			goruntime.ReadMemStats(&m)
 			return m.HeapAlloc
 		}
-		s.send("file", loop, lacking)
+		s.send("file", loop, missingImage)
 		s.advance(12 * time.Hour)
 		require.Greater(t, s.eventCounts("lacking")["Failed"], 5)
 		sizeBefore, heapBefore, routines := size(), heap(), goruntime.NumGoroutine()

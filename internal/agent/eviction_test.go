@@ -120,11 +120,11 @@ func TestEvictionCourse(t *testing.T) {
 		s.advance(3 * time.Second) // memory pressure is detected within a second
 		require.Equal(s, []string{"critical main", "important main", "modest main"}, s.running())
 		require.Equal(s, []int64{2}, s.stopTimeouts("greedy"), "the minimum grace period")
-		shown := s.getPod("greedy").Status
-		require.Equal(s, corev1.PodPending, shown.Phase)
-		require.Equal(s, "Evicted", shown.Reason)
+		reported := s.getPod("greedy").Status
+		require.Equal(s, corev1.PodPending, reported.Phase)
+		require.Equal(s, "Evicted", reported.Reason)
 		require.Equal(s, "The node was low on resource: memory. Threshold quantity: 100Mi, available: 1Mi. "+
-			"Container main was using 3Gi, request is 0, has larger consumption of memory.", shown.Message)
+			"Container main was using 3Gi, request is 0, has larger consumption of memory.", reported.Message)
 		require.Equal(s, 1, s.eventCounts("greedy")["Evicted"])
 		require.Equal(s, map[string]string{"starved_resource": "memory", "offending_containers": "main", "offending_containers_usage": "3Gi"}, s.annotations("greedy", "Evicted"))
 		require.Equal(s, 1, s.eventCounts("edge")["NodeHasInsufficientMemory"])
@@ -143,7 +143,7 @@ func TestEvictionCourse(t *testing.T) {
 
 		g.setAvailable(eviction.Memory, gibi)
 		s.advance(4*time.Minute + 30*time.Second)
-		g.setAvailable(eviction.Memory, 1<<20) // not for long enough
+		g.setAvailable(eviction.Memory, 1<<20) // pressure returns before the transition period ends
 		s.advance(15 * time.Second)
 		g.setAvailable(eviction.Memory, gibi)
 		s.advance(4 * time.Minute)
@@ -272,7 +272,7 @@ func TestEvictionDisk(t *testing.T) {
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 		require.FileExists(s, kept)
-		require.Empty(s, s.cri.Snapshot().Containers[1:], "its dead containers are gone")
+		require.Empty(s, s.cri.Snapshot().Containers[1:], "the evicted pod's dead containers are removed")
 
 		script(true, true, false) // clearing its emptyDirs is enough
 		s.advance(10 * time.Second)

@@ -39,7 +39,7 @@ func TestPodSecurityLabels(t *testing.T) {
 		s.powerCycle()
 		s.sendWith(namespace("typo"), old, newPod("plain"))
 		s.advance(time.Minute)
-		require.Equal(s, []string{"old main"}, s.running(), "an invalid level is restricted")
+		require.Equal(s, []string{"old main"}, s.running(), "an invalid level is treated as restricted")
 		s.reloadWith(enforce("baseline"))
 		s.sendWith(namespace("privileged"), old, later, newPod("plain"))
 		require.Equal(s, []string{"old main", "plain main"}, s.running(), "a label cannot weaken the setting")
@@ -66,7 +66,7 @@ func TestServiceAccountPullSecrets(t *testing.T) {
 		s.advance(3 * time.Minute)
 		require.Empty(s, s.stopTimeouts("a"))
 		s.sendWith(secret+account, next)
-		require.True(s, s.getPod("a").Spec.HostPID, "the pre-pull of a successor is retried too")
+		require.True(s, s.getPod("a").Spec.HostPID, "the replacement pod's pre-pull is retried too")
 	})
 }
 

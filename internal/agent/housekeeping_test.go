@@ -93,7 +93,7 @@ func TestHousekeeping(t *testing.T) {
 			s.advance(2 * time.Minute)
 			require.Equal(s, []string{"a main"}, s.running())
 			require.Equal(s, uid, s.uid("a"))
-			require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount, "INV-11")
+			require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount, "INV-11: the restart count must not reset")
 		}},
 		{"deleted pod that vanished from the runtime is forgotten", func(s *testAgent) {
 			s.send("file", newPod("a"))
@@ -131,10 +131,10 @@ func TestHousekeeping(t *testing.T) {
 		{"only orphaned pod directories are removed", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.settle()
-			kept, left := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
-			require.NoError(s, os.MkdirAll(filepath.Join(left, "volumes"), 0o700))
+			kept, orphaned := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
+			require.NoError(s, os.MkdirAll(filepath.Join(orphaned, "volumes"), 0o700))
 			s.advance(15 * time.Second)
-			require.NoDirExists(s, left)
+			require.NoDirExists(s, orphaned)
 			require.DirExists(s, kept)
 		}},
 	} {
@@ -150,14 +150,14 @@ func podIgnoringTerm(name string) *corev1.Pod {
 // Nothing is cleaned up before all sources have delivered.
 func TestHousekeepingWaits(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
-		left := s.a.components.Volumes.PodDir("of-somebody")
-		require.NoError(s, os.MkdirAll(left, 0o700))
+		orphaned := s.a.components.Volumes.PodDir("of-somebody")
+		require.NoError(s, os.MkdirAll(orphaned, 0o700))
 		s.send("file")
 		s.advance(time.Hour)
-		require.DirExists(s, left)
+		require.DirExists(s, orphaned)
 		s.send("http")
 		s.advance(15 * time.Second)
-		require.NoDirExists(s, left)
+		require.NoDirExists(s, orphaned)
 	})
 }
 
@@ -248,9 +248,9 @@ func TestReboot(t *testing.T) {
 func TestNewRefuses(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		_, err := New(s.cfg, "v0")
-		held := &store.LockedError{}
-		require.ErrorAs(s, err, &held)
-		require.Equal(s, os.Getpid(), held.PID)
+		locked := &store.LockedError{}
+		require.ErrorAs(s, err, &locked)
+		require.Equal(s, os.Getpid(), locked.PID)
 
 		s.send("file", newPod("a"))
 		s.stop()

@@ -37,13 +37,13 @@ func TestImageVolumes(t *testing.T) {
 		})
 		p = editedPod(p, mountsImage(0, "registry.example.com/files:1", corev1.PullIfNotPresent))
 		s.send("file", p)
-		require.Equal(s, []string{"web other"}, s.running(), "it mounts no image")
+		require.Equal(s, []string{"web other"}, s.running(), "a container without an image volume is not blocked")
 		waiting := s.getPod("web").Status.ContainerStatuses[0].State.Waiting
 		require.Equal(s, "ImagePullBackOff", waiting.Reason)
 		require.Contains(s, waiting.Message, `cannot mount volume "files" in container "main": cannot pull image "registry.example.com/files:1"`)
 		names, known := s.a.components.Images.NeededImages(s.Context())
 		require.True(s, known)
-		require.Contains(s, names, "registry.example.com/files:1", "it is not collected")
+		require.Contains(s, names, "registry.example.com/files:1", "the volume image is protected from image GC")
 
 		s.cri.SetImage(fakecri.Image{Ref: "registry.example.com/files:1", Present: true})
 		s.advance(time.Minute)

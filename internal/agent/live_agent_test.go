@@ -302,7 +302,7 @@ func TestSecondAgent(t *testing.T) {
 	f.write(newPod("plain-0"))
 	f.start()
 	defer f.stop()
-	f.eventually("it runs", func() string { return f.statusMismatch(map[string]string{"plain-0": "app:1"}) })
+	f.eventually("the pod runs", func() string { return f.statusMismatch(map[string]string{"plain-0": "app:1"}) })
 	_, err := New(f.cfg, "v0")
 	require.ErrorContains(t, err, strconv.Itoa(os.Getpid()))
 	require.Empty(t, f.statusMismatch(map[string]string{"plain-0": "app:1"}))
@@ -320,7 +320,7 @@ func TestFirstResponseListsStoredPods(t *testing.T) {
 		f.write(p)
 	}
 	f.start()
-	f.eventually("all run", func() string { return f.statusMismatch(want) })
+	f.eventually("all pods run", func() string { return f.statusMismatch(want) })
 	f.stop()
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(f.cfg.RunDirectory, SocketName))

@@ -71,7 +71,7 @@ func TestLogsAreRotated(t *testing.T) {
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize, c.ContainerLogMaxFiles = "5k", 100 })
 		s.send("file", newPod("a"))
 		s.advance(65 * time.Second)
-		require.Len(s, s.logFiles("a"), 7, "every 10 s")
+		require.Len(s, s.logFiles("a"), 7, "the log is rotated every 10 s")
 		require.Greater(s, s.countLogLines("a", 0), 600)
 
 		s.reloadWith(func(c *config.Configuration) {
@@ -143,7 +143,7 @@ func TestNoLogIsWrittenTwice(t *testing.T) {
 		require.NoError(s, os.Remove(filepath.Join(s.cfg.RootDirectory, stateFile)))
 		s.start()
 		s.send("file", p)
-		require.Len(s, s.logFiles("a"), len(logs)+1, "the next attempt number")
+		require.Len(s, s.logFiles("a"), len(logs)+1, "the new log uses the next attempt number")
 		again, err := os.ReadFile(filepath.Join(s.logDir("a"), "0.log"))
 		require.NoError(s, err)
 		require.Equal(s, string(text), string(again))

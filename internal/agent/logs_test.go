@@ -77,7 +77,7 @@ func TestLogsOfInstances(t *testing.T) {
 		s.restart()
 		text, err = s.log(logRequest("a"))
 		require.NoError(s, err)
-		require.Equal(s, "began\n", text, "before any source has delivered")
+		require.Equal(s, "began\n", text, "logs are served before any source has sent an update")
 		s.send("file", editedPod(newPod("a"), withScript("echo began; sleep 300; echo ended; exit 1")))
 
 		s.advance(305 * time.Second)

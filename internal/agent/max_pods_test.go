@@ -30,10 +30,10 @@ func TestMaxPods(t *testing.T) {
 		s.reloadWith(maxPods(2))
 		s.send("file", newPod("d"), newPod("c"), newPod("b"), newPod("a"))
 		require.Equal(s, []string{"a main", "b main"}, s.running())
-		held := s.getPod("c").Status
-		require.Equal(s, corev1.PodPending, held.Phase)
-		require.Equal(s, "OutOfpods", held.Reason)
-		require.Equal(s, "cannot start Pod shop/c: the node has reached maxPods (2); it starts when another pod terminates", held.Message)
+		pending := s.getPod("c").Status
+		require.Equal(s, corev1.PodPending, pending.Phase)
+		require.Equal(s, "OutOfpods", pending.Reason)
+		require.Equal(s, "cannot start Pod shop/c: the node has reached maxPods (2); it starts when another pod terminates", pending.Message)
 		s.advance(time.Minute)
 		require.GreaterOrEqual(s, time.Since(s.getPod("c").CreationTimestamp.Time), time.Minute)
 		require.Equal(s, 1, s.eventCounts("c")["OutOfpods"])

@@ -52,7 +52,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	m.createPodWithSecret("web", false)
 	m.write(newPod("plain"))
 	m.start()
-	m.eventually("both run", func() string { return m.clusterMismatch(2) })
+	m.eventually("both pods run", func() string { return m.clusterMismatch(2) })
 	m.stop()
 	require.True(t, m.secretOnDisk())
 	oldKey := filepath.Join(m.cfg.CertDir(), "kubelet-client-current.pem")
@@ -83,7 +83,7 @@ func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
 	m.createPodWithSecret("web", true)
 	m.createBoundPod(newPod("plain"))
 	m.start()
-	m.eventually("both run", func() string { return m.clusterMismatch(2) })
+	m.eventually("both pods run", func() string { return m.clusterMismatch(2) })
 	m.stop()
 	require.True(t, m.secretOnDisk())
 
@@ -102,7 +102,7 @@ func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
 	require.False(t, m.secretOnDisk())
 }
 
-// awaitCall waits until a pod has made a CRI call, not counting the first calls.
+// awaitCall waits for a CRI call for the named pod, skipping the given number of calls.
 func (m *clusterNode) awaitCall(after int, name, rpc string) {
 	m.Helper()
 	m.eventually(rpc+" of "+name, func() string {

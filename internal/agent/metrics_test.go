@@ -49,7 +49,7 @@ func samples(all map[string]float64, names ...string) map[string]float64 {
 	return out
 }
 
-// A pod with an init container and a slow pull starts, crashes once, is swapped to an image that cannot start, and is
+// A pod with an init container and a slow pull starts, crashes once, is updated to an image that cannot start, and is
 // deleted.
 func TestPodLifecycleMetrics(t *testing.T) {
 	images := []fakecri.Image{{Ref: "app:1", PullLatency: 40 * time.Second, Size: 600 << 20}, {Ref: "init:1", Present: true}}
@@ -75,7 +75,7 @@ func TestPodLifecycleMetrics(t *testing.T) {
 		require.InDelta(s, 1, ran["kubelet_pod_start_duration_seconds_count"], 0)
 		require.Greater(s, ran["kubelet_pod_start_duration_seconds_sum"], 70.0)
 		require.InDelta(s, 1, ran["kubelet_pod_start_sli_duration_seconds_count"], 0)
-		require.Less(s, ran["kubelet_pod_start_sli_duration_seconds_sum"], 5.0, "without the pull and the init container, which overlap")
+		require.Less(s, ran["kubelet_pod_start_sli_duration_seconds_sum"], 5.0, "the SLI excludes the pull and the init container, which overlap")
 		require.InDelta(s, 1, ran[`kubelet_image_pull_duration_seconds_count{image_size_in_bytes="500MB-1GB"}`], 0)
 		require.InDelta(s, 40, ran[`kubelet_image_pull_duration_seconds_sum{image_size_in_bytes="500MB-1GB"}`], 0)
 		require.NotZero(s, ran[`kubelet_pod_worker_duration_seconds_count{operation_type="create"}`])

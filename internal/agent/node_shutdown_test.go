@@ -31,8 +31,8 @@ func (f *fakeLogind) Release()                                    { f.released.A
 func (f *fakeLogind) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
 
 // beginShutdown signals a node shutdown.
-func (f *fakeLogind) beginShutdown(within time.Duration) {
-	f.current = systemd.ShutdownSignal{Active: true, MaxDelay: within}
+func (f *fakeLogind) beginShutdown(maxDelay time.Duration) {
+	f.current = systemd.ShutdownSignal{Active: true, MaxDelay: maxDelay}
 	f.changes <- f.current
 }
 
@@ -50,12 +50,12 @@ func slowStoppingPod(name string, priority int32) *corev1.Pod {
 	})
 }
 
-func withShutdown(t *testing.T, prepare func(c *config.Configuration), test func(s *testAgent, power *fakeLogind)) {
+func withShutdown(t *testing.T, prepare func(c *config.Configuration), test func(s *testAgent, logind *fakeLogind)) {
 	t.Helper()
 	withShutdownAndSource(t, "file", prepare, test)
 }
 
-func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.Configuration), test func(s *testAgent, power *fakeLogind)) {
+func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.Configuration), test func(s *testAgent, logind *fakeLogind)) {
 	t.Helper()
 	withAgent(t, fakecri.Options{}, []string{source}, func(s *testAgent) {
 		s.stop()
@@ -68,17 +68,17 @@ func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.C
 
 // Cluster pods resume after a node shutdown, even if the API server is unavailable.
 func TestShutdownOfMember(t *testing.T) {
-	withShutdownAndSource(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+	withShutdownAndSource(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send(pod.ClusterSource, fromSource(pod.ClusterSource, newPod("web")))
 		require.Equal(t, []string{"web main"}, s.running())
-		power.beginShutdown(time.Minute)
+		logind.beginShutdown(time.Minute)
 		s.advance(time.Minute)
 		require.Empty(t, s.running())
 		web := s.getPod("web")
 		require.Equal(t, "Terminated", web.Status.Reason)
-		require.Empty(t, condition(web, corev1.DisruptionTarget).Type, "it is not lost")
+		require.Empty(t, condition(web, corev1.DisruptionTarget).Type, "a pod that will resume is not a disruption target")
 
-		power.current = systemd.ShutdownSignal{}
+		logind.current = systemd.ShutdownSignal{}
 		s.restart()
 		s.advance(time.Minute)
 		require.Equal(t, []string{"web main"}, s.running())
@@ -105,15 +105,15 @@ func (s *testAgent) notReady() []string {
 // Regular pods stop before critical ones, each level within its own grace period. No pod starts during the shutdown,
 // and all resume after the reboot.
 func TestShutdownLevels(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
-		vital := slowStoppingPod("vital", 2_000_000_000)
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+		critical := slowStoppingPod("vital", 2_000_000_000)
 		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
-		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), vital, job}
+		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), critical, job}
 		s.send("file", pods...)
 		require.Equal(t, []string{"job main", "slow main", "vital main", "web main"}, s.running())
 		require.Empty(t, s.notReady())
 
-		power.beginShutdown(time.Minute)
+		logind.beginShutdown(time.Minute)
 		s.settle()
 		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "critical pods wait until slow has stopped")
 		require.Equal(t, []int64{20}, s.stopTimeouts("slow"), "capped at the level's grace period")
@@ -124,10 +124,10 @@ func TestShutdownLevels(t *testing.T) {
 		require.Equal(t, "Terminated", web.Status.Reason)
 		require.Equal(t, "Pod was terminated in response to imminent node shutdown.", web.Status.Message)
 		require.Equal(t, corev1.PodReasonTerminationByKubelet, condition(web, corev1.DisruptionTarget).Reason)
-		require.Equal(t, corev1.PodFailed, s.getPod("job").Status.Phase, "it never runs again")
+		require.Equal(t, corev1.PodFailed, s.getPod("job").Status.Phase, "a pod with restartPolicy Never does not resume")
 		require.Equal(t, "Terminated", s.getPod("job").Status.Reason)
 
-		pods = append(pods, newPod("new"), editedPod(vital, func(p *corev1.Pod) { p.Name = "vital-new" }))
+		pods = append(pods, newPod("new"), editedPod(critical, func(p *corev1.Pod) { p.Name = "vital-new" }))
 		s.send("file", pods...)
 		for _, name := range []string{"new", "vital-new"} {
 			require.Equal(t, "NodeShutdown", s.getPod(name).Status.Reason, name)
@@ -138,15 +138,15 @@ func TestShutdownLevels(t *testing.T) {
 		s.advance(4 * time.Second)
 		require.Equal(t, []string{"vital main"}, s.running())
 		require.Equal(t, []int64{10}, s.stopTimeouts("vital"))
-		require.Zero(t, power.released.Load())
+		require.Zero(t, logind.released.Load())
 		s.advance(11 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 1, power.released.Load(), "the inhibitor lock is released")
+		require.EqualValues(t, 1, logind.released.Load(), "the inhibitor lock is released")
 		began, ended := s.shutdownTimes()
 		require.InDelta(t, 31, ended-began, 1.5)
 
 		// The node has rebooted.
-		power.current = systemd.ShutdownSignal{}
+		logind.current = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", pods...)
 		s.advance(time.Minute)
@@ -166,12 +166,12 @@ func TestShutdownByPriority(t *testing.T) {
 			{Priority: 1000, ShutdownGracePeriodSeconds: 8}, {Priority: 10, ShutdownGracePeriodSeconds: 30}, {Priority: 5000, ShutdownGracePeriodSeconds: 5},
 		}
 	}
-	withShutdown(t, byPriority, func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, byPriority, func(s *testAgent, logind *fakeLogind) {
 		brief := editedPod(slowStoppingPod("brief", 1000), func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = new(int64(3)) })
 		first := editedPod(newPod("first"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(-5)) })
 		s.send("file", first, brief, slowStoppingPod("middle", 4999), slowStoppingPod("last", 5000))
 		require.Len(t, s.running(), 4)
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		require.Equal(t, []int64{3}, s.stopTimeouts("brief"), "the lower level finished at once, and the pod's own grace period is shorter")
 		require.Equal(t, []int64{8}, s.stopTimeouts("middle"))
@@ -180,61 +180,61 @@ func TestShutdownByPriority(t *testing.T) {
 		require.Equal(t, []int64{5}, s.stopTimeouts("last"))
 		s.advance(6 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 1, power.released.Load())
+		require.EqualValues(t, 1, logind.released.Load())
 	})
 }
 
 // After a canceled shutdown all pods run again, whether or not they had been stopped. A second shutdown works like the
 // first.
 func TestShutdownCanceled(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000))
 		before := s.uid("web")
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		require.Equal(t, []string{"slow main", "vital main"}, s.running())
-		power.cancelShutdown()
+		logind.cancelShutdown()
 		s.settle()
 		require.Empty(t, s.notReady())
 		require.Equal(t, 1, s.eventCounts("edge")["ShutdownCancelled"])
 		s.advance(time.Minute)
 		require.Equal(t, []string{"slow main", "vital main", "web main"}, s.running())
-		require.Equal(t, before, s.uid("web"), "the same instance")
+		require.Equal(t, before, s.uid("web"), "the pod keeps its UID")
 		require.Empty(t, s.calls("StopContainer", "vital"))
 		require.Equal(t, 1, s.eventCounts("web")["Resumed"])
 
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.advance(40 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 1, power.released.Load())
+		require.EqualValues(t, 1, logind.released.Load())
 		require.Equal(t, []int64{10}, s.stopTimeouts("vital"))
 	})
 }
 
 // An agent that starts during a shutdown starts no pods, and continues to stop the running ones.
 func TestShutdownAndRestart(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		s.restart()
 		s.send("file", append(pods, newPod("new"))...)
 		require.Equal(t, []string{"slow main", "vital main"}, s.running())
 		require.Empty(t, s.calls("StopContainer", "vital"), "critical pods stop last")
-		require.Zero(t, power.released.Load())
+		require.Zero(t, logind.released.Load())
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
 		s.advance(40 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 1, power.released.Load())
+		require.EqualValues(t, 1, logind.released.Load())
 
 		s.restart() // all pods have stopped, and none may resume
 		s.send("file", pods...)
 		s.advance(5 * time.Second)
 		require.Empty(t, s.running())
-		require.EqualValues(t, 2, power.released.Load())
+		require.EqualValues(t, 2, logind.released.Load())
 		require.Equal(t, 1, s.eventCounts("vital")["Terminated"], "reported once")
-		power.cancelShutdown()
+		logind.cancelShutdown()
 		s.advance(time.Minute)
 		require.Equal(t, []string{"slow main", "vital main", "web main"}, s.running())
 	})
@@ -246,39 +246,39 @@ func TestShutdownOutOfTime(t *testing.T) {
 		periods(30*time.Second, 10*time.Second)(c)
 		c.MaxPods = 1
 	}
-	withShutdown(t, one, func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, one, func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("a-stuck"), newPod("b-waits"))
 		require.Equal(t, []string{"a-stuck main"}, s.running())
 		require.Equal(t, "OutOfpods", s.getPod("b-waits").Status.Reason)
 		remove := s.cri.Inject(fakecri.Fault{RPC: "StopContainer", Mode: fakecri.HangBefore, Times: -1})
 		defer remove()
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		require.Equal(t, "NodeShutdown", s.getPod("b-waits").Status.Reason)
 		s.advance(31 * time.Second)
-		require.Zero(t, power.released.Load())
+		require.Zero(t, logind.released.Load())
 		s.advance(2 * time.Second)
-		require.EqualValues(t, 1, power.released.Load())
+		require.EqualValues(t, 1, logind.released.Load())
 		require.Equal(t, []string{"a-stuck main"}, s.running())
 	})
 }
 
 // A pod that the user stopped is not stopped again, and stays stopped after the reboot.
 func TestShutdownOfStopped(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("web"), slowStoppingPod("slow", 0))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "web", nil))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "slow", nil))
 		s.settle()
 		require.Equal(t, []int64{60}, s.stopTimeouts("slow"))
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		require.Equal(t, "Stopped", s.getPod("web").Status.Reason)
 		require.Empty(t, condition(s.getPod("web"), corev1.DisruptionTarget).Type)
 		s.advance(22 * time.Second)
 		require.Empty(t, s.running(), "the shutdown shortened the grace period")
-		require.EqualValues(t, 1, power.released.Load())
-		power.current = systemd.ShutdownSignal{}
+		require.EqualValues(t, 1, logind.released.Load())
+		logind.current = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", newPod("web"), slowStoppingPod("slow", 0))
 		s.advance(time.Minute)

@@ -18,12 +18,12 @@ import (
 // Deleting a pod together with its objects causes no warning.
 func TestObjectsDeletedWithTheirPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
-		user := editedPod(newPod("web"), func(p *corev1.Pod) {
+		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
+		consumer := editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 			p.Spec.Volumes = []corev1.Volume{{Name: "words", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}}
 		})
-		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{words}})
+		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}})
 		require.Equal(s, []string{"web main"}, s.running())
 		s.sendSet(objects.Set{Source: "file"})
 		s.advance(30 * time.Second)
@@ -35,24 +35,24 @@ func TestObjectsDeletedWithTheirPod(t *testing.T) {
 // Running pods keep their stored objects until the cluster source has fetched them.
 func TestObjectsOfUnknownPods(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
-		words := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
+		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
 		}}
-		user := fromSource(pod.ClusterSource, apis.Default(editedPod(newPod("web"), func(p *corev1.Pod) {
+		consumer := fromSource(pod.ClusterSource, apis.Default(editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.UID = "web-1"
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 		})))
-		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}, Objects: []objects.Object{words}}
+		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}}
 		s.sendSet(known)
 		require.Equal(s, []string{"web main"}, s.running())
 		for range 2 {
 			s.restart()
-			s.sendSet(objects.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(user)}})
+			s.sendSet(objects.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(consumer)}})
 			require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 			s.advance(time.Minute)
 			require.Equal(s, []string{"web main"}, s.running())
 		}
-		s.sendSet(objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}})
+		s.sendSet(objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{consumer}})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 		s.advance(time.Minute)
 		require.Empty(s, s.running(), "the object is now known to be deleted")

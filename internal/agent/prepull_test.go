@@ -65,7 +65,7 @@ func TestPrepull(t *testing.T) {
 		require.NotContains(s, wanted, "ahead:1")
 		s.send("file", newPod("a"), editedPod(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "other:1" }))
 		s.advance(time.Second)
-		require.Equal(s, corev1.PodRunning, s.getPod("b").Status.Phase, "nothing is left to pull")
+		require.Equal(s, corev1.PodRunning, s.getPod("b").Status.Phase, "the image was pre-pulled")
 	})
 }
 

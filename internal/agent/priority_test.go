@@ -88,7 +88,7 @@ func TestPriorityClass(t *testing.T) {
 
 		// Changing the value, adding a default or deleting the class recreates no pod.
 		before := s.uid("a")
-		same := func() {
+		requireUnchanged := func() {
 			s.Helper()
 			s.advance(time.Minute)
 			require.Equal(s, []string{"a main", "late main", "plain main"}, s.running())
@@ -99,21 +99,21 @@ func TestPriorityClass(t *testing.T) {
 			require.Empty(s, s.stopTimeouts(""))
 		}
 		s.sendWithClasses(priorityClasses{newPriorityClass("gold", 5), defaultClass("usual", 7)}, a, late, wrong, newPod("plain"))
-		same()
+		requireUnchanged()
 		s.sendWithClasses(nil, a, late, newPod("plain"))
-		same()
+		requireUnchanged()
 		s.restart()
 		s.sendWithClasses(nil, a, late, newPod("plain"))
-		same()
+		requireUnchanged()
 		labelled := editedPod(a, func(p *corev1.Pod) { p.Labels = map[string]string{"x": "y"} })
 		s.sendWithClasses(nil, labelled, late, newPod("plain"))
-		same()
+		requireUnchanged()
 		require.Equal(s, "y", s.getPod("a").Labels["x"])
 
 		// A recreated pod gets the current value.
 		other := editedPod(labelled, func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
 		s.sendWithClasses(nil, other, late, newPod("plain"))
-		same()
+		requireUnchanged()
 		require.Equal(s, 1, s.eventCounts("a")["PriorityClassNotFound"], "a running pod is not terminated for a version that cannot start")
 		s.sendWithClasses(priorityClasses{newPriorityClass("gold", 6)}, other, late, newPod("plain"))
 		s.advance(time.Minute)
@@ -189,7 +189,7 @@ func TestPriorityOrder(t *testing.T) {
 		require.Equal(s, []string{"b main"}, s.running())
 	})
 	byPriority := periods(30*time.Second, 10*time.Second)
-	withShutdown(t, byPriority, func(s *testAgent, power *fakeLogind) {
+	withShutdown(t, byPriority, func(s *testAgent, logind *fakeLogind) {
 		s.stop()
 		s.cfg.ShutdownGracePeriod, s.cfg.ShutdownGracePeriodCriticalPods = nil, nil
 		s.cfg.ShutdownGracePeriodByPodPriority = levelsAt(0, 10, 1000, 20)
@@ -197,7 +197,7 @@ func TestPriorityOrder(t *testing.T) {
 		gold := editedPod(slowStoppingPod("gold", 0), func(p *corev1.Pod) { p.Spec.Priority, p.Spec.PriorityClassName = nil, "gold" })
 		s.sendWithClasses(priorityClasses{newPriorityClass("gold", 1000)}, slowStoppingPod("plain", 0), gold)
 		s.sendWithClasses(priorityClasses{newPriorityClass("gold", 1)}, slowStoppingPod("plain", 0), gold)
-		power.beginShutdown(0)
+		logind.beginShutdown(0)
 		s.settle()
 		require.Equal(s, []int64{10}, s.stopTimeouts("plain"))
 		require.Empty(s, s.stopTimeouts("gold"))

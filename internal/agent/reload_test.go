@@ -83,7 +83,7 @@ func TestReloadBackoff(t *testing.T) {
 		s.advance(6 * time.Minute) // the current back-off is not shortened
 		starts = len(s.calls("StartContainer", "a"))
 		s.advance(2 * time.Minute)
-		require.GreaterOrEqual(s, len(s.calls("StartContainer", "a"))-starts, 6, "with the old delay it would be one")
+		require.GreaterOrEqual(s, len(s.calls("StartContainer", "a"))-starts, 6, "the old back-off would allow only one restart")
 	})
 }
 

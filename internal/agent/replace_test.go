@@ -46,7 +46,7 @@ func TestReplaceLacksImage(t *testing.T) {
 				pending := s.condition("a", pod.ConditionUpdatePending)
 				require.NotNil(s, pending)
 				require.Regexp(s, `cannot (pull|use) image "(typo|absent):1"`, pending.Message)
-				require.Equal(s, 2, s.eventCounts("a")["ErrImagePull"], "once for each agent")
+				require.Equal(s, 2, s.eventCounts("a")["ErrImagePull"], "one event per agent start")
 
 				s.send("file", newPod("a"))
 				s.advance(time.Minute)
@@ -63,8 +63,8 @@ func TestReplaceLacksImage(t *testing.T) {
 	}
 }
 
-// TestReplaceWhileSwapPends: the image of a pending swap does not count as present. With the policy Always, a local copy
-// counts only if the pod may fall back to it.
+// The image of a pending in-place update does not count as present. With PullAlways, a cached image counts only if the
+// pod may fall back to it.
 func TestReplaceWhileSwapPends(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
 	offline := fakecri.Image{Ref: "tool:latest", Present: true, PullError: status.Error(codes.Unknown, "dial tcp: no route to host")}

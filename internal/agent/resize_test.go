@@ -46,7 +46,7 @@ func withSizedNode(t *testing.T, cri fakecri.Options, test func(s *testAgent)) {
 }
 
 // statusResources returns the actual and allocated resources in the status of a pod's first container.
-func (s *testAgent) statusResources(name string) (has, granted string) {
+func (s *testAgent) statusResources(name string) (actual, allocated string) {
 	s.Helper()
 	st := s.getPod(name).Status.ContainerStatuses[0]
 	require.NotNil(s, st.Resources)
@@ -92,8 +92,8 @@ func TestResizeByPolicy(t *testing.T) {
 			s.advance(time.Minute)
 			require.Equal(s, tt.updates, s.resourceUpdates("a"))
 			require.Equal(s, 1, s.eventCounts("a")["ResizeCompleted"])
-			has, _ := s.statusResources("a")
-			require.Equal(s, "cpu=50m/60m memory=64Mi/128Mi", has)
+			actual, _ := s.statusResources("a")
+			require.Equal(s, "cpu=50m/60m memory=64Mi/128Mi", actual)
 		})
 	}
 }
@@ -115,9 +115,9 @@ func TestResize(t *testing.T) {
 			require.Equal(s, before.Status.ContainerStatuses[0].ContainerID, after.Status.ContainerStatuses[0].ContainerID)
 			require.Zero(s, after.Status.ContainerStatuses[0].RestartCount)
 			require.Equal(s, 1, s.cri.TotalStarts(containerKey(s, "a", "main")))
-			has, granted := s.statusResources("a")
-			require.Equal(s, "cpu=50m/500m memory=10Mi/100Mi", has)
-			require.Equal(s, "cpu=50m memory=10Mi", granted)
+			actual, allocated := s.statusResources("a")
+			require.Equal(s, "cpu=50m/500m memory=10Mi/100Mi", actual)
+			require.Equal(s, "cpu=50m memory=10Mi", allocated)
 			require.Equal(s, []string{"256 0 0", "0 50000 204", "100 0 0", "0 50000 51"}, s.resourceUpdates("a"))
 			require.Equal(s, 2, s.eventCounts("a")["ResizeStarted"])
 			require.Equal(s, 2, s.eventCounts("a")["ResizeCompleted"])
@@ -152,8 +152,8 @@ func TestResizeRestarts(t *testing.T) {
 		require.EqualValues(s, 1, after.Status.ContainerStatuses[0].RestartCount)
 		require.Equal(s, []int64{20}, s.stopTimeouts("a"), "the pod's own grace period")
 		require.Contains(s, s.events("a"), "Killing Container main resize requires restart")
-		has, _ := s.statusResources("a")
-		require.Equal(s, "cpu=100m/300m memory=64Mi/256Mi", has)
+		actual, _ := s.statusResources("a")
+		require.Equal(s, "cpu=100m/300m memory=64Mi/256Mi", actual)
 		require.Equal(s, 1, s.cri.MaxRunning(containerKey(s, "a", "main")))
 	})
 }
@@ -171,10 +171,10 @@ func TestResizeInfeasible(t *testing.T) {
 		require.Equal(s, "The node is too small: cpu: requested 5, the node has 4", pending.Message)
 		require.EqualValues(s, 2, pending.ObservedGeneration)
 		require.Equal(s, 1, s.eventCounts("a")["ResizeInfeasible"], "reported once")
-		require.Equal(s, "2", s.getPod("a").Labels["edition"], "the rest is applied")
+		require.Equal(s, "2", s.getPod("a").Labels["edition"], "the label change is still applied")
 		require.Equal(s, "5", s.getPod("a").Spec.Containers[0].Resources.Requests.Cpu().String(), "the spec shows the desired resources")
-		has, granted := s.statusResources("a")
-		require.Equal(s, []string{"cpu=100m memory=64Mi", "cpu=100m memory=64Mi"}, []string{has, granted})
+		actual, allocated := s.statusResources("a")
+		require.Equal(s, []string{"cpu=100m memory=64Mi", "cpu=100m memory=64Mi"}, []string{actual, allocated})
 		require.Contains(s, s.getPod("a").Status.Message, "the resize is infeasible")
 		require.Equal(s, corev1.PodRunning, s.getPod("a").Status.Phase)
 		require.Empty(s, s.resourceUpdates("a"))
@@ -213,16 +213,16 @@ func TestResizeDeferred(t *testing.T) {
 		// Shrinking a pod frees its resources in the same pass.
 		s.send("file", podWithResources("a", "3", "64Mi"), podWithResources("b", "1", "64Mi"))
 		require.Nil(s, s.condition("a", corev1.PodResizePending))
-		has, _ := s.statusResources("a")
-		require.Equal(s, "cpu=3 memory=64Mi", has)
+		actual, _ := s.statusResources("a")
+		require.Equal(s, "cpu=3 memory=64Mi", actual)
 		// The allocated resources are no longer available to other pods.
 		s.send("file", podWithResources("a", "3", "64Mi"), podWithResources("b", "1500m", "64Mi"))
 		require.Equal(s, "Deferred", s.condition("b", corev1.PodResizePending).Reason)
 		s.send("file", podWithResources("b", "1500m", "64Mi"))
 		s.advance(time.Minute)
 		require.Nil(s, s.condition("b", corev1.PodResizePending))
-		has, _ = s.statusResources("b")
-		require.Equal(s, "cpu=1500m memory=64Mi", has)
+		actual, _ = s.statusResources("b")
+		require.Equal(s, "cpu=1500m memory=64Mi", actual)
 		require.Equal(s, []string{"b main"}, s.running())
 	})
 }
@@ -241,13 +241,13 @@ func TestResizeInUse(t *testing.T) {
 		require.Equal(s, "cannot lower the memory limit of container main of pod shop/a to 96Mi: memory limit (100663296) below current usage (104857600); will retry", progress.Message)
 		require.Positive(s, s.eventCounts("a")["ResizeError"])
 		require.Equal(s, []string{"0 40000 102"}, s.resourceUpdates("a"), "CPU is resized, and the memory limit is not sent to the runtime")
-		has, _ := s.statusResources("a")
-		require.Equal(s, "cpu=100m/400m memory=64Mi/128Mi", has)
+		actual, _ := s.statusResources("a")
+		require.Equal(s, "cpu=100m/400m memory=64Mi/128Mi", actual)
 		require.NoError(s, s.cri.UseMemory(id, 10<<20))
 		s.advance(time.Minute)
 		require.Nil(s, s.condition("a", corev1.PodResizeInProgress))
-		has, _ = s.statusResources("a")
-		require.Equal(s, "cpu=100m/400m memory=64Mi/96Mi", has)
+		actual, _ = s.statusResources("a")
+		require.Equal(s, "cpu=100m/400m memory=64Mi/96Mi", actual)
 		require.Equal(s, 1, s.cri.TotalStarts(containerKey(s, "a", "main")))
 	})
 }
@@ -268,8 +268,8 @@ func TestResizeFaults(t *testing.T) {
 							s.send("file", podWithResources("a", "50m/100m", "32Mi/64Mi"))
 						}
 						s.advance(10 * time.Minute)
-						has, _ := s.statusResources("a")
-						require.Equal(s, "cpu=50m/100m memory=32Mi/64Mi", has)
+						actual, _ := s.statusResources("a")
+						require.Equal(s, "cpu=50m/100m memory=32Mi/64Mi", actual)
 						require.Nil(s, s.condition("a", corev1.PodResizeInProgress))
 						require.Equal(s, 1, s.cri.TotalStarts(containerKey(s, "a", "main")))
 					})
@@ -288,8 +288,8 @@ func TestResizeAndSwap(t *testing.T) {
 		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, "app:2", s.getPod("a").Status.ContainerStatuses[0].Image)
-		has, _ := s.statusResources("a")
-		require.Equal(s, "cpu=200m/400m memory=64Mi/256Mi", has)
+		actual, _ := s.statusResources("a")
+		require.Equal(s, "cpu=200m/400m memory=64Mi/256Mi", actual)
 		require.EqualValues(s, 1, s.getPod("a").Status.ContainerStatuses[0].RestartCount)
 	})
 }

@@ -31,7 +31,8 @@ type rolloutRig struct {
 	history []string          // "+POD=VERSION" for a start, "-POD" for an exit
 }
 
-// program has no probe. Its version is the image tag followed by $VALUE. A bad one crashes after half a second.
+// program simulates a container without probes. Its version is the image tag followed by $VALUE. A version containing
+// "bad" crashes after half a second.
 func (r *rolloutRig) program(tag string) fakecri.Program {
 	return func(ctx context.Context, p *fakecri.Process) int {
 		version := tag + p.Env["VALUE"]
@@ -66,11 +67,11 @@ func withRollouts(t *testing.T, replicas int32, test func(r *rolloutRig)) {
 
 func (r *rolloutRig) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
 
-func (r *rolloutRig) budget(n int32) {
+func (r *rolloutRig) setMaxUnavailable(n int32) {
 	r.web.Spec.Strategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(n))
 }
 
-// apply delivers the manifests and returns what the processes do in the next 30 seconds.
+// apply sends the manifests and returns the process starts and exits of the next 30 seconds.
 func (r *rolloutRig) apply() string {
 	set := r.set
 	set.Source, set.Workloads = "file", append([]apps.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
@@ -92,7 +93,7 @@ func (r *rolloutRig) config(name, value string) {
 	r.set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}, &corev1.Secret{ObjectMeta: metaOf(name)}}
 }
 
-func (r *rolloutRig) use(name string) {
+func (r *rolloutRig) setEnvFrom(name string) {
 	ref := corev1.LocalObjectReference{Name: name}
 	r.main().EnvFrom = []corev1.EnvFromSource{
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref}},
@@ -120,10 +121,10 @@ func (r *rolloutRig) expect(reason string, serving ...string) {
 	require.Equal(r, reason, workloads[0].Status.Reason, workloads[0].Status.Message)
 }
 
-// INV-32.
+// A stuck rollout keeps the old revision running across a reboot (INV-32).
 func TestStuckRolloutSurvivesReboot(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-1", r.image("bad"))
 		r.reboot()
@@ -222,7 +223,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 func TestTemplateAnnotationReplacesPods(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: []string{"true"}}}
-		r.use("env")
+		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b"} {
 			r.config("env", value)
 			r.web.Spec.Template.Annotations = map[string]string{"checksum/config": value}
@@ -250,11 +251,11 @@ func TestRestartOnChangeKeepsBudget(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutRig) {
 		value := func(v string) string { r.config("env", v); return r.apply() }
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
-		r.use("env")
+		r.setEnvFrom("env")
 		value("a")
 		require.Empty(r, value("bad"))
 		require.Equal(r, "+web-surge=1b -web-2 +web-2=1b -web-1 +web-1=1b -web-0 +web-0=1b -web-surge", value("b"))
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		for range 2 {
 			require.Equal(r, "-web-2", value("bad"))
 			r.advance(3 * time.Minute)
@@ -269,7 +270,7 @@ func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.main().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
-		r.use("env")
+		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b", "c"} {
 			r.config("env", value)
 			require.Contains(r, r.apply(), "+web-0=1"+value)
@@ -282,7 +283,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 		t.Run(order, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutRig) {
 				r.config("env-a", "a")
-				r.use("env-a")
+				r.setEnvFrom("env-a")
 				r.apply()
 				r.config("env-b", "bad")
 				switch order {
@@ -293,13 +294,13 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				case "agent stopped":
 					r.restart()
 				}
-				r.use("env-b")
+				r.setEnvFrom("env-b")
 				r.apply()
 				r.reboot()
 				r.expect(apps.ReasonUpdating, "web-0=1a")
 
 				r.config("env-c", "c")
-				r.use("env-c")
+				r.setEnvFrom("env-c")
 				r.apply()
 				r.expect(apps.ReasonAvailable, "web-0=1c")
 				r.advance(time.Minute)

@@ -27,10 +27,10 @@ func TestPodSecurity(t *testing.T) {
 		s.reloadWith(enforce("baseline"))
 		s.send("file", old, later, newPod("plain"))
 		require.Equal(s, []string{"old main", "plain main"}, s.running())
-		held := s.getPod("later").Status
-		require.Equal(s, corev1.PodPending, held.Phase)
-		require.Equal(s, "PodSecurity", held.Reason)
-		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)", held.Message)
+		pending := s.getPod("later").Status
+		require.Equal(s, corev1.PodPending, pending.Phase)
+		require.Equal(s, "PodSecurity", pending.Reason)
+		require.Equal(s, "cannot start pod shop/later: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)", pending.Message)
 		s.advance(time.Minute)
 		s.restart()
 		s.send("file", old, later, newPod("plain"))
@@ -58,7 +58,7 @@ func TestPodSecurityChange(t *testing.T) {
 		require.Equal(s, []string{"a main"}, s.running())
 		require.False(s, s.getPod("a").Spec.HostNetwork)
 		require.Empty(s, s.stopTimeouts(""))
-		require.Equal(s, 2, s.eventCounts("a")["PodSecurity"], "once for each agent")
+		require.Equal(s, 2, s.eventCounts("a")["PodSecurity"], "one event per agent start")
 		s.reloadWith(enforce("privileged"))
 		s.advance(10 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())

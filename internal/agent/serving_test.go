@@ -19,7 +19,7 @@ import (
 
 func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		page := writeBelowClaims(r.testAgent, "data/index.html")
+		page := writeClaimFile(r.testAgent, "data/index.html")
 		requireGroup := func(want uint32) {
 			r.Helper()
 			for _, path := range []string{page, filepath.Dir(page)} {
@@ -58,7 +58,7 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 	})
 }
 
-// After a power failure, the runtime may have forgotten a container whose swap waits for its image.
+// After a power failure, the runtime may have forgotten a container whose in-place update waits for its image.
 func TestLostContainerRestartsWithOldImage(t *testing.T) {
 	withRollouts(t, 0, func(r *rolloutRig) {
 		r.neighbor("bare", "1m").Image = "app:1"
@@ -78,10 +78,11 @@ func TestLostContainerRestartsWithOldImage(t *testing.T) {
 	})
 }
 
-// A pod whose swap waits for its image still has the proven version, even while that is down.
+// A pod whose in-place update waits for its image counts as the last known good version, even while its container is
+// down.
 func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
 		r.image("2")
@@ -101,7 +102,7 @@ func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.web.Spec.Template.Spec.HostNetwork, r.web.Spec.ProgressDeadlineSeconds = true, new(int32(20))
 		r.apply()
-		r.use("late")
+		r.setEnvFrom("late")
 		require.Empty(r, r.apply())
 		r.expect(apps.ReasonStuck, "web-0=1")
 		r.config("late", "x")
@@ -128,7 +129,7 @@ func TestLostStateKeepsAllPodsOfStatefulSet(t *testing.T) {
 func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.withCPUs("2")
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		requestCPU(r.main(), "500m")
 		r.apply()
 		r.stop()
@@ -149,7 +150,7 @@ func TestRelabelingKeepsUnreadyPodsProven(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutRig) {
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
 		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		r.touch("web-0", "main", "/sick")
 		r.touch("web-1", "main", "/sick")

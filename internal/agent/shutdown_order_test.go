@@ -106,10 +106,10 @@ func TestShutdownOrder(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			withShutdown(t, tt.configure, func(s *testAgent, power *fakeLogind) {
+			withShutdown(t, tt.configure, func(s *testAgent, logind *fakeLogind) {
 				s.send("file", tt.pods...)
 				require.Len(t, s.running(), len(tt.pods))
-				power.beginShutdown(tt.maxDelay)
+				logind.beginShutdown(tt.maxDelay)
 				s.settle()
 				got, releasedAfter := map[string]string{}, -1
 				for second := 0; second < 120 && releasedAfter < 0; second++ {
@@ -118,7 +118,7 @@ func TestShutdownOrder(t *testing.T) {
 							got[p.Name] = fmt.Sprintf("%d, %d", second, graces[0])
 						}
 					}
-					if power.released.Load() > 0 {
+					if logind.released.Load() > 0 {
 						releasedAfter = second
 						break
 					}

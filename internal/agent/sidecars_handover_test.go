@@ -18,7 +18,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// proxyFleet is pods with a proxy sidecar. The probe of a slot passes if any proxy of its pod listens.
+// proxyFleet is a set of pods with a proxy sidecar. The probe of either hot-upgrade container (slot) passes if any
+// proxy in the pod is listening.
 type proxyFleet struct {
 	*testAgent
 
@@ -185,7 +186,7 @@ func TestOldSlotDrains(t *testing.T) {
 		require.Equal(f, "Updated,Updating,Old", f.states())
 		f.powerCycle()
 		f.apply("2", "good", 15*time.Second)
-		require.Equal(f, "Updated,Updated,Updating", f.states(), "a reboot is no failure of the new version")
+		require.Equal(f, "Updated,Updated,Updating", f.states(), "a reboot does not count as a failure of the new version")
 	})
 }
 

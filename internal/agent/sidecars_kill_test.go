@@ -185,6 +185,6 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	}
 	t.Logf("killed at %d steps: %v", len(undisturbed.steps), kinds)
 	for _, rpc := range []string{"StopContainer", "CreateContainer", "StartContainer"} {
-		require.True(t, killEvery > 1 || kinds["before "+rpc] >= 6 && kinds["after "+rpc] >= 6, "three in each pod: %v", kinds)
+		require.True(t, killEvery > 1 || kinds["before "+rpc] >= 6 && kinds["after "+rpc] >= 6, "expected three calls per pod: %v", kinds)
 	}
 }

@@ -65,7 +65,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 	}
 }
 
-// A hot upgrade continues after the state file is lost, and neither slot is stopped early.
+// A hot upgrade continues after the state file is lost, and neither of its two containers is stopped early.
 func TestUpgradeOfLostState(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {

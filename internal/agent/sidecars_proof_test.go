@@ -12,7 +12,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// withCrashingSidecar starts the update of pod a, and not yet of b, to a sidecar that crashes before it is available.
+// withCrashingSidecar starts rolling out a sidecar that crashes before it becomes available. Pod a is updated, and b is
+// not yet.
 func withCrashingSidecar(t *testing.T, spec func(image string) string, test func(s *testAgent, deliver func(image string, pods ...string))) {
 	t.Helper()
 	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
@@ -61,11 +62,11 @@ func TestFailedSidecarRevisionOutlivesItsPod(t *testing.T) {
 	})
 }
 
-// The first restart has no back-off, so no status may ever show the slot as unready.
+// The first restart has no back-off, so the new hot-upgrade container might never be reported as unready.
 func TestQuickRestartProvesNoHotUpgrade(t *testing.T) {
 	withCrashingSidecar(t, hotSet, func(s *testAgent, _ func(string, ...string)) {
 		s.advance(5 * time.Minute)
-		require.Contains(s, s.images("a"), "=log:1", "the old slot keeps serving")
+		require.Contains(s, s.images("a"), "=log:1", "the old container keeps serving")
 		require.Empty(s, s.eventsWithReason("b", "SidecarUpdate"))
 	})
 }

@@ -159,7 +159,7 @@ func TestSetsBeforePods(t *testing.T) {
 	})
 }
 
-// A cold upgrade pulls the image and then swaps only the sidecar, one pod at a time. Editing the pod keeps its
+// A cold upgrade pulls the image and then recreates only the sidecar, one pod at a time. Editing the pod keeps its
 // sidecars.
 func TestColdSwap(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
@@ -249,8 +249,8 @@ func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) 
 	return corev1.PodCondition{}
 }
 
-// The idle slot takes over, and then the old slot gets the empty image. The pod stays ready, even across an agent
-// restart.
+// In a hot upgrade, the standby container (slot) takes over, and then the old one gets the empty image. The pod stays
+// ready, even across an agent restart.
 func TestHotSwap(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))}, selectedPod("a"))

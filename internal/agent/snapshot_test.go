@@ -57,7 +57,7 @@ func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
 	})
 }
 
-func TestSnapshotReflectsDeliveryBeforeNextEvent(t *testing.T) {
+func TestSnapshotReflectsSourceUpdateImmediately(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		version := func(image string) objects.Set {
 			bare := editedPod(newPod("bare"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = image })
@@ -105,7 +105,7 @@ func TestSnapshotIsNotServedToWaitersWhileLoopIsBusy(t *testing.T) {
 	})
 }
 
-func TestSnapshotFailsBarredSidecarSetAtItsDeadline(t *testing.T) {
+func TestSidecarSetWithFailedPrePullFailsAtDeadline(t *testing.T) {
 	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
 		f.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 		f.apply("2", "good", time.Second)

@@ -24,14 +24,14 @@ func TestLastGoodObjects(t *testing.T) {
 		older.Name, older.APIVersion = "older", kruise.V1Alpha1
 		broken.Name, broken.Spec.Selector = "broken", &metav1.LabelSelector{}
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/web.yaml"}}
-		words, password, data := &corev1.ConfigMap{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &corev1.PersistentVolumeClaim{ObjectMeta: meta}
+		configMap, password, data := &corev1.ConfigMap{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &corev1.PersistentVolumeClaim{ObjectMeta: meta}
 		s.sendSet(objects.Set{
 			Source: "file", SidecarSets: []*kruise.SidecarSet{broken, mesh, older},
-			Objects: []objects.Object{words, password, data},
+			Objects: []objects.Object{configMap, password, data},
 		})
 		s.restart()
 		require.Equal(s, map[string]map[string][]objects.Object{
-			"file": {"/m/mesh.yaml": {mesh}, "/m/web.yaml": {words, password, data}},
+			"file": {"/m/mesh.yaml": {mesh}, "/m/web.yaml": {configMap, password, data}},
 		}, checkpoint.Open(s.a.store, objects.NewHolder()).LastGood(nil))
 	})
 }

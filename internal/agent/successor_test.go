@@ -57,7 +57,7 @@ func (r *rolloutRig) updatePending(name string) string {
 	return ""
 }
 
-// INV-38.
+// A running pod is not stopped until its replacement can start (INV-38).
 func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 	unreachable := func(r *rolloutRig, present bool) (fix func()) {
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
@@ -69,17 +69,17 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 		reason string
 		edit   func(r *rolloutRig) (fix func())
 	}{
-		"room for a replacement": {"OutOfcpu", func(r *rolloutRig) func() {
+		"CPU for a replacement": {"OutOfcpu", func(r *rolloutRig) func() {
 			requestCPU(r.main(), "1500m")
 			r.setValue("x")
 			return noNeighbor(r)
 		}},
-		"room for a swap": {"ResizeDeferred", func(r *rolloutRig) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
+		"CPU for an in-place update": {"ResizeDeferred", func(r *rolloutRig) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
 		"host port": {"NodePorts", func(r *rolloutRig) func() {
 			r.main().Ports = r.set.Pods[0].Spec.Containers[0].Ports
 			return noNeighbor(r)
 		}},
-		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutRig) func() { r.use("late"); return func() { r.config("late", "x") } }},
+		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutRig) func() { r.setEnvFrom("late"); return func() { r.config("late", "x") } }},
 		"claim": {"FailedMount", func(r *rolloutRig) func() {
 			r.mountClaim("data")
 			r.set.Objects = nil
@@ -104,7 +104,7 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutRig) {
 				r.withCPUs("2")
-				r.budget(1)
+				r.setMaxUnavailable(1)
 				requestCPU(r.main(), "500m")
 				r.neighbor("other", "1").Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18081}}
 				r.apply()
@@ -141,7 +141,7 @@ func TestRecreateNeedsRoomForAllReplicas(t *testing.T) {
 func TestSuccessorKeepsItsRoom(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.withCPUs("2")
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		requestCPU(r.main(), "500m")
 		r.apply()
 		requestCPU(r.main(), "1500m")
@@ -152,7 +152,7 @@ func TestSuccessorKeepsItsRoom(t *testing.T) {
 	})
 }
 
-// INV-32.
+// A runtime outage does not count toward minReadySeconds (INV-32).
 func TestRuntimeOutageProvesNothing(t *testing.T) {
 	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": late}}, fileSource, func(s *testAgent) {
@@ -177,7 +177,7 @@ func TestRuntimeOutageProvesNothing(t *testing.T) {
 
 func TestFailedRevisionOutlivesItsPod(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-2", r.image("bad"))
 		r.web.Spec.Replicas = new(int32(2))
@@ -209,7 +209,7 @@ func TestProgressCountsSurgePod(t *testing.T) {
 
 func TestRevertHealsEvictedPod(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		r.image("2")
 		evicted := r.getPod("web-0")
@@ -222,10 +222,10 @@ func TestRevertHealsEvictedPod(t *testing.T) {
 	})
 }
 
-// INV-4.
+// An outdated state file must not start a second pod with the same name (INV-4).
 func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		r.stop()
 		path := filepath.Join(r.cfg.RootDirectory, stateFile)
@@ -268,11 +268,11 @@ func TestOldStateFileSwapsNoImageBack(t *testing.T) {
 
 func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:bad", PullLatency: 100 * time.Second})
 		require.Empty(r, r.image("bad"))
-		r.use("late")
+		r.setEnvFrom("late")
 		require.Empty(r, r.image("2"))
 		r.advance(5 * time.Minute)
 		require.Empty(r, r.apply())
@@ -285,7 +285,7 @@ func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
 
 func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.neighbor("other", "1m")
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "a-large:1", PullLatency: time.Hour})
@@ -300,7 +300,7 @@ func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
 
 func TestImportEndsBackOffOfUpdate(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+		r.setMaxUnavailable(1)
 		r.apply()
 		image := fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")}
 		r.cri.SetImage(image)
@@ -378,7 +378,7 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 	} {
 		t.Run(why, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutRig) {
-				r.budget(1)
+				r.setMaxUnavailable(1)
 				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", PullError: status.Error(codes.Unavailable, "no route")})
 				for _, fields := range []string{`image: "log:1"`, next} {
@@ -407,7 +407,7 @@ func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
 	for _, strategy := range []appsv1.DeploymentStrategyType{"RollingUpdate", "Recreate"} {
 		t.Run(string(strategy), func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutRig) {
-				r.budget(1)
+				r.setMaxUnavailable(1)
 				r.web.Spec.Strategy.Type = strategy
 				r.apply()
 				r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})

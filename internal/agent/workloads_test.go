@@ -38,17 +38,17 @@ func jobOf(name, image string) apps.Object {
 // A Deployment's pods have stable names, get a new image in place one at a time, and are terminated on scale-down.
 func TestDeployment(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
-		want(deploymentOf(3, "app:1"))
+		apply := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
+		apply(deploymentOf(3, "app:1"))
 		s.advance(time.Second)
 		require.Equal(s, []string{"web-0 main", "web-1 main", "web-2 main"}, s.running())
 		uid := s.uid("web-1")
-		want(deploymentOf(3, "app:2"))
+		apply(deploymentOf(3, "app:2"))
 		s.advance(time.Minute)
-		require.Equal(s, uid, s.uid("web-1"), "swapped in place")
+		require.Equal(s, uid, s.uid("web-1"), "updated in place")
 		require.Equal(s, "app:2", s.getPod("web-0").Spec.Containers[0].Image)
 		s.restart()
-		want(deploymentOf(1, "app:2"))
+		apply(deploymentOf(1, "app:2"))
 		s.advance(time.Minute)
 		require.Equal(s, []string{"web-0 main"}, s.running())
 		require.Len(s, s.calls("CreateContainer", ""), 7, "two for each replica, and the surge pod")
@@ -58,17 +58,17 @@ func TestDeployment(t *testing.T) {
 // A Job runs once, even across agent restarts.
 func TestJobRunsOnce(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
-		want(jobOf("fill", "app:1"))
+		apply := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
+		apply(jobOf("fill", "app:1"))
 		s.advance(time.Minute)
 		require.Equal(s, corev1.PodSucceeded, s.getPod("fill-0").Status.Phase)
 		for range 3 {
 			s.restart()
-			want(jobOf("fill", "app:1"))
+			apply(jobOf("fill", "app:1"))
 			s.advance(time.Minute)
 		}
 		require.Len(s, s.calls("CreateContainer", ""), 1)
-		want(jobOf("fill", "app:2"))
+		apply(jobOf("fill", "app:2"))
 		s.advance(time.Minute)
 		require.Len(s, s.calls("CreateContainer", ""), 2, "a changed template runs the Job again")
 	})
@@ -77,7 +77,7 @@ func TestJobRunsOnce(t *testing.T) {
 // Each pod has its own claim, which outlives the pod, the StatefulSet and the agent.
 func TestClaimsOfStatefulSet(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		want := func(replicas int32) {
+		apply := func(replicas int32) {
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{
 				ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 					Replicas: &replicas, Selector: &metav1.LabelSelector{},
@@ -87,11 +87,11 @@ func TestClaimsOfStatefulSet(t *testing.T) {
 			})}})
 			s.advance(time.Minute)
 		}
-		want(2)
+		apply(2)
 		require.Equal(s, []string{"db-0 main", "db-1 main"}, s.running())
 		dataFile := filepath.Join(s.cfg.RootDirectory, "claims", "shop", "data-db-1", "precious")
 		require.NoError(s, os.WriteFile(dataFile, nil, 0o600))
-		want(1)
+		apply(1)
 		require.Equal(s, []string{"db-0 main"}, s.running())
 		s.sendSet(objects.Set{Source: "file"})
 		s.advance(time.Minute)
@@ -100,7 +100,7 @@ func TestClaimsOfStatefulSet(t *testing.T) {
 		s.advance(time.Minute)
 		require.Empty(s, s.running())
 		require.FileExists(s, dataFile)
-		want(2)
+		apply(2)
 		require.Equal(s, []string{"db-0 main", "db-1 main"}, s.running())
 		require.FileExists(s, dataFile)
 	})

@@ -63,7 +63,7 @@ func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager
 	return err
 }
 
-// evict evicts a pod, and reports for its worker that it has stopped.
+// evict evicts a pod, and simulates its worker's report that it has stopped.
 func (n *fakeNode) evict(name string, at pod.Timestamp) {
 	p := testPod(name)
 	n.manager.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), Eviction: podmanager.Eviction{UID: p.UID, Signal: eviction.Memory, At: at}})
