@@ -76,7 +76,7 @@ func TestHard(t *testing.T) {
 	v = w.memory(30*time.Second, gi)
 	require.Empty(t, v.Met)
 	require.True(t, v.Changed)
-	require.Equal(t, "memory.available is 1Mi of 10Gi, below the threshold of 100Mi; now recovered, waiting for the transition period", v.Pressures[0].Message)
+	require.Equal(t, "memory.available is 1.0 MiB of 10.0 GiB, below the threshold of 100.0 MiB; now recovered, waiting for the transition period", v.Pressures[0].Message)
 	require.NotEmpty(t, w.memory(30*time.Second+hold-1, gi).Pressures)
 	v = w.memory(30*time.Second+hold, gi)
 	require.Empty(t, v.Pressures)

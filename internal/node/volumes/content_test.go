@@ -208,8 +208,8 @@ func TestContent(t *testing.T) {
 	delete(objects.secrets, "n/login")
 	p.Labels = map[string]string{"app": "shop"}
 	err = m.Refresh(t.Context(), p)
-	require.ErrorContains(t, err, `ConfigMap n/late is not there; the volume keeps its current content`)
-	require.ErrorContains(t, err, `Secret n/login is not there`)
+	require.ErrorContains(t, err, `ConfigMap n/late not found; the volume keeps its current content`)
+	require.ErrorContains(t, err, `Secret n/login not found`)
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
 	require.Equal(t, "2", text("kubernetes.io~configmap/cm/a"))
 	require.NoFileExists(t, at("kubernetes.io~configmap/cm/b.conf"))

@@ -72,7 +72,7 @@ func TestGeneratedMounts(t *testing.T) {
 		{name: "a path inside that is to be made", spec: one("{name: v, mountPath: /a, subPath: new/deep}"), want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "a path out of it", spec: one("{name: v, mountPath: /a, subPath: ../x}"), why: `cannot mount subPath "../x" of volume "v" in container "c"`},
 		{name: "a path out of it on a detour", spec: one("{name: v, mountPath: /a, subPath: sub/../../x}"), why: `cannot mount subPath "sub/../../x" of volume "v" in container "c"`},
-		{name: "a volume that is not there", spec: one("{name: v, mountPath: /a}, {name: w, mountPath: /b}"), why: `cannot mount volume "w" in container "c": pod n/p has no such volume`},
+		{name: "unknown volume", spec: one("{name: v, mountPath: /a}, {name: w, mountPath: /b}"), why: `cannot mount volume "w" in container "c": pod n/p has no such volume`},
 		{name: "of an init container", spec: host + "initContainers: [{name: c, volumeMounts: [{name: v, mountPath: /a}]}]\ncontainers: [{name: d}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "of a sidecar", spec: host + "initContainers: [{name: c, restartPolicy: Always, volumeMounts: [{name: v, mountPath: /a}]}]\ncontainers: [{name: d}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "of an ephemeral container", spec: host + "containers: [{name: d}]\nephemeralContainers: [{name: c, volumeMounts: [{name: v, mountPath: /a}]}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
