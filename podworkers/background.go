@@ -57,7 +57,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 func (w *podWorker) startBackground(ctx context.Context) {
 	for _, t := range w.background.desired {
 		running := slices.ContainsFunc(w.background.running, func(r *runningTask) bool { return r.sameTarget(t) })
-		if !running && (t.Op == plan.OpPullImage || w.mayAct()) {
+		if !running && (t.Op == plan.OpPullImage || w.mayActWithoutFlush()) {
 			w.startTask(ctx, t)
 		}
 	}

@@ -60,7 +60,7 @@ func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 
 func (w *podWorker) shouldStartBatch(p plan.Plan) bool {
 	b := &w.batch
-	if b.notBefore.Until(w.now) > 0 || w.checkpoint.err != nil && !w.mayAct() {
+	if b.notBefore.Until(w.now) > 0 || w.checkpoint.err != nil && !w.mayActWithoutFlush() {
 		return false
 	}
 	inspectionRequested := !b.inspectAfter.IsZero() && (b.inspectedAt.IsZero() || b.inspectedAt.Before(b.inspectAfter))
@@ -160,6 +160,6 @@ func (w *podWorker) applyInspection(startedAt Timestamp, observed PodStatus, err
 	b.notBefore = w.now.Add(backoff.Delay(b.inspectFailures+1, inspectBackoff, maxBackoff))
 	b.inspectFailures++
 	if b.inspectFailures == inspectFailureThreshold && pod.ClassOf(err) != pod.ClassUnavailable { // the node reports an outage
-		w.recordEvent(warning("", "FailedSync", fmt.Sprintf("%v; the pod is not synced until a retry succeeds", err)))
+		w.recordEvent(warningEvent("", "FailedSync", fmt.Sprintf("%v; the pod is not synced until a retry succeeds", err)))
 	}
 }

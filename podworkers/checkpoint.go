@@ -69,13 +69,13 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 	}
 	if c.err == nil {
 		message := fmt.Sprintf("Cannot save the pod's state: %v; its containers are not started until a retry succeeds", err)
-		w.recordEvent(warning("", "FailedSync", message))
+		w.recordEvent(warningEvent("", "FailedSync", message))
 	}
 	c.err, c.retryAt = err, w.now.Add(flushRetryPeriod)
 }
 
-// mayAct reports whether an irreversible action may start without a flush.
-func (w *podWorker) mayAct() bool {
+// mayActWithoutFlush reports whether an irreversible action may start without a flush.
+func (w *podWorker) mayActWithoutFlush() bool {
 	return !w.hasUnstoredIntent() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
 }
 

@@ -55,7 +55,7 @@ func (s *podSync) pullImage(a Action) {
 	pull := &task{Action: a}
 	pull.run = func(ctx context.Context) (err error) {
 		pull.image, err = s.config.Runtime.PullImage(ctx, runtime.ImageRequest{Pod: s.pod, Container: container, Pulling: func() {
-			s.config.Sink.Event(s.pod, normal(a.Container, "Pulling", fmt.Sprintf("Pulling image %q", a.Image)))
+			s.config.Sink.Event(s.pod, normalEvent(a.Container, "Pulling", fmt.Sprintf("Pulling image %q", a.Image)))
 		}})
 		return err
 	}
@@ -100,7 +100,7 @@ func (s *podSync) resetEmptyDirs(ctx context.Context, a Action) error {
 		}
 	}
 	message := "Emptied the emptyDir volumes for the new container: " + strings.Join(names, ", ")
-	s.config.Sink.Event(s.pod, normal(a.Container, "VolumesEmptied", message))
+	s.config.Sink.Event(s.pod, normalEvent(a.Container, "VolumesEmptied", message))
 	return nil
 }
 

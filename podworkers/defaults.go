@@ -76,7 +76,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	if !ok {
 		return fmt.Errorf("Config.Runtime is a %T, not a runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
 	}
-	facts, err := node.Read("")
+	machine, err := node.Read("")
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 		c.HostIPs = hostnet.ReadAddresses().NodeIPs
 	}
 	client.SetNodeDefaults(convert.Node{
-		Name: facts.Name, HostIPs: c.HostIPs, Allocatable: facts.Allocatable, MinOOMScoreAdj: facts.MinOOMScoreAdj,
+		Name: machine.Name, HostIPs: c.HostIPs, Allocatable: machine.Allocatable, MinOOMScoreAdj: machine.MinOOMScoreAdj,
 	})
 	info, err := client.Node()
 	if err != nil {
@@ -92,7 +92,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	}
 	d.nodeName, c.HostIPs = info.Name, info.HostIPs
 	if c.Now == nil {
-		clock, err := node.NewClock(facts.BootID)
+		clock, err := node.NewClock(machine.BootID)
 		if err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	}
 	if c.Prober == nil {
 		d.prober = probes.New(ctx, probes.Options{Execer: client, Event: func(p *corev1.Pod, e probes.Event) {
-			c.Sink.Event(p, warning(e.Container, e.Reason, e.Message))
+			c.Sink.Event(p, warningEvent(e.Container, e.Reason, e.Message))
 		}})
 		c.Prober = d.prober
 	}

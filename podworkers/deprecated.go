@@ -53,7 +53,7 @@ type Deps struct {
 
 func (d *Deps) config() *Config {
 	c := &Config{
-		Settings: d.Settings, Runtime: releasedRuntime{d.Runtime}, Prober: releasedProber{d.Prober}, Hooks: d.Hooks,
+		Settings: d.Settings, Runtime: legacyRuntimeAdapter{d.Runtime}, Prober: legacyProberAdapter{d.Prober}, Hooks: d.Hooks,
 		Volumes: d.Volumes, ResetEmptyDir: d.ResetEmptyDir, Messages: d.Messages, Ports: d.Ports, Store: d.Store, Sink: d.Sink,
 		Now: d.Now, InspectTimeout: d.CallTimeout, OnAction: d.Acting,
 	}
@@ -119,26 +119,26 @@ type ContainerRequest struct {
 // Deprecated: Use [runtime.ResizeRequest].
 type ResizeRequest runtime.ResizeRequest
 
-type releasedRuntime struct{ Runtime }
+type legacyRuntimeAdapter struct{ Runtime }
 
-func (rt releasedRuntime) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (string, error) {
+func (rt legacyRuntimeAdapter) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (string, error) {
 	return "", rt.Runtime.CreateSandbox(ctx, r.Pod, r.SpecHash, r.Attempt)
 }
 
-func (rt releasedRuntime) PullImage(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+func (rt legacyRuntimeAdapter) PullImage(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
 	i, err := rt.Runtime.PullImage(ctx, r.Pod, r.Container, r.Pulling)
 	return runtime.Image{
 		Ref: i.Ref, SizeBytes: i.SizeBytes, Present: i.Present, Took: i.Took, Waited: i.Waited - i.Took, Instead: i.Instead,
 	}, err
 }
 
-func (rt releasedRuntime) CreateContainer(ctx context.Context, r runtime.ContainerRequest) (string, error) {
+func (rt legacyRuntimeAdapter) CreateContainer(ctx context.Context, r runtime.ContainerRequest) (string, error) {
 	return "", rt.Runtime.CreateContainer(ctx, ContainerRequest{
 		Pod: r.Pod, Name: r.Name, Attempt: r.Attempt, Sandbox: r.Sandbox, Image: r.ImageRef, Mounts: r.Mounts, SpecHash: r.SpecHash,
 	})
 }
 
-func (rt releasedRuntime) ResizeContainer(ctx context.Context, r runtime.ResizeRequest) error {
+func (rt legacyRuntimeAdapter) ResizeContainer(ctx context.Context, r runtime.ResizeRequest) error {
 	return rt.Runtime.ResizeContainer(ctx, ResizeRequest(r))
 }
 
@@ -149,9 +149,9 @@ type Prober interface {
 	Set(p *corev1.Pod, targets []ProbeTarget, queue *Mailbox)
 }
 
-type releasedProber struct{ Prober }
+type legacyProberAdapter struct{ Prober }
 
-func (r releasedProber) Set(p *corev1.Pod, targets []ProbeTarget, results probes.Inbox) {
+func (r legacyProberAdapter) Set(p *corev1.Pod, targets []ProbeTarget, results probes.Inbox) {
 	queue, _ := results.(*updateQueue) // workers pass nothing else
 	r.Prober.Set(p, targets, (*Mailbox)(queue))
 }

@@ -52,7 +52,7 @@ func TestStartWaitsForNoDisk(t *testing.T) {
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		time.Sleep(3 * time.Minute)
-		require.Zero(b, b.disk.written())
+		require.Zero(b, b.disk.flushCount())
 		require.EqualValues(b, 1, b.disk.record(p.UID).Containers["main"].Attempts)
 	})
 }
@@ -71,12 +71,12 @@ func TestCheckpointBeforeStart(t *testing.T) {
 			time.Sleep(time.Minute)
 			require.InDelta(b, 0, b.callTimes("create")[0].Sub(started).Seconds(), 0.1)
 			require.InDelta(b, 3, b.callTimes("start")[0].Sub(started).Seconds(), 0.1)
-			written := b.disk.written()
+			written := b.disk.flushCount()
 			for range 5 {
 				queue.Add(podworkers.Update{})
 				b.settle()
 			}
-			require.Equal(b, written, b.disk.written(), "unchanged syncs must not flush again")
+			require.Equal(b, written, b.disk.flushCount(), "unchanged syncs must not flush again")
 
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = "main:2"
@@ -117,15 +117,15 @@ func TestFullDiskHoldsRestarts(t *testing.T) {
 		b.disk.set(true, 0)
 		b.exit(p.UID, "main", 1)
 		b.sendStatus(queue, p)
-		before := b.disk.written()
+		before := b.disk.flushCount()
 		time.Sleep(10 * time.Minute)
 		require.Equal(b, 1, b.callCount("start"))
-		require.InDelta(b, 120, b.disk.written()-before, 5, "the flush is retried every five seconds")
+		require.InDelta(b, 120, b.disk.flushCount()-before, 5, "the flush is retried every five seconds")
 		for range 50 {
 			queue.Add(podworkers.Update{})
 			b.settle()
 		}
-		require.LessOrEqual(b, b.disk.written()-before, 126, "updates do not shorten the retry delay")
+		require.LessOrEqual(b, b.disk.flushCount()-before, 126, "updates do not shorten the retry delay")
 		require.Equal(b, 1, b.callCount("start"))
 		require.LessOrEqual(b, b.callCount("create"), 2, "the replacement is created only once")
 		b.disk.set(false, 0)
@@ -162,15 +162,15 @@ func TestFullDiskWhileIdle(t *testing.T) {
 		b.exit(p.UID, "main", 1)
 		b.sendStatus(queue, p)
 		b.settle()
-		calls, writes := b.totalCalls(), b.disk.written()
+		calls, writes := b.totalCalls(), b.disk.flushCount()
 		time.Sleep(10 * time.Minute)
 		require.Equal(b, calls, b.totalCalls())
-		require.InDelta(b, 120, b.disk.written()-writes, 5)
+		require.InDelta(b, 120, b.disk.flushCount()-writes, 5)
 		b.disk.set(false, 0)
 		time.Sleep(10 * time.Second)
-		writes = b.disk.written()
+		writes = b.disk.flushCount()
 		time.Sleep(time.Hour)
-		require.Equal(b, writes, b.disk.written())
+		require.Equal(b, writes, b.disk.flushCount())
 		require.NotNil(b, b.disk.onDisk(p.UID).Containers["main"].Exit)
 	})
 }
@@ -193,7 +193,7 @@ func TestFinishedWaitsForTheDisk(t *testing.T) {
 			require.GreaterOrEqual(b, time.Since(at), 4900*time.Millisecond)
 		}
 		time.Sleep(time.Minute)
-		require.Equal(b, len(writes), b.disk.written())
+		require.Equal(b, len(writes), b.disk.flushCount())
 	})
 }
 

@@ -18,28 +18,28 @@ func (w *podWorker) recordEvent(e Event) {
 	}
 }
 
-func normal(container, reason, message string) Event {
+func normalEvent(container, reason, message string) Event {
 	return Event{Container: container, Type: corev1.EventTypeNormal, Reason: reason, Message: message}
 }
 
-func warning(container, reason, message string) Event {
+func warningEvent(container, reason, message string) Event {
 	return Event{Container: container, Type: corev1.EventTypeWarning, Reason: reason, Message: message}
 }
 
 func hookWarning(a Action, problem string) Event {
 	if a.Op == plan.OpPostStart {
-		return warning(a.Container, plan.ReasonPostStartFailed, "PostStart hook "+problem)
+		return warningEvent(a.Container, plan.ReasonPostStartFailed, "PostStart hook "+problem)
 	}
-	return warning(a.Container, plan.ReasonPreStopFailed, "PreStop hook "+problem)
+	return warningEvent(a.Container, plan.ReasonPreStopFailed, "PreStop hook "+problem)
 }
 
 // resultEvent returns the event for the result of an action, or the zero event.
 func resultEvent(r ActionResult) Event {
 	switch a, class := r.Action, pod.ClassOf(r.Err); {
 	case r.Err == nil && a.Op == plan.OpCreateContainer:
-		return normal(a.Container, "Created", "Container created")
+		return normalEvent(a.Container, "Created", "Container created")
 	case r.Err == nil && a.Op == plan.OpStartContainer:
-		return normal(a.Container, "Started", "Container started")
+		return normalEvent(a.Container, "Started", "Container started")
 	case r.Err == nil, class == pod.ClassCancelled, r.FallsBack(), class == pod.ClassConflict && a.Op == plan.OpStartContainer:
 		return Event{}
 	default:
@@ -48,7 +48,7 @@ func resultEvent(r ActionResult) Event {
 }
 
 func failureEvent(a Action, err error) Event {
-	e := warning(a.Container, "Failed", err.Error())
+	e := warningEvent(a.Container, "Failed", err.Error())
 	switch a.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
 		e.Reason = "FailedMount"
@@ -85,11 +85,12 @@ func failureEvent(a Action, err error) Event {
 func pulledEvent(a Action, image runtime.Image) Event {
 	switch {
 	case image.Instead != nil:
-		return warning(a.Container, "PullFallback",
+		return warningEvent(a.Container, "PullFallback",
 			fmt.Sprintf("Using the local copy of image %q, which may be outdated: %v", a.Image, image.Instead))
 	case image.Present:
-		return normal(a.Container, "Pulled", fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", a.Image))
+		return normalEvent(a.Container, "Pulled",
+			fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", a.Image))
 	}
-	return normal(a.Container, "Pulled", fmt.Sprintf("Successfully pulled image %q in %v (%v including waiting). Image size: %d bytes.",
+	return normalEvent(a.Container, "Pulled", fmt.Sprintf("Successfully pulled image %q in %v (%v including waiting). Image size: %d bytes.",
 		a.Image, image.Took.Round(time.Millisecond), (image.Took+image.Waited).Round(time.Millisecond), image.SizeBytes))
 }

@@ -35,12 +35,12 @@ type fixture struct {
 	workers   *podworkers.Workers
 	config    podworkers.Config
 	startedAt time.Time
-	// computed counts the calls of Limits, as a proxy for the number of syncs.
-	computed atomic.Int64
+	// syncCount counts the calls of Limits, as a proxy for the number of syncs.
+	syncCount atomic.Int64
 }
 
 func (b *fixture) limits() plan.Limits {
-	b.computed.Add(1)
+	b.syncCount.Add(1)
 	return plan.DefaultLimits()
 }
 
@@ -175,7 +175,7 @@ func (d *disk) onDisk(uid types.UID) pod.Record {
 	return d.records[uid]
 }
 
-func (d *disk) written() int {
+func (d *disk) flushCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.writes)

@@ -26,8 +26,8 @@ const (
 
 	// maxOutputBytes limits how much of a response or command output is read.
 	maxOutputBytes = 10 << 10
-	// unlimited disables the timeout; only the context limits a hook.
-	unlimited = 365 * 24 * time.Hour
+	// noTimeout disables the timeout; only the context limits a hook.
+	noTimeout = 365 * 24 * time.Hour
 )
 
 // HookRunner implements [Hooks].
@@ -58,7 +58,7 @@ func (r *HookRunner) Run(ctx context.Context, q HookRequest) error {
 // exec runs a command verbatim; variable expansion is left to the container's shell.
 func (r *HookRunner) exec(ctx context.Context, q HookRequest) error {
 	command := q.Handler.Exec.Command
-	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, unlimited, maxOutputBytes)
+	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, noTimeout, maxOutputBytes)
 	if err != nil {
 		return pod.Errorf(pod.ClassOf(err), "", "cannot run %q: %w", strings.Join(command, " "), err)
 	}
@@ -80,7 +80,7 @@ func (r *HookRunner) get(ctx context.Context, q HookRequest) error {
 	if err != nil && isHTTPResponseError(err) {
 		// The server responded in plain HTTP. Resend without the credentials that TLS would have protected.
 		if r.Event != nil {
-			r.Event(q.Pod, warning(q.Container.Name, reasonHTTPFallback, "Request over HTTPS failed, sent again over HTTP: "+err.Error()))
+			r.Event(q.Pod, warningEvent(q.Container.Name, reasonHTTPFallback, "Request over HTTPS failed, sent again over HTTP: "+err.Error()))
 		}
 		request.URL.Scheme = "http"
 		request.Header.Del("Authorization")

@@ -39,11 +39,11 @@ func TestIdleWorkerHasNoGoroutine(t *testing.T) {
 			queue := b.start(p)
 			syncs := func(resync func()) int64 {
 				b.settle()
-				before := b.computed.Load()
+				before := b.syncCount.Load()
 				resync()
 				b.settle()
 				require.Zero(b, scheduler.goroutines.Load())
-				return b.computed.Load() - before
+				return b.syncCount.Load() - before
 			}
 			require.Positive(b, syncs(b.workers.ResyncActive))
 

@@ -68,10 +68,10 @@ func TestIdle(t *testing.T) {
 			b.start(newPod(fmt.Sprint("idle", i)))
 		}
 		b.settle()
-		calls, writes := b.totalCalls(), b.disk.written()
+		calls, writes := b.totalCalls(), b.disk.flushCount()
 		time.Sleep(time.Hour)
 		require.Equal(b, calls, b.totalCalls())
-		require.Equal(b, writes, b.disk.written())
+		require.Equal(b, writes, b.disk.flushCount())
 		b.workers.Resync() // the sync loop's periodic resync
 		b.settle()
 		require.Equal(b, calls, b.totalCalls())
@@ -166,17 +166,17 @@ func TestRelistCatchesMissedEvent(t *testing.T) {
 		require.Equal(b, 2, b.callCount("start"))
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 
-		before, computed := b.totalCalls(), b.computed.Load()
+		before, computed := b.totalCalls(), b.syncCount.Load()
 		queue.AddRelisted(old)
 		b.settle()
 		time.Sleep(time.Second)
 		queue.AddRelisted(b.relistStatus(p.UID))
 		b.settle()
 		require.Equal(b, before, b.totalCalls())
-		require.Equal(b, computed, b.computed.Load(), "no sync runs")
+		require.Equal(b, computed, b.syncCount.Load(), "no sync runs")
 		queue.Add(podworkers.Update{})
 		b.settle()
-		require.Greater(b, b.computed.Load(), computed)
+		require.Greater(b, b.syncCount.Load(), computed)
 	})
 }
 

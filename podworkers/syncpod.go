@@ -37,7 +37,7 @@ func (w *podWorker) SyncPod(ctx context.Context) {
 	// Step 7: Resize the sandbox and running containers in place.
 	s.resize(actions.resizes)
 
-	// Step 8: Start normal containers. An image swap is a kill in step 2 and a start here.
+	// Step 8: Start normal containers. An in-place image update is a kill in step 2 and a start here.
 	s.startContainers(actions.containersToStart)
 
 	// Step 9: Store the decisions, run the queued actions, and inspect the pod.
@@ -57,8 +57,8 @@ type podActions struct {
 	containersToStart          []Action
 }
 
-// computePodActions calls the planner and adopts its record. If the cached status is stale, there are no actions and
-// InspectFirst is set.
+// computePodActions calls the planner and keeps the pod state that it returns. If the cached status is stale, there are
+// no actions and InspectFirst is set.
 func (w *podWorker) computePodActions() podActions {
 	w.revertUnstoredKills()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
@@ -102,7 +102,7 @@ func (w *podWorker) configHashes() map[string]string {
 	}
 	hashes := map[string]string{}
 	for _, name := range names {
-		if hash, paced := pod.RolloutConfigHash(w.pod, name); paced && hash != w.config.Uses(w.pod, name, "") {
+		if hash, managedByRollout := pod.RolloutConfigHash(w.pod, name); managedByRollout && hash != w.config.Uses(w.pod, name, "") {
 			continue // the rollout has not reached this pod
 		}
 		latest, _ := w.cache.status.LatestIn("", name)

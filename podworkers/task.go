@@ -58,7 +58,7 @@ func (s *podSync) newTask(a Action, f actionFunc) *task {
 		klog.V(4).InfoS("Running action", "pod", klog.KObj(s.pod), "action", a)
 		defer s.config.OnAction(s.pod, a)()
 		if a.Message != "" && a.Op != plan.OpRemoveContainer {
-			s.config.Sink.Event(s.pod, normal(a.Container, "Killing", a.Message))
+			s.config.Sink.Event(s.pod, normalEvent(a.Container, "Killing", a.Message))
 		}
 		err := f(ctx, a)
 		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // other modules cannot classify errors
