@@ -12,7 +12,7 @@ import (
 // running pods are never checked again.
 func (m *Manager) admit() {
 	m.due.admission = false
-	if !m.pods.listed {
+	if !m.pods.runtimeListed {
 		return // unknown pods may hold resources
 	}
 	all := m.queue.nextRound()
@@ -27,22 +27,22 @@ func (m *Manager) admit() {
 		}
 		admitted, effects := m.queue.admit(c, admittedPods, m.now)
 		m.emit(effects...)
-		if c.suspended != nil && (len(effects) > 0 || !c.suspended.released) {
+		if c.suspended != nil && (len(effects) > 0 || !c.suspended.releasesResources) {
 			m.pods.reindex(c.key)
 		}
 		if admitted == nil {
 			continue
 		}
 		if c.suspended == nil {
-			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.freeUID(admitted.User.UID, m.node.NewUID))
-			admitted.Pod = m.start(*admitted, pod.Observation{}).pod
+			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.unusedUID(admitted.User.UID, m.node.NewUID))
+			admitted.Pod = m.startInstance(*admitted, pod.Observation{}).pod
 		}
 		admittedPods = append(admittedPods, admission.NewAdmittedPod(admitted.Pod, false))
 	}
 }
 
-// start creates the active instance of a name.
-func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
+// startInstance creates the active instance of a name.
+func (m *Manager) startInstance(in pod.Instance, observed pod.Observation) *instance {
 	if in.Pod.CreationTimestamp.IsZero() {
 		in.Pod.CreationTimestamp = metav1.NewTime(m.now.Wall)
 	}
@@ -51,15 +51,15 @@ func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
 	}
 	in.Pod = m.node.bind(m.node.withClasses(in.Pod))
 	isNew := len(observed.Sandboxes)+len(observed.Containers) == 0 && in.User.UID == ""
-	c := m.run(Start{Instance: in, Observed: observed, New: isNew}, asActive)
+	c := m.startWorker(Start{Instance: in, Observed: observed, New: isNew}, asActive)
 	if !c.deleting {
 		m.emit(m.node.warnings(c)...)
 	}
 	return c
 }
 
-// run adds an instance to the table and starts its worker.
-func (m *Manager) run(s Start, as role) *instance {
+// startWorker adds an instance to the table and starts its worker.
+func (m *Manager) startWorker(s Start, as role) *instance {
 	c := m.pods.add(s.Instance, as, m.now)
 	m.emit(s, c.statusUpdate())
 	m.suspensions.recoverPod(c, s.Record)
@@ -74,7 +74,7 @@ func (m *Manager) syncSuspension(c *instance) {
 	m.due.admission = m.due.admission || readmit
 }
 
-func (m *Manager) grantResources() {
+func (m *Manager) admitResizes() {
 	m.due.resources = false
-	m.emit(m.queue.grantResizes()...)
+	m.emit(m.queue.admitResizes()...)
 }

@@ -35,16 +35,16 @@ func (e Recovered) apply(m *Manager) {
 		podEntry := m.pods.entry(pod.ScopedKey(in.Pod))
 		if podEntry.active != nil {
 			// Of two instances with one name, the deleted or else the older one terminates.
-			m.emit(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
+			m.emit(m.startWorker(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
 			continue
 		}
 		if in.Record.Deletion() == nil {
 			podEntry.desired, in.Record.Held = in.User, true
-			m.pods.held[in.Pod.UID] = in
+			m.pods.sandboxBlocked[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
 			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
-		if c := m.run(Start{Instance: in, Stored: true}, asActive); !c.deleting {
+		if c := m.startWorker(Start{Instance: in, Stored: true}, asActive); !c.deleting {
 			m.emit(m.queue.recoverResize(c, in.Record)...)
 			m.due.resources = m.due.resources || c.needsResize()
 		}
@@ -73,7 +73,7 @@ func (e Listed) apply(m *Manager) {
 			m.emit(ClaimPorts{c.pod}) // a crash may have lost the record of its start
 		}
 	}
-	m.pods.listed, m.pods.removedBeforeListing = true, nil
+	m.pods.runtimeListed, m.pods.removedBeforeListing = true, nil
 	m.correctRecords(e.Pods)
 	for _, key := range sortedKeys(m.pods.entries) {
 		m.reconcileEntry(key, m.pods.entries[key])
@@ -109,14 +109,14 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)
 		// Store the deletion with the instance, so that a restarted agent does not mistake it for the desired pod.
 		rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true, Reason: "Replaced"}, m.now)
-		m.start(pod.Instance{User: p, Pod: p, Record: rec}, o)
+		m.startInstance(pod.Instance{User: p, Pod: p, Record: rec}, o)
 		return true
 	}
 	composed, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.emit(effects...)
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: injections}, o)
+	c := m.startInstance(pod.Instance{User: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
 	m.due.resources = m.due.resources || c.needsResize()
 	m.emit(ClaimPorts{c.pod})
@@ -126,7 +126,7 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 
 // deleteOrphans deletes the orphans that are known to be undesired, and second copies of running pods.
 func (m *Manager) deleteOrphans() {
-	if !m.pods.listed {
+	if !m.pods.runtimeListed {
 		return
 	}
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
@@ -136,7 +136,7 @@ func (m *Manager) deleteOrphans() {
 			m.deleteOrphan(uid)
 		}
 	}
-	m.emit(m.pods.release(m.sources)...)
+	m.emit(m.pods.allowSandboxes(m.sources)...)
 }
 
 // deleteOrphan terminates an orphan within the grace period from its labels.
@@ -144,7 +144,7 @@ func (m *Manager) deleteOrphan(uid types.UID) {
 	o := m.pods.takeOrphan(uid)
 	p := reconstruct(uid, o)
 	rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true}, m.now)
-	m.run(Start{Instance: pod.Instance{User: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
+	m.startWorker(Start{Instance: pod.Instance{User: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
 }
 
 // reconstruct rebuilds enough of a pod from runtime labels to terminate it gracefully.

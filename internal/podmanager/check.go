@@ -33,10 +33,10 @@ func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 
 func (m *Manager) staleField(key pod.ObjectKey, e *entry) string {
 	switch {
-	case e.indexed.owner != e.owner() || e.indexed.pod != e.activePod() || m.pods.unfinished[key] != e.unfinished():
+	case e.indexed.owner != e.owner() || e.indexed.pod != e.activePod() || m.pods.pendingWork[key] != e.hasPendingWork():
 		return "index"
 	case m.pods.toReconcile[key]:
-	case e.desired != nil && m.sources.dropped(e.desired):
+	case e.desired != nil && m.sources.noLongerDeclares(e.desired):
 		return "desired pod"
 	default:
 		for _, set := range m.sources.latest {

@@ -25,7 +25,7 @@ func (c *instance) statusUpdate() StatusUpdate {
 	if len(c.sidecars) > 0 {
 		d.Conditions = append([]corev1.PodCondition{upgradableCondition(c.sidecars)}, outdatedConditions(c.sidecars)...)
 	}
-	if why := c.update.why; why != nil {
+	if why := c.update.blockedBy; why != nil {
 		d.Conditions = append(d.Conditions, corev1.PodCondition{
 			Type: pod.ConditionUpdatePending, Status: corev1.ConditionTrue, Reason: why.Reason, Message: why.Message,
 			LastTransitionTime: c.update.since,

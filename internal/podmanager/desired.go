@@ -16,7 +16,7 @@ import (
 
 func (e Delivered) apply(m *Manager) {
 	if e.Set.Source == pod.ClusterSource {
-		m.node.registered = e.Set.Node
+		m.node.clusterNode = e.Set.Node
 		m.emit(m.sources.reportBlocked(e.Set, m.Knows)...)
 	}
 	first := m.sources.latest[e.Set.Source] == nil
@@ -24,9 +24,9 @@ func (e Delivered) apply(m *Manager) {
 	if !slices.Equal(before.Problems, e.Set.Problems) {
 		m.emit(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
 	}
-	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)
+	newClasses := !apiequality.Semantic.DeepEqual(m.node.priorityClasses, e.PriorityClasses)
 	newLabels := !apiequality.Semantic.DeepEqual(m.node.declaredLabels, e.Namespaces)
-	m.node.classes = e.PriorityClasses
+	m.node.priorityClasses = e.PriorityClasses
 	m.node.labelNamespaces(e.Namespaces)
 	if first || newLabels || len(e.Changed) > 0 || !slices.Equal(before.SidecarSets, e.Set.SidecarSets) || m.sidecars.hasDeleted() {
 		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
@@ -37,38 +37,38 @@ func (e Delivered) apply(m *Manager) {
 		m.pods.reindexAll()
 		m.workloads.invalidateAll()
 	}
-	m.invalidateUsers(e.Changed)
-	m.warnOfViolations(m.pods.liveAt(m.syncDesiredPods()))
-	m.retryUsers(e.Changed)
+	m.invalidateDependents(e.Changed)
+	m.warnOfViolations(m.pods.liveByKeys(m.syncDesiredPods()))
+	m.retryDependents(e.Changed)
 	if newClasses {
 		m.emit(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
 	}
 	m.due.admission, m.due.rollout = true, true
 }
 
-// invalidateUsers repeats the decisions that depend on changed objects: with restart-on-change, values are part of a revision.
-func (m *Manager) invalidateUsers(changed []objects.Ref) {
+// invalidateDependents repeats the decisions that depend on changed objects: with restart-on-change, values are part of a revision.
+func (m *Manager) invalidateDependents(changed []objects.Ref) {
 	for _, ref := range changed {
-		for key := range m.pods.users[ref] {
+		for key := range m.pods.byReferencedObject[ref] {
 			m.pods.reindex(key)
 			m.workloads.invalidateOwner(m.pods.entries[key].lastDesired())
 		}
 	}
-	m.workloads.invalidateUsers(changed)
+	m.workloads.invalidateDependents(changed)
 }
 
-// retryUsers wakes the pods that refer to changed objects, or inherit pull secrets from a changed ServiceAccount. It
+// retryDependents wakes the pods that refer to changed objects, or inherit pull secrets from a changed ServiceAccount. It
 // skips deleted pods, whose objects are often deleted too.
-func (m *Manager) retryUsers(changed []objects.Ref) {
+func (m *Manager) retryDependents(changed []objects.Ref) {
 	users := nameSet{}
 	for _, ref := range changed {
-		for key := range m.pods.users[ref] {
-			if ref.Kind != apis.KindServiceAccount || len(m.node.accountSecrets(m.pods.activeAt(key).pod)) > 0 {
+		for key := range m.pods.byReferencedObject[ref] {
+			if ref.Kind != apis.KindServiceAccount || len(m.node.accountSecrets(m.pods.activeInstance(key).pod)) > 0 {
 				users[key] = true
 			}
 		}
 	}
-	for _, c := range m.pods.liveAt(sortedKeys(users)) {
+	for _, c := range m.pods.liveByKeys(sortedKeys(users)) {
 		m.emit(Retry{c.pod.UID})
 	}
 }
@@ -79,12 +79,12 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	m.due.publish = true
 	m.emit(m.workloads.plan(workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
-		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
+		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.updatePlanner.disruptionCheck(m.now),
 	})...)
 	for _, key := range m.sources.changedPods.take() {
 		m.pods.toReconcile[key] = true
 	}
-	maps.Copy(m.pods.toReconcile, m.pods.unfinished)
+	maps.Copy(m.pods.toReconcile, m.pods.pendingWork)
 	for p := range m.problems[topicDuplicates] {
 		m.pods.toReconcile[pod.ObjectKey{NamespacedName: p.Object}] = true
 	}
@@ -97,7 +97,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	}
 	m.emit(m.problems.report(topicDuplicates, duplicates)...)
 	for _, key := range keys {
-		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.dropped(e.desired) {
+		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.noLongerDeclares(e.desired) {
 			e.desired = nil
 			m.reconcileEntry(key, e)
 		}
@@ -109,7 +109,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 const topicDuplicates = "duplicates"
 
 // setDesired marks the pod that a set declares under a name as desired, and returns a problem for each pod that cannot have the name.
-func (m *Manager) setDesired(set *delivery, key pod.ObjectKey) (duplicates []objects.Problem) {
+func (m *Manager) setDesired(set *sourceSnapshot, key pod.ObjectKey) (duplicates []objects.Problem) {
 	pods := set.pods[key]
 	if len(pods) == 0 {
 		return nil
@@ -122,7 +122,7 @@ func (m *Manager) setDesired(set *delivery, key pod.ObjectKey) (duplicates []obj
 		switch {
 		case m.sources.declares(e.desired):
 			return append(duplicates, duplicateProblem(p, pod.Origin(e.desired)))
-		case m.sources.pending(pod.Source(e.desired)):
+		case m.sources.awaitsFirstSync(pod.Source(e.desired)):
 			return duplicates // that source may still declare the pod
 		}
 	}
@@ -146,17 +146,17 @@ func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 		m.pods.prune(key)
 	case e.active != nil:
 		m.reconcileActive(e)
-	case !m.pods.listed:
+	case !m.pods.runtimeListed:
 		m.emit(Pending{e.desired, pod.Wait{Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet"}})
 	case !m.sources.sidecarSetsKnown():
 		m.emit(Pending{e.desired, pod.Wait{
 			Reason:  "SourcesNotReady",
 			Message: "the manifest directory has not been read yet, and may have SidecarSets for the pod",
 		}})
-	case !e.down(): // the pod starts after its predecessor has terminated (INV-4)
+	case !e.isStopped(): // the pod starts after its predecessor has terminated (INV-4)
 	case isTerminal(e.desired):
 		m.finalizeTerminalPod(key, e)
-	case e.rejected != "" && e.rejected == e.desired.UID:
+	case e.rejectedUID != "" && e.rejectedUID == e.desired.UID:
 	case m.adopt(key, e):
 		e.reserved = nil
 	default:
@@ -197,31 +197,31 @@ func (e Reported) apply(m *Manager) {
 	if c == nil {
 		return
 	}
-	before, wasDown := c.report, c.down()
+	before, wasDown := c.report, c.isStopped()
 	c.report = e.Report
 	m.removeFailedDebugContainers(c)
 	c.recordTimes(m.now)
 	m.pods.reindex(c.key)
-	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.hasOwner() {
+	if len(m.sidecars.histories) > 0 || c.update.blockedBy != nil || c.hasOwner() {
 		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.reportChanged(before)
 	}
 	if e.Phase >= pod.PhaseTerminated && before.Phase < pod.PhaseTerminated {
 		m.startSuccessor(c)
 	}
-	if !wasDown && c.down() {
+	if !wasDown && c.isStopped() {
 		m.due.admission, m.due.resources = true, true
 		m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
-		m.emit(m.suspensions.podDown(c)...)
-		m.emit(m.pods.release(m.sources)...)
+		m.emit(m.suspensions.podStopped(c)...)
+		m.emit(m.pods.allowSandboxes(m.sources)...)
 	}
 }
 
 // startSuccessor hands the name of a terminated instance to the next one. It does not wait for cleanup, which may block.
 func (m *Manager) startSuccessor(c *instance) {
-	if m.pods.retire(c) {
+	if m.pods.releaseName(c) {
 		m.emit(FreeName{c.key.NamespacedName, c.pod.UID})
 		m.reconcileEntry(c.key, m.pods.entry(c.key))
-		m.queue.prefer(c.key)
+		m.queue.prioritizeSuccessor(c.key)
 	}
 }
 
@@ -239,7 +239,7 @@ func (e Finished) apply(m *Manager) {
 	}
 	m.emit(Forget(e))
 	m.reconcileEntry(c.key, podEntry)
-	m.queue.prefer(c.key)
+	m.queue.prioritizeSuccessor(c.key)
 	m.due.admission, m.due.resources = true, true
 	m.due.rollout = m.due.rollout || c.hasOwner() // an ordered workload waits for this
 }

@@ -169,26 +169,30 @@ func (e ImagesPulled) apply(m *Manager) {
 type ObjectsChanged struct{ Changed []objects.Ref }
 
 func (e ObjectsChanged) apply(m *Manager) {
-	m.retryUsers(e.Changed)
+	m.retryDependents(e.Changed)
 	m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
 }
 
 func (e Observed) apply(m *Manager) {
-	m.pods.observe(e)
-	m.emit(m.pods.release(m.sources)...)
+	m.pods.trackOrphan(e)
+	m.emit(m.pods.allowSandboxes(m.sources)...)
 }
 
 func (e Stop) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.stop(m.pods.resolve(e.Key), e.Stopped))
+	m.suspensionChanged(m.suspensions.stop(m.pods.keyForName(e.Key), e.Stopped))
 }
 
-func (e Resume) apply(m *Manager) { m.suspensionChanged(m.suspensions.resume(m.pods.resolve(e.Key))) }
+func (e Resume) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.resume(m.pods.keyForName(e.Key)))
+}
 
 func (e Evict) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.evict(m.pods.resolveUID(e.Key, e.UID), e.Eviction))
+	m.suspensionChanged(m.suspensions.evict(m.pods.keyForUID(e.Key, e.UID), e.Eviction))
 }
 
-func (e Restore) apply(m *Manager) { m.suspensionChanged(m.suspensions.restore(m.pods.resolve(e.Key))) }
+func (e Restore) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.restore(m.pods.keyForName(e.Key)))
+}
 
 func (e Drain) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
@@ -241,7 +245,7 @@ func (e ForgetJob) apply(m *Manager) {
 type DeletePod struct{ Key types.NamespacedName }
 
 func (e DeletePod) apply(m *Manager) {
-	key := m.pods.resolve(e.Key)
+	key := m.pods.keyForName(e.Key)
 	podEntry := m.pods.entry(key)
 	if podEntry.desired != nil { // a cached decision would request the same version again
 		m.workloads.invalidateOwner(podEntry.desired)

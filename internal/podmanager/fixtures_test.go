@@ -20,7 +20,7 @@ import (
 
 var t0 = pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"}
 
-func named(name string) pod.ObjectKey {
+func podKey(name string) pod.ObjectKey {
 	return pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "default", Name: name}}
 }
 
@@ -63,7 +63,7 @@ func testNode(t *testing.T) *node {
 // tableOf returns a listed table in which the pods are desired and running.
 func tableOf(pods ...*corev1.Pod) *podTable {
 	table := newPodTable()
-	table.listed = true
+	table.runtimeListed = true
 	for _, p := range pods {
 		table.entry(pod.ScopedKey(p)).desired = p
 		table.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}

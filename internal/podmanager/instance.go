@@ -23,26 +23,26 @@ type instance struct {
 	resize   resize
 	update   pendingUpdate
 
-	deleting     bool
-	failing      bool                // stopping permanently, without being deleted
-	graceSeconds *int64              // for the deletion, if the source sets it
-	suspended    *pod.SuspendRequest // nil if the pod may run
-	released     bool                // frees its resources once it is down, and needs admission to resume
+	deleting          bool
+	failing           bool                // stopping permanently, without being deleted
+	graceSeconds      *int64              // for the deletion, if the source sets it
+	suspended         *pod.SuspendRequest // nil if the pod may run
+	releasesResources bool                // frees its resources once it is down, and needs admission to resume
 
 	report              podsync.Report // the worker's latest
 	readySince, endedAt statusTime     // zero unless the pod is ready or has terminated, respectively
 	versionCheck        versionCheck
-	since               pod.Timestamp // when this agent started the worker
+	workerStartedAt     pod.Timestamp // when this agent started the worker
 	inspectRequestedAt  pod.Timestamp // when an outstanding inspection was requested
 
 	admitted    admission.AdmittedPod // caches asAdmitted
 	admittedFor *corev1.Pod
 
-	violation string // of the Pod Security labels, as last reported
+	podSecurityViolation string // of the Pod Security labels, as last reported
 }
 
-// down reports whether the pod has terminated or is fully suspended.
-func (c *instance) down() bool {
+// isStopped reports whether the pod has terminated or is fully suspended.
+func (c *instance) isStopped() bool {
 	r := &c.report
 	return r.Phase >= pod.PhaseTerminated || r.Record.Suspension != nil && !r.Observed.Live() && r.Status.Phase != corev1.PodRunning
 }
@@ -51,7 +51,9 @@ func (c *instance) down() bool {
 func (c *instance) terminated() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
 
 // holdsResources reports whether the pod holds node resources. A terminating pod still does (INV-20).
-func (c *instance) holdsResources() bool { return !c.terminated() && (!c.released || !c.down()) }
+func (c *instance) holdsResources() bool {
+	return !c.terminated() && (!c.releasesResources || !c.isStopped())
+}
 
 // asAdmitted describes the pod to admission, which compares each new pod with all others.
 func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
@@ -65,13 +67,13 @@ func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
 func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.terminated() }
 
-// freesName reports whether a successor may start. One that requests the same UID must wait for cleanup.
-func (c *instance) freesName(e *entry) bool {
+// canReleaseName reports whether a successor may start. One that requests the same UID must wait for cleanup.
+func (c *instance) canReleaseName(e *entry) bool {
 	return c.report.Phase >= pod.PhaseTerminated && c.report.Record.Deletion() != nil && (e.desired == nil || e.desired.UID != c.pod.UID)
 }
 
-// spec returns the stored form of the instance, without the record, which the worker owns.
-func (c *instance) spec() pod.Instance {
+// storedForm returns the stored form of the instance, without the record, which the worker owns.
+func (c *instance) storedForm() pod.Instance {
 	return pod.Instance{User: c.desired, Pod: c.pod, Sidecars: c.sidecars}
 }
 
@@ -88,7 +90,7 @@ func (c *instance) inspectedAt() pod.Timestamp {
 	if r := &c.report; !r.InspectedAt.IsZero() || r.Observed.TakenAt.IsZero() {
 		return r.InspectedAt
 	}
-	return c.since
+	return c.workerStartedAt
 }
 
 // inspectionArrived reports, once, that the requested inspection was reported.
@@ -138,21 +140,21 @@ func (c *instance) deleteWithin(grace *int64) []Effect {
 
 // setSuspended suspends the pod, or resumes it if why is nil. An evicted or preempted cluster pod fails instead, so
 // that its controller replaces it. A shutdown only suspends it: the cluster may be unreachable after the reboot.
-func (c *instance) setSuspended(why *pod.SuspendRequest) (out []Effect) {
+func (c *instance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 	switch before := c.suspended; {
-	case why != nil && pod.FromCluster(c.pod) && (why.Reason == ReasonEvicted || why.Reason == ReasonPreempting):
+	case request != nil && pod.FromCluster(c.pod) && (request.Reason == ReasonEvicted || request.Reason == ReasonPreempting):
 		c.failing = true
-		stop := pod.StopRequest{GraceSeconds: why.GraceSeconds, Disrupts: why.Disrupts, Reason: why.Reason, Message: why.Message}
-		return []Effect{suspensionEvent(c.pod, why), StopPod{c.pod.UID, stop}}
-	case before == nil && why == nil, before != nil && why != nil && before.Equal(*why):
+		stop := pod.StopRequest{GraceSeconds: request.GraceSeconds, Disrupts: request.Disrupts, Reason: request.Reason, Message: request.Message}
+		return []Effect{suspensionEvent(c.pod, request), StopPod{c.pod.UID, stop}}
+	case before == nil && request == nil, before != nil && request != nil && before.Equal(*request):
 		return nil
-	case why == nil:
+	case request == nil:
 		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "Resumed", "Resumed the pod, which was "+before.Reason))
-	case before == nil || before.Reason != why.Reason:
-		out = append(out, suspensionEvent(c.pod, why))
+	case before == nil || before.Reason != request.Reason:
+		out = append(out, suspensionEvent(c.pod, request))
 	}
-	c.suspended = why
-	return append(out, Suspend{c.pod.UID, why})
+	c.suspended = request
+	return append(out, Suspend{c.pod.UID, request})
 }
 
 // hasOwner reports whether the pod belongs to a workload.
@@ -217,26 +219,26 @@ func (t *statusTime) set(wall time.Time, now pod.Timestamp) {
 func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
 	since := podutil.GetPodReadyCondition(*st).LastTransitionTime.Time
 	for _, s := range slices.Concat(st.InitContainerStatuses, st.ContainerStatuses) {
-		own, _ := pod.Find(&c.desired.Spec, s.Name)
-		if own != nil && s.Ready && s.State.Running != nil && s.State.Running.StartedAt.After(since) {
+		declared, _ := pod.Find(&c.desired.Spec, s.Name)
+		if declared != nil && s.Ready && s.State.Running != nil && s.State.Running.StartedAt.After(since) {
 			since = s.State.Running.StartedAt.Time
 		}
 	}
 	return since
 }
 
-// hasStaleValues reports whether a container is about to restart for a changed ConfigMap or Secret.
-func (c *instance) hasStaleValues(uses pod.ConfigHashFunc) bool {
+// hasStaleConfig reports whether a container is about to restart for a changed ConfigMap or Secret.
+func (c *instance) hasStaleConfig(configHash pod.ConfigHashFunc) bool {
 	p, owned := c.pod, c.hasOwner()
 	if owned {
 		p = c.desired
 	}
 	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
 		running, _ := c.report.Observed.Latest(name)
-		if hash, paced := pod.RolloutConfigHash(p, name); owned || paced { // restarts only when the rollout reaches the pod
-			return !pod.SameHash(running.Uses, hash) && hash == uses(p, name)
+		if hash, managedByRollout := pod.RolloutConfigHash(p, name); owned || managedByRollout { // restarts only when the rollout reaches the pod
+			return !pod.SameHash(running.Uses, hash) && hash == configHash(p, name)
 		}
-		return !pod.SameHash(running.Uses, uses(p, name))
+		return !pod.SameHash(running.Uses, configHash(p, name))
 	})
 }
 

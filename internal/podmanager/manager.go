@@ -45,15 +45,15 @@ type Config struct {
 // return. It belongs to one goroutine.
 type Manager struct {
 	// A component depends only on those above it.
-	node        *node        // the node's capacity and policies
-	sources     *sources     // declared objects
-	pods        *podTable    // desired pods, instances and orphans
-	suspensions *suspensions // stops, evictions, drains and shutdowns
-	sidecars    *sidecars    // SidecarSet revisions, injection and rollouts
-	queue       *queue       // admission, preemption and resizes
-	workloads   *workloads   // Deployments, Jobs and the other workloads
-	successors  *successors  // plans and checks the updates of running pods
-	problems    problems
+	node          *node          // the node's capacity and policies
+	sources       *sources       // declared objects
+	pods          *podTable      // desired pods, instances and orphans
+	suspensions   *suspensions   // stops, evictions, drains and shutdowns
+	sidecars      *sidecars      // SidecarSet revisions, injection and rollouts
+	queue         *queue         // admission, preemption and resizes
+	workloads     *workloads     // Deployments, Jobs and the other workloads
+	updatePlanner *updatePlanner // plans and checks the updates of running pods
+	problems      problems
 
 	now       pod.Timestamp // time of the current event
 	effects   []Effect      // effects of the current event
@@ -74,7 +74,7 @@ func New(settings Settings) *Manager {
 	m.sidecars = newSidecars(m.node, m.sources, m.pods)
 	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
 	m.workloads = newWorkloads(m.node, m.sources, m.pods, m.suspensions)
-	m.successors = &successors{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
+	m.updatePlanner = &updatePlanner{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
 	return m
 }
 
@@ -86,7 +86,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 	effects, advanced := m.suspensions.advance(now)
 	m.emit(effects...)
 	m.due.admission = m.due.admission || advanced
-	if m.due.save || m.sidecars.failure == nil { // a failed save waits for the periodic check
+	if m.due.save || m.sidecars.saveErr == nil { // a failed save waits for the periodic check
 		m.due.save = false
 		if save := m.sidecars.save(); save != nil { // first, because other effects may use the new revisions
 			m.effects = slices.Insert(m.effects, 0, Effect(*save))
@@ -96,7 +96,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 		m.admit()
 	}
 	if m.due.resources {
-		m.grantResources()
+		m.admitResizes()
 	}
 	m.publish(e)
 	out := m.effects
@@ -112,14 +112,15 @@ func (m *Manager) WakeAt() pod.Timestamp {
 	if m.due.rollout {
 		return m.now
 	}
-	return pod.Earliest(pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.next()), pod.Earliest(m.sidecars.next, m.workloads.next))
+	return pod.Earliest(pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.nextDeadline()),
+		pod.Earliest(m.sidecars.wakeAt, m.workloads.wakeAt))
 }
 
 func (e Tick) apply(m *Manager) {
-	if m.workloads.due(m.now, m.due.rollout) {
+	if m.workloads.needsPlan(m.now, m.due.rollout) {
 		m.syncDesiredPods()
 	}
-	if m.due.rollout || m.sidecars.next.Reached(m.now) {
+	if m.due.rollout || m.sidecars.wakeAt.Reached(m.now) {
 		m.rollOut(e.DiskErr)
 	}
 	if m.lastCheck.Add(checkPeriod).Until(m.now) > 0 {

@@ -29,7 +29,7 @@ func (m *Manager) Needed() objects.Needed {
 // must be kept before its pods are updated.
 func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
-	from.latest[next.Source] = &delivery{Set: next}
+	from.latest[next.Source] = &sourceSnapshot{Set: next}
 	return collectNeeded(from, m.pods, m.workloads, m.sidecars)
 }
 
@@ -43,8 +43,8 @@ type referenceCollector struct {
 func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
 	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
 		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
-		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.pending(name) }),
-		Listed:      pods.listed, Unidentified: len(pods.orphans) > 0,
+		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.awaitsFirstSync(name) }),
+		Listed:      pods.runtimeListed, Unidentified: len(pods.orphans) > 0,
 	}}
 	for _, set := range from.sorted() {
 		n.addManifests(&set.Set)
@@ -123,7 +123,7 @@ func (n *referenceCollector) addPods(pods *podTable) {
 		}
 	}
 	for _, c := range pods.instances {
-		n.Unidentified = n.Unidentified || reconstructed(c.pod) && !c.down()
+		n.Unidentified = n.Unidentified || reconstructed(c.pod) && !c.isStopped()
 		n.addPod(c.desired, objects.InPod)
 		n.addPod(c.pod, objects.Injected) // normalizeUsers drops what the pod names itself
 		if applied := c.report.Pod; applied != nil && applied != c.pod {

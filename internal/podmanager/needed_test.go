@@ -47,9 +47,9 @@ func setReferencing(name string) *kruise.SidecarSet {
 	}}
 }
 
-func listedManager(sources ...string) *Manager {
+func managerAfterFirstListing(sources ...string) *Manager {
 	m := New(Settings{Sources: sources})
-	m.pods.listed = true
+	m.pods.runtimeListed = true
 	return m
 }
 
@@ -70,7 +70,7 @@ func TestNeeded(t *testing.T) {
 		return m.pods.add(pod.Instance{User: desired, Pod: actual}, as, t0)
 	}
 	remember := func(m *Manager, kind string, state workload.State) {
-		m.workloads.states[apps.Key{Kind: kind, NamespacedName: named("web").NamespacedName}] = state
+		m.workloads.states[apps.Key{Kind: kind, NamespacedName: podKey("web").NamespacedName}] = state
 	}
 	revise := func(m *Manager, names ...string) (h sidecarset.History) {
 		for _, name := range names {
@@ -95,7 +95,7 @@ func TestNeeded(t *testing.T) {
 			map[string]string{"a": "Pod manifest"},
 		},
 		"a waiting pod of an unreadable file": {
-			func(m *Manager, _ *objects.Set) { m.pods.entry(named("web")).desired = podReferencing("a") },
+			func(m *Manager, _ *objects.Set) { m.pods.entry(podKey("web")).desired = podReferencing("a") },
 			map[string]string{"a": "Pod pod"},
 		},
 		"a postponed update of a bare pod": {
@@ -168,7 +168,7 @@ func TestNeeded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, set := listedManager(objects.FileSource), objects.Set{Source: objects.FileSource}
+			m, set := managerAfterFirstListing(objects.FileSource), objects.Set{Source: objects.FileSource}
 			tt.prepare(m, &set)
 			needed := m.NeededWith(set)
 			require.Equal(t, objects.FileSource, m.Needed().UndeliveredLocal(), "the query delivers nothing")
@@ -179,7 +179,7 @@ func TestNeeded(t *testing.T) {
 			for name, want := range tt.want {
 				require.Equal(t, want, describeUsers(needed.Images[name]), "image %s", name)
 				for _, kind := range []objects.Kind{objects.ConfigMap, objects.Secret, objects.Claim} {
-					ref := objects.Ref{Kind: kind, NamespacedName: named(name).NamespacedName}
+					ref := objects.Ref{Kind: kind, NamespacedName: podKey(name).NamespacedName}
 					require.Equal(t, want, describeUsers(needed.Objects[ref]), "%s %s", kind, name)
 				}
 			}
@@ -199,7 +199,7 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	set.Spec.Containers[0].UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "empty"}
 	set.Spec.NamespaceSelector = &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "other"}}
 
-	m := listedManager()
+	m := managerAfterFirstListing()
 	m.pods.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Record.Containers = map[string]pod.ContainerRecord{"main": {
 		Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
 	}}
@@ -217,7 +217,7 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
 		}}
 		o.Spec.Template.Spec.Volumes = []corev1.Volume{claimVolume("data", "overridden")}
-		m := listedManager()
+		m := managerAfterFirstListing()
 		m.workloads.states[apps.KeyOf(o)] = workload.State{Rollout: workload.Rollout{Current: &corev1.PodTemplateSpec{
 			Spec: corev1.PodSpec{Hostname: "web-0", Volumes: []corev1.Volume{claimVolume("old", "old-web-0")}},
 		}}}
@@ -230,19 +230,19 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 }
 
 func TestNeededReportsCompleteness(t *testing.T) {
-	rebuilt := identityPod(pod.Identity{UID: "lost", Key: named("lost").NamespacedName})
+	rebuilt := identityPod(pod.Identity{UID: "lost", Key: podKey("lost").NamespacedName})
 	for name, tt := range map[string]struct {
 		change          func(*Manager)
 		images, objects bool
 	}{
 		"all is known":        {func(*Manager) {}, true, true},
-		"not listed":          {func(m *Manager) { m.pods.listed = false }, false, false},
+		"not listed":          {func(m *Manager) { m.pods.runtimeListed = false }, false, false},
 		"a local source":      {func(m *Manager) { m.sources.names = []string{"http"} }, false, false},
 		"the cluster":         {func(m *Manager) { m.sources.names = []string{pod.ClusterSource} }, false, true},
 		"an orphan":           {func(m *Manager) { m.pods.orphans["lost"] = pod.Observation{} }, true, false},
 		"a reconstructed pod": {func(m *Manager) { m.pods.add(pod.Instance{User: rebuilt, Pod: rebuilt}, asTerminating, t0) }, true, false},
 	} {
-		m := listedManager()
+		m := managerAfterFirstListing()
 		tt.change(m)
 		require.Equal(t, tt.images, m.Needed().ImagesComplete(), name)
 		require.Equal(t, tt.objects, m.Needed().ObjectsComplete(), name)

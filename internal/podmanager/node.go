@@ -31,11 +31,11 @@ const (
 type node struct {
 	Settings
 	Config
-	registered *corev1.Node // the cluster's Node object, or nil
-	classes    []*schedulingv1.PriorityClass
-	pressures  []eviction.Pressure
-	images     map[string]pod.ImageState
-	devices    map[corev1.ResourceName]pod.DeviceResource
+	clusterNode     *corev1.Node // the cluster's Node object, or nil
+	priorityClasses []*schedulingv1.PriorityClass
+	pressures       []eviction.Pressure
+	images          map[string]pod.ImageState
+	devices         map[corev1.ResourceName]pod.DeviceResource
 
 	// Namespaces combines the labels of Namespace manifests, declaredLabels, with the configured ones.
 	Namespaces, declaredLabels sidecarset.Namespaces
@@ -106,7 +106,7 @@ func (n *node) checkClusterPod(p *corev1.Pod, admittedPods []admission.AdmittedP
 		}
 		return newRejection(reason, errs.ToAggregate().Error())
 	}
-	if r := cmp.Or(admission.Taints(n.registered, p), admission.Ports(admittedPods, p)); r != nil {
+	if r := cmp.Or(admission.Taints(n.clusterNode, p), admission.Ports(admittedPods, p)); r != nil {
 		return newRejection(r.Reason, r.Message)
 	}
 	return nil
@@ -125,7 +125,7 @@ func (n *node) runtimeClass(p *corev1.Pod) (name string, known bool) {
 func (n *node) forAdmission(p *corev1.Pod) admission.Node {
 	out := admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
 	if pod.FromCluster(p) {
-		out = out.InCluster(n.registered, p)
+		out = out.InCluster(n.clusterNode, p)
 	}
 	return n.withDevices(out)
 }
@@ -143,7 +143,7 @@ func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
 // resolveClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
 func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Rejection) {
 	if !pod.FromCluster(p) { // the API server sets the priority of its pods
-		p, refusal = admission.Prioritize(p, n.classes)
+		p, refusal = admission.Prioritize(p, n.priorityClasses)
 	}
 	if name, _ := n.runtimeClass(p); len(n.RuntimeClasses[name]) > 0 {
 		p = p.DeepCopy()
@@ -182,7 +182,7 @@ func (n *node) warnings(c *instance) (out []Effect) {
 
 // duplicateDefaults returns a problem for each PriorityClass whose globalDefault is overridden.
 func (n *node) duplicateDefaults() (out []objects.Problem) {
-	first, others := admission.Default(n.classes)
+	first, others := admission.Default(n.priorityClasses)
 	for _, c := range others {
 		origin := c.Annotations[pod.OriginAnnotation]
 		out = append(out, objects.Problem{

@@ -13,10 +13,10 @@ import (
 // podIndex lets an event visit only the pods that it concerns. Code that changes an entry or its active instance must
 // call [podTable.reindex] afterwards. The simulator verifies that with [Manager.CheckCaches].
 type podIndex struct {
-	byOwner map[apps.Key]nameSet
-	users   map[objects.Ref]nameSet // active instances, by the objects and the ServiceAccount that they name
-	// unfinished has the entries that wait for admission, an update or a resize.
-	unfinished nameSet
+	byOwner            map[apps.Key]nameSet
+	byReferencedObject map[objects.Ref]nameSet // active instances, by the objects and the ServiceAccount that they name
+	// pendingWork has the entries that wait for admission, an update or a resize.
+	pendingWork nameSet
 
 	// These queues collect changes until their consumer takes them.
 	toReconcile, toPublish, toRollOut nameSet
@@ -41,7 +41,7 @@ func (s *nameSet) take() []pod.ObjectKey {
 
 func newPodIndex() podIndex {
 	return podIndex{
-		byOwner: map[apps.Key]nameSet{}, users: map[objects.Ref]nameSet{}, unfinished: nameSet{},
+		byOwner: map[apps.Key]nameSet{}, byReferencedObject: map[objects.Ref]nameSet{}, pendingWork: nameSet{},
 		toReconcile: nameSet{}, toPublish: nameSet{}, toRollOut: nameSet{}, toPlan: map[apps.Key]bool{},
 	}
 }
@@ -53,10 +53,10 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 		return
 	}
 	t.toReconcile[key], t.toPublish[key], t.toRollOut[key] = true, true, true
-	if e.unfinished() {
-		t.unfinished[key] = true
+	if e.hasPendingWork() {
+		t.pendingWork[key] = true
 	} else {
-		delete(t.unfinished, key)
+		delete(t.pendingWork, key)
 	}
 	if before := e.indexed.owner; before != (apps.Key{}) {
 		t.toPlan[before] = true
@@ -68,11 +68,11 @@ func (t *podTable) reindex(key pod.ObjectKey) {
 	}
 	if p := e.activePod(); p != e.indexed.pod {
 		for _, ref := range e.indexed.refs {
-			removeName(t.users, ref, key)
+			removeName(t.byReferencedObject, ref, key)
 		}
 		e.indexed.pod, e.indexed.refs = p, referencesOf(p)
 		for _, ref := range e.indexed.refs {
-			addName(t.users, ref, key)
+			addName(t.byReferencedObject, ref, key)
 		}
 	}
 }
@@ -128,23 +128,23 @@ func (e *entry) owner() apps.Key {
 	return apps.Key{}
 }
 
-func (e *entry) unfinished() bool {
+func (e *entry) hasPendingWork() bool {
 	c := e.active
 	if c == nil {
 		return e.desired != nil
 	}
-	return !c.deleting && (c.released || c.update.why != nil || len(c.update.images) > 0 || c.needsResize())
+	return !c.deleting && (c.releasesResources || c.update.blockedBy != nil || len(c.update.images) > 0 || c.needsResize())
 }
 
-// liveAt is live for the given names, in their order.
-func (t *podTable) liveAt(keys []pod.ObjectKey) (out []*instance) {
+// liveByKeys is live for the given names, in their order.
+func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*instance) {
 	for _, key := range keys {
-		if c := t.activeAt(key); c != nil && !c.deleting {
+		if c := t.activeInstance(key); c != nil && !c.deleting {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// liveUnfinished returns the live instances that wait for admission, an update or a resize, sorted by name.
-func (t *podTable) liveUnfinished() []*instance { return t.liveAt(sortedKeys(t.unfinished)) }
+// liveWithPendingWork returns the live instances that wait for admission, an update or a resize, sorted by name.
+func (t *podTable) liveWithPendingWork() []*instance { return t.liveByKeys(sortedKeys(t.pendingWork)) }

@@ -44,7 +44,7 @@ func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
 			set.Pods = slices.Clone(set.Pods)
 			set.Pods[0] = testPod("pod0", func(p *corev1.Pod) { p.Labels["step"] = step })
 			handle(Delivered{Set: set, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
-			require.Equal(t, step, m.pods.activeAt(named("pod0")).pod.Labels["step"])
+			require.Equal(t, step, m.pods.activeInstance(podKey("pod0")).pod.Labels["step"])
 		})
 	}
 	require.InDelta(t, allocations(10), allocations(200), 50)

@@ -16,16 +16,16 @@ import (
 
 // podTable indexes the pods of the node. Only its methods change the maps and the instances that an entry holds.
 type podTable struct {
-	entries   map[pod.ObjectKey]*entry
-	instances map[types.UID]*instance       // pods with a worker
-	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
-	held      map[types.UID]pod.Instance    // as stored, until they may create a sandbox
+	entries        map[pod.ObjectKey]*entry
+	instances      map[types.UID]*instance       // pods with a worker
+	orphans        map[types.UID]pod.Observation // pods in the runtime without a worker
+	sandboxBlocked map[types.UID]pod.Instance    // as stored, until they may create a sandbox
 	// lastRemoval is the time of the latest observation that found a pod removed. Older ones may still show that pod.
 	lastRemoval time.Time
 	// removedBeforeListing has the pods that were removed before the first listing, which must lose no other pod as stale.
 	removedBeforeListing map[types.UID]bool
-	// listed is set by the first runtime listing. No pod starts earlier, because it may be running already.
-	listed bool
+	// runtimeListed is set by the first runtime listing. No pod starts earlier, because it may be running already.
+	runtimeListed bool
 
 	podIndex
 }
@@ -35,7 +35,7 @@ type entry struct {
 	desired     *corev1.Pod // as declared; nil if no source declares it
 	active      *instance   // may be nil
 	terminating []*instance // no longer affected by sources
-	rejected    types.UID   // of the cluster pod that admission rejected
+	rejectedUID types.UID   // of the cluster pod that admission rejected
 	// reserved holds resources for the successor of a replaced instance until its admission. It may be nil.
 	reserved *admission.AdmittedPod
 	indexed  indexKeys
@@ -59,7 +59,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
-		held: map[types.UID]pod.Instance{}, removedBeforeListing: map[types.UID]bool{}, podIndex: newPodIndex(),
+		sandboxBlocked: map[types.UID]pod.Instance{}, removedBeforeListing: map[types.UID]bool{}, podIndex: newPodIndex(),
 	}
 }
 
@@ -73,8 +73,8 @@ func (t *podTable) entry(key pod.ObjectKey) *entry {
 	return e
 }
 
-// resolve returns the key for a name that a command gives. A local pod takes precedence over a cluster pod.
-func (t *podTable) resolve(name types.NamespacedName) pod.ObjectKey {
+// keyForName returns the key for a name that a command gives. A local pod takes precedence over a cluster pod.
+func (t *podTable) keyForName(name types.NamespacedName) pod.ObjectKey {
 	local, cluster := pod.ObjectKey{NamespacedName: name}, pod.ObjectKey{NamespacedName: name, Cluster: true}
 	if t.entries[local] == nil && t.entries[cluster] != nil {
 		return cluster
@@ -82,27 +82,27 @@ func (t *podTable) resolve(name types.NamespacedName) pod.ObjectKey {
 	return local
 }
 
-// resolveUID is resolve for a request that concerns one instance.
-func (t *podTable) resolveUID(name types.NamespacedName, uid types.UID) pod.ObjectKey {
+// keyForUID is keyForName for a request that concerns one instance.
+func (t *podTable) keyForUID(name types.NamespacedName, uid types.UID) pod.ObjectKey {
 	if c := t.instances[uid]; c != nil {
 		return c.key
 	}
-	return t.resolve(name)
+	return t.keyForName(name)
 }
 
-// down reports whether nothing runs under a name.
-func (e *entry) down() bool {
+// isStopped reports whether nothing runs under a name.
+func (e *entry) isStopped() bool {
 	if e.active != nil {
-		return e.active.down()
+		return e.active.isStopped()
 	}
-	return !slices.ContainsFunc(e.terminating, func(c *instance) bool { return !c.freesName(e) })
+	return !slices.ContainsFunc(e.terminating, func(c *instance) bool { return !c.canReleaseName(e) })
 }
 
 // add creates an instance.
 func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	c := &instance{
 		key: pod.ScopedKey(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{desired: in.Pod},
-		since: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
+		workerStartedAt: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
 	}
 	c.failing = in.Record.Stop != nil && !c.deleting
 	c.recordTimes(now)
@@ -116,10 +116,10 @@ func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	return c
 }
 
-// retire frees the name of a terminated instance if a successor can use it, and reports whether it did.
-func (t *podTable) retire(c *instance) bool {
+// releaseName frees the name of a terminated instance if a successor can use it, and reports whether it did.
+func (t *podTable) releaseName(c *instance) bool {
 	e := t.entry(c.key)
-	if e.desired == nil || !c.freesName(e) {
+	if e.desired == nil || !c.canReleaseName(e) {
 		return false
 	}
 	if e.active == c {
@@ -134,7 +134,7 @@ func (t *podTable) remove(c *instance) *entry {
 	if at := c.report.Observed.TakenAt; at.After(t.lastRemoval) {
 		t.lastRemoval = at
 	}
-	if !t.listed {
+	if !t.runtimeListed {
 		t.removedBeforeListing[c.pod.UID] = true
 	}
 	e := t.entry(c.key)
@@ -153,16 +153,16 @@ func (t *podTable) prune(key pod.ObjectKey) {
 	}
 }
 
-// freeUID returns requested unless it is empty or in use.
-func (t *podTable) freeUID(requested types.UID, generate func() types.UID) types.UID {
+// unusedUID returns requested unless it is empty or in use.
+func (t *podTable) unusedUID(requested types.UID, generate func() types.UID) types.UID {
 	if requested != "" && t.instances[requested] == nil {
 		return requested
 	}
 	return generate()
 }
 
-// activeAt returns the active instance of a name, or nil.
-func (t *podTable) activeAt(key pod.ObjectKey) *instance {
+// activeInstance returns the active instance of a name, or nil.
+func (t *podTable) activeInstance(key pod.ObjectKey) *instance {
 	if e := t.entries[key]; e != nil {
 		return e.active
 	}
@@ -170,7 +170,7 @@ func (t *podTable) activeAt(key pod.ObjectKey) *instance {
 }
 
 // live returns the active instances that are not being deleted, sorted by name.
-func (t *podTable) live() []*instance { return t.liveAt(sortedKeys(t.entries)) }
+func (t *podTable) live() []*instance { return t.liveByKeys(sortedKeys(t.entries)) }
 
 // updatable returns the entries that have a live instance and a desired pod, sorted by name.
 func (t *podTable) updatable() (out []*entry) {
@@ -185,16 +185,16 @@ func (t *podTable) updatable() (out []*entry) {
 // running returns the sorted names of the pods that are not down.
 func (t *podTable) running() (running []types.NamespacedName) {
 	for _, key := range sortedKeys(t.entries) {
-		if !t.entries[key].down() {
+		if !t.entries[key].isStopped() {
 			running = append(running, key.NamespacedName)
 		}
 	}
 	return running
 }
 
-// levelDown reports whether all pods of a level are known to be down.
-func (t *podTable) levelDown(l Level) bool {
-	if !t.listed {
+// priorityGroupStopped reports whether all pods of a level are known to be down.
+func (t *podTable) priorityGroupStopped(l Level) bool {
+	if !t.runtimeListed {
 		return false
 	}
 	for _, e := range t.entries {
@@ -202,7 +202,7 @@ func (t *podTable) levelDown(l Level) bool {
 		if e.active != nil {
 			p = e.active.pod // has the resolved priority
 		}
-		if p != nil && int64(pod.Priority(p)) < l.Below && !e.down() {
+		if p != nil && int64(pod.Priority(p)) < l.Below && !e.isStopped() {
 			return false
 		}
 	}
@@ -219,7 +219,7 @@ func (t *podTable) admittedPods() []admission.AdmittedPod {
 	}
 	for _, c := range t.instances {
 		if e := t.entries[c.key]; c.holdsResources() && (e.reserved == nil || e.active != c) {
-			out = append(out, c.asAdmitted(c.deleting || c.released || e.active != c))
+			out = append(out, c.asAdmitted(c.deleting || c.releasesResources || e.active != c))
 		}
 	}
 	return out
@@ -233,18 +233,18 @@ func (t *podTable) isSibling(h admission.AdmittedPod, p *corev1.Pod) bool {
 
 // hasPostponedUpdate reports whether any update is waiting.
 func (t *podTable) hasPostponedUpdate() bool {
-	for key := range t.unfinished {
-		if c := t.activeAt(key); c != nil && c.update.why != nil {
+	for key := range t.pendingWork {
+		if c := t.activeInstance(key); c != nil && c.update.blockedBy != nil {
 			return true
 		}
 	}
 	return false
 }
 
-// inspect asks the workers of local pods to confirm their status, unless they are doing so.
-func (t *podTable) inspect(names []types.NamespacedName, now pod.Timestamp) (out []Effect) {
+// requestInspections asks the workers of local pods to confirm their status, unless they are doing so.
+func (t *podTable) requestInspections(names []types.NamespacedName, now pod.Timestamp) (out []Effect) {
 	for _, name := range names {
-		if c := t.activeAt(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspectRequestedAt.IsZero() {
+		if c := t.activeInstance(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspectRequestedAt.IsZero() {
 			c.inspectRequestedAt = now
 			out = append(out, Inspect{c.pod.UID, now})
 		}
@@ -252,13 +252,14 @@ func (t *podTable) inspect(names []types.NamespacedName, now pod.Timestamp) (out
 	return out
 }
 
-// observe tracks a pod without a worker as an orphan.
-func (t *podTable) observe(e Observed) {
+// trackOrphan tracks a pod without a worker as an orphan.
+func (t *podTable) trackOrphan(e Observed) {
 	switch {
 	case t.instances[e.UID] != nil: // its worker gets the change from the PLEG
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
 		delete(t.orphans, e.UID)
-	case e.Observed.TakenAt.Before(t.lastRemoval) && (t.listed || t.removedBeforeListing[e.UID]): // possibly stale; the next listing decides
+	case e.Observed.TakenAt.Before(t.lastRemoval) && (t.runtimeListed || t.removedBeforeListing[e.UID]):
+		// possibly stale; the next listing decides
 	default:
 		t.orphans[e.UID] = e.Observed
 	}

@@ -26,8 +26,8 @@ func TestTableFreesNameOfDeletedPod(t *testing.T) {
 			c := table.instances["web"]
 			table.entry(c.key).desired = testPod("web", func(p *corev1.Pod) { p.UID = tt.successor })
 			c.report.Phase, c.report.Record.Stop = tt.phase, &pod.Stop{Delete: true}
-			require.Equal(t, tt.freed, table.retire(c))
-			require.Equal(t, tt.freed, table.activeAt(c.key) == nil)
+			require.Equal(t, tt.freed, table.releaseName(c))
+			require.Equal(t, tt.freed, table.activeInstance(c.key) == nil)
 			require.Contains(t, table.instances, c.pod.UID, "its worker still cleans up")
 		})
 	}
@@ -48,7 +48,7 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 }
 
 func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
-	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: named("web").NamespacedName}}
+	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: podKey("web").NamespacedName}}
 	return pod.Observation{TakenAt: at, Sandboxes: []pod.Sandbox{box}, Containers: containers}
 }
 
@@ -64,10 +64,10 @@ func TestTableRoutesObservations(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"), testPod("removed"))
-			table.observe(Observed{"orphan", sandboxAt(t0.Wall)})
+			table.trackOrphan(Observed{"orphan", sandboxAt(t0.Wall)})
 			table.instances["removed"].report.Observed.TakenAt = t0.Wall
 			table.remove(table.instances["removed"])
-			table.observe(tt.event)
+			table.trackOrphan(tt.event)
 			_, orphan := table.orphans[tt.event.UID]
 			require.Equal(t, tt.orphan, orphan)
 		})
@@ -76,11 +76,11 @@ func TestTableRoutesObservations(t *testing.T) {
 
 func TestTablePrefersOrphansWithContainersThenNewest(t *testing.T) {
 	table := tableOf()
-	table.observe(Observed{"working", sandboxAt(t0.Wall, pod.Container{Name: "main"})})
-	table.observe(Observed{"earlier", sandboxAt(t0.Wall.Add(time.Second))})
-	table.observe(Observed{"later", sandboxAt(t0.Wall.Add(time.Minute))})
-	require.Equal(t, []types.UID{"working", "later", "earlier"}, table.orphansOf(named("web")))
-	require.Empty(t, table.orphansOf(named("other")))
+	table.trackOrphan(Observed{"working", sandboxAt(t0.Wall, pod.Container{Name: "main"})})
+	table.trackOrphan(Observed{"earlier", sandboxAt(t0.Wall.Add(time.Second))})
+	table.trackOrphan(Observed{"later", sandboxAt(t0.Wall.Add(time.Minute))})
+	require.Equal(t, []types.UID{"working", "later", "earlier"}, table.orphansOf(podKey("web")))
+	require.Empty(t, table.orphansOf(podKey("other")))
 }
 
 func TestDeletionGraceOnlyShrinks(t *testing.T) {

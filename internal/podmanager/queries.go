@@ -27,7 +27,7 @@ type Found struct {
 
 // Find returns the state of a pod name. A local pod takes precedence over a cluster pod.
 func (m *Manager) Find(name types.NamespacedName) Found {
-	key := m.pods.resolve(name)
+	key := m.pods.keyForName(name)
 	e := m.pods.entries[key]
 	if e == nil {
 		return Found{}
@@ -53,7 +53,7 @@ func (m *Manager) Running() []types.NamespacedName { return m.pods.running() }
 
 // Suspended reports whether the whole node is suspended for the given reason.
 func (m *Manager) Suspended(reason string) bool {
-	return slices.ContainsFunc(m.suspensions.node, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
+	return slices.ContainsFunc(m.suspensions.nodeWide, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
 }
 
 // Delivered returns the latest set of each source, and whether the runtime was listed.
@@ -61,7 +61,7 @@ func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
 	for _, d := range m.sources.sorted() {
 		sets = append(sets, d.Set)
 	}
-	return sets, m.pods.listed
+	return sets, m.pods.runtimeListed
 }
 
 // Workload returns a declared workload, or nil.
@@ -86,7 +86,7 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 		return false, nil
 	case m.sources.workload(owner) == nil:
 		return true, fmt.Errorf("the manifest of %s is not loaded, so the pod would not be recreated", owner)
-	case ofJob && found.Ended && (run.Result == nil || m.workloads.failed):
+	case ofJob && found.Ended && (run.Result == nil || m.workloads.saveFailed):
 		return true, fmt.Errorf("%s needs the result of this pod until it has finished", owner)
 	}
 	return true, nil
@@ -94,7 +94,7 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 
 // Evictable returns the pods that could be evicted.
 func (m *Manager) Evictable() []*corev1.Pod {
-	if !m.pods.listed {
+	if !m.pods.runtimeListed {
 		return nil
 	}
 	var out []*corev1.Pod
@@ -115,7 +115,7 @@ func (m *Manager) MayEvict(p *corev1.Pod) bool {
 // Down reports whether all of the pods have stopped.
 func (m *Manager) Down(pods []*corev1.Pod) bool {
 	for _, p := range pods {
-		if e := m.pods.entries[pod.ScopedKey(p)]; e != nil && !e.down() {
+		if e := m.pods.entries[pod.ScopedKey(p)]; e != nil && !e.isStopped() {
 			return false
 		}
 	}
@@ -124,7 +124,7 @@ func (m *Manager) Down(pods []*corev1.Pod) bool {
 
 // Eviction returns why a pod was evicted.
 func (m *Manager) Eviction(key types.NamespacedName) (why Eviction, evicted bool) {
-	why, evicted = m.suspensions.evicted[m.pods.resolve(key)]
+	why, evicted = m.suspensions.evicted[m.pods.keyForName(key)]
 	return why, evicted
 }
 
@@ -136,7 +136,7 @@ func (m *Manager) NextRestored(
 	var waiting []eviction.Evicted
 	for _, key := range sortedKeys(m.suspensions.evicted) {
 		e := m.pods.entries[key]
-		if key.Cluster || e == nil || e.desired == nil || !e.down() { // an evicted cluster pod fails
+		if key.Cluster || e == nil || e.desired == nil || !e.isStopped() { // an evicted cluster pod fails
 			continue
 		}
 		why := m.suspensions.evicted[key]
@@ -152,7 +152,7 @@ func (m *Manager) NextRestored(
 	}
 	key = pod.KeyOf(next.Pod)
 	why = m.suspensions.evicted[pod.ScopedKey(next.Pod)]
-	if c := m.pods.activeAt(pod.ScopedKey(next.Pod)); c != nil && c.pod.UID == why.UID {
+	if c := m.pods.activeInstance(pod.ScopedKey(next.Pod)); c != nil && c.pod.UID == why.UID {
 		current = c.pod
 	}
 	return key, why, current, true
@@ -163,7 +163,8 @@ func (m *Manager) Holding(s eviction.Signal) []*corev1.Pod {
 	var out []*corev1.Pod
 	for _, key := range sortedKeys(m.suspensions.evicted) {
 		e, why := m.pods.entries[key], m.suspensions.evicted[key]
-		if e == nil || e.active == nil || e.active.pod.UID != why.UID || why.Emptied || why.Signal.Condition() != s.Condition() || !e.down() {
+		if e == nil || e.active == nil || e.active.pod.UID != why.UID || why.Emptied ||
+			why.Signal.Condition() != s.Condition() || !e.isStopped() {
 			continue
 		}
 		if len(eviction.ReclaimableVolumes(e.active.pod, s)) > 0 {

@@ -46,8 +46,8 @@ func (q *queue) add(key pod.ObjectKey) {
 
 func (q *queue) remove(key pod.ObjectKey) { delete(q.waiting, key) }
 
-// prefer gives a successor the first claim on its predecessor's resources, for one round.
-func (q *queue) prefer(key pod.ObjectKey) {
+// prioritizeSuccessor gives a successor the first claim on its predecessor's resources, for one round.
+func (q *queue) prioritizeSuccessor(key pod.ObjectKey) {
 	if w := q.waiting[key]; w != nil {
 		w.successor = true
 	}
@@ -67,7 +67,7 @@ func (q *queue) nextRound() (out []candidate) {
 	q.round++
 	for key, w := range q.waiting {
 		e := q.pods.entries[key]
-		if e == nil || e.desired == nil || e.active != nil || !e.down() {
+		if e == nil || e.desired == nil || e.active != nil || !e.isStopped() {
 			delete(q.waiting, key)
 			continue
 		}
@@ -77,8 +77,8 @@ func (q *queue) nextRound() (out []candidate) {
 		}
 		out = append(out, c)
 	}
-	for _, c := range q.pods.liveUnfinished() {
-		if c.released && q.pods.entries[c.key].desired != nil {
+	for _, c := range q.pods.liveWithPendingWork() {
+		if c.releasesResources && q.pods.entries[c.key].desired != nil {
 			out = append(out, candidate{key: c.key, suspended: c, priority: pod.Priority(c.pod), rank: 1})
 		}
 	}
@@ -97,11 +97,11 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 	}
 	e := q.pods.entries[c.key]
 	if why := q.suspensions.reason(e.desired, nil); why != nil {
-		return nil, q.hold(e.desired, corev1.EventTypeNormal, pod.Wait{Reason: why.Reason, Message: why.Message}, why.Reason)
+		return nil, q.keepPending(e.desired, corev1.EventTypeNormal, pod.Wait{Reason: why.Reason, Message: why.Message}, why.Reason)
 	}
 	if q.awaitsOldPods(e.desired) {
 		why := pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
-		return nil, q.hold(e.desired, corev1.EventTypeNormal, why, why.Reason)
+		return nil, q.keepPending(e.desired, corev1.EventTypeNormal, why, why.Reason)
 	}
 	in, why := q.check(e.desired, admittedPods, now)
 	if why == nil {
@@ -109,9 +109,9 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 		return &in, nil
 	}
 	if pod.FromCluster(e.desired) {
-		return nil, q.rejectOrHold(e, in.Pod, why, admittedPods)
+		return nil, q.rejectOrKeepPending(e, in.Pod, why, admittedPods)
 	}
-	out := q.hold(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
+	out := q.keepPending(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
 	if why.mayFitLater {
 		out = append(out, q.preempt(admittedPods, in.Pod)...)
 	}
@@ -124,17 +124,17 @@ func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admi
 	switch {
 	case why != nil && why.Reason == ReasonStopped:
 		return nil, nil
-	case !c.down():
+	case !c.isStopped():
 		if c.suspended == nil || c.suspended.Reason == ReasonPreempting { // a preempted cluster pod fails without a suspension
 			return nil, nil
 		}
-		c.released = false // it still holds its resources
+		c.releasesResources = false // it still holds its resources
 		return nil, c.setSuspended(why)
 	}
 	r := admission.Admit(q.node.forAdmission(c.pod), admittedPods, c.pod)
 	if r == nil || !r.MayFitLater {
-		c.released = false
-		return new(c.spec()), c.setSuspended(why)
+		c.releasesResources = false
+		return new(c.storedForm()), c.setSuspended(why)
 	}
 	if why == nil {
 		out = q.preempt(admittedPods, c.pod)
@@ -147,7 +147,7 @@ func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admi
 
 // check is a dry run of admission. It returns the pod with its sidecars and classes, and any rejection.
 func (q *queue) check(desired *corev1.Pod, admittedPods []admission.AdmittedPod, now pod.Timestamp) (pod.Instance, *rejection) {
-	composed, injections, err := q.sidecars.compose(desired, now)
+	composed, injections, err := q.sidecars.injectNewPod(desired, now)
 	if err != nil {
 		return pod.Instance{User: desired, Pod: desired}, newRejection(reasonInjection, err.Error())
 	}
@@ -164,7 +164,7 @@ func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.P
 		}
 		admittedPods[i].Terminating = true
 		c := q.pods.instances[admittedPods[i].UID]
-		c.released = true
+		c.releasesResources = true
 		out = append(out, c.setSuspended(&pod.SuspendRequest{
 			Reason: ReasonPreempting, Disrupts: true,
 			Message: "Preempted to free resources for the critical Pod " + pod.KeyOf(critical).String() +
@@ -175,29 +175,29 @@ func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.P
 	return out
 }
 
-// rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods. A pod
+// rejectOrKeepPending fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods. A pod
 // with an unsupported field waits too: the scheduler does not know that limit, and would send every replacement here.
 // So does a pod whose device plug-in is restarting.
-func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, admittedPods []admission.AdmittedPod) (out []Effect) {
+func (q *queue) rejectOrKeepPending(e *entry, p *corev1.Pod, why *rejection, admittedPods []admission.AdmittedPod) (out []Effect) {
 	if why.Reason == reasonUnsupported || why.Reason == pod.ReasonNoDevicePlugin {
-		return q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)
+		return q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.cause)
 	}
 	if why.mayFitLater {
 		out = q.preempt(admittedPods, p)
 		remaining := slices.DeleteFunc(slices.Clone(admittedPods), func(h admission.AdmittedPod) bool { return h.Terminating })
 		if admission.Admit(q.node.forAdmission(p), remaining, p) == nil {
-			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
+			return append(out, q.keepPending(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
 	q.remove(pod.ScopedKey(e.desired))
-	e.rejected = e.desired.UID
+	e.rejectedUID = e.desired.UID
 	why.Message = "Pod was rejected: " + why.Message
 	event := podEvent(e.desired, corev1.EventTypeWarning, why.Reason, why.Message)
 	return append(out, Rejected{why.Reason}, Reject{e.desired, why.Wait}, event)
 }
 
-// hold shows a pod as pending, and records an event when the cause changes.
-func (q *queue) hold(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
+// keepPending shows a pod as pending, and records an event when the cause changes.
+func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
 	if w := q.waiting[pod.ScopedKey(p)]; w.reported != cause || w.uid != p.UID {
 		w.reported, w.uid = cause, p.UID
@@ -223,8 +223,8 @@ func (q *queue) awaitsOldPods(p *corev1.Pod) bool {
 		return false
 	}
 	for _, c := range q.pods.instances {
-		stopping := c.deleting || c.update.why != nil
-		if stopping && !c.down() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
+		stopping := c.deleting || c.update.blockedBy != nil
+		if stopping && !c.isStopped() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
 			return true
 		}
 	}

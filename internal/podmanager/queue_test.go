@@ -34,11 +34,11 @@ func admitRound(q *queue) (admitted bool, effects string) {
 
 func TestQueueOrdersByPriorityThenRankThenArrival(t *testing.T) {
 	q := queueWithRunning(t, testPod("stopped"))
-	q.suspensions.stop(named("stopped"), Stopped{})
+	q.suspensions.stop(podKey("stopped"), Stopped{})
 	enqueue(q, testPod("old"))
 	q.nextRound()
 	enqueue(q, testPod("new"), testPod("successor"), testPod("vital", critical))
-	q.prefer(named("successor"))
+	q.prioritizeSuccessor(podKey("successor"))
 	var order []string
 	for _, c := range q.nextRound() {
 		order = append(order, c.key.Name)
@@ -71,9 +71,9 @@ func TestQueueDecidesOnNewPod(t *testing.T) {
 
 func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
 	q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("2")))
-	q.suspensions.stop(named("web"), Stopped{})
+	q.suspensions.stop(podKey("web"), Stopped{})
 	reportSuspended(q.pods.instances["web"])
-	require.Empty(t, q.suspensions.resume(named("web")))
+	require.Empty(t, q.suspensions.resume(podKey("web")))
 	_, effects := admitRound(q)
 	require.Equal(t, "event OutOfcpu, suspend web OutOfcpu", effects)
 
@@ -94,9 +94,9 @@ func TestQueueDecidesOnResize(t *testing.T) {
 			c := q.pods.instances["web"]
 			c.setVersion(testPod("web", withCPU(tt.desired)), t0)
 			q.pods.reindex(c.key)
-			require.Equal(t, tt.effects, summary(q.grantResizes()))
+			require.Equal(t, tt.effects, summary(q.admitResizes()))
 			require.Equal(t, tt.granted, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
-			require.Empty(t, q.grantResizes(), "effects are not repeated")
+			require.Empty(t, q.admitResizes(), "effects are not repeated")
 		})
 	}
 }

@@ -23,7 +23,7 @@ func (c *instance) needsResize() bool {
 
 // recoverResize restores the resize request of a stored pod.
 func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
-	desired, err := q.sidecars.render(c, c.desired, c.sidecars)
+	desired, err := q.sidecars.renderUpdate(c, c.desired, c.sidecars)
 	if err != nil {
 		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
@@ -36,10 +36,10 @@ func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 	return nil
 }
 
-// grantResizes decides all pending resizes. It is cheap enough to run whenever a pod changes or terminates.
-func (q *queue) grantResizes() (out []Effect) {
+// admitResizes decides all pending resizes. It is cheap enough to run whenever a pod changes or terminates.
+func (q *queue) admitResizes() (out []Effect) {
 	var requests []admission.Resize
-	for _, c := range q.pods.liveUnfinished() {
+	for _, c := range q.pods.liveWithPendingWork() {
 		if !c.needsResize() {
 			continue
 		}
@@ -49,26 +49,27 @@ func (q *queue) grantResizes() (out []Effect) {
 			continue
 		}
 		// The pod holds no resources, and needs admission to resume.
-		out = append(out, q.grant(admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})[0])...)
+		results := admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})
+		out = append(out, q.applyResizeResult(results[0])...)
 	}
 	if len(requests) == 0 {
 		return out
 	}
 	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
-		out = append(out, q.grant(v)...)
+		out = append(out, q.applyResizeResult(v)...)
 	}
 	return out
 }
 
-// grant applies the decision on a resize.
-func (q *queue) grant(v admission.ResizeResult) (out []Effect) {
+// applyResizeResult applies the decision on a resize.
+func (q *queue) applyResizeResult(v admission.ResizeResult) (out []Effect) {
 	c := q.pods.instances[v.UID]
 	old := c.resize.pending
 	switch {
 	case v.Reason == "":
 		c.pod, c.resize.pending = c.resize.desired, nil
 		q.pods.reindex(c.key)
-		return []Effect{Save{c.spec()}, Resize{c.pod, nil}, c.statusUpdate()}
+		return []Effect{Save{c.storedForm()}, Resize{c.pod, nil}, c.statusUpdate()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil
 	case old == nil || old.Reason != v.Reason:
@@ -78,9 +79,9 @@ func (q *queue) grant(v admission.ResizeResult) (out []Effect) {
 	return append(out, Resize{c.pod, c.resize.pending}, c.statusUpdate())
 }
 
-// withGrantedResources returns an adopted pod with the resources that its containers were created with, where it requests
+// withAllocatedResources returns an adopted pod with the resources that its containers were created with, where it requests
 // more now. The difference is a resize, which may not fit.
-func withGrantedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
+func withAllocatedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 	out := p.DeepCopy()
 	for c := range pod.Containers(&out.Spec) {
 		inst, _ := o.Latest(c.Name)

@@ -25,9 +25,9 @@ func (n *node) namespaceViolation(p *corev1.Pod) string {
 	return n.Guard.NamespaceViolation(p, n.policyFor(p).NamespaceLabels)
 }
 
-// checkSwap applies the labels of the Namespace to an in-place update that Kubernetes would evaluate in full: a new
+// checkInPlaceUpdate applies the labels of the Namespace to an in-place update that Kubernetes would evaluate in full: a new
 // image, or a revision that recreates containers.
-func (n *node) checkSwap(e *entry, u *updatePlan) *rejection {
+func (n *node) checkInPlaceUpdate(e *entry, u *updatePlan) *rejection {
 	if u.class == specdiff.Replace || !u.disrupts() && pod.SameImages(e.active.desired, e.desired) {
 		return nil
 	}
@@ -41,10 +41,10 @@ func (n *node) checkSwap(e *entry, u *updatePlan) *rejection {
 func (m *Manager) warnOfViolations(pods []*instance) {
 	for _, c := range pods {
 		violation := m.node.namespaceViolation(c.pod)
-		if violation != "" && violation != c.violation && !c.terminated() {
+		if violation != "" && violation != c.podSecurityViolation && !c.terminated() {
 			m.emit(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,
 				"The pod keeps running, but must be corrected before it can be replaced: it "+violation))
 		}
-		c.violation = violation
+		c.podSecurityViolation = violation
 	}
 }

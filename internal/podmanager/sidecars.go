@@ -39,15 +39,15 @@ type sidecars struct {
 	saved   map[string][]byte // revisions in the state file
 	saving  map[string][]byte // replaces saved when the save in progress succeeds; nil if there is none
 	dirty   bool              // the state file may be outdated
-	failure error             // of the last save
+	saveErr error             // of the last save
 
-	slots        slotVersions
-	blocked      map[memberKey]blockedMove
-	blockedSince map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
-	values       map[memberKey]cachedValues // cleared when objects or sets change
-	rolling      map[string]string          // by set: the revision whose rollout was announced
-	steady       map[string]*steadySet
-	next         pod.Timestamp // deadline for the next rollout step
+	slotVersions      slotVersions
+	blocked           map[memberKey]blockedMove
+	blockedSince      map[string]pod.Timestamp         // by newest revision: since when some pod cannot get it
+	configHashes      map[memberKey]cachedConfigHashes // cleared when objects or sets change
+	announcedRollouts map[string]string                // by set: the revision whose rollout was announced
+	steady            map[string]*steadySet
+	wakeAt            pod.Timestamp // deadline for the next rollout step
 
 	// These caches make views cheap. Deliveries and commands clear them.
 	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
@@ -69,7 +69,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
 		blocked: map[memberKey]blockedMove{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
-		values: map[memberKey]cachedValues{}, rolling: map[string]string{}, steady: map[string]*steadySet{},
+		configHashes: map[memberKey]cachedConfigHashes{}, announcedRollouts: map[string]string{}, steady: map[string]*steadySet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
 }
@@ -77,7 +77,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 // recover loads the stored sets and revisions, which the stored pods refer to.
 func (s *sidecars) recover(from SavedSidecarSets) error {
 	var failed []error
-	s.recovered, s.slots = from.Wanted, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
+	s.recovered, s.slotVersions = from.Wanted, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -116,7 +116,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		desired = append(desired, set.SidecarSets...)
 	}
 	for _, set := range s.recovered {
-		if s.sources.pending(set.Annotations[pod.SourceAnnotation]) {
+		if s.sources.awaitsFirstSync(set.Annotations[pod.SourceAnnotation]) {
 			desired = append(desired, set)
 		}
 	}
@@ -133,9 +133,9 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		}
 	}
 	s.active = accepted
-	clear(s.values)
+	clear(s.configHashes)
 	clear(s.steady)
-	maps.DeleteFunc(s.rolling, func(name, _ string) bool { return s.find(name) == nil })
+	maps.DeleteFunc(s.announcedRollouts, func(name, _ string) bool { return s.find(name) == nil })
 	s.trimRevisions()
 	return out, s.problems(refusals)
 }
@@ -182,7 +182,7 @@ func (s *sidecars) trimRevisions() {
 		if s.find(name) != nil {
 			h = h.Trim(used)
 		} else {
-			known := s.pods.listed && s.sources.complete()
+			known := s.pods.runtimeListed && s.sources.allSynced()
 			h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return known && !used[r.Name] })
 		}
 		s.histories[name] = h
@@ -193,12 +193,12 @@ func (s *sidecars) trimRevisions() {
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
 	maps.DeleteFunc(s.blockedSince, func(revision string, _ pod.Timestamp) bool {
 		set := s.library[revision]
-		return set == nil || s.newest(set.Name) != revision
+		return set == nil || s.latestRevisionName(set.Name) != revision
 	})
 }
 
-// newest returns the name of a set's newest revision.
-func (s *sidecars) newest(set string) string {
+// latestRevisionName returns the name of a set's newest revision.
+func (s *sidecars) latestRevisionName(set string) string {
 	latest, _ := s.histories[set].Latest()
 	return latest.Name
 }
@@ -226,11 +226,11 @@ func (s *sidecars) save() *SaveSidecarSets {
 			save.Drop = append(save.Drop, name)
 		}
 	}
-	if s.slots.requested > s.slots.reserved {
-		save.SlotVersion = s.slots.requested
+	if s.slotVersions.requested > s.slotVersions.reserved {
+		save.SlotVersion = s.slotVersions.requested
 	}
 	if len(save.Put)+len(save.Drop) == 0 && save.SlotVersion == 0 {
-		s.dirty, s.failure = false, nil
+		s.dirty, s.saveErr = false, nil
 		return nil
 	}
 	s.saving = want
@@ -239,8 +239,8 @@ func (s *sidecars) save() *SaveSidecarSets {
 
 // finishSave records the result of save.
 func (s *sidecars) finishSave(err error) {
-	if s.failure = err; err == nil {
-		s.saved, s.dirty, s.slots.reserved = s.saving, false, max(s.slots.reserved, s.slots.requested)
+	if s.saveErr = err; err == nil {
+		s.saved, s.dirty, s.slotVersions.reserved = s.saving, false, max(s.slotVersions.reserved, s.slotVersions.requested)
 	}
 	s.saving = nil
 }
@@ -273,21 +273,21 @@ func (s *sidecars) problems(refusals []sidecarset.Rejection) (out []objects.Prob
 	return out
 }
 
-// compose injects the matching sets into a new pod, and also returns the versions that it chose.
-func (s *sidecars) compose(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
-	injections, err := s.choose(desired, now)
+// injectNewPod injects the matching sets into a new pod, and also returns the versions that it chose.
+func (s *sidecars) injectNewPod(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
+	injections, err := s.chooseRevisions(desired, now)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(injections) > 0 && s.failure != nil {
+	if len(injections) > 0 && s.saveErr != nil {
 		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
 	}
 	out, err := s.inject(desired, injections)
 	return out, injections, err
 }
 
-// choose returns the sidecars that a new pod would get.
-func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
+// chooseRevisions returns the sidecars that a new pod would get.
+func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
 	var matching []*kruise.SidecarSet
 	for _, set := range s.active {
 		if sidecarset.Matches(set, desired, s.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
@@ -338,8 +338,8 @@ func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1
 	return out, nil
 }
 
-// render returns the pod that an instance would have after an in-place update to the given spec and sidecars.
-func (s *sidecars) render(c *instance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+// renderUpdate returns the pod that an instance would have after an in-place update to the given spec and sidecars.
+func (s *sidecars) renderUpdate(c *instance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
 	composed, err := s.inject(desired, injections)
 	if err != nil {
 		return nil, err
@@ -349,7 +349,7 @@ func (s *sidecars) render(c *instance, desired *corev1.Pod, injections pod.Sidec
 	return s.node.bind(next), nil
 }
 
-// adopt is compose for an orphan: it injects only the matching sets whose containers exist.
+// adopt is injectNewPod for an orphan: it injects only the matching sets whose containers exist.
 func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
 	running := sidecarset.Running(func(name string) (pod.Container, bool) {
 		c, present := o.Latest(name)

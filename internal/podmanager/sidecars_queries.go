@@ -47,7 +47,7 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 
 // views returns the status of the active sets, which is unknown until the runtime is listed.
 func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
-	if s.invalidateChanged(); !s.pods.listed {
+	if s.invalidateChanged(); !s.pods.runtimeListed {
 		return nil
 	}
 	for _, set := range s.active {
@@ -85,11 +85,12 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 			continue
 		}
 		if e.active != nil {
-			if current, injected := e.active.sidecars[set.Name]; !injected || sidecarset.SetRevision(current.Revision) == s.newest(set.Name) {
+			current, injected := e.active.sidecars[set.Name]
+			if !injected || sidecarset.SetRevision(current.Revision) == s.latestRevisionName(set.Name) {
 				continue
 			}
 		}
-		all, err := s.choose(e.desired, now)
+		all, err := s.chooseRevisions(e.desired, now)
 		injection, willHave := all[set.Name]
 		if err != nil || !willHave {
 			continue // a missing pinned revision is a problem of its own

@@ -24,20 +24,20 @@ const rolloutRetry = 10 * time.Second
 
 // beginRollout returns the sets to advance. ready is false if steps could not be stored before they are taken.
 func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []string, ready bool) {
-	s.next = pod.Timestamp{}
+	s.wakeAt = pod.Timestamp{}
 	clear(s.decisions)
 	switch {
-	case !s.pods.listed || len(s.histories) == 0:
+	case !s.pods.runtimeListed || len(s.histories) == 0:
 		return nil, true
 	case s.dirty || diskErr != nil:
-		s.next = now.Add(rolloutRetry)
+		s.wakeAt = now.Add(rolloutRetry)
 		return nil, false
 	}
 	return slices.Sorted(maps.Keys(s.histories)), true
 }
 
-// step returns the decision for a set, and adds the images that it needs to images.
-func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
+// stepRollout returns the decision for a set, and adds the images that it needs to images.
+func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
 	if s.invalidateChanged(); s.steady[name] != nil {
 		s.decisions[name] = s.steady[name].Decision
 		return s.decisions[name]
@@ -45,12 +45,12 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
-	s.next = pod.Earliest(s.next, decision.WakeAt)
-	if decision.UsedSlotVersion && in.SlotVersion > s.slots.reserved {
-		s.slots.requested, s.dirty = in.SlotVersion, true
-		decision.Moves = nil // decided again once the slot version is stored
+	s.wakeAt = pod.Earliest(s.wakeAt, decision.WakeAt)
+	if decision.UsedSlotVersion && in.SlotVersion > s.slotVersions.reserved {
+		s.slotVersions.requested, s.dirty = in.SlotVersion, true
+		decision.Moves = nil // decided again once the hot-upgrade slot version is stored
 	} else if decision.UsedSlotVersion {
-		s.slots.used = in.SlotVersion
+		s.slotVersions.used = in.SlotVersion
 	}
 	if set == nil {
 		return decision
@@ -59,19 +59,19 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 		h[len(h)-1].Failure, s.dirty = decision.Failure, true
 	}
 	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.BlockReason != "" }) {
-		delete(s.blockedSince, s.newest(name))
+		delete(s.blockedSince, s.latestRevisionName(name))
 		if isSteady(decision) {
 			s.markSteady(name, decision)
 		}
 	} else {
 		since := cmp.Or(in.BlockedSince, now)
-		s.blockedSince[s.newest(name)] = since
+		s.blockedSince[s.latestRevisionName(name)] = since
 		if deadline := since.Add(kruise.ExtensionOf(set).Deadline); !deadline.Reached(now) {
-			s.next = pod.Earliest(s.next, deadline) // to publish that the rollout has failed
+			s.wakeAt = pod.Earliest(s.wakeAt, deadline) // to publish that the rollout has failed
 		}
 	}
 	if decision.Status.UpdatedPods < decision.Status.MatchedPods {
-		s.needImages(images, set)
+		s.addPrePulls(images, set)
 	}
 	s.decisions[name] = decision
 	return decision
@@ -80,7 +80,7 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Deleted: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
-		SlotVersion: s.slots.next(now), Now: now, BlockedSince: s.blockedSince[s.newest(name)],
+		SlotVersion: s.slotVersions.next(now), Now: now, BlockedSince: s.blockedSince[s.latestRevisionName(name)],
 		// Wait for pulls in progress. A failed pull holds only the pods that need the image.
 		PullingImages: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
 			state := s.node.images[image]
@@ -96,7 +96,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 			continue
 		}
 		if member.BlockReason == "" && set != nil {
-			member.BlockReason = s.cannotStart(name, c, now)
+			member.BlockReason = s.startBlockReason(name, c, now)
 		}
 		in.ProofTime = max(in.ProofTime, proof.Time(c.startLatency()))
 		in.Members = append(in.Members, member)
@@ -104,8 +104,8 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 	return in
 }
 
-// cannotStart returns why the newest revision of a set cannot replace the working sidecars of a pod, or "" (INV-38).
-func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) string {
+// startBlockReason returns why the newest revision of a set cannot replace the working sidecars of a pod, or "" (INV-38).
+func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	injection := c.sidecars[name]
 	if injection.Good != injection.Revision || injection.Revision == latest.Name ||
@@ -113,18 +113,18 @@ func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) stri
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = s.library.ColdSwaps(injection.Revision, latest, s.newestValues(name, c))
+	next.Spec.Containers = s.library.ColdSwaps(injection.Revision, latest, s.latestConfigHashes(name, c))
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
-	for swapped := range pod.Containers(&next.Spec) {
-		if failure := s.node.images[swapped.Image].Failure; failure != "" {
-			return swapped.Name + ": ErrImagePull: " + failure
+	for container := range pod.Containers(&next.Spec) {
+		if failure := s.node.images[container.Image].Failure; failure != "" {
+			return container.Name + ": ErrImagePull: " + failure
 		}
 	}
 	if len(next.Spec.Containers) > 0 && s.node.CheckObjects != nil {
 		if err := s.node.CheckObjects(next); err != nil {
-			s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+			s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
 			return err.Error()
 		}
 	}
@@ -145,27 +145,27 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 	out.Observe(sidecarset.PodView{
 		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, Uses: s.node.Uses, Now: now,
 	})
-	out.Values = s.newestValues(name, c)
+	out.Values = s.latestConfigHashes(name, c)
 	return out
 }
 
-// cachedValues is a result of newestValues, which has to inject the pod.
-type cachedValues struct {
+// cachedConfigHashes is a result of latestConfigHashes, which has to inject the pod.
+type cachedConfigHashes struct {
 	pod    *corev1.Pod
-	values sidecarset.Values
+	hashes sidecarset.Values
 }
 
-// newestValues returns the configuration that the newest revision of a set would get in a pod.
-func (s *sidecars) newestValues(name string, c *instance) sidecarset.Values {
+// latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
+func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.Values {
 	latest, _ := s.histories[name].Latest()
 	if !sidecarset.MayRestartOnChange(c.pod, latest.Set) || !sidecarset.Matches(latest.Set, c.desired, s.node.Namespaces) {
 		return nil
 	}
 	key := memberKey{name, c.pod.UID}
-	if s.values[key].pod != c.pod {
-		s.values[key] = cachedValues{c.pod, sidecarset.ValuesFor(c.desired, c.sidecars, latest, s.library, s.node.Uses)}
+	if s.configHashes[key].pod != c.pod {
+		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ValuesFor(c.desired, c.sidecars, latest, s.library, s.node.Uses)}
 	}
-	return s.values[key].values
+	return s.configHashes[key].hashes
 }
 
 // prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
@@ -183,7 +183,7 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, n
 	if _, willHave := injections[name]; had || !willHave {
 		return injections, nil
 	}
-	next, err := s.render(c, c.desired, injections)
+	next, err := s.renderUpdate(c, c.desired, injections)
 	if err != nil {
 		return nil, err
 	}
@@ -195,8 +195,9 @@ func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (o
 	delete(s.blocked, memberKey{name, c.pod.UID})
 	for _, e := range move.Events {
 		out = append(out, podEvent(c.pod, e.Type, e.Reason, e.Message))
-		if newest := s.newest(name); s.rolling[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
-			s.rolling[name] = newest
+		newest := s.latestRevisionName(name)
+		if s.announcedRollouts[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
+			s.announcedRollouts[name] = newest
 			out = append(out, sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutStarted", "Updating pods to revision "+newest))
 		}
 		if e.Type == corev1.EventTypeWarning {
@@ -208,11 +209,11 @@ func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (o
 
 // finishRollout records the completion of a rollout once.
 func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
-	if s.rolling[name] == "" || p.State != sidecarset.StateUpdated {
+	if s.announcedRollouts[name] == "" || p.State != sidecarset.StateUpdated {
 		return nil
 	}
-	delete(s.rolling, name)
-	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.newest(name)+": "+p.Message)}
+	delete(s.announcedRollouts, name)
+	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.latestRevisionName(name)+": "+p.Message)}
 }
 
 // checkResources returns insufficientResources if an instance cannot grow into next.
@@ -253,24 +254,24 @@ type blockedMove struct {
 // blockReason returns why the last move of a pod failed, or "" if it is worth trying.
 func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
 	b := s.blocked[memberKey{name, c.pod.UID}]
-	if b.retry || b.desired != c.desired || b.revision != s.newest(name) {
+	if b.retry || b.desired != c.desired || b.revision != s.latestRevisionName(name) {
 		return ""
 	}
 	if b.next != nil {
 		if s.checkResources(c, b.next, now) == nil {
 			return ""
 		}
-		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+		s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
 	}
 	return b.why
 }
 
 // block records a failed move and reports it once. replan means that the rollout may now choose another pod.
 func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
-	b := blockedMove{desired: c.desired, revision: s.newest(name), why: err.Error()}
+	b := blockedMove{desired: c.desired, revision: s.latestRevisionName(name), why: err.Error()}
 	if insufficient, ok := errors.AsType[insufficientResources](err); ok {
 		b.next = insufficient.next
-		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+		s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
 	}
 	key := memberKey{name, c.pod.UID}
 	old := s.blocked[key]
@@ -293,11 +294,11 @@ func (s *sidecars) unblock() {
 // forget drops the cached state of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
 	maps.DeleteFunc(s.blocked, func(k memberKey, _ blockedMove) bool { return k.uid == uid })
-	maps.DeleteFunc(s.values, func(k memberKey, _ cachedValues) bool { return k.uid == uid })
+	maps.DeleteFunc(s.configHashes, func(k memberKey, _ cachedConfigHashes) bool { return k.uid == uid })
 }
 
-// needImages adds the images of a set, as each of its pods would pull them.
-func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.SidecarSet) {
+// addPrePulls adds the images of a set, as each of its pods would pull them.
+func (s *sidecars) addPrePulls(images map[string]pod.ImageNeed, set *kruise.SidecarSet) {
 	for _, c := range s.pods.live() {
 		if !sidecarset.Matches(set, c.desired, s.node.Namespaces) {
 			continue
@@ -306,7 +307,7 @@ func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.Sidec
 		p.Spec.ImagePullSecrets = slices.Concat(c.desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
 		needed := pod.NeededImages(p)
 		for _, image := range sidecarset.Images(set) {
-			addNeed(images, image, s.node.withAccountSecrets(needed[image], c.desired))
+			addPrePull(images, image, s.node.withAccountSecrets(needed[image], c.desired))
 		}
 	}
 }

@@ -43,7 +43,7 @@ func TestSidecarsComposeNewPod(t *testing.T) {
 			s := proxySidecars(t)
 			s.save()
 			s.finishSave(tt.saveErr)
-			p, _, err := s.compose(testPod(tt.pod), t0)
+			p, _, err := s.injectNewPod(testPod(tt.pod), t0)
 			if tt.containers == 0 {
 				require.ErrorContains(t, err, "cannot be stored")
 				return
@@ -62,7 +62,7 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 	s.finishSave(errDisk)
 	_, ready := s.beginRollout(nil, t0)
 	require.False(t, ready)
-	require.Equal(t, t0.Add(rolloutRetry), s.next)
+	require.Equal(t, t0.Add(rolloutRetry), s.wakeAt)
 
 	require.Equal(t, first, s.save())
 	s.finishSave(nil)
@@ -74,7 +74,7 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
 	s := proxySidecars(t, testPod("web"))
 	c := s.pods.instances["web"]
-	_, has, err := s.compose(c.desired, t0)
+	_, has, err := s.injectNewPod(c.desired, t0)
 	require.NoError(t, err)
 	c.sidecars = has
 	s.save()
@@ -97,7 +97,7 @@ func TestSidecarsRetryBlockedMove(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := proxySidecars(t, testPod("web"), testPod("other"))
 			c := s.pods.instances["web"]
-			_, has, err := s.compose(c.desired, t0)
+			_, has, err := s.injectNewPod(c.desired, t0)
 			require.NoError(t, err)
 			_, err = s.prepareMove("proxy", c, sidecarset.Move{Key: c.key.NamespacedName, To: new(has["proxy"])}, t0)
 			require.ErrorAs(t, err, &insufficientResources{})

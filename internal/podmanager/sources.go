@@ -14,17 +14,17 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// sources holds the latest delivery of each source.
+// sources holds the latest snapshot of each source.
 type sources struct {
 	names  []string // of all configured sources
-	latest map[string]*delivery
+	latest map[string]*sourceSnapshot
 
 	// These collect changed declarations until the desired pods are updated.
 	changedPods      nameSet
 	changedWorkloads []apps.Key
 }
 
-type delivery struct {
+type sourceSnapshot struct {
 	objects.Set
 	// pods has the declared pods and those that the set's workloads generated. The first of a name holds it.
 	pods      map[pod.ObjectKey][]*corev1.Pod
@@ -32,14 +32,14 @@ type delivery struct {
 }
 
 func newSources(names []string) *sources {
-	return &sources{names: names, latest: map[string]*delivery{}, changedPods: nameSet{}}
+	return &sources{names: names, latest: map[string]*sourceSnapshot{}, changedPods: nameSet{}}
 }
 
 // put replaces the set of a source, and returns the previous one.
 func (s *sources) put(set objects.Set) (before objects.Set) {
 	d := s.latest[set.Source]
 	if d == nil {
-		d = &delivery{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
+		d = &sourceSnapshot{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
 		s.latest[set.Source] = d
 	}
 	before, d.Set = d.Set, set
@@ -56,8 +56,8 @@ func (s *sources) put(set objects.Set) (before objects.Set) {
 	return before
 }
 
-// replacePods replaces some of the pods of a delivery. A bare pod takes precedence over a workload's pod of the same name.
-func (s *sources) replacePods(d *delivery, before, after []*corev1.Pod) {
+// replacePods replaces some of the pods of a snapshot. A bare pod takes precedence over a workload's pod of the same name.
+func (s *sources) replacePods(d *sourceSnapshot, before, after []*corev1.Pod) {
 	removed, added := objects.Diff(before, after)
 	for _, p := range removed {
 		key := pod.ScopedKey(p)
@@ -90,8 +90,8 @@ func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) 
 	return out
 }
 
-func (s *sources) sorted() []*delivery {
-	return slices.SortedFunc(maps.Values(s.latest), func(a, b *delivery) int { return cmp.Compare(a.Source, b.Source) })
+func (s *sources) sorted() []*sourceSnapshot {
+	return slices.SortedFunc(maps.Values(s.latest), func(a, b *sourceSnapshot) int { return cmp.Compare(a.Source, b.Source) })
 }
 
 // duplicateProblem describes a pod whose name is taken.
@@ -103,13 +103,13 @@ func duplicateProblem(p *corev1.Pod, holder string) objects.Problem {
 	}
 }
 
-// pending reports whether a source is configured and has not delivered yet.
-func (s *sources) pending(name string) bool {
+// awaitsFirstSync reports whether a source is configured and has not delivered yet.
+func (s *sources) awaitsFirstSync(name string) bool {
 	return s.latest[name] == nil && slices.Contains(s.names, name)
 }
 
-// complete reports whether every source has delivered.
-func (s *sources) complete() bool { return len(s.latest) >= len(s.names) }
+// allSynced reports whether every source has delivered.
+func (s *sources) allSynced() bool { return len(s.latest) >= len(s.names) }
 
 // declares reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
 func (s *sources) declares(p *corev1.Pod) bool {
@@ -122,15 +122,15 @@ func (s *sources) isSourceSynced(p *corev1.Pod) bool {
 	if name := pod.Source(p); slices.Contains(s.names, name) {
 		return s.latest[name] != nil
 	}
-	return s.complete()
+	return s.allSynced()
 }
 
-// dropped reports whether the pod's source is known not to declare it.
-func (s *sources) dropped(p *corev1.Pod) bool { return s.isSourceSynced(p) && !s.declares(p) }
+// noLongerDeclares reports whether the pod's source is known not to declare it.
+func (s *sources) noLongerDeclares(p *corev1.Pod) bool { return s.isSourceSynced(p) && !s.declares(p) }
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
 // sources can be unreachable for days, so their stored sets apply instead.
-func (s *sources) sidecarSetsKnown() bool { return !s.pending(objects.FileSource) }
+func (s *sources) sidecarSetsKnown() bool { return !s.awaitsFirstSync(objects.FileSource) }
 
 // deletionGrace returns the grace period that the source sets for deleting current, or nil. desired may be nil.
 func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
@@ -152,7 +152,7 @@ func (s *sources) workload(key apps.Key) apps.Object {
 }
 
 // sourceOf returns the first source by name that has a workload, or nil.
-func (s *sources) sourceOf(key apps.Key) (first *delivery) {
+func (s *sources) sourceOf(key apps.Key) (first *sourceSnapshot) {
 	for _, set := range s.latest {
 		if set.workloads[key] != nil && (first == nil || set.Source < first.Source) {
 			first = set

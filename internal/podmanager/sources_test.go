@@ -28,7 +28,7 @@ func TestSourcesDecideWhetherPodIsDesired(t *testing.T) {
 			s := m.sources
 			s.put(tt.set)
 			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)
-			require.Len(t, m.setDesired(s.latest[tt.set.Source], named("web")), tt.duplicates)
+			require.Len(t, m.setDesired(s.latest[tt.set.Source], podKey("web")), tt.duplicates)
 			require.Equal(t, tt.decided, s.isSourceSynced(web))
 			require.Equal(t, tt.desired, s.declares(web))
 			require.False(t, s.isSourceSynced(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")

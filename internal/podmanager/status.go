@@ -106,7 +106,7 @@ func (m *Manager) publish(event Event) {
 
 func (m *Manager) status() Status {
 	out := Status{
-		Known: m.pods.listed && m.sources.sidecarSetsKnown(), Complete: m.sources.complete(),
+		Known: m.pods.runtimeListed && m.sources.sidecarSetsKnown(), Complete: m.sources.allSynced(),
 		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
 		Workloads: m.workloads.currentProgress(),
 		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
@@ -133,11 +133,11 @@ func (e *entry) isBarePod() bool {
 	return !owned
 }
 
-func (e *entry) progress(uses pod.ConfigHashFunc) PodProgress {
+func (e *entry) progress(configHash pod.ConfigHashFunc) PodProgress {
 	out := PodProgress{Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
-	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
+	if c := e.active; c != nil && !c.deleting && c.update.blockedBy == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
-		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.isUpToDate(c.desired) && !c.hasStaleValues(uses)
+		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.isUpToDate(c.desired) && !c.hasStaleConfig(configHash)
 		out.Outdated = c.terminated() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
 			lastExit := c.report.Record.Container(spec.Name).Exit
 			return lastExit != nil && lastExit.Hash != "" && !pod.SameHash(lastExit.Hash, pod.ContainerHash(&spec))

@@ -11,21 +11,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The state file can be older than the runtime's pods, for example after it was restored from a backup. A stored pod is
-// therefore held: it creates no sandbox and swaps no container until its record has been compared with the runtime, and no
-// other instance of it can be writing to its claims (INV-4).
+// The state file can be older than the runtime's pods, for example after it was restored from a backup. A stored pod
+// therefore creates no sandbox and updates no container in place until its record has been compared with the runtime,
+// and no other instance of it can be writing to its claims (INV-4).
 
-// release lets the held pods start unless another instance of them is running.
-func (t *podTable) release(from *sources) (out []Effect) {
-	if !t.listed {
+// allowSandboxes lets the recovered pods start unless another instance of them is running.
+func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
+	if !t.runtimeListed {
 		return nil
 	}
-	for _, uid := range slices.Sorted(maps.Keys(t.held)) {
+	for _, uid := range slices.Sorted(maps.Keys(t.sandboxBlocked)) {
 		c := t.instances[uid]
 		if c != nil && t.hasOtherInstance(c, from.isSourceSynced(c.desired)) {
 			continue
 		}
-		delete(t.held, uid)
+		delete(t.sandboxBlocked, uid)
 		if c != nil {
 			out = append(out, Release{uid})
 		}
@@ -41,7 +41,7 @@ func (t *podTable) hasOtherInstance(c *instance, confirmed bool) bool {
 			return true
 		}
 	}
-	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *instance) bool { return !other.down() })
+	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *instance) bool { return !other.isStopped() })
 }
 
 // correctRecords lets the first listing overrule the records that it shows to be outdated.
@@ -64,10 +64,10 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 	}
 }
 
-// correctRecord updates a stored pod that was replaced or swapped after its record was written, and reports whether it
-// did.
+// correctRecord updates a stored pod that was replaced or updated in place after its record was written, and reports
+// whether it did.
 func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observation) bool {
-	e, stored := m.pods.entries[c.key], m.pods.held[c.pod.UID]
+	e, stored := m.pods.entries[c.key], m.pods.sandboxBlocked[c.pod.UID]
 	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
 	if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
 		e.desired = nil
@@ -76,18 +76,18 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 		m.emit(c.delete("Replaced")...)
 		return true
 	}
-	swapped := withLaterImages(stored, listing[c.pod.UID])
-	if swapped == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, swapped, c.sidecars) != nil {
+	updated := withLaterImages(stored, listing[c.pod.UID])
+	if updated == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, updated, c.sidecars) != nil {
 		return false
 	}
-	if c.hasOwner() || !m.sources.isSourceSynced(swapped) {
-		e.desired = swapped
+	if c.hasOwner() || !m.sources.isSourceSynced(updated) {
+		e.desired = updated
 	}
 	return true
 }
 
-// withLaterImages returns the stored pod with the images that were swapped in after its record was written, or nil if
-// there are none. Swapping them back could downgrade a database.
+// withLaterImages returns the stored pod with the images of in-place updates that followed its record, or nil if there
+// are none. Reverting them could downgrade a database.
 func withLaterImages(stored pod.Instance, o pod.Observation) (out *corev1.Pod) {
 	for c := range pod.Containers(&stored.User.Spec) {
 		inst, found := o.Latest(c.Name)

@@ -17,8 +17,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// successors decides how a running pod reaches its next version, and whether that version can start.
-type successors struct {
+// updatePlanner decides how a running pod reaches its next version, and whether that version can start.
+type updatePlanner struct {
 	node      *node
 	sources   *sources
 	pods      *podTable
@@ -30,23 +30,24 @@ type successors struct {
 // updatePlan is the smallest action that brings an instance to a desired version.
 type updatePlan struct {
 	class specdiff.Class
-	// why explains a replacement that the edited fields alone do not require.
-	why string
+	// replaceReason explains a replacement that the edited fields alone do not require.
+	replaceReason string
 	// sidecars are those of the pod after an update in place.
 	sidecars pod.Sidecars
-	// For the update of a workload's pod in place, next is the resulting pod and swaps lists the recreated containers.
-	next  *corev1.Pod
-	swaps []string
+	// For an in-place update of a workload's pod, next is the resulting pod and recreated lists the affected
+	// containers.
+	next      *corev1.Pod
+	recreated []string
 	// unobserved means that the plan depends on containers that were not inspected yet.
 	unobserved bool
 }
 
 // disrupts reports whether the plan stops a container because its definition changes.
-func (u updatePlan) disrupts() bool { return u.class == specdiff.Replace || len(u.swaps) > 0 }
+func (u updatePlan) disrupts() bool { return u.class == specdiff.Replace || len(u.recreated) > 0 }
 
 // plan compares an instance with a desired version. A workload's pod must end up equal to a new pod. Other pods follow
 // the rules of Kubernetes for updates, which compare only declared fields.
-func (s *successors) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
+func (s *updatePlanner) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
 	u := updatePlan{class: specdiff.Classify(c.desired, desired), sidecars: c.sidecars}
 	owner := s.sources.ownerOf(desired)
 	switch {
@@ -59,7 +60,7 @@ func (s *successors) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) u
 		u.unobserved = true
 	default:
 		s.compareWithNew(&u, c, desired, now)
-		if u.why != "" || workload.Recreates(owner) && u.disrupts() {
+		if u.replaceReason != "" || workload.Recreates(owner) && u.disrupts() {
 			u.class = specdiff.Replace
 		}
 	}
@@ -67,33 +68,34 @@ func (s *successors) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) u
 }
 
 // compareWithNew plans an update in place, and sets u.why if its result would differ from a new pod.
-func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.Pod, now pod.Timestamp) {
+func (s *updatePlanner) compareWithNew(u *updatePlan, c *instance, desired *corev1.Pod, now pod.Timestamp) {
 	if c.suspended != nil && c.suspended.Reason == ReasonEvicted {
-		u.why = "it was evicted"
+		u.replaceReason = "it was evicted"
 		return
 	}
 	u.sidecars = sidecarset.RederiveValues(desired, c.sidecars, s.sidecars.library)
 	var fresh *corev1.Pod
-	injected, err := s.sidecars.choose(desired, now)
+	injected, err := s.sidecars.chooseRevisions(desired, now)
 	if err == nil {
 		fresh, err = s.sidecars.inject(desired, injected)
 	}
 	if err == nil {
-		u.next, err = s.sidecars.render(c, desired, u.sidecars)
+		u.next, err = s.sidecars.renderUpdate(c, desired, u.sidecars)
 	}
 	if err != nil {
-		u.why = err.Error() // admission reports it for the replacement
+		u.replaceReason = err.Error() // admission reports it for the replacement
 		return
 	}
 	running := specdiff.Running{Pod: c.resize.desired, Observed: c.report.Observed, Uses: s.node.Uses}
-	u.swaps = running.Swaps(u.next)
-	u.why = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected), running.Drift(u.next, apis.Default(s.node.withClasses(fresh))))
+	u.recreated = running.Swaps(u.next)
+	u.replaceReason = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected),
+		running.Drift(u.next, apis.Default(s.node.withClasses(fresh))))
 }
 
 // disruptionCheck adapts plan to [workload.Input].
-func (s *successors) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
+func (s *updatePlanner) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
 	return func(next *corev1.Pod) bool {
-		c := s.pods.activeAt(pod.ScopedKey(next))
+		c := s.pods.activeInstance(pod.ScopedKey(next))
 		return c != nil && !c.deleting && s.plan(c, next, now).disrupts()
 	}
 }
@@ -106,10 +108,10 @@ const (
 
 // check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the
 // instance. For a replacement, it sets u.next to the pod whose resources must be reserved.
-func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
+func (s *updatePlanner) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c := e.active
 	switch {
-	case u.unobserved || u.class == specdiff.Replace && !s.pods.listed:
+	case u.unobserved || u.class == specdiff.Replace && !s.pods.runtimeListed:
 		return newRejection(reasonUnobserved, "the container runtime has not reported the pod yet")
 	case u.class == specdiff.Replace:
 		in, why := s.queue.check(e.desired, nil, now)
@@ -121,12 +123,12 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 		return nil
 	}
 	keep := s.canServe(e)
-	if why := cmp.Or(s.checkResources(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.released {
+	if why := cmp.Or(s.checkResources(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.releasesResources {
 		if keep {
 			return why
 		}
 		// In place, the new version would run with the old resources.
-		u.class, u.next, u.why = specdiff.Replace, c.pod, "it is not serving, and its next version must wait for resources"
+		u.class, u.next, u.replaceReason = specdiff.Replace, c.pod, "it is not serving, and its next version must wait for resources"
 	}
 	if !keep || !u.disrupts() {
 		return nil
@@ -135,7 +137,7 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 }
 
 // checkInputs rejects a successor that lacks a ConfigMap, Secret, claim or image.
-func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
+func (s *updatePlanner) checkInputs(c *instance, u *updatePlan) *rejection {
 	if s.node.CheckObjects != nil {
 		if err := s.node.CheckObjects(u.next); err != nil {
 			return newRejection(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
@@ -146,7 +148,7 @@ func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
 
 // canServe reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
 // fix or a revert applies at once.
-func (s *successors) canServe(e *entry) bool {
+func (s *updatePlanner) canServe(e *entry) bool {
 	c := e.active
 	if c.terminated() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
 		return false
@@ -161,7 +163,7 @@ func (s *successors) canServe(e *entry) bool {
 }
 
 // checkResources rejects a successor that does not fit beside the other pods.
-func (s *successors) checkResources(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
+func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
 		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
@@ -189,7 +191,7 @@ func (s *successors) checkResources(e *entry, u *updatePlan, now pod.Timestamp) 
 }
 
 // checkPorts rejects a successor that needs a host port which another pod holds and is not about to give up.
-func (s *successors) checkPorts(c *instance, next *corev1.Pod) *rejection {
+func (s *updatePlanner) checkPorts(c *instance, next *corev1.Pod) *rejection {
 	for _, port := range pod.HostPorts(&next.Spec) {
 		binds := func(p *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&p.Spec), port.Conflicts) }
 		if slices.Contains(pod.HostPorts(&c.pod.Spec), port) {
@@ -210,9 +212,9 @@ func (c *instance) awaitImages(u *updatePlan, states map[string]pod.ImageState) 
 	spec := u.next.Spec
 	if u.class != specdiff.Replace {
 		spec.InitContainers, spec.Containers, spec.Volumes = nil, nil, nil
-		for _, name := range u.swaps {
-			swapped, _ := pod.Find(&u.next.Spec, name)
-			spec.Containers = append(spec.Containers, *swapped)
+		for _, name := range u.recreated {
+			container, _ := pod.Find(&u.next.Spec, name)
+			spec.Containers = append(spec.Containers, *container)
 		}
 	}
 	next := &corev1.Pod{ObjectMeta: u.next.ObjectMeta, Spec: spec}

@@ -28,10 +28,10 @@ const (
 // suspensions tracks stops, evictions, drains and shutdowns. A suspended pod has no running containers but keeps its
 // name, volumes and UID. It resumes when no reason remains.
 type suspensions struct {
-	pods    *podTable
-	stopped map[pod.ObjectKey]Stopped
-	evicted map[pod.ObjectKey]Eviction
-	node    []*nodeSuspension
+	pods     *podTable
+	stopped  map[pod.ObjectKey]Stopped
+	evicted  map[pod.ObjectKey]Eviction
+	nodeWide []*nodeSuspension
 }
 
 func newSuspensions(pods *podTable) *suspensions {
@@ -61,7 +61,7 @@ func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
 		return
 	}
 	c.suspended = &pod.SuspendRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}
-	c.released = Releases(p)
+	c.releasesResources = Releases(p)
 	if _, known := s.evicted[c.key]; p.Reason == ReasonEvicted && !known {
 		s.evicted[c.key] = Eviction{UID: c.pod.UID, At: p.RequestedAt, Message: p.Message, GraceSeconds: p.GraceSeconds}
 	}
@@ -96,7 +96,7 @@ func (s *suspensions) reason(p *corev1.Pod, c *instance) (why *pod.SuspendReques
 	} else if evicted, ok := s.evicted[key]; ok {
 		why = evicted.request()
 	}
-	for _, n := range s.node {
+	for _, n := range s.nodeWide {
 		why = stricter(why, n.request(c))
 	}
 	return why
@@ -121,8 +121,8 @@ func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
 	}
 	why := s.reason(e.desired, c)
 	if why != nil && why.Reason == ReasonStopped {
-		c.released = true
-	} else if c.released {
+		c.releasesResources = true
+	} else if c.releasesResources {
 		return nil, true
 	}
 	return c.setSuspended(why), false
@@ -130,7 +130,7 @@ func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
 
 // syncName syncs the active instance of a name, if any. The caller must repeat admission.
 func (s *suspensions) syncName(key pod.ObjectKey) (out []Effect) {
-	if c := s.pods.activeAt(key); c != nil {
+	if c := s.pods.activeInstance(key); c != nil {
 		out, _ = s.sync(c)
 	}
 	s.pods.reindex(key)
@@ -181,11 +181,11 @@ func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 	return nil
 }
 
-// podDown drops the eviction of a pod that has terminated, because there is nothing to restore.
-func (s *suspensions) podDown(c *instance) (out []Effect) {
+// podStopped drops the eviction of a pod that has terminated, because there is nothing to restore.
+func (s *suspensions) podStopped(c *instance) (out []Effect) {
 	why, evicted := s.evicted[c.key]
-	applies := s.pods.activeAt(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
-	if evicted && applies && c.down() && c.terminated() {
+	applies := s.pods.activeInstance(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
+	if evicted && applies && c.isStopped() && c.terminated() {
 		out = s.forgetEviction(c.key)
 		c.suspended = s.reason(cmp.Or(s.pods.entries[c.key].desired, c.desired), c) // the manifest may be gone
 	}
@@ -201,12 +201,12 @@ func (s *suspensions) podRemoved(c *instance) []Effect {
 }
 
 func (s *suspensions) markEmptied(e VolumesEmptied) (out []Effect) {
-	key := s.pods.resolve(e.Key)
+	key := s.pods.keyForName(e.Key)
 	if why, evicted := s.evicted[key]; evicted {
 		why.Emptied = true
 		s.evicted[key] = why
 	}
-	if c := s.pods.activeAt(key); c != nil {
+	if c := s.pods.activeInstance(key); c != nil {
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "VolumesEmptied",
 			"Emptied the volumes of the evicted pod: "+strings.Join(e.Volumes, ", ")))
 	}
@@ -260,7 +260,7 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 	}
 	req := n.stopping
 	i := slices.IndexFunc(n.levels, func(l Level) bool { return int64(pod.Priority(c.pod)) < l.Below })
-	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.down()); i > n.levelIndex && !ended {
+	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.isStopped()); i > n.levelIndex && !ended {
 		return nil
 	}
 	if g := int64(n.levels[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {
@@ -281,9 +281,9 @@ func (n *nodeSuspension) deadline() pod.Timestamp {
 	return n.since.Add(grace)
 }
 
-// next returns the earliest deadline of a level, or zero.
-func (s *suspensions) next() (at pod.Timestamp) {
-	for _, n := range s.node {
+// nextDeadline returns the earliest deadline of a level, or zero.
+func (s *suspensions) nextDeadline() (at pod.Timestamp) {
+	for _, n := range s.nodeWide {
 		at = pod.Earliest(at, n.deadline())
 	}
 	return at
@@ -291,27 +291,27 @@ func (s *suspensions) next() (at pod.Timestamp) {
 
 func (s *suspensions) suspendNode(n *nodeSuspension, now pod.Timestamp) []Effect {
 	n.since = now
-	s.node = append(s.node, n)
+	s.nodeWide = append(s.nodeWide, n)
 	return s.nodeChanged()
 }
 
 func (s *suspensions) resumeNode(reason string) []Effect {
-	s.node = slices.DeleteFunc(s.node, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
+	s.nodeWide = slices.DeleteFunc(s.nodeWide, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
 	return s.nodeChanged()
 }
 
 func (s *suspensions) nodeChanged() []Effect {
 	why := ""
-	if len(s.node) > 0 {
-		why = s.node[0].waiting.Message
+	if len(s.nodeWide) > 0 {
+		why = s.nodeWide[0].waiting.Message
 	}
 	return append([]Effect{NodeSuspended{why}}, s.syncAll()...)
 }
 
 // advance begins the next level when the current one is down or timed out, and reports whether it did.
 func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
-	for _, n := range s.node {
-		for !n.done && (s.pods.levelDown(n.levels[n.levelIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
+	for _, n := range s.nodeWide {
+		for !n.done && (s.pods.priorityGroupStopped(n.levels[n.levelIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
 			if n.levelIndex == len(n.levels)-1 {
 				n.done = true
 				out = append(out, NodeDown{Reason: n.waiting.Reason, Left: s.pods.running()})

@@ -14,10 +14,10 @@ import (
 
 func TestSuspensionsStopPod(t *testing.T) {
 	evict := func(s *suspensions) []Effect {
-		return s.evict(s.pods.resolve(named("web").NamespacedName), Eviction{Signal: eviction.Memory})
+		return s.evict(s.pods.keyForName(podKey("web").NamespacedName), Eviction{Signal: eviction.Memory})
 	}
 	drain := func(s *suspensions) []Effect { return s.suspendNode(Drain{}.suspension(), t0) }
-	stop := func(s *suspensions) []Effect { return s.stop(named("web"), Stopped{}) }
+	stop := func(s *suspensions) []Effect { return s.stop(podKey("web"), Stopped{}) }
 	for name, tt := range map[string]struct {
 		pod      *corev1.Pod
 		do       func(*suspensions) []Effect
@@ -32,7 +32,7 @@ func TestSuspensionsStopPod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspensions(tableOf(tt.pod))
 			require.Equal(t, tt.effects, summary(tt.do(s)))
-			require.Equal(t, tt.released, s.pods.instances["web"].released)
+			require.Equal(t, tt.released, s.pods.instances["web"].releasesResources)
 			require.Empty(t, s.syncAll(), "effects are not repeated")
 		})
 	}
@@ -40,9 +40,9 @@ func TestSuspensionsStopPod(t *testing.T) {
 
 func TestPodResumesWhenLastReasonIsGone(t *testing.T) {
 	s := newSuspensions(tableOf(testPod("web")))
-	s.evict(named("web"), Eviction{Signal: eviction.Memory})
+	s.evict(podKey("web"), Eviction{Signal: eviction.Memory})
 	require.Equal(t, "NodeSuspended", summary(s.suspendNode(Drain{}.suspension(), t0)))
-	require.Equal(t, "ForgetSuspension, event Drained, suspend web Drained", summary(s.restore(named("web"))))
+	require.Equal(t, "ForgetSuspension, event Drained, suspend web Drained", summary(s.restore(podKey("web"))))
 	require.Equal(t, "NodeSuspended, event Resumed, resume web", summary(s.resumeNode(ReasonDrained)))
 }
 
@@ -60,7 +60,7 @@ func TestShutdownAdvancesByLevel(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) })))
 			s.suspendNode(Shutdown{[]Level{{Below: 1, Grace: 10 * time.Second}, {Below: 10, Grace: time.Second}}}.suspension(), t0)
-			require.Equal(t, t0.Add(10*time.Second), s.next())
+			require.Equal(t, t0.Add(10*time.Second), s.nextDeadline())
 			for _, uid := range tt.down {
 				reportSuspended(s.pods.instances[uid])
 			}
@@ -78,7 +78,7 @@ func TestEvictionIsDroppedWhenPodEndsAfterItsManifestWasRemoved(t *testing.T) {
 	s.pods.entry(c.key).desired = nil
 	c.delete("")
 	reportFailed(c)
-	require.Equal(t, "ForgetSuspension", summary(s.podDown(c)))
+	require.Equal(t, "ForgetSuspension", summary(s.podStopped(c)))
 }
 
 func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
@@ -94,7 +94,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 		"cluster, by an older agent": {[]pod.Instance{cluster}, Stopped{}, true},
 	} {
 		s := newSuspensions(newPodTable())
-		s.recover(Recovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{named("web").NamespacedName: tt.note}})
+		s.recover(Recovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.note}})
 		require.Equal(t, tt.cluster, s.reason(cluster.Pod, nil) != nil, name)
 		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
 	}
@@ -102,7 +102,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 
 func TestSuccessorOfClusterPodDoesNotInheritEviction(t *testing.T) {
 	for name, notify := range map[string]func(*suspensions, *instance) []Effect{
-		"terminated": (*suspensions).podDown, "removed": (*suspensions).podRemoved,
+		"terminated": (*suspensions).podStopped, "removed": (*suspensions).podRemoved,
 	} {
 		s := newSuspensions(tableOf(testPod("web", fromCluster)))
 		c, next := s.pods.instances["web"], testPod("web", fromCluster, func(p *corev1.Pod) { p.UID = "next" })
@@ -128,8 +128,8 @@ func TestEvictedClusterPodIsNotRestored(t *testing.T) {
 
 func TestPodDoesNotResumeBeforeItsDrainLevel(t *testing.T) {
 	s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(pod.CriticalPriority) })))
-	s.evict(named("dns"), Eviction{Signal: eviction.EmptyDirLimit})
+	s.evict(podKey("dns"), Eviction{Signal: eviction.EmptyDirLimit})
 	reportSuspended(s.pods.instances["dns"])
 	s.suspendNode(Drain{}.suspension(), t0)
-	require.Equal(t, "ForgetSuspension, event Drained, suspend dns Drained", summary(s.restore(named("dns"))))
+	require.Equal(t, "ForgetSuspension, event Drained, suspend dns Drained", summary(s.restore(podKey("dns"))))
 }

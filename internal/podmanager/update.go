@@ -15,9 +15,9 @@ import (
 
 // pendingUpdate describes a desired version that is not applied yet.
 type pendingUpdate struct {
-	why    *rejection // nil if no update is pending
-	since  metav1.Time
-	images map[string]pod.ImageNeed // to pull first
+	blockedBy *rejection // nil if no update is pending
+	since     metav1.Time
+	images    map[string]pod.ImageNeed // to pull first
 }
 
 // updateInstance updates the active instance to the desired version, in place if possible.
@@ -25,7 +25,7 @@ func (m *Manager) updateInstance(e *entry) {
 	c := e.active
 	defer m.pods.reindex(c.key)
 	c.update.images = nil
-	u := m.successors.plan(c, e.desired, m.now)
+	u := m.updatePlanner.plan(c, e.desired, m.now)
 	if u.class == specdiff.None && pod.Origin(c.desired) == pod.Origin(e.desired) {
 		if c.hasOwner() {
 			c.desired = e.desired // isUpToDate compares pointers
@@ -33,11 +33,11 @@ func (m *Manager) updateInstance(e *entry) {
 		m.emit(c.clearPendingUpdate()...)
 		return
 	}
-	if why := m.node.checkSwap(e, &u); why != nil {
+	if why := m.node.checkInPlaceUpdate(e, &u); why != nil {
 		m.postpone(c, why)
 		return
 	}
-	if why := m.successors.check(e, &u, m.now); why != nil {
+	if why := m.updatePlanner.check(e, &u, m.now); why != nil {
 		m.postpone(c, why)
 		return
 	}
@@ -45,11 +45,11 @@ func (m *Manager) updateInstance(e *entry) {
 		e.reserve(u.next)
 		m.emit(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
 		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
-			"Replacing the pod: "+cmp.Or(u.why, describeChange(c.desired, e.desired))))
+			"Replacing the pod: "+cmp.Or(u.replaceReason, describeChange(c.desired, e.desired))))
 		m.emit(c.delete("Replaced")...)
 		return
 	}
-	swapped := !pod.SameImages(c.desired, e.desired)
+	imagesChanged := !pod.SameImages(c.desired, e.desired)
 	resized := !pod.SameResources(c.desired, e.desired)
 	if err := m.updateTo(c, e.desired, u.sidecars); err != nil {
 		m.postpone(c, newRejection(pod.ReasonOf(err, reasonInjection), err.Error()))
@@ -61,7 +61,7 @@ func (m *Manager) updateInstance(e *entry) {
 		c.readySince.at = m.now // a rollout has to see the pod survive its new limits, even if nothing restarts
 	}
 	m.syncSuspension(c) // the stop annotation may have changed
-	if swapped {
+	if imagesChanged {
 		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
 	}
 	m.emit(m.node.warnings(c)...)
@@ -69,7 +69,7 @@ func (m *Manager) updateInstance(e *entry) {
 
 // updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
 func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Sidecars) error {
-	next, err := m.sidecars.render(c, desired, injections)
+	next, err := m.sidecars.renderUpdate(c, desired, injections)
 	if err != nil {
 		return err
 	}
@@ -81,26 +81,26 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Side
 	}
 	c.desired, c.sidecars = desired, injections
 	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
-		m.emit(Save{c.spec()}, c.statusUpdate())
+		m.emit(Save{c.storedForm()}, c.statusUpdate())
 		m.pods.reindex(c.key)
 		return nil
 	}
 	m.emit(c.setVersion(next, m.now)...)
 	m.pods.reindex(c.key)
-	m.grantResources()
+	m.admitResizes()
 	return nil
 }
 
 // postpone keeps the current version running because the next one cannot start.
 func (m *Manager) postpone(c *instance, why *rejection) {
-	before := c.update.why
+	before := c.update.blockedBy
 	if before != nil && before.Wait == why.Wait {
 		return
 	}
 	if before == nil {
 		c.update.since = metav1.NewTime(m.now.Wall)
 	}
-	c.update.why = why
+	c.update.blockedBy = why
 	m.emit(c.statusUpdate())
 	m.due.rollout = true // rollOut requests the missing images
 	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
@@ -113,16 +113,16 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 func (m *Manager) rollOut(diskErr error) {
 	m.due.rollout, m.due.publish = false, true
 	images := map[string]pod.ImageNeed{}
-	for _, c := range m.pods.liveUnfinished() {
+	for _, c := range m.pods.liveWithPendingWork() {
 		e := m.pods.entries[c.key]
 		if e.desired == nil {
 			continue
 		}
-		if c.update.why != nil {
+		if c.update.blockedBy != nil {
 			m.updateInstance(e)
 		}
 		for image, need := range c.update.images {
-			addNeed(images, image, m.node.withAccountSecrets(need, e.desired))
+			addPrePull(images, image, m.node.withAccountSecrets(need, e.desired))
 		}
 	}
 	names, ready := m.sidecars.beginRollout(diskErr, m.now)
@@ -130,19 +130,19 @@ func (m *Manager) rollOut(diskErr error) {
 		return
 	}
 	for _, name := range names {
-		decision := m.sidecars.step(name, images, m.now)
+		decision := m.sidecars.stepRollout(name, images, m.now)
 		for _, move := range decision.Moves {
 			m.applySidecarMove(name, move)
 		}
 		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
-		m.emit(m.pods.inspect(decision.Inspect, m.now)...)
+		m.emit(m.pods.requestInspections(decision.Inspect, m.now)...)
 	}
 	m.emit(PullImages{images})
 }
 
 // applySidecarMove applies one step of a SidecarSet's rollout to one pod.
 func (m *Manager) applySidecarMove(set string, move sidecarset.Move) {
-	c := m.pods.activeAt(pod.ObjectKey{NamespacedName: move.Key})
+	c := m.pods.activeInstance(pod.ObjectKey{NamespacedName: move.Key})
 	injections, err := m.sidecars.prepareMove(set, c, move, m.now)
 	if err == nil {
 		err = m.updateTo(c, c.desired, injections)
@@ -166,7 +166,7 @@ func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect
 	}
 	c.resize.desired = next
 	c.pod = pod.WithResources(next, c.pod)
-	out = append(out, Save{c.spec()})
+	out = append(out, Save{c.storedForm()})
 	switch {
 	case pod.SameResources(next, c.pod):
 		out = append(out, Resize{c.pod, nil}) // cancels any pending resize
@@ -177,15 +177,15 @@ func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect
 }
 
 func (c *instance) clearPendingUpdate() []Effect {
-	if c.update.why == nil {
+	if c.update.blockedBy == nil {
 		return nil
 	}
-	c.update.why = nil
+	c.update.blockedBy = nil
 	return []Effect{c.statusUpdate()}
 }
 
-// addNeed merges a need into images. An image is pulled if any of its users allows that.
-func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
+// addPrePull merges a need into images. An image is pulled if any of its users allows that.
+func addPrePull(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
 	before, found := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)

@@ -31,22 +31,22 @@ type workloads struct {
 	undeclared map[apps.Key]bool // states without a manifest
 	saved      map[string][]byte // states in the state file, by Key.String
 	unsaved    map[apps.Key]bool // states that may differ from saved
-	failed     bool              // the last save failed
+	saveFailed bool              // the last save failed
 
-	plans    map[apps.Key]*workloadPlan              // of the declared workloads
-	members  map[apps.Key]map[string]workload.Member // as of the last plan
-	timers   map[apps.Key]pod.Timestamp              // when decisions expire
-	order    []*workloadPlan                         // by source and key
-	decided  map[apps.Key]bool                       // by the last plan
-	progress []workload.Progress                     // as published; nil if outdated
-	planned  pod.Timestamp                           // time of the last plan
-	next     pod.Timestamp                           // deadline for the next plan
+	plans     map[apps.Key]*workloadPlan              // of the declared workloads
+	members   map[apps.Key]map[string]workload.Member // as of the last plan
+	timers    map[apps.Key]pod.Timestamp              // when decisions expire
+	order     []*workloadPlan                         // by source and key
+	decided   map[apps.Key]bool                       // by the last plan
+	progress  []workload.Progress                     // as published; nil if outdated
+	plannedAt pod.Timestamp                           // time of the last plan
+	wakeAt    pod.Timestamp                           // deadline for the next plan
 }
 
 // workloadPlan is a declared workload with its last decision.
 type workloadPlan struct {
 	key    apps.Key
-	from   *delivery
+	source *sourceSnapshot
 	object apps.Object
 	refs   []objects.Ref // of its template
 	suffix string
@@ -77,15 +77,15 @@ func (w *workloads) recover(saved map[string][]byte) error {
 	return errors.Join(errs...)
 }
 
-// due reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
-func (w *workloads) due(now pod.Timestamp, changed bool) bool {
-	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > pod.MinClockStep)
+// needsPlan reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
+func (w *workloads) needsPlan(now pod.Timestamp, changed bool) bool {
+	return len(w.states) > 0 && (changed || w.wakeAt.Reached(now) || w.plannedAt.Stepped(now).Abs() > pod.MinClockStep)
 }
 
 // plan decides for the workloads whose manifest, pods or deadline require it, and declares their pods in their sources.
 // in holds the inputs that all workloads share.
 func (w *workloads) plan(in workload.Input) (out []Effect) {
-	if w.planned.Stepped(in.Now).Abs() > pod.MinClockStep {
+	if w.plannedAt.Stepped(in.Now).Abs() > pod.MinClockStep {
 		w.invalidateAll()
 	}
 	for key, at := range w.timers {
@@ -98,18 +98,18 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 	}
 	keys := slices.Collect(maps.Keys(w.pods.toPlan))
 	sort.Slice(keys, func(i, j int) bool { return keys[i].String() < keys[j].String() })
-	w.next, w.planned, w.decided, w.pods.toPlan = pod.Timestamp{}, in.Now, map[apps.Key]bool{}, map[apps.Key]bool{}
+	w.wakeAt, w.plannedAt, w.decided, w.pods.toPlan = pod.Timestamp{}, in.Now, map[apps.Key]bool{}, map[apps.Key]bool{}
 	for _, key := range keys {
 		w.progress = nil
 		if p := w.plans[key]; p != nil {
 			events := w.decide(p, in)
-			out = append(append(out, w.pods.inspect(p.Inspect, in.Now)...), events...)
+			out = append(append(out, w.pods.requestInspections(p.Inspect, in.Now)...), events...)
 		}
 	}
 	for _, at := range w.timers {
-		w.next = pod.Earliest(w.next, at)
+		w.wakeAt = pod.Earliest(w.wakeAt, at)
 	}
-	if w.sources.complete() {
+	if w.sources.allSynced() {
 		w.forgetUndeclared(in.Now)
 	}
 	return slices.Concat(out, w.save(), w.stopFailedJobs(keys))
@@ -120,8 +120,8 @@ func (w *workloads) readManifests() (newKeys bool) {
 	for _, key := range w.sources.changedWorkloads {
 		from, p := w.sources.sourceOf(key), w.plans[key]
 		w.invalidate(key)
-		if p != nil && p.from != from {
-			w.sources.replacePods(p.from, p.Pods, nil)
+		if p != nil && p.source != from {
+			w.sources.replacePods(p.source, p.Pods, nil)
 			delete(w.plans, key)
 			delete(w.members, key)
 			delete(w.timers, key)
@@ -131,7 +131,7 @@ func (w *workloads) readManifests() (newKeys bool) {
 			continue
 		}
 		if p == nil {
-			p, newKeys = &workloadPlan{key: key, from: from}, true
+			p, newKeys = &workloadPlan{key: key, source: from}, true
 			w.plans[key] = p
 			delete(w.undeclared, key)
 		}
@@ -140,7 +140,7 @@ func (w *workloads) readManifests() (newKeys bool) {
 	}
 	if w.sources.changedWorkloads = nil; newKeys {
 		w.order = slices.SortedFunc(maps.Values(w.plans), func(a, b *workloadPlan) int {
-			return cmp.Or(cmp.Compare(a.from.Source, b.from.Source), cmp.Compare(a.key.Kind, b.key.Kind),
+			return cmp.Or(cmp.Compare(a.source.Source, b.source.Source), cmp.Compare(a.key.Kind, b.key.Kind),
 				pod.CompareKeys(a.key.NamespacedName, b.key.NamespacedName))
 		})
 	}
@@ -174,9 +174,9 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 		return nil
 	}
 	in.Workload, in.Members, in.Suffix = p.object, w.members[p.key], p.suffix
-	in.State, in.Stored, in.Orphan = w.states[p.key], !w.failed, w.pods.runsAsOrphan
+	in.State, in.Stored, in.Orphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
 	d := workload.Decide(in)
-	w.sources.replacePods(p.from, p.Pods, d.Pods)
+	w.sources.replacePods(p.source, p.Pods, d.Pods)
 	p.Decision, p.valid = d, true
 	w.states[p.key], w.unsaved[p.key], w.decided[p.key] = d.State, true, true
 	if delete(w.timers, p.key); !d.WakeAt.IsZero() {
@@ -208,8 +208,8 @@ func (w *workloads) invalidateOwner(p *corev1.Pod) {
 	}
 }
 
-// invalidateUsers invalidates the workloads whose templates name one of the objects.
-func (w *workloads) invalidateUsers(changed []objects.Ref) {
+// invalidateDependents invalidates the workloads whose templates name one of the objects.
+func (w *workloads) invalidateDependents(changed []objects.Ref) {
 	for _, ref := range changed {
 		for _, p := range w.order {
 			if p.valid && slices.Contains(p.refs, ref) {
@@ -272,11 +272,11 @@ func (w *workloads) save() []Effect {
 
 // finishSave records the result of save.
 func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
-	if w.failed != (e.Err != nil) {
+	if w.saveFailed != (e.Err != nil) {
 		w.invalidateAll()
 	}
-	if w.failed = e.Err != nil; w.failed {
-		w.next = pod.Earliest(w.next, now.Add(rolloutRetry))
+	if w.saveFailed = e.Err != nil; w.saveFailed {
+		w.wakeAt = pod.Earliest(w.wakeAt, now.Add(rolloutRetry))
 		return
 	}
 	maps.Copy(w.saved, e.Put)
@@ -296,7 +296,9 @@ func (w *workloads) currentProgress() []workload.Progress {
 		if w.decided[p.key] {
 			members = w.currentMembers(p.key)
 		}
-		w.progress[i] = workload.Progress{Key: p.key, Source: p.from.Source, Object: p.object, Status: p.Status, State: p.State, Members: members}
+		w.progress[i] = workload.Progress{
+			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, Members: members,
+		}
 	}
 	return w.progress
 }
@@ -312,17 +314,17 @@ func (w *workloads) currentMembers(owner apps.Key) map[string]workload.Member {
 	return out
 }
 
-func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.ConfigHashFunc) workload.Member {
+func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, configHash pod.ConfigHashFunc) workload.Member {
 	out := workload.Member{Pod: p, Leaving: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
 	c := e.active
 	out.Admitted = c != nil && !c.deleting
 	if c == nil || c.report.Status == nil {
 		return out
 	}
-	if out.Postponed = c.update.why != nil && !c.deleting && !out.Leaving && sameOwner(c.desired, p); out.Postponed {
+	if out.Postponed = c.update.blockedBy != nil && !c.deleting && !out.Leaving && sameOwner(c.desired, p); out.Postponed {
 		out.Pod = c.desired
 	}
-	out.Settled = !out.Leaving && c.isUpToDate(out.Pod) && !c.hasStaleValues(uses)
+	out.Settled = !out.Leaving && c.isUpToDate(out.Pod) && !c.hasStaleConfig(configHash)
 	out.Unobserved, out.CrashLoops = c.report.Observed.TakenAt.IsZero(), c.desired == out.Pod && !c.deleting && c.crashLoops()
 	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {

@@ -37,7 +37,7 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 		if state.Absent != before.Absent {
 			w.unsaved[key] = true
 		}
-		w.states[key], w.next = state, pod.Earliest(w.next, expiry)
+		w.states[key], w.wakeAt = state, pod.Earliest(w.wakeAt, expiry)
 		remembered = append(remembered, key)
 	}
 	if excess := len(remembered) - rememberedJobsMax; excess > 0 {
@@ -53,9 +53,9 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 // stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
 func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
 	for _, owner := range among {
-		for _, c := range w.pods.liveAt(sortedKeys(w.pods.byOwner[owner])) {
+		for _, c := range w.pods.liveByKeys(sortedKeys(w.pods.byOwner[owner])) {
 			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.terminated() {
-				c.failing, c.released = true, false // a suspended pod no longer waits for admission
+				c.failing, c.releasesResources = true, false // a suspended pod no longer waits for admission
 				w.pods.reindex(c.key)
 				out = append(out, StopPod{c.pod.UID, request})
 			}

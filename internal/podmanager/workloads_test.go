@@ -61,7 +61,7 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 		"a pod was deleted":       {(*workloads).invalidateOwner, false},
 		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.invalidateAll() }, false},
 		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.order[0].key, "token") }, false},
-		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.planned.Wall = t0.Wall.Add(time.Hour) }, false},
+		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.plannedAt.Wall = t0.Wall.Add(time.Hour) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := webWorkloads("file")
@@ -76,8 +76,8 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 func TestWorkloadsRetryFailedSave(t *testing.T) {
 	w := webWorkloads("file")
 	planAndSave(w, errDisk)
-	require.False(t, w.due(t0, false))
-	require.True(t, w.due(t0.Add(rolloutRetry), false))
+	require.False(t, w.needsPlan(t0, false))
+	require.True(t, w.needsPlan(t0.Add(rolloutRetry), false))
 	_, saved := planAndSave(w, nil)
 	require.Len(t, saved.Put, 1)
 	_, saved = planAndSave(w, nil)

@@ -78,7 +78,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "listed": // the first runtime listing, with one running pod per line
 		return w.handle(podmanager.Listed{Pods: w.orphans(t, d.Input)})
 	case "seen": // an observation of a pod's sandbox, possibly stale
-		return w.see(t, name, d)
+		return w.observe(t, name, d)
 	case "runs":
 		return w.report(name, corev1.PodRunning, pod.PhaseSyncing)
 	case "down": // the pod is fully suspended
@@ -199,7 +199,7 @@ func (w *world) running(p *corev1.Pod) pod.Observation {
 	}}}}
 }
 
-func (w *world) see(t *testing.T, name string, d *datadriven.TestData) string {
+func (w *world) observe(t *testing.T, name string, d *datadriven.TestData) string {
 	t.Helper()
 	ago := "0s"
 	d.MaybeScanArgs(t, "ago", &ago)

@@ -24,7 +24,7 @@ const (
 	ReasonOutOfPods = "OutOfpods"
 	ReasonAffinity  = "NodeAffinity"
 	ReasonOS        = "PodOSSelectorNodeLabelDoesNotMatch"
-	outOf           = "OutOf"
+	outOfPrefix     = "OutOf"
 )
 
 // Node holds the labels and capacity that pods are checked against.
@@ -69,7 +69,7 @@ type Rejection struct {
 }
 
 // OutOf reports whether a reason denotes an insufficient resource.
-func OutOf(reason string) bool { return strings.HasPrefix(reason, outOf) }
+func OutOf(reason string) bool { return strings.HasPrefix(reason, outOfPrefix) }
 
 // Admit returns why a pod cannot start alongside the admitted pods, or nil if it can.
 func Admit(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
@@ -153,7 +153,7 @@ func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection
 			name, want.String(), formatAmount(name, used), formatAmount(name, allocatable)))
 	}
 	r := &Rejection{
-		Reason: outOf + string(names[0]), MayFitLater: mayFitLater,
+		Reason: outOfPrefix + string(names[0]), MayFitLater: mayFitLater,
 		Message: fmt.Sprintf("cannot start Pod %s: %s", key, strings.Join(parts, "; ")),
 	}
 	if mayFitLater && !pod.FromCluster(p) {

@@ -8,8 +8,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestPlacementRows covers the kubelet's admission cases for node selectors and affinity.
-func TestPlacementRows(t *testing.T) {
+// TestAdmitAffinityCases covers the kubelet's admission cases for node selectors and affinity.
+func TestAdmitAffinityCases(t *testing.T) {
 	node := Node{Name: "edge", MaxPods: 9, Labels: map[string]string{
 		"disk": "ssd", "cores": "4", "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64", "kubernetes.io/hostname": "edge",
 	}}

@@ -76,13 +76,13 @@ func GrantResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []Res
 func decideResize(node, used Amounts, r Resize) ResizeResult {
 	var infeasible, deferred []string
 	check := func(name corev1.ResourceName, quantity func(int64) *resource.Quantity, node, used, granted, desired int64) {
-		capacity, held := formatAmount(name, *quantity(node)), formatAmount(name, *quantity(used - granted))
+		capacity, usedByOthers := formatAmount(name, *quantity(node)), formatAmount(name, *quantity(used - granted))
 		switch free := node - (used - granted); {
 		case desired <= granted:
 		case desired > node:
 			infeasible = append(infeasible, fmt.Sprintf("%s: requested %s, the node has %s", name, quantity(desired), capacity))
 		case desired > free:
-			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, quantity(desired), held, capacity))
+			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, quantity(desired), usedByOthers, capacity))
 		}
 	}
 	check(corev1.ResourceCPU, cpuQuantity, node.MilliCPU, used.MilliCPU, r.Granted.MilliCPU, r.Desired.MilliCPU)

@@ -24,8 +24,9 @@ func (r Running) Has(s *kruise.SidecarSet) bool {
 	})
 }
 
-// slotRoles returns the images of a container's two slots, and the indexes of the working and the serving slot. These
-// differ during a hot upgrade, when the working slot has the newest image. A cold-upgrade container uses only index 0.
+// slotRoles returns the images of a container's two hot-upgrade slots, and the indexes of the working slot, which has
+// the newest image, and the serving slot, which handles traffic. They differ only during a hot upgrade. A cold-upgrade
+// container uses only index 0.
 func (r Running) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		inst, _ := r(c.Name)

@@ -40,7 +40,7 @@ func TestValidateCanary(t *testing.T) {
 		"with a rolling update":   {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
+			s := defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")
 			s.Spec.UpdateStrategy.Type = c.strategy
 			s.Annotations = map[string]string{kruise.BaseAnnotation: c.base}
 			if c.is != "" {

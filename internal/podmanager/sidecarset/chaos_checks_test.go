@@ -18,9 +18,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-func slotsOf(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
+func slotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
 
-func number(text string) int64 {
+func parseVersion(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }
@@ -31,7 +31,7 @@ func (h *chaosWorld) step() sidecarset.Decision {
 		return sidecarset.Decision{}
 	}
 	in := sidecarset.Input{
-		Name: setName, History: h.history, Deleted: h.deleted, Library: h.library(), SlotVersion: h.number + 1, Now: h.now,
+		Name: setName, History: h.history, Deleted: h.deleted, Library: h.library(), SlotVersion: h.slotVersion + 1, Now: h.now,
 		PullingImages: !h.faultsStopped && h.chance(0.1),
 	}
 	before := map[string]*corev1.Pod{}
@@ -73,7 +73,7 @@ func formatInjection(inj *pod.Injection) string {
 func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sidecarset.Move) {
 	name := m.Key.Name
 	p := h.pods[name]
-	at := slices.IndexFunc(in.Members, func(m sidecarset.Member) bool { return m.Pod == p.user })
+	at := slices.IndexFunc(in.Members, func(m sidecarset.Member) bool { return m.Pod == p.declared })
 	seen := in.Members[at]
 	if m.To == nil {
 		h.stopRemoved(name)
@@ -94,10 +94,10 @@ func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sideca
 	}
 }
 
-// checkSlotTransition checks the slots of one container after a step.
+// checkSlotTransition checks the hot-upgrade slots of one container after a step.
 func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Member, old, now pod.Slots, version int64) {
 	healthy := func(slot int) bool {
-		c := seen.Containers[slotsOf(base)[slot]]
+		c := seen.Containers[slotNames(base)[slot]]
 		return seen.UpToDate && c.Settled && c.Ready
 	}
 	for i := range now.Slot {
@@ -107,11 +107,11 @@ func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Memb
 			require.Greater(h.t, is.Version, h.lastVersion[name+"/"+base], "%s/%s: a slot version was reused", name, base)
 		}
 		if is.Empty && !was.Empty {
-			h.logf("%s empties %s", name, slotsOf(base)[i])
+			h.logf("%s empties %s", name, slotNames(base)[i])
 			revert := old.Serving == 1-i && now.Serving == 1-i
 			require.True(h.t, revert || healthy(1-i), "%s/%s: a slot is emptied while the other one does not work", name, base)
 			if revert { // a slot that has handed over does not resume serving by itself
-				delete(h.handedOver, name+"/"+slotsOf(base)[1-i])
+				delete(h.handedOver, name+"/"+slotNames(base)[1-i])
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Memb
 // checkOneSlotChanged checks that a step replaces at most one slot's container.
 func (h *chaosWorld) checkOneSlotChanged(name, base string, before, after *corev1.Pod) {
 	changed := 0
-	for _, slot := range slotsOf(base) {
+	for _, slot := range slotNames(base) {
 		was, _ := pod.Find(&before.Spec, slot)
 		is, _ := pod.Find(&after.Spec, slot)
 		if was != nil && is != nil && pod.ContainerHash(was) != pod.ContainerHash(is) {
@@ -156,7 +156,7 @@ func (h *chaosWorld) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) 
 // update starts.
 func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	latest, _ := in.History.Latest()
-	sandboxCreated := false
+	updateStarted := false
 	for i := range in.Members {
 		m := &in.Members[i]
 		name := m.Pod.Name
@@ -167,12 +167,12 @@ func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 		})
 		switch {
 		case picked && available && !h.unavailable[name]:
-			h.unavailable[name], sandboxCreated = true, true
+			h.unavailable[name], updateStarted = true, true
 		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.Good == inj.Revision && inj.Refused != latest.Name && !hotUpgrading(inj):
 			delete(h.unavailable, name)
 		}
 	}
-	if sandboxCreated {
+	if updateStarted {
 		allowed := sidecarset.MaxUnavailable(latest.Set.Spec.UpdateStrategy.MaxUnavailable, int(d.Status.MatchedPods))
 		require.LessOrEqual(h.t, len(h.unavailable), allowed, "the rollout exceeds maxUnavailable: %v", h.unavailable)
 	}
@@ -194,7 +194,7 @@ func (h *chaosWorld) checkInvariants() {
 		inj := p.sidecars[setName]
 		for base, s := range inj.Hot {
 			h.checkSlotInvariants(name, base, s)
-			names := slotsOf(base)
+			names := slotNames(base)
 			one, other := p.running[names[0]], p.running[names[1]]
 			require.False(h.t, one.image == "empty" && other.image == "empty", "%s/%s: both run the empty image", name, base)
 		}
@@ -202,8 +202,8 @@ func (h *chaosWorld) checkInvariants() {
 			continue
 		}
 		for base, s := range inj.Hot {
-			serving, _ := pod.Find(&p.effective.Spec, slotsOf(base)[s.Serving])
-			empty, _ := pod.Find(&p.effective.Spec, slotsOf(base)[1-s.Serving])
+			serving, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Serving])
+			empty, _ := pod.Find(&p.effective.Spec, slotNames(base)[1-s.Serving])
 			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, base)
 			for _, c := range h.library()[inj.Revision].Spec.Containers {
 				if c.Name == base && !inj.Failed { // otherwise the rollback may have failed too
@@ -236,7 +236,7 @@ func (h *chaosWorld) converge() {
 	good := h.chance(0.5)
 	delete(h.unpullable, "empty")
 	if good {
-		h.bad, h.unpullable = map[string]bool{}, map[string]bool{}
+		h.neverReady, h.unpullable = map[string]bool{}, map[string]bool{}
 		h.resume()
 		next := h.desired.clone()
 		next.strategy = ""
@@ -247,17 +247,17 @@ func (h *chaosWorld) converge() {
 		}
 		h.applySet(next)
 	}
-	const limited = 300
-	still := 0
-	for round := 0; still < 20; round++ {
-		require.Less(h.t, round, limited, "the rollout does not converge")
+	const maxRounds = 300
+	stableRounds := 0
+	for round := 0; stableRounds < 20; round++ {
+		require.Less(h.t, round, maxRounds, "the rollout does not converge")
 		for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 			h.syncContainers(name)
 			h.reportPod(name)
 		}
-		still++
+		stableRounds++
 		if len(h.step().Moves) > 0 {
-			still = 0
+			stableRounds = 0
 		}
 		h.checkInvariants()
 		h.wait(time.Minute)
@@ -287,16 +287,16 @@ func (h *chaosWorld) syncContainers(name string) {
 func (h *chaosWorld) checkConverged(name string, good bool) {
 	p := h.pods[name]
 	inj, injected := p.sidecars[setName]
-	matches := !h.deleted && sidecarset.Matches(h.set, p.user, nil)
+	matches := !h.deleted && sidecarset.Matches(h.set, p.declared, nil)
 	if !injected {
 		require.False(h.t, matches && good && h.desired.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject, "%s has no sidecars", name)
 		return
 	}
 	for base, s := range inj.Hot {
-		working, _ := pod.Find(&p.effective.Spec, slotsOf(base)[s.Working])
-		healthy := !h.bad[working.Image] && !h.unpullable[working.Image]
+		working, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Working])
+		healthy := !h.neverReady[working.Image] && !h.unpullable[working.Image]
 		if s.Phase == pod.SlotStable {
-			require.False(h.t, h.handedOver[name+"/"+slotsOf(base)[s.Serving]], "%s/%s: the serving slot has handed over", name, base)
+			require.False(h.t, h.handedOver[name+"/"+slotNames(base)[s.Serving]], "%s/%s: the serving slot has handed over", name, base)
 			continue
 		}
 		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.Hot)), func(o string) bool { return o != base && inj.Hot[o].Phase == pod.SlotFailed })
@@ -306,18 +306,18 @@ func (h *chaosWorld) checkConverged(name string, good bool) {
 	if !good || !matches {
 		return
 	}
-	at := slices.IndexFunc(h.last.Rows, func(r sidecarset.Row) bool { return r.Key.Name == name })
+	at := slices.IndexFunc(h.lastDecision.Rows, func(r sidecarset.Row) bool { return r.Key.Name == name })
 	require.GreaterOrEqual(h.t, at, 0, name)
 	if len(inj.ImmutableChanges) > 0 {
-		require.Equal(h.t, sidecarset.StateNotUpgradable, h.last.Rows[at].State, name)
+		require.Equal(h.t, sidecarset.StateNotUpgradable, h.lastDecision.Rows[at].State, name)
 		return
 	}
-	require.Equal(h.t, sidecarset.StateUpdated, h.last.Rows[at].State, "%s: %+v", name, h.last.Rows[at])
+	require.Equal(h.t, sidecarset.StateUpdated, h.lastDecision.Rows[at].State, "%s: %+v", name, h.lastDecision.Rows[at])
 	for _, c := range h.desired.containers {
 		container := c.name
 		if c.hot {
-			container = slotsOf(c.name)[inj.Hot[c.name].Serving]
-			require.Equal(h.t, "empty", p.running[slotsOf(c.name)[1-inj.Hot[c.name].Serving]].image, name)
+			container = slotNames(c.name)[inj.Hot[c.name].Serving]
+			require.Equal(h.t, "empty", p.running[slotNames(c.name)[1-inj.Hot[c.name].Serving]].image, name)
 		}
 		require.Equal(h.t, c.image, p.running[container].image, "%s/%s", name, container)
 	}

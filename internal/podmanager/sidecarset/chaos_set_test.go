@@ -131,7 +131,7 @@ func (h *chaosWorld) restartAgent() {
 		require.NoError(h.t, err)
 		p.sidecars = nil
 		require.NoError(h.t, json.Unmarshal(text, &p.sidecars))
-		h.compose(p)
+		h.injectSidecars(p)
 	}
 }
 
@@ -145,7 +145,7 @@ func (h *chaosWorld) reportRandomPod() {
 func (h *chaosWorld) reportPod(name string) {
 	m := h.member(h.pods[name])
 	h.reports[name] = &report{member: m, upToDate: true}
-	// A slot that took over now has the traffic of its peer.
+	// A hot-upgrade slot that took over now has the traffic of its peer.
 	if m.Injection == nil {
 		return
 	}
@@ -153,11 +153,11 @@ func (h *chaosWorld) reportPod(name string) {
 		if s.Phase == pod.SlotReverting { // the traffic does not return to a slot that has handed over
 			continue
 		}
-		for i, slot := range slotsOf(base) {
+		for i, slot := range slotNames(base) {
 			r := h.pods[name].running[slot]
-			other := h.pods[name].running[slotsOf(base)[1-i]]
-			if m.Containers[slot].Ready && number(r.version) > number(r.alt) && other.version == r.alt && r.alt != "0" {
-				h.handedOver[name+"/"+slotsOf(base)[1-i]] = true
+			other := h.pods[name].running[slotNames(base)[1-i]]
+			if m.Containers[slot].Ready && parseVersion(r.version) > parseVersion(r.peerVersion) && other.version == r.peerVersion && r.peerVersion != "0" {
+				h.handedOver[name+"/"+slotNames(base)[1-i]] = true
 			}
 		}
 	}
@@ -174,9 +174,9 @@ func (h *chaosWorld) reported(name string) sidecarset.Member {
 		r = &report{}
 	}
 	m := r.member
-	m.Pod, m.Terminated, m.Suspended, m.UpToDate, m.Injection = p.user, p.terminated, p.suspended, r.upToDate, nil
-	if has, ok := p.sidecars[setName]; ok {
-		m.Injection = &has
+	m.Pod, m.Terminated, m.Suspended, m.UpToDate, m.Injection = p.declared, p.terminated, p.suspended, r.upToDate, nil
+	if inj, ok := p.sidecars[setName]; ok {
+		m.Injection = &inj
 	}
 	if m.Containers == nil {
 		m.Containers = map[string]sidecarset.ContainerState{}

@@ -27,7 +27,7 @@ var (
 )
 
 // TestChaos applies edits, deletions, bad images, crashes, reboots, agent restarts and stale reports in random order.
-// The slot invariants and maxUnavailable must hold after every event, and the rollout must converge after the last
+// The hot-upgrade slot invariants and maxUnavailable must hold after every event, and the rollout must converge after the last
 // fault. The first line of a failure shows how to reproduce it.
 func TestChaos(t *testing.T) {
 	var seeds []uint64
@@ -196,7 +196,7 @@ func (h *chaosWorld) setUp() {
 	h.world = newWorld(&failureRecorder{}, 0, h.desired.spec())
 	h.notListening = map[string]bool{"mesh:3": true, "log:3": true}
 	h.editExtensions()
-	h.bad["mesh:bad"], h.bad["log:bad"], h.unpullable["mesh:gone"], h.unpullable["log:gone"] = true, true, true, true
+	h.neverReady["mesh:bad"], h.neverReady["log:bad"], h.unpullable["mesh:gone"], h.unpullable["log:gone"] = true, true, true, true
 	for range 1 + h.rng.IntN(4) {
 		h.addPod()
 	}
@@ -206,11 +206,11 @@ func (h *chaosWorld) setUp() {
 }
 
 func (h *chaosWorld) randomEvent() {
-	type blow struct {
+	type weightedEvent struct {
 		weight int
 		do     func()
 	}
-	blows := []blow{
+	events := []weightedEvent{
 		{10, h.syncRandomContainer},
 		{8, h.reportRandomPod},
 		{8, h.reconcile},
@@ -234,11 +234,11 @@ func (h *chaosWorld) randomEvent() {
 		{3, h.toggleImage},
 	}
 	total := 0
-	for _, b := range blows {
+	for _, b := range events {
 		total += b.weight
 	}
 	n := h.rng.IntN(total)
-	for _, b := range blows {
+	for _, b := range events {
 		if n -= b.weight; n < 0 {
 			b.do()
 			return
@@ -256,13 +256,13 @@ func (h *chaosWorld) addPod() {
 	h.logf("pod %s is created", name)
 	p := h.admit(name)
 	if !h.deleted && h.chance(0.8) { // otherwise the pod predates the set
-		version, err := h.history.Choose(p.user)
+		version, err := h.history.Choose(p.declared)
 		require.NoError(h.t, err)
 		p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, h.now)
-		h.compose(p)
+		h.injectSidecars(p)
 	}
 	if h.chance(0.2) {
-		p.user.Labels["drained"] = "yes"
+		p.declared.Labels["drained"] = "yes"
 	}
 	h.lastVersion[name] = 1
 }
@@ -306,7 +306,7 @@ func (h *chaosWorld) syncContainer(name, container string) {
 	h.run(name, container)
 	if after := p.running[container]; after != before {
 		delete(h.handedOver, name+"/"+container)
-		h.logf("%s/%s runs %s, %s/%s", name, container, after.image, after.version, after.alt)
+		h.logf("%s/%s runs %s, %s/%s", name, container, after.image, after.version, after.peerVersion)
 	}
 }
 
@@ -333,7 +333,7 @@ func (h *chaosWorld) restartExited(name, container string) {
 	if r := p.running[container]; r.crashed && c != nil && !h.unpullable[c.Image] && !p.suspended {
 		h.restart(name, container)
 		delete(h.handedOver, name+"/"+container)
-		h.logf("%s/%s starts again, %s/%s", name, container, p.running[container].version, p.running[container].alt)
+		h.logf("%s/%s starts again, %s/%s", name, container, p.running[container].version, p.running[container].peerVersion)
 	}
 }
 
@@ -373,11 +373,11 @@ func (h *chaosWorld) resume() {
 
 func (h *chaosWorld) relabel() {
 	if name, ok := h.randomPod(); ok {
-		labels := h.pods[name].user.Labels
+		labels := h.pods[name].declared.Labels
 		key, value := oneOf(h, "drained", "drained", "app"), oneOf(h, "yes", "web", "web")
 		h.logf("label of %s: %s=%s", name, key, value)
 		labels[key] = value
-		h.compose(h.pods[name])
+		h.injectSidecars(h.pods[name])
 		h.reports[name] = nil
 	}
 }
@@ -386,13 +386,13 @@ func (h *chaosWorld) relabel() {
 func (h *chaosWorld) toggleImage() {
 	image := oneOf(h, "mesh:1", "mesh:2", "mesh:3", "log:1", "log:2", "log:3", "empty", "empty")
 	switch {
-	case h.bad[image] || h.unpullable[image]:
+	case h.neverReady[image] || h.unpullable[image]:
 		h.logf("image %s works again", image)
-		delete(h.bad, image)
+		delete(h.neverReady, image)
 		delete(h.unpullable, image)
 	case h.chance(0.5) && image != "empty":
 		h.logf("image %s never becomes ready", image)
-		h.bad[image] = true
+		h.neverReady[image] = true
 	default:
 		h.logf("image %s cannot be pulled", image)
 		h.unpullable[image] = true

@@ -20,28 +20,28 @@ func coldSpec(image, more string) string {
 // TestColdUpgrade follows a cold rollout pod by pod, and checks the status after each step.
 func TestColdUpgrade(t *testing.T) {
 	w := newWorld(t, 3, coldSpec("v1", "updateStrategy: {maxUnavailable: 2}"))
-	w.settle()
-	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 	w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
 	w.decide()
-	require.Equal(t, "3/0/3/0 p0:Old p1:Old p2:Old", w.states())
+	require.Equal(t, "3/0/3/0 p0:Old p1:Old p2:Old", w.formatStatus())
 	require.Empty(t, w.decide().Moves, "two updates are in progress")
-	require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.states())
+	require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.formatStatus())
 	w.runPod("p1")
 	w.decide() // proves the revision
 	w.decide() // starts the next update
 	w.decide()
-	require.Equal(t, "3/3/1/1 p0:Updating p1:Updated p2:Updating", w.states())
-	w.settle()
-	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+	require.Equal(t, "3/3/1/1 p0:Updating p1:Updated p2:Updating", w.formatStatus())
+	w.runUntilStable()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v2", w.images("p2"))
-	has := w.pods["p2"].effective.Annotations
+	annotations := w.pods["p2"].effective.Annotations
 	var records map[string]sidecarset.Record
-	require.NoError(t, json.Unmarshal([]byte(has[sidecarset.AnnotationHash]), &records))
+	require.NoError(t, json.Unmarshal([]byte(annotations[sidecarset.AnnotationHash]), &records))
 	require.Equal(t, sidecarset.Hash(w.set), records[setName].Hash)
 	require.Equal(t, []string{"fixed", "log"}, records[setName].SidecarList)
 	var state map[string]sidecarset.InPlaceState
-	require.NoError(t, json.Unmarshal([]byte(has[sidecarset.AnnotationInPlace]), &state))
+	require.NoError(t, json.Unmarshal([]byte(annotations[sidecarset.AnnotationInPlace]), &state))
 	require.Equal(t, map[string]sidecarset.InPlaceImageID{"log": {ImageID: "sha256:v1"}}, state[setName].LastStatuses, "unchanged containers are omitted")
 }
 
@@ -51,14 +51,14 @@ func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			const half = `updateStrategy: {maxUnavailable: "50%"}`
 			w := newWorld(t, 4, coldSpec("v1", half))
-			w.settle()
-			w.bad["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
+			w.runUntilStable()
+			w.neverReady["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(coldSpec("bad", half))
-			w.settle()
-			require.Equal(t, "4/2/2/0 p0:Updating p1:Updating p2:Old p3:Old", w.states())
+			w.runUntilStable()
+			require.Equal(t, "4/2/2/0 p0:Updating p1:Updating p2:Old p3:Old", w.formatStatus())
 			w.edit(coldSpec("v2", half))
-			w.settle()
-			require.Equal(t, "4/4/4/4 p0:Updated p1:Updated p2:Updated p3:Updated", w.states())
+			w.runUntilStable()
+			require.Equal(t, "4/4/4/4 p0:Updated p1:Updated p2:Updated p3:Updated", w.formatStatus())
 		})
 	}
 }
@@ -66,45 +66,45 @@ func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 // TestColdStrategies covers paused, selector, partition and NotUpdate.
 func TestColdStrategies(t *testing.T) {
 	w := newWorld(t, 4, coldSpec("v1", ""))
-	w.settle()
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	w.decide()
 	w.edit(coldSpec("v2", "updateStrategy: {paused: true}"))
-	w.settle()
-	require.Equal(t, "4/1/4/1 p0:Updated p1:Old p2:Old p3:Old", w.states())
+	w.runUntilStable()
+	require.Equal(t, "4/1/4/1 p0:Updated p1:Old p2:Old p3:Old", w.formatStatus())
 	w.edit(coldSpec("v2", "updateStrategy: {selector: {matchLabels: {name: p2}}}"))
-	w.settle()
-	require.Equal(t, "4/2/4/2 p0:Updated p1:Old p2:Updated p3:Old", w.states())
+	w.runUntilStable()
+	require.Equal(t, "4/2/4/2 p0:Updated p1:Old p2:Updated p3:Old", w.formatStatus())
 	w.edit(coldSpec("v2", "updateStrategy: {type: NotUpdate}"))
-	w.settle()
-	require.Equal(t, "4/2/4/2 p0:Updated p1:Old p2:Updated p3:Old", w.states())
+	w.runUntilStable()
+	require.Equal(t, "4/2/4/2 p0:Updated p1:Old p2:Updated p3:Old", w.formatStatus())
 	w.edit(coldSpec("v3", `updateStrategy: {partition: "50%"}`))
-	w.settle()
-	require.Equal(t, "4/2/4/2 p0:Updated p1:Updated p2:Old p3:Old", w.states())
+	w.runUntilStable()
+	require.Equal(t, "4/2/4/2 p0:Updated p1:Updated p2:Old p3:Old", w.formatStatus())
 	w.edit(coldSpec("v3", ""))
-	w.settle()
-	require.Equal(t, "4/4/4/4 p0:Updated p1:Updated p2:Updated p3:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "4/4/4/4 p0:Updated p1:Updated p2:Updated p3:Updated", w.formatStatus())
 }
 
 // A change to a field other than the image is reported and reaches only new pods. It can be reverted.
 func TestNotUpgradable(t *testing.T) {
 	w := newWorld(t, 1, coldSpec("v1", ""))
-	w.settle()
+	w.runUntilStable()
 	const env = "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: %q, env: [{name: A, value: b}]}, {name: fixed, image: \"f:1\"}]"
 	w.edit(fmt.Sprintf(env, "v1"))
-	w.settle()
-	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.states())
-	require.Equal(t, "spec.containers[log].env", w.last.Rows[0].Error)
+	w.runUntilStable()
+	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.formatStatus())
+	require.Equal(t, "spec.containers[log].env", w.lastDecision.Rows[0].Error)
 	require.Equal(t, []string{"p0 NotUpgradablePods"}, w.events)
 	w.add("p1")
 	w.edit(fmt.Sprintf(env, "v2"))
-	w.settle()
-	require.Equal(t, "2/1/2/1 p0:NotUpgradable p1:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "2/1/2/1 p0:NotUpgradable p1:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
 	require.Equal(t, "app=app:1 fixed=f:1 log=v2", w.images("p1"))
 	w.edit(coldSpec("v1", ""))
-	w.settle()
-	require.Equal(t, "2/1/2/1 p0:Updated p1:NotUpgradable", w.states())
+	w.runUntilStable()
+	require.Equal(t, "2/1/2/1 p0:Updated p1:NotUpgradable", w.formatStatus())
 	require.Empty(t, w.pods["p0"].sidecars[setName].ImmutableChanges)
 }
 
@@ -114,14 +114,14 @@ func TestOnlyMetadata(t *testing.T) {
 		return `patchPodMetadata: [{annotations: {own: '` + value + `'}, patchPolicy: MergePatchJson}]`
 	}
 	w := newWorld(t, 1, coldSpec("v1", patch(`{"a":1}`)))
-	w.settle()
+	w.runUntilStable()
 	require.JSONEq(t, `{"a":1}`, w.pods["p0"].effective.Annotations["own"])
 	w.edit(coldSpec("v1", patch(`{"b":1}`)))
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.JSONEq(t, `{"a":1}`, w.pods["p0"].effective.Annotations["own"])
 	w.edit(coldSpec("v2", patch(`{"b":1}`)))
-	w.settle()
+	w.runUntilStable()
 	require.JSONEq(t, `{"b":1}`, w.pods["p0"].effective.Annotations["own"])
 }
 
@@ -129,27 +129,27 @@ func TestOnlyMetadata(t *testing.T) {
 func TestScopeContainer(t *testing.T) {
 	w := newWorld(t, 1, coldSpec("v1", "volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]"))
 	w.annotate(kruise.AnnotationUpdateScope, kruise.ScopeContainer)
-	w.settle()
+	w.runUntilStable()
 	const next = `
 selector: {matchLabels: {app: web}}
 containers: [{name: log, image: v1, env: [{name: A, value: b}]}]
 volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]`
 	w.edit(next)
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 log=v1", w.images("p0"), "the removed container is gone")
 	require.Equal(t, "IS_INJECTED=true", env(&w.pods["p0"].effective.Spec.Containers[0])[len("A=b "):])
 	w.edit(`
 selector: {matchLabels: {app: web}}
 containers: [{name: log, image: v1, volumeMounts: [{name: c, mountPath: /c}]}]
 volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}, {name: c, emptyDir: {}}]`)
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.Len(t, w.pods["p0"].effective.Spec.Volumes, 1, "only used volumes are added")
 	w.put(withHotUpgrade(w.set))
-	w.settle()
-	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.states())
-	require.Equal(t, "spec.containers[log].upgradeStrategy.upgradeType", w.last.Rows[0].Error)
+	w.runUntilStable()
+	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.formatStatus())
+	require.Equal(t, "spec.containers[log].upgradeStrategy.upgradeType", w.lastDecision.Rows[0].Error)
 }
 
 // withHotUpgrade returns the set with the upgrade type HotUpgrade.
@@ -166,53 +166,53 @@ func TestRollback(t *testing.T) {
 	w := newWorld(t, 3, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.annotate(kruise.AnnotationDeadline, "60")
-	w.settle()
-	w.bad["v2"] = true
+	w.runUntilStable()
+	w.neverReady["v2"] = true
 	w.edit(coldSpec("v2", ""))
-	w.settle()
-	require.Equal(t, w.now.Add(time.Minute), w.last.WakeAt)
+	w.runUntilStable()
+	require.Equal(t, w.now.Add(time.Minute), w.lastDecision.WakeAt)
 	w.wait(time.Minute)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
 	w.wait(time.Hour)
-	w.settle()
-	require.Equal(t, "3/0/3/0 p0:RolledBack p1:Old p2:Old", w.states())
+	w.runUntilStable()
+	require.Equal(t, "3/0/3/0 p0:RolledBack p1:Old p2:Old", w.formatStatus())
 	w.edit(coldSpec("v3", ""))
-	w.settle()
-	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 }
 
 // Without the policy Rollback, the failure is reported and the pod keeps the new revision.
 func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
-	w.settle()
-	w.bad["v2"] = true
+	w.runUntilStable()
+	w.neverReady["v2"] = true
 	w.edit(coldSpec("v2", ""))
-	w.settle()
+	w.runUntilStable()
 	w.wait(time.Hour)
-	w.settle()
-	require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.states())
-	delete(w.bad, "v2")
-	w.settle()
-	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.states(), "a pod can recover after the deadline")
+	w.runUntilStable()
+	require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.formatStatus())
+	delete(w.neverReady, "v2")
+	w.runUntilStable()
+	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus(), "a pod can recover after the deadline")
 }
 
 // A stopped pod does not block the others, and its progress deadline does not run.
 func TestIdle(t *testing.T) {
 	w := newWorld(t, 3, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
-	w.settle()
+	w.runUntilStable()
 	p := w.pods["p1"]
 	p.suspended = true
 	w.edit(coldSpec("v2", ""))
-	w.settle()
-	require.Equal(t, "3/3/2/2 p0:Updated p1:Updating p2:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "3/3/2/2 p0:Updated p1:Updating p2:Updated", w.formatStatus())
 	w.wait(24 * time.Hour)
-	w.settle()
+	w.runUntilStable()
 	p.suspended, p.started = false, w.now
 	w.decide()
-	require.Equal(t, "3/3/2/2 p0:Updated p1:Updating p2:Updated", w.states())
-	w.settle()
+	require.Equal(t, "3/3/2/2 p0:Updated p1:Updating p2:Updated", w.formatStatus())
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 fixed=f:1 log=v2", w.images("p1"))
 }
 
@@ -221,19 +221,19 @@ func TestGates(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationPreGate, "drained=yes")
 	w.annotate(kruise.AnnotationPostGate, "drained!=yes")
-	w.settle()
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
-	w.settle()
-	require.Equal(t, "2/0/2/0 p0:Old p1:Old", w.states())
-	w.pods["p1"].user.Labels["drained"] = "yes"
-	w.settle()
-	require.Equal(t, "2/1/1/0 p0:Old p1:Updated", w.states())
-	w.pods["p0"].user.Labels["drained"] = "yes"
-	w.settle()
-	require.Equal(t, "2/1/1/0 p0:Old p1:Updated", w.states(), "the first pod has not passed its gate")
-	w.pods["p1"].user.Labels["drained"] = "no"
-	w.settle()
-	require.Equal(t, "2/2/1/1 p0:Updated p1:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "2/0/2/0 p0:Old p1:Old", w.formatStatus())
+	w.pods["p1"].declared.Labels["drained"] = "yes"
+	w.runUntilStable()
+	require.Equal(t, "2/1/1/0 p0:Old p1:Updated", w.formatStatus())
+	w.pods["p0"].declared.Labels["drained"] = "yes"
+	w.runUntilStable()
+	require.Equal(t, "2/1/1/0 p0:Old p1:Updated", w.formatStatus(), "the first pod has not passed its gate")
+	w.pods["p1"].declared.Labels["drained"] = "no"
+	w.runUntilStable()
+	require.Equal(t, "2/2/1/1 p0:Updated p1:Updated", w.formatStatus())
 }
 
 // Pods that predate the set appear in its status, and are injected if the set requests that.
@@ -243,38 +243,38 @@ func TestExistingPods(t *testing.T) {
 		w.admit(name)
 		w.runPod(name)
 	}
-	w.settle()
-	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.states())
+	w.runUntilStable()
+	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.formatStatus())
 	w.annotate(kruise.AnnotationExistingPods, kruise.PodsInject)
 	require.Empty(t, w.decide().Moves)
-	require.Equal(t, "2/0/2/0 p0:NotUpgradable p1:NotUpgradable", w.states())
-	require.Contains(t, w.last.Progress.Message, "spec.initContainers[once] (init containers run only in a new pod)")
+	require.Equal(t, "2/0/2/0 p0:NotUpgradable p1:NotUpgradable", w.formatStatus())
+	require.Contains(t, w.lastDecision.Progress.Message, "spec.initContainers[once] (init containers run only in a new pod)")
 	w.edit(coldSpec("v1", ""))
 	w.decide()
 	require.Empty(t, w.decide().Moves, "one at a time")
-	w.settle()
-	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p1"))
 }
 
 // The delete policy decides whether a pod that is no longer selected keeps its sidecars.
 func TestUnselectedPod(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
-	w.settle()
-	w.pods["p0"].user.Labels["app"] = "other"
+	w.runUntilStable()
+	w.pods["p0"].declared.Labels["app"] = "other"
 	w.edit(coldSpec("v2", ""))
-	w.settle()
-	require.Equal(t, "1/1/1/1 p1:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p1:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
 	w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1", w.images("p0"))
 }
 
 // A report that predates the pod's latest change is ignored.
 func TestStaleReportIsIgnored(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
-	w.settle()
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	in := sidecarset.Input{Name: setName, History: w.history, Library: w.library(), SlotVersion: 2, Now: w.now}
 	for _, name := range []string{"p0", "p1"} {

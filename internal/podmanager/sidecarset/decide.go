@@ -30,7 +30,7 @@ type Input struct {
 	// BlockedSince is when the latest revision became blocked for some pod, or zero.
 	BlockedSince pod.Timestamp
 	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
-	// It applies to the new slot of a hot upgrade in every pod, with or without a probe.
+	// It applies to the new hot-upgrade slot in every pod, with or without a probe.
 	ProofTime time.Duration
 	// SlotVersion is an unused version number for the slots that start in this step.
 	SlotVersion int64
@@ -53,7 +53,7 @@ type Decision struct {
 // Decide reconciles one set with all pods of the node. It first advances the updates in progress, and then selects the
 // next pods to update. Each pod takes at most one step, because the next one depends on the observed result.
 func Decide(in Input) Decision {
-	d := decider{Input: in, moved: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
+	d := decider{Input: in, hasUpdate: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
 	latest, ok := in.History.Latest()
 	if !ok {
 		return d.out
@@ -80,7 +80,7 @@ func Decide(in Input) Decision {
 	}
 	if !in.Deleted {
 		d.out.Failure = d.failure()
-		d.pick(matched)
+		d.selectPodsToUpdate(matched)
 		d.out.Progress = d.progress(matched)
 	}
 	sort.Slice(d.out.Moves, func(i, j int) bool { return pod.CompareKeys(d.out.Moves[i].Key, d.out.Moves[j].Key) < 0 })
@@ -92,12 +92,12 @@ func Decide(in Input) Decision {
 type decider struct {
 	Input
 
-	latest Revision
-	ext    kruise.Extension
-	moved  map[types.NamespacedName]bool // pods that already have a step in this decision
-	hashes map[*kruise.SidecarSet]string
-	proven map[version]bool // cached
-	out    Decision
+	latest    Revision
+	ext       kruise.Extension
+	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
+	hashes    map[*kruise.SidecarSet]string
+	proven    map[version]bool // cached
+	out       Decision
 }
 
 // hash caches Hash: a set has few versions and many pods.
@@ -112,13 +112,13 @@ func (d *decider) hash(s *kruise.SidecarSet) string {
 type version struct{ hash, values string }
 
 func (d *decider) versionOf(revision string) version {
-	_, values, _ := strings.Cut(revision, valuesSeparator)
+	_, values, _ := strings.Cut(revision, configHashSeparator)
 	return version{d.hash(d.Library.Of(revision)), values}
 }
 
 // isNewest reports whether a revision is equivalent to the one that a pod should get.
 func (d *decider) isNewest(m *Member, revision string) bool {
-	target := d.target(m)
+	target := d.targetRevision(m)
 	return revision == target || d.Library.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
 }
 
@@ -146,9 +146,9 @@ func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
 	return d.isNewest(m, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
-func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
+func (d *decider) addPodUpdate(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
 	d.out.Moves = append(d.out.Moves, Move{Key: key, To: to, Events: events})
-	d.moved[key] = true
+	d.hasUpdate[key] = true
 }
 
 // syncPod advances a pod's update in progress and returns its rollout state. counts is false if the pod takes no part
@@ -178,8 +178,8 @@ func (d *decider) syncPod(m *Member) (out Matched, counts bool) {
 		d.removeSidecars(m, key, current)
 		return Matched{}, false
 	}
-	d.addRow(m, key, inj)
-	return d.matched(m, key, inj), true
+	d.addPodStatus(m, key, inj)
+	return d.rolloutPod(m, key, inj), true
 }
 
 // syncUninjected handles a pod that was running before the set was created.
@@ -205,9 +205,9 @@ func (d *decider) removeSidecars(m *Member, key types.NamespacedName, current *k
 	if d.Deleted {
 		ext = kruise.ExtensionOf(current)
 	}
-	if ext.OnDelete == kruise.DeleteRemove && !d.moved[key] && !hotUpgrading(*m.Injection) {
+	if ext.OnDelete == kruise.DeleteRemove && !d.hasUpdate[key] && !hotUpgrading(*m.Injection) {
 		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
-		d.move(key, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
+		d.addPodUpdate(key, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}
 }
 
@@ -225,16 +225,16 @@ func hotUpgrading(inj pod.Injection) bool {
 func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
 	step := hotStep{
 		member: m, extension: d.ext, unmanaged: !matches, now: d.Now, injection: *m.Injection,
-		waits: &d.out.Waits, proofTime: d.ProofTime, version: d.SlotVersion,
+		waits: &d.out.Waits, minReadyWithPeer: d.ProofTime, nextSlotVersion: d.SlotVersion,
 	}
 	if hotUpgrading(*m.Injection) && !d.isProven(m.Injection.Revision) {
-		step.aloneTime = d.ProofTime
+		step.minReadyAlone = d.ProofTime
 	}
 	if d.Deleted {
 		step.extension = kruise.ExtensionOf(current)
 	}
-	changed := step.trackValues(current) || step.run()
-	d.out.UsedSlotVersion = d.out.UsedSlotVersion || step.usedVersion
+	changed := step.trackConfigHashes(current) || step.run()
+	d.out.UsedSlotVersion = d.out.UsedSlotVersion || step.usedSlotVersion
 	if step.needsRollback {
 		d.rollbackHot(&step)
 		changed = true
@@ -244,7 +244,7 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 	}
 	if changed {
 		to := step.injection
-		d.move(key, &to, step.events...)
+		d.addPodUpdate(key, &to, step.events...)
 	}
 	return step.injection
 }
@@ -254,7 +254,7 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 func (d *decider) evaluate(h *hotStep) (changed bool) {
 	inj := &h.injection
 	if inj.Good != inj.Revision && !h.member.Suspended && d.slotsConsistent(*inj) {
-		changed = d.prove(h) || !h.needsRollback && d.fallBack(h)
+		changed = d.checkStabilized(h) || !h.needsRollback && d.fallBack(h)
 	}
 	fields := d.blockingFields(h.member, *inj, d.latest.Set)
 	if !slices.Equal(fields, inj.ImmutableChanges) {
@@ -268,18 +268,18 @@ func (d *decider) evaluate(h *hotStep) (changed bool) {
 	return changed
 }
 
-// prove marks the pod's revision as good once it has been ready for long enough, or as failed after the progress
+// checkStabilized marks the pod's revision as good once it has been ready for long enough, or as failed after the progress
 // deadline.
-func (d *decider) prove(h *hotStep) (changed bool) {
+func (d *decider) checkStabilized(h *hotStep) (changed bool) {
 	inj := &h.injection
-	ready := h.member.UpToDate && h.member.Ready && d.settled(h.member, *inj) && !hotUpgrading(*inj)
+	ready := h.member.UpToDate && h.member.Ready && d.runsCurrentSpec(h.member, *inj) && !hotUpgrading(*inj)
 	switch {
 	case ready && (inj.ReadySince.IsZero() || inj.ReadyRestarts != h.member.Restarts):
 		inj.ReadySince, inj.ReadyRestarts, changed = d.Now, h.member.Restarts, true
 	case !ready && !inj.ReadySince.IsZero():
 		inj.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.wasReadyFor(inj.ReadySince, max(h.extension.MinReady, d.proofTime(*inj))) {
+	if ready && h.wasReadyFor(inj.ReadySince, max(h.extension.MinReady, d.stabilizationPeriod(*inj))) {
 		inj.Good, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
 		return true
 	}
@@ -301,9 +301,9 @@ func (d *decider) missDeadline(h *hotStep) {
 	}
 }
 
-// proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
+// stabilizationPeriod returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
 // probe is ready for a moment, which must not let the rollout continue. AnnotationMinReady overrides this.
-func (d *decider) proofTime(inj pod.Injection) time.Duration {
+func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
 	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
 		return 0
 	}
@@ -318,8 +318,8 @@ func (d *decider) proofTime(inj pod.Injection) time.Duration {
 	return d.ProofTime
 }
 
-// settled reports whether all of the set's containers were started from the current pod spec.
-func (d *decider) settled(m *Member, inj pod.Injection) bool {
+// runsCurrentSpec reports whether all of the set's containers were started from the current pod spec.
+func (d *decider) runsCurrentSpec(m *Member, inj pod.Injection) bool {
 	for name := range d.containerNames(inj) {
 		if !m.Containers[name].Settled {
 			return false
@@ -347,15 +347,16 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 	return out
 }
 
-// matched returns the rollout state of an injected pod.
-func (d *decider) matched(m *Member, key types.NamespacedName, inj pod.Injection) Matched {
+// rolloutPod returns the rollout state of an injected pod.
+func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Injection) Matched {
 	updated := d.isUpdated(m, inj)
-	settled := m.UpToDate && d.settled(m, inj) && !d.moved[key]
+	settled := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
 	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !hotUpgrading(inj) &&
 		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
 	return Matched{
-		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.target(m), Suspended: m.Suspended, Settled: settled,
-		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.moved[key] &&
+		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.targetRevision(m),
+		Suspended: m.Suspended, Settled: settled,
+		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
 			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
 		Ready:      ready,
 		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
@@ -372,7 +373,7 @@ func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
 			names := kruise.SlotNames(base)
-			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].Outdated // see resume
+			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].Outdated // see ensureServing
 			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.SwapBlocked && (!c.Settled || !awaitsValues) {
 				return true
 			}

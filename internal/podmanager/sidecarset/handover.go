@@ -9,11 +9,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Both slots share the pod's network, so either may answer the other's probe. When one slot is emptied, the remaining
-// one must therefore pass again, alone (INV-41).
+// Both hot-upgrade slots share the pod's network, so either may answer the other's probe. When one slot is emptied, the
+// remaining one must therefore pass again, alone (INV-41).
 
-// verify advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
-func (h *hotStep) verify(names [2]string, s *pod.Slots, state, other ContainerState) {
+// verifyHandover advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
+func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other ContainerState) {
 	if s.Previous == "" { // started by a release that stored no rollback target
 		if other.Settled {
 			*s = finishUpgrade(*s, h.now)
@@ -24,14 +24,14 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, state, other ContainerSt
 		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
 			names[s.Serving], why, formatRevision(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
 		h.injection.Cause = why + " after it took over"
-		*s, h.needsRollback, h.usedVersion = restore(*s, h.version, h.now), true, true
+		*s, h.needsRollback, h.usedSlotVersion = restorePreviousRevision(*s, h.nextSlotVersion, h.now), true, true
 		return
 	}
 	healthy := state.Settled && state.Ready
 	if healthy && state.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
 		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, state.Restarts, s.ProbeRound+1
 	}
-	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.aloneTime) {
+	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.minReadyAlone) {
 		*s = finishUpgrade(*s, h.now)
 		h.eventf(corev1.EventTypeNormal, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image",
 			names[s.Serving], names[1-s.Serving])
@@ -47,9 +47,10 @@ func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
 	switch {
 	case restarted && state.Crashed:
 		return "exited"
-	case state.handover(s.ProbeRound) == pod.Failed && (!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
+	case state.handoverResult(s.ProbeRound) == pod.Failed &&
+		(!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
 		return "failed its probe"
-	case s.Alone && (!state.Ready || state.handover(s.ProbeRound) != pod.Passed) &&
+	case s.Alone && (!state.Ready || state.handoverResult(s.ProbeRound) != pod.Passed) &&
 		h.elapsed(h.clampToSandboxStart(s.Since), h.extension.Deadline):
 		return "missed the progress deadline"
 	}
@@ -61,11 +62,11 @@ func (h *hotStep) probeAlone(s *pod.Slots, state ContainerState) pod.ProbeResult
 	if !s.Alone {
 		s.Alone, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
 	}
-	return state.handover(s.ProbeRound)
+	return state.handoverResult(s.ProbeRound)
 }
 
-// handover returns the result of a round of the Handover probe. A container without probes passes.
-func (c ContainerState) handover(round int32) pod.ProbeResult {
+// handoverResult returns the result of a round of the Handover probe. A container without probes passes.
+func (c ContainerState) handoverResult(round int32) pod.ProbeResult {
 	switch {
 	case c.Probe == nil:
 		return pod.Passed
@@ -75,9 +76,9 @@ func (c ContainerState) handover(round int32) pod.ProbeResult {
 	return c.Probed.Handover
 }
 
-// restore replaces the slot that failed after it took over with the previous version. That one needs no handover from
+// restorePreviousRevision replaces the slot that failed after it took over with the previous version. That one needs no handover from
 // a broken program, and the other slot continues to drain.
-func restore(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
+func restorePreviousRevision(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
 	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, Again: version}
 	s = enterPhase(s, pod.SlotReverting, now)
 	s.Restoring = true
@@ -89,7 +90,7 @@ func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other Cont
 	if !other.Settled { // a restart must wait, because the other slot may hold resources that the serving one needs
 		return
 	}
-	if s.Taken != 0 && (s.Stood == notStarted || state.Restarts == s.Stood) && !h.resume(s, state) {
+	if s.Taken != 0 && (s.Stood == notStarted || state.Restarts == s.Stood) && !h.ensureServing(s, state) {
 		return
 	}
 	if s.Slot[s.Serving].Again != 0 && !state.Settled && state.Problem == "" {
@@ -99,8 +100,8 @@ func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other Cont
 	h.eventf(corev1.EventTypeNormal, "SidecarReverted", "The upgrade was rolled back; container %s serves", names[s.Serving])
 }
 
-// resume restarts a slot that may have handed over its work, unless a network probe shows that it still serves.
-func (h *hotStep) resume(s *pod.Slots, state ContainerState) (serves bool) {
+// ensureServing restarts a slot that may have handed over its work, unless a network probe shows that it still serves.
+func (h *hotStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool) {
 	if state.Ready && state.Probe != nil && state.Probe.Exec == nil {
 		if result := h.probeAlone(s, state); result != pod.Failed {
 			return result == pod.Passed

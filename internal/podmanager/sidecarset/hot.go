@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// maxCrashes is the number of restarts of a new slot at which its upgrade fails.
+// maxCrashes is the number of restarts of a new hot-upgrade slot at which its upgrade fails.
 const maxCrashes = 3
 
 // notStarted is the restart count of a serving container that has yet to start, and will start next to a newer version.
@@ -49,15 +49,15 @@ type hotStep struct {
 	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
 	unmanaged bool
 	now       pod.Timestamp
-	// proofTime is how long a new slot must be ready beside the old one, and aloneTime how long without it.
-	proofTime, aloneTime time.Duration
-	version              int64 // a slot version that no slot has yet
+	// minReadyWithPeer is how long a new slot must be ready beside the old one, and minReadyAlone how long without it.
+	minReadyWithPeer, minReadyAlone time.Duration
+	nextSlotVersion                 int64 // a slot version that no slot has yet
 
-	injection     pod.Injection // the new value
-	needsRollback bool          // the latest revision must be rolled back
-	usedVersion   bool          // version was assigned to a slot
-	events        []plan.Event
-	waits         *proof.Waits
+	injection       pod.Injection // the new value
+	needsRollback   bool          // the latest revision must be rolled back
+	usedSlotVersion bool          // version was assigned to a slot
+	events          []plan.Event
+	waits           *proof.Waits
 }
 
 // wasReadyFor reports whether the pod is confirmed to have been ready for the given time.
@@ -85,13 +85,13 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.wasReadyFor(s.Since, max(h.extension.MinReady, h.proofTime)) && all
+			all = h.wasReadyFor(s.Since, max(h.extension.MinReady, h.minReadyWithPeer)) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
 	for base, s := range h.injection.Hot {
 		if s.Phase == pod.SlotReady && all && !h.needsRollback {
-			s = reset(s, h.now) // all sidecars switch together, so that the pod has one revision of the set
+			s = emptyOldSlot(s, h.now) // all sidecars switch together, so that the pod has one revision of the set
 		}
 		checkSlots(base, s)
 		h.injection.Hot[base] = s
@@ -137,7 +137,7 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 			s.Since, s.ReadyRestarts = h.now, state.Restarts
 		}
 	case pod.SlotResetting:
-		h.verify(names, s, state, other)
+		h.verifyHandover(names, s, state, other)
 	case pod.SlotReverting:
 		h.advanceRevert(names, s, state, other)
 	case pod.SlotStable:
@@ -218,8 +218,8 @@ func finishUpgrade(s pod.Slots, now pod.Timestamp) pod.Slots {
 	return enterPhase(s, pod.SlotStable, now)
 }
 
-// reset makes the working slot the serving one, and returns the other to the empty image.
-func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
+// emptyOldSlot makes the working slot the serving one, and returns the other to the empty image.
+func emptyOldSlot(s pod.Slots, now pod.Timestamp) pod.Slots {
 	s = enterPhase(s, pod.SlotResetting, now)
 	s.Previous, s.Serving, s.Taken, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
 	s.Slot[s.Serving].Alt = 0
@@ -228,14 +228,14 @@ func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
 	return s
 }
 
-// promote makes the working slot, which has taken over, the serving one, and frees the other for the next revision.
-func promote(s pod.Slots) pod.Slots {
+// promoteNewSlot makes the working slot, which has taken over, the serving one, and frees the other for the next revision.
+func promoteNewSlot(s pod.Slots) pod.Slots {
 	s.Serving, s.Taken, s.Phase = s.Working, 0, pod.SlotResetting
 	return s
 }
 
-// revert returns the new slot to the empty image.
-func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) pod.Slots {
+// emptyNewSlot returns the new slot to the empty image.
+func emptyNewSlot(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) pod.Slots {
 	// A serving container that restarted or was created during the upgrade sees a newer peer, and stays idle.
 	if restarts[s.Serving] != s.Stood || restarts[s.Serving] == notStarted {
 		s.Taken = s.Slot[1-s.Serving].Version
@@ -259,7 +259,7 @@ func upgradeHot(
 	case same(s.Slot[s.Serving]) && !tookOver:
 		s.Slot[s.Serving].Revision = to
 		if !idle.Empty { // an upgrade to another revision was in progress
-			s = revert(s, to, restarts, now)
+			s = emptyNewSlot(s, to, restarts, now)
 		}
 	case !idle.Empty && same(*idle):
 		idle.Revision = to
@@ -269,7 +269,7 @@ func upgradeHot(
 	case s.Slot[s.Serving].Version == version: // restored in this step, so it has nothing to hand over yet
 	default:
 		if tookOver {
-			s = promote(s)
+			s = promoteNewSlot(s)
 		}
 		s = startUpgrade(s, to, version, restarts, now)
 	}

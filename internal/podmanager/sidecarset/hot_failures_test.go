@@ -22,24 +22,24 @@ containers:
 - {name: log, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}`, mesh, log)
 }
 
-// provenWorld returns a world whose only pod is ready with the first revision.
-func provenWorld(t *testing.T, spec string, annotations ...string) *world {
+// rolledOutWorld returns a world whose only pod is ready with the first revision.
+func rolledOutWorld(t *testing.T, spec string, annotations ...string) *world {
 	t.Helper()
 	w := newWorld(t, 1, spec)
 	for i := 0; i < len(annotations); i += 2 {
 		w.annotate(annotations[i], annotations[i+1])
 	}
 	for range 3 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	return w
 }
 
 // A sidecar that has been ready for long enough waits for the other one, so that both have the same revision.
 func TestHotSidecarWaitsForItsSibling(t *testing.T) {
-	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
@@ -49,159 +49,159 @@ func TestHotSidecarWaitsForItsSibling(t *testing.T) {
 	w.decide()
 	w.wait(20 * time.Second)
 	w.decide()
-	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"), "mesh is ready for 40 s, log for 20 s")
-	w.bad["l2"] = true
-	w.settle()
+	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.formatSlots("p0"), "mesh is ready for 40 s, log for 20 s")
+	w.neverReady["l2"] = true
+	w.runUntilStable()
 	w.wait(time.Hour)
 	w.decide()
-	require.Equal(t, "m1* 3/2  m2 2/3  standby=log-2,mesh-1", w.slotsOf("p0"), "mesh-2 is rolled back by another hot upgrade")
-	w.settle()
+	require.Equal(t, "m1* 3/2  m2 2/3  standby=log-2,mesh-1", w.formatSlots("p0"), "mesh-2 is rolled back by another hot upgrade")
+	w.runUntilStable()
 	w.wait(time.Minute)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=m1 mesh-2=empty", w.images("p0"), "it has the old version of both")
 }
 
 // A fixed revision is applied while one sidecar is ready and waits for another that fails.
 func TestTwoHotSidecarsAcceptFix(t *testing.T) {
-	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"))
-	w.bad["l2"] = true
+	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"))
+	w.neverReady["l2"] = true
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
-	w.settle()
-	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"))
+	w.runUntilStable()
+	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.formatSlots("p0"))
 	w.edit(twoHotSidecarsSpec("m2", "l3"))
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 log-1=empty log-2=l3 mesh-1=empty mesh-2=m2", w.images("p0"))
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
 // A rollback returns to the serving revision, even if that was not ready for long enough to be marked as good.
 func TestHotRollbackToServingRevision(t *testing.T) {
-	w := provenWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	good := w.pods["p0"].sidecars[setName].Good
 	w.edit(hotSpec("v2"))
-	w.settle()
+	w.runUntilStable()
 	w.wait(30 * time.Second)
-	w.settle()
+	w.runUntilStable()
 	second := w.pods["p0"].sidecars[setName].Revision
 	require.Equal(t, good, w.pods["p0"].sidecars[setName].Good)
-	w.bad["v3"] = true
+	w.neverReady["v3"] = true
 	w.edit(hotSpec("v3"))
-	w.settle()
+	w.runUntilStable()
 	w.wait(time.Hour)
-	w.settle()
-	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
+	w.runUntilStable()
+	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 	require.Equal(t, second, w.pods["p0"].sidecars[setName].Revision, "the recorded revision is the running one")
-	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.formatStatus())
 	w.wait(time.Minute)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, second, w.pods["p0"].sidecars[setName].Good)
 }
 
 // A rollback restores a container that the failed revision removed.
 func TestHotRollbackRestoresRemovedContainer(t *testing.T) {
-	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
-	w.bad["m2"] = true
+	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
+	w.neverReady["m2"] = true
 	w.edit(hotSpec("m2"))
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=m2", w.images("p0"))
 	w.wait(time.Hour)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=m1 mesh-2=empty", w.images("p0"))
 }
 
 // If the empty image cannot be pulled, the old container keeps running. It must not be mistaken for a new instance of
-// the same image: it has handed over, so neither slot would serve.
+// the same image: it has handed over, so neither hot-upgrade slot would serve.
 func TestHotStuckReset(t *testing.T) {
 	for _, detour := range []string{"", "another image that cannot be pulled", "and back"} {
 		t.Run(detour, func(t *testing.T) {
-			w := provenWorld(t, hotSpec("v1"))
+			w := rolledOutWorld(t, hotSpec("v1"))
 			w.unpullable["empty"], w.unpullable["bad"] = true, true
 			w.edit(hotSpec("v2"))
-			w.settle()
-			require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
-			require.Equal(t, process{image: "v1", version: "1", alt: "0"}, w.pods["p0"].running["mesh-1"].withoutHash())
+			w.runUntilStable()
+			require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
+			require.Equal(t, process{image: "v1", version: "1", peerVersion: "0"}, w.pods["p0"].running["mesh-1"].withoutHash())
 			if detour != "" {
 				w.edit(hotSpec("bad"))
-				w.settle()
+				w.runUntilStable()
 			}
 			if detour == "and back" {
 				w.edit(hotSpec("v2"))
-				w.settle()
+				w.runUntilStable()
 			}
 			w.edit(hotSpec("v1"))
 			w.decide()
 			for range 3 {
 				w.decide()
-				require.Contains(t, w.slotsOf("p0"), "v2 2/", "the old container does not prove the new revision")
+				require.Contains(t, w.formatSlots("p0"), "v2 2/", "the old container does not prove the new revision")
 			}
 			w.run("p0", "mesh-1")
-			require.Equal(t, "2", w.pods["p0"].running["mesh-1"].alt, "it takes over")
+			require.Equal(t, "2", w.pods["p0"].running["mesh-1"].peerVersion, "it takes over")
 			w.unpullable["empty"] = false
-			w.settle()
+			w.runUntilStable()
 			require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
-			require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+			require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 		})
 	}
 }
 
 // If the rollback fails too, the serving slot remains and retries stop.
 func TestHotRollbackFails(t *testing.T) {
-	w := provenWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(hotSpec("v2"))
-	w.settle()
+	w.runUntilStable()
 	w.wait(30 * time.Second)
-	w.settle()
-	w.bad["v2"], w.unpullable["v1"], w.bad["v3"] = true, true, true
+	w.runUntilStable()
+	w.neverReady["v2"], w.unpullable["v1"], w.neverReady["v3"] = true, true, true
 	w.edit(hotSpec("v3"))
 	for range 60 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
-	sandboxCreated := w.number
+	slotVersion := w.slotVersion
 	for range 60 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
-	require.Equal(t, sandboxCreated, w.number, "no upgrade is retried")
+	require.Equal(t, slotVersion, w.slotVersion, "no upgrade is retried")
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 	w.edit(hotSpec("v4"))
 	for range 4 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
 // If two sidecars serve different revisions and the last good one fails too, both keep their serving slots. That
 // combination matches no revision, so the pod does not count as updated.
 func TestTwoHotRollbackFails(t *testing.T) {
-	w := provenWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
-	w.bad["l2"], w.bad["m3"], w.unpullable["m1"] = true, true, true
+	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w.neverReady["l2"], w.neverReady["m3"], w.unpullable["m1"] = true, true, true
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
-	w.settle()
+	w.runUntilStable()
 	w.edit(twoHotSidecarsSpec("m3", "l2"))
 	for range 20 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=empty mesh-2=m2", w.images("p0"))
-	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.formatStatus())
 	w.edit(twoHotSidecarsSpec("m1", "l1"))
-	w.settle()
-	require.Equal(t, "1/1/0/0 p0:Updating", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/0/0 p0:Updating", w.formatStatus())
 	delete(w.unpullable, "m1")
 	for range 3 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
 	require.Equal(t, "app=app:1 log-1=l1 log-2=empty mesh-1=m1 mesh-2=empty", w.images("p0"))
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
 // The progress deadline does not run while the pod is stopped.
 func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
 	p := w.pods["p0"]
@@ -209,7 +209,7 @@ func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	w.wait(24 * time.Hour)
 	require.Empty(t, w.decide().Moves)
 	p.suspended, p.started = false, w.now
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 	require.NotContains(t, w.events, "p0 SidecarUpgradeFailed")
 }
@@ -217,7 +217,7 @@ func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 // A report from before an update does not prove the new revision.
 func TestStaleReportProvesNothing(t *testing.T) {
 	w := newWorld(t, 1, coldSpec("v1", ""))
-	w.settle()
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	w.decide()
 	w.runPod("p0")
@@ -233,12 +233,12 @@ func TestStaleReportProvesNothing(t *testing.T) {
 func TestNoRemovalDuringHotUpgrade(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
 	w.set = nil
 	require.Empty(t, w.decide().Moves)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1", w.images("p0"))
 }
 
@@ -246,16 +246,21 @@ func TestNoRemovalDuringHotUpgrade(t *testing.T) {
 // restart it without a peer.
 func TestHotRevertRestartsIdleProcess(t *testing.T) {
 	for what, happens := range map[string]func(w *world){
-		"handed over":   func(w *world) { w.decide() },
-		"started again": func(w *world) { w.crash("p0", "mesh-1"); w.restart("p0", "mesh-1"); w.bad["m2"] = true; w.decide() },
+		"handed over": func(w *world) { w.decide() },
+		"started again": func(w *world) {
+			w.crash("p0", "mesh-1")
+			w.restart("p0", "mesh-1")
+			w.neverReady["m2"] = true
+			w.decide()
+		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			w := provenWorld(t, hotSpec("m1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+			w := rolledOutWorld(t, hotSpec("m1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 			w.edit(hotSpec("m2"))
 			w.decide()
 			w.run("p0", "mesh-2")
 			happens(w)
-			w.bad["m2"] = true
+			w.neverReady["m2"] = true
 			w.decide()
 			w.wait(time.Hour)
 			w.decide()
@@ -265,8 +270,8 @@ func TestHotRevertRestartsIdleProcess(t *testing.T) {
 			w.run("p0", "mesh-1")
 			after := w.pods["p0"].running["mesh-1"]
 			require.NotEqual(t, before, after, "the slot is restarted")
-			require.Equal(t, "1/0", after.version+"/"+after.alt)
-			w.settle()
+			require.Equal(t, "1/0", after.version+"/"+after.peerVersion)
+			w.runUntilStable()
 			require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=empty", w.images("p0"))
 			require.Equal(t, after, w.pods["p0"].running["mesh-1"], "once")
 		})
@@ -277,20 +282,20 @@ func TestHotRevertRestartsIdleProcess(t *testing.T) {
 // restart the slot that handed over to it.
 func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 	for _, tookOver := range []bool{true, false} {
-		w := provenWorld(t, hotSpec("m1"))
-		w.bad["m2"], w.unpullable["m3"], w.unpullable["m4"] = true, true, true
+		w := rolledOutWorld(t, hotSpec("m1"))
+		w.neverReady["m2"], w.unpullable["m3"], w.unpullable["m4"] = true, true, true
 		w.edit(hotSpec("m2"))
-		w.settle()
+		w.runUntilStable()
 		w.edit(hotSpec("m3"))
-		w.settle()
+		w.runUntilStable()
 		w.edit(hotSpec("m4"))
-		w.settle()
+		w.runUntilStable()
 		require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=m2", w.images("p0"))
-		w.bad["m2"] = !tookOver
-		w.settle()
+		w.neverReady["m2"] = !tookOver
+		w.runUntilStable()
 		before := w.pods["p0"].running["mesh-1"]
 		w.edit(hotSpec("m1"))
-		w.settle()
+		w.runUntilStable()
 		require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=empty", w.images("p0"))
 		require.Equal(t, tookOver, before != w.pods["p0"].running["mesh-1"], "restarted only if it handed over")
 	}
@@ -300,7 +305,7 @@ func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 // recreated.
 func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 	for _, ended := range []bool{false, true} { // whether the runtime still has the previous instance
-		w := provenWorld(t, hotSpec("m1"))
+		w := rolledOutWorld(t, hotSpec("m1"))
 		w.unpullable["m2"] = true
 		w.edit(hotSpec("m2"))
 		w.decide()
@@ -309,51 +314,52 @@ func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 		w.crash("p0", "mesh-1")
 		before := p.running["mesh-1"]
 		w.start(p, c, 1)
-		made := p.running["mesh-1"]
-		require.Equal(t, "2", made.alt)
+		created := p.running["mesh-1"]
+		require.Equal(t, "2", created.peerVersion)
 		delete(p.running, "mesh-1") // it was not started yet
 		if ended {
 			p.running["mesh-1"] = before
 		}
 		w.edit(hotSpec("m1"))
 		w.decide()
-		p.running["mesh-1"] = made
-		w.settle()
+		p.running["mesh-1"] = created
+		w.runUntilStable()
 		require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=empty", w.images("p0"))
-		require.Equal(t, "0", p.running["mesh-1"].alt)
+		require.Equal(t, "0", p.running["mesh-1"].peerVersion)
 	}
 }
 
 // Rolling back a revision that was never ready does not restart the serving slot.
 func TestHotRevertKeepsServingSlot(t *testing.T) {
-	w := provenWorld(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutWorld(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
 	before := w.pods["p0"].running["mesh-1"]
-	w.bad["m2"] = true
+	w.neverReady["m2"] = true
 	w.edit(hotSpec("m2"))
-	w.settle()
+	w.runUntilStable()
 	w.wait(time.Hour)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=empty", w.images("p0"))
 	require.Equal(t, before, w.pods["p0"].running["mesh-1"])
 }
 
-// A slot whose swap is blocked by a container that never becomes ready must not delay the fix for that container.
-func TestHotFixWithBlockedSwap(t *testing.T) {
+// A slot whose in-place update is blocked by a container that never becomes ready must not delay the fix for that
+// container.
+func TestHotFixWithBlockedInPlaceUpdate(t *testing.T) {
 	spec := func(mesh, log string) string {
 		return hotSpec(mesh) + fmt.Sprintf("\n- {name: log, image: %q}", log)
 	}
-	w := provenWorld(t, spec("m1", "l1"))
-	w.bad["l2"] = true
+	w := rolledOutWorld(t, spec("m1", "l1"))
+	w.neverReady["l2"] = true
 	w.edit(spec("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
 	w.run("p0", "log")
 	w.decide()
 	w.decide()
-	require.Equal(t, "empty 0/2  m2* 2/0  standby=mesh-1", w.slotsOf("p0"))
+	require.Equal(t, "empty 0/2  m2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 	w.edit(spec("m2", "l3"))
-	require.Empty(t, w.decide().Moves, "mesh-1 is being swapped")
-	w.swapBlocked = "mesh-1"
+	require.Empty(t, w.decide().Moves, "mesh-1 is being updated in place")
+	w.updateBlocked = "mesh-1"
 	w.decide()
 	require.Contains(t, w.events, "p0 SidecarUpdate")
 	c, _ := pod.Find(&w.pods["p0"].effective.Spec, "log")

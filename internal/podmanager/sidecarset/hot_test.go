@@ -22,8 +22,8 @@ containers:
   upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}`, image)
 }
 
-// slotsOf formats both slots as "image version/alt", and marks the working slot with *.
-func (w *world) slotsOf(name string) string {
+// formatSlots formats both hot-upgrade slots as "image version/alt", and marks the working slot with *.
+func (w *world) formatSlots(name string) string {
 	p := w.pods[name]
 	var out []string
 	for _, slot := range []string{"mesh-1", "mesh-2"} {
@@ -41,48 +41,48 @@ func (w *world) slotsOf(name string) string {
 // TestHotUpgrade checks the images, the working slot and the versions after each step.
 func TestHotUpgrade(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
-	w.settle()
-	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.slotsOf("p0"))
+	w.runUntilStable()
+	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.formatSlots("p0"))
 	w.edit(hotSpec("v2"))
 	hash := w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash]
 	w.decide()
-	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"))
+	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.formatSlots("p0"))
 	upgraded := w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash]
 	require.NotEqual(t, hash, upgraded)
 	require.Empty(t, w.decide().Moves, "the new slot is not ready")
 	w.run("p0", "mesh-2")
-	require.Equal(t, process{image: "v2", version: "2", alt: "1"}, w.pods["p0"].running["mesh-2"].withoutHash())
+	require.Equal(t, process{image: "v2", version: "2", peerVersion: "1"}, w.pods["p0"].running["mesh-2"].withoutHash())
 	w.decide()
-	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
+	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 	require.Equal(t, upgraded, w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash], "the hash is that of the new revision")
 	w.edit(hotSpec("v3"))
 	require.Empty(t, w.decide().Moves, "the old slot is still running")
 	w.run("p0", "mesh-1")
 	w.decide()
 	w.decide()
-	require.Equal(t, "v3* 3/2  v2 2/3  standby=mesh-1", w.slotsOf("p0"))
+	require.Equal(t, "v3* 3/2  v2 2/3  standby=mesh-1", w.formatSlots("p0"))
 	w.run("p0", "mesh-1")
 	w.decide()
-	require.Equal(t, "v3* 3/0  empty 0/3  standby=mesh-2", w.slotsOf("p0"))
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	require.Equal(t, "v3* 3/0  empty 0/3  standby=mesh-2", w.formatSlots("p0"))
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 mesh-1=v3 mesh-2=empty", w.images("p0"))
 }
 
 // TestHotRollback reverts the set while the new revision is failing.
 func TestHotRollback(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
-	w.settle()
-	w.bad["v2"] = true
+	w.runUntilStable()
+	w.neverReady["v2"] = true
 	w.edit(hotSpec("v2"))
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=v2", w.images("p0"))
 	w.edit(hotSpec("v1"))
 	w.decide()
-	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.slotsOf("p0"))
+	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.formatSlots("p0"))
 	require.Contains(t, w.pods["p0"].sidecars[setName].Hot["mesh"].Phase, pod.SlotReverting)
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
 }
 
@@ -91,19 +91,19 @@ func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
 			w := newWorld(t, 2, hotSpec("v1"))
-			w.settle()
-			w.bad["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
+			w.runUntilStable()
+			w.neverReady["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(hotSpec("bad"))
-			w.settle()
-			require.Equal(t, "2/1/1/0 p0:Updating p1:Old", w.states())
-			require.Equal(t, "v1 1/2  bad* 2/1  standby=mesh-2", w.slotsOf("p0"), "the old slot serves, and the pod stays ready")
+			w.runUntilStable()
+			require.Equal(t, "2/1/1/0 p0:Updating p1:Old", w.formatStatus())
+			require.Equal(t, "v1 1/2  bad* 2/1  standby=mesh-2", w.formatSlots("p0"), "the old slot serves, and the pod stays ready")
 			require.True(t, w.member(w.pods["p0"]).Ready)
 			w.wait(time.Hour)
-			w.settle()
-			require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.states())
+			w.runUntilStable()
+			require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.formatStatus())
 			w.edit(hotSpec("v2"))
-			w.settle()
-			require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.states())
+			w.runUntilStable()
+			require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())
 			require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 		})
 	}
@@ -113,26 +113,26 @@ func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 func TestHotFailures(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
-	w.settle()
-	w.bad["v2"] = true
+	w.runUntilStable()
+	w.neverReady["v2"] = true
 	w.edit(hotSpec("v2"))
-	w.settle()
+	w.runUntilStable()
 	for range 3 {
-		require.Equal(t, "1/1/0/0 p0:Updating", w.states())
+		require.Equal(t, "1/1/0/0 p0:Updating", w.formatStatus())
 		w.crash("p0", "mesh-2")
 		w.restart("p0", "mesh-2")
 		w.decide()
 	}
 	require.Equal(t, []string{"p0 SidecarUpdate", "p0 SidecarUpgradeFailed"}, w.events)
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
-	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.formatStatus())
 	w.wait(time.Hour)
-	w.settle()
-	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states(), "the revision is not retried")
+	w.runUntilStable()
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.formatStatus(), "the revision is not retried")
 	w.edit(hotSpec("v3"))
-	w.settle()
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 }
 
 // If the set is deleted during an upgrade, the pod ends up with whichever revision works.
@@ -146,14 +146,14 @@ func TestHotDeleted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 1, hotSpec("v1"))
-			w.settle()
-			w.bad["v2"] = c.bad
+			w.runUntilStable()
+			w.neverReady["v2"] = c.bad
 			w.edit(hotSpec("v2"))
 			w.decide()
 			w.set = nil
-			w.settle()
+			w.runUntilStable()
 			w.wait(time.Hour)
-			w.settle()
+			w.runUntilStable()
 			require.Equal(t, c.want, w.images("p0"))
 			require.False(t, hotUpgrading(w.pods["p0"].sidecars[setName]))
 		})
@@ -161,18 +161,18 @@ func TestHotDeleted(t *testing.T) {
 	t.Run("with the policy Remove", func(t *testing.T) {
 		w := newWorld(t, 1, hotSpec("v1"))
 		w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
-		w.settle()
+		w.runUntilStable()
 		w.edit(hotSpec("v2"))
 		w.decide()
 		w.set = nil
-		w.settle()
+		w.runUntilStable()
 		require.Equal(t, "app=app:1", w.images("p0"))
 		require.Empty(t, w.pods["p0"].effective.Annotations, "the set's annotations are removed")
 	})
 }
 
-func hotUpgrading(has pod.Injection) bool {
-	for _, s := range has.Hot {
+func hotUpgrading(inj pod.Injection) bool {
+	for _, s := range inj.Hot {
 		if s.Phase != pod.SlotStable {
 			return true
 		}
@@ -183,27 +183,27 @@ func hotUpgrading(has pod.Injection) bool {
 // A pause prevents new upgrades, but lets those in progress finish.
 func TestHotPausedMidway(t *testing.T) {
 	w := newWorld(t, 2, hotSpec("v1"))
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
 	w.edit(hotSpec("v2") + "\nupdateStrategy: {paused: true}")
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p1"))
-	require.Equal(t, "2/1/2/1 p0:Updated p1:Old", w.states())
+	require.Equal(t, "2/1/2/1 p0:Updated p1:Old", w.formatStatus())
 }
 
 // An upgrade survives a crash of either slot, and a reboot.
 func TestHotCrashes(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
 	w.crash("p0", "mesh-1")
 	w.restart("p0", "mesh-1")
-	require.Equal(t, process{image: "v1", version: "1", alt: "2", restarts: 1}, w.pods["p0"].running["mesh-1"].withoutHash(), "the old slot sees a newer peer and stays idle")
+	require.Equal(t, process{image: "v1", version: "1", peerVersion: "2", restarts: 1}, w.pods["p0"].running["mesh-1"].withoutHash(), "the old slot sees a newer peer and stays idle")
 	w.reboot()
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
 }
 
@@ -217,18 +217,18 @@ containers:
 - {name: log, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}`, a, b)
 	}
 	w := newWorld(t, 1, two("m1", "l1"))
-	w.settle()
+	w.runUntilStable()
 	w.edit(two("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
 	w.decide()
-	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"), "the other sidecar is not ready")
+	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.formatSlots("p0"), "the other sidecar is not ready")
 	w.run("p0", "log-2")
 	w.decide()
-	require.Equal(t, "empty 0/2  m2* 2/0  standby=log-1,mesh-1", w.slotsOf("p0"))
-	w.settle()
+	require.Equal(t, "empty 0/2  m2* 2/0  standby=log-1,mesh-1", w.formatSlots("p0"))
+	w.runUntilStable()
 	w.edit(two("m2", "l3"))
-	w.settle()
+	w.runUntilStable()
 	require.Equal(t, "app=app:1 log-1=l3 log-2=empty mesh-1=empty mesh-2=m2", w.images("p0"), "the unchanged sidecar is not upgraded")
 }
 
@@ -237,23 +237,23 @@ func TestMinReady(t *testing.T) {
 	w := newWorld(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationMinReady, "30")
 	w.wait(time.Minute)
-	w.settle()
+	w.runUntilStable()
 	w.wait(time.Minute)
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2"))
-	w.settle()
-	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"))
-	require.Equal(t, w.now.Add(30*time.Second), w.last.WakeAt)
+	w.runUntilStable()
+	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.formatSlots("p0"))
+	require.Equal(t, w.now.Add(30*time.Second), w.lastDecision.WakeAt)
 	w.wait(20 * time.Second)
 	w.crash("p0", "mesh-2")
 	w.decide()
 	w.restart("p0", "mesh-2")
 	w.wait(20 * time.Second)
-	w.settle()
-	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"), "the minimum time starts over")
+	w.runUntilStable()
+	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.formatSlots("p0"), "the minimum time starts over")
 	w.wait(30 * time.Second)
-	w.settle()
-	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
+	w.runUntilStable()
+	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 }
 
 // TestEmptySlot: the slot that does not serve has resources and probes of its own.
@@ -270,7 +270,7 @@ func TestEmptySlot(t *testing.T) {
 	require.NotNil(t, serving.LivenessProbe)
 	require.Equal(t, "1m", empty.Resources.Requests.Cpu().String())
 	require.Nil(t, empty.LivenessProbe)
-	w.settle()
+	w.runUntilStable()
 	w.edit(hotSpec("v2") + "\n  resources: {requests: {cpu: \"1\"}}\n  livenessProbe: {exec: {command: [check]}}")
 	w.decide()
 	next, _ := pod.Find(&p.effective.Spec, "mesh-2")
@@ -283,19 +283,19 @@ func TestEmptySlotEdited(t *testing.T) {
 	w := newWorld(t, 0, hotSpec("v1"))
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
-	w.settle()
-	asks := func(slot string) string {
+	w.runUntilStable()
+	cpuRequest := func(slot string) string {
 		c, _ := pod.Find(&p.effective.Spec, slot)
 		return c.Resources.Requests.Cpu().String()
 	}
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "2m"}}}}`)
-	w.settle()
-	w.compose(p)
-	require.Equal(t, "1m", asks("mesh-2"))
-	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+	w.runUntilStable()
+	w.injectSidecars(p)
+	require.Equal(t, "1m", cpuRequest("mesh-2"))
+	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	w.edit(hotSpec("v2"))
-	w.settle()
-	require.Equal(t, "2m", asks("mesh-1"))
+	w.runUntilStable()
+	require.Equal(t, "2m", cpuRequest("mesh-1"))
 }
 
 // TestHotVolumes: while two versions run, both have their volumes and secrets.
@@ -303,7 +303,7 @@ func TestHotVolumes(t *testing.T) {
 	version := func(n int) string {
 		return hotSpec("v1") + fmt.Sprintf("\n  volumeMounts: [{name: v%d, mountPath: /x}]\nvolumes: [{name: v%d, emptyDir: {}}]\nimagePullSecrets: [{name: s%d}]", n, n, n)
 	}
-	w := provenWorld(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+	w := rolledOutWorld(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	for n := 2; n < 5; n++ {
 		w.edit(version(n))
 		w.decide()
@@ -316,7 +316,7 @@ func TestHotVolumes(t *testing.T) {
 		}
 		require.ElementsMatch(t, []string{fmt.Sprintf("v%d", n-1), fmt.Sprintf("v%d", n)}, volumes)
 		require.Subset(t, secrets, []string{fmt.Sprintf("s%d", n-1), fmt.Sprintf("s%d", n)})
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Minute)
 	}
 }

@@ -40,7 +40,7 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 }
 
 // changedVolumes names the volumes that the sidecars of next use, and that the pod got with another source.
-func (p injectedSet) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []string) {
+func (p injectedSet) changedVolumes(declared *corev1.Pod, next *kruise.SidecarSet) (out []string) {
 	var existing []corev1.Volume
 	for _, s := range p.versions() {
 		existing = append(existing, s.Spec.Volumes...)
@@ -52,7 +52,7 @@ func (p injectedSet) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (o
 	for _, v := range next.Spec.Volumes {
 		named := func(o corev1.Volume) bool { return o.Name == v.Name }
 		at := slices.IndexFunc(existing, named)
-		if at >= 0 && used[v.Name] && !slices.ContainsFunc(own.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(existing[at], v) {
+		if at >= 0 && used[v.Name] && !slices.ContainsFunc(declared.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(existing[at], v) {
 			out = append(out, fmt.Sprintf("spec.volumes[%s]", v.Name))
 		}
 	}

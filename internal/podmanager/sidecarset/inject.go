@@ -27,8 +27,8 @@ func (l Library) Of(revision string) *kruise.SidecarSet { return l[SetRevision(r
 
 // keepsContainer reports whether a container keeps running in an update between two revisions of a pod.
 func (l Library) keepsContainer(base, from, to string) bool {
-	sum := valuesOf(to)[base]
-	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (sum == "" || sum == valuesOf(from)[base])
+	configHash := configHashesOf(to)[base]
+	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (configHash == "" || configHash == configHashesOf(from)[base])
 }
 
 // NewInjections returns the initial injection state of a new pod.
@@ -43,7 +43,7 @@ func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 	return out
 }
 
-// newSlots returns the slots of a revision's hot-upgrade containers. It reuses those in old; in new ones, the first
+// newSlots returns the hot-upgrade slots of a revision's containers. It reuses those in old; in new ones, the first
 // slot serves.
 func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
 	var out map[string]pod.Slots
@@ -92,12 +92,12 @@ func Inject(p *corev1.Pod, state pod.Sidecars, library Library) (*corev1.Pod, er
 
 // injector holds the state of one call of Inject.
 type injector struct {
-	from, out *corev1.Pod
-	sets      []injectedSet
+	declared, out *corev1.Pod
+	sets          []injectedSet
 }
 
 func newInjector(p *corev1.Pod, state pod.Sidecars, library Library) (injector, error) {
-	in := injector{from: p}
+	in := injector{declared: p}
 	for name, inj := range state {
 		set := injectedSet{name: name, state: inj, library: library}
 		var err error
@@ -259,13 +259,13 @@ func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.C
 
 // merge inserts sidecars before and after a pod's own containers. A sidecar replaces a container of the same name if
 // the pod allows that.
-func (in *injector) merge(field string, own []corev1.Container, sidecars []sidecar) ([]corev1.Container, error) {
+func (in *injector) merge(field string, declared []corev1.Container, sidecars []sidecar) ([]corev1.Container, error) {
 	var before, after []corev1.Container
-	out := slices.Clone(own)
+	out := slices.Clone(declared)
 	for _, s := range sidecars {
-		at := slices.IndexFunc(own, func(c corev1.Container) bool { return c.Name == s.Name })
+		at := slices.IndexFunc(declared, func(c corev1.Container) bool { return c.Name == s.Name })
 		switch {
-		case at >= 0 && !allows(in.from.Annotations[AllowReplaceAnnotation], s.Name):
+		case at >= 0 && !allows(in.declared.Annotations[AllowReplaceAnnotation], s.Name):
 			return nil, fmt.Errorf("cannot inject SidecarSet %s: spec.%s[%d] of the pod has the same name as sidecar %q; rename it, or "+
 				"list it in the annotation %s to let the sidecar replace it",
 				s.set, field, at, s.Name, AllowReplaceAnnotation)

@@ -38,7 +38,7 @@ func podFrom(t *testing.T, text string) *corev1.Pod {
 	return p
 }
 
-func named(t *testing.T, name, spec string) sidecarset.Version {
+func namedRevision(t *testing.T, name, spec string) sidecarset.Version {
 	t.Helper()
 	s := kruise.WithDefaults(setOf(t, spec))
 	s.Name = name
@@ -87,10 +87,10 @@ func env(c *corev1.Container) string {
 
 // The position of injected containers does not depend on the order of the sets.
 func TestContainerOrder(t *testing.T) {
-	b := named(t, "b", `
+	b := namedRevision(t, "b", `
 containers: [{name: b2, image: x}, {name: b1, image: x, podInjectPolicy: AfterAppContainer}]
 initContainers: [{name: z, image: x}, {name: first, image: x, podInjectPolicy: BeforeAppContainer}]`)
-	a := named(t, "a", "containers: [{name: a1, image: x}]\ninitContainers: [{name: m, image: x}]")
+	a := namedRevision(t, "a", "containers: [{name: a1, image: x}]\ninitContainers: [{name: m, image: x}]")
 	for _, versions := range [][]sidecarset.Version{{a, b}, {b, a}} {
 		out := inject(t, podFrom(t, shopPod), versions...)
 		require.Equal(t, "a1 b2 app late b1", containerNames(out.Spec.Containers))
@@ -103,10 +103,10 @@ initContainers: [{name: z, image: x}, {name: first, image: x, podInjectPolicy: B
 
 // A sidecar replaces a container of the same name only if the pod allows that.
 func TestReplace(t *testing.T) {
-	set := named(t, "mesh", `containers: [{name: late, image: "mesh:1"}]`)
+	set := namedRevision(t, "mesh", `containers: [{name: late, image: "mesh:1"}]`)
 	_, err := injectNew(podFrom(t, shopPod), set)
 	require.EqualError(t, err, `cannot inject SidecarSet mesh: spec.containers[1] of the pod has the same name as sidecar "late"; rename it, or list it in the annotation nodelet.dev/allow-replace to let the sidecar replace it`)
-	init := named(t, "mesh", `initContainers: [{name: seed, image: "mesh:1"}]`)
+	init := namedRevision(t, "mesh", `initContainers: [{name: seed, image: "mesh:1"}]`)
 	_, err = injectNew(podFrom(t, shopPod), init)
 	require.ErrorContains(t, err, "spec.initContainers[0] of the pod")
 	for _, allowed := range []string{"late", "app, late", "*"} {
@@ -124,7 +124,7 @@ func TestReplace(t *testing.T) {
 
 // TestShares covers the mounts, devices and variables that sidecars share with the pod's containers.
 func TestShares(t *testing.T) {
-	out := inject(t, podFrom(t, shopPod), named(t, "mesh", `
+	out := inject(t, podFrom(t, shopPod), namedRevision(t, "mesh", `
 containers:
 - name: all
   image: x
@@ -153,7 +153,7 @@ func TestTransferEnv(t *testing.T) {
 		"[{sourceContainerName: app, envName: PORT}, {sourceContainerName: app, envName: PORT}]":                                   "PORT=80",
 		"[{sourceContainerName: app, sourceContainerNameFrom: {fieldRef: {fieldPath: \"metadata.labels['no']\"}}, envName: PORT}]": "",
 	} {
-		out := inject(t, podFrom(t, shopPod), named(t, "mesh", "containers: [{name: c, image: x, env: [{name: HOME, value: /c}], transferEnv: "+transfer+"}]"))
+		out := inject(t, podFrom(t, shopPod), namedRevision(t, "mesh", "containers: [{name: c, image: x, env: [{name: HOME, value: /c}], transferEnv: "+transfer+"}]"))
 		require.Equal(t, strings.TrimSpace("HOME=/c IS_INJECTED=true "+want), env(&out.Spec.Containers[0]), transfer)
 	}
 }
@@ -161,11 +161,11 @@ func TestTransferEnv(t *testing.T) {
 // Only used volumes are added, and the pod's own take precedence.
 func TestVolumesAndSecrets(t *testing.T) {
 	out := inject(t, podFrom(t, shopPod),
-		named(t, "a", `
+		namedRevision(t, "a", `
 containers: [{name: c, image: x, volumeMounts: [{name: cfg, mountPath: /c}, {name: tmp, mountPath: /t}]}]
 volumes: [{name: cfg, emptyDir: {}}, {name: tmp, emptyDir: {}}, {name: spare, emptyDir: {}}]
 imagePullSecrets: [{name: one}, {name: two}]`),
-		named(t, "b", `
+		namedRevision(t, "b", `
 initContainers: [{name: i, image: x, volumeMounts: [{name: seeds, mountPath: /s}]}]
 containers: [{name: d, image: x}]
 volumes: [{name: seeds, emptyDir: {}}, {name: tmp, hostPath: {path: /b}}]
@@ -191,7 +191,7 @@ func TestPatches(t *testing.T) {
 		"merge with invalid JSON":          {`{patchPolicy: MergePatchJson, annotations: {json: '{'}}`, "", "", "cannot inject SidecarSet mesh: spec.patchPodMetadata[0]: cannot merge annotation json into"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			set := named(t, "mesh", "containers: [{name: c, image: x}]\npatchPodMetadata: ["+c.patch+"]")
+			set := namedRevision(t, "mesh", "containers: [{name: c, image: x}]\npatchPodMetadata: ["+c.patch+"]")
 			out, err := injectNew(podFrom(t, shopPod), set)
 			if c.err != "" {
 				require.ErrorContains(t, err, c.err)
@@ -205,7 +205,7 @@ func TestPatches(t *testing.T) {
 
 // The annotations match OpenKruise's format exactly.
 func TestHashAnnotations(t *testing.T) {
-	mesh := named(t, "mesh", `
+	mesh := namedRevision(t, "mesh", `
 containers: [{name: b, image: "x:1"}, {name: a, image: "x:1"}]
 initContainers: [{name: nat, image: "x:1", restartPolicy: Always}, {name: plain, image: "x:1"}]`)
 	out := inject(t, podFrom(t, shopPod), mesh)
@@ -217,7 +217,7 @@ initContainers: [{name: nat, image: "x:1", restartPolicy: Always}, {name: plain,
 }
 
 func TestHotUpgradeSlots(t *testing.T) {
-	out := inject(t, podFrom(t, shopPod), named(t, "mesh", `
+	out := inject(t, podFrom(t, shopPod), namedRevision(t, "mesh", `
 containers: [{name: mesh, image: "mesh:1", command: [run], upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: "empty:1"}}, {name: other, image: x}]`))
 	require.Equal(t, "mesh-1 mesh-2 other app late", containerNames(out.Spec.Containers))
 	first, second := out.Spec.Containers[0], out.Spec.Containers[1]

@@ -75,11 +75,11 @@ func TestOverlap(t *testing.T) {
 			a, b := setOf(t, "selector: "+c.a), setOf(t, "selector: "+c.b)
 			require.Equal(t, c.want, sidecarset.Overlap(a, b))
 			require.Equal(t, c.want, sidecarset.Overlap(b, a))
-			everywhere := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.a)
-			exists := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.b)
-			require.Equal(t, c.want, sidecarset.Overlap(everywhere, exists))
-			exists.Spec.NamespaceSelector = nil
-			require.True(t, sidecarset.Overlap(everywhere, exists))
+			first := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.a)
+			second := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.b)
+			require.Equal(t, c.want, sidecarset.Overlap(first, second))
+			second.Spec.NamespaceSelector = nil
+			require.True(t, sidecarset.Overlap(first, second))
 		})
 	}
 }

@@ -62,13 +62,13 @@ type ContainerState struct {
 	Outdated bool
 	Restarts int32
 	ImageID  string
-	// Problem is the error that the container is waiting on, or "". SwapBlocked means that its swap waits for those of
-	// other containers.
+	// Problem is the error that the container is waiting on, or "". SwapBlocked means that its in-place update waits
+	// for those of other containers.
 	Problem     string
 	SwapBlocked bool
 }
 
-// restarts returns the restart counts of a container's slots.
+// restarts returns the restart counts of a container's hot-upgrade slots.
 func (m *Member) restarts(base string, s pod.Slots) [2]int32 {
 	names := kruise.SlotNames(base)
 	out := [2]int32{m.Containers[names[0]].Restarts, m.Containers[names[1]].Restarts}

@@ -16,7 +16,7 @@ const (
 	AnnotationInjected = "kruise.io/sidecarset-injected-list"
 	// AnnotationInPlace holds the containers' image IDs from before the latest update.
 	AnnotationInPlace = "kruise.io/sidecarset-inplace-update-state"
-	// AnnotationWorking maps each hot-upgrade container to its working slot.
+	// AnnotationWorking maps each sidecar to the hot-upgrade slot with its newest version.
 	AnnotationWorking = "kruise.io/sidecarset-working-hotupgrade-container"
 	// versionPrefix and versionAltPrefix, followed by a slot's name, hold its own version and that of its peer.
 	versionPrefix    = "version.sidecarset.kruise.io/"

@@ -41,7 +41,7 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 func (l Library) ColdSwaps(from string, to Revision, values Values) (out []corev1.Container) {
 	for _, name := range longRunningNames(to.Set) {
 		c := kruise.FindContainer(to.Set, name)
-		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keepsContainer(name, from, withValues(to.Name, values)) {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keepsContainer(name, from, withConfigHashes(to.Name, values)) {
 			out = append(out, c.Container)
 		}
 	}

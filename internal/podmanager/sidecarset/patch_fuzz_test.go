@@ -32,7 +32,7 @@ func FuzzPatchPodMetadata(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, old, value string, exists bool) {
 		patched := func(policy kruise.PatchPolicy, old string, exists bool) (string, error) {
-			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
+			s := defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")
 			s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: policy, Annotations: map[string]string{"key": value}}}
 			p := &corev1.Pod{}
 			if exists {

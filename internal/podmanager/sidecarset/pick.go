@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// pick chooses the pods to update now.
-func (d *decider) pick(matched []Matched) {
+// selectPodsToUpdate chooses the pods to update now.
+func (d *decider) selectPodsToUpdate(matched []Matched) {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	switch {
 	case u.Type == kruise.NotUpdate, u.Paused, d.out.Fallback != "":
@@ -32,23 +32,23 @@ func (d *decider) pick(matched []Matched) {
 	}
 	for i := range matched {
 		p, m := &matched[i], members[matched[i].Key]
-		p.Unproven, p.TargetProven = m.Injection != nil && !d.isProven(m.Injection.Revision), d.isProven(d.target(m))
-		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedValues, d.target(m))
+		p.Unproven, p.TargetProven = m.Injection != nil && !d.isProven(m.Injection.Revision), d.isProven(d.targetRevision(m))
+		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedValues, d.targetRevision(m))
 	}
 	for _, key := range Pick(u, matched) {
 		m := members[key]
 		if m.Injection == nil {
-			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.target(m)}}, d.Now)[d.latest.Set.Name]
+			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.targetRevision(m)}}, d.Now)[d.latest.Set.Name]
 			inj.Live = true
 			message := "Adding the containers of SidecarSet " + d.Name + " to the running pod"
-			d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
+			d.addPodUpdate(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
 			continue
 		}
-		inj := d.upgradeInjection(m, *m.Injection, d.target(m))
+		inj := d.upgradeInjection(m, *m.Injection, d.targetRevision(m))
 		inj.Refused, inj.Cause = "", ""
 		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s",
 			d.Name, formatRevision(m.Injection.Revision), formatRevision(inj.Revision))
-		d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonUpdate, Message: message})
+		d.addPodUpdate(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonUpdate, Message: message})
 	}
 }
 

@@ -90,7 +90,7 @@ func (d *decider) waitingState(r Row) string {
 }
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
-// Its row may still show the failure of an earlier revision.
+// Its update status may still show the failure of an earlier revision.
 func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
 	switch {
 	case p.RolledBack:

@@ -18,27 +18,27 @@ func TestProgressFollowsStrategy(t *testing.T) {
 		"updateStrategy: {selector: {matchLabels: {name: p1}}}": "Updated: 1 of 3",
 	} {
 		w := newWorld(t, 3, coldSpec("v1", ""))
-		w.settle()
+		w.runUntilStable()
 		w.edit(coldSpec("v2", more))
-		w.settle()
-		require.Equal(t, want+" pods updated and ready", w.last.Progress.State+": "+w.last.Progress.Message, more)
+		w.runUntilStable()
+		require.Equal(t, want+" pods updated and ready", w.lastDecision.Progress.State+": "+w.lastDecision.Progress.Message, more)
 	}
 }
 
 func TestProgressOfRevertIsNotStale(t *testing.T) {
 	w := newWorld(t, 2, coldSpec("v1", ""))
-	w.bad["v2"] = true
-	w.settle()
+	w.neverReady["v2"] = true
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
-	w.settle()
+	w.runUntilStable()
 	w.wait(time.Hour)
 	require.Equal(t, sidecarset.StateFailed, w.decide().Progress.State)
-	require.Equal(t, "p0", w.last.Progress.Pod.Name)
+	require.Equal(t, "p0", w.lastDecision.Progress.Pod.Name)
 
 	w.edit(coldSpec("v1", ""))
 	for range 3 {
-		require.Equal(t, sidecarset.StateUpdating, w.decide().Progress.State, "the container is not swapped yet")
+		require.Equal(t, sidecarset.StateUpdating, w.decide().Progress.State, "the container is not updated yet")
 	}
-	w.settle()
-	require.Equal(t, sidecarset.StateUpdated, w.last.Progress.State)
+	w.runUntilStable()
+	require.Equal(t, sidecarset.StateUpdated, w.lastDecision.Progress.State)
 }

@@ -67,7 +67,7 @@ func (in *injector) annotateState() {
 	in.annotateHandover()
 }
 
-// annotateHandover writes the slot overrides for the pod's worker.
+// annotateHandover writes the hot-upgrade slot overrides for the pod's worker.
 func (in *injector) annotateHandover() {
 	all := map[string]pod.SlotOverride{}
 	for _, p := range in.sets {
@@ -124,7 +124,7 @@ func (in *injector) annotateStandby(standby []string) {
 		return
 	}
 	slices.Sort(standby)
-	if own := in.from.Annotations[pod.StandbyAnnotation]; own != "" {
+	if own := in.declared.Annotations[pod.StandbyAnnotation]; own != "" {
 		standby = append([]string{own}, standby...)
 	}
 	in.annotate(pod.StandbyAnnotation, strings.Join(standby, ","))

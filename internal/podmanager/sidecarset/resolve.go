@@ -52,8 +52,8 @@ func Resolve(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (ac
 	for _, name := range sortedNames(s.active) {
 		accepted = append(accepted, s.active[name])
 	}
-	sort.SliceStable(s.refused, func(i, j int) bool { return s.refused[i].Set.Name < s.refused[j].Set.Name })
-	return accepted, s.refused
+	sort.SliceStable(s.rejected, func(i, j int) bool { return s.rejected[i].Set.Name < s.rejected[j].Set.Name })
+	return accepted, s.rejected
 }
 
 // resolver holds the state of one call of Resolve. All maps are keyed by set name.
@@ -62,7 +62,7 @@ type resolver struct {
 	next   map[string]*kruise.SidecarSet // valid in isolation
 	active map[string]*kruise.SidecarSet // active after the call
 
-	refused []Rejection
+	rejected []Rejection
 }
 
 // deduplicate picks one set per name: that from the source of the active set, or else from the first source by name.
@@ -77,7 +77,7 @@ func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
 			s.next[set.Name] = set
 			continue
 		}
-		s.refused = append(s.refused, Rejection{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
+		s.rejected = append(s.rejected, Rejection{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
 			field.Forbidden(field.NewPath("metadata", "name"),
 				existing.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
@@ -116,7 +116,7 @@ func (s *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	default:
 		s.next[name] = before
 	}
-	s.refused = append(s.refused, r)
+	s.rejected = append(s.rejected, r)
 }
 
 // samePatches reports whether an update leaves the labels and patches unchanged, which are all that the whitelist
@@ -151,7 +151,7 @@ func (s *resolver) acceptIndividually() {
 	}
 	for _, names := range [][]string{edited, added} {
 		for _, name := range s.accept(names) {
-			s.refused = append(s.refused, Rejection{
+			s.rejected = append(s.rejected, Rejection{
 				Set: s.next[name], Reason: RefusedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
 			})
 		}

@@ -45,8 +45,8 @@ func versions(sets []*kruise.SidecarSet) string {
 	return strings.Join(out, " ")
 }
 
-// refusals formats rejected sets as name:Reason, with "(kept)" if the previous version remains active.
-func refusals(list []sidecarset.Rejection) string {
+// formatRejections formats rejected sets as name:Reason, with "(kept)" if the previous version remains active.
+func formatRejections(list []sidecarset.Rejection) string {
 	var out []string
 	for _, r := range list {
 		kept := ""
@@ -62,8 +62,8 @@ func refusals(list []sidecarset.Rejection) string {
 func TestResolve(t *testing.T) {
 	type sets = []*kruise.SidecarSet
 	for name, c := range map[string]struct {
-		active, wanted sets
-		now, refused   string
+		active, desired sets
+		now, refused    string
 	}{
 		"all new":                      {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
 		"a new version":                {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
@@ -90,15 +90,15 @@ func TestResolve(t *testing.T) {
 		"another base":                              {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Resolve(c.active, c.wanted, nil)
+			now, refused := sidecarset.Resolve(c.active, c.desired, nil)
 			require.Equal(t, c.now, versions(now))
-			require.Equal(t, c.refused, refusals(refused))
+			require.Equal(t, c.refused, formatRejections(refused))
 			for _, r := range refused {
 				require.NotEmpty(t, r.Errors)
 			}
-			again, same := sidecarset.Resolve(now, c.wanted, nil)
+			again, same := sidecarset.Resolve(now, c.desired, nil)
 			require.Equal(t, now, again, "a second call changes nothing")
-			require.Equal(t, refusals(refused), refusals(same))
+			require.Equal(t, formatRejections(refused), formatRejections(same))
 		})
 	}
 	_, refused := sidecarset.Resolve(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil)
@@ -116,8 +116,8 @@ func TestResolveWhitelist(t *testing.T) {
 	}
 	list := &corev1.ConfigMap{Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^good"]}]}`}}
 	for name, c := range map[string]struct {
-		active, wanted sets
-		now, refused   string
+		active, desired sets
+		now, refused    string
 	}{
 		"allowed":                    {nil, sets{patching("good", "1")}, "a=1", ""},
 		"not allowed":                {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
@@ -125,9 +125,9 @@ func TestResolveWhitelist(t *testing.T) {
 		"set predates the whitelist": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Resolve(c.active, c.wanted, list)
+			now, refused := sidecarset.Resolve(c.active, c.desired, list)
 			require.Equal(t, c.now, versions(now))
-			require.Equal(t, c.refused, refusals(refused))
+			require.Equal(t, c.refused, formatRejections(refused))
 		})
 	}
 }
@@ -139,17 +139,17 @@ func TestResolveProperties(t *testing.T) {
 		word := func(label, of string) string { return rapid.SampledFrom(strings.Fields(of)).Draw(rt, label) }
 		var active []*kruise.SidecarSet
 		for step := range rapid.IntRange(1, 6).Draw(rt, "steps") {
-			var wanted []*kruise.SidecarSet
+			var desired []*kruise.SidecarSet
 			for _, name := range []string{"a", "b", "c", "d"} {
 				for range rapid.IntRange(0, 2).Draw(rt, "of "+name) {
 					var base []string
 					if rapid.IntRange(0, 3).Draw(rt, "canary") == 0 {
 						base = []string{word("base", strings.ReplaceAll("a b c d", name, "e"))}
 					}
-					wanted = append(wanted, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
+					desired = append(desired, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
 				}
 			}
-			now, refused := sidecarset.Resolve(active, wanted, nil)
+			now, refused := sidecarset.Resolve(active, desired, nil)
 			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
 			for _, s := range active {
 				was[s.Name] = s
@@ -159,7 +159,7 @@ func TestResolveProperties(t *testing.T) {
 				for _, o := range now {
 					require.Empty(rt, sidecarset.Conflicts(s, o))
 				}
-				if !slices.Contains(wanted, s) {
+				if !slices.Contains(desired, s) {
 					require.Same(rt, was[s.Name], s)
 				} else if was[s.Name] != nil {
 					require.Empty(rt, sidecarset.ValidateEdit(was[s.Name], s))
@@ -169,7 +169,7 @@ func TestResolveProperties(t *testing.T) {
 				require.NotSame(rt, is[r.Set.Name], r.Set)
 				require.Equal(rt, r.Kept && r.Reason != sidecarset.RefusedDuplicate, is[r.Set.Name] != nil && is[r.Set.Name] == was[r.Set.Name] && r.Reason != sidecarset.RefusedDuplicate)
 			}
-			for _, s := range wanted {
+			for _, s := range desired {
 				if is[s.Name] != s {
 					require.True(rt, slices.ContainsFunc(refused, func(r sidecarset.Rejection) bool { return r.Set == s }), s.Name)
 				}

@@ -65,11 +65,11 @@ func (in *injector) targets(pattern string) ([]*corev1.Container, error) {
 			out = append(out, c)
 		}
 	}
-	for i := range in.from.Spec.Containers {
-		add(&in.from.Spec.Containers[i])
+	for i := range in.declared.Spec.Containers {
+		add(&in.declared.Spec.Containers[i])
 	}
-	for i := range in.from.Spec.InitContainers {
-		if c := &in.from.Spec.InitContainers[i]; kruise.IsNative(kruise.Container{Container: *c}) {
+	for i := range in.declared.Spec.InitContainers {
+		if c := &in.declared.Spec.InitContainers[i]; kruise.IsNative(kruise.Container{Container: *c}) {
 			add(c)
 		}
 	}

@@ -24,15 +24,15 @@ spec:
   - {name: taken, image: i, resources: {limits: {cpu: 32, memory: 32Gi}}}
 `
 
-// policy returns a set with one sidecar that has a resourcesPolicy.
-func policy(t *testing.T, where, regex, mode, expressions, more string) sidecarset.Version {
+// setWithResourcesPolicy returns a set with one sidecar that has a resourcesPolicy.
+func setWithResourcesPolicy(t *testing.T, where, regex, mode, expressions, more string) sidecarset.Version {
 	t.Helper()
-	return named(t, "mesh", fmt.Sprintf(`
+	return namedRevision(t, "mesh", fmt.Sprintf(`
 %s: [{name: side, image: x, %s resourcesPolicy: {targetContainersMode: %s, targetContainersNameRegex: %q, resourcesExpr: %s}}, {name: taken, image: x, resources: {limits: {cpu: 16}}}]`, where, more, mode, regex, expressions))
 }
 
-// amounts formats the limits and then the requests.
-func amounts(r corev1.ResourceRequirements) string {
+// formatResources formats the limits and then the requests.
+func formatResources(r corev1.ResourceRequirements) string {
 	var out []string
 	for _, list := range []corev1.ResourceList{r.Limits, r.Requests} {
 		for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
@@ -64,17 +64,17 @@ func TestResources(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, more := range []string{"", "resources: {limits: {cpu: 7}, requests: {memory: 7}},"} {
-				out := inject(t, podFrom(t, podWithResources), policy(t, "containers", c.regex, c.mode, c.expressions, more))
+				out := inject(t, podFrom(t, podWithResources), setWithResourcesPolicy(t, "containers", c.regex, c.mode, c.expressions, more))
 				require.Equal(t, "side", out.Spec.Containers[0].Name)
-				require.Equal(t, c.want, amounts(out.Spec.Containers[0].Resources))
+				require.Equal(t, c.want, formatResources(out.Spec.Containers[0].Resources))
 			}
-			out := inject(t, podFrom(t, podWithResources), policy(t, "initContainers", c.regex, c.mode, c.expressions, "restartPolicy: Always,"))
+			out := inject(t, podFrom(t, podWithResources), setWithResourcesPolicy(t, "initContainers", c.regex, c.mode, c.expressions, "restartPolicy: Always,"))
 			require.Equal(t, "side", out.Spec.InitContainers[2].Name)
-			require.Equal(t, c.want, amounts(out.Spec.InitContainers[2].Resources), "a native sidecar")
+			require.Equal(t, c.want, formatResources(out.Spec.InitContainers[2].Resources), "a native sidecar")
 		})
 	}
-	hot := inject(t, podFrom(t, podWithResources), policy(t, "containers", "^app-a$", "sum", both, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
-	require.Equal(t, "1 1Gi 500m 512Mi", amounts(hot.Spec.Containers[0].Resources))
+	hot := inject(t, podFrom(t, podWithResources), setWithResourcesPolicy(t, "containers", "^app-a$", "sum", both, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
+	require.Equal(t, "1 1Gi 500m 512Mi", formatResources(hot.Spec.Containers[0].Resources))
 	require.Equal(t, hot.Spec.Containers[0].Resources, hot.Spec.Containers[1].Resources, "both slots")
 }
 
@@ -91,10 +91,10 @@ func TestResourcesRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, where := range []string{"containers", "initContainers"} {
-				_, err := injectNew(podFrom(t, podWithResources), policy(t, where, c.regex, "sum", c.expressions, "restartPolicy: Always,"))
+				_, err := injectNew(podFrom(t, podWithResources), setWithResourcesPolicy(t, where, c.regex, "sum", c.expressions, "restartPolicy: Always,"))
 				require.ErrorContains(t, err, "cannot inject SidecarSet mesh: resourcesPolicy of container side: "+c.want)
 			}
-			_, err := injectNew(podFrom(t, podWithResources), policy(t, "containers", c.regex, "sum", c.expressions, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
+			_, err := injectNew(podFrom(t, podWithResources), setWithResourcesPolicy(t, "containers", c.regex, "sum", c.expressions, "upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e},"))
 			require.ErrorContains(t, err, c.want)
 		})
 	}

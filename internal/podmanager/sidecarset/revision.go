@@ -62,7 +62,7 @@ func revisionName(s *kruise.SidecarSet) string {
 		Volumes: s.Spec.Volumes, Containers: s.Spec.Containers, InitContainers: s.Spec.InitContainers,
 		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
 	})
-	// The overrides for empty slots and the restart token are injected too.
+	// The overrides for empty hot-upgrade slots and the restart token are injected too.
 	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]+RestartToken(s)...))
 	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }

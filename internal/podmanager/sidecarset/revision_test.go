@@ -21,7 +21,7 @@ func revised(t *testing.T, h sidecarset.History, spec string) sidecarset.History
 	return h.Revise(kruise.WithDefaults(s), startTime)
 }
 
-func numbers(h sidecarset.History) []int64 {
+func revisionNumbers(h sidecarset.History) []int64 {
 	var out []int64
 	for _, r := range h {
 		out = append(out, r.Number)
@@ -38,14 +38,14 @@ func TestHistory(t *testing.T) {
 	for i := range 15 {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+1), "")).Trim(nil)
 	}
-	require.Equal(t, []int64{6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, numbers(h))
+	require.Equal(t, []int64{6, 7, 8, 9, 10, 11, 12, 13, 14, 15}, revisionNumbers(h))
 	seventh := h[1].Name
 	h = revised(t, h, coldSpec("v7", "")).Trim(nil)
-	require.Equal(t, []int64{6, 8, 9, 10, 11, 12, 13, 14, 15, 16}, numbers(h))
+	require.Equal(t, []int64{6, 8, 9, 10, 11, 12, 13, 14, 15, 16}, revisionNumbers(h))
 	latest, _ := h.Latest()
 	require.Equal(t, seventh, latest.Name)
 	again := revised(t, h, coldSpec("v7", "customVersion: other\nupdateStrategy: {paused: true}"))
-	require.Equal(t, numbers(h), numbers(again), "fields that are not injected create no revision")
+	require.Equal(t, revisionNumbers(h), revisionNumbers(again), "fields that are not injected create no revision")
 	require.Equal(t, "other", again[len(again)-1].CustomVersion)
 	require.True(t, again[len(again)-1].Set.Spec.UpdateStrategy.Paused)
 
@@ -65,8 +65,8 @@ func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 	used := sidecarset.Used([]pod.Sidecars{{setName: {
 		Base: h[1].Name, Revision: h[2].Name, Hot: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: h[3].Name}, {Revision: h[2].Name}}}},
 	}}})
-	require.Equal(t, []int64{1, 2, 3, 4, 7}, numbers(h.Trim(used)))
-	require.Equal(t, []int64{1, 7}, numbers(h.Trim(nil)))
+	require.Equal(t, []int64{1, 2, 3, 4, 7}, revisionNumbers(h.Trim(used)))
+	require.Equal(t, []int64{1, 7}, revisionNumbers(h.Trim(nil)))
 }
 
 // TestChoose checks which revision a new pod gets.

@@ -19,7 +19,7 @@ func (d *decider) rollback(h *hotStep) {
 	}
 	refused := h.injection.Revision
 	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.Good)
-	d.markRefused(h, refused)
+	d.markRolledBack(h, refused)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
 		SetRevision(h.injection.Good), d.Name)
 }
@@ -29,19 +29,19 @@ func (d *decider) rollback(h *hotStep) {
 func (d *decider) fallBack(h *hotStep) (changed bool) {
 	m, to, failed := h.member, d.latest.Fallback, h.injection.Revision
 	unavailable := m.UpToDate && !m.Ready && h.injection.Good == "" && h.injection.Refused == "" && !hotUpgrading(*m.Injection)
-	if !unavailable || d.Library[to] == nil || failed != d.target(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
+	if !unavailable || d.Library[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
 		len(d.blockingFields(m, h.injection, d.Library[to])) > 0 {
 		return false
 	}
 	h.injection = d.upgradeInjection(m, h.injection, to)
-	d.markRefused(h, failed)
+	d.markRolledBack(h, failed)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
 		formatRevision(failed), d.Name, to)
 	return true
 }
 
-// rollbackHot returns the pod to the revision of its serving slots after a failed hot upgrade. If one sidecar took over
-// and others did not, that sidecar is rolled back by another hot upgrade.
+// rollbackHot returns the pod to the revision of its serving hot-upgrade slots after a failed upgrade. If one sidecar
+// took over and others did not, that sidecar is rolled back by another hot upgrade.
 func (d *decider) rollbackHot(h *hotStep) {
 	inj := &h.injection
 	refused, to := inj.Revision, d.servingRevision(*inj)
@@ -50,8 +50,8 @@ func (d *decider) rollbackHot(h *hotStep) {
 		return
 	}
 	switch {
-	case refused != inj.Good, refused == d.target(h.member) && h.usedVersion:
-		d.markRefused(h, refused)
+	case refused != inj.Good, refused == d.targetRevision(h.member) && h.usedSlotVersion:
+		d.markRolledBack(h, refused)
 	case inj.Refused == to:
 		inj.Refused = ""
 	}
@@ -64,13 +64,13 @@ func (d *decider) rollbackHot(h *hotStep) {
 // that they failed with.
 func (d *decider) failure() Failure {
 	out := d.latest.Failure
-	out.FailedValues = slices.DeleteFunc(slices.Clone(out.FailedValues), d.valuesChanged)
+	out.FailedValues = slices.DeleteFunc(slices.Clone(out.FailedValues), d.configChanged)
 	if len(out.FailedValues) == 0 && len(d.latest.FailedValues) > 0 {
 		out.Fallback = ""
 	}
 	for i := range d.Members {
 		m := &d.Members[i]
-		if target := d.target(m); m.Injection != nil && m.Injection.Good != target && d.failed(m, target) {
+		if target := d.targetRevision(m); m.Injection != nil && m.Injection.Good != target && d.failed(m, target) {
 			out.Fallback = cmp.Or(out.Fallback, SetRevision(m.Injection.Good))
 			if target != d.latest.Name && !slices.Contains(out.FailedValues, target) {
 				out.FailedValues = append(out.FailedValues, target)
@@ -84,10 +84,10 @@ func (d *decider) failure() Failure {
 	return out
 }
 
-// valuesChanged reports whether the set has pods, and none of them would get the given revision now.
-func (d *decider) valuesChanged(revision string) bool {
+// configChanged reports whether the set has pods, and none of them would get the given revision now.
+func (d *decider) configChanged(revision string) bool {
 	return slices.ContainsFunc(d.Members, func(m Member) bool { return m.Injection != nil }) &&
-		!slices.ContainsFunc(d.Members, func(m Member) bool { return d.target(&m) == revision })
+		!slices.ContainsFunc(d.Members, func(m Member) bool { return d.targetRevision(&m) == revision })
 }
 
 // failed reports whether a revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
@@ -104,10 +104,10 @@ func (d *decider) failed(m *Member, revision string) bool {
 	})
 }
 
-// markRefused records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
+// markRolledBack records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
 // until the set changes, because a retry would fail again.
-func (d *decider) markRefused(h *hotStep, revision string) {
-	if h.injection.Refused != d.target(h.member) {
+func (d *decider) markRolledBack(h *hotStep, revision string) {
+	if h.injection.Refused != d.targetRevision(h.member) {
 		h.injection.Refused = revision
 	}
 }
@@ -151,11 +151,11 @@ func (d *decider) slotsConsistent(inj pod.Injection) bool {
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
 // revisions. The pod is not updated again until the set has a new revision.
 func (d *decider) abandonRollback(h *hotStep) {
-	d.markRefused(h, h.injection.Revision)
+	d.markRolledBack(h, h.injection.Revision)
 	h.injection.Failed = true
 	for base, s := range h.injection.Hot {
 		if s.Phase == pod.SlotFailed {
-			s = revert(s, s.Slot[s.Serving].Revision, h.member.restarts(base, s), h.now)
+			s = emptyNewSlot(s, s.Slot[s.Serving].Revision, h.member.restarts(base, s), h.now)
 			checkSlots(base, s)
 			h.injection.Hot[base] = s
 		}

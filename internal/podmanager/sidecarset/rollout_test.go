@@ -40,7 +40,7 @@ func names(keys []types.NamespacedName) string {
 	return strings.Join(out, " ")
 }
 
-func value(text string) *intstr.IntOrString {
+func intOrPercent(text string) *intstr.IntOrString {
 	if text == "" {
 		return nil
 	}
@@ -62,7 +62,7 @@ func TestPartition(t *testing.T) {
 		"100%": {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 100: 100},
 	} {
 		for n, keep := range want {
-			require.Equal(t, keep, sidecarset.Partition(value(form), n), "%q of %d", form, n)
+			require.Equal(t, keep, sidecarset.Partition(intOrPercent(form), n), "%q of %d", form, n)
 		}
 	}
 }
@@ -79,7 +79,7 @@ func TestMaxUnavailable(t *testing.T) {
 		"100%": {1: 1, 2: 2, 3: 3, 4: 4, 5: 5, 100: 100},
 	} {
 		for n, budget := range want {
-			require.Equal(t, budget, sidecarset.MaxUnavailable(value(form), n), "%q of %d", form, n)
+			require.Equal(t, budget, sidecarset.MaxUnavailable(intOrPercent(form), n), "%q of %d", form, n)
 		}
 	}
 }
@@ -91,17 +91,17 @@ func TestPickAmongManyPods(t *testing.T) {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods)
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100")}, pods)
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, outdatedPods(5))
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100%")}, outdatedPods(5))
 		require.Len(t, got, want, partition)
 	}
 }
 
 func TestPick(t *testing.T) {
-	one := value("1")
+	one := intOrPercent("1")
 	for name, c := range map[string]struct {
 		strategy kruise.UpdateStrategy
 		change   func(p []sidecarset.Matched)
@@ -117,31 +117,31 @@ func TestPick(t *testing.T) {
 		"unready pods come first and use no budget": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
 			p[3].Ready, p[4].Ready = false, false
 		}, "4 5 1"},
-		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: value("2")}, func(p []sidecarset.Matched) {
+		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("2")}, func(p []sidecarset.Matched) {
 			p[0].Ready, p[1].Ready = false, false
 		}, "1 2 3 4"},
-		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: value("0")}, func(p []sidecarset.Matched) {
+		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("0")}, func(p []sidecarset.Matched) {
 			p[3].Ready = false
 		}, "4"},
-		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
 			p[0].Updatable, p[3].Updatable = false, false
 		}, "2 3 5"},
-		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
 			p[0].Settled = false
 			p[1].Settled, p[1].Ready = false, false
 		}, "2 3 4 5"},
 		"only selected pods": {
-			kruise.UpdateStrategy{MaxUnavailable: value("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
+			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			func(p []sidecarset.Matched) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
 		},
-		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
 			p[1].Created = startTime.Add(time.Second)
 			p[2].Restarts = 3
 			p[3].ReadySince = startTime.Add(time.Minute)
 			p[4].Phase, p[4].Ready = corev1.PodPending, false
 		}, "5 4 3 2 1"},
 		"by weight": {
-			kruise.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &kruise.PriorityStrategy{WeightPriority: []kruise.WeightTerm{
+			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), PriorityStrategy: &kruise.PriorityStrategy{WeightPriority: []kruise.WeightTerm{
 				{Weight: 20, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"tier": "test"}}},
 				{Weight: 30, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			}}},
@@ -152,7 +152,7 @@ func TestPick(t *testing.T) {
 			}, "5 4 3 1 2",
 		},
 		"by key: pods without it first, then descending": {
-			kruise.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &kruise.PriorityStrategy{OrderPriority: []kruise.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
+			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), PriorityStrategy: &kruise.PriorityStrategy{OrderPriority: []kruise.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
 			func(p []sidecarset.Matched) {
 				p[0].Labels = map[string]string{"then": "b-9"}
 				p[1].Labels = map[string]string{"first": "a-2"}
@@ -161,13 +161,13 @@ func TestPick(t *testing.T) {
 			}, "5 3 2 4 1",
 		},
 		"scattered": {
-			kruise.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "a"}}},
+			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "a"}}},
 			func(p []sidecarset.Matched) {
 				p[0].Labels, p[1].Labels = map[string]string{"rack": "a"}, map[string]string{"rack": "a"}
 			}, "1 3 4 2 5",
 		},
 		"scattered by every value": {
-			kruise.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "*"}}},
+			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "*"}}},
 			func(p []sidecarset.Matched) {
 				for i, rack := range []string{"a", "a", "b", "b", "b"} {
 					p[i].Labels = map[string]string{"rack": rack}
@@ -195,19 +195,19 @@ func TestPickProperties(t *testing.T) {
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
 		s := kruise.UpdateStrategy{
-			Partition: value(rapid.SampledFrom(forms).Draw(t, "partition")), MaxUnavailable: value(rapid.SampledFrom(forms).Draw(t, "maxUnavailable")),
+			Partition: intOrPercent(rapid.SampledFrom(forms).Draw(t, "partition")), MaxUnavailable: intOrPercent(rapid.SampledFrom(forms).Draw(t, "maxUnavailable")),
 		}
 		if rapid.Bool().Draw(t, "scatter") {
 			s.ScatterStrategy = []kruise.ScatterTerm{{Key: "rack", Value: "*"}}
 		}
 		picked := sidecarset.Pick(&s, pods)
 		seen := map[types.NamespacedName]bool{}
-		away := 0
+		unavailable := 0
 		candidates := 0
 		for i := range pods {
 			p := &pods[i]
 			if p.Updated && (!p.Settled || !p.Ready) {
-				away++
+				unavailable++
 			}
 			if !p.Updated && p.Updatable && (p.Settled || !p.Ready) {
 				candidates++
@@ -220,8 +220,8 @@ func TestPickProperties(t *testing.T) {
 				if p := &pods[i]; p.Key == k {
 					require.True(t, !p.Updated && p.Updatable)
 					if p.Ready {
-						away++
-						require.LessOrEqual(t, away, sidecarset.MaxUnavailable(s.MaxUnavailable, len(pods)))
+						unavailable++
+						require.LessOrEqual(t, unavailable, sidecarset.MaxUnavailable(s.MaxUnavailable, len(pods)))
 					}
 				}
 			}

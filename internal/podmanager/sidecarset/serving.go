@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ServingContainer resolves the name of a hot-upgrade sidecar to its serving slot. It returns any other name unchanged.
+// ServingContainer resolves the name of a sidecar to its serving hot-upgrade slot. It returns any other name unchanged.
 func ServingContainer(p *corev1.Pod, name string) string {
 	var working map[string]string
 	if own, _ := pod.Find(&p.Spec, name); own != nil || json.Unmarshal([]byte(p.Annotations[AnnotationWorking]), &working) != nil {

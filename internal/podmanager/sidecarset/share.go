@@ -14,8 +14,8 @@ import (
 func (in *injector) shareVolumes(c *kruise.Container, into *corev1.Container) {
 	mounts := c.ShareVolumePolicy.Type == kruise.ShareEnabled
 	devices := c.ShareVolumeDevicePolicy != nil && c.ShareVolumeDevicePolicy.Type == kruise.ShareEnabled
-	for i := range in.from.Spec.Containers {
-		app := &in.from.Spec.Containers[i]
+	for i := range in.declared.Spec.Containers {
+		app := &in.declared.Spec.Containers[i]
 		for _, m := range app.VolumeMounts {
 			if mounts && !usesPath(into, m.MountPath) {
 				into.VolumeMounts = append(into.VolumeMounts, m)
@@ -60,7 +60,7 @@ func (in *injector) transferredEnv(c *kruise.Container) []corev1.EnvVar {
 		if t.SourceContainerNameFrom != nil && t.SourceContainerNameFrom.FieldRef != nil {
 			source = in.fieldOf(t.SourceContainerNameFrom.FieldRef.FieldPath)
 		}
-		at := slices.IndexFunc(in.from.Spec.Containers, func(a corev1.Container) bool { return a.Name == source })
+		at := slices.IndexFunc(in.declared.Spec.Containers, func(a corev1.Container) bool { return a.Name == source })
 		if at < 0 {
 			continue
 		}
@@ -70,7 +70,7 @@ func (in *injector) transferredEnv(c *kruise.Container) []corev1.EnvVar {
 		}
 		slices.Sort(names)
 		for _, name := range slices.Compact(names) {
-			copyVariable(in.from.Spec.Containers[at].Env, name, &out)
+			copyVariable(in.declared.Spec.Containers[at].Env, name, &out)
 		}
 	}
 	return out.Env
@@ -83,7 +83,7 @@ func (in *injector) fieldOf(path string) string {
 	case found == nil:
 		return ""
 	case found[1] == "labels":
-		return in.from.Labels[found[2]]
+		return in.declared.Labels[found[2]]
 	}
-	return in.from.Annotations[found[2]]
+	return in.declared.Annotations[found[2]]
 }

@@ -24,7 +24,7 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 			for _, idle := range []bool{true, false} {
 				for _, name := range []string{"p0", "p2", "p1"} {
 					w.pods[name].suspended = idle
-					w.settle()
+					w.runUntilStable()
 				}
 			}
 		},
@@ -32,42 +32,42 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, 3, coldSpec("v1", ""))
-			w.bad["v2"], w.bad["v3"] = true, true
-			w.settle()
+			w.neverReady["v2"], w.neverReady["v3"] = true, true
+			w.runUntilStable()
 			w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
-			w.settle()
+			w.runUntilStable()
 			disturb(w)
-			w.settle()
-			require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.states())
+			w.runUntilStable()
+			require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.formatStatus())
 
 			w.edit(coldSpec("v1", ""))
 			require.Len(t, w.decide().Moves, 2)
-			w.settle()
-			require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+			w.runUntilStable()
+			require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 		})
 	}
 }
 
 func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
 	w := newWorld(t, 3, coldSpec("v1", ""))
-	w.proof = 3 * time.Second
-	w.settle()
+	w.stabilizationPeriod = 3 * time.Second
+	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	for range 5 {
-		w.settle()
+		w.runUntilStable()
 		w.wait(time.Second)
 		w.crash("p0", "log")
 		w.decide()
 	}
-	require.Equal(t, "3/1/2/0 p0:Updating p1:Old p2:Old", w.states())
+	require.Equal(t, "3/1/2/0 p0:Updating p1:Old p2:Old", w.formatStatus())
 
-	w.settle()
-	w.wait(w.proof)
-	w.settle()
-	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states(), "only the first pod waits")
+	w.runUntilStable()
+	w.wait(w.stabilizationPeriod)
+	w.runUntilStable()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus(), "only the first pod waits")
 
 	w.annotate(kruise.AnnotationMinReady, "0")
 	w.edit(coldSpec("v3", ""))
-	w.settle()
-	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+	w.runUntilStable()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 }

@@ -12,11 +12,11 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-const app = "selector: {matchLabels: {app: web}}\n"
+const webSelector = "selector: {matchLabels: {app: web}}\n"
 
 func defaulted(t *testing.T, name, spec string) *kruise.SidecarSet {
 	t.Helper()
-	return named(t, name, spec).Set
+	return namedRevision(t, name, spec).Set
 }
 
 // errorLines formats one error per line.
@@ -29,35 +29,35 @@ func errorLines(list field.ErrorList) string {
 }
 
 func TestEdit(t *testing.T) {
-	before := defaulted(t, "mesh", app+"containers: [{name: a, image: x}, {name: b, image: x}]")
-	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
-	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")))
+	before := defaulted(t, "mesh", webSelector+"containers: [{name: a, image: x}, {name: b, image: x}]")
+	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
+	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")))
 	require.Equal(t, "spec.containers[0].upgradeStrategy.upgradeType: Forbidden: field is immutable, and must remain ColdUpgrade",
-		errorLines(sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
+		errorLines(sidecarset.ValidateEdit(before, defaulted(t, "mesh", webSelector+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
 }
 
 func TestConflicts(t *testing.T) {
-	mesh := defaulted(t, "mesh", app+`
+	mesh := defaulted(t, "mesh", webSelector+`
 containers: [{name: c, image: x}, {name: h-2, image: x, ports: [{containerPort: 1, hostPort: 80}]}]
 initContainers: [{name: i, image: x}]
 volumes: [{name: v, emptyDir: {}}]
 patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolicy: MergePatchJson, annotations: {json: a}}, {annotations: {kept: a}}]`)
 	for name, c := range map[string]struct{ spec, want string }{
-		"same container name":              {app + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may select the same pods, has a container with this name`},
+		"same container name":              {webSelector + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may select the same pods, has a container with this name`},
 		"disjoint selectors":               {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
-		"same init container name":         {app + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
-		"name used by an init container":   {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
+		"same init container name":         {webSelector + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
+		"name used by an init container":   {webSelector + "containers: [{name: i, image: z}]", "also uses the container name i"},
 		"selectors that may not intersect": {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
 		"with a wider selector":            {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
-		"a slot":                           {app + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
-		"a host port":                      {app + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
-		"an equal volume":                  {app + "volumes: [{name: v, emptyDir: {}}]", ""},
-		"another volume":                   {app + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may select the same pods, has a different volume with this name`},
-		"both overwrite":                   {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
-		"one overwrites, one merges":       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
-		"both merge":                       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {json: b}}]", ""},
-		"Retain against Overwrite":         {app + "patchPodMetadata: [{annotations: {over: b}}]", ""},
-		"Overwrite against Retain":         {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
+		"a slot":                           {webSelector + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
+		"a host port":                      {webSelector + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
+		"an equal volume":                  {webSelector + "volumes: [{name: v, emptyDir: {}}]", ""},
+		"another volume":                   {webSelector + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may select the same pods, has a different volume with this name`},
+		"both overwrite":                   {webSelector + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
+		"one overwrites, one merges":       {webSelector + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
+		"both merge":                       {webSelector + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {json: b}}]", ""},
+		"Retain against Overwrite":         {webSelector + "patchPodMetadata: [{annotations: {over: b}}]", ""},
+		"Overwrite against Retain":         {webSelector + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := errorLines(sidecarset.Conflicts(defaulted(t, "other", c.spec), mesh))
@@ -68,7 +68,7 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 			require.Contains(t, got, c.want)
 		})
 	}
-	require.Empty(t, sidecarset.Conflicts(defaulted(t, "mesh", app+"containers: [{name: c, image: z}]"), mesh), "a set does not conflict with its previous version")
+	require.Empty(t, sidecarset.Conflicts(defaulted(t, "mesh", webSelector+"containers: [{name: c, image: z}]"), mesh), "a set does not conflict with its previous version")
 }
 
 // Validation, hashing and injection must not panic for any set.
@@ -98,7 +98,7 @@ func TestNeverPanics(t *testing.T) {
 		if rapid.Bool().Draw(rt, "patch") {
 			s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: kruise.PatchPolicy(word.Draw(rt, "patchPolicy")), Annotations: map[string]string{"json": word.Draw(rt, "value")}}}
 		}
-		s.Spec.UpdateStrategy.Partition = value(word.Draw(rt, "partition"))
+		s.Spec.UpdateStrategy.Partition = intOrPercent(word.Draw(rt, "partition"))
 		s = kruise.WithDefaults(s)
 		kruise.Validate(s)
 		require.NotEmpty(rt, sidecarset.Hash(s))

@@ -17,20 +17,20 @@ import (
 // With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of its revision. They
 // differ between namespaces, so the set's history cannot hold them. A pod's revision is therefore named
 // "REVISION@CONTAINER=HASH,...", and a change of values is an update like any other.
-const valuesSeparator = "@"
+const configHashSeparator = "@"
 
 // Values maps a set's containers to the hashes of their configuration.
 type Values map[string]string
 
 // SetRevision returns the revision in the set's history that a pod's revision is based on.
 func SetRevision(name string) string {
-	revision, _, _ := strings.Cut(name, valuesSeparator)
+	revision, _, _ := strings.Cut(name, configHashSeparator)
 	return revision
 }
 
-func valuesOf(name string) Values {
+func configHashesOf(name string) Values {
 	out := Values{}
-	_, list, _ := strings.Cut(name, valuesSeparator)
+	_, list, _ := strings.Cut(name, configHashSeparator)
 	for item := range strings.SplitSeq(list, ",") {
 		if container, configHash, ok := strings.Cut(item, "="); ok {
 			out[container] = configHash
@@ -39,15 +39,15 @@ func valuesOf(name string) Values {
 	return out
 }
 
-// withValues adds configuration hashes to a revision name. It ignores empty ones.
-func withValues(name string, values Values) string {
+// withConfigHashes adds configuration hashes to a revision name. It ignores empty ones.
+func withConfigHashes(name string, values Values) string {
 	if len(values) == 0 {
 		return name
 	}
-	all := valuesOf(name)
+	all := configHashesOf(name)
 	maps.Copy(all, values)
 	maps.DeleteFunc(all, func(_, configHash string) bool { return configHash == "" })
-	return strings.TrimSuffix(SetRevision(name)+valuesSeparator+all.String(), valuesSeparator)
+	return strings.TrimSuffix(SetRevision(name)+configHashSeparator+all.String(), configHashSeparator)
 }
 
 // String returns the values in the format of [pod.ConfigHashAnnotation].
@@ -61,7 +61,7 @@ func (v Values) String() string {
 
 // formatRevision abbreviates a pod's revision for messages.
 func formatRevision(name string) string {
-	revision, values, found := strings.Cut(name, valuesSeparator)
+	revision, values, found := strings.Cut(name, configHashSeparator)
 	if !found {
 		return name
 	}
@@ -105,31 +105,31 @@ func servingName(inj pod.Injection, base string) string {
 	return base
 }
 
-// target returns the newest revision with the values that a pod would get. A deleted object changes nothing.
-func (d *decider) target(m *Member) string {
+// targetRevision returns the newest revision with the values that a pod would get. A deleted object changes nothing.
+func (d *decider) targetRevision(m *Member) string {
 	values := maps.Clone(m.Values)
 	for base, configHash := range values {
 		if configHash == "" && m.Injection != nil {
-			values[base] = valuesOf(m.Injection.Revision)[base]
+			values[base] = configHashesOf(m.Injection.Revision)[base]
 		}
 	}
-	return withValues(d.latest.Name, values)
+	return withConfigHashes(d.latest.Name, values)
 }
 
-// trackValues records the values of containers that have none yet, without restarting them. If the set no longer
+// trackConfigHashes records the values of containers that have none yet, without restarting them. If the set no longer
 // manages the pod, it drops all values, and the pod's worker follows changes by itself.
-func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
+func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	inj := &h.injection
 	if !h.member.UpToDate || hotUpgrading(*inj) {
 		return false
 	}
-	known, missing := valuesOf(inj.Revision), Values{}
+	known, missing := configHashesOf(inj.Revision), Values{}
 	for _, base := range longRunningNames(set) {
 		if configHash := h.member.Containers[servingName(*inj, base)].Values; configHash != "" && known[base] == "" {
 			missing[base] = configHash
 		}
 	}
-	rename := func(name string) string { return withValues(name, missing) }
+	rename := func(name string) string { return withConfigHashes(name, missing) }
 	if h.unmanaged {
 		rename = SetRevision
 	}
@@ -148,7 +148,7 @@ func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
 }
 
 // annotateConfigHashes tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
-// of a hot sidecar in the restart-on-change annotation to both slots.
+// of a sidecar in the restart-on-change annotation to both hot-upgrade slots.
 func (in *injector) annotateConfigHashes() {
 	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
 	if !given {
@@ -156,7 +156,7 @@ func (in *injector) annotateConfigHashes() {
 	}
 	watched, released := strings.Split(text, ","), Values{}
 	for _, p := range in.sets {
-		maps.Copy(released, valuesOf(p.state.Revision))
+		maps.Copy(released, configHashesOf(p.state.Revision))
 		for base, s := range p.state.Hot {
 			names := kruise.SlotNames(base)
 			if at := slices.Index(watched, base); at >= 0 {
@@ -164,7 +164,7 @@ func (in *injector) annotateConfigHashes() {
 			}
 			delete(released, base)
 			for i, slot := range s.Slot {
-				if configHash := valuesOf(slot.Revision)[base]; slot.Empty {
+				if configHash := configHashesOf(slot.Revision)[base]; slot.Empty {
 					released[names[i]] = "" // matches no values
 				} else if configHash != "" || s.Phase != pod.SlotStable {
 					released[names[i]] = configHash
@@ -178,8 +178,8 @@ func (in *injector) annotateConfigHashes() {
 	}
 }
 
-// observeValues compares the configuration of an instance with the current one.
-func (s PodView) observeValues(name string, inst pod.Container, out *ContainerState) {
+// observeConfigHash compares the configuration of an instance with the current one.
+func (s PodView) observeConfigHash(name string, inst pod.Container, out *ContainerState) {
 	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
 		return
 	}

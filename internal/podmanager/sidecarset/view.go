@@ -55,7 +55,7 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 	}
 	if spec != nil && pod.Injected(spec) {
 		s.observeHealth(spec, inst, &out)
-		s.observeValues(st.Name, inst, &out)
+		s.observeConfigHash(st.Name, inst, &out)
 	}
 	for _, w := range s.Waits {
 		if w.Container != st.Name {

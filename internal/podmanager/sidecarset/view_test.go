@@ -26,8 +26,8 @@ func TestObserve(t *testing.T) {
 	running := func(name, hash string) pod.Container {
 		return pod.Container{ID: name, Name: name, State: pod.StateRunning, Hash: hash}
 	}
-	made := running("made", hash("made"))
-	made.State = pod.StateCreated
+	created := running("made", hash("made"))
+	created.State = pod.StateCreated
 	status := func(name string, ready bool, restarts int32) corev1.ContainerStatus {
 		return corev1.ContainerStatus{Name: name, Ready: ready, RestartCount: restarts, ImageID: "sha256:" + name}
 	}
@@ -36,7 +36,7 @@ func TestObserve(t *testing.T) {
 		Pod: p, Now: now,
 		Observed: pod.Observation{
 			Sandboxes:  []pod.Sandbox{{ID: "box", Ready: true, CreatedAt: began}},
-			Containers: []pod.Container{running("native", hash("native")), running("main", hash("main")), made, running("old", "v1-else")},
+			Containers: []pod.Container{running("native", hash("native")), running("main", hash("main")), created, running("old", "v1-else")},
 		},
 		Status: &corev1.PodStatus{
 			Phase:                 corev1.PodRunning,

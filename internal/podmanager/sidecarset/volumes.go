@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// versions returns every revision of the set that the pod uses, including those of its slots. The initial revision
-// comes first because its volumes already exist.
+// versions returns every revision of the set that the pod uses, including those of its hot-upgrade slots. The initial
+// revision comes first because its volumes already exist.
 func (p injectedSet) versions() []*kruise.SidecarSet {
 	out := []*kruise.SidecarSet{p.initial, p.current}
 	for _, base := range slices.Sorted(maps.Keys(p.state.Hot)) {

@@ -11,7 +11,7 @@ import (
 )
 
 func TestWhitelist(t *testing.T) {
-	const no = "spec.patchPodMetadata[0].annotations["
+	const fieldPrefix = "spec.patchPodMetadata[0].annotations["
 	rules := func(text string) *corev1.ConfigMap {
 		return &corev1.ConfigMap{Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": text}}
 	}
@@ -23,15 +23,15 @@ func TestWhitelist(t *testing.T) {
 		"another ConfigMap":              {&corev1.ConfigMap{}, "a", ""},
 		"allowed":                        {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["^b$", "^a$"]}]}`), "a", ""},
 		"patterns are unanchored":        {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["logs"]}]}`), "x.logs/y", ""},
-		"not allowed":                    {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["^b$"]}]}`), "a", no + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
-		"no rules":                       {rules(`{}`), "a", no + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
+		"not allowed":                    {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["^b$"]}]}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
+		"no rules":                       {rules(`{}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
 		"for this set":                   {rules(`{"rules": [{"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
-		"for another set":                {rules(`{"rules": [{"selector": {"matchLabels": {"team": "logs"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", no + "a]: Forbidden: not allowed by the whitelist in ConfigMap"},
+		"for another set":                {rules(`{"rules": [{"selector": {"matchLabels": {"team": "logs"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap"},
 		"either rule":                    {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["b"]}, {"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
-		"no JSON":                        {rules(`rules:`), "a", no + "a]: Forbidden: cannot read SidecarSet_PatchPodMetadata_WhiteList of ConfigMap kruise-system/kruise-configuration: "},
+		"no JSON":                        {rules(`rules:`), "a", fieldPrefix + "a]: Forbidden: cannot read SidecarSet_PatchPodMetadata_WhiteList of ConfigMap kruise-system/kruise-configuration: "},
 		"invalid regexp":                 {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["("]}]}`), "a", "rule 0: error parsing regexp"},
 		"no selector":                    {rules(`{"rules": [{"selector": {"matchExpressions": [{"key": "a", "operator": "Is"}]}}]}`), "a", "the selector of rule 0: "},
-		"reserved":                       {nil, sidecarset.AnnotationHash, no + "kruise.io/sidecarset-hash]: Forbidden: this annotation is reserved for nodelet"},
+		"reserved":                       {nil, sidecarset.AnnotationHash, fieldPrefix + "kruise.io/sidecarset-hash]: Forbidden: this annotation is reserved for nodelet"},
 		"reserved despite the whitelist": {rules(`{"rules": [{"allowedAnnotationKeyExprs": [".*"]}]}`), "version.sidecarset.kruise.io/a-1", "reserved for nodelet"},
 		"the source annotation":          {nil, pod.SourceAnnotation, "reserved for nodelet"},
 		"the stopped annotation":         {nil, pod.StoppedAnnotation, "reserved for nodelet"},
@@ -42,7 +42,7 @@ func TestWhitelist(t *testing.T) {
 		"kubectl's":                      {nil, "kubectl.kubernetes.io/default-container", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]\npatchPodMetadata: [{annotations: {\""+c.key+"\": b}}]")
+			s := defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]\npatchPodMetadata: [{annotations: {\""+c.key+"\": b}}]")
 			s.Labels = map[string]string{"team": "mesh"}
 			got := errorLines(sidecarset.ValidatePatches(s, c.config))
 			if c.want == "" {
@@ -52,5 +52,5 @@ func TestWhitelist(t *testing.T) {
 			require.Contains(t, got, c.want)
 		})
 	}
-	require.Empty(t, sidecarset.ValidatePatches(defaulted(t, "mesh", app+"containers: [{name: c, image: x}]"), rules("rules:")), "nothing to allow")
+	require.Empty(t, sidecarset.ValidatePatches(defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]"), rules("rules:")), "nothing to allow")
 }

@@ -26,28 +26,28 @@ type testingT interface {
 
 // world models a node with pods and one SidecarSet. It changes only when the test drives it.
 type world struct {
-	t            testingT
-	set          *kruise.SidecarSet // nil when it is deleted
-	history      sidecarset.History
-	pods         map[string]*fakePod
-	now          pod.Timestamp
-	number       int64
-	bad          map[string]bool // images that never become ready
-	unpullable   map[string]bool // images that cannot be pulled
-	notListening map[string]bool // images that pass a probe only while the other slot answers it
-	swapBlocked  string          // a container that waits for the swap of others
-	proof        time.Duration
-	last         sidecarset.Decision
-	events       []string
+	t                   testingT
+	set                 *kruise.SidecarSet // nil when it is deleted
+	history             sidecarset.History
+	pods                map[string]*fakePod
+	now                 pod.Timestamp
+	slotVersion         int64
+	neverReady          map[string]bool // images that never become ready
+	unpullable          map[string]bool // images that cannot be pulled
+	notListening        map[string]bool // images that pass a probe only while the other hot-upgrade slot answers it
+	updateBlocked       string          // a container that waits for the in-place update of others
+	stabilizationPeriod time.Duration
+	lastDecision        sidecarset.Decision
+	events              []string
 }
 
 // fakePod holds the desired and actual state of a pod.
 type fakePod struct {
-	user       *corev1.Pod
+	declared   *corev1.Pod
 	sidecars   pod.Sidecars
 	effective  *corev1.Pod
 	running    map[string]process
-	values     string // the configuration hash of the container mesh
+	configHash string // the configuration hash of the container mesh
 	terminated bool
 	suspended  bool
 	started    pod.Timestamp
@@ -55,10 +55,10 @@ type fakePod struct {
 
 // process is a running container, with the slot versions that it read at startup.
 type process struct {
-	image, version, alt string
-	hash                string // of its container
-	restarts            int32
-	crashed             bool
+	image, version, peerVersion string
+	hash                        string // of its container
+	restarts                    int32
+	crashed                     bool
 }
 
 func (r process) withoutHash() process {
@@ -69,7 +69,7 @@ func (r process) withoutHash() process {
 const setName = "mesh"
 
 func newWorld(t testingT, pods int, spec string) *world {
-	w := &world{t: t, pods: map[string]*fakePod{}, bad: map[string]bool{}, unpullable: map[string]bool{}, number: 1, now: pod.Timestamp{Wall: startTime, Boot: time.Hour, BootID: "b"}}
+	w := &world{t: t, pods: map[string]*fakePod{}, neverReady: map[string]bool{}, unpullable: map[string]bool{}, slotVersion: 1, now: pod.Timestamp{Wall: startTime, Boot: time.Hour, BootID: "b"}}
 	w.edit(spec)
 	for i := range pods {
 		w.add(fmt.Sprintf("p%d", i))
@@ -107,22 +107,22 @@ func (w *world) annotate(key, value string) {
 // add admits a pod and starts it.
 func (w *world) add(name string) *fakePod {
 	p := w.admit(name)
-	version, err := w.history.Choose(p.user)
+	version, err := w.history.Choose(p.declared)
 	require.NoError(w.t, err)
 	p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, w.now)
-	w.compose(p)
+	w.injectSidecars(p)
 	w.runPod(name)
 	return p
 }
 
 // admit adds a pod without sidecars.
 func (w *world) admit(name string) *fakePod {
-	p := &fakePod{started: w.now, running: map[string]process{}, user: &corev1.Pod{
+	p := &fakePod{started: w.now, running: map[string]process{}, declared: &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name}},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
 	}}
 	w.pods[name] = p
-	w.compose(p)
+	w.injectSidecars(p)
 	return p
 }
 
@@ -130,9 +130,9 @@ func (w *world) library() sidecarset.Library {
 	return sidecarset.LibraryOf(map[string]sidecarset.History{setName: w.history})
 }
 
-func (w *world) compose(p *fakePod) {
+func (w *world) injectSidecars(p *fakePod) {
 	var err error
-	p.effective, err = sidecarset.Inject(p.user, p.sidecars, w.library())
+	p.effective, err = sidecarset.Inject(p.declared, p.sidecars, w.library())
 	require.NoError(w.t, err)
 }
 
@@ -166,8 +166,8 @@ func (w *world) run(name, container string) {
 func (w *world) start(p *fakePod, c *corev1.Container, restarts int32) {
 	p.running[c.Name] = process{
 		image: c.Image, hash: pod.ContainerHash(c), restarts: restarts,
-		version: p.effective.Annotations["version.sidecarset.kruise.io/"+c.Name],
-		alt:     p.effective.Annotations["versionalt.sidecarset.kruise.io/"+c.Name],
+		version:     p.effective.Annotations["version.sidecarset.kruise.io/"+c.Name],
+		peerVersion: p.effective.Annotations["versionalt.sidecarset.kruise.io/"+c.Name],
 	}
 }
 
@@ -208,23 +208,23 @@ func (w *world) wait(d time.Duration) {
 func (w *world) member(p *fakePod) sidecarset.Member {
 	m := sidecarset.Member{
 		InspectedAt: w.now,
-		Pod:         p.user, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
-		Containers: map[string]sidecarset.ContainerState{}, Values: sidecarset.Values{"mesh": p.values},
+		Pod:         p.declared, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		Containers: map[string]sidecarset.ContainerState{}, Values: sidecarset.Values{"mesh": p.configHash},
 	}
-	if has, ok := p.sidecars[setName]; ok {
-		m.Injection = &has
+	if inj, ok := p.sidecars[setName]; ok {
+		m.Injection = &inj
 	}
 	standby := pod.Standby(p.effective)
 	for _, c := range p.effective.Spec.Containers {
 		r, runs := p.running[c.Name]
 		seen := sidecarset.ContainerState{
-			Settled: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.bad[r.image] && !p.suspended, Restarts: r.restarts, ImageID: "sha256:" + r.image,
+			Settled: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.neverReady[r.image] && !p.suspended, Restarts: r.restarts, ImageID: "sha256:" + r.image,
 		}
-		seen.SwapBlocked, seen.Exited = c.Name == w.swapBlocked, r.crashed
+		seen.SwapBlocked, seen.Exited = c.Name == w.updateBlocked, r.crashed
 		if w.unpullable[c.Image] {
 			seen.Problem = "ErrImagePull: no such image"
 		}
-		seen.Values = p.values
+		seen.Values = p.configHash
 		seen.Crashed = seen.Settled && (r.crashed || r.restarts > 0)
 		seen.Probe, seen.Probed = pod.ProbeOf(&c, pod.Handover), w.probe(p, &c)
 		m.Containers[c.Name] = seen
@@ -237,8 +237,8 @@ func (w *world) member(p *fakePod) sidecarset.Member {
 func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
 	base, _, _ := strings.Cut(c.Name, "-")
-	for _, slot := range slotsOf(base) {
-		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.bad[r.image] && !w.notListening[r.image] {
+	for _, slot := range slotNames(base) {
+		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.neverReady[r.image] && !w.notListening[r.image] {
 			out.Handover = pod.Passed
 		}
 	}
@@ -248,7 +248,7 @@ func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 // decide runs Decide once and applies its pod updates.
 func (w *world) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.number + 1, Now: w.now, ProofTime: w.proof,
+		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.slotVersion + 1, Now: w.now, ProofTime: w.stabilizationPeriod,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Members = append(in.Members, w.member(w.pods[name]))
@@ -265,7 +265,7 @@ func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	require.NoError(w.t, err)
 	require.Equal(w.t, string(before), string(after), "the inputs are not changed")
 	if d.UsedSlotVersion {
-		w.number++
+		w.slotVersion++
 	}
 	for _, m := range d.Moves {
 		w.apply(m)
@@ -273,7 +273,7 @@ func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	if len(w.history) > 0 && w.set != nil {
 		w.history[len(w.history)-1].Failure = d.Failure
 	}
-	w.last = d
+	w.lastDecision = d
 	return d
 }
 
@@ -295,11 +295,11 @@ func (w *world) apply(m sidecarset.Move) {
 		}
 		p.sidecars[setName] = stored
 	}
-	w.compose(p)
+	w.injectSidecars(p)
 }
 
-// settle syncs and decides until the state converges, and returns the number of passes.
-func (w *world) settle() int {
+// runUntilStable syncs and decides until the state converges, and returns the number of passes.
+func (w *world) runUntilStable() int {
 	for n := range 200 {
 		for name := range w.pods {
 			if !w.pods[name].suspended {
@@ -310,7 +310,7 @@ func (w *world) settle() int {
 			return n
 		}
 	}
-	require.Fail(w.t, "the rollout does not converge", "%+v", w.last)
+	require.Fail(w.t, "the rollout does not converge", "%+v", w.lastDecision)
 	return 0
 }
 
@@ -324,10 +324,10 @@ func (w *world) images(name string) string {
 	return strings.Join(out, " ")
 }
 
-// states formats the status counts and the state of each pod.
-func (w *world) states() string {
-	out := []string{fmt.Sprintf("%d/%d/%d/%d", w.last.Status.MatchedPods, w.last.Status.UpdatedPods, w.last.Status.ReadyPods, w.last.Status.UpdatedReadyPods)}
-	for _, r := range w.last.Rows {
+// formatStatus formats the matched, updated, ready and updated-ready counts, and the state of each pod.
+func (w *world) formatStatus() string {
+	out := []string{fmt.Sprintf("%d/%d/%d/%d", w.lastDecision.Status.MatchedPods, w.lastDecision.Status.UpdatedPods, w.lastDecision.Status.ReadyPods, w.lastDecision.Status.UpdatedReadyPods)}
+	for _, r := range w.lastDecision.Rows {
 		out = append(out, r.Key.Name+":"+r.State)
 	}
 	return strings.Join(out, " ")

@@ -47,12 +47,12 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 
 // job holds the state for reconciling one run of a Job.
 type job struct {
-	in   *Input
-	d    *Decision
-	o    *batchv1.Job
-	run  Run
-	pods []Member // of this run, sorted by ordinal
-	next int      // ordinal of the next pod
+	in          *Input
+	d           *Decision
+	o           *batchv1.Job
+	run         Run
+	pods        []Member // of this run, sorted by ordinal
+	nextOrdinal int      // ordinal of the next pod
 
 	active, succeeded, failed []Member
 	// terminating are terminating pods that podReplacementPolicy does not allow to replace yet.
@@ -60,10 +60,10 @@ type job struct {
 }
 
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
-	j := &job{in: in, d: d, o: o, run: run, next: run.First}
+	j := &job{in: in, d: d, o: o, run: run, nextOrdinal: run.First}
 	for _, m := range in.Members {
 		if ordinal := ordinalOf(m.Pod); nameOfJob(m.Pod) == o.Name {
-			j.next = max(j.next, ordinal+1)
+			j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
 			if ordinal >= run.First && !m.Leaving {
 				j.pods = append(j.pods, m)
 			}
@@ -232,7 +232,7 @@ func (j *job) scaleActive() {
 	}
 	t := j.in.template(j.o, &j.run.Spec.Template)
 	for range desired - len(busy) {
-		p := t.pod(j.next)
+		p := t.pod(j.nextOrdinal)
 		if j.indexed() {
 			index := 0
 			for taken[index] {
@@ -241,7 +241,7 @@ func (j *job) scaleActive() {
 			taken[index] = true
 			setIndex(p, j.o.Name, index)
 		}
-		j.next++
+		j.nextOrdinal++
 		j.d.Pods = append(j.d.Pods, p)
 	}
 }

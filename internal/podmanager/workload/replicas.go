@@ -21,41 +21,41 @@ type replicas struct {
 
 	// target is the revision that pods are updated to: the declared one, or the current one after a rollback.
 	declared, current, target revision
-	// slots are the regular pods, by ordinal.
-	slots []*slot
-	surge *slot
+	// regular holds the replicas by ordinal, without the surge pod.
+	regular []*replica
+	surge   *replica
 	// substitutePods are surplus pods that keep serving in place of unavailable regular pods.
 	substitutePods []Member
 }
 
-// all returns the surge slot and the regular ones.
-func (r *replicas) all() []*slot { return slices.Concat([]*slot{r.surge}, r.slots) }
+// all returns the surge replica and the regular ones.
+func (r *replicas) all() []*replica { return slices.Concat([]*replica{r.surge}, r.regular) }
 
-// slot is one replica position and its pod, if any.
-type slot struct {
+// replica is one replica position and its pod, if any.
+type replica struct {
 	Member
 	ordinal   int
 	revision  string
 	exists    bool
 	available bool
-	// waiting means that the pod is still available with its old version, because its update is postponed.
-	waiting bool
-	// held means that the strategy does not update the pod.
-	held bool
-	// queued means that the pod is not created until its predecessors are available, so it cannot try a revision.
-	queued bool
+	// servesOldVersion means that the pod is still available with its old version, because its update is postponed.
+	servesOldVersion bool
+	// updateDisabled means that the strategy does not update the pod.
+	updateDisabled bool
+	// awaitsPredecessors means that the pod is not created until its predecessors are available, so it cannot try a revision.
+	awaitsPredecessors bool
 }
 
 func decideReplicas(in Input) Decision {
 	d := Decision{State: in.State}
 	r := replicas{strategy: strategyOf(in.Workload, in.Node), in: &in, d: &d, state: &d.State.Rollout}
-	r.declared = in.declared(r.spec)
+	r.declared = in.declaredRevision(r.spec)
 	for i := range r.replicas {
-		s := in.slot(r.declared.name(r.first + i))
-		s.ordinal, s.held = r.first+i, r.paused || r.onDelete || i < r.partition
-		r.slots = append(r.slots, s)
+		s := in.replica(r.declared.name(r.firstOrdinal + i))
+		s.ordinal, s.updateDisabled = r.firstOrdinal+i, r.paused || r.onDelete || i < r.partition
+		r.regular = append(r.regular, s)
 	}
-	r.surge = in.slot(r.declared.surgeName())
+	r.surge = in.replica(r.declared.surgeName())
 
 	r.trackRevisions()
 	r.observe()
@@ -74,41 +74,41 @@ func decideReplicas(in Input) Decision {
 	return d
 }
 
-func (in *Input) slot(name string) *slot {
+func (in *Input) replica(name string) *replica {
 	m, exists := in.Members[name]
 	if !exists || m.Leaving {
-		return &slot{}
+		return &replica{}
 	}
 	m.Pod = in.atOwnRevision(m.Pod)
-	return &slot{Member: m, revision: RevisionOf(m.Pod), exists: true}
+	return &replica{Member: m, revision: RevisionOf(m.Pod), exists: true}
 }
 
-// assign gives the slot a pod. The pod manager recognizes an unchanged pod by its pointer.
-func (s *slot) assign(p *corev1.Pod, revision string) {
+// assign gives the replica a pod. The pod manager recognizes an unchanged pod by its pointer.
+func (s *replica) assign(p *corev1.Pod, revision string) {
 	if s.revision != revision {
-		s.Pod, s.revision, s.available, s.waiting = p, revision, false, s.available && s.Postponed
+		s.Pod, s.revision, s.available, s.servesOldVersion = p, revision, false, s.available && s.Postponed
 	} else if !apiequality.Semantic.DeepEqual(s.Pod, p) {
 		s.Pod = p
 	}
 }
 
-func (r *replicas) updated(s *slot) bool        { return s.revision == r.target.id }
-func (r *replicas) outdated(s *slot) bool       { return !s.held && !r.updated(s) }
-func (r *replicas) isTryingTarget(s *slot) bool { return r.updated(s) && !s.available }
-func postponed(s *slot) bool                    { return s.Postponed }
-func unavailable(s *slot) bool                  { return !s.available }
+func (r *replicas) updated(s *replica) bool        { return s.revision == r.target.id }
+func (r *replicas) outdated(s *replica) bool       { return !s.updateDisabled && !r.updated(s) }
+func (r *replicas) isTryingTarget(s *replica) bool { return r.updated(s) && !s.available }
+func postponed(s *replica) bool                    { return s.Postponed }
+func unavailable(s *replica) bool                  { return !s.available }
 
 // startsAtCurrent reports whether a missing pod gets the current revision. A lost pod does while the target is unproven,
 // so that deleting pods does not spread a bad update.
 func (r *replicas) startsAtCurrent(i int) bool {
 	preferCurrent := !r.recreate && r.unproven(r.target.id) && !r.unproven(r.current.id) && r.state.Replicas > 0
-	return !r.onDelete && (r.slots[i].held || r.state.Failed || r.state.Postponed ||
+	return !r.onDelete && (r.regular[i].updateDisabled || r.state.Failed || r.state.Postponed ||
 		preferCurrent && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment"))
 }
 
 // assignMissingPods chooses the revision of each missing pod.
 func (r *replicas) assignMissingPods() {
-	for i, s := range r.slots {
+	for i, s := range r.regular {
 		if s.exists {
 			continue
 		}
@@ -118,7 +118,7 @@ func (r *replicas) assignMissingPods() {
 			from = r.current
 		}
 		s.assign(from.pod(s.ordinal), from.id)
-		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !runs
+		s.awaitsPredecessors = r.ordered && slices.ContainsFunc(r.regular[:i], unavailable) && !runs
 	}
 }
 
@@ -139,11 +139,11 @@ func (r *replicas) budgets() (downtimeBudget, trialBudget int) {
 	if r.ordered && len(r.surplus()) > 0 {
 		downtimeBudget = 0 // it scales down first
 	}
-	for _, s := range r.slots {
+	for _, s := range r.regular {
 		if !s.available && !r.awaitsEarlierUpdate(s) {
 			downtimeBudget--
 		}
-		if r.isTryingTarget(s) && !s.queued {
+		if r.isTryingTarget(s) && !s.awaitsPredecessors {
 			trialBudget--
 		}
 	}
@@ -153,8 +153,8 @@ func (r *replicas) budgets() (downtimeBudget, trialBudget int) {
 // update assigns the target to as many pods as the budgets allow.
 func (r *replicas) update() {
 	downtimeBudget, trialBudget := r.budgets()
-	queue := slices.DeleteFunc(slices.Clone(r.slots), func(s *slot) bool { return s.held })
-	slices.SortFunc(queue, func(a, b *slot) int {
+	queue := slices.DeleteFunc(slices.Clone(r.regular), func(s *replica) bool { return s.updateDisabled })
+	slices.SortFunc(queue, func(a, b *replica) int {
 		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.ordinal, a.ordinal))
 	})
 	for _, s := range queue {
@@ -170,14 +170,14 @@ func (r *replicas) update() {
 		default:
 			continue
 		}
-		s.queued = s.queued && r.updated(s) // like a pod that is replaced, one that takes the update waits for no other
+		s.awaitsPredecessors = s.awaitsPredecessors && r.updated(s) // like a pod that is replaced, one that takes the update waits for no other
 		s.assign(r.targetFor(s), r.target.id)
 	}
 }
 
-// targetFor returns the pod of the target revision for a slot. A running program can survive a memory limit that is too
+// targetFor returns the pod of the target revision for a replica. A running program can survive a memory limit that is too
 // low for its start, so a lower limit restarts containers until a pod has proven it.
-func (r *replicas) targetFor(s *slot) *corev1.Pod {
+func (r *replicas) targetFor(s *replica) *corev1.Pod {
 	p := r.target.pod(s.ordinal)
 	if s.exists && r.unproven(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
 		p.Annotations[pod.ProveLimitsAnnotation] = "true"
@@ -186,18 +186,18 @@ func (r *replicas) targetFor(s *slot) *corev1.Pod {
 }
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
-func (r *replicas) awaitsEarlierUpdate(s *slot) bool {
+func (r *replicas) awaitsEarlierUpdate(s *replica) bool {
 	return !r.updated(s) && s.ready() && !s.Settled && !r.unproven(s.revision)
 }
 
 // onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
-func (r *replicas) onlyLabelsDiffer(s *slot) bool {
+func (r *replicas) onlyLabelsDiffer(s *replica) bool {
 	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s))
 }
 
 // exemptFromBudget reports whether a pod can be updated regardless of the budget, so that a fix or a revert applies at
 // once.
-func (r *replicas) exemptFromBudget(s *slot) bool {
+func (r *replicas) exemptFromBudget(s *replica) bool {
 	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
 	}
@@ -211,7 +211,7 @@ func (r *replicas) exemptFromBudget(s *slot) bool {
 }
 
 // rank orders pods by how much is lost if their update fails.
-func (r *replicas) rank(s *slot) int {
+func (r *replicas) rank(s *replica) int {
 	switch {
 	case r.unproven(s.revision):
 		return 0
@@ -229,8 +229,8 @@ func (r *replicas) rank(s *slot) int {
 // available, and stops surplus pods from the last one down.
 func (r *replicas) addRegularPods() {
 	blocked := false
-	for _, s := range r.slots {
-		if !s.queued {
+	for _, s := range r.regular {
+		if !s.awaitsPredecessors {
 			r.d.Pods = append(r.d.Pods, s.Pod)
 		}
 		blocked = blocked || r.ordered && !s.available
@@ -256,7 +256,7 @@ func (r *replicas) findSubstitutePods() {
 		return
 	}
 	missing := 0
-	for _, s := range r.slots {
+	for _, s := range r.regular {
 		if !s.available && !s.Stopped {
 			missing++
 		}
@@ -274,7 +274,7 @@ func (r *replicas) findSubstitutePods() {
 func (r *replicas) surplus() []Member {
 	var out []Member
 	for _, m := range r.in.Members {
-		if n := ordinalOf(m.Pod); n < r.first || n >= r.first+r.replicas {
+		if n := ordinalOf(m.Pod); n < r.firstOrdinal || n >= r.firstOrdinal+r.replicas {
 			out = append(out, m)
 		}
 	}

@@ -90,8 +90,8 @@ func Replaces(o apps.Object, before, after *corev1.Pod) bool {
 		Recreates(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
 }
 
-// declared returns the revision that the manifest and the latest restart request ask for.
-func (in *Input) declared(spec *corev1.PodTemplateSpec) revision {
+// declaredRevision returns the revision that the manifest and the latest restart request ask for.
+func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
 	p := in.template(in.Workload, spec).pod(0)
 	token := in.State.Restart
 	if at := spec.Annotations[restartedAt]; at != "" && token == "" {

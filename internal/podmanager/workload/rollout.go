@@ -49,7 +49,7 @@ type Rollout struct {
 
 func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }
 
-func (r *replicas) prove(id string) {
+func (r *replicas) markProven(id string) {
 	r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(other string) bool { return other == id })
 }
 
@@ -59,8 +59,8 @@ func (r *replicas) trackRevisions() {
 	if state.Current == nil {
 		state.Current = r.declared.spec
 		// Pods can predate the state. The lowest ordinal is the last to be updated.
-		if i := slices.IndexFunc(r.slots, func(s *slot) bool { return s.exists }); i >= 0 {
-			state.Current, state.Replicas = templateFrom(r.slots[i].Pod), len(r.in.Members)
+		if i := slices.IndexFunc(r.regular, func(s *replica) bool { return s.exists }); i >= 0 {
+			state.Current, state.Replicas = templateFrom(r.regular[i].Pod), len(r.in.Members)
 		} else {
 			state.Unproven = []string{r.declared.id}
 		}
@@ -68,7 +68,7 @@ func (r *replicas) trackRevisions() {
 	r.current = r.in.revision(state.Current)
 	r.migrateIDs()
 	inUse := func(id string) bool {
-		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.revision == id })
+		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.revision == id })
 	}
 	var unproven []string
 	for i, id := range state.Unproven {
@@ -107,7 +107,7 @@ func (r *replicas) migrateIDs() {
 }
 
 // wasReadyFor reports whether a pod is confirmed to have been ready for the given time.
-func (r *replicas) wasReadyFor(s *slot, wait time.Duration) bool {
+func (r *replicas) wasReadyFor(s *replica, wait time.Duration) bool {
 	return r.d.Lasted(proof.Evidence{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
@@ -115,7 +115,7 @@ func (r *replicas) wasReadyFor(s *slot, wait time.Duration) bool {
 func (r *replicas) observe() {
 	for _, s := range r.all() {
 		if s.Settled && r.unproven(r.target.id) && !r.unproven(s.revision) && r.onlyLabelsDiffer(s) {
-			r.prove(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
+			r.markProven(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
 		}
 		if !s.ready() || !s.Settled {
 			continue
@@ -125,7 +125,7 @@ func (r *replicas) observe() {
 			wait = max(wait, proof.Time(s.StartLatency))
 		}
 		if s.available = r.wasReadyFor(s, wait); s.available {
-			r.prove(s.revision)
+			r.markProven(s.revision)
 		}
 	}
 }
@@ -141,25 +141,25 @@ func (r *replicas) trackFailure() {
 			r.state.Failed = true
 		}
 	}
-	if slices.ContainsFunc(r.all(), func(s *slot) bool { return s.revision == r.declared.id && s.Settled }) && r.overdue() {
+	if slices.ContainsFunc(r.all(), func(s *replica) bool { return s.revision == r.declared.id && s.Settled }) && r.deadlineExceeded() {
 		r.state.Failed = true
 	}
 }
 
 // trackPostponement remembers that the target cannot start, even if the pod that waited for it is deleted.
 func (r *replicas) trackPostponement() {
-	r.state.Postponed = (r.state.Postponed || slices.ContainsFunc(r.slots, postponed)) && !slices.ContainsFunc(r.slots, r.updated) &&
+	r.state.Postponed = (r.state.Postponed || slices.ContainsFunc(r.regular, postponed)) && !slices.ContainsFunc(r.regular, r.updated) &&
 		r.unproven(r.target.id) && !r.unproven(r.current.id)
 }
 
 // trackCompletion completes the rollout and advances the current revision.
 func (r *replicas) trackCompletion() {
 	state := r.state
-	allUpdated := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
-	done := allUpdated && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
+	allUpdated := !slices.ContainsFunc(r.regular, func(s *replica) bool { return !r.updated(s) })
+	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
 	// A first revision is available without a proof time.
-	stayedReady := func(s *slot) bool { return r.wasReadyFor(s, proof.Time(s.StartLatency)) }
-	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, stayedReady))
+	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, proof.Time(s.StartLatency)) }
+	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.regular, stayedReady))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || allUpdated && !r.unproven(r.target.id)) {
 		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
@@ -169,19 +169,19 @@ func (r *replicas) trackCompletion() {
 // trackDeadline starts and stops the progress deadline, and rolls back when it is missed.
 func (r *replicas) trackDeadline() {
 	switch state := r.state; {
-	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
+	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the node does not count
 		state.Started = state.Started.Renew(r.in.Now)
-	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.slots, r.updated): // nor does the wait for an input
+	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.regular, r.updated): // nor does the wait for an input
 		state.Started, state.Tried = state.Started.Renew(r.in.Now), true
-	case (state.InPlace || r.maxUnavailable == 0) && r.overdue(): // an earlier rollout may have taken the pod down
+	case (state.InPlace || r.maxUnavailable == 0) && r.deadlineExceeded(): // an earlier rollout may have taken the pod down
 		r.rollBack()
 	}
 }
 
-// overdue reports whether no pod of the target has become available within the progress deadline.
-func (r *replicas) overdue() bool {
+// deadlineExceeded reports whether no pod of the target has become available within the progress deadline.
+func (r *replicas) deadlineExceeded() bool {
 	last := r.state.Started
 	if last.IsZero() {
 		return false
@@ -196,20 +196,20 @@ func (r *replicas) overdue() bool {
 	}
 	deadline := last.Add(r.deadline)
 	// A pod that was ready in time may finish its minReadySeconds.
-	inTime := func(s *slot) bool {
+	inTime := func(s *replica) bool {
 		return r.isTryingTarget(s) && !s.Postponed && s.Settled && s.ready() && s.ReadySince.Before(deadline)
 	}
-	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.slots, inTime)
+	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.regular, inTime)
 }
 
 // rollBack restores the current revision if the target has never been available.
 func (r *replicas) rollBack() {
-	i := slices.IndexFunc(r.slots, func(s *slot) bool { return r.unproven(s.revision) })
+	i := slices.IndexFunc(r.regular, func(s *replica) bool { return r.unproven(s.revision) })
 	sameTemplate := r.target.hash == r.current.hash // a restart or a changed ConfigMap cannot be undone
 	if i < 0 || sameTemplate || !r.unproven(r.target.id) || r.unproven(r.current.id) {
 		return
 	}
-	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
+	r.state.FailedPod, r.target = r.regular[i].Pod.Name, r.current
 	r.d.Events = append(r.d.Events,
 		plan.Event{Type: corev1.EventTypeWarning, Reason: apps.ReasonRolledBack, Message: r.state.rollbackMessage()})
 }

@@ -10,8 +10,8 @@ import (
 )
 
 func (r *replicas) status() apps.Status {
-	count := func(is func(*slot) bool) (n int) {
-		for _, s := range r.slots {
+	count := func(is func(*replica) bool) (n int) {
+		for _, s := range r.regular {
 			if s.exists && is(s) {
 				n++
 			}
@@ -20,15 +20,15 @@ func (r *replicas) status() apps.Status {
 	}
 	s := apps.Status{
 		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
-		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id && (s.available || !s.Postponed) }),
-		Ready:     min(r.replicas, count((*slot).ready)+r.substituteCount()),
-		Available: min(r.replicas, count(func(s *slot) bool { return s.available || s.waiting })+r.substituteCount()),
+		Updated:   count(func(s *replica) bool { return s.revision == r.declared.id && (s.available || !s.Postponed) }),
+		Ready:     min(r.replicas, count((*replica).ready)+r.substituteCount()),
+		Available: min(r.replicas, count(func(s *replica) bool { return s.available || s.servesOldVersion })+r.substituteCount()),
 	}
-	steady := !slices.ContainsFunc(r.slots, unavailable) && !slices.ContainsFunc(r.slots, r.outdated)
+	steady := !slices.ContainsFunc(r.regular, unavailable) && !slices.ContainsFunc(r.regular, r.outdated)
 	updated := fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
 	switch {
 	case s.Replicas == 0:
-		s.Reason, s.Message = apps.ReasonScaledDown, r.mismatch
+		s.Reason, s.Message = apps.ReasonScaledDown, r.nodeMismatch
 	case r.state.FailedPod != "":
 		s.Reason, s.Message, s.Pod = apps.ReasonRolledBack, r.state.rollbackMessage(), r.state.FailedPod
 	case !steady:
@@ -59,16 +59,16 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 	if r.updating() {
 		s.Reason, s.Message = apps.ReasonUpdating, updated
 	}
-	waiting := slices.DeleteFunc(slices.Concat(r.slots, []*slot{r.surge}), func(s *slot) bool { return s.available || s.Pod == nil })
+	waiting := slices.DeleteFunc(slices.Concat(r.regular, []*replica{r.surge}), func(s *replica) bool { return s.available || s.Pod == nil })
 	if len(waiting) > 0 {
-		s.Pod = waiting[max(0, slices.IndexFunc(waiting, func(s *slot) bool { return s.exists && r.updated(s) }))].Pod.Name
+		s.Pod = waiting[max(0, slices.IndexFunc(waiting, func(s *replica) bool { return s.exists && r.updated(s) }))].Pod.Name
 		s.Message += "; waiting for " + s.Pod
 	}
-	if len(waiting) > 0 && !slices.ContainsFunc(waiting, func(s *slot) bool { return !s.Stopped }) {
+	if len(waiting) > 0 && !slices.ContainsFunc(waiting, func(s *replica) bool { return !s.Stopped }) {
 		s.Reason = apps.ReasonStopped
 		s.Message += ", which is stopped"
 	}
-	if r.overdue() {
+	if r.deadlineExceeded() {
 		s.Reason = apps.ReasonStuck
 	}
 	if r.state.Failed && !slices.ContainsFunc(r.all(), r.updated) {
@@ -78,7 +78,7 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 
 // updating reports whether an update is in progress. Its revision becomes current before the last pod is available.
 func (r *replicas) updating() bool {
-	return r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.slots, r.outdated) ||
+	return r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.regular, r.outdated) ||
 		r.state.Update && !slices.Contains(r.state.Recorded, eventComplete)
 }
 

@@ -18,8 +18,8 @@ import (
 // strategy holds the replica and update settings that all long-running workload kinds share.
 type strategy struct {
 	spec *corev1.PodTemplateSpec
-	// first is the ordinal of the first pod.
-	first, replicas int
+	// firstOrdinal is the ordinal of the first pod.
+	firstOrdinal, replicas int
 	// partition is how many pods, counted from the first, keep their revision.
 	partition int
 	// maxUnavailable is the budget of an update. A budget of 0 needs a surge pod.
@@ -31,8 +31,8 @@ type strategy struct {
 	ordered bool
 	// deadline is how long a rollout may go without progress, zero for no limit.
 	deadline time.Duration
-	// mismatch is why a DaemonSet has no pod on this node.
-	mismatch string
+	// nodeMismatch is why a DaemonSet has no pod on this node.
+	nodeMismatch string
 }
 
 // daemonSetDeadline applies to a DaemonSet with maxSurge, which has no field for it. It is a Deployment's default.
@@ -89,7 +89,7 @@ func statefulSetStrategy(o *appsv1.StatefulSet) strategy {
 		ordered:  o.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 	}
 	if o.Spec.Ordinals != nil {
-		s.first = int(o.Spec.Ordinals.Start)
+		s.firstOrdinal = int(o.Spec.Ordinals.Start)
 	}
 	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		if rolling.Partition != nil {
@@ -108,7 +108,7 @@ func daemonSetStrategy(o *appsv1.DaemonSet, node *corev1.Node) strategy {
 	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil && !s.onDelete && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0 {
 		s.maxUnavailable, s.deadline = 0, daemonSetDeadline
 	}
-	if s.mismatch = nodeMismatch(&o.Spec.Template.Spec, node); s.mismatch == "" {
+	if s.nodeMismatch = nodeMismatch(&o.Spec.Template.Spec, node); s.nodeMismatch == "" {
 		s.replicas = 1
 	}
 	return s

@@ -24,8 +24,8 @@ func (r *replicas) surgePod() *corev1.Pod {
 // checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
 func (r *replicas) checkSurge() {
 	// A postponed update may need the resources of the surge pod.
-	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.slots, postponed)
-	if !r.usesSurge() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
+	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.regular, postponed)
+	if !r.usesSurge() || started || !slices.ContainsFunc(r.regular, func(s *replica) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
 		return
 	}
 	why := r.in.CannotSurge(r.surgePod(), r.replicas)
@@ -42,19 +42,19 @@ func (r *replicas) checkSurge() {
 // surgeCoversReplica reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
 func (r *replicas) surgeCoversReplica() bool {
 	return r.surge.exists && !r.unproven(r.surge.revision) &&
-		slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available && (!s.waiting || r.usesSurge()) })
+		slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.available && (!s.servesOldVersion || r.usesSurge()) })
 }
 
 // addSurgePod adds the surge pod to the decision for as long as it is needed.
 func (r *replicas) addSurgePod() {
-	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })
-	failing := r.state.Failed || slices.ContainsFunc(r.slots, r.isTryingTarget) // a surge pod would only repeat the attempt
+	meantToRun := slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.Stopped })
+	failing := r.state.Failed || slices.ContainsFunc(r.regular, r.isTryingTarget) // a surge pod would only repeat the attempt
 	switch {
 	case r.surgeCoversReplica():
-	case r.usesSurge() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.slots, r.outdated):
+	case r.usesSurge() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.regular, r.outdated):
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
-		r.surge = &slot{}
+		r.surge = &replica{}
 		return
 	}
 	r.d.Pods = append(r.d.Pods, r.surge.Pod)

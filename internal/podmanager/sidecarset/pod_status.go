@@ -13,15 +13,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// addRow adds a pod to the set's status.
-func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection) {
+// addPodStatus adds a pod to the set's status.
+func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Injection) {
 	r := Row{Key: key, State: StateUpdating, To: SetRevision(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
 	if SetRevision(inj.Good) != r.To {
 		r.From = SetRevision(inj.Good)
 	}
 	updated := d.isUpdated(m, inj)
 	switch {
-	case inj.Refused == d.target(m):
+	case inj.Refused == d.targetRevision(m):
 		r.State, r.Error = StateRolledBack, "revision "+formatRevision(inj.Refused)+" "+cmp.Or(inj.Cause, "did not become ready")
 	case len(inj.ImmutableChanges) > 0:
 		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(inj.ImmutableChanges, ", "), inj.ImmutableSince.Wall
@@ -33,7 +33,7 @@ func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection)
 		r.State = StateUpdated
 	}
 	r.Error = cmp.Or(r.Error, d.waitMessage(m, inj))
-	if r.State == StateRolledBack && !m.Ready && !maps.Equal(valuesOf(inj.Refused), valuesOf(inj.Revision)) {
+	if r.State == StateRolledBack && !m.Ready && !maps.Equal(configHashesOf(inj.Refused), configHashesOf(inj.Revision)) {
 		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
 	}
 	for base, s := range inj.Hot {
@@ -45,7 +45,7 @@ func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection)
 	d.out.Rows = append(d.out.Rows, r)
 }
 
-// waitMessage returns the first problem of a pod's sidecars, or the slot that drains.
+// waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade slot that drains.
 func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
 	for _, name := range slices.Sorted(maps.Keys(d.containerNames(inj))) {
 		if p := m.Containers[name].Problem; p != "" {
