@@ -179,7 +179,7 @@ func (d *decoder) list(root *yaml3.Node, h header, itemKind string) {
 func (d *decoder) items(root *yaml3.Node, h header) []*yaml3.Node {
 	var items *yaml3.Node
 	c := checker{tree: &d.tree}
-	c.fields(root, "", 0, func(f member) {
+	c.fields(root, "", 0, func(f mappingField) {
 		names := []string{"apiVersion", "kind", "metadata", "items"}
 		if f.name == "items" {
 			items = d.tree.enter(f.value, 0)
@@ -196,7 +196,7 @@ func (d *decoder) items(root *yaml3.Node, h header) []*yaml3.Node {
 	// A file that ends after "items:" is truncated, not an explicit empty list.
 	d.sawDocument = d.sawDocument || items != nil && (items.Kind == yaml3.SequenceNode || items.Value != "")
 	h.name = "" // a broken list may have held any object
-	if d.report(h, c.found) {
+	if d.report(h, c.errs) {
 		d.index++
 	}
 	if items == nil || items.Kind != yaml3.SequenceNode {
@@ -237,7 +237,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 	if field, reason, detail := checkKind(h); detail != "" {
 		e := Error{Line: d.tree.firstLine + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
 		if e.Skipped() && reason != ReasonSkipped {
-			e = d.attachPassiveObject(n, h, e)
+			e = d.attachStoredOnlyObject(n, h, e)
 		}
 		h.kind = h.distinctKind(reason)
 		d.report(h, []Error{e})

@@ -45,7 +45,7 @@ func as[T any](t *testing.T, v any) T {
 	return out
 }
 
-const plain = `apiVersion: v1
+const minimalPod = `apiVersion: v1
 kind: Pod
 metadata: {name: %s}
 spec:
@@ -55,7 +55,7 @@ spec:
 `
 
 func TestDecodeSeveralDocuments(t *testing.T) {
-	text := "# a comment\n---\n" + fmt.Sprintf(plain, "one") + "---\n# nothing here\n--- \n" + fmt.Sprintf(plain, "two") + "...\n---\n" +
+	text := "# a comment\n---\n" + fmt.Sprintf(minimalPod, "one") + "---\n# nothing here\n--- \n" + fmt.Sprintf(minimalPod, "two") + "...\n---\n" +
 		"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  text: |\n    a\n     --- b\n"
 	documents, errs := decodeAll([]byte(text))
 	require.Empty(t, errs)
@@ -141,7 +141,7 @@ func TestDecodeErrors(t *testing.T) {
 
 // An invalid document does not affect the others.
 func TestDecodeContinuesAfterInvalidDocument(t *testing.T) {
-	documents, errs := decodeAll([]byte(fmt.Sprintf(plain, "a") + "---\n: : :\n\tx\n---\n" + fmt.Sprintf(plain, "b")))
+	documents, errs := decodeAll([]byte(fmt.Sprintf(minimalPod, "a") + "---\n: : :\n\tx\n---\n" + fmt.Sprintf(minimalPod, "b")))
 	require.Len(t, errs, 1)
 	require.Equal(t, 9, errs[0].Line)
 	require.Len(t, documents, 2)
@@ -161,7 +161,7 @@ func TestDecodeEmpty(t *testing.T) {
 }
 
 func TestValidate(t *testing.T) {
-	pod := decodePod(t, fmt.Sprintf(plain, "ok"))
+	pod := decodePod(t, fmt.Sprintf(minimalPod, "ok"))
 	require.Empty(t, Validate(Default(pod)))
 	require.Empty(t, pod.Namespace, "defaulting works on a copy")
 
@@ -196,7 +196,7 @@ func TestValidateAllFields(t *testing.T) {
 }
 
 func TestDefault(t *testing.T) {
-	pod := Default(decodePod(t, fmt.Sprintf(plain, "a")))
+	pod := Default(decodePod(t, fmt.Sprintf(minimalPod, "a")))
 	require.Equal(t, "default", pod.Namespace)
 	require.Equal(t, corev1.RestartPolicyAlways, pod.Spec.RestartPolicy)
 	require.Equal(t, corev1.PullAlways, pod.Spec.Containers[0].ImagePullPolicy)
@@ -216,7 +216,7 @@ func TestObjects(t *testing.T) {
 
 // Decoding, defaulting and validation never panic, and every error has a message and a line.
 func FuzzDecode(f *testing.F) {
-	f.Add([]byte(fmt.Sprintf(plain, "a")))
+	f.Add([]byte(fmt.Sprintf(minimalPod, "a")))
 	f.Add([]byte(`{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinitionList","items":[{"metadata":{"name":"a"},"spec":{}}]}`))
 	f.Add([]byte("a: &a [*a]\n---\n{"))
 	f.Add([]byte(`{"apiVersion":"v1","kind":"List","items":[null,1,{"kind":"Pod"}]}`))

@@ -16,9 +16,9 @@ const (
 	ReasonNeedsCluster = "NeedsCluster"
 	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
 	ReasonSkipped = "Skipped"
-	// ReasonPassive marks a passive object whose effect depends on the other objects.
+	// ReasonPassive marks a stored-only object whose effect depends on the other objects.
 	ReasonPassive = "Passive"
-	// ReasonMalformed marks a passive object that is ignored because of a mistake in it.
+	// ReasonMalformed marks a stored-only object that is ignored because of a mistake in it.
 	ReasonMalformed = "Malformed"
 )
 

@@ -53,7 +53,7 @@ func Explain(path string) ([]FieldSupport, error) {
 	if below, is := strings.CutPrefix(rest, k.template+"."); is && k.template != "" {
 		return Explain(KindPod + "." + below)
 	}
-	return k.at(all, rest)
+	return k.supportAt(all, rest)
 }
 
 func resolveKind(name string) (kind, error) {
@@ -93,10 +93,10 @@ func (k kind) explain() []FieldSupport {
 				inner = inner.Elem()
 			}
 			if at == k.template {
-				all = append(all, k.templateRow(r))
+				all = append(all, k.templateSupport(r))
 				continue
 			}
-			all = append(all, k.row(at, f.t, r))
+			all = append(all, k.fieldSupport(at, f.t, r))
 			if _, known := table[tableName(inner)]; known && r.support == fieldSupported {
 				visit(inner, at) // types without rules, such as quantities, are leaves
 			}
@@ -106,8 +106,8 @@ func (k kind) explain() []FieldSupport {
 	return all
 }
 
-// templateRow stands for all fields of a pod template.
-func (k kind) templateRow(r rule) FieldSupport {
+// templateSupport stands for all fields of a pod template.
+func (k kind) templateSupport(r rule) FieldSupport {
 	row := FieldSupport{Kind: k.name, Field: k.template, Support: SupportHonoured, Reason: "its fields are those of a Pod"}
 	if r.reason != "" && k.name != "CronJob" { // the rule is a Job's, but the template of a run never changes
 		row.Reason += "; " + r.reason
@@ -115,8 +115,8 @@ func (k kind) templateRow(r rule) FieldSupport {
 	return row
 }
 
-// row converts the rule of one field.
-func (k kind) row(path string, t reflect.Type, r rule) FieldSupport {
+// fieldSupport converts the rule of one field.
+func (k kind) fieldSupport(path string, t reflect.Type, r rule) FieldSupport {
 	row := FieldSupport{Kind: k.name, Field: path, Support: SupportHonoured, Reason: r.reason, Accepts: r.accepts.description}
 	switch r.support {
 	case fieldSupported:
@@ -131,8 +131,8 @@ func (k kind) row(path string, t reflect.Type, r rule) FieldSupport {
 	return row
 }
 
-// at returns the rows of a field and its descendants. Descendants of a rejected or ignored field inherit its row.
-func (k kind) at(all []FieldSupport, path string) ([]FieldSupport, error) {
+// supportAt returns the rows of a field and its descendants. Descendants of a rejected or ignored field inherit its row.
+func (k kind) supportAt(all []FieldSupport, path string) ([]FieldSupport, error) {
 	var found []FieldSupport
 	for _, row := range all {
 		field := strings.ReplaceAll(row.Field, "[]", "")
@@ -146,11 +146,11 @@ func (k kind) at(all []FieldSupport, path string) ([]FieldSupport, error) {
 	if found != nil {
 		return found, nil
 	}
-	return nil, k.unknown(path)
+	return nil, k.unknownFieldError(path)
 }
 
-// unknown returns an error that names the first unknown segment of a path.
-func (k kind) unknown(path string) error {
+// unknownFieldError returns an error that names the first unknown segment of a path.
+func (k kind) unknownFieldError(path string) error {
 	parent, missing := "", path
 	for {
 		step, rest, more := strings.Cut(missing, ".")

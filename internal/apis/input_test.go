@@ -47,7 +47,7 @@ func TestMetadataOfEveryKindIsValidated(t *testing.T) {
 }
 
 func TestErrorsNameTheCharacter(t *testing.T) {
-	good := fmt.Sprintf(plain, "a")
+	good := fmt.Sprintf(minimalPod, "a")
 	edit := func(from, to string) string { return strings.Replace(good, from, to, 1) }
 	for _, tt := range []struct{ text, want string }{
 		{edit("    image", "\timage"), "line 7: found a tab"},
@@ -73,7 +73,7 @@ func TestErrorsNameTheCharacter(t *testing.T) {
 
 func TestAliasesCountAgainstTheSizeLimit(t *testing.T) {
 	pod := func(copies int) string {
-		return "---\n" + fmt.Sprintf(plain, "a") + "    args: &a [" + strings.Repeat("x,", 1000) + "]\n" + strings.Repeat("  - {args: *a}\n", copies)
+		return "---\n" + fmt.Sprintf(minimalPod, "a") + "    args: &a [" + strings.Repeat("x,", 1000) + "]\n" + strings.Repeat("  - {args: *a}\n", copies)
 	}
 	var got string
 	allocations := testing.AllocsPerRun(1, func() { got = summarize([]byte(pod(1000))) })

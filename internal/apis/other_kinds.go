@@ -62,7 +62,7 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
 }
 
-// DependsOnOthers reports whether a passive kind can have the effect that it has in a cluster, given suitable other objects.
+// DependsOnOthers reports whether a stored-only kind can have the effect that it has in a cluster, given suitable other objects.
 func DependsOnOthers(kind schema.GroupKind) bool {
 	if _, builtin := BuiltinResource(kind); builtin {
 		return newTyped(kind) != nil || slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())

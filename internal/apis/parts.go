@@ -106,7 +106,8 @@ func (p *Part) SecretValues() map[string]string {
 
 // Equal reports whether two parts have the same fields and values, however they are formatted.
 func (p *Part) Equal(other *Part) bool {
-	return reflect.DeepEqual(p.value, other.value) && (p.value != nil || p.text != nil && bytes.Equal(bare(p.text), bare(other.text)))
+	return reflect.DeepEqual(p.value, other.value) &&
+		(p.value != nil || p.text != nil && bytes.Equal(trimDocumentMarker(p.text), trimDocumentMarker(other.text)))
 }
 
 // Annotations returns metadata.annotations, or nil if they are malformed.
@@ -114,7 +115,9 @@ func (p *Part) Annotations() map[string]string {
 	return (&unstructured.Unstructured{Object: p.value}).GetAnnotations()
 }
 
-func bare(text []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---"))) }
+func trimDocumentMarker(text []byte) []byte {
+	return bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---")))
+}
 
 // The start of the metadata of a document, in block style with the indentation of its first field, and in flow style.
 var (
@@ -159,7 +162,7 @@ var unprintable = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
 // document returns the first form of the part that reads back unchanged: as written, YAML or JSON.
 func (p *Part) document() ([]byte, bool) {
-	if text, ok := p.verified(p.text); ok || p.Kind == "" {
+	if text, ok := p.roundTrips(p.text); ok || p.Kind == "" {
 		return text, true
 	}
 	raw, err := json.MarshalIndent(p.value, "", "  ")
@@ -168,15 +171,15 @@ func (p *Part) document() ([]byte, bool) {
 	}
 	raw = unprintable.ReplaceAllFunc(raw, func(c []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(c)[0]) })
 	if converted, err := yaml.JSONToYAML(raw); err == nil {
-		if text, ok := p.verified(converted); ok {
+		if text, ok := p.roundTrips(converted); ok {
 			return text, true
 		}
 	}
-	return p.verified(raw)
+	return p.roundTrips(raw)
 }
 
-// verified returns text as a document that can stand between others, if it reads as the part.
-func (p *Part) verified(text []byte) ([]byte, bool) {
+// roundTrips returns text as a document that can stand between others, if it reads as the part.
+func (p *Part) roundTrips(text []byte) ([]byte, bool) {
 	if !isMarker(text, "---") {
 		text = slices.Concat([]byte("---\n"), text)
 	}

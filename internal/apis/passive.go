@@ -32,7 +32,7 @@ type Passive struct {
 	Defines *Resource
 }
 
-// The passive kinds that nodelet reads, as KindOf returns them.
+// The stored-only kinds that nodelet reads, as KindOf returns them.
 const (
 	KindServiceAccount = "ServiceAccount"
 	KindIngress        = "Ingress.networking.k8s.io"
@@ -41,7 +41,7 @@ const (
 	KindCRD            = "CustomResourceDefinition.apiextensions.k8s.io"
 )
 
-type passiveHeader struct {
+type storedOnlyHeader struct {
 	metav1.TypeMeta `json:",inline"`
 	Metadata        metav1.ObjectMeta `json:"metadata"`
 }
@@ -71,7 +71,7 @@ func (p *Passive) DeepCopyObject() runtime.Object {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (p *Passive) UnmarshalJSON(data []byte) error {
-	var h passiveHeader
+	var h storedOnlyHeader
 	if err := errors.Join(kjson.UnmarshalCaseSensitivePreserveInts(data, &h), json.Unmarshal(data, &p.Fields)); err != nil {
 		return err
 	}
@@ -100,9 +100,9 @@ func (p *Passive) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// attachPassiveObject adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
+// attachStoredOnlyObject adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
 // earlier releases accepted it. It is not kept: a misspelled resourceNames would widen a Role.
-func (d *decoder) attachPassiveObject(n *yaml3.Node, h header, report Error) Error {
+func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) Error {
 	kind := schema.FromAPIVersionAndKind(h.apiVersion, h.kind)
 	r, builtin := BuiltinResource(kind.GroupKind())
 	if h.name == "" || !builtin && !IsCustomGroup(kind.Group) {
@@ -121,7 +121,7 @@ func (d *decoder) attachPassiveObject(n *yaml3.Node, h header, report Error) Err
 		problems = d.tree.decodeStrict(n, typed)
 	}
 	if len(problems) == 0 {
-		problems = d.decodePassive(n, kind, p)
+		problems = d.decodeStoredOnly(n, kind, p)
 	}
 	if d.tree.syntaxErr != nil {
 		problems, d.tree.syntaxErr = []Error{*d.tree.syntaxErr}, nil
@@ -134,7 +134,7 @@ func (d *decoder) attachPassiveObject(n *yaml3.Node, h header, report Error) Err
 	return report
 }
 
-func (d *decoder) decodePassive(n *yaml3.Node, kind schema.GroupVersionKind, p *Passive) []Error {
+func (d *decoder) decodeStoredOnly(n *yaml3.Node, kind schema.GroupVersionKind, p *Passive) []Error {
 	var raw bytes.Buffer
 	if d.tree.json(&raw, n, 0); d.tree.syntaxErr != nil {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Resource describes a passive kind for discovery.
+// Resource describes a stored-only kind for discovery.
 type Resource struct {
 	schema.GroupKind
 	Plural               string
@@ -19,7 +19,7 @@ type Resource struct {
 	ClusterScoped        bool
 }
 
-// BuiltinResources returns the passive kinds that every cluster has. Helm fails on a kind that discovery lacks, so they are
+// BuiltinResources returns the stored-only kinds that every cluster has. Helm fails on a kind that discovery lacks, so they are
 // served even without objects. Callers must not modify them.
 func BuiltinResources() []Resource { return slices.Clip(builtinResources) }
 

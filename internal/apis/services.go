@@ -38,12 +38,12 @@ func serviceTable() map[string]rules {
 		"ServiceSpec": merge(
 			supports("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
 				"sessionAffinityConfig", "publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
-			warns(machine, "externalIPs", "loadBalancerIP"),
+			ignoresWithWarning(machine, "externalIPs", "loadBalancerIP"),
 			ignoresSilently(machine, "loadBalancerClass"),
 			ignoresSilently(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
 			rules{
 				"ipFamilyPolicy": {
-					support: fieldIgnored, reason: ipv4Only, warns: always,
+					support: fieldIgnored, reason: ipv4Only, warnIf: always,
 					accepts: onlyValues(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
 				},
 				"ipFamilies": {support: fieldRejected, reason: "Services without an IPv4 address", accepts: withIPv4()},

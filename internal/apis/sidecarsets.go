@@ -73,7 +73,7 @@ func validateSet(s *kruise.SidecarSet) field.ErrorList {
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
-// validateEmptySlots applies the pod rules to the containers with their empty-slot overrides.
+// validateEmptySlots applies the pod rules to the containers with the overrides of their empty hot-upgrade slots.
 func validateEmptySlots(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)

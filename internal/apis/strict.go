@@ -30,21 +30,21 @@ func (t *tree) decodeStrict(n *yaml3.Node, object runtime.Object) []Error {
 	_, secret := object.(*corev1.Secret)
 	c := checker{tree: t, secret: secret}
 	c.check(n, n, reflect.TypeOf(object).Elem(), "", 0)
-	if len(c.found) == 0 && t.syntaxErr == nil {
+	if len(c.errs) == 0 && t.syntaxErr == nil {
 		c.add(n, "", "Type", "the object does not match the schema of its kind")
 	}
-	return c.found
+	return c.errs
 }
 
 // checker validates YAML nodes against Go types.
 type checker struct {
 	tree   *tree
 	secret bool // errors must not contain values
-	found  []Error
+	errs   []Error
 }
 
 func (c *checker) add(at *yaml3.Node, path, reason, detail string) {
-	c.found = append(c.found, Error{Line: c.tree.line(at), Field: path, Reason: reason, Detail: detail})
+	c.errs = append(c.errs, Error{Line: c.tree.line(at), Field: path, Reason: reason, Detail: detail})
 }
 
 // check validates n and its descendants against a type. Errors in n itself get the line of at, usually its key.
@@ -61,7 +61,7 @@ func (c *checker) check(at, n *yaml3.Node, t reflect.Type, path string, depth in
 	case t.Kind() == reflect.Struct && n.Kind == yaml3.MappingNode:
 		c.object(n, t, path, depth)
 	case t.Kind() == reflect.Map && n.Kind == yaml3.MappingNode:
-		c.fields(n, path, depth, func(f member) {
+		c.fields(n, path, depth, func(f mappingField) {
 			c.check(f.key, f.value, t.Elem(), path+"["+f.name+"]", depth+1)
 		})
 	case t.Kind() == reflect.Slice && n.Kind == yaml3.SequenceNode:
@@ -80,7 +80,7 @@ func hasUnmarshaler(t reflect.Type) bool {
 }
 
 func (c *checker) object(n *yaml3.Node, t reflect.Type, path string, depth int) {
-	c.fields(n, path, depth, func(f member) {
+	c.fields(n, path, depth, func(f mappingField) {
 		below := join(path, f.name)
 		inner, ok := childType(t, f.name)
 		if !ok {
@@ -92,7 +92,7 @@ func (c *checker) object(n *yaml3.Node, t reflect.Type, path string, depth int) 
 }
 
 // fields visits each field of a mapping, and reports duplicates.
-func (c *checker) fields(n *yaml3.Node, path string, depth int, do func(f member)) {
+func (c *checker) fields(n *yaml3.Node, path string, depth int, do func(f mappingField)) {
 	first := map[string]*yaml3.Node{}
 	for _, f := range c.tree.fields(n, depth) {
 		if before := first[f.name]; before != nil {
@@ -112,7 +112,7 @@ func (c *checker) leaf(at, n *yaml3.Node, t reflect.Type, path string, depth int
 		return
 	}
 	if kjson.UnmarshalCaseSensitivePreserveInts(raw.Bytes(), reflect.New(t).Interface()) != nil {
-		detail := c.detail(t, raw.Bytes())
+		detail := c.typeMismatch(t, raw.Bytes())
 		if found := yamldoc.InvisibleCharacter(n.Value); found != "" {
 			at, detail = n, found+" ("+detail+")"
 		}
@@ -120,8 +120,8 @@ func (c *checker) leaf(at, n *yaml3.Node, t reflect.Type, path string, depth int
 	}
 }
 
-// detail describes a type mismatch. It never quotes a value of a Secret.
-func (c *checker) detail(t reflect.Type, raw []byte) string {
+// typeMismatch describes a type mismatch. It never quotes a value of a Secret.
+func (c *checker) typeMismatch(t reflect.Type, raw []byte) string {
 	got := map[byte]string{'{': "object", '[': "list", '"': "string", 't': "bool", 'f': "bool"}[raw[0]]
 	if got == "" {
 		got = "number"

@@ -33,7 +33,7 @@ type rule struct {
 	// clusterOnly is set if the field is supported in cluster pods and rejected in others.
 	clusterOnly bool
 	// warns, if set, selects the values of an ignored field that would have changed behavior in a cluster.
-	warns func(parent, value reflect.Value) bool
+	warnIf func(parent, value reflect.Value) bool
 }
 
 // valueFilter selects field values. The zero value selects none.
@@ -106,7 +106,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
 		switch at := path.String(); {
 		case r.support != fieldIgnored:
-		case r.warns != nil:
+		case r.warnIf != nil:
 			out = append(out, IgnoredField{at, ReasonNeedsCluster, at + " is ignored and needs a cluster: " + r.reason})
 		case k.name != KindPod && k.name != KindSidecarSet && !strings.HasPrefix(at, k.template+"."):
 			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
@@ -152,7 +152,7 @@ func walk(table map[string]rules, v reflect.Value, path *field.Path, report func
 
 func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule, path *field.Path, report func(*field.Path, rule)) {
 	value := parent.FieldByIndex(f.index)
-	if unset(value) {
+	if isUnset(value) {
 		return
 	}
 	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == fieldSupported && f.name != "capacity" {
@@ -173,8 +173,8 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	if r.accepts.matches != nil && r.accepts.matches(parent, value) {
 		return
 	}
-	if r.warns != nil && !r.warns(parent, value) {
-		r.warns = nil
+	if r.warnIf != nil && !r.warnIf(parent, value) {
+		r.warnIf = nil
 	}
 	report(path, r)
 }
@@ -188,8 +188,8 @@ func tableName(t reflect.Type) string {
 	return t.Name()
 }
 
-// unset reports whether a field is zero or empty.
-func unset(v reflect.Value) bool {
+// isUnset reports whether a field is zero or empty.
+func isUnset(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
 	}

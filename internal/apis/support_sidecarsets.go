@@ -16,7 +16,7 @@ func sidecarSetTable() map[string]rules {
 			supports("podInjectPolicy", "upgradeStrategy", "shareVolumePolicy", "transferEnv", "resourcesPolicy"),
 			rules{"shareVolumeDevicePolicy": {
 				support: fieldIgnored, reason: "pods of this node have no block devices that could be shared",
-				accepts: unshared(),
+				accepts: onlySharingDisabled(),
 			}}),
 		"kruise.UpgradeStrategy":      supports("upgradeType", "hotUpgradeEmptyImage"),
 		"kruise.SharePolicy":          supports("type"),
@@ -39,8 +39,8 @@ func sidecarSetTable() map[string]rules {
 	}
 }
 
-// unshared accepts a disabled policy, which is the default.
-func unshared() valueFilter {
+// onlySharingDisabled accepts a disabled policy, which is the default.
+func onlySharingDisabled() valueFilter {
 	return valueFilter{"type: disabled", func(_, v reflect.Value) bool {
 		policy, ok := reflect.TypeAssert[*kruise.SharePolicy](v)
 		return ok && policy.Type != kruise.ShareEnabled

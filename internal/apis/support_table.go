@@ -28,8 +28,8 @@ var supportTable = sync.OnceValue(func() map[string]rules {
 // affinityTable has the rules for node and pod affinity.
 func affinityTable() map[string]rules {
 	return map[string]rules{
-		"Affinity": merge(supports("nodeAffinity"), each(
-			rule{support: fieldIgnored, reason: "there is only one node", warns: hasRequiredTerms},
+		"Affinity": merge(supports("nodeAffinity"), sameRule(
+			rule{support: fieldIgnored, reason: "there is only one node", warnIf: hasRequiredTerms},
 			[]string{"podAffinity", "podAntiAffinity"})),
 		"NodeAffinity": merge(supports("requiredDuringSchedulingIgnoredDuringExecution"),
 			ignores("there is only one node", "preferredDuringSchedulingIgnoredDuringExecution")),
@@ -125,7 +125,7 @@ func metaRules() rules {
 }
 
 func podSpecRules() rules {
-	const placed = "local pods are not scheduled"
+	const notScheduled = "local pods are not scheduled"
 	return merge(
 		supports("volumes", "initContainers", "containers", "ephemeralContainers", "restartPolicy",
 			"terminationGracePeriodSeconds", "activeDeadlineSeconds", "dnsPolicy", "dnsConfig", "hostNetwork",
@@ -133,11 +133,11 @@ func podSpecRules() rules {
 			"hostUsers", "setHostnameAsFQDN", "hostnameOverride", "hostAliases", "imagePullSecrets", "readinessGates", "enableServiceLinks"),
 		supports("nodeSelector", "affinity", "priority", "priorityClassName", "preemptionPolicy", "resources", "runtimeClassName"),
 		supports("serviceAccountName", "serviceAccount", "automountServiceAccountToken"),
-		ignores(placed, "nodeName", "topologySpreadConstraints"),
-		rules{"schedulerName": {support: fieldIgnored, reason: placed, accepts: onlyValues(corev1.DefaultSchedulerName)}},
+		ignores(notScheduled, "nodeName", "topologySpreadConstraints"),
+		rules{"schedulerName": {support: fieldIgnored, reason: notScheduled, accepts: onlyValues(corev1.DefaultSchedulerName)}},
 		ignores("a single node has no taints", "tolerations"),
 		rules{
-			"os": {support: fieldRejected, reason: "operating systems other than linux", accepts: linux()},
+			"os": {support: fieldRejected, reason: "operating systems other than linux", accepts: onlyLinux()},
 		},
 		needsCluster("explicit overhead; set it in runtimeClasses in the configuration", "overhead"),
 		needsCluster("scheduling gates, which would never be lifted here", "schedulingGates"),
@@ -209,24 +209,24 @@ func volumeMountRules() rules {
 	)
 }
 
-func supports(names ...string) rules { return each(rule{support: fieldSupported}, names) }
+func supports(names ...string) rules { return sameRule(rule{support: fieldSupported}, names) }
 
 func rejects(reason string, names ...string) rules {
-	return each(rule{support: fieldRejected, reason: reason}, names)
+	return sameRule(rule{support: fieldRejected, reason: reason}, names)
 }
 
 // needsCluster rejects fields except in cluster pods.
 func needsCluster(reason string, names ...string) rules {
-	return each(rule{support: fieldRejected, reason: reason, clusterOnly: true}, names)
+	return sameRule(rule{support: fieldRejected, reason: reason, clusterOnly: true}, names)
 }
 
 func ignores(reason string, names ...string) rules {
-	return each(rule{support: fieldIgnored, reason: reason}, names)
+	return sameRule(rule{support: fieldIgnored, reason: reason}, names)
 }
 
-// warns ignores fields with a warning, because they would have changed behavior in a cluster.
-func warns(reason string, names ...string) rules {
-	return each(rule{support: fieldIgnored, reason: reason, warns: always}, names)
+// ignoresWithWarning ignores fields with a warning, because they would have changed behavior in a cluster.
+func ignoresWithWarning(reason string, names ...string) rules {
+	return sameRule(rule{support: fieldIgnored, reason: reason, warnIf: always}, names)
 }
 
 func always(_, _ reflect.Value) bool { return true }
@@ -236,7 +236,7 @@ func hasRequiredTerms(_, affinity reflect.Value) bool {
 	return affinity.Elem().FieldByName("RequiredDuringSchedulingIgnoredDuringExecution").Len() > 0
 }
 
-func each(r rule, names []string) rules {
+func sameRule(r rule, names []string) rules {
 	out := rules{}
 	for _, name := range names {
 		out[name] = r
@@ -252,8 +252,8 @@ func merge(parts ...rules) rules {
 	return out
 }
 
-// linux accepts an explicit spec.os of linux.
-func linux() valueFilter {
+// onlyLinux accepts an explicit spec.os of linux.
+func onlyLinux() valueFilter {
 	return valueFilter{"name: linux", func(_, v reflect.Value) bool {
 		os, ok := reflect.TypeAssert[*corev1.PodOS](v)
 		return ok && os.Name == corev1.Linux

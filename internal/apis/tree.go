@@ -22,7 +22,7 @@ type tree struct {
 	firstLine int // file line that corresponds to line 1 of the nodes
 	visits    int // nodes and bytes visited, counting every expansion of an alias
 	syntaxErr *Error
-	merged    map[*yaml3.Node][]member // fields of mappings with merge keys, which may nest
+	merged    map[*yaml3.Node][]mappingField // fields of mappings with merge keys, which may nest
 }
 
 func (t *tree) line(n *yaml3.Node) int { return t.firstLine + n.Line - 1 }
@@ -36,8 +36,8 @@ func (c chunk) roots() ([]*yaml3.Node, *Error) {
 	return roots, nil
 }
 
-// member is one field of a mapping.
-type member struct {
+// mappingField is one field of a mapping.
+type mappingField struct {
 	name       string
 	key, value *yaml3.Node
 }
@@ -68,14 +68,14 @@ func (t *tree) enter(n *yaml3.Node, depth int) *yaml3.Node {
 
 // fields returns the fields of a mapping in order, including duplicates. Fields from merge keys (<<) come last, and
 // never override an earlier field.
-func (t *tree) fields(n *yaml3.Node, depth int) []member {
+func (t *tree) fields(n *yaml3.Node, depth int) []mappingField {
 	if n = t.enter(n, depth); n == nil || n.Kind != yaml3.MappingNode {
 		return nil
 	}
 	if all, known := t.merged[n]; known {
 		return all
 	}
-	var all []member
+	var all []mappingField
 	var merged []*yaml3.Node
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
@@ -83,7 +83,7 @@ func (t *tree) fields(n *yaml3.Node, depth int) []member {
 			merged = append(merged, value)
 			continue
 		}
-		all = append(all, member{name: t.name(key, depth+1), key: key, value: value})
+		all = append(all, mappingField{name: t.name(key, depth+1), key: key, value: value})
 	}
 	if len(merged) == 0 {
 		return all
@@ -101,7 +101,7 @@ func (t *tree) fields(n *yaml3.Node, depth int) []member {
 		}
 	}
 	if t.merged == nil {
-		t.merged = map[*yaml3.Node][]member{}
+		t.merged = map[*yaml3.Node][]mappingField{}
 	}
 	t.merged[n] = all
 	return all

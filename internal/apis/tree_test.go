@@ -42,7 +42,7 @@ func utf16Of(text string, order binary.AppendByteOrder) []byte {
 
 // Every document is found, whichever markers separate them.
 func TestDocumentMarkers(t *testing.T) {
-	one, two := fmt.Sprintf(plain, "one"), fmt.Sprintf(plain, "two")
+	one, two := fmt.Sprintf(minimalPod, "one"), fmt.Sprintf(minimalPod, "two")
 	for name, text := range map[string]string{
 		"dashes":                          one + "---\n" + two,
 		"end marker without start marker": one + "...\n" + two,
@@ -180,7 +180,7 @@ func readDocuments(data []byte) int {
 
 // Every document yields an object or an error. Dropping one silently would terminate its pod.
 func FuzzDocuments(f *testing.F) {
-	one := fmt.Sprintf(plain, "one")
+	one := fmt.Sprintf(minimalPod, "one")
 	f.Add([]byte(one + "---\n" + one))
 	f.Add([]byte("%YAML 1.1\n---\n" + one + "...\n%TAG ! !foo\n--- # x\n" + one + "...\n# end\n"))
 	f.Add(utf16Of(one+"...\n---\n"+one, binary.LittleEndian))

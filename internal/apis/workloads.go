@@ -194,7 +194,8 @@ func validateClaimTemplateNames(s *appsv1.StatefulSet) field.ErrorList {
 // workloadTable is the part of the support table about workloads.
 func workloadTable() map[string]rules {
 	history := ignoresSilently("to revert, apply the previous manifest", "revisionHistoryLimit")
-	replicaSet := merge(supports("replicas", "selector", "minReadySeconds"), differs("a change updates the pods one by one", "template"))
+	replicaSet := merge(supports("replicas", "selector", "minReadySeconds"),
+		supportsWithDifference("a change updates the pods one by one", "template"))
 	return map[string]rules{
 		"Deployment":      workloadRules(),
 		"ReplicaSet":      workloadRules(),
@@ -204,36 +205,37 @@ func workloadTable() map[string]rules {
 		"CronJob":         workloadRules(),
 		"PodTemplateSpec": supports("metadata", "spec"),
 		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
-			differs("a stuck rollout grows or keeps the old pods", "replicas"),
-			differs("starts its pods even if created paused", "paused"),
-			differs("rolls back if the surge was skipped", "progressDeadlineSeconds")),
+			supportsWithDifference("a stuck rollout grows or keeps the old pods", "replicas"),
+			supportsWithDifference("starts its pods even if created paused", "paused"),
+			supportsWithDifference("rolls back if the surge was skipped", "progressDeadlineSeconds")),
 		"DeploymentStrategy": supports("type", "rollingUpdate"),
 		"RollingUpdateDeployment": merge(supports("maxUnavailable"),
-			differs("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+
+			supportsWithDifference("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+
 				"skips a surge that is unsafe or too big", "maxSurge")),
 		"ReplicationController":     workloadRules(),
 		"ReplicationControllerSpec": replicaSet,
 		"ReplicaSetSpec":            replicaSet,
 		"StatefulSetSpec": merge(history,
 			supports("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
-			differs("can be changed", "podManagementPolicy"),
-			differs("a revert replaces failing pods at once; a deleted pod avoids a stuck revision", "updateStrategy"),
+			supportsWithDifference("can be changed", "podManagementPolicy"),
+			supportsWithDifference("a revert replaces failing pods at once; a deleted pod avoids a stuck revision", "updateStrategy"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
 				support: fieldIgnored, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
-				accepts: retained(),
+				accepts: onlyRetainPolicy(),
 			}}),
-		"StatefulSetUpdateStrategy":        supports("type", "rollingUpdate"),
-		"RollingUpdateStatefulSetStrategy": merge(supports("partition"), differs("starts the pods of a batch together", "maxUnavailable")),
-		"StatefulSetOrdinals":              supports("start"),
-		"DaemonSetSpec":                    merge(supports("selector", "template", "updateStrategy", "minReadySeconds"), history),
-		"DaemonSetUpdateStrategy":          supports("type", "rollingUpdate"),
+		"StatefulSetUpdateStrategy": supports("type", "rollingUpdate"),
+		"RollingUpdateStatefulSetStrategy": merge(supports("partition"),
+			supportsWithDifference("starts the pods of a batch together", "maxUnavailable")),
+		"StatefulSetOrdinals":     supports("start"),
+		"DaemonSetSpec":           merge(supports("selector", "template", "updateStrategy", "minReadySeconds"), history),
+		"DaemonSetUpdateStrategy": supports("type", "rollingUpdate"),
 		"RollingUpdateDaemonSet": merge(supports("maxUnavailable"),
-			differs("one temporary pod, then updates in place; skips a surge that is unsafe or too big", "maxSurge")),
+			supportsWithDifference("one temporary pod, then updates in place; skips a surge that is unsafe or too big", "maxSurge")),
 		"JobSpec": merge(supports("parallelism", "completions", "completionMode", "suspend", "podReplacementPolicy"),
-			differs("a change runs the Job again", "template"),
-			differs("failure stops pods and keeps their logs; a deleted pod is replaced, not counted", "backoffLimit"),
-			differs("failure stops pods and keeps their logs", "activeDeadlineSeconds"),
-			differs("deletes the pods and keeps the result", "ttlSecondsAfterFinished"),
+			supportsWithDifference("a change runs the Job again", "template"),
+			supportsWithDifference("failure stops pods and keeps their logs; a deleted pod is replaced, not counted", "backoffLimit"),
+			supportsWithDifference("failure stops pods and keeps their logs", "activeDeadlineSeconds"),
+			supportsWithDifference("deletes the pods and keeps the result", "ttlSecondsAfterFinished"),
 			ignoresSilently("pods are tracked by owner, not by label", "selector", "manualSelector"),
 			rejects("Job failure policies", "podFailurePolicy", "backoffLimitPerIndex", "maxFailedIndexes"),
 			rejects("Job success policies", "successPolicy"),
@@ -248,19 +250,19 @@ func workloadRules() rules {
 	return merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status"))
 }
 
-// differs marks a supported field that works differently in a cluster. The workloads guide lists the same text.
-func differs(how, name string) rules {
+// supportsWithDifference marks a supported field that works differently in a cluster. The workloads guide lists the same text.
+func supportsWithDifference(how, name string) rules {
 	return rules{name: {support: fieldSupported, reason: "unlike Kubernetes: " + how}}
 }
 
 // ignoresSilently ignores fields without a message, because every manifest exported from a cluster has them.
 func ignoresSilently(reason string, names ...string) rules {
 	r := rule{support: fieldIgnored, reason: reason, accepts: valueFilter{"any value", always}}
-	return each(r, names)
+	return sameRule(r, names)
 }
 
-// retained accepts a policy that never deletes claims.
-func retained() valueFilter {
+// onlyRetainPolicy accepts a policy that never deletes claims.
+func onlyRetainPolicy() valueFilter {
 	return valueFilter{"Retain", func(_, v reflect.Value) bool {
 		p, ok := reflect.TypeAssert[*appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy](v)
 		retains := func(t appsv1.PersistentVolumeClaimRetentionPolicyType) bool {

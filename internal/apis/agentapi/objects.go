@@ -68,7 +68,7 @@ type SidecarPodState struct {
 	// From and To are revisions; From is empty unless an update is in progress.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
-	// Slots maps each hot-upgrade container to its active slot.
+	// Slots maps each sidecar to its active hot-upgrade slot.
 	Slots map[string]string `json:"slots,omitempty"`
 	Since time.Time         `json:"since,omitzero"`
 	Error string            `json:"error,omitempty"`

@@ -61,7 +61,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 		default:
 			out[key] = b.choose(c)
 			if name := out[key].Volume.Name; name != "" {
-				b.holders[name] = key
+				b.boundTo[name] = key
 			}
 		}
 	}
@@ -74,14 +74,14 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 type binder struct {
 	Input
 	byName map[string]*corev1.PersistentVolume
-	// holders maps the name of a volume to its claim, and requested to a claim that names it in volumeName.
-	holders, requested map[string]types.NamespacedName
+	// boundTo maps the name of a volume to its claim, and requested to a claim that names it in volumeName.
+	boundTo, requestedBy map[string]types.NamespacedName
 }
 
 func newBinder(in Input) *binder {
 	b := &binder{
 		Input: in, byName: map[string]*corev1.PersistentVolume{},
-		holders: map[string]types.NamespacedName{}, requested: map[string]types.NamespacedName{},
+		boundTo: map[string]types.NamespacedName{}, requestedBy: map[string]types.NamespacedName{},
 	}
 	b.Volumes = slices.SortedFunc(slices.Values(in.Volumes), compareCapacity)
 	for _, v := range b.Volumes {
@@ -89,18 +89,18 @@ func newBinder(in Input) *binder {
 	}
 	undeclared := map[string]types.NamespacedName{} // by path
 	for key, v := range in.Bound {
-		b.holders[v.Name] = key
+		b.boundTo[v.Name] = key
 		if b.byName[v.Name] == nil {
 			undeclared[v.Path] = key
 		}
 	}
 	for _, v := range b.Volumes { // a renamed volume still holds the data of its claim
 		if key, renamed := undeclared[VolumeOf(v).Path]; renamed {
-			b.holders[v.Name] = key
+			b.boundTo[v.Name] = key
 		}
 	}
 	for _, c := range in.Claims {
-		b.requested[c.Spec.VolumeName] = pod.KeyOf(c)
+		b.requestedBy[c.Spec.VolumeName] = pod.KeyOf(c)
 	}
 	return b
 }

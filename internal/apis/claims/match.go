@@ -55,13 +55,13 @@ func (b *binder) candidates(c *corev1.PersistentVolumeClaim) (list []*corev1.Per
 
 // unavailableReason returns why a volume belongs to another claim or node, or "".
 func (b *binder) unavailableReason(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) string {
-	if holder, bound := b.holders[v.Name]; bound {
+	if holder, bound := b.boundTo[v.Name]; bound {
 		return fmt.Sprintf("is bound to claim %s", holder)
 	}
 	if ref := v.Spec.ClaimRef; ref != nil && !refersTo(v, c) {
 		return fmt.Sprintf("is reserved for claim %q by spec.claimRef", ref.Namespace+"/"+ref.Name)
 	}
-	if other, requested := b.requested[v.Name]; requested && c.Spec.VolumeName == "" && !refersTo(v, c) {
+	if other, requested := b.requestedBy[v.Name]; requested && c.Spec.VolumeName == "" && !refersTo(v, c) {
 		return fmt.Sprintf("is requested by claim %s", other)
 	}
 	if a := v.Spec.NodeAffinity; a != nil && a.Required != nil {

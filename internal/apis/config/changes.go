@@ -18,12 +18,12 @@ type Change struct {
 
 // Changes returns the fields that differ, in the order of their names.
 func Changes(before, after Configuration) ([]Change, error) {
-	own := ownSchema()
-	a, err := leafValues(before, own)
+	nodeletSchema := configSchema()
+	a, err := leafValues(before, nodeletSchema)
 	if err != nil {
 		return nil, err
 	}
-	b, err := leafValues(after, own)
+	b, err := leafValues(after, nodeletSchema)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func Changes(before, after Configuration) ([]Change, error) {
 		if a[field] == b[field] {
 			continue
 		}
-		c := Change{Field: field, Old: a[field], New: b[field], Live: own.at(field).live}
+		c := Change{Field: field, Old: a[field], New: b[field], Live: nodeletSchema.at(field).live}
 		if field == "staticPodURLHeader" || field == "staticPodURL" {
 			c.Old, c.New = redact(c.Old), redact(c.New)
 		}
@@ -51,7 +51,7 @@ func redact(text string) string {
 }
 
 // leafValues returns the values of a configuration as JSON. A mapping is one value.
-func leafValues(c Configuration, own *schema) (map[string]string, error) {
+func leafValues(c Configuration, nodeletSchema *schema) (map[string]string, error) {
 	text, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func leafValues(c Configuration, own *schema) (map[string]string, error) {
 		return nil, err
 	}
 	out := map[string]string{}
-	return out, flatten(out, "", top, own)
+	return out, flatten(out, "", top, nodeletSchema)
 }
 
 func flatten(out map[string]string, path string, fields map[string]json.RawMessage, s *schema) error {

@@ -317,14 +317,14 @@ type CrashLoopBackOff struct {
 	MaxContainerRestartPeriod *metav1.Duration `json:"maxContainerRestartPeriod,omitempty" live:"true"`
 }
 
-// defaultHigh is the default of ImageGCHighThresholdPercent.
-const defaultHigh = 85
+// defaultImageGCHighPercent is the default of ImageGCHighThresholdPercent.
+const defaultImageGCHighPercent = 85
 
 // Default returns the default configuration.
 func Default() Configuration {
 	resolvConf := "/etc/resolv.conf"
 	pulls, qps := int32(4), int32(5)
-	high, low := int32(defaultHigh), int32(80)
+	high, low := int32(defaultImageGCHighPercent), int32(80)
 	return Configuration{
 		TypeMeta:                 metav1.TypeMeta{APIVersion: APIVersion, Kind: Kind},
 		RootDirectory:            "/var/lib/nodelet",

@@ -25,10 +25,10 @@ const bytesMax = 1 << 20
 
 // decoder converts one file to a value tree and collects its errors.
 type decoder struct {
-	kind     OriginKind
-	path     string
-	own      *schema // of NodeletConfiguration
-	upstream *schema // of KubeletConfiguration
+	kind          OriginKind
+	path          string
+	nodeletSchema *schema // of NodeletConfiguration
+	upstream      *schema // of KubeletConfiguration
 	// asKubelet rejects unsupported security settings. nodelet run only warns about them, for compatibility.
 	asKubelet bool
 	errs      []*Error
@@ -42,7 +42,7 @@ func (d *decoder) origin(n *yaml3.Node) Origin {
 	return Origin{Kind: d.kind, Name: d.path, Line: n.Line, Column: n.Column}
 }
 
-func (d *decoder) message(n *yaml3.Node, format string, args ...any) {
+func (d *decoder) errorf(n *yaml3.Node, format string, args ...any) {
 	reason := fmt.Sprintf(format, args...)
 	if hint := yamldoc.InvisibleCharacter(n.Value); hint != "" {
 		reason = hint + " (" + reason + ")"
@@ -56,17 +56,17 @@ func (d *decoder) document(text []byte) *value {
 	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))
 	switch {
 	case len(text) > bytesMax:
-		d.message(top, "the file is larger than %s", printable.Bytes(bytesMax))
+		d.errorf(top, "the file is larger than %s", printable.Bytes(bytesMax))
 		return object(d.origin(top))
 	case !utf8.Valid(text):
-		d.message(top, "the file is not UTF-8 text")
+		d.errorf(top, "the file is not UTF-8 text")
 		return object(d.origin(top))
 	}
 	out := object(d.origin(top))
 	if root := d.parse(text); root != nil {
 		upstream, ok := d.checkTypeMeta(root)
 		if ok {
-			out = d.object(root, d.own, upstream, "")
+			out = d.object(root, d.nodeletSchema, upstream, "")
 		}
 	}
 	slices.SortStableFunc(d.errs, func(a, b *Error) int {
@@ -79,13 +79,13 @@ func (d *decoder) document(text []byte) *value {
 func (d *decoder) parse(text []byte) *yaml3.Node {
 	switch roots, problem := yamldoc.Parse(text); {
 	case len(roots) > 1:
-		d.message(roots[1], "a second document begins here; move it to a separate drop-in")
+		d.errorf(roots[1], "a second document begins here; move it to a separate drop-in")
 	case problem != nil:
-		d.message(&yaml3.Node{Line: firstInvalidLine(text, problem)}, "the file is not YAML: %s", problem.Detail)
+		d.errorf(&yaml3.Node{Line: firstInvalidLine(text, problem)}, "the file is not YAML: %s", problem.Detail)
 	case len(roots) == 0:
-		d.message(&yaml3.Node{Line: 1, Column: 1}, "the file is empty; %s", d.typeMetaHint())
+		d.errorf(&yaml3.Node{Line: 1, Column: 1}, "the file is empty; %s", d.typeMetaHint())
 	case roots[0].Kind != yaml3.MappingNode:
-		d.message(roots[0], "the file is not a YAML mapping; %s", d.typeMetaHint())
+		d.errorf(roots[0], "the file is not a YAML mapping; %s", d.typeMetaHint())
 	default:
 		return roots[0]
 	}
@@ -133,30 +133,30 @@ func (d *decoder) checkTypeMeta(root *yaml3.Node) (upstream *schema, ok bool) {
 	case version == kubeletAPIVersion && kind == kubeletKind:
 		return d.upstream, true
 	case version == "" || kind == "":
-		d.message(root, "apiVersion or kind is missing; %s", d.typeMetaHint())
+		d.errorf(root, "apiVersion or kind is missing; %s", d.typeMetaHint())
 	case kind == Kind || kind == kubeletKind:
-		d.message(found["apiVersion"], "unknown apiVersion %q of %s; %s", version, kind, d.typeMetaHint())
+		d.errorf(found["apiVersion"], "unknown apiVersion %q of %s; %s", version, kind, d.typeMetaHint())
 	default:
-		d.message(found["kind"], "unknown kind %q; %s", kind, d.typeMetaHint())
+		d.errorf(found["kind"], "unknown kind %q; %s", kind, d.typeMetaHint())
 	}
 	return nil, false
 }
 
 // object decodes the fields of a mapping. upstream is the KubeletConfiguration schema at the same path, or nil in a
 // NodeletConfiguration.
-func (d *decoder) object(n *yaml3.Node, own, upstream *schema, path string) *value {
+func (d *decoder) object(n *yaml3.Node, nodeletSchema, upstream *schema, path string) *value {
 	out := object(d.origin(n))
-	d.pairs(n, path, func(key, n *yaml3.Node) {
+	d.forEachField(n, path, func(key, n *yaml3.Node) {
 		name, full := key.Value, join(path, key.Value)
-		field := own.fields[name]
+		field := nodeletSchema.fields[name]
 		switch {
 		case path == "" && (name == "apiVersion" || name == "kind"):
 		case upstream == nil && field == nil:
-			d.unknown(key, own, path)
+			d.reportUnknownField(key, nodeletSchema, path)
 		case upstream != nil && upstream.fields[name] == nil && field != nil:
-			d.message(key, "%q is a field of %s, not of %s; put it into a drop-in of that kind", full, Kind, kubeletKind)
+			d.errorf(key, "%q is a field of %s, not of %s; put it into a drop-in of that kind", full, Kind, kubeletKind)
 		case upstream != nil && upstream.fields[name] == nil:
-			d.unknown(key, upstream, path)
+			d.reportUnknownField(key, upstream, path)
 		case field == nil:
 			d.ignore(key, n, upstream.fields[name], full)
 		default:
@@ -176,18 +176,18 @@ func (d *decoder) object(n *yaml3.Node, own, upstream *schema, path string) *val
 	return out
 }
 
-// pairs calls f for each field of a mapping. It rejects anchors, non-scalar keys and duplicates.
-func (d *decoder) pairs(n *yaml3.Node, path string, f func(key, n *yaml3.Node)) {
+// forEachField calls f for each field of a mapping. It rejects anchors, non-scalar keys and duplicates.
+func (d *decoder) forEachField(n *yaml3.Node, path string, f func(key, n *yaml3.Node)) {
 	first := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key, value := n.Content[i], n.Content[i+1]
 		switch {
 		case key.Kind == yaml3.AliasNode || key.Tag == "!!merge" || key.Anchor != "":
-			d.message(key, "anchors and aliases are not allowed; write the value out")
+			d.errorf(key, "anchors and aliases are not allowed; write the value out")
 		case key.Kind != yaml3.ScalarNode:
-			d.message(key, "the name of a field is expected here")
+			d.errorf(key, "the name of a field is expected here")
 		case first[key.Value] != 0:
-			d.message(key, "the field %q is given twice, first in line %d", join(path, key.Value), first[key.Value])
+			d.errorf(key, "the field %q is given twice, first in line %d", join(path, key.Value), first[key.Value])
 		default:
 			first[key.Value] = key.Line
 			f(key, value)
@@ -195,18 +195,18 @@ func (d *decoder) pairs(n *yaml3.Node, path string, f func(key, n *yaml3.Node)) 
 	}
 }
 
-// unknown reports an unknown field, with a suggestion if possible.
-func (d *decoder) unknown(key *yaml3.Node, s *schema, path string) {
+// reportUnknownField reports an unknown field, with a suggestion if possible.
+func (d *decoder) reportUnknownField(key *yaml3.Node, s *schema, path string) {
 	full := join(path, key.Value)
-	if s == d.own.at(path) && d.upstream.at(full) != nil {
-		d.message(key, "unknown field %q: nodelet does not support this %s field", full, kubeletKind)
+	if s == d.nodeletSchema.at(path) && d.upstream.at(full) != nil {
+		d.errorf(key, "unknown field %q: nodelet does not support this %s field", full, kubeletKind)
 		return
 	}
 	if suggestion := spelling.Nearest(key.Value, s.names); suggestion != "" {
-		d.message(key, "unknown field %q (did you mean %s?)", full, join(path, suggestion))
+		d.errorf(key, "unknown field %q (did you mean %s?)", full, join(path, suggestion))
 		return
 	}
-	d.message(key, "unknown field %q", full)
+	d.errorf(key, "unknown field %q", full)
 }
 
 // value decodes one value, or records an error and returns nil.
@@ -214,7 +214,7 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 	out := &value{origin: d.origin(n)}
 	switch {
 	case n.Kind == yaml3.AliasNode || n.Anchor != "":
-		d.message(n, "%s: anchors and aliases are not allowed; write the value out", path)
+		d.errorf(n, "%s: anchors and aliases are not allowed; write the value out", path)
 		return nil
 	case n.Kind == yaml3.ScalarNode && n.Tag == "!!null":
 		out.null = true
@@ -223,7 +223,7 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 		return d.object(n, s, upstream, path)
 	case s.kind == kindMapping && n.Kind == yaml3.MappingNode:
 		out.fields = map[string]*value{}
-		d.pairs(n, path, func(key, n *yaml3.Node) {
+		d.forEachField(n, path, func(key, n *yaml3.Node) {
 			if v := d.value(n, s.item, nil, join(path, key.Value)); v != nil {
 				v.origin = d.origin(key)
 				out.fields[key.Value] = v
@@ -235,13 +235,13 @@ func (d *decoder) value(n *yaml3.Node, s, upstream *schema, path string) *value 
 	case n.Kind == yaml3.ScalarNode:
 		scalar, reason := decodeScalar(n, s.kind)
 		if reason != "" {
-			d.message(n, "%s: %s", path, reason)
+			d.errorf(n, "%s: %s", path, reason)
 			return nil
 		}
 		out.scalar = scalar
 		return out
 	}
-	d.message(n, "%s: %s is expected here", path, s.kind.description())
+	d.errorf(n, "%s: %s is expected here", path, s.kind.description())
 	return nil
 }
 
@@ -253,7 +253,7 @@ func (d *decoder) items(n *yaml3.Node, s *schema, path string) *value {
 		case v == nil:
 			return nil
 		case v.null:
-			d.message(item, "%s[%d]: %s is expected here", path, i, s.item.kind.description())
+			d.errorf(item, "%s[%d]: %s is expected here", path, i, s.item.kind.description())
 			return nil
 		}
 		out.list = append(out.list, v)

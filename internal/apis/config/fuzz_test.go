@@ -16,7 +16,7 @@ import (
 // Load never panics, accepted input survives a round trip, and errors point into the input.
 func FuzzLoad(f *testing.F) {
 	for _, text := range []string{
-		"", head, kubeletHead, viewed, head + "nodeName: null\nstaticPodURLHeader: {\"a.b\": [c], \"\": []}\n",
+		"", head, kubeletHead, sampleConfig, head + "nodeName: null\nstaticPodURLHeader: {\"a.b\": [c], \"\": []}\n",
 		head + "logging: &a {format: text}\ntracing: *a\n", head + "<<: {a: b}\n? [a]\n: b\n", head + "a: !!binary x\nmaxPods: 0x10\n",
 		kubeletHead + "registerWithTaints: [{key: a}, b]\nevictionHard: {a: b}\n", "\ufeff---\n" + head + "...\n", head + "clusterDNS: [\n",
 	} {

@@ -17,7 +17,7 @@ type Ignored struct {
 	Reason string
 }
 
-const noField = "nodelet does not have this field of KubeletConfiguration"
+const reasonUnsupportedField = "nodelet does not have this field of KubeletConfiguration"
 
 // supportedPart returns the supported part of a KubeletConfiguration value, and records the rest as ignored. It returns
 // nil if the default applies.
@@ -25,7 +25,7 @@ func (d *decoder) supportedPart(key, n *yaml3.Node, s *schema, path string) *yam
 	if s.kind == kindBool {
 		n = kubeletBool(n)
 	}
-	if unset(path, n) {
+	if selectsDefault(path, n) {
 		return nil
 	}
 	ignore := func(at *yaml3.Node, field, reason string) {
@@ -61,9 +61,9 @@ func (d *decoder) supportedPart(key, n *yaml3.Node, s *schema, path string) *yam
 	return n
 }
 
-// unset reports whether a KubeletConfiguration value selects the default. Tools such as kubeadm write zero values for
+// selectsDefault reports whether a KubeletConfiguration value selects the default. Tools such as kubeadm write zero values for
 // unset fields, and the kubelet defaults them.
-func unset(path string, n *yaml3.Node) bool {
+func selectsDefault(path string, n *yaml3.Node) bool {
 	switch path {
 	case "fileCheckFrequency", "httpCheckFrequency", "runtimeRequestTimeout", "containerRuntimeEndpoint",
 		"podLogsDir", "maxPods", "podPidsLimit", "memorySwap", "memorySwap.swapBehavior", "registryBurst", "logging.format", "imageMinimumGCAge",
@@ -115,7 +115,7 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 	case s.kind == kindList && s.item.kind == kindObject && n.Kind == yaml3.SequenceNode:
 		for _, item := range n.Content {
 			if item.Kind == yaml3.MappingNode {
-				d.check(item, s.item, path+"[]")
+				d.rejectUnknownFields(item, s.item, path+"[]")
 			}
 		}
 	}
@@ -123,9 +123,9 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 	switch {
 	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && kubeletBool(n).Value == v.equivalent:
 	case v.rejected && d.asKubelet:
-		d.message(key, "%s: %s; remove the setting", path, v.reason)
+		d.errorf(key, "%s: %s; remove the setting", path, v.reason)
 	default:
-		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, noField)})
+		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, reasonUnsupportedField)})
 	}
 }
 
@@ -173,17 +173,17 @@ func policyFor(path string) settingPolicy {
 }
 
 func (d *decoder) ignoreObject(n *yaml3.Node, s *schema, path string) {
-	d.pairs(n, path, func(key, n *yaml3.Node) {
+	d.forEachField(n, path, func(key, n *yaml3.Node) {
 		if s.fields[key.Value] == nil {
-			d.unknown(key, s, path)
+			d.reportUnknownField(key, s, path)
 			return
 		}
 		d.ignore(key, n, s.fields[key.Value], join(path, key.Value))
 	})
 }
 
-// check rejects unknown fields in a list item. It records no ignored fields, because the whole list is reported.
-func (d *decoder) check(n *yaml3.Node, s *schema, path string) {
+// rejectUnknownFields rejects unknown fields in a list item. It records no ignored fields, because the whole list is reported.
+func (d *decoder) rejectUnknownFields(n *yaml3.Node, s *schema, path string) {
 	before := len(d.ignored)
 	d.ignoreObject(n, s, path)
 	d.ignored = d.ignored[:before]

@@ -38,7 +38,7 @@ func KubeletFlags() (flags []KubeletFlag) {
 
 // HasEffect reports whether nodelet honours the flag.
 func (f KubeletFlag) HasEffect() bool {
-	return f.Name == FlagConfig || f.Name == FlagConfigDir || f.Field != "" && ownSchema().at(f.Field) != nil
+	return f.Name == FlagConfig || f.Name == FlagConfigDir || f.Field != "" && configSchema().at(f.Field) != nil
 }
 
 // kubeletFlags applies flags on top of the merged files. Each flag is decoded like its field in a file, so the same
@@ -54,9 +54,9 @@ func (d *decoder) kubeletFlags(explicit *value, given map[string]string) *value 
 			d.ignored = append(d.ignored, Ignored{Field: f.Name, Origin: d.origin(&yaml3.Node{}), Reason: "nodelet does not have this flag"})
 			continue
 		}
-		n, err := flagNode(f, d.own.at(f.Field), text)
+		n, err := flagNode(f, d.nodeletSchema.at(f.Field), text)
 		if err != nil {
-			d.message(&yaml3.Node{}, "%v", err)
+			d.errorf(&yaml3.Node{}, "%v", err)
 			continue
 		}
 		for _, name := range slices.Backward(strings.Split(f.Field, ".")) {
@@ -67,10 +67,10 @@ func (d *decoder) kubeletFlags(explicit *value, given map[string]string) *value 
 			upstream = nil
 		}
 		reset := object(Origin{}) // a flag replaces a whole mapping, while a drop-in is merged into it
-		if d.own.at(f.Field) != nil {
+		if d.nodeletSchema.at(f.Field) != nil {
 			reset.set(f.Field, &value{null: true})
 		}
-		explicit = merge(merge(explicit, reset), d.object(n, d.own, upstream, ""))
+		explicit = merge(merge(explicit, reset), d.object(n, d.nodeletSchema, upstream, ""))
 	}
 	return explicit
 }

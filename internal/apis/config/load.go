@@ -31,13 +31,13 @@ type Loaded struct {
 // in a JSON merge patch, mappings are merged and lists are replaced; null restores the default. Each file is a
 // NodeletConfiguration or a KubeletConfiguration. The error is an Errors with all problems.
 func Load(s Sources) (Loaded, error) {
-	own := ownSchema()
+	nodeletSchema := configSchema()
 	out := Loaded{Warnings: s.unknownVariableWarnings()}
 	standard := Default()
 	if s.Kubelet != nil {
 		standard = kubeletDefault()
 	}
-	base, err := defaults(own, standard)
+	base, err := defaults(nodeletSchema, standard)
 	if err != nil {
 		return out, err
 	}
@@ -48,19 +48,19 @@ func Load(s Sources) (Loaded, error) {
 	out.Warnings = append(out.Warnings, s.misnamedFileWarnings(files)...)
 	upstream := kubeletSchema()
 	for _, file := range files {
-		d := decoder{kind: file.kind, path: file.path, own: own, upstream: upstream, asKubelet: s.Kubelet != nil}
+		d := decoder{kind: file.kind, path: file.path, nodeletSchema: nodeletSchema, upstream: upstream, asKubelet: s.Kubelet != nil}
 		explicit = merge(explicit, d.document(file.text))
 		errs = append(errs, d.errs...)
 		out.Ignored = append(out.Ignored, d.ignored...)
 	}
 	if s.Kubelet != nil {
-		d := decoder{kind: FromFlag, own: own, upstream: upstream, asKubelet: true}
+		d := decoder{kind: FromFlag, nodeletSchema: nodeletSchema, upstream: upstream, asKubelet: true}
 		explicit = d.kubeletFlags(explicit, s.Flags)
 		bad, out.Ignored = d.errs, append(out.Ignored, d.ignored...)
 		nestCgroupRoot(explicit)
 	} else {
 		var env, flags *value
-		env, flags, bad = s.overrides(own)
+		env, flags, bad = s.overrides(nodeletSchema)
 		explicit = merge(merge(explicit, env), flags)
 	}
 	errs = append(errs, bad...)
@@ -78,7 +78,7 @@ func Load(s Sources) (Loaded, error) {
 		return out, errs
 	}
 	out.Origins = map[string]Origin{}
-	out.tree.each(own, "", func(path string, leaf *value) { out.Origins[path] = leaf.origin })
+	out.tree.forEachLeaf(nodeletSchema, "", func(path string, leaf *value) { out.Origins[path] = leaf.origin })
 	out.Warnings = append(out.Warnings, out.exposedSecretWarnings()...)
 	return out, nil
 }

@@ -78,8 +78,8 @@ func (s *schema) at(path string) *schema {
 	return s
 }
 
-// ownSchema returns the schema of a NodeletConfiguration without apiVersion and kind.
-func ownSchema() *schema {
+// configSchema returns the schema of a NodeletConfiguration without apiVersion and kind.
+func configSchema() *schema {
 	return schemaOf(reflect.TypeFor[Configuration]())
 }
 

@@ -88,17 +88,17 @@ type Sources struct {
 func Find(environ []string, flags map[string]string) Sources {
 	s := Sources{File: DefaultFile, Dir: DefaultDir, Environ: environ, Flags: flags}
 	env := variables(environ)
-	if path, ok := named(FlagConfig, env, flags); ok {
+	if path, ok := flagOrEnv(FlagConfig, env, flags); ok {
 		s.File, s.FileRequired = path, true
 		s.Dir = filepath.Join(filepath.Dir(path), "config.d")
 	}
-	if path, ok := named(FlagConfigDir, env, flags); ok {
+	if path, ok := flagOrEnv(FlagConfigDir, env, flags); ok {
 		s.Dir, s.DirRequired = path, true
 	}
 	return s
 }
 
-func named(flag string, env, flags map[string]string) (string, bool) {
+func flagOrEnv(flag string, env, flags map[string]string) (string, bool) {
 	if path, given := flags[flag]; given {
 		return path, true
 	}
@@ -118,11 +118,11 @@ func variables(environ []string) map[string]string {
 }
 
 // overrides parses the environment and the flags into value trees.
-func (s Sources) overrides(own *schema) (env, flags *value, errs []*Error) {
+func (s Sources) overrides(nodeletSchema *schema) (env, flags *value, errs []*Error) {
 	variables := variables(s.Environ)
 	env, flags = object(Origin{Kind: FromEnvironment}), object(Origin{Kind: FromFlag})
 	put := func(tree *value, set Setting, origin Origin, text string) {
-		v, reason := parseText(text, own.at(set.Field).kind)
+		v, reason := parseText(text, nodeletSchema.at(set.Field).kind)
 		if set.Path && text != "" && reason == "" {
 			path, err := filepath.Abs(text)
 			if err != nil {

@@ -90,8 +90,8 @@ func (v *value) find(path string) *value {
 	return v
 }
 
-// each calls f for every scalar, list and empty mapping, in schema order.
-func (v *value) each(s *schema, path string, f func(path string, leaf *value)) {
+// forEachLeaf calls f for every scalar, list and empty mapping, in schema order.
+func (v *value) forEachLeaf(s *schema, path string, f func(path string, leaf *value)) {
 	if len(v.fields) == 0 {
 		f(path, v)
 		return
@@ -101,7 +101,7 @@ func (v *value) each(s *schema, path string, f func(path string, leaf *value)) {
 		if s.kind == kindObject {
 			item = s.fields[name]
 		}
-		v.fields[name].each(item, join(path, name), f)
+		v.fields[name].forEachLeaf(item, join(path, name), f)
 	}
 }
 
@@ -130,7 +130,7 @@ func defaults(s *schema, c Configuration) (*value, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := decoder{kind: FromDefault, own: s}
+	d := decoder{kind: FromDefault, nodeletSchema: s}
 	v := d.document(text)
 	if len(d.errs) > 0 {
 		return nil, Errors(d.errs)

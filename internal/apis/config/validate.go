@@ -222,7 +222,7 @@ func (c *Configuration) checkImageCollection(l *errorList) {
 	high, low := c.ImageThresholds()
 	l.check(high >= 0 && high <= 100, "imageGCHighThresholdPercent", "%d is not between 0 and 100", high)
 	l.check(low >= 0 && low <= 100, "imageGCLowThresholdPercent", "%d is not between 0 and 100", low)
-	if high == defaultHigh { // blame the field that the user set
+	if high == defaultImageGCHighPercent { // blame the field that the user set
 		l.check(low < high, "imageGCLowThresholdPercent", "%d is not less than imageGCHighThresholdPercent, which is %d", low, high)
 	} else {
 		l.check(low < high, "imageGCHighThresholdPercent", "%d is not more than imageGCLowThresholdPercent, which is %d", high, low)

@@ -26,7 +26,7 @@ type Field struct {
 // is set.
 func (l *Loaded) Fields(raw bool) []Field {
 	var out []Field
-	l.redactedTree(raw).each(ownSchema(), "", func(path string, leaf *value) {
+	l.redactedTree(raw).forEachLeaf(configSchema(), "", func(path string, leaf *value) {
 		out = append(out, Field{Field: path, Value: leaf.plain(), Origin: leaf.origin.String()})
 	})
 	return out
@@ -44,7 +44,7 @@ func (l *Loaded) Values(raw bool) map[string]any {
 // YAML returns the merged configuration as YAML. With origins, each line ends
 // with a comment that says where its value comes from.
 func (l *Loaded) YAML(raw, origins bool) ([]byte, error) {
-	n := nodeOf(l.redactedTree(raw), ownSchema(), origins)
+	n := nodeOf(l.redactedTree(raw), configSchema(), origins)
 	head := []*yaml3.Node{text("apiVersion"), text(APIVersion), text("kind"), text(Kind)}
 	n.Content = append(head, n.Content...)
 	var b bytes.Buffer
@@ -77,21 +77,21 @@ func nodeOf(v *value, s *schema, origins bool) *yaml3.Node {
 			if s.kind == kindObject {
 				item = s.fields[name]
 			}
-			key, below := text(name), nodeOf(v.fields[name], item, origins)
-			if v.fields[name].isList && len(below.Content) > 0 {
+			key, child := text(name), nodeOf(v.fields[name], item, origins)
+			if v.fields[name].isList && len(child.Content) > 0 {
 				comment(key, v.fields[name])
 			} else if len(v.fields[name].fields) == 0 {
-				comment(below, v.fields[name])
+				comment(child, v.fields[name])
 			}
-			n.Content = append(n.Content, key, below)
+			n.Content = append(n.Content, key, child)
 		}
 		return n
 	case v.isList:
 		n := &yaml3.Node{Kind: yaml3.SequenceNode}
 		for _, item := range v.list {
-			below := nodeOf(item, s.item, origins)
-			comment(below, item)
-			n.Content = append(n.Content, below)
+			child := nodeOf(item, s.item, origins)
+			comment(child, item)
+			n.Content = append(n.Content, child)
 		}
 		if len(n.Content) == 0 {
 			n.Style = yaml3.FlowStyle

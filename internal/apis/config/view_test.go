@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-const viewed = head + `nodeName: edge # a comment
+const sampleConfig = head + `nodeName: edge # a comment
 clusterDNS: [10.0.0.1, 10.0.0.2]
 registryConfigFiles: []
 staticPodURL: https://user:secret@example.com/pods
@@ -27,7 +27,7 @@ enableStateDump: true
 
 // The merged view is a loadable configuration with an origin on each line. Secrets are redacted unless requested.
 func TestView(t *testing.T) {
-	dir := writeFiles(t, map[string]string{"c.yaml": viewed + "memoryThrottlingFactor: 0.9\n"})
+	dir := writeFiles(t, map[string]string{"c.yaml": sampleConfig + "memoryThrottlingFactor: 0.9\n"})
 	l, err := config.Load(config.Sources{File: filepath.Join(dir, "c.yaml"), Flags: map[string]string{"v": "3"}})
 	require.NoError(t, err)
 	text, err := l.YAML(false, true)
@@ -104,7 +104,7 @@ enableStateDump: true # c.yaml:10
 
 // Changes names each changed field, redacts secrets, and marks the fields that apply without a restart.
 func TestChanges(t *testing.T) {
-	before, err := load(t, viewed)
+	before, err := load(t, sampleConfig)
 	require.NoError(t, err)
 	after, err := load(t, head+`nodeName: edge
 clusterDNS: [10.0.0.1]

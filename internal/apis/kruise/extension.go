@@ -28,7 +28,7 @@ const (
 	// take to become ready. Both are in seconds.
 	AnnotationMinReady = "nodelet.dev/min-ready-seconds"
 	AnnotationDeadline = "nodelet.dev/progress-deadline-seconds"
-	// AnnotationDrain is how many seconds the old slot of a hot upgrade has to stop. The default is the pod's grace period.
+	// AnnotationDrain is how many seconds the old hot-upgrade slot has to stop. The default is the pod's grace period.
 	AnnotationDrain = "nodelet.dev/drain-seconds"
 	// AnnotationOnFailure is Hold or Rollback. It applies to a pod that misses the deadline.
 	AnnotationOnFailure = "nodelet.dev/on-failure"

@@ -81,7 +81,7 @@ const (
 // UpgradeStrategy defines how a sidecar's image is upgraded.
 type UpgradeStrategy struct {
 	UpgradeType UpgradeType `json:"upgradeType,omitempty"`
-	// HotUpgradeEmptyImage is the image of the standby slot.
+	// HotUpgradeEmptyImage is the image of the standby hot-upgrade slot.
 	HotUpgradeEmptyImage string `json:"hotUpgradeEmptyImage,omitempty"`
 }
 

@@ -73,18 +73,18 @@ func (h *Holder) Update(source string, removed, added []Object) (changes []Ref) 
 	if h.sources[source] == nil {
 		h.sources[source] = map[Kind]byKey{}
 	}
-	held := h.sources[source]
+	current := h.sources[source]
 	for kind, list := range before {
 		for key := range list {
-			list[key] = held[kind][key] // has the defaults
-			delete(held[kind], key)
+			list[key] = current[kind][key] // has the defaults
+			delete(current[kind], key)
 		}
 	}
 	for kind, list := range after {
-		if held[kind] == nil {
-			held[kind] = byKey{}
+		if current[kind] == nil {
+			current[kind] = byKey{}
 		}
-		maps.Copy(held[kind], list)
+		maps.Copy(current[kind], list)
 	}
 	return changesOf(before, after)
 }
@@ -193,7 +193,7 @@ func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice)
 	return Of[*corev1.Endpoints](h.List(apis.KindEndpoints)), Of[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
 }
 
-// Passive lists the objects of all passive kinds.
+// Passive lists the objects of all stored-only kinds.
 func (h *Holder) Passive() (out []Object) {
 	kinds := map[Kind]bool{}
 	h.mu.RLock()

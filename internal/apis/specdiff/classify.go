@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Class is the action required to apply a new spec to a running pod. A stronger class includes the weaker ones: a
-// swap may also change labels, and a resize may also change images.
+// Class is the action required to apply a new spec to a running pod. A stronger class includes the weaker ones: an
+// in-place image update may also change labels, and a resize may also change images.
 type Class uint8
 
 // The classes, from weak to strong.
@@ -71,7 +71,7 @@ func Classify(before, after *corev1.Pod) Class {
 }
 
 // applyInPlace copies the in-place changes from b to a and returns their class. A defaulted pull policy depends on the
-// tag, so it may change with the image. A regular init container is not swapped: its new image must run before the
+// tag, so it may change with the image. A regular init container is not updated in place: its new image must run before the
 // app, for example to migrate a database.
 func applyInPlace(a, b, declaredA, declaredB []corev1.Container, isInit bool) Class {
 	class := None

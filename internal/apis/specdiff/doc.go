@@ -1,2 +1,2 @@
-// Package specdiff classifies a change of a pod: metadata only, an image swap, a resize or a replacement. It is pure.
+// Package specdiff classifies a change of a pod: metadata only, an in-place image update, a resize or a replacement. It is pure.
 package specdiff

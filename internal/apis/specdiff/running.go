@@ -23,19 +23,19 @@ type Running struct {
 // Swaps returns the containers that an update in place to next recreates.
 func (r Running) Swaps(next *corev1.Pod) (names []string) {
 	for c := range pod.Containers(&next.Spec) {
-		if r.swaps(next, c) {
+		if r.recreates(next, c) {
 			names = append(names, c.Name)
 		}
 	}
 	return names
 }
 
-func (r Running) swaps(next *corev1.Pod, c *corev1.Container) bool {
+func (r Running) recreates(next *corev1.Pod, c *corev1.Container) bool {
 	old, _ := pod.Find(&r.Pod.Spec, c.Name)
 	if old == nil || pod.KindOf(&next.Spec, c.Name) == pod.KindInit {
 		return false
 	}
-	if inst, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier swap
+	if inst, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier in-place update
 		return !inst.Matches(next, c)
 	}
 	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
@@ -96,7 +96,7 @@ func (r Running) containerDrift(next *corev1.Pod, c *corev1.Container) string {
 		return ""
 	}
 	inst, _ := r.Observed.Latest(c.Name)
-	if r.swaps(next, c) {
+	if r.recreates(next, c) {
 		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}
