@@ -67,7 +67,7 @@ func resolveClaim(
 	out.Spec.VolumeName = volume.Name
 	for annotation, value := range map[string]string{
 		pod.VolumePathAnnotation: v.Path, pod.VolumeOptionsAnnotation: v.Options, claims.GroupAnnotation: v.Group,
-		pod.VolumeProblemAnnotation: unusable(volume),
+		pod.VolumeProblemAnnotation: unmountableReason(volume),
 	} {
 		if value != "" {
 			annotations[annotation] = value
@@ -80,8 +80,8 @@ func resolveClaim(
 	return out, refreshAt, nil
 }
 
-// unusable returns why a PersistentVolume cannot be mounted, or "".
-func unusable(v *corev1.PersistentVolume) string {
+// unmountableReason returns why a PersistentVolume cannot be mounted, or "".
+func unmountableReason(v *corev1.PersistentVolume) string {
 	switch s := v.Spec; {
 	case s.CSI != nil, s.NFS != nil:
 	case s.HostPath == nil && s.Local == nil:

@@ -87,18 +87,18 @@ func (s *fixture) settle() {
 	synctest.Wait()
 }
 
-// sets returns all sets delivered so far.
-func (s *fixture) sets() []objects.Set {
+// updates returns all sets delivered so far.
+func (s *fixture) updates() []objects.Set {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.delivered)
 }
 
-// set returns the newest set that was delivered.
-func (s *fixture) set() objects.Set {
+// lastUpdate returns the newest set that was delivered.
+func (s *fixture) lastUpdate() objects.Set {
 	s.Helper()
-	all := s.sets()
+	all := s.updates()
 	require.NotEmpty(s, all)
 	newest := all[len(all)-1]
 	requireSource(s, newest.Objects)
@@ -128,9 +128,9 @@ func names(set objects.Set) string {
 // pod returns a pod of the newest set.
 func (s *fixture) pod(name string) *corev1.Pod {
 	s.Helper()
-	i := slices.IndexFunc(s.set().Pods, func(p *corev1.Pod) bool { return p.Name == name })
+	i := slices.IndexFunc(s.lastUpdate().Pods, func(p *corev1.Pod) bool { return p.Name == name })
 	require.GreaterOrEqual(s, i, 0, "pod %s is not delivered", name)
-	return s.set().Pods[i]
+	return s.lastUpdate().Pods[i]
 }
 
 // requests returns the requests after an index that match a path suffix and a method, as "METHOD path".

@@ -21,16 +21,16 @@ type issuer struct {
 	certificates map[types.NamespacedName]*podCertificate
 }
 
-// issued is the content of one volume source.
-type issued struct {
+// projectionContent is the content of one volume source.
+type projectionContent struct {
 	data map[string][]byte
 	// problem explains why data is nil. The volume reports it.
 	problem   string
 	refreshAt time.Time
 }
 
-func unavailable(retry time.Duration, format string, args ...any) issued {
-	return issued{problem: fmt.Sprintf(format, args...), refreshAt: time.Now().Add(retry)}
+func unavailable(retry time.Duration, format string, args ...any) projectionContent {
+	return projectionContent{problem: fmt.Sprintf(format, args...), refreshAt: time.Now().Add(retry)}
 }
 
 // fetchFuncs returns the fetch functions for a pod's projected volumes.
@@ -43,7 +43,7 @@ func (i *issuer) fetchFuncs(p *corev1.Pod) fetchFuncs[*corev1.Secret] {
 		}
 		certificate := i.certificates[key]
 		out[key] = func(ctx context.Context) (_ *corev1.Secret, _ time.Time, err error) {
-			var got issued
+			var got projectionContent
 			switch {
 			case source.ClusterTrustBundle != nil:
 				got, err = i.trustBundle(ctx, source.ClusterTrustBundle)

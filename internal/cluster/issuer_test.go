@@ -28,12 +28,12 @@ func pemOf(contents ...string) string {
 	return string(text)
 }
 
-// issued returns the certificates and the problem of the only issued source. The pod is delivered in either case, so
+// projectedCertificates returns the certificates and the error of the only projection. The pod is delivered in either case, so
 // that it gets a status and an event.
-func (s *fixture) issued() (certificates, problem string) {
+func (s *fixture) projectedCertificates() (certificates, problem string) {
 	s.Helper()
-	require.Equal(s, "web", names(s.set()))
-	secrets := objects.Of[*corev1.Secret](s.set().Objects)
+	require.Equal(s, "web", names(s.lastUpdate()))
+	secrets := objects.Of[*corev1.Secret](s.lastUpdate().Objects)
 	require.Len(s, secrets, 1)
 	return string(secrets[0].Data[pod.CertificatesKey]), secrets[0].Annotations[pod.VolumeProblemAnnotation]
 }
@@ -66,7 +66,7 @@ func TestTrustBundleSelection(t *testing.T) {
 				s.api.Create(bundle("foreign", "c/d", "live", pemOf("d")))
 				s.api.Create(podWithProjection(corev1.VolumeProjection{ClusterTrustBundle: &c.selection}))
 			}, func(s *fixture) {
-				got, problem := s.issued()
+				got, problem := s.projectedCertificates()
 				require.Equal(s, []string{c.want, c.problem}, []string{got, problem})
 			})
 		})
@@ -80,19 +80,19 @@ func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
 	}, func(s *fixture) {
 		requireIssued := func(want string) {
 			s.settle()
-			got, _ := s.issued()
+			got, _ := s.projectedCertificates()
 			require.Equal(s, want, got)
 		}
 		s.api.Create(b)
 		requireIssued(pemOf("a"))
 		s.api.Update(b, func() { b.Spec.TrustBundle = pemOf("b") })
 		requireIssued(pemOf("b"))
-		sets := len(s.sets())
+		sets := len(s.updates())
 		s.api.Stop()
 		requireIssued(pemOf("b"))
 		s.api.Start()
 		requireIssued(pemOf("b"))
-		require.Len(s, s.sets(), sets, "unchanged content is not delivered again")
+		require.Len(s, s.updates(), sets, "unchanged content is not delivered again")
 	})
 }
 
@@ -130,7 +130,7 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 			s.settle()
 		}
 		requireIssued := func(want, problem string) {
-			got, why := s.issued()
+			got, why := s.projectedCertificates()
 			require.Equal(s, want, got)
 			require.Regexp(s, problem, why)
 		}
@@ -154,11 +154,11 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 	})
 }
 
-func TestKeysMatchTheirProof(t *testing.T) {
+func TestKeysMatchTheirCSR(t *testing.T) {
 	for _, keyType := range []string{"RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"} {
-		keyPEM, proof, err := newKey(keyType)
+		keyPEM, csr, err := newKey(keyType)
 		require.NoError(t, err)
-		request, err := x509.ParseCertificateRequest(proof)
+		request, err := x509.ParseCertificateRequest(csr)
 		require.NoError(t, err)
 		require.NoError(t, request.CheckSignature())
 		block, _ := pem.Decode(keyPEM)

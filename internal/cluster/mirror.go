@@ -67,9 +67,9 @@ func priorityClass(p *corev1.Pod) string {
 	return p.Spec.PriorityClassName
 }
 
-// withCurrentImages returns a pod with the images that its containers were created from. swapping is true while one of
+// withCurrentImages returns a pod with the images that its containers were created from. updating is true while one of
 // them has no instance of the image in the spec.
-func withCurrentImages(p *corev1.Pod, status *corev1.PodStatus) (current *corev1.Pod, swapping bool) {
+func withCurrentImages(p *corev1.Pod, status *corev1.PodStatus) (current *corev1.Pod, updating bool) {
 	if status == nil || status.Phase != corev1.PodRunning {
 		return p, false
 	}
@@ -82,10 +82,10 @@ func withCurrentImages(p *corev1.Pod, status *corev1.PodStatus) (current *corev1
 		// Without an instance, the status repeats the image of the spec.
 		removed := s.ContainerID == "" && s.LastTerminationState.Terminated != nil
 		if s.Image != c.Image || removed {
-			c.Image, swapping = s.Image, true
+			c.Image, updating = s.Image, true
 		}
 	}
-	return current, swapping
+	return current, updating
 }
 
 func hashOf(p *corev1.Pod) string {
@@ -101,12 +101,12 @@ func hashOf(p *corev1.Pod) string {
 // hashAnnotation identifies the version of a mirror pod, whose spec the API server modifies.
 const hashAnnotation = "kubernetes.io/config.hash"
 
-// isCurrentMirror reports whether an existing pod is the desired mirror pod and is not being deleted. During an image swap any
+// isCurrentMirror reports whether an existing pod is the desired mirror pod and is not being deleted. During an in-place update any
 // version matches, because kubeadm takes a new hash with the phase Running as proof that the new image runs.
-func isCurrentMirror(existing, want *corev1.Pod, swapping bool) bool {
+func isCurrentMirror(existing, want *corev1.Pod, updating bool) bool {
 	return existing != nil && existing.DeletionTimestamp == nil &&
 		existing.Annotations[corev1.MirrorPodAnnotationKey] == want.Annotations[corev1.MirrorPodAnnotationKey] &&
-		(swapping || existing.Annotations[hashAnnotation] == want.Annotations[hashAnnotation])
+		(updating || existing.Annotations[hashAnnotation] == want.Annotations[hashAnnotation])
 }
 
 // ensureMirror returns a static pod's mirror pod, creating it if needed. An outdated or terminating one is recreated,
@@ -119,9 +119,9 @@ func (r *Reporter) ensureMirror(ctx context.Context, p *corev1.Pod) (*corev1.Pod
 	r.mu.Lock()
 	status := r.pods[p.UID].status
 	r.mu.Unlock()
-	current, swapping := withCurrentImages(p, status)
+	current, updating := withCurrentImages(p, status)
 	want := newMirrorPod(current, node)
-	if m := r.source.Mirror(p.UID); isCurrentMirror(m, want, swapping) {
+	if m := r.source.Mirror(p.UID); isCurrentMirror(m, want, updating) {
 		return m, nil
 	}
 	created, err := r.create(ctx, want)
@@ -130,7 +130,7 @@ func (r *Reporter) ensureMirror(ctx context.Context, p *corev1.Pod) (*corev1.Pod
 		err = r.client.Core.Get().Namespace(want.Namespace).Resource("pods").Name(want.Name).Do(ctx).Into(existing)
 		switch {
 		case err != nil:
-		case isCurrentMirror(existing, want, swapping): // the previous response was lost
+		case isCurrentMirror(existing, want, updating): // the previous response was lost
 			return existing, nil
 		case existing.Annotations[corev1.MirrorPodAnnotationKey] == "":
 			err = fmt.Errorf("the cluster has another pod %s", want.Name)

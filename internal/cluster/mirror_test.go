@@ -32,7 +32,7 @@ func TestMirror(t *testing.T) {
 		s.put(proxy, corev1.PodRunning)
 		s.settle()
 		first := s.requireMirror()
-		require.Empty(s, names(s.set()), "a mirror pod is not delivered as a pod to run")
+		require.Empty(s, names(s.lastUpdate()), "a mirror pod is not delivered as a pod to run")
 
 		s.api.DeleteNow(first)
 		s.settle()
@@ -109,7 +109,7 @@ func TestLateLocalPod(t *testing.T) {
 		s.settle()
 		late := s.restartedReporter()
 		defer late.queue.ShutDown()
-		late.complete = func() bool {
+		late.staticPodsKnown = func() bool {
 			late.Put(&podsync.Report{Pod: staticPod("proxy"), Status: &corev1.PodStatus{}})
 			return true
 		}
@@ -118,9 +118,9 @@ func TestLateLocalPod(t *testing.T) {
 	})
 }
 
-// TestMirrorHashWaitsForSwap checks that the hash changes only after an in-place update completes: kubeadm takes a new
+// TestMirrorHashWaitsForImageUpdate checks that the hash changes only after an in-place update completes: kubeadm takes a new
 // hash with the phase Running as proof of an upgrade.
-func TestMirrorHashWaitsForSwap(t *testing.T) {
+func TestMirrorHashWaitsForImageUpdate(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		report := func(p *corev1.Pod, main corev1.ContainerStatus) *corev1.Pod {
 			main.Name = "main"

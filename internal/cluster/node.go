@@ -62,8 +62,8 @@ func (n *nodeReader) resolved(uid types.UID) (resolved bool, why error) {
 	return false, why
 }
 
-// starting reports whether the first read is in flight and has not failed.
-func (n *nodeReader) starting() bool {
+// awaitingFirstRead reports whether the first read is in flight and has not failed.
+func (n *nodeReader) awaitingFirstRead() bool {
 	_, why := n.reads.resolved(n.request())
 	return n.covered == nil && n.reading != nil && why == nil
 }

@@ -45,12 +45,14 @@ type podCertificate struct {
 }
 
 // advance creates a request or checks the pending one. The previous certificate stays in use until there is a new one.
-func (c *podCertificate) advance(ctx context.Context, i *issuer, p *corev1.Pod, s *corev1.PodCertificateProjection) (issued, error) {
+func (c *podCertificate) advance(
+	ctx context.Context, i *issuer, p *corev1.Pod, s *corev1.PodCertificateProjection,
+) (projectionContent, error) {
 	polls := 1
 	if c.request == "" {
 		polls = signerPolls
 		if err := c.create(ctx, i, p, s); err != nil {
-			return issued{}, fmt.Errorf("cannot request a certificate of signer %s for pod %s: %w", s.SignerName, pod.KeyOf(p), err)
+			return projectionContent{}, fmt.Errorf("cannot request a certificate of signer %s for pod %s: %w", s.SignerName, pod.KeyOf(p), err)
 		}
 	}
 	for {
@@ -60,7 +62,7 @@ func (c *podCertificate) advance(ctx context.Context, i *issuer, p *corev1.Pod, 
 			if apierrors.IsNotFound(err) { // the cluster removes old requests
 				c.request = ""
 			}
-			return issued{}, fmt.Errorf("cannot read the PodCertificateRequest of pod %s: %w", pod.KeyOf(p), err)
+			return projectionContent{}, fmt.Errorf("cannot read the PodCertificateRequest of pod %s: %w", pod.KeyOf(p), err)
 		}
 		out := c.observe(&r)
 		if polls--; c.request == "" || polls == 0 || !host.Sleep(ctx, signerPoll) {
@@ -71,7 +73,7 @@ func (c *podCertificate) advance(ctx context.Context, i *issuer, p *corev1.Pod, 
 }
 
 // observe applies the status of the pending request, and clears it once the signer has decided.
-func (c *podCertificate) observe(r *certificatesv1.PodCertificateRequest) issued {
+func (c *podCertificate) observe(r *certificatesv1.PodCertificateRequest) projectionContent {
 	for _, condition := range r.Status.Conditions {
 		switch condition.Type {
 		case certificatesv1.PodCertificateRequestConditionTypeIssued:
@@ -81,7 +83,7 @@ func (c *podCertificate) observe(r *certificatesv1.PodCertificateRequest) issued
 			if at := r.Status.BeginRefreshAt; at != nil && at.After(refreshAt) {
 				refreshAt = at.Time
 			}
-			return issued{refreshAt: refreshAt}
+			return projectionContent{refreshAt: refreshAt}
 		case certificatesv1.PodCertificateRequestConditionTypeDenied, certificatesv1.PodCertificateRequestConditionTypeFailed:
 			c.request, c.current = "", nil // a running pod keeps its files, and gets a warning
 			return unavailable(deniedRetry, "signer %s refused PodCertificateRequest %s: %s: %s",
@@ -101,7 +103,7 @@ func (c *podCertificate) create(ctx context.Context, i *issuer, p *corev1.Pod, s
 	if err != nil {
 		return err
 	}
-	key, proof, err := newKey(s.KeyType)
+	key, csr, err := newKey(s.KeyType)
 	if err != nil {
 		return err
 	}
@@ -113,7 +115,7 @@ func (c *podCertificate) create(ctx context.Context, i *issuer, p *corev1.Pod, s
 		Spec: certificatesv1.PodCertificateRequestSpec{
 			SignerName: s.SignerName, PodName: p.Name, PodUID: p.UID, ServiceAccountName: account.Name, ServiceAccountUID: account.UID,
 			NodeName: types.NodeName(node.Name), NodeUID: node.UID, MaxExpirationSeconds: s.MaxExpirationSeconds,
-			StubPKCS10Request: proof, UnverifiedUserAnnotations: s.UserAnnotations,
+			StubPKCS10Request: csr, UnverifiedUserAnnotations: s.UserAnnotations,
 		},
 	}
 	var created certificatesv1.PodCertificateRequest // decoding into r would write to the pod's annotations
@@ -125,7 +127,7 @@ func (c *podCertificate) create(ctx context.Context, i *issuer, p *corev1.Pod, s
 }
 
 // newKey returns a private key in PEM, and an empty PKCS #10 request that proves its possession.
-func newKey(keyType string) (keyPEM, proof []byte, err error) {
+func newKey(keyType string) (keyPEM, csr []byte, err error) {
 	var key crypto.Signer
 	switch keyType {
 	case "RSA3072":
@@ -150,6 +152,6 @@ func newKey(keyType string) (keyPEM, proof []byte, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	proof, err = x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
-	return pem.EncodeToMemory(&pem.Block{Type: keyutil.PrivateKeyBlockType, Bytes: der}), proof, err
+	csr, err = x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
+	return pem.EncodeToMemory(&pem.Block{Type: keyutil.PrivateKeyBlockType, Bytes: der}), csr, err
 }

@@ -82,8 +82,8 @@ func (r *references) resolved(refs map[objects.Ref]bool) (resolved bool, why err
 	return resolved, why
 }
 
-// found returns the referenced objects that exist, in a stable order.
-func (r *references) found() (all []objects.Object) {
+// existingObjects returns the referenced objects that exist, in a stable order.
+func (r *references) existingObjects() (all []objects.Object) {
 	for _, w := range r.watches {
 		list, _, _ := w.get()
 		all = objects.Append(all, list...)

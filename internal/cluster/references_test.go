@@ -56,13 +56,13 @@ func TestUnresolvedReferences(t *testing.T) {
 				s.api.Create(podWithVolume("web", c.volume))
 				s.api.Create(newPod("db"))
 			}, func(s *fixture) {
-				require.Equal(s, "db ?web", names(s.set()))
+				require.Equal(s, "db ?web", names(s.lastUpdate()))
 				require.Len(s, s.source.Problems(), 1)
 				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web is waiting: ")
 				require.Contains(s, s.source.Problems()[0].Message, "injected fault")
 				heal()
 				s.settle()
-				require.Equal(s, "db web", names(s.set()))
+				require.Equal(s, "db web", names(s.lastUpdate()))
 				require.Empty(s, s.source.Problems())
 
 				// A terminating pod does not wait.
@@ -71,7 +71,7 @@ func TestUnresolvedReferences(t *testing.T) {
 				s.api.Create(terminating)
 				s.api.Delete(terminating)
 				s.settle()
-				require.Equal(s, "db leaving web", names(s.set()))
+				require.Equal(s, "db leaving web", names(s.lastUpdate()))
 			})
 		})
 	}
@@ -88,21 +88,21 @@ func TestReferences(t *testing.T) {
 		s.api.Create(newPod("db"))
 	}, func(s *fixture) {
 		web := s.pod("web")
-		require.Len(s, objects.Of[*corev1.ConfigMap](s.set().Objects), 1)
-		require.Equal(s, "red", objects.Of[*corev1.ConfigMap](s.set().Objects)[0].Data["color"])
+		require.Len(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects), 1)
+		require.Equal(s, "red", objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
 		s.api.Update(settings, func() { settings.Data["color"] = "blue" })
 		s.settle()
-		require.Equal(s, "blue", objects.Of[*corev1.ConfigMap](s.set().Objects)[0].Data["color"])
+		require.Equal(s, "blue", objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
 		require.Same(s, web, s.pod("web"))
 		s.api.DeleteNow(settings)
 		s.settle()
-		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
-		require.Equal(s, "db web", names(s.set()))
+		require.Empty(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects))
+		require.Equal(s, "db web", names(s.lastUpdate()))
 
 		s.api.Create(recreated)
 		s.api.DeleteNow(newPod("web"))
 		s.settle()
-		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
+		require.Empty(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects))
 		before := len(s.api.Requests())
 		s.api.DropWatches()
 		s.settle()
@@ -117,10 +117,10 @@ func TestTokens(t *testing.T) {
 		web := s.pod("web")
 		requireToken := func(number string) {
 			s.Helper()
-			require.Len(s, objects.Of[*corev1.Secret](s.set().Objects), 1)
-			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.set().Objects)[0].Data[pod.TokenKey]))
-			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.Of[*corev1.Secret](s.set().Objects)[0].Name)
-			require.Equal(s, "web", names(s.set()))
+			require.Len(s, objects.Of[*corev1.Secret](s.lastUpdate().Objects), 1)
+			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.lastUpdate().Objects)[0].Data[pod.TokenKey]))
+			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.Of[*corev1.Secret](s.lastUpdate().Objects)[0].Name)
+			require.Equal(s, "web", names(s.lastUpdate()))
 		}
 		requireToken("1")
 		time.Sleep(40 * time.Minute)
@@ -175,12 +175,12 @@ func TestClaims(t *testing.T) {
 			s.api.Create(podWithVolume(name, fromClaim(name)))
 		}
 	}, func(s *fixture) {
-		require.Equal(s, "csi host local nfs rbd", names(s.set()))
-		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects), len(volumes))
+		require.Equal(s, "csi host local nfs rbd", names(s.lastUpdate()))
+		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects), len(volumes))
 		require.Equal(s, "PersistentVolumeClaim shop/csi is not bound yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
-		count := len(s.sets())
+		count := len(s.updates())
 		s.settle()
-		require.Equal(s, count, len(s.sets()), "a claim that stays unbound causes no new set")
+		require.Equal(s, count, len(s.updates()), "a claim that stays unbound causes no new set")
 		for name := range volumes {
 			c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
 			s.api.Update(c, func() { c.Spec.VolumeName, c.Status.Phase = "volume-"+name, corev1.ClaimBound })

@@ -37,7 +37,7 @@ type Reporter struct {
 	queue  workqueue.TypedRateLimitingInterface[types.UID]
 	node   atomic.Pointer[corev1.Node] // nil until it is registered
 
-	complete func() bool
+	staticPodsKnown func() bool
 
 	mu   sync.Mutex // guards pods
 	pods map[types.UID]podState
@@ -45,12 +45,12 @@ type Reporter struct {
 
 // podState is the state of one pod. The objects that it points to are immutable.
 type podState struct {
-	pod     *corev1.Pod
-	status  *corev1.PodStatus // nil while there is none
-	waiting bool              // the pod has not started, and status has only a phase, reason and message
-	gone    bool              // the pod has terminated and been cleaned up
-	sent    *corev1.PodStatus // the last status written
-	sentTo  types.UID         // the API pod to which it was written
+	pod       *corev1.Pod
+	status    *corev1.PodStatus // nil while there is none
+	waiting   bool              // the pod has not started, and status has only a phase, reason and message
+	cleanedUp bool              // the pod has terminated and been cleaned up
+	sent      *corev1.PodStatus // the last status written
+	sentTo    types.UID         // the API pod to which it was written
 	// version is that pod's resourceVersion after the write.
 	version string
 }
@@ -58,7 +58,7 @@ type podState struct {
 // NewReporter returns a Reporter. complete reports whether all static pods are known.
 func NewReporter(s *Source, complete func() bool) *Reporter {
 	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[types.UID](initialRetryDelay, maxRetryDelay)
-	return &Reporter{source: s, complete: complete, queue: workqueue.NewTypedRateLimitingQueue(limiter), pods: map[types.UID]podState{}}
+	return &Reporter{source: s, staticPodsKnown: complete, queue: workqueue.NewTypedRateLimitingQueue(limiter), pods: map[types.UID]podState{}}
 }
 
 // Put queues a pod's latest status.
@@ -104,7 +104,7 @@ func (r *Reporter) Forget(uid types.UID) {
 // Deleted queues the final deletion of a pod that has been cleaned up.
 func (r *Reporter) Deleted(p *corev1.Pod) {
 	r.enqueue(p, func(t *podState) {
-		t.gone = true
+		t.cleanedUp = true
 		if t.waiting { // a Job's finalizer may keep the pod until it has a terminal phase
 			t.status = &corev1.PodStatus{Phase: corev1.PodFailed, Reason: t.status.Reason, Message: t.status.Message}
 		}
@@ -167,7 +167,7 @@ func (r *Reporter) checkMirrors(ctx context.Context) {
 		return
 	}
 	var mirrors []*corev1.Pod
-	if r.complete() { // first, so that the mirror of a pod added meanwhile is not taken for an orphan
+	if r.staticPodsKnown() { // first, so that the mirror of a pod added meanwhile is not taken for an orphan
 		mirrors = r.source.mirrors()
 	}
 	r.mu.Lock()
@@ -228,10 +228,10 @@ func (r *Reporter) syncPod(ctx context.Context, uid types.UID) error {
 	if err == nil && apiPod != nil {
 		err = r.updateStatus(ctx, t, apiPod)
 	}
-	if err == nil && apiPod != nil && t.gone {
+	if err == nil && apiPod != nil && t.cleanedUp {
 		err = r.remove(ctx, apiPod)
 	}
-	if err == nil && t.gone {
+	if err == nil && t.cleanedUp {
 		r.drop(uid)
 	}
 	return err
@@ -249,7 +249,7 @@ func (r *Reporter) apiPodOf(ctx context.Context, t podState) (*corev1.Pod, error
 	switch {
 	case pod.FromCluster(t.pod):
 		return t.pod, nil
-	case t.gone:
+	case t.cleanedUp:
 		return r.source.Mirror(t.pod.UID), nil
 	default:
 		return r.ensureMirror(ctx, t.pod)

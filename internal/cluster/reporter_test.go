@@ -108,7 +108,7 @@ func TestDeleted(t *testing.T) {
 		s.settle()
 		require.Equal(s, []string{"PATCH pods/web/status", "DELETE pods/web"}, s.requests(before, "", http.MethodPatch, http.MethodDelete))
 		require.False(s, s.api.Get(newPod("web")))
-		require.Equal(s, "", names(s.set()))
+		require.Equal(s, "", names(s.lastUpdate()))
 	})
 }
 

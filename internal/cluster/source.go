@@ -129,11 +129,11 @@ type setBuilder struct {
 	tokens                      fetchCache[*corev1.Secret]
 	claims                      fetchCache[*corev1.PersistentVolumeClaim]
 	nodes                       nodeReader
-	known                       map[types.UID]deliveredPod
+	known                       map[types.UID]convertedPod
 }
 
-// deliveredPod is a pod's API object and its delivered form.
-type deliveredPod struct {
+// convertedPod is a pod's API object and its delivered form.
+type convertedPod struct {
 	from, pod *corev1.Pod
 	started   bool // a container had started when the pod was first seen
 }
@@ -181,7 +181,7 @@ func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 	r.issuer.keepOnly(all.tokens)
 	next = earliest(r.tokens.sync(ctx, all.tokens, now), r.claims.sync(ctx, all.claims, now))
 	next = earliest(next, r.nodes.sync(ctx, uids, now))
-	if r.nodes.starting() {
+	if r.nodes.awaitingFirstRead() {
 		return set, false, next
 	}
 	set.Node = r.nodes.node
@@ -192,15 +192,15 @@ func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 		}
 		set.Pods = append(set.Pods, p)
 	}
-	set.Objects = objects.Append(r.references.found(), r.tokens.values()...)
+	set.Objects = objects.Append(r.references.existingObjects(), r.tokens.values()...)
 	set.Objects = objects.Append(set.Objects, r.claims.values()...)
-	set.Objects = objects.Append(set.Objects, slices.DeleteFunc(services, headless)...)
+	set.Objects = objects.Append(set.Objects, slices.DeleteFunc(services, isHeadless)...)
 	return set, true, next
 }
 
-// headless reports whether a Service has no address, and so no environment variables. Clusters can have thousands. They
+// isHeadless reports whether a Service has no address, and so no environment variables. Clusters can have thousands. They
 // are dropped here because API servers before 1.31 refuse a field selector for them.
-func headless(o object) bool {
+func isHeadless(o object) bool {
 	s, is := o.(*corev1.Service)
 	return is && s.Spec.ClusterIP == corev1.ClusterIPNone
 }
@@ -254,7 +254,7 @@ func (r *setBuilder) publish(list []object, synced bool, failure error) {
 
 // convertPods converts the API pods, except mirror pods, to their delivered form. Unchanged pods keep their pointer.
 func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
-	next := map[types.UID]deliveredPod{}
+	next := map[types.UID]convertedPod{}
 	var out []*corev1.Pod
 	for _, o := range list {
 		p, ok := o.(*corev1.Pod)
@@ -263,10 +263,10 @@ func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
 		}
 		k, seen := r.known[p.UID]
 		if !seen { // later, the status is this agent's own
-			k.started = started(p)
+			k.started = hasStartedContainer(p)
 		}
 		if k.from != p || p.Spec.RuntimeClassName != nil { // its RuntimeClass may have been created since
-			if created := r.deliverable(p, k.started); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, created) {
+			if created := r.convertPod(p, k.started); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, created) {
 				k.pod = created
 			}
 			k.from = p
@@ -278,16 +278,16 @@ func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
 	return out
 }
 
-// started reports whether the status of a pod shows that one of its containers has run.
-func started(p *corev1.Pod) bool {
+// hasStartedContainer reports whether the status of a pod shows that one of its containers has run.
+func hasStartedContainer(p *corev1.Pod) bool {
 	return slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), func(s corev1.ContainerStatus) bool {
 		return s.State.Running != nil || s.State.Terminated != nil || s.LastTerminationState.Terminated != nil
 	})
 }
 
-// deliverable returns a copy with source annotations. Its status has only the readiness gate conditions, and the phase
+// convertPod returns a copy with source annotations. Its status has only the readiness gate conditions, and the phase
 // if it is terminal or an earlier agent started the pod.
-func (r *setBuilder) deliverable(p *corev1.Pod, started bool) *corev1.Pod {
+func (r *setBuilder) convertPod(p *corev1.Pod, started bool) *corev1.Pod {
 	out := *p
 	out.ResourceVersion = ""
 	out.Status = corev1.PodStatus{}

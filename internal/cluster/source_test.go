@@ -21,7 +21,7 @@ func TestFirstSet(t *testing.T) {
 		s.api.Create(newPod("web"))
 		s.api.Stop()
 	}, func(s *fixture) {
-		require.Empty(s, s.sets())
+		require.Empty(s, s.updates())
 		require.True(s, s.source.Waiting())
 		require.Len(s, s.source.Problems(), 1)
 		require.Contains(s, s.source.Problems()[0].Message, "cannot reach the API server https://127.0.0.1:6443: ")
@@ -30,12 +30,12 @@ func TestFirstSet(t *testing.T) {
 		s.api.Start()
 		s.settle()
 		require.False(s, s.source.Waiting())
-		require.Empty(s, s.sets(), "no set is delivered until Services are synced")
+		require.Empty(s, s.updates(), "no set is delivered until Services are synced")
 		heal()
 		s.settle()
-		require.Len(s, s.sets(), 1)
-		require.Equal(s, "web", names(s.set()))
-		require.Equal(s, pod.ClusterSource, s.set().Source)
+		require.Len(s, s.updates(), 1)
+		require.Equal(s, "web", names(s.lastUpdate()))
+		require.Equal(s, pod.ClusterSource, s.lastUpdate().Source)
 		require.Empty(s, s.source.Problems())
 	})
 }
@@ -53,22 +53,22 @@ func TestOnlyWhatChanged(t *testing.T) {
 		mirror.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "uid-of-proxy"}
 		s.api.Create(mirror)
 	}, func(s *fixture) {
-		require.Equal(s, "db web", names(s.set()))
+		require.Equal(s, "db web", names(s.lastUpdate()))
 		require.Equal(s, "proxy-edge", s.source.Mirror("uid-of-proxy").Name)
 		web, db := s.pod("web"), s.pod("db")
 		require.True(s, pod.FromCluster(web))
 
-		count := len(s.sets())
+		count := len(s.updates())
 		s.put(web, corev1.PodRunning)
 		s.settle()
 		require.Equal(s, corev1.PodRunning, s.stored("web").Status.Phase)
-		require.Len(s, s.sets(), count)
+		require.Len(s, s.updates(), count)
 
 		s.api.Update(s.stored("web"), func() {})
 		p := s.stored("web")
 		s.api.Update(p, func() { p.Labels = map[string]string{"app": "web"} })
 		s.settle()
-		require.Len(s, s.sets(), count+1)
+		require.Len(s, s.updates(), count+1)
 		require.Same(s, db, s.pod("db"))
 		require.Equal(s, "web", s.pod("web").Labels["app"])
 		require.Empty(s, web.Labels, "delivered objects are immutable")
@@ -103,7 +103,7 @@ func TestLostWatches(t *testing.T) {
 		s.api.Create(steady)
 		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
 	}, func(s *fixture) {
-		steady, before := s.pod("steady"), len(s.sets())
+		steady, before := s.pod("steady"), len(s.updates())
 		for _, fault := range []struct {
 			name        string
 			begin, heal func()
@@ -114,17 +114,17 @@ func TestLostWatches(t *testing.T) {
 		} {
 			s.api.Create(newPod("old"))
 			s.settle()
-			require.Equal(s, "old steady", names(s.set()), fault.name)
+			require.Equal(s, "old steady", names(s.lastUpdate()), fault.name)
 			fault.begin()
 			s.api.DeleteNow(newPod("old"))
 			s.api.Create(newPod("new"))
 			fault.heal()
 			s.settle()
-			require.Equal(s, "new steady", names(s.set()), fault.name)
+			require.Equal(s, "new steady", names(s.lastUpdate()), fault.name)
 			s.api.DeleteNow(newPod("new"))
 			s.settle()
 		}
-		for _, set := range s.sets()[before:] {
+		for _, set := range s.updates()[before:] {
 			require.True(s, slices.Contains(set.Pods, steady), "an unchanged pod keeps its pointer")
 			require.Len(s, objects.Of[*corev1.ConfigMap](set.Objects), 1)
 		}
@@ -156,13 +156,13 @@ func TestShortWatches(t *testing.T) {
 		heal()
 		s.api.Create(newPod("web"))
 		s.settle()
-		require.Equal(s, "web", names(s.set()))
+		require.Equal(s, "web", names(s.lastUpdate()))
 	})
 }
 
 // TestStopWithoutAPIServer checks that shutdown does not need the API server.
 func TestStopWithoutAPIServer(t *testing.T) {
-	withFixture(t, func(s *fixture) { s.api.Stop() }, func(s *fixture) { require.Empty(s, s.sets()) })
+	withFixture(t, func(s *fixture) { s.api.Stop() }, func(s *fixture) { require.Empty(s, s.updates()) })
 }
 
 // TestRuntimeClass checks the handler annotation, including for a class created after the pod.
@@ -176,10 +176,10 @@ func TestRuntimeClass(t *testing.T) {
 		s.api.Create(&nodev1.RuntimeClass{ObjectMeta: metav1.ObjectMeta{Name: "gvisor"}, Handler: "runsc"})
 		s.settle()
 		require.Equal(s, "runsc", s.pod("web").Annotations[pod.RuntimeHandlerAnnotation])
-		count := len(s.sets())
+		count := len(s.updates())
 		s.put(s.pod("web"), corev1.PodRunning)
 		s.settle()
-		require.Len(s, s.sets(), count)
+		require.Len(s, s.updates(), count)
 	})
 }
 
@@ -191,13 +191,13 @@ func TestNodeIsReadAfterPodsArrive(t *testing.T) {
 		heal := s.api.Fail(fakeapi.Fault{Path: "/nodes/edge$", Code: http.StatusInternalServerError})
 		s.api.Create(newPod("web"))
 		s.settle()
-		require.Equal(s, "old ?web", names(s.set()))
-		require.Contains(s, s.set().Blocked[0].Why.Message, "cannot read Node edge: ")
+		require.Equal(s, "old ?web", names(s.lastUpdate()))
+		require.Contains(s, s.lastUpdate().Blocked[0].Why.Message, "cannot read Node edge: ")
 
 		heal()
 		s.settle()
-		require.Equal(s, "old web", names(s.set()))
-		require.Equal(s, "ssd", s.set().Node.Labels["disk"])
+		require.Equal(s, "old web", names(s.lastUpdate()))
+		require.Equal(s, "ssd", s.lastUpdate().Node.Labels["disk"])
 
 		before := len(s.api.Requests())
 		s.put(s.pod("web"), corev1.PodRunning)
@@ -207,8 +207,8 @@ func TestNodeIsReadAfterPodsArrive(t *testing.T) {
 		s.api.DeleteNow(node)
 		s.api.Create(newPod("late"))
 		s.settle()
-		require.Equal(s, "late old web", names(s.set()))
-		require.Nil(s, s.set().Node)
+		require.Equal(s, "late old web", names(s.lastUpdate()))
+		require.Nil(s, s.lastUpdate().Node)
 	})
 }
 
@@ -246,7 +246,7 @@ func TestHeadlessServicesAreNotDelivered(t *testing.T) {
 			s.api.Create(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.ServiceSpec{ClusterIP: ip}})
 		}
 		s.settle()
-		services := objects.Of[*corev1.Service](s.set().Objects)
+		services := objects.Of[*corev1.Service](s.lastUpdate().Objects)
 		require.Len(s, services, 1)
 		require.Equal(s, "web", services[0].Name)
 	})

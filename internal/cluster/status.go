@@ -31,7 +31,7 @@ func (r *Reporter) updateStatus(ctx context.Context, t podState, apiPod *corev1.
 	case err == nil && existing.UID != apiPod.UID:
 		err = apierrors.NewNotFound(corev1.Resource("pods"), apiPod.Name)
 	case err == nil:
-		desired := ownStatus(t.pod, t.status)
+		desired := nodeOwnedStatus(t.pod, t.status)
 		if t.waiting {
 			desired = waitingStatus(existing, t.status)
 		}
@@ -69,8 +69,8 @@ func waitingStatus(existing *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus
 	return out
 }
 
-// ownStatus returns a status without the conditions that other controllers own.
-func ownStatus(p *corev1.Pod, s *corev1.PodStatus) corev1.PodStatus {
+// nodeOwnedStatus returns a status without the conditions that other controllers own.
+func nodeOwnedStatus(p *corev1.Pod, s *corev1.PodStatus) corev1.PodStatus {
 	out := *s
 	out.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(c corev1.PodCondition) bool {
 		return slices.ContainsFunc(p.Status.Conditions, func(other corev1.PodCondition) bool { return other.Type == c.Type })

@@ -17,12 +17,12 @@ import (
 const tokenMaxAge = 24 * time.Hour
 
 // token returns a token of the pod's service account.
-func (i *issuer) token(ctx context.Context, p *corev1.Pod, s *corev1.ServiceAccountTokenProjection) (issued, error) {
+func (i *issuer) token(ctx context.Context, p *corev1.Pod, s *corev1.ServiceAccountTokenProjection) (projectionContent, error) {
 	token, refreshAt, err := requestToken(ctx, i.client, p, s)
 	if err != nil {
-		return issued{}, err
+		return projectionContent{}, err
 	}
-	return issued{data: map[string][]byte{pod.TokenKey: []byte(token.Token)}, refreshAt: refreshAt}, nil
+	return projectionContent{data: map[string][]byte{pod.TokenKey: []byte(token.Token)}, refreshAt: refreshAt}, nil
 }
 
 // requestToken creates a token and returns when to refresh it. That depends only on its lifetime, so clock skew does

@@ -28,13 +28,13 @@ const (
 )
 
 // trustBundle returns the trust anchors that a projection selects.
-func (i *issuer) trustBundle(ctx context.Context, s *corev1.ClusterTrustBundleProjection) (issued, error) {
+func (i *issuer) trustBundle(ctx context.Context, s *corev1.ClusterTrustBundleProjection) (projectionContent, error) {
 	bundles, selection, err := i.listBundles(ctx, s)
 	switch {
 	case apierrors.IsNotFound(err):
 		return unavailable(trustBundleRefresh, "the API server does not serve ClusterTrustBundles of certificates.k8s.io/v1"), nil
 	case err != nil:
-		return issued{}, fmt.Errorf("cannot list ClusterTrustBundles: %w", err)
+		return projectionContent{}, fmt.Errorf("cannot list ClusterTrustBundles: %w", err)
 	case len(bundles) == 0 && (s.Optional == nil || !*s.Optional):
 		return unavailable(missingRetry, "no ClusterTrustBundle has %s", selection), nil
 	}
@@ -49,7 +49,7 @@ func (i *issuer) trustBundle(ctx context.Context, s *corev1.ClusterTrustBundlePr
 	if file.Len() > maxTrustBytes {
 		return unavailable(trustBundleRefresh, "the ClusterTrustBundles with %s have more than %d MiB", selection, maxTrustBytes>>20), nil
 	}
-	return issued{data: map[string][]byte{pod.CertificatesKey: file.Bytes()}, refreshAt: time.Now().Add(trustBundleRefresh)}, nil
+	return projectionContent{data: map[string][]byte{pod.CertificatesKey: file.Bytes()}, refreshAt: time.Now().Add(trustBundleRefresh)}, nil
 }
 
 // listBundles also describes the selection. It lists even a single name, so that NotFound means that the API is missing.

@@ -42,7 +42,7 @@ func TestUnreliable(t *testing.T) {
 				s.injectFault(random)
 				time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
 				synctest.Wait()
-				for _, p := range s.set().Pods {
+				for _, p := range s.lastUpdate().Pods {
 					s.put(p, corev1.PodRunning)
 				}
 				if old := newPod(fmt.Sprint("pod-", random.IntN(i+1))); random.IntN(3) == 0 {
@@ -57,8 +57,8 @@ func TestUnreliable(t *testing.T) {
 			for _, p := range list.Items {
 				want = append(want, p.Name)
 			}
-			require.Equal(s, strings.Join(want, " "), names(s.set()), "seed %d", seed)
-			for _, p := range s.set().Pods {
+			require.Equal(s, strings.Join(want, " "), names(s.lastUpdate()), "seed %d", seed)
+			for _, p := range s.lastUpdate().Pods {
 				s.put(p, corev1.PodSucceeded)
 			}
 			s.settle()

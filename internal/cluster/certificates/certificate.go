@@ -44,11 +44,11 @@ type Certificate struct {
 	usage       certificatesv1.KeyUsage
 	hosts       func() []string // nil for a client certificate
 	checkPeriod time.Duration
-	current     atomic.Pointer[pair]
+	current     atomic.Pointer[keyPair]
 }
 
-// pair is a key pair with its renewal time.
-type pair struct {
+// keyPair is a key pair with its renewal time.
+type keyPair struct {
 	tls.Certificate
 	renewAt time.Time
 }
@@ -88,7 +88,7 @@ func newCertificate(dir, node, name, signer string, usage certificatesv1.KeyUsag
 	}
 	data, err := readlimit.File(c.file, maxFileBytes)
 	if err == nil {
-		err = c.use(data)
+		err = c.activate(data)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		klog.ErrorS(err, "Cannot load the node's certificate; requesting a new one", "path", c.file)
@@ -96,8 +96,8 @@ func newCertificate(dir, node, name, signer string, usage certificatesv1.KeyUsag
 	return c
 }
 
-// use activates a PEM key pair.
-func (c *Certificate) use(data []byte) error {
+// activate activates a PEM key pair.
+func (c *Certificate) activate(data []byte) error {
 	loaded, err := tls.X509KeyPair(data, data)
 	if err != nil {
 		return err
@@ -105,15 +105,15 @@ func (c *Certificate) use(data []byte) error {
 	// Jitter keeps nodes that joined together from renewing together.
 	life := loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)
 	part := time.Duration((0.7 + 0.2*rand.Float64()) * float64(life)) //nolint:gosec // jitter needs no secure source
-	c.current.Store(&pair{Certificate: loaded, renewAt: loaded.Leaf.NotBefore.Add(part)})
+	c.current.Store(&keyPair{Certificate: loaded, renewAt: loaded.Leaf.NotBefore.Add(part)})
 	return nil
 }
 
-// due reports whether the certificate must be renewed.
-func (c *Certificate) due() bool {
+// needsRenewal reports whether the certificate must be renewed.
+func (c *Certificate) needsRenewal() bool {
 	p := c.current.Load()
 	if c.hosts != nil {
-		hosts := sorted(c.hosts())
+		hosts := normalizeHosts(c.hosts())
 		if len(hosts) == 0 {
 			return false // a serving certificate needs at least one name
 		}
@@ -144,7 +144,7 @@ func (c *Certificate) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, er
 func (c *Certificate) Run(ctx context.Context, client rest.Interface) {
 	for {
 		wait := c.checkPeriod
-		if c.due() {
+		if c.needsRenewal() {
 			if err := c.request(ctx, client); err != nil && ctx.Err() == nil {
 				klog.ErrorS(err, "Cannot renew a certificate of the node", "path", c.file, "nextTryIn", retryAfter)
 				wait = retryAfter
@@ -168,10 +168,10 @@ func hostsOf(c *x509.Certificate) []string {
 	for _, ip := range c.IPAddresses {
 		out = append(out, ip.String())
 	}
-	return sorted(out)
+	return normalizeHosts(out)
 }
 
-func sorted(hosts []string) []string {
+func normalizeHosts(hosts []string) []string {
 	out := make([]string, 0, len(hosts))
 	for _, h := range hosts {
 		if ip := net.ParseIP(h); ip != nil {

@@ -28,11 +28,11 @@ type Connection struct {
 	credentials  Credentials
 	server       string
 	reloadPeriod time.Duration
-	link         atomic.Pointer[link]
+	current      atomic.Pointer[authTransport]
 }
 
-// link is a transport with one set of credentials.
-type link struct {
+// authTransport is a transport with one set of credentials.
+type authTransport struct {
 	restConfig *rest.Config
 	transport  http.RoundTripper
 	dialer     *connrotation.Dialer
@@ -49,18 +49,18 @@ func (c Credentials) Connect(ctx context.Context) (*Connection, error) {
 		return nil, fmt.Errorf("cannot use kubeconfig %s: %w", c.Kubeconfig, err)
 	}
 	conn := &Connection{credentials: c, server: server.String(), reloadPeriod: reloadPeriod}
-	return conn, conn.use(restConfig)
+	return conn, conn.switchCredentials(restConfig)
 }
 
 // Config returns the configuration for clients that use the Connection.
 func (c *Connection) Config() *rest.Config { return &rest.Config{Host: c.server, Transport: c} }
 
 // Cluster returns the identity of the cluster.
-func (c *Connection) Cluster() Identity { return identityOf(c.link.Load().restConfig) }
+func (c *Connection) Cluster() Identity { return identityOf(c.current.Load().restConfig) }
 
 // Renewable returns the client certificate, or nil if the credentials are not a certificate that the node can renew.
 func (c *Connection) Renewable() *Certificate {
-	dir := clientDir(c.link.Load().restConfig)
+	dir := clientDir(c.current.Load().restConfig)
 	if dir == "" {
 		return nil
 	}
@@ -69,12 +69,12 @@ func (c *Connection) Renewable() *Certificate {
 
 // RoundTrip implements [http.RoundTripper].
 func (c *Connection) RoundTrip(r *http.Request) (*http.Response, error) {
-	return c.link.Load().transport.RoundTrip(r)
+	return c.current.Load().transport.RoundTrip(r)
 }
 
-// use switches to other credentials. It closes the open connections, which would keep presenting the old certificate.
-func (c *Connection) use(restConfig *rest.Config) error {
-	next := &link{restConfig: restConfig, dialer: connrotation.NewDialer((&net.Dialer{
+// switchCredentials switches to other credentials. It closes the open connections, which would keep presenting the old certificate.
+func (c *Connection) switchCredentials(restConfig *rest.Config) error {
+	next := &authTransport{restConfig: restConfig, dialer: connrotation.NewDialer((&net.Dialer{
 		Timeout:   dialTimeout,
 		KeepAlive: dialTimeout,
 	}).DialContext)}
@@ -84,7 +84,7 @@ func (c *Connection) use(restConfig *rest.Config) error {
 	if next.transport, err = rest.TransportFor(fixed); err != nil {
 		return fmt.Errorf("cannot use kubeconfig %s: %w", c.credentials.Kubeconfig, err)
 	}
-	if previous := c.link.Swap(next); previous != nil {
+	if previous := c.current.Swap(next); previous != nil {
 		previous.dialer.CloseAll()
 		klog.InfoS("Switched to new credentials for the API server", "kubeconfig", c.credentials.Kubeconfig)
 	}
@@ -96,7 +96,7 @@ func (c *Connection) use(restConfig *rest.Config) error {
 // It returns an error only if the kubeconfig names another server or cluster, which takes a restart.
 func (c *Connection) Run(ctx context.Context, report func(error)) error {
 	for host.Sleep(ctx, c.reloadPeriod) {
-		current := c.link.Load().restConfig
+		current := c.current.Load().restConfig
 		next, err := c.credentials.Obtain(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -106,7 +106,7 @@ func (c *Connection) Run(ctx context.Context, report func(error)) error {
 			return fmt.Errorf("kubeconfig %s now names another API server or CA; exiting so that the next start uses it",
 				c.credentials.Kubeconfig)
 		case next.BearerToken != current.BearerToken || !reflect.DeepEqual(next.TLSClientConfig, current.TLSClientConfig):
-			err = c.use(next)
+			err = c.switchCredentials(next)
 		}
 		report(err)
 	}

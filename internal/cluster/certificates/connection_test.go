@@ -67,13 +67,13 @@ func TestEmbeddedCertificateIsRenewed(t *testing.T) {
 	require.FileExists(t, filepath.Join(c.Dir, "kubelet-client-current.pem"), "kubeadm looks for it")
 	require.Equal(t, "system:node:edge", user())
 
-	cert, first := conn.Renewable(), conn.link.Load()
-	cert.current.Store(&pair{Certificate: cert.current.Load().Certificate, renewAt: time.Now()})
+	cert, first := conn.Renewable(), conn.current.Load()
+	cert.current.Store(&keyPair{Certificate: cert.current.Load().Certificate, renewAt: time.Now()})
 	ctx, stop := context.WithCancel(t.Context())
 	var renewal sync.WaitGroup
 	renewal.Go(func() { cert.Run(ctx, newClient(t, c.Kubeconfig).Certificates) })
 	s.WaitFor(func() bool { return s.Sign(48*time.Hour) == 1 })
-	s.WaitFor(func() bool { return conn.link.Load() != first && user() == "system:node:edge" })
+	s.WaitFor(func() bool { return conn.current.Load() != first && user() == "system:node:edge" })
 	stop()
 	renewal.Wait()
 

@@ -35,7 +35,7 @@ func TestRealCertificates(t *testing.T) {
 
 	c := NewClient(certificateDir, "edge")
 	first := c.current.Load()
-	c.current.Store(&pair{Certificate: first.Certificate, renewAt: time.Now()})
+	c.current.Store(&keyPair{Certificate: first.Certificate, renewAt: time.Now()})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { c.Run(ctx, client.Certificates); close(ended) }()

@@ -101,7 +101,7 @@ func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.Certificate
 	var names []string
 	var ips []net.IP
 	if c.hosts != nil {
-		for _, h := range sorted(c.hosts()) {
+		for _, h := range normalizeHosts(c.hosts()) {
 			if ip := net.ParseIP(h); ip != nil {
 				ips = append(ips, ip)
 			} else {
@@ -140,7 +140,7 @@ func (c *Certificate) save(signed, key []byte) error {
 		err = atomicfile.Replace(c.file, data, 0o600)
 	}
 	if err == nil {
-		err = c.use(data)
+		err = c.activate(data)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot store the new certificate of node %s: %w", c.node, err)

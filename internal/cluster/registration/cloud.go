@@ -8,15 +8,15 @@ import (
 
 // Names that cloud controller managers read.
 const (
-	// uninitialized is the taint that keeps pods away until the cloud controller manager has initialized the Node.
-	uninitialized = "node.cloudprovider.kubernetes.io/uninitialized"
-	// providedIPs is the annotation that selects the node's addresses among those of the instance.
-	providedIPs = "alpha.kubernetes.io/provided-node-ip"
+	// uninitializedTaint is the taint that keeps pods away until the cloud controller manager has initialized the Node.
+	uninitializedTaint = "node.cloudprovider.kubernetes.io/uninitialized"
+	// providedIPsAnnotation is the annotation that selects the node's addresses among those of the instance.
+	providedIPsAnnotation = "alpha.kubernetes.io/provided-node-ip"
 )
 
 // taints returns the taints of a new Node.
 func (c *Controller) taints() []corev1.Taint {
-	taint := corev1.Taint{Key: uninitialized, Value: "true", Effect: corev1.TaintEffectNoSchedule}
+	taint := corev1.Taint{Key: uninitializedTaint, Value: "true", Effect: corev1.TaintEffectNoSchedule}
 	if !c.o.ExternalCloud || slices.ContainsFunc(c.o.Taints, func(t corev1.Taint) bool { return t.MatchTaint(&taint) }) {
 		return c.o.Taints // the API server rejects a duplicate taint
 	}

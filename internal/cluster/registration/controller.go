@@ -73,14 +73,14 @@ type Controller struct {
 
 	// The remaining fields are owned by Run's goroutine.
 
-	fresh    bool              // node's resourceVersion is valid for a cached read
-	reportAt time.Time         // when to write even an unchanged status
-	labels   map[string]string // the labels that this agent has set
-	ignored  map[string]any    // the status fields that the API server did not accept in the last write
-	refused  []string          // the restricted labels last reported
-	status   failureReporter
-	metadata failureReporter
-	csiNode  csiNode
+	cachedReadOK        bool              // node's resourceVersion is valid for a cached read
+	reportAt            time.Time         // when to write even an unchanged status
+	appliedLabels       map[string]string // the labels that this agent has set
+	droppedStatusFields map[string]any    // the status fields that the API server did not accept in the last write
+	restrictedLabels    []string          // the restricted labels last reported
+	statusFailures      failureReporter
+	metadataFailures    failureReporter
+	csiNode             csiNode
 }
 
 // New returns a Controller.
@@ -88,8 +88,8 @@ func New(o Options) *Controller {
 	on := target{events: o.Events, host: o.Client.Host, name: o.Name}
 	return &Controller{
 		o: o, registered: make(chan struct{}),
-		status:   failureReporter{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
-		metadata: failureReporter{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
+		statusFailures:   failureReporter{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
+		metadataFailures: failureReporter{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
 		csiNode: csiNode{
 			failureReporter: failureReporter{target: on, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
 			started:         time.Now(), seen: map[string]bool{},
@@ -127,7 +127,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		c.status.observe(err)
+		c.statusFailures.observe(err)
 		if node := c.Node(); node != nil {
 			callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 			c.o.Observe(callCtx, node)
@@ -136,7 +136,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		for _, result := range flushes {
 			result <- err
 		}
-		c.fresh = err == nil
+		c.cachedReadOK = err == nil
 		if err == nil {
 			err = c.updateDrivers(ctx, desc.Drivers)
 		}

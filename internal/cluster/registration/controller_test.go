@@ -117,7 +117,7 @@ func TestNewNode(t *testing.T) {
 		require.Equal(c, "north", node.Labels["site"])
 		require.Equal(c, "edge", node.Labels[corev1.LabelHostname])
 		require.Equal(c, "linux", node.Labels[corev1.LabelOSStable])
-		require.Equal(c, "true", node.Annotations[attachDetach])
+		require.Equal(c, "true", node.Annotations[attachDetachAnnotation])
 		require.Equal(c, "metal://7", node.Spec.ProviderID)
 		require.Len(c, node.Spec.Taints, 1)
 		require.Len(c, node.Status.Addresses, 3)
@@ -170,7 +170,7 @@ func TestExistingNode(t *testing.T) {
 		node, _ := c.snapshot()
 		require.Equal(c, "north", node.Labels["site"])
 		require.Equal(c, "4", node.Labels["rack"])
-		require.Equal(c, "true", node.Annotations[attachDetach])
+		require.Equal(c, "true", node.Annotations[attachDetachAnnotation])
 		require.Equal(c, "metal://1", node.Spec.ProviderID)
 		require.Empty(c, node.Spec.Taints, "a node cannot change its taints after registration")
 		require.Len(c, node.Status.VolumesAttached, 1)
@@ -363,7 +363,7 @@ func TestShutdown(t *testing.T) {
 
 // TestForeignLabelValue checks that a label which another client changed is not removed.
 func TestForeignLabelValue(t *testing.T) {
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetach: "true"}}}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetachAnnotation: "true"}}}
 	require.Empty(t, metadataPatch(node, map[string]string{"site": "north"}, nil, nil, ""))
 	require.Equal(t, map[string]any{"metadata": map[string]any{"labels": map[string]any{"rack": nil}}},
 		metadataPatch(node, map[string]string{"rack": "4"}, map[string]string{"site": "west"}, nil, ""))

@@ -49,7 +49,7 @@ func CheckDriver(d csi.Registered, node *corev1.Node) error {
 		case why != "":
 		case exists && has != value:
 			why = fmt.Sprintf("it collides with the Node's label %s=%s", key, has)
-		case !exists && node != nil && reserved(key):
+		case !exists && node != nil && isRestrictedLabel(key):
 			why = "Kubernetes does not let a node set this label; an administrator can"
 		default:
 			continue

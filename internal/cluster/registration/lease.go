@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// renewals is the number of renewals per Lease duration.
-const renewals = 4
+// renewalsPerLease is the number of renewals per Lease duration.
+const renewalsPerLease = 4
 
 // lease renews the node's heartbeat Lease. It is owned by run's goroutine.
 type lease struct {
@@ -39,7 +39,7 @@ func newLease(o Options, node func() *corev1.Node) *lease {
 // run renews the Lease until ctx ends. After a failure the Lease is read again, since it may have been changed or
 // deleted.
 func (l *lease) run(ctx context.Context) {
-	period := time.Duration(l.seconds) * time.Second / renewals
+	period := time.Duration(l.seconds) * time.Second / renewalsPerLease
 	failing := newBackoff()
 	for {
 		callCtx, cancel := context.WithTimeout(ctx, period)

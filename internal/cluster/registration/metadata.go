@@ -14,23 +14,23 @@ import (
 	kubeletapis "k8s.io/kubelet/pkg/apis"
 )
 
-// attachDetach delegates volume attachment to the attach/detach controller.
-const attachDetach = "volumes.kubernetes.io/controller-managed-attach-detach"
+// attachDetachAnnotation delegates volume attachment to the attach/detach controller.
+const attachDetachAnnotation = "volumes.kubernetes.io/controller-managed-attach-detach"
 
 // annotations returns the annotations that the node sets on itself.
 func (c *Controller) annotations() map[string]string {
-	out := map[string]string{attachDetach: "true"}
+	out := map[string]string{attachDetachAnnotation: "true"}
 	if c.o.ExternalCloud && len(c.o.NodeIPs) > 0 {
-		out[providedIPs] = strings.Join(c.o.NodeIPs, ",")
+		out[providedIPsAnnotation] = strings.Join(c.o.NodeIPs, ",")
 	}
 	return out
 }
 
 // updateMetadata reconciles the node's own labels, annotations and provider ID, and returns the updated Node.
 func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labels map[string]string) (*corev1.Node, error) {
-	patch := metadataPatch(node, c.labels, labels, c.annotations(), c.o.ProviderID)
+	patch := metadataPatch(node, c.appliedLabels, labels, c.annotations(), c.o.ProviderID)
 	if len(patch) == 0 {
-		c.labels = labels
+		c.appliedLabels = labels
 		return node, nil
 	}
 	text, err := json.Marshal(patch)
@@ -41,7 +41,7 @@ func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labe
 	if err != nil {
 		return node, err
 	}
-	c.labels = labels
+	c.appliedLabels = labels
 	return after, nil
 }
 
@@ -84,37 +84,37 @@ func annotationChanges(node *corev1.Node, annotations map[string]string) map[str
 			annotated[name] = value
 		}
 	}
-	if node.Annotations[providedIPs] != "" && annotations[providedIPs] == "" {
-		annotated[providedIPs] = nil
+	if node.Annotations[providedIPsAnnotation] != "" && annotations[providedIPsAnnotation] == "" {
+		annotated[providedIPsAnnotation] = nil
 	}
 	return annotated
 }
 
-// ownLabels returns the node's labels, without those that NodeRestriction reserves for administrators.
-func (c *Controller) ownLabels(configured map[string]string) map[string]string {
+// desiredLabels returns the node's labels, without those that NodeRestriction reserves for administrators.
+func (c *Controller) desiredLabels(configured map[string]string) map[string]string {
 	labels := map[string]string{
 		corev1.LabelHostname: c.o.Name, corev1.LabelOSStable: goruntime.GOOS, corev1.LabelArchStable: goruntime.GOARCH,
 		kubeletapis.LabelOS: goruntime.GOOS, kubeletapis.LabelArch: goruntime.GOARCH,
 	}
 	var refused []string
 	for _, name := range slices.Sorted(maps.Keys(configured)) {
-		if reserved(name) {
+		if isRestrictedLabel(name) {
 			refused = append(refused, name+"="+configured[name])
 		} else {
 			labels[name] = configured[name]
 		}
 	}
-	if len(refused) > 0 && !slices.Equal(refused, c.refused) {
+	if len(refused) > 0 && !slices.Equal(refused, c.restrictedLabels) {
 		c.o.Events.Node(corev1.EventTypeWarning, "NodeLabelsNotAllowed", fmt.Sprintf(
 			"A node may not set some of the labels in nodeLabels; as an administrator, run: kubectl label node %s %s",
 			c.o.Name, strings.Join(refused, " ")))
 	}
-	c.refused = refused
+	c.restrictedLabels = refused
 	return labels
 }
 
-// reserved reports whether NodeRestriction forbids a node to set a label.
-func reserved(name string) bool {
+// isRestrictedLabel reports whether NodeRestriction forbids a node to set a label.
+func isRestrictedLabel(name string) bool {
 	domain, _, found := strings.Cut(name, "/")
 	if !found {
 		return false

@@ -15,7 +15,7 @@ import (
 
 // statusChanges returns the status fields that differ from the wanted ones, except the conditions.
 func statusChanges(has, desired corev1.NodeStatus) (map[string]any, error) {
-	desired = withForeign(has, desired)
+	desired = withUnmanagedFields(has, desired)
 	has.Conditions, desired.Conditions = nil, nil
 	fields, err := kubeclient.MergePatch(has, desired)
 	if err != nil {
@@ -34,9 +34,9 @@ func statusPatch(fields map[string]any, conditions []corev1.NodeCondition) ([]by
 	return json.Marshal(map[string]any{"status": fields})
 }
 
-// withForeign adds the fields that the control plane owns, and manually added extended resources, which are fully
+// withUnmanagedFields adds the fields that the control plane owns, and manually added extended resources, which are fully
 // allocatable.
-func withForeign(has, desired corev1.NodeStatus) corev1.NodeStatus {
+func withUnmanagedFields(has, desired corev1.NodeStatus) corev1.NodeStatus {
 	desired.Phase, desired.Config, desired.VolumesAttached = has.Phase, has.Config, has.VolumesAttached
 	foreign := corev1.ResourceList{}
 	for name, quantity := range has.Capacity {
@@ -44,11 +44,11 @@ func withForeign(has, desired corev1.NodeStatus) corev1.NodeStatus {
 			foreign[name] = quantity
 		}
 	}
-	desired.Capacity, desired.Allocatable = joined(foreign, desired.Capacity), joined(foreign, desired.Allocatable)
+	desired.Capacity, desired.Allocatable = mergeResources(foreign, desired.Capacity), mergeResources(foreign, desired.Allocatable)
 	return desired
 }
 
-func joined(a, b corev1.ResourceList) corev1.ResourceList {
+func mergeResources(a, b corev1.ResourceList) corev1.ResourceList {
 	out := maps.Clone(a)
 	maps.Copy(out, b)
 	return out

@@ -16,7 +16,7 @@ import (
 
 // update writes a description to the Node, and reports whether the Node is ready.
 func (c *Controller) update(ctx context.Context, desc Description) (ready bool, err error) {
-	labels := c.ownLabels(desc.Labels)
+	labels := c.desiredLabels(desc.Labels)
 	before, err := c.read(ctx)
 	switch {
 	case apierrors.IsNotFound(err) && c.o.AwaitNode:
@@ -34,7 +34,7 @@ func (c *Controller) update(ctx context.Context, desc Description) (ready bool, 
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
-	c.metadata.observe(err) // a failure must not block the status
+	c.metadataFailures.observe(err) // a failure must not block the status
 	return c.updateStatus(ctx, before, c.withCloudAddresses(desc.Status, before.Status.Addresses))
 }
 
@@ -44,7 +44,7 @@ func (c *Controller) read(ctx context.Context) (*corev1.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	request := c.o.Client.Core.Get().Resource("nodes").Name(c.o.Name)
-	if known := c.Node(); known != nil && c.fresh {
+	if known := c.Node(); known != nil && c.cachedReadOK {
 		request.Param("resourceVersion", known.ResourceVersion)
 	}
 	node := &corev1.Node{}
@@ -69,9 +69,9 @@ func (c *Controller) create(ctx context.Context, labels map[string]string, statu
 	if err := c.o.Client.Core.Post().Resource("nodes").Body(node).Do(ctx).Into(created); err != nil {
 		return false, err
 	}
-	c.labels = labels
+	c.appliedLabels = labels
 	c.setNode(created)
-	if c.ignored, err = statusChanges(created.Status, status); err != nil {
+	if c.droppedStatusFields, err = statusChanges(created.Status, status); err != nil {
 		return false, err
 	}
 	return c.afterWrite(&corev1.Node{}, created), nil
@@ -85,7 +85,7 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 	}
 	conditions, changed := mergeConditions(before.Status.Conditions, status.Conditions, metav1.Now())
 	// An older API server drops the fields that it does not know, so they differ after every write.
-	changed = changed || len(fields) > 0 && !reflect.DeepEqual(fields, c.ignored)
+	changed = changed || len(fields) > 0 && !reflect.DeepEqual(fields, c.droppedStatusFields)
 	if !changed && time.Now().Before(c.reportAt) {
 		return readiness(before) == corev1.ConditionTrue, nil
 	}
@@ -97,7 +97,7 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 	if err != nil {
 		return false, err
 	}
-	if c.ignored, err = statusChanges(after.Status, status); err != nil {
+	if c.droppedStatusFields, err = statusChanges(after.Status, status); err != nil {
 		return false, err
 	}
 	return c.afterWrite(before, after), nil

@@ -87,7 +87,7 @@ func TestCloudProviderOwnsAddresses(t *testing.T) {
 			inCluster(t, func(c *cluster) { c.controller.o.ExternalCloud, c.controller.o.NodeIPs = true, tt.nodeIPs }, func(c *cluster) {
 				node, _ := c.snapshot()
 				require.Equal(c, tt.initial, node.Status.Addresses)
-				require.Equal(c, tt.annotation, node.Annotations[providedIPs])
+				require.Equal(c, tt.annotation, node.Annotations[providedIPsAnnotation])
 				require.Equal(c, "node.cloudprovider.kubernetes.io/uninitialized=true:NoSchedule", node.Spec.Taints[1].ToString())
 
 				provided := []corev1.NodeAddress{{Type: corev1.NodeExternalIP, Address: "203.0.113.7"}}
@@ -103,9 +103,9 @@ func TestCloudProviderOwnsAddresses(t *testing.T) {
 
 func TestStaleProvidedIPsAreRemoved(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
-		c.change(func() { c.node.Annotations[providedIPs] = "10.0.0.9" })
+		c.change(func() { c.node.Annotations[providedIPsAnnotation] = "10.0.0.9" })
 		time.Sleep(time.Minute)
 		node, _ := c.snapshot()
-		require.NotContains(c, node.Annotations, providedIPs)
+		require.NotContains(c, node.Annotations, providedIPsAnnotation)
 	})
 }
