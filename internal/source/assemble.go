@@ -14,45 +14,46 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// assembly is the last set of a source, from which the next is built by applying the changed objects.
-type assembly struct {
+// setBuilder holds the last set of a source, and builds the next by applying the changed objects.
+type setBuilder struct {
 	last objects.Set // without problems
-	// delivered has the objects of last by name. Only a Namespace can have several copies.
-	delivered map[id][]objects.Object
-	// owner is the origin that delivers an object. It stays the owner while it has the object, however files are named.
+	// byID indexes the objects of last. Only a Namespace can have several copies.
+	byID map[id][]objects.Object
+	// owner is the file or URL whose copy of an object is used. It stays the owner while it defines the object, however
+	// files are named.
 	owner        map[id]string
-	budget       budget
-	review       review
+	budget       workloadBudget
+	compat       compatChecker
 	podAPIAccess bool
 }
 
-func newAssembly() assembly {
-	return assembly{
-		delivered: map[id][]objects.Object{}, owner: map[id]string{},
-		budget: budget{admitted: map[id]objects.Object{}, stored: map[id]objects.Object{}},
+func newSetBuilder() setBuilder {
+	return setBuilder{
+		byID: map[id][]objects.Object{}, owner: map[id]string{},
+		budget: workloadBudget{admitted: map[id]objects.Object{}, stored: map[id]objects.Object{}},
 	}
 }
 
-// set returns the whole set. It visits only the objects that changed, and those that depend on other origins.
-func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
+// buildSet returns the whole set. It visits only the objects that changed, and those that depend on other origins.
+func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
-		if s.Problems = append(s.Problems, h.withProblems[name].problems...); h.withProblems[name].unknown {
+		if s.Problems = append(s.Problems, h.withProblems[name].problems...); h.withProblems[name].incomplete {
 			s.Unknown = append(s.Unknown, name)
 		}
 	}
 	changed, next := h.changed, map[id][]objects.Object{}
-	h.changed, h.shrank = map[id]bool{}, false
+	h.changed, h.anyRemoved = map[id]bool{}, false
 	for i := range changed {
 		next[i] = h.resolve(i, &s)
 	}
-	for _, i := range h.budget.limit(next, &s) {
+	for _, i := range h.budget.enforce(next, &s) {
 		h.changed[i] = true // another change may make room
 	}
 	h.apply(next)
 	s.Pods, s.Objects, s.SidecarSets, s.Workloads = h.last.Pods, h.last.Objects, h.last.SidecarSets, h.last.Workloads
 	_, conflicts := objects.NamespaceLabels(s.Objects)
-	s.Problems = slices.Concat(s.Problems, conflicts, h.review.warnings())
+	s.Problems = slices.Concat(s.Problems, conflicts, h.compat.warnings())
 	slices.SortFunc(s.Problems, compareProblems)
 	s.Problems = slices.Compact(s.Problems)
 	return s
@@ -69,14 +70,14 @@ func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) 
 	for _, name := range definedIn {
 		it, before := h.origins[name].items[i], len(s.Problems)
 		switch {
-		case h.controlled(it):
+		case h.hasController(it):
 			s.Problems = append(s.Problems, objects.Problem{
 				Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf("%s: %s: %s", name, i, skippedControlled),
 			})
 		case h.owner[i] == name || i.kind == apis.KindNamespace:
 			copies = append(copies, valuesOf([]item{it})...)
 		default:
-			s.Problems = append(s.Problems, h.duplicate(name, it)...)
+			s.Problems = append(s.Problems, h.duplicateProblem(name, it)...)
 		}
 		if len(it.controllers) > 0 || len(s.Problems) > before {
 			h.changed[i] = true // its controller may come or go, and each set repeats its problems
@@ -85,10 +86,10 @@ func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) 
 	return copies
 }
 
-// duplicate returns the problem of an item whose name another origin holds.
-func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
+// duplicateProblem returns the problem of an object that another file or URL already defines.
+func (h *lastGoodStore) duplicateProblem(origin string, it item) []objects.Problem {
 	owner := h.owner[it.id]
-	if other, isPassive := it.value.(*apis.Passive); isPassive {
+	if other, isStoredOnly := it.value.(*apis.Passive); isStoredOnly {
 		used, _ := h.origins[owner].items[it.id].value.(*apis.Passive)
 		return PassiveConflict(used, other)
 	}
@@ -99,14 +100,14 @@ func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
 }
 
 // apply replaces the objects of some names.
-func (a *assembly) apply(next map[id][]objects.Object) {
+func (a *setBuilder) apply(next map[id][]objects.Object) {
 	var removed, added []objects.Object
 	for i, copies := range next {
-		if !slices.Equal(a.delivered[i], copies) {
-			removed, added = append(removed, a.delivered[i]...), append(added, copies...)
+		if !slices.Equal(a.byID[i], copies) {
+			removed, added = append(removed, a.byID[i]...), append(added, copies...)
 		}
-		if a.delivered[i] = copies; len(copies) == 0 {
-			delete(a.delivered, i)
+		if a.byID[i] = copies; len(copies) == 0 {
+			delete(a.byID, i)
 		}
 	}
 	drop, add, s := sortedSet(removed), sortedSet(added), &a.last
@@ -115,13 +116,13 @@ func (a *assembly) apply(next map[id][]objects.Object) {
 	s.SidecarSets = patch(s.SidecarSets, drop.SidecarSets, add.SidecarSets)
 	s.Workloads = patch(s.Workloads, drop.Workloads, add.Workloads)
 	if len(objects.Of[*apis.Passive](slices.Concat(removed, added))) > 0 {
-		a.review = newReview(a.reviewed, a.podAPIAccess)
+		a.compat = newCompatChecker(a.objectsToCheck, a.podAPIAccess)
 	} else {
-		a.review.update(removed, added)
+		a.compat.update(removed, added)
 	}
 }
 
-func (a *assembly) reviewed() []objects.Object {
+func (a *setBuilder) objectsToCheck() []objects.Object {
 	return objects.Append(objects.Append(slices.Clip(a.last.Objects), a.last.Pods...), a.last.Workloads...)
 }
 

@@ -29,7 +29,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 			case 0, 1:
 				h.forget(name)
 			case 2:
-				h.fail(name, name)
+				h.markUnreadable(name, name)
 			default:
 				text := documents[rng.IntN(len(documents))] + documents[rng.IntN(len(documents))]
 				h.replace(name, parse(objects.FileSource, name, []byte(text)))
@@ -40,7 +40,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 		for name, o := range h.origins {
 			fresh.put(name, o)
 		}
-		want, got := fresh.set(), h.set()
+		want, got := fresh.buildSet(), h.buildSet()
 		require.Equal(t, want.Problems, got.Problems, "step %d", step)
 		require.True(t, got.Equal(&want), "step %d", step)
 	}

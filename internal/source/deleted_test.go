@@ -33,7 +33,7 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 			s.noteChange(path)
 			_, err := s.scan(now)
 			require.NoError(t, err)
-			require.Equal(t, tt.forgotten, len(s.lastGood.set().Pods) == 0)
+			require.Equal(t, tt.forgotten, len(s.lastGood.buildSet().Pods) == 0)
 		})
 	}
 }

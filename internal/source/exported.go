@@ -19,7 +19,7 @@ import (
 const skippedControlled = "skipped: the controller is present and replaces this object"
 
 // exportSkipReason returns why an object exported from a cluster must not run here, or "". It reads the
-// status, so it must be called before adopt.
+// status, so it must be called before normalize.
 func exportSkipReason(object runtime.Object) string {
 	const finished = "skipped: already finished; remove the status to run it again"
 	switch o := object.(type) {
@@ -91,7 +91,7 @@ func controllersOf(kind string, o metav1.Object) []id {
 	return nil
 }
 
-// controlled reports whether any origin has a controller of an item.
-func (h *lastGoodStore) controlled(it item) bool {
+// hasController reports whether any origin has a controller of an item.
+func (h *lastGoodStore) hasController(it item) bool {
 	return slices.ContainsFunc(it.controllers, func(controller id) bool { return len(h.definedIn[controller])+h.skipped[controller] > 0 })
 }

@@ -28,7 +28,7 @@ type File struct {
 	synced  atomic.Pointer[time.Time] // start of the last complete scan whose set was delivered
 	// newWatcher and parse replace the watcher and the parser in tests.
 	newWatcher func() (watcher, error)
-	parse      func(source, origin string, data []byte) parsed
+	parse      func(source, origin string, data []byte) parsedManifest
 }
 
 // A file that is renamed into place is read at once. Only files that are being written or have disappeared are delayed.
@@ -75,7 +75,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	defer func() { _ = s.parsers.Wait() }()
 	w := newWatchSet(f.newWatcher)
 	defer w.close()
-	var delivery delivery
+	var delivery outbox
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	next, scanned := time.Now(), time.Time{}
@@ -128,7 +128,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 }
 
 // scan runs one scan and returns the delay until the next.
-func (f *File) scan(s *scanner, w *watchSet, d *delivery) time.Duration {
+func (f *File) scan(s *scanner, w *watchSet, d *outbox) time.Duration {
 	// Watch before listing, so that no change is missed.
 	if s.relist = s.relist || s.untilRelist(w) <= 0; s.relist || len(s.links) > 0 {
 		w.update(s.path, s.links)
@@ -140,7 +140,7 @@ func (f *File) scan(s *scanner, w *watchSet, d *delivery) time.Duration {
 		w.update(s.path, s.links)
 		s.recentlyModified = true // a target may have changed before it was watched
 	}
-	set := s.lastGood.set(s.pathProblems(w, err, d.offered)...)
+	set := s.lastGood.buildSet(s.pathProblems(w, err, d.offered)...)
 	f.newest.Store(&set.Problems)
 	switch {
 	case err != nil && !d.offered:
@@ -163,7 +163,7 @@ func (f *File) scan(s *scanner, w *watchSet, d *delivery) time.Duration {
 func (s *scanner) pathProblems(w *watchSet, err error, delivered bool) []objects.Problem {
 	var out []objects.Problem
 	for _, name := range s.ignored {
-		out = append(out, ignoredNote(name, ignoredName(filepath.Base(name))))
+		out = append(out, ignoredNote(name, ignoreReason(filepath.Base(name))))
 	}
 	if p, ok := w.problem(s.path); ok {
 		out = append(out, p)
@@ -196,31 +196,31 @@ func (s *scanner) untilRelist(w *watchSet) time.Duration {
 	return period + s.listingTook - time.Since(s.listedAt) // from its end, or a slow listing would repeat at once
 }
 
-// delivery holds the latest set until it is received. It is owned by Run's goroutine.
-type delivery struct {
+// outbox holds the latest set until it is received. It is owned by Run's goroutine.
+type outbox struct {
 	set     objects.Set
 	waiting bool
 	offered bool       // a set was offered before
 	scanned *time.Time // start of the last complete scan
 }
 
-func (d *delivery) recordScan(began time.Time, settled bool, err error) {
+func (d *outbox) recordScan(began time.Time, settled bool, err error) {
 	if settled && err == nil {
 		d.scanned = &began
 	}
 }
 
-func (d *delivery) offer(s objects.Set) {
+func (d *outbox) offer(s objects.Set) {
 	if d.offered && s.Equal(&d.set) {
 		return
 	}
 	d.set, d.waiting, d.offered = s, true, true
 }
 
-func (d *delivery) sent() { d.waiting = false }
+func (d *outbox) sent() { d.waiting = false }
 
 // channel returns nil, which never receives, while there is nothing to send.
-func (d *delivery) channel(out chan<- objects.Set) chan<- objects.Set {
+func (d *outbox) channel(out chan<- objects.Set) chan<- objects.Set {
 	if d.waiting {
 		return out
 	}

@@ -195,7 +195,7 @@ func TestSlowFile(t *testing.T) {
 	slow, next := filepath.Join(dir, "slow.yaml"), filepath.Join(dir, "next.yaml")
 	write(t, slow, manifest("slow", "one"))
 	done := make(chan struct{})
-	out := start(t, &File{Path: dir, parse: func(source, origin string, data []byte) parsed {
+	out := start(t, &File{Path: dir, parse: func(source, origin string, data []byte) parsedManifest {
 		if strings.Contains(string(data), "two") {
 			<-done
 		}
@@ -410,7 +410,7 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	other := parse(objects.FileSource, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
 	set := filepath.Join(dir, "set.yaml")
 	sets := parse(objects.FileSource, set, []byte(setManifest("mesh", "proxy", "old")))
-	lastOf := func(p parsed) (all []objects.Object) {
+	lastOf := func(p parsedManifest) (all []objects.Object) {
 		for _, it := range p.items {
 			o, ok := it.value.(objects.Object)
 			require.True(t, ok)

@@ -38,7 +38,7 @@ func statefulSet(name, more string, claims ...string) string {
 
 func deliver(h *lastGoodStore, origin, text string) objects.Set {
 	h.replace(origin, parse(objects.FileSource, origin, []byte(text)))
-	return h.set()
+	return h.buildSet()
 }
 
 // restarted returns the store of an agent that read the workloads and ConfigMaps of origin /m from its state file.

@@ -30,9 +30,9 @@ func (it item) isInstallHook() bool {
 // a file by coincidence.
 const AppSuffix = ".app.yaml"
 
-// holdInstallHooks reverts the changes to install-only hooks in next, and returns a note for each. Named applications
+// pinInstallHooks reverts the changes to install-only hooks in next, and returns a note for each. Named applications
 // are exempt: apply has pinned their hooks, and unlike the agent it can distinguish an upgrade from a reinstall.
-func (o *origin) holdInstallHooks(name string, next map[id]item) (notes []objects.Problem) {
+func (o *origin) pinInstallHooks(name string, next map[id]item) (notes []objects.Problem) {
 	if !strings.Contains(name, "://") && strings.HasSuffix(name, AppSuffix) {
 		return nil
 	}
@@ -47,15 +47,15 @@ func (o *origin) holdInstallHooks(name string, next map[id]item) (notes []object
 	return notes[:min(len(notes), problemsMax)]
 }
 
-// dueHooks returns the upgrade-only hooks that are in force. A hook that was delivered once is stored
+// activeUpgradeHooks returns the upgrade-only hooks that are in force. A hook that was delivered once is stored
 // like any object, so the decision survives a restart without extra state.
-func (o *origin) dueHooks(content *parsed) []item {
+func (o *origin) activeUpgradeHooks(content *parsedManifest) []item {
 	if len(content.upgradeHooks) == 0 {
 		return nil
 	}
 	upgraded := slices.ContainsFunc(content.items, func(it item) bool {
-		old, held := o.items[it.id]
-		return held && !apiequality.Semantic.DeepEqual(podTemplate(old.value), podTemplate(it.value))
+		old, exists := o.items[it.id]
+		return exists && !apiequality.Semantic.DeepEqual(podTemplate(old.value), podTemplate(it.value))
 	})
 	return slices.DeleteFunc(slices.Clone(content.upgradeHooks), func(hook item) bool {
 		return !upgraded && !o.items[hook.id].isUpgradeHook()

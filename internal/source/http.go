@@ -67,7 +67,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 			f.lastGood.forget(name) // a previously configured URL
 		}
 	}
-	var d delivery
+	var d outbox
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -113,7 +113,7 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 			p.KeptLastGood = true
 			p.Message += "; the last good set stays in force"
 		}
-		return f.lastGood.set(p), delivered
+		return f.lastGood.buildSet(p), delivered
 	}
 	if f.accepted == nil || !bytes.Equal(body, f.accepted) {
 		content := parse(HTTPName, f.origin, body)
@@ -123,11 +123,11 @@ func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) 
 			f.accepted = body
 		}
 	} else {
-		return f.lastGood.set(), true
+		return f.lastGood.buildSet(), true
 	}
 	// If the first response is unusable and nothing is stored, the desired state is still unknown.
 	o := f.lastGood.origin(f.origin)
-	return f.lastGood.set(), delivered || !o.unknown || len(o.items) > 0
+	return f.lastGood.buildSet(), delivered || !o.incomplete || len(o.items) > 0
 }
 
 // redirect drops the configured headers on a redirect to another host, because they may contain a token.

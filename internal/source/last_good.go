@@ -22,25 +22,25 @@ type lastGoodStore struct {
 	// definedIn are the sorted origins of each object, and skipped counts the origins that skip it.
 	definedIn map[id][]string
 	skipped   map[id]int
-	// changed are the objects that the next set must resolve again. shrank means that one of them has left an origin.
-	changed map[id]bool
-	shrank  bool
+	// changed are the objects that the next set must resolve again. anyRemoved means that one of them has left an origin.
+	changed    map[id]bool
+	anyRemoved bool
 
-	assembly
+	setBuilder
 }
 
 type origin struct {
-	items    map[id]item
-	skipped  []id
-	problems []objects.Problem
-	unknown  bool
+	items      map[id]item
+	skipped    []id
+	problems   []objects.Problem
+	incomplete bool
 }
 
 // newLastGoodStore returns a store with the objects that were delivered before the agent restarted.
 func newLastGoodStore(source string, lastGood map[string][]objects.Object) *lastGoodStore {
 	h := &lastGoodStore{
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
-		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, assembly: newAssembly(),
+		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, setBuilder: newSetBuilder(),
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -74,10 +74,10 @@ func (h *lastGoodStore) origin(name string) *origin {
 
 // replace sets the content of an origin. An invalid object keeps its last good version. If an invalid document has no
 // name, all missing objects are kept, because it could be any of them.
-func (h *lastGoodStore) replace(name string, content parsed) {
+func (h *lastGoodStore) replace(name string, content parsedManifest) {
 	o := h.origin(name)
 	next := map[id]item{}
-	for _, it := range slices.Concat(content.items, content.passive, o.dueHooks(&content)) {
+	for _, it := range slices.Concat(content.items, content.storedOnly, o.activeUpgradeHooks(&content)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
 			it.value = old.value // share: equal sets then compare by pointer
 		}
@@ -93,35 +93,35 @@ func (h *lastGoodStore) replace(name string, content parsed) {
 	for _, i := range content.broken {
 		keep(i)
 	}
-	if content.unknown {
+	if content.incomplete {
 		for i := range o.items {
 			keep(i)
 		}
 	}
-	problems := slices.Concat(content.problems, o.holdInstallHooks(name, next))
+	problems := slices.Concat(content.problems, o.pinInstallHooks(name, next))
 	for i := range problems {
 		p := &problems[i]
 		_, kept := o.items[id{kind: p.Kind, key: p.Object}]
 		if p.Object == (types.NamespacedName{}) {
-			kept = content.unknown && len(o.items) > 0
+			kept = content.incomplete && len(o.items) > 0
 		}
 		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.IsInformational() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}
 	}
-	h.put(name, &origin{items: next, skipped: content.skipped, problems: problems, unknown: content.unknown})
+	h.put(name, &origin{items: next, skipped: content.skipped, problems: problems, incomplete: content.incomplete})
 }
 
-// fail records that an origin exists but is unreadable.
-func (h *lastGoodStore) fail(name, message string) {
+// markUnreadable records that an origin exists but is unreadable.
+func (h *lastGoodStore) markUnreadable(name, message string) {
 	o := h.origin(name)
 	p := objects.Problem{Origin: name, Reason: "Unreadable", Message: message}
 	if len(o.items) > 0 {
 		p.KeptLastGood = true
 		p.Message += "; the last good version stays in force"
 	}
-	o.problems, o.unknown, h.withProblems[name] = []objects.Problem{p}, true, o
+	o.problems, o.incomplete, h.withProblems[name] = []objects.Problem{p}, true, o
 }
 
 // forget drops an origin that is gone.
@@ -140,7 +140,7 @@ func (h *lastGoodStore) put(name string, next *origin) {
 		if h.definedIn[i] = slices.DeleteFunc(h.definedIn[i], func(other string) bool { return other == name }); len(h.definedIn[i]) == 0 {
 			delete(h.definedIn, i)
 		}
-		h.changed[i], h.shrank = true, true
+		h.changed[i], h.anyRemoved = true, true
 	}
 	for i := range next.items {
 		if at, found := slices.BinarySearch(h.definedIn[i], name); !found {
@@ -157,7 +157,7 @@ func (h *lastGoodStore) put(name string, next *origin) {
 		h.skipped[i]++
 	}
 	h.origins[name] = next
-	if delete(h.withProblems, name); len(next.problems) > 0 || next.unknown {
+	if delete(h.withProblems, name); len(next.problems) > 0 || next.incomplete {
 		h.withProblems[name] = next
 	}
 }

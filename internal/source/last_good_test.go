@@ -28,12 +28,12 @@ func TestLastGoodProperties(t *testing.T) {
 			removable := map[string]bool{} // pods that this edit may remove
 			switch rapid.SampledFrom([]string{"replace", "replace", "fail", "forget"}).Draw(t, "what") {
 			case "fail":
-				h.fail(origin, "x")
+				h.markUnreadable(origin, "x")
 			case "forget":
 				h.forget(origin)
 				removable["x"], removable["y"] = true, true
 			case "replace":
-				now := parsed{unknown: rapid.Bool().Draw(t, "unknown")}
+				now := parsedManifest{incomplete: rapid.Bool().Draw(t, "unknown")}
 				for _, name := range names {
 					switch rapid.SampledFrom([]string{"good", "broken", "absent"}).Draw(t, name) {
 					case "good":
@@ -44,13 +44,13 @@ func TestLastGoodProperties(t *testing.T) {
 					case "broken":
 						now.broken = append(now.broken, key(name))
 					case "absent":
-						removable[name] = !now.unknown
+						removable[name] = !now.incomplete
 					}
 				}
 				h.replace(origin, now)
 			}
 			current := map[string]string{}
-			for _, p := range h.set().Pods {
+			for _, p := range h.buildSet().Pods {
 				if current[p.Name] != "" {
 					t.Fatalf("%s is delivered twice", p.Name)
 				}

@@ -23,8 +23,8 @@ func CheckTotal(objects []objects.Object) error {
 	return total.CheckTotal()
 }
 
-// budget is a set of workloads that stays within the limits.
-type budget struct {
+// workloadBudget is a set of workloads that stays within the limits.
+type workloadBudget struct {
 	total    apps.Demand
 	admitted map[id]objects.Object
 	// stored are the workloads that the previous agent delivered, until the first set.
@@ -32,7 +32,7 @@ type budget struct {
 }
 
 // admit adds a workload, or replaces its previous version, if the result is within the limits.
-func (b *budget) admit(i id, o objects.Object) error {
+func (b *workloadBudget) admit(i id, o objects.Object) error {
 	if b.admitted[i] == o {
 		return nil
 	}
@@ -47,9 +47,9 @@ func (b *budget) admit(i id, o objects.Object) error {
 	return nil
 }
 
-// limit replaces each changed workload that exceeds the limits with its previous version, if any, so that a new or grown
+// enforce replaces each changed workload that exceeds the limits with its previous version, if any, so that a new or grown
 // workload never displaces a running one. It records problems in s, and returns the refused workloads.
-func (b *budget) limit(changed map[id][]objects.Object, s *objects.Set) (refused []id) {
+func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set) (refused []id) {
 	var declared []id
 	for i, list := range changed {
 		if len(list) > 0 && apis.TemplateOf(list[0]) != nil {

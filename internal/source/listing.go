@@ -27,14 +27,14 @@ type listing struct {
 	missing bool
 	// links are the manifests that are symbolic links.
 	links []string
-	// ignored are the files that ignoredName excludes.
+	// ignored are the files that ignoreReason excludes.
 	ignored []string
 }
 
-// listedFile is the stamp of a manifest, or the reason why it is unreadable.
+// listedFile is the metadata fingerprint of a manifest, or the reason why it is unreadable.
 type listedFile struct {
-	stamp host.FileStamp
-	err   error
+	fingerprint host.FileStamp
+	err         error
 }
 
 // list lists a file or a directory, following symlinks and skipping subdirectories. After an error the content is
@@ -81,7 +81,7 @@ func (l *listing) addEntry(name string, mode fs.FileMode) {
 	switch base := filepath.Base(name); {
 	case strings.HasPrefix(base, "."):
 		return
-	case ignoredName(base) != "":
+	case ignoreReason(base) != "":
 		l.ignored = append(l.ignored, name)
 		return
 	case isLink:
@@ -104,7 +104,7 @@ func (l *listing) add(path string, info fs.FileInfo, err error) {
 		l.files[path] = listedFile{err: fmt.Errorf("cannot read %s: it is larger than %d MiB; put its objects into several files",
 			path, bytesMax>>20)}
 	default:
-		l.files[path] = listedFile{stamp: host.NewFileStamp(info)}
+		l.files[path] = listedFile{fingerprint: host.NewFileStamp(info)}
 	}
 }
 
@@ -123,9 +123,9 @@ func describeFileType(mode fs.FileMode) string {
 // renamedManifest matches a name with a suffix after its manifest extension, such as web.yaml.2024.
 var renamedManifest = regexp.MustCompile(`(?i)\.(ya?ml|json|manifest)[^a-z]`)
 
-// ignoredName returns why a file is not read, or "". Any other name is read, as by the kubelet;
+// ignoreReason returns why a file is not read, or "". Any other name is read, as by the kubelet;
 // that includes web.yaml.txt, as browsers and Notepad save it.
-func ignoredName(name string) string {
+func ignoreReason(name string) string {
 	switch ext := strings.ToLower(filepath.Ext(name)); {
 	case hasManifestExtension(name):
 	case isBackupName(name), renamedManifest.MatchString(name) && ext != ".txt":

@@ -13,7 +13,7 @@ import (
 
 // addNamespace records a valid Namespace, of which only the labels are used. It is never a duplicate: within an origin
 // the later labels win, and objects.NamespaceLabels merges the copies of different origins.
-func (p *parsed) addNamespace(origin string, it item, n *corev1.Namespace) {
+func (p *parsedManifest) addNamespace(origin string, it item, n *corev1.Namespace) {
 	if len(n.Labels) == 0 {
 		p.skip(it.id, it.line, apis.ReasonWithoutEffect, apis.DetailWithoutEffect)
 		return

@@ -15,7 +15,7 @@ func TestCopiesOfANamespaceAreMerged(t *testing.T) {
 	lastGood := newLastGoodStore(objects.FileSource, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
 	lastGood.replace("a", parse(objects.FileSource, "a", append(text("team: red"), text("tier: web")...)))
 	lastGood.replace("b", parse(objects.FileSource, "b", text("mesh: not valid")))
-	set := lastGood.set()
+	set := lastGood.buildSet()
 	labels, _ := objects.NamespaceLabels(set.Objects)
 	require.Equal(t, map[string]string{"mesh": "joined", "team": "red", "tier": "web"}, labels["shop"])
 	require.Len(t, set.Problems, 2)

@@ -46,27 +46,27 @@ type item struct {
 	controllers []id
 }
 
-// parsed is the content of one file or HTTP response.
-type parsed struct {
-	items    []item
-	passive  []item
-	problems []objects.Problem
-	skipped  []id // objects that are recognised but not run
-	broken   []id // invalid objects with a known name
-	unknown  bool // an invalid document has no known name
-	// upgradeHooks are skipped at first install; see dueHooks.
+// parsedManifest is the content of one file or HTTP response.
+type parsedManifest struct {
+	items      []item
+	storedOnly []item
+	problems   []objects.Problem
+	skipped    []id // objects that are recognised but not run
+	broken     []id // invalid objects with a known name
+	incomplete bool // an invalid document has no known name
+	// upgradeHooks are skipped at first install; see activeUpgradeHooks.
 	upgradeHooks []item
-	// unrelated means that the text does not resemble a manifest.
-	unrelated bool
+	// notManifest means that the text does not resemble a manifest.
+	notManifest bool
 
 	groups                  []skipGroup
-	errors, warnings, notes tally
+	errors, warnings, notes problemCount
 }
 
 // parse decodes and validates all objects of an origin, and sets their namespace and source annotations. Only workloads
 // and SidecarSets are returned with defaults applied.
-func parse(source, origin string, data []byte) parsed {
-	var out parsed
+func parse(source, origin string, data []byte) parsedManifest {
+	var out parsedManifest
 	seen, present := map[id]int{}, map[id]bool{}
 	var owned []candidate // decided last, because kubectl prints pods before their controllers
 	for d, err := range apis.Decode(data) {
@@ -74,7 +74,7 @@ func parse(source, origin string, data []byte) parsed {
 			present[idOf(err)] = true
 			out.reject(origin, err)
 			if err.Passive != nil {
-				out.addPassive(source, origin, err.Passive, err.Line)
+				out.addStoredOnly(source, origin, err.Passive, err.Line)
 			}
 			continue
 		}
@@ -99,7 +99,7 @@ func parse(source, origin string, data []byte) parsed {
 	}
 	sort.SliceStable(out.items, func(i, j int) bool { return out.items[i].line < out.items[j].line })
 	delete(present, id{})
-	out.unrelated = len(present) == 0 && !bytes.Contains(data, []byte("apiVersion"))
+	out.notManifest = len(present) == 0 && !bytes.Contains(data, []byte("apiVersion"))
 	out.summarize(origin)
 	return out
 }
@@ -111,13 +111,13 @@ type candidate struct {
 }
 
 // add records a candidate as accepted, broken or duplicate. seen has the lines of accepted objects.
-func (p *parsed) add(origin string, c candidate, seen map[id]int) {
+func (p *parsedManifest) add(origin string, c candidate, seen map[id]int) {
 	first, duplicate := seen[c.id]
 	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.IsInformational() }):
 		p.broken = append(p.broken, c.id)
 		// An earlier release may have started pods for an oversized workload. Keep them.
-		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
+		p.incomplete = p.incomplete || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
 	case namespace != nil:
 		p.addNamespace(origin, c.item, namespace)
 	case c.isUpgradeHook(): // may share its name with an install hook, which it then replaces
@@ -150,7 +150,7 @@ func idOf(e *apis.Error) id {
 	return id{kind: e.Kind, key: key}
 }
 
-func (p *parsed) reject(origin string, e *apis.Error) {
+func (p *parsedManifest) reject(origin string, e *apis.Error) {
 	switch {
 	case e.Reason == apis.ReasonPassive: // Review reports it, if need be
 		return
@@ -170,7 +170,7 @@ func (p *parsed) reject(origin string, e *apis.Error) {
 	switch {
 	case e.Name == "" || e.Reason == "Kind" || e.Reason == apis.ReasonEmpty:
 		// An empty file is most likely being written. To delete everything, remove the file or send an empty List.
-		p.unknown = true
+		p.incomplete = true
 	default:
 		p.broken = append(p.broken, id{kind: e.Kind, key: key})
 	}

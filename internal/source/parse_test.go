@@ -58,11 +58,11 @@ func TestManyProblems(t *testing.T) {
 	require.Equal(t, "/m: cannot decode object 1 of the file at line 1: kind: must be set, for example to Pod", out.problems[0].Message)
 	require.Equal(t, 100, out.problems[99].Line)
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
-	require.True(t, out.unknown, "an undecodable object could be any pod")
+	require.True(t, out.incomplete, "an undecodable object could be any pod")
 	services := parse(objects.FileSource, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
 	require.Len(t, services.problems, 1, "ignored objects are summarized in one message")
 	require.Contains(t, services.problems[0].Message, ", LimitRange web and 280 more")
-	require.False(t, services.unknown)
+	require.False(t, services.incomplete)
 }
 
 // exported is a pod as "kubectl get -o yaml" writes it.

@@ -12,16 +12,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// addPassive records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.
-func (p *parsed) addPassive(source, origin string, o *apis.Passive, line int) {
+// addStoredOnly records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.
+func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.Passive, line int) {
 	normalize(o, apis.KindOf(o), source, origin)
 	if r, _ := apis.BuiltinResource(o.GroupKind()); r.ClusterScoped {
 		o.Namespace = ""
 	}
-	p.passive = append(p.passive, item{id: id{kind: apis.KindOf(o), key: pod.KeyOf(o)}, line: line, value: o})
+	p.storedOnly = append(p.storedOnly, item{id: id{kind: apis.KindOf(o), key: pod.KeyOf(o)}, line: line, value: o})
 }
 
-// PassiveConflict returns a warning if two copies of a passive object differ in more than metadata. Equal copies are
+// PassiveConflict returns a warning if two copies of a stored-only object differ in more than metadata. Equal copies are
 // common, because applications repeat ClusterRoles and CustomResourceDefinitions.
 func PassiveConflict(used, other *apis.Passive) []objects.Problem {
 	if maps.EqualFunc(used.Fields, other.Fields, sameJSON) {

@@ -22,11 +22,11 @@ const (
 	reasonMore = "More"
 )
 
-// tally counts the problems of one severity.
-type tally struct{ listed, omitted int }
+// problemCount counts the problems of one severity.
+type problemCount struct{ listed, omitted int }
 
 // report records problems up to the limit.
-func (p *parsed) report(problems ...objects.Problem) {
+func (p *parsedManifest) report(problems ...objects.Problem) {
 	for _, problem := range problems {
 		t := &p.errors
 		if problem.Warning() {
@@ -45,7 +45,7 @@ func (p *parsed) report(problems ...objects.Problem) {
 
 // refusesAnotherVolume reports whether a problem is the first error of a PersistentVolume. It is exempt
 // from the limit, because it keeps the volume's claim from getting an empty directory.
-func (p *parsed) refusesAnotherVolume(problem objects.Problem) bool {
+func (p *parsedManifest) refusesAnotherVolume(problem objects.Problem) bool {
 	last := p.problems[len(p.problems)-1]
 	return problem.Kind == apis.KindPersistentVolume && !problem.IsInformational() &&
 		(last.Kind != problem.Kind || last.Object != problem.Object)
@@ -60,7 +60,7 @@ type skipGroup struct {
 }
 
 // skip records an object that is recognised but not run. detail must be one of a fixed set of texts.
-func (p *parsed) skip(i id, line int, reason, detail string) {
+func (p *parsedManifest) skip(i id, line int, reason, detail string) {
 	p.skipped = append(p.skipped, i)
 	at := 0
 	for at < len(p.groups) && p.groups[at].detail != detail {
@@ -76,7 +76,7 @@ func (p *parsed) skip(i id, line int, reason, detail string) {
 }
 
 // summarize adds the messages about skipped objects and omitted problems.
-func (p *parsed) summarize(origin string) {
+func (p *parsedManifest) summarize(origin string) {
 	for _, g := range p.groups {
 		names := strings.Join(g.names, ", ")
 		if more := g.count - len(g.names); more > 0 {
@@ -93,7 +93,7 @@ func (p *parsed) summarize(origin string) {
 		p.problems[i].Message = printable.Line(problem.Message) // it quotes names that failed validation
 		last = max(last, problem.Line)
 	}
-	count := func(t tally, reason, noun string) {
+	count := func(t problemCount, reason, noun string) {
 		if t.omitted > 0 {
 			p.problems = append(p.problems, objects.Problem{
 				Origin: origin, Line: last + 1, Reason: reason, Message: fmt.Sprintf("%s: and %d more %s", origin, t.omitted, noun),

@@ -35,7 +35,7 @@ func (m *Manifest) Errors() []objects.Problem {
 func Parse(origin string, data []byte) Manifest {
 	in := parse(objects.FileSource, origin, data)
 	return Manifest{
-		Data: data, Problems: in.problems, Objects: valuesOf(in.items), Passive: valuesOf(in.passive), UpgradeHooks: valuesOf(in.upgradeHooks),
+		Data: data, Problems: in.problems, Objects: valuesOf(in.items), Passive: valuesOf(in.storedOnly), UpgradeHooks: valuesOf(in.upgradeHooks),
 	}
 }
 
@@ -60,7 +60,7 @@ func ReadDir(dir string) (map[string]Manifest, error) {
 		file := l.files[path]
 		var data []byte
 		if err = file.err; err == nil { // otherwise it may be a FIFO, and opening it would block
-			data, err = read(path, file.stamp)
+			data, err = read(path, file.fingerprint)
 		}
 		if errors.Is(err, fs.ErrPermission) {
 			return nil, err

@@ -25,11 +25,11 @@ import (
 // Review returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
 func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
-	return newReview(func() []objects.Object { return all }, podAPIAccess).warnings()
+	return newCompatChecker(func() []objects.Object { return all }, podAPIAccess).warnings()
 }
 
-// review holds the differences from a cluster. Its zero value is that of objects without a passive one.
-type review struct {
+// compatChecker holds the differences from a cluster. Its zero value is that of objects without a stored-only one.
+type compatChecker struct {
 	policy          rbac.Policy
 	kinds           map[string]bool // built in or defined
 	accounts        map[types.NamespacedName]*corev1.ServiceAccount
@@ -41,20 +41,20 @@ type review struct {
 	differences map[objects.Object]objects.Problem
 }
 
-func newReview(all func() []objects.Object, podAPIAccess bool) review {
+func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChecker {
 	list := all()
-	passive := objects.Of[*apis.Passive](list)
-	if len(passive) == 0 {
-		return review{}
+	storedOnly := objects.Of[*apis.Passive](list)
+	if len(storedOnly) == 0 {
+		return compatChecker{}
 	}
-	r := review{
+	r := compatChecker{
 		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), kinds: map[string]bool{},
 		accounts: map[types.NamespacedName]*corev1.ServiceAccount{}, differences: map[objects.Object]objects.Problem{},
 	}
 	for _, b := range apis.BuiltinResources() {
 		r.kinds[b.String()] = true
 	}
-	for _, o := range passive {
+	for _, o := range storedOnly {
 		switch account, _ := o.Typed.(*corev1.ServiceAccount); {
 		case account != nil:
 			r.accounts[pod.KeyOf(o)] = account
@@ -70,8 +70,8 @@ func newReview(all func() []objects.Object, podAPIAccess bool) review {
 	return r
 }
 
-// update reviews changed objects. A change to a passive object needs a new review instead.
-func (r review) update(removed, added []objects.Object) {
+// update reviews changed objects. A change to a stored-only object needs a new review instead.
+func (r compatChecker) update(removed, added []objects.Object) {
 	if r.all == nil || len(removed)+len(added) == 0 {
 		return
 	}
@@ -90,7 +90,7 @@ func (r review) update(removed, added []objects.Object) {
 	}
 }
 
-func (r review) warnings() []objects.Problem {
+func (r compatChecker) warnings() []objects.Problem {
 	warnings := slices.SortedFunc(maps.Values(r.differences), compareProblems)
 	if more := len(warnings) - problemsMax; more > 1 {
 		warnings = warnings[:problemsMax+1]
@@ -99,13 +99,13 @@ func (r review) warnings() []objects.Problem {
 	return warnings
 }
 
-func (r review) difference(o objects.Object) string {
+func (r compatChecker) difference(o objects.Object) string {
 	if template := podTemplate(o); template != nil {
 		return r.accountDifference(o.GetNamespace(), &template.Spec)
 	}
-	p, isPassive := o.(*apis.Passive)
+	p, isStoredOnly := o.(*apis.Passive)
 	switch kind := apis.KindOf(o); {
-	case !isPassive || !apis.DependsOnOthers(p.GroupKind()):
+	case !isStoredOnly || !apis.DependsOnOthers(p.GroupKind()):
 	case kind == apis.KindIngress && !r.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
 	case kind == apis.KindNetworkPolicy && r.restricts(p):
@@ -116,7 +116,7 @@ func (r review) difference(o objects.Object) string {
 	return ""
 }
 
-func (r review) hasClass(ingress *apis.Passive) bool {
+func (r compatChecker) hasClass(ingress *apis.Passive) bool {
 	var spec struct {
 		Class string `json:"ingressClassName"`
 	}
@@ -124,7 +124,7 @@ func (r review) hasClass(ingress *apis.Passive) bool {
 	return slices.ContainsFunc(r.ingressClasses, func(name string) bool { return spec.Class == "" || name == spec.Class })
 }
 
-func (r review) accountDifference(namespace string, spec *corev1.PodSpec) string {
+func (r compatChecker) accountDifference(namespace string, spec *corev1.PodSpec) string {
 	account := rbac.AccountOf(namespace, spec)
 	rules := r.policy.Rules(account, rbac.AnyNamespace)
 	if len(rules) == 0 || !rbac.Automounts(spec, r.accounts[account]) {
@@ -185,7 +185,7 @@ func (n networkRule) opens(port corev1.ContainerPort) bool {
 
 // restricts reports whether a NetworkPolicy would block any egress, or ingress to a declared port. The default policy
 // of many charts blocks neither.
-func (r review) restricts(policy *apis.Passive) bool {
+func (r compatChecker) restricts(policy *apis.Passive) bool {
 	var spec struct {
 		PodSelector metav1.LabelSelector `json:"podSelector"`
 		PolicyTypes []string             `json:"policyTypes"`
@@ -207,7 +207,7 @@ func (r review) restricts(policy *apis.Passive) bool {
 	})
 }
 
-func (r review) declaredPorts(namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
+func (r compatChecker) declaredPorts(namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
 	for _, o := range r.all() {
 		template := apis.TemplateOf(o)
 		if p, ok := o.(*corev1.Pod); ok {

@@ -56,7 +56,7 @@ func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 	}
 }
 
-func TestApplicationsMayRepeatAPassiveObject(t *testing.T) {
+func TestApplicationsMayDuplicateAStoredOnlyObject(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
 	first := deliver(h, "/b", role("r", "verbs: [get], resources: [pods]")).Objects
 	require.Len(t, first, 1)
@@ -66,5 +66,5 @@ func TestApplicationsMayRepeatAPassiveObject(t *testing.T) {
 	require.Equal(t, first, s.Objects)
 	require.Equal(t, first, deliver(h, "/b", "{").Objects, "the last good version stays")
 	h.forget("/b")
-	require.Equal(t, "/a", h.set().Objects[0].GetAnnotations()[pod.OriginAnnotation])
+	require.Equal(t, "/a", h.buildSet().Objects[0].GetAnnotations()[pod.OriginAnnotation])
 }

@@ -35,14 +35,14 @@ type scanner struct {
 	listingTook        time.Duration
 	// parsers run concurrently, so that a large file does not delay the others.
 	parsers errgroup.Group
-	parse   func(source, origin string, data []byte) parsed
+	parse   func(source, origin string, data []byte) parsedManifest
 }
 
 // fileState is the scanner's state for one file.
 type fileState struct {
-	loaded           bool              // the version with this stamp was read and parsed
+	loaded           bool              // the version with this fingerprint was read and parsed
 	recentlyModified bool              // it may have changed without a new mtime
-	stamp            host.FileStamp    // of the version that was read
+	fingerprint      host.FileStamp    // of the version that was read
 	pending          host.FileStamp    // of the version that has yet to settle
 	hash             [sha256.Size]byte // of the version that was parsed
 	pendingSince     time.Time
@@ -50,7 +50,7 @@ type fileState struct {
 	// deleted is set if a command removed the file, so that it is not expected back.
 	deleted bool
 	// parseResult receives the parser's result. It is nil unless a parser is running.
-	parseResult chan parsed
+	parseResult chan parsedManifest
 }
 
 func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
@@ -76,7 +76,7 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		}
 		// A removed object may have moved to a file whose event is still to come.
 		if l, err := listEntries(names); err == nil {
-			if settled := s.read(l, maps.Keys(names), now); !s.lastGood.shrank && !s.relist {
+			if settled := s.read(l, maps.Keys(names), now); !s.lastGood.anyRemoved && !s.relist {
 				return settled, nil
 			}
 		}
@@ -108,7 +108,7 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 			continue
 		}
 		switch {
-		case s.files[name].mayReturn(now, complete) || parsing: // a file that is still parsed may be this one, renamed
+		case s.files[name].mayReappear(now, complete) || parsing: // a file that is still parsed may be this one, renamed
 			settled, s.unsettled[name] = false, true
 		case !s.relist:
 			s.relist = true
@@ -121,8 +121,8 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 	return settled
 }
 
-// mayReturn notes that a file is missing, and reports whether its objects must stay for now.
-func (f *fileState) mayReturn(now time.Time, othersRead bool) bool {
+// mayReappear notes that a file is missing, and reports whether its objects must stay for now.
+func (f *fileState) mayReappear(now time.Time, othersRead bool) bool {
 	if f.missingSince.IsZero() {
 		f.missingSince = now
 	}
@@ -158,35 +158,35 @@ func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
 	}
 	if file.err != nil {
 		state.loaded = false
-		s.lastGood.fail(name, file.err.Error())
+		s.lastGood.markUnreadable(name, file.err.Error())
 		return true
 	}
-	if state.loaded && state.stamp == file.stamp && !state.recentlyModified {
+	if state.loaded && state.fingerprint == file.fingerprint && !state.recentlyModified {
 		return true
 	}
-	if state.pendingSince.IsZero() || state.pending != file.stamp {
-		state.pending, state.pendingSince = file.stamp, now
+	if state.pendingSince.IsZero() || state.pending != file.fingerprint {
+		state.pending, state.pendingSince = file.fingerprint, now
 	}
 	if now.Sub(state.pendingSince) < settleDelay(name) {
 		return false
 	}
-	data, err := read(name, file.stamp)
+	data, err := read(name, file.fingerprint)
 	if errors.Is(err, errModified) {
 		return false
 	}
-	state.recentlyModified = now.Sub(file.stamp.ModTime).Abs() < mtimeGranularity
+	state.recentlyModified = now.Sub(file.fingerprint.ModTime).Abs() < mtimeGranularity
 	s.recentlyModified = s.recentlyModified || state.recentlyModified
 	hash := sha256.Sum256(data)
 	unchanged := state.loaded && state.hash == hash
-	state.loaded, state.stamp, state.hash, state.pendingSince = err == nil, file.stamp, hash, time.Time{}
+	state.loaded, state.fingerprint, state.hash, state.pendingSince = err == nil, file.fingerprint, hash, time.Time{}
 	if err != nil {
-		s.lastGood.fail(name, err.Error())
+		s.lastGood.markUnreadable(name, err.Error())
 		return true
 	}
 	if unchanged {
 		return true
 	}
-	result := make(chan parsed, 1)
+	result := make(chan parsedManifest, 1)
 	s.parsers.Go(func() error {
 		result <- s.parse(objects.FileSource, name, data)
 		return nil
@@ -217,8 +217,8 @@ func (s *scanner) awaitParse(name string, state *fileState, timeout time.Duratio
 	select {
 	case result := <-state.parseResult:
 		state.parseResult = nil
-		if result.unrelated && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
-			result = parsed{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
+		if result.notManifest && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
+			result = parsedManifest{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
 		}
 		s.lastGood.replace(name, result)
 		return true

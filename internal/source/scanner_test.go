@@ -16,14 +16,17 @@ import (
 func settle(t *testing.T, s *scanner) string {
 	t.Helper()
 	require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled && !s.recentlyModified }, testTimeout, minScanInterval)
-	return summary(s.lastGood.set())
+	return summary(s.lastGood.buildSet())
 }
 
 func TestEventReadsOnlyItsFile(t *testing.T) {
 	dir := t.TempDir()
 	a, b, s := filepath.Join(dir, "a.yaml"), filepath.Join(dir, "b.yaml"), newScanner(dir, nil)
 	var parses atomic.Int32
-	s.parse = func(source, origin string, data []byte) parsed { parses.Add(1); return parse(source, origin, data) }
+	s.parse = func(source, origin string, data []byte) parsedManifest {
+		parses.Add(1)
+		return parse(source, origin, data)
+	}
 	require.Empty(t, settle(t, s))
 
 	write(t, a, manifest("a", "1"))

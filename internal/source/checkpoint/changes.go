@@ -78,7 +78,7 @@ type savedSet struct {
 func (s *Store) save(set objects.Set) {
 	cluster, list := set.Source == pod.ClusterSource, set.Objects
 	if cluster && s.WithholdSecrets {
-		list = withheld(list)
+		list = redactSecrets(list)
 	}
 	list = objects.Append(objects.Append(slices.Clip(list), set.SidecarSets...), set.Workloads...)
 	before, next := s.saved[cluster], savedSet{set.Source, list}

@@ -29,16 +29,16 @@ func ForgetCluster(disk *store.Store) error {
 	return errors.Join(failures...)
 }
 
-// WithholdSecrets replaces the stored Secrets of a cluster with their markers.
+// WithholdSecrets replaces the stored Secrets of a cluster with name-only placeholders.
 func WithholdSecrets(disk *store.Store) error {
 	const kind = apis.KindSecret
 	stored := map[string]map[string][]byte{kind: {}}
-	encode(stored, withheld(load[objects.Object](disk, kind, func(o store.Object) bool { return o.Origin == pod.ClusterSource })))
+	encode(stored, redactSecrets(load[objects.Object](disk, kind, func(o store.Object) bool { return o.Origin == pod.ClusterSource })))
 	return disk.Async().ReplaceObjects(storageKind(kind, pod.ClusterSource), pod.ClusterSource, stored[kind])
 }
 
-// withheld replaces each Secret with its marker. Even annotations are dropped, because kubectl apply copies the data there.
-func withheld(list []objects.Object) []objects.Object {
+// redactSecrets replaces each Secret with a placeholder. Even annotations are dropped, because kubectl apply copies the data there.
+func redactSecrets(list []objects.Object) []objects.Object {
 	list = slices.Clone(list)
 	for i, o := range list {
 		if _, is := o.(*corev1.Secret); is {

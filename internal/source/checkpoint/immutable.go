@@ -21,7 +21,7 @@ func (s *Store) revertImmutable(set objects.Set) objects.Set {
 		return set // the API server enforces this, so a changed object was recreated
 	}
 	set.Problems = slices.Clip(set.Problems)
-	_, added := objects.Diff(s.delivered[set.Source], set.Objects)
+	_, added := objects.Diff(s.lastObjects[set.Source], set.Objects)
 	for _, o := range added {
 		kind := apis.KindOf(o)
 		if kind != apis.KindConfigMap && kind != apis.KindSecret {
@@ -41,7 +41,7 @@ func (s *Store) revertImmutable(set objects.Set) objects.Set {
 // revertClaimTemplates reverts the StatefulSets whose pods would lose their claims.
 func (s *Store) revertClaimTemplates(set *objects.Set) {
 	const kind = "StatefulSet"
-	last, delivered := s.standalone[set.Source]
+	last, delivered := s.localSets[set.Source]
 	if !delivered {
 		last.Workloads = load[apps.Object](s.disk, kind, func(o store.Object) bool { return o.Origin == set.Source })
 	}

@@ -17,8 +17,8 @@ const (
 	noteRetired   = "RetiredObject"
 )
 
-// retired is a ConfigMap or Secret that was removed from the manifests while pods still use it.
-type retired struct {
+// retiredObject is a ConfigMap or Secret that was removed from the manifests while pods still use it.
+type retiredObject struct {
 	ConfigMap *corev1.ConfigMap `json:"configMap,omitempty"`
 	Secret    *corev1.Secret    `json:"secret,omitempty"`
 	// Served means that a superseded revision needs the object. If its users' manifests still name it, its removal
@@ -30,8 +30,8 @@ type retired struct {
 func noteKey(ref objects.Ref) string { return string(ref.Kind) + "/" + ref.String() }
 
 func (s *Store) loadRetired() {
-	s.retired = map[objects.Ref]retired{}
-	notes, err := store.Notes[retired](noteRetired).Load(s.disk)
+	s.retired = map[objects.Ref]retiredObject{}
+	notes, err := store.Notes[retiredObject](noteRetired).Load(s.disk)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the objects of old revisions")
 	}
@@ -54,11 +54,11 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		}
 		r, known := s.retired[ref]
 		if !known {
-			if r = s.cachedFrom(from, ref); r == (retired{}) {
+			if r = s.cachedFrom(from, ref); r == (retiredObject{}) {
 				continue
 			}
 		}
-		if r.Served = served(users, r.Served); r != s.retired[ref] {
+		if r.Served = visibleToPods(users, r.Served); r != s.retired[ref] {
 			s.retired[ref] = r
 			if err := s.disk.Async().PutNote(noteRetired, noteKey(ref), r); err != nil {
 				klog.ErrorS(err, "Cannot store an object of an old revision", "object", noteKey(ref))
@@ -68,8 +68,8 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 	return s.serveRetired()
 }
 
-// dropsAny reports whether a change removes a ConfigMap or a Secret without replacing it.
-func dropsAny(removed, added []objects.Object) bool {
+// removesConfigMapOrSecret reports whether a change removes a ConfigMap or a Secret without replacing it.
+func removesConfigMapOrSecret(removed, added []objects.Object) bool {
 	stays := byRef(added)
 	for ref := range byRef(removed) {
 		if stays[ref] == nil && (ref.Kind == objects.ConfigMap || ref.Kind == objects.Secret) {
@@ -80,19 +80,19 @@ func dropsAny(removed, added []objects.Object) bool {
 }
 
 // cachedFrom returns the object that pods get now, if it came from the source.
-func (s *Store) cachedFrom(from string, ref objects.Ref) retired {
+func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
 	key := pod.ObjectKey{NamespacedName: ref.NamespacedName}
 	if o, ok := s.cache.ConfigMap(key); ok && ref.Kind == objects.ConfigMap && o.Annotations[pod.SourceAnnotation] == from {
-		return retired{ConfigMap: o}
+		return retiredObject{ConfigMap: o}
 	}
 	if o, ok := s.cache.Secret(key); ok && ref.Kind == objects.Secret && o.Annotations[pod.SourceAnnotation] == from {
-		return retired{Secret: o}
+		return retiredObject{Secret: o}
 	}
-	return retired{}
+	return retiredObject{}
 }
 
-// served reports whether pods can use a retired object. While its users have no manifest, the previous result holds.
-func served(users []objects.User, was bool) bool {
+// visibleToPods reports whether pods can use a retired object. While its users have no manifest, the previous result holds.
+func visibleToPods(users []objects.User, was bool) bool {
 	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
 		was && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
 }

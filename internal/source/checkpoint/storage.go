@@ -18,8 +18,8 @@ import (
 // Storage returns the claims and volumes of the standalone sources that have delivered.
 func (s *Store) Storage() claims.Manifests {
 	var sets []objects.Set
-	for _, name := range slices.Sorted(maps.Keys(s.standalone)) {
-		sets = append(sets, s.standalone[name])
+	for _, name := range slices.Sorted(maps.Keys(s.localSets)) {
+		sets = append(sets, s.localSets[name])
 	}
 	return StorageOf(sets...)
 }

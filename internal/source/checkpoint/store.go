@@ -31,14 +31,14 @@ type Store struct {
 
 	disk  *store.Store
 	cache *objects.Holder
-	// retained are the defaulted claims from volumeClaimTemplates. They outlive their pods and their StatefulSet.
-	retained map[types.NamespacedName]objects.Object
-	// standalone holds the newest set of each source except the cluster, which binds its own claims.
-	standalone map[string]objects.Set
-	retired    map[objects.Ref]retired
+	// retainedClaims are the defaulted claims from volumeClaimTemplates. They outlive their pods and their StatefulSet.
+	retainedClaims map[types.NamespacedName]objects.Object
+	// localSets holds the newest set of each source except the cluster, which binds its own claims.
+	localSets map[string]objects.Set
+	retired   map[objects.Ref]retiredObject
 	// Sources never modify a delivered object, so these find the unchanged ones by their pointers.
-	delivered map[string][]objects.Object // by source
-	saved     map[bool]savedSet           // by whether the source is the cluster
+	lastObjects map[string][]objects.Object // by source
+	saved       map[bool]savedSet           // by whether the source is the cluster
 }
 
 // retainedSource is the pseudo-source of the retained claims.
@@ -47,10 +47,10 @@ const retainedSource = "StatefulSet"
 // Open loads the stored objects into cache.
 func Open(disk *store.Store, cache *objects.Holder) *Store {
 	s := &Store{
-		disk: disk, cache: cache, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
-		delivered: map[string][]objects.Object{}, saved: map[bool]savedSet{},
+		disk: disk, cache: cache, retainedClaims: map[types.NamespacedName]objects.Object{}, localSets: map[string]objects.Set{},
+		lastObjects: map[string][]objects.Object{}, saved: map[bool]savedSet{},
 	}
-	stored := load[objects.Object](disk, passiveKind)
+	stored := load[objects.Object](disk, storedOnlyKind)
 	for _, kind := range apis.Kinds() {
 		if objects.IsData(apis.New(kind)) {
 			stored = append(stored, defaulted(load[objects.Object](disk, kind))...)
@@ -58,10 +58,10 @@ func Open(disk *store.Store, cache *objects.Holder) *Store {
 	}
 	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](stored) {
 		if c.Annotations[pod.SourceAnnotation] == retainedSource {
-			s.retained[pod.KeyOf(c)] = c
+			s.retainedClaims[pod.KeyOf(c)] = c
 		}
 	}
-	cache.Replace(retainedSource, slices.Collect(maps.Values(s.retained))...)
+	cache.Replace(retainedSource, slices.Collect(maps.Values(s.retainedClaims))...)
 	cache.Replace(storedSource, stored...)
 	s.loadRetired()
 	return s
@@ -80,10 +80,10 @@ func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.cache
 // NamespaceLabels returns the labels of the Namespace manifests. The stored ones apply until their source delivers.
 func (s *Store) NamespaceLabels() map[string]map[string]string {
 	current := slices.DeleteFunc(s.cache.List(apis.KindNamespace), func(o objects.Object) bool {
-		_, delivered := s.standalone[o.GetAnnotations()[pod.SourceAnnotation]]
+		_, delivered := s.localSets[o.GetAnnotations()[pod.SourceAnnotation]]
 		return delivered
 	})
-	for _, set := range s.standalone {
+	for _, set := range s.localSets {
 		current = objects.Append(current, objects.Of[*corev1.Namespace](set.Objects)...)
 	}
 	labels, _ := objects.NamespaceLabels(current) // the sources report conflicts
@@ -131,7 +131,7 @@ func load[T objects.Object](disk *store.Store, kind string, filters ...func(stor
 			continue
 		}
 		var o runtime.Object = &apis.Passive{}
-		if kind != passiveKind {
+		if kind != storedOnlyKind {
 			o = apis.New(kind)
 		}
 		if err := json.Unmarshal(s.Raw, o); err != nil {
@@ -169,7 +169,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 			add(o)
 		}
 	}
-	for _, o := range defaulted(slices.DeleteFunc(load[*kruise.SidecarSet](s.disk, apis.KindSidecarSet), unusable)) {
+	for _, o := range defaulted(slices.DeleteFunc(load[*kruise.SidecarSet](s.disk, apis.KindSidecarSet), isInvalidSidecarSet)) {
 		add(o)
 	}
 	return good
@@ -177,24 +177,24 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 
 // storedKinds excludes Pod, because pods are stored with their records.
 func storedKinds() []string {
-	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), passiveKind)
+	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), storedOnlyKind)
 }
 
-// passiveKind is the stored kind of all passive objects. Earlier releases do not read it.
-const passiveKind = "Passive"
+// storedOnlyKind is the stored kind of all stored-only objects. Earlier releases do not read it.
+const storedOnlyKind = "Passive"
 
 // storedKey returns the kind and the key under which an object is stored.
 func storedKey(o objects.Object) (kind, key string) {
 	kind, key = apis.KindOf(o), pod.KeyOf(o).String()
 	if _, ok := o.(*apis.Passive); ok {
-		return passiveKind, key + "%" + kind // no name has a percent sign
+		return storedOnlyKind, key + "%" + kind // no name has a percent sign
 	}
 	return kind, key
 }
 
-// unusable reports whether a stored SidecarSet must be ignored. Earlier releases stored them without conversion or
+// isInvalidSidecarSet reports whether a stored SidecarSet must be ignored. Earlier releases stored them without conversion or
 // validation.
-func unusable(s *kruise.SidecarSet) bool {
+func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
@@ -208,21 +208,21 @@ func (s *Store) Update(set objects.Set, last bool, needed func() objects.Needed)
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}
-	previous, known := s.delivered[set.Source]
+	previous, known := s.lastObjects[set.Source]
 	removed, added := objects.Diff(previous, set.Objects)
-	s.delivered[set.Source], c.Services = set.Objects, !known
+	s.lastObjects[set.Source], c.Services = set.Objects, !known
 	if set.Source != pod.ClusterSource {
-		before := s.standalone[set.Source]
-		s.standalone[set.Source], c.Storage = set, !known
+		before := s.localSets[set.Source]
+		s.localSets[set.Source], c.Storage = set, !known
 		c.classify(&before, &set)
-		if !known || len(s.retired) > 0 || dropsAny(removed, added) {
+		if !known || len(s.retired) > 0 || removesConfigMapOrSecret(removed, added) {
 			declared := byRef(set.Objects)
 			c.Objects = s.retire(set.Source, declared, needed())
 			defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
 		}
 	}
 	if c.Storage {
-		c.Objects = append(c.Objects, s.retain(set.Workloads)...)
+		c.Objects = append(c.Objects, s.retainClaims(set.Workloads)...)
 	}
 	c.Objects = append(c.Objects, s.cache.Update(set.Source, removed, defaulted(added))...)
 	if last {
@@ -257,20 +257,20 @@ func (s *Store) withStored(from string, delivered []objects.Object) []objects.Ob
 	return all
 }
 
-// retain creates and stores the claims of StatefulSets' pods, and returns the new ones.
-func (s *Store) retain(workloads []apps.Object) []objects.Ref {
-	before := len(s.retained)
+// retainClaims creates and stores the claims of StatefulSets' pods, and returns the new ones.
+func (s *Store) retainClaims(workloads []apps.Object) []objects.Ref {
+	before := len(s.retainedClaims)
 	for _, c := range templateClaims(workloads) {
-		if key := pod.KeyOf(c); s.retained[key] == nil {
-			s.retained[key] = c
+		if key := pod.KeyOf(c); s.retainedClaims[key] == nil {
+			s.retainedClaims[key] = c
 		}
 	}
-	if len(s.retained) == before {
+	if len(s.retainedClaims) == before {
 		return nil
 	}
 	clear(s.saved) // a declared claim may have one of these keys
 	const kind = apis.KindPersistentVolumeClaim
-	all, stored := slices.Collect(maps.Values(s.retained)), map[string]map[string][]byte{kind: {}}
+	all, stored := slices.Collect(maps.Values(s.retainedClaims)), map[string]map[string][]byte{kind: {}}
 	encode(stored, all)
 	if err := s.disk.Async().ReplaceObjects(kind, retainedSource, stored[kind]); err != nil {
 		klog.ErrorS(err, "Cannot store the claims of StatefulSets")

@@ -47,7 +47,7 @@ func (d *Dir) Applications() []Application {
 			continue
 		}
 		app := Application{
-			Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.taken[previousPath(f.name)],
+			Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.existingPaths[previousPath(f.name)],
 		}
 		if info, err := os.Stat(f.name); err == nil {
 			app.Updated = info.ModTime().Truncate(time.Second)
@@ -63,7 +63,7 @@ func (d *Dir) Applications() []Application {
 // Previous loads the manifest that an application had before the last apply that changed it.
 func (d *Dir) Previous(app string) (*Manifest, error) {
 	path := d.appPath(app)
-	if !d.taken[path] && !d.taken[previousPath(path)] {
+	if !d.existingPaths[path] && !d.existingPaths[previousPath(path)] {
 		return nil, fmt.Errorf("the application %q is not installed; see nodelet applications", app)
 	}
 	data, err := readlimit.File(previousPath(path), source.BytesMax)
@@ -79,16 +79,16 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 	return m, nil
 }
 
-// keepPrevious adds the edits that maintain the previous manifests of the applications in a plan. upgraded reports
+// addBackupEdits adds the edits that maintain the previous manifests of the applications in a plan. upgraded reports
 // whether the old content of a file becomes its previous manifest.
-func (d *Dir) keepPrevious(plan *Plan, upgraded func(path string) bool) {
+func (d *Dir) addBackupEdits(plan *Plan, upgraded func(path string) bool) {
 	var edits []edit
 	for _, e := range plan.edits {
-		previous := edit{path: previousPath(e.path), previousOf: e.path}
+		previous := edit{path: previousPath(e.path), backupOf: e.path}
 		switch _, isApp := appOf(e.path); {
 		case !isApp, e.before == nil: // after a file was removed by hand, the previous one may have the only copy of a password
 		case e.after == nil:
-			if d.taken[previous.path] {
+			if d.existingPaths[previous.path] {
 				edits = append(edits, previous)
 			}
 		case upgraded(e.path):
@@ -100,9 +100,9 @@ func (d *Dir) keepPrevious(plan *Plan, upgraded func(path string) bool) {
 	plan.edits = edits
 }
 
-// saveLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.
-func (p *Plan) saveLast() {
-	isPrevious := func(e edit) bool { return e.previousOf != "" }
+// moveBackupLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.
+func (p *Plan) moveBackupLast() {
+	isPrevious := func(e edit) bool { return e.backupOf != "" }
 	previous := filter(p.edits, isPrevious)
 	p.edits = append(slices.DeleteFunc(p.edits, isPrevious), previous...)
 }

@@ -38,7 +38,7 @@ type applier struct {
 
 	dir      *Dir
 	inputs   []*Manifest
-	supplier map[Ref]*Manifest         // the input that has each active object
+	inputOf  map[Ref]*Manifest         // the input that has each active object
 	versions map[*Manifest][]*Manifest // the installed files that each input is a version of
 	replaced []*Manifest
 }
@@ -75,12 +75,12 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(a.inputs)
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnOfLabels()
-	plan.review(passiveOf(a.inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
+	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	a.warnOfSecrets(plan)
 	a.assignFiles(plan)
-	d.keepPrevious(plan, a.changesObjects)
+	d.addBackupEdits(plan, a.changesObjects)
 	if o.Undo {
-		plan.saveLast()
+		plan.moveBackupLast()
 	}
 	return plan, nil
 }
@@ -92,7 +92,7 @@ func (a *applier) prune(plan *Plan, kept []*Manifest) error {
 			return fmt.Errorf("cannot replace %s: %w", f.name, err)
 		}
 		for _, ref := range f.refs {
-			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.runs(ref) || m.has(ref) && !f.runs(ref) }) {
+			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.isActive(ref) || m.has(ref) && !f.isActive(ref) }) {
 				plan.recordDeleted(ref, f.active[ref])
 			}
 		}
@@ -115,8 +115,8 @@ func (p *Plan) warnOfLabels() {
 	}
 }
 
-// review adds the warnings that depend on passive objects. An installed workload gets one if the inputs cause it.
-func (p *Plan) review(inputs, kept []objects.Object, podAPIAccess bool) {
+// addCompatWarnings adds the warnings that depend on stored-only objects. An installed workload gets one if the inputs cause it.
+func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess bool) {
 	others := slices.Concat(p.Kept, kept)
 	all := slices.Concat(p.Inputs, inputs, others)
 	known := source.Review(others, podAPIAccess)
@@ -135,7 +135,7 @@ func (p *Plan) review(inputs, kept []objects.Object, podAPIAccess bool) {
 	}
 }
 
-func passiveOf(all []*Manifest) (out []objects.Object) {
+func storedOnlyOf(all []*Manifest) (out []objects.Object) {
 	for _, m := range all {
 		out = append(out, m.Passive...)
 	}
@@ -153,14 +153,14 @@ func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 
 // index finds the supplier of each object, and joins the inputs of a named application.
 func (a *applier) index() error {
-	a.supplier = map[Ref]*Manifest{}
+	a.inputOf = map[Ref]*Manifest{}
 	var parts []apis.Part
 	for _, in := range a.inputs {
-		for _, ref := range filter(in.refs, in.runs) {
-			if first := a.supplier[ref]; first != nil {
+		for _, ref := range filter(in.refs, in.isActive) {
+			if first := a.inputOf[ref]; first != nil {
 				return fmt.Errorf("cannot apply %s twice: it is in %s and in %s", ref, first.name, in.name)
 			}
-			a.supplier[ref] = in
+			a.inputOf[ref] = in
 		}
 		parts = append(parts, in.parts...)
 	}
@@ -181,36 +181,36 @@ func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.di
 func (a *applier) match(f *Manifest) bool {
 	replaced := a.isApp(f)
 	for _, in := range a.inputs {
-		if in.versionOf(f) && (a.App == "" || len(f.active) > 0) {
+		if in.isVersionOf(f) && (a.App == "" || len(f.active) > 0) {
 			a.versions[in] = append(a.versions[in], f)
 			replaced = true
 		}
-		replaced = replaced || absorbs(in, f)
+		replaced = replaced || includesInactiveFile(in, f)
 	}
 	return replaced
 }
 
-// absorbs reports whether an input includes all of a file that runs nothing, such as the Ingress that is left after a
+// includesInactiveFile reports whether an input includes all of a file that runs nothing, such as the Ingress that is left after a
 // Deployment was deleted. A separate file with only a Namespace stays.
-func absorbs(in, f *Manifest) bool {
+func includesInactiveFile(in, f *Manifest) bool {
 	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
 		!strings.HasSuffix(f.name, source.AppSuffix) &&
-		(f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
+		(f.identifyingRefs()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
 }
 
 // checkReplace returns why replacing a file would lose something that the user did not ask to delete.
 func (a *applier) checkReplace(f *Manifest) error {
 	supplied := func(r Ref) bool {
-		return a.supplier[r] != nil || !f.runs(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
+		return a.inputOf[r] != nil || !f.isActive(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
 	}
-	if err := f.unconfinedError(supplied); err != nil {
+	if err := f.errorOutside(supplied); err != nil {
 		return fmt.Errorf("correct or remove it first: %w", err)
 	}
-	shared := formatRefs(filter(f.identity(), supplied))
+	shared := formatRefs(filter(f.identifyingRefs(), supplied))
 	if other, named := appOf(f.name); named && a.App != "" && other != a.App {
 		return fmt.Errorf("%s belongs to the application %q", shared, other)
 	}
-	missing := filter(f.identity(), func(r Ref) bool { return !supplied(r) })
+	missing := filter(f.identifyingRefs(), func(r Ref) bool { return !supplied(r) })
 	switch {
 	case len(missing) > 0 && a.isApp(f) && !a.Prune && inOtherNamespaces(a.inputs[0], f):
 		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s",
@@ -258,7 +258,7 @@ func (a *applier) compare(plan *Plan) error {
 					if errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after)); len(errs) > 0 {
 						return fmt.Errorf("%s: cannot change %s: %w", in.name, ref, errs.ToAggregate())
 					}
-					unchanged = same(before, after)
+					unchanged = equalIgnoringOrigin(before, after)
 				}
 				if result = "configured"; unchanged {
 					result = "unchanged"
@@ -270,8 +270,8 @@ func (a *applier) compare(plan *Plan) error {
 	return nil
 }
 
-// same reports whether two objects are equal, wherever they come from.
-func same(a, b objects.Object) bool {
+// equalIgnoringOrigin reports whether two objects are equal, wherever they come from.
+func equalIgnoringOrigin(a, b objects.Object) bool {
 	b, ok := b.DeepCopyObject().(objects.Object)
 	if ok {
 		b.GetAnnotations()[pod.OriginAnnotation] = a.GetAnnotations()[pod.OriginAnnotation]
@@ -281,7 +281,7 @@ func same(a, b objects.Object) bool {
 
 // assignFiles chooses the file of each input, and removes the replaced files that are left over last.
 func (a *applier) assignFiles(plan *Plan) {
-	left, taken := slices.Clone(a.replaced), maps.Clone(a.dir.taken)
+	left, existingPaths := slices.Clone(a.replaced), maps.Clone(a.dir.existingPaths)
 	var changed []*Manifest
 	for _, in := range a.inputs {
 		if i := slices.IndexFunc(left, func(f *Manifest) bool { return bytes.Equal(f.Data, in.Data) && a.mayOverwrite(in, f) }); i >= 0 {
@@ -304,8 +304,8 @@ func (a *applier) assignFiles(plan *Plan) {
 			e.path = a.dir.appPath(a.App)
 		}
 		for n := 1; e.path == ""; n++ {
-			if path := filepath.Join(a.dir.path, fileName(in.name, n)); !taken[path] {
-				e.path, taken[path] = path, true
+			if path := filepath.Join(a.dir.path, fileName(in.name, n)); !existingPaths[path] {
+				e.path, existingPaths[path] = path, true
 			}
 		}
 		plan.edits = append(plan.edits, e)
@@ -321,8 +321,8 @@ func (a *applier) mayOverwrite(in, f *Manifest) bool {
 	if a.App != "" {
 		return a.isApp(f)
 	}
-	return (slices.Contains(a.versions[in], f) || len(a.versions[in]) == 0 && absorbs(in, f)) &&
-		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.runs(r) && a.supplier[r] != nil && a.supplier[r] != in })
+	return (slices.Contains(a.versions[in], f) || len(a.versions[in]) == 0 && includesInactiveFile(in, f)) &&
+		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.isActive(r) && a.inputOf[r] != nil && a.inputOf[r] != in })
 }
 
 // fileName returns the nth choice for the name of a new file. The agent ignores none of them.

@@ -35,7 +35,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 			}
 		}
 	}
-	d.keepPrevious(plan, func(string) bool { return false })
+	d.addBackupEdits(plan, func(string) bool { return false })
 	d.warnOfNamespaces(plan)
 	d.warnOfOrphans(plan)
 	if len(missing) > 0 {
@@ -68,7 +68,7 @@ func (s *Selection) sort(changes []Change) {
 // resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.
 func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	for _, f := range d.files {
-		if err := f.unconfinedError(f.has); err != nil {
+		if err := f.errorOutside(f.has); err != nil {
 			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", formatRefs(missing), err)
 		}
 	}
@@ -84,7 +84,7 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 			}
 		}
 	}
-	unknown := filter(missing, func(r Ref) bool { return !plan.gone[r] })
+	unknown := filter(missing, func(r Ref) bool { return !plan.deletedRefs[r] })
 	if len(unknown) == 0 || s.IgnoreNotFound {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 		verb = "are"
 	}
 	err := fmt.Errorf("%s %s in no manifest of %s", formatRefs(unknown), verb, d.path)
-	if forgotten := filter(jobs, func(r Ref) bool { return plan.gone[r] }); len(forgotten) > 0 {
+	if forgotten := filter(jobs, func(r Ref) bool { return plan.deletedRefs[r] }); len(forgotten) > 0 {
 		return fmt.Errorf("%w; only the record of the finished %s was removed", err, formatRefs(forgotten))
 	}
 	return err
@@ -111,9 +111,9 @@ func (d *Dir) locate(s Selection) (targets map[*Manifest][]Ref, missing []Ref) {
 	}
 	refs := slices.Clone(s.Refs)
 	for _, in := range s.Inputs {
-		refs = append(refs, in.identity()...)
+		refs = append(refs, in.identifyingRefs()...)
 		// Other applications keep their copies of a shared object, such as a Namespace.
-		own := filter(d.files, func(f *Manifest) bool { return in.versionOf(f) || absorbs(in, f) })
+		own := filter(d.files, func(f *Manifest) bool { return in.isVersionOf(f) || includesInactiveFile(in, f) })
 		for _, ref := range in.refs {
 			add(ref, own)
 		}
@@ -145,9 +145,9 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 			return err
 		}
 		// An object that was skipped because its controller was present would start now. Kubernetes deletes such dependents.
-		refs = filter(rest.refs, func(r Ref) bool { return rest.runs(r) && !f.runs(r) && !gone[r] })
+		refs = filter(rest.refs, func(r Ref) bool { return rest.isActive(r) && !f.isActive(r) && !gone[r] })
 	}
-	if err := f.unconfinedError(func(r Ref) bool { return gone[r] }); err != nil {
+	if err := f.errorOutside(func(r Ref) bool { return gone[r] }); err != nil {
 		return fmt.Errorf("cannot change %s: correct or remove it first: %w", f.name, err)
 	}
 	e := edit{path: f.name, before: f.Data}
@@ -163,7 +163,7 @@ func (d *Dir) warnOfNamespaces(plan *Plan) {
 	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == apis.KindNamespace }) {
 		var kept []Ref
 		for _, f := range d.files {
-			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.runs(r) && !plan.gone[r] })...)
+			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.isActive(r) && !plan.deletedRefs[r] })...)
 		}
 		if len(kept) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, formatRefs(kept)))
@@ -176,7 +176,7 @@ func (d *Dir) warnOfOrphans(plan *Plan) {
 	var orphans []Ref
 	for _, o := range objectsOf(d.files) {
 		owner, ref := metav1.GetControllerOfNoCopy(o), refOf(o)
-		if owner != nil && plan.gone[NewRef(owner.Kind, ref.namespace, owner.Name)] && !plan.gone[ref] {
+		if owner != nil && plan.deletedRefs[NewRef(owner.Kind, ref.namespace, owner.Name)] && !plan.deletedRefs[ref] {
 			orphans = append(orphans, ref)
 		}
 	}

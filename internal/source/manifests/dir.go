@@ -19,9 +19,9 @@ import (
 
 // Dir is a snapshot of a manifest directory.
 type Dir struct {
-	path  string
-	files []*Manifest     // ordered by path
-	taken map[string]bool // paths of all entries, including those that are not manifests
+	path          string
+	files         []*Manifest     // ordered by path
+	existingPaths map[string]bool // paths of all entries, including those that are not manifests
 }
 
 // Open reads a directory. One that does not exist is empty. A caller that will commit a plan calls Lock first.
@@ -33,9 +33,9 @@ func Open(path string) (*Dir, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot list the manifests: %w", err)
 	}
-	d := &Dir{path: path, taken: map[string]bool{}}
+	d := &Dir{path: path, existingPaths: map[string]bool{}}
 	for _, e := range entries {
-		d.taken[filepath.Join(path, e.Name())] = true
+		d.existingPaths[filepath.Join(path, e.Name())] = true
 	}
 	files, err := source.ReadDir(path)
 	for _, name := range slices.Sorted(maps.Keys(files)) {

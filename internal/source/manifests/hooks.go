@@ -12,7 +12,7 @@ import (
 func (a *applier) pinInstallHooks(plan *Plan) error {
 	a.inputs = slices.Clone(a.inputs)
 	for i, in := range a.inputs {
-		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.active) > 0 && in.versionOf(f) })
+		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.active) > 0 && in.isVersionOf(f) })
 		parts, ignored := a.upgradeParts(in, installed)
 		survivors, kept := a.survivors(in, installed)
 		if len(ignored)+len(kept) == 0 {
@@ -88,7 +88,7 @@ func installedPart(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {
 	for _, f := range files {
 		for i := range f.parts {
 			if p := &f.parts[i]; refOfPart(p) == ref && apis.IsInstalled(p.Annotations()) {
-				return p, !f.runs(ref) || f.active[ref] != nil
+				return p, !f.isActive(ref) || f.active[ref] != nil
 			}
 		}
 	}

@@ -52,13 +52,13 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 }
 
 func (m *Manifest) hasEffect(ref Ref) bool {
-	return m.runs(ref) ||
+	return m.isActive(ref) ||
 		ref.kind == apis.KindNamespace && slices.ContainsFunc(m.Objects, func(o objects.Object) bool { return refOf(o) == ref })
 }
 
 func (m *Manifest) serves(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.kind, ".")
-	return !m.runs(ref) && kind != "NetworkPolicy" && apis.DependsOnOthers(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
+	return !m.isActive(ref) && kind != "NetworkPolicy" && apis.DependsOnOthers(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
 		slices.ContainsFunc(m.Passive, func(o objects.Object) bool { return o.GetName() == ref.name })
 }
 
@@ -76,7 +76,7 @@ func Unsupported(inputs []*Manifest) (err error) {
 
 func (m *Manifest) has(ref Ref) bool { return m.byRef[ref] != nil }
 
-func (m *Manifest) runs(ref Ref) bool {
+func (m *Manifest) isActive(ref Ref) bool {
 	_, ok := m.active[ref]
 	return ok
 }
@@ -93,9 +93,9 @@ func (m *Manifest) err() error {
 	return errors.Join(errs...)
 }
 
-// unconfinedError returns the first error that is not confined to an object which the user named. A file with such an error
+// errorOutside returns the first error that is not confined to an object which the user named. A file with such an error
 // may hold anything: a duplicate field, for example, can be a second object that lost its "---".
-func (m *Manifest) unconfinedError(named func(Ref) bool) error {
+func (m *Manifest) errorOutside(named func(Ref) bool) error {
 	for _, p := range m.Errors() {
 		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""
 		if !confined || !named(NewRef(p.Kind, p.Object.Namespace, p.Object.Name)) {
@@ -105,10 +105,10 @@ func (m *Manifest) unconfinedError(named func(Ref) bool) error {
 	return m.partsErr
 }
 
-// identity returns the objects by which a manifest is recognised when it is applied again. Different applications often
+// identifyingRefs returns the objects by which a manifest is recognised when it is applied again. Different applications often
 // repeat a Namespace or a ClusterRole, so those count only if there is nothing more specific.
-func (m *Manifest) identity() []Ref {
-	refs := filter(m.refs, m.runs)
+func (m *Manifest) identifyingRefs() []Ref {
+	refs := filter(m.refs, m.isActive)
 	if len(refs) == 0 {
 		refs = filter(m.refs, func(r Ref) bool { return r.kind != apis.KindNamespace })
 	}
@@ -118,12 +118,12 @@ func (m *Manifest) identity() []Ref {
 	return refs
 }
 
-// versionOf reports whether an input is another version of an installed file, or of a part of it.
-func (m *Manifest) versionOf(f *Manifest) bool {
+// isVersionOf reports whether an input is another version of an installed file, or of a part of it.
+func (m *Manifest) isVersionOf(f *Manifest) bool {
 	if len(m.active)+len(f.active) > 0 {
-		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.runs(r) && f.runs(r) })
+		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.isActive(r) && f.isActive(r) })
 	}
-	return slices.ContainsFunc(m.identity(), f.has) && slices.ContainsFunc(f.identity(), m.has)
+	return slices.ContainsFunc(m.identifyingRefs(), f.has) && slices.ContainsFunc(f.identifyingRefs(), m.has)
 }
 
 func filter[T any](all []T, keep func(T) bool) []T {
@@ -156,7 +156,7 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 // Identify parses an input to delete. Its objects need not be valid, but each must be identifiable.
 func Identify(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data)
-	if err := cmp.Or(m.unconfinedError(m.has), m.checkNamespace(namespace)); err != nil {
+	if err := cmp.Or(m.errorOutside(m.has), m.checkNamespace(namespace)); err != nil {
 		return nil, err
 	}
 	return m.inNamespace(namespace)
@@ -200,7 +200,7 @@ func (m *Manifest) equivalent(other *Manifest) bool {
 	return len(m.refs) == len(other.refs) && !slices.ContainsFunc(m.refs, func(r Ref) bool {
 		a, b := m.active[r], other.active[r]
 		if a != nil && b != nil {
-			return !same(a, b)
+			return !equalIgnoringOrigin(a, b)
 		}
 		return !other.has(r) || !m.byRef[r].Equal(other.byRef[r])
 	})

@@ -37,27 +37,27 @@ type Plan struct {
 	// Unsupported is [Unsupported] for the inputs.
 	Unsupported error
 
-	dir   string
-	edits []edit // after any prefix of these, every object that stays is in some file
-	gone  map[Ref]bool
+	dir         string
+	edits       []edit // after any prefix of these, every object that stays is in some file
+	deletedRefs map[Ref]bool
 }
 
 // edit changes one file. Nil content means that the file does not exist.
 type edit struct {
 	path          string
 	before, after []byte
-	// previousOf is set for a previous manifest. It is the application's file, whose mode and owner are copied.
-	previousOf string
+	// backupOf is set if path is a backup. It is the current manifest, whose mode and owner are copied.
+	backupOf string
 }
 
 func (p *Plan) recordDeleted(ref Ref, o objects.Object) {
-	if p.gone[ref] {
+	if p.deletedRefs[ref] {
 		return
 	}
-	if p.gone == nil {
-		p.gone = map[Ref]bool{}
+	if p.deletedRefs == nil {
+		p.deletedRefs = map[Ref]bool{}
 	}
-	p.gone[ref] = true
+	p.deletedRefs[ref] = true
 	p.Changes = append(p.Changes, Change{Object: ref, Result: "deleted"})
 	if o != nil {
 		p.Deleted = append(p.Deleted, o)
@@ -67,7 +67,7 @@ func (p *Plan) recordDeleted(ref Ref, o objects.Object) {
 // Applied returns the objects of the input, except skipped ones.
 func (p *Plan) Applied() (refs []Ref) {
 	for _, c := range p.Changes {
-		if !c.Skipped && !p.gone[c.Object] {
+		if !c.Skipped && !p.deletedRefs[c.Object] {
 			refs = append(refs, c.Object)
 		}
 	}
@@ -86,7 +86,7 @@ func (p *Plan) Commit(ctx context.Context) error {
 	for i, e := range p.edits {
 		var err error
 		if e.after != nil {
-			staged[i], err = atomicfile.Stage(cmp.Or(e.previousOf, e.path), e.after, 0o600) // it may hold Secrets
+			staged[i], err = atomicfile.Stage(cmp.Or(e.backupOf, e.path), e.after, 0o600) // it may hold Secrets
 		}
 		if err != nil {
 			return fmt.Errorf("%w: cannot write %s: %w", ErrUnchanged, e.path, readlimit.Cause(err))
@@ -124,7 +124,7 @@ func (p *Plan) removeStaged() {
 func (p *Plan) Diff() string {
 	var out strings.Builder
 	for _, e := range p.edits {
-		if e.previousOf != "" {
+		if e.backupOf != "" {
 			continue
 		}
 		from, to := e.path, e.path+" (new)"

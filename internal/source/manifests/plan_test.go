@@ -70,7 +70,7 @@ func TestKilledApplyLosesNothing(t *testing.T) {
 		}
 		require.NoError(t, planApply(t, path, files).Commit(t.Context()))
 		require.Equal(t, names, installed(t, path))
-		require.Len(t, open(t, path).taken, len(files))
+		require.Len(t, open(t, path).existingPaths, len(files))
 		require.Empty(t, planApply(t, path, files).edits)
 	}
 }
@@ -80,7 +80,7 @@ func TestCancelledCommitChangesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, planApply(t, path, map[string]string{"a.yaml": configMap("a")}).Commit(ctx), context.Canceled)
-	require.Empty(t, open(t, path).taken)
+	require.Empty(t, open(t, path).existingPaths)
 }
 
 func TestAgentReadsEveryFileName(t *testing.T) {
