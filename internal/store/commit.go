@@ -41,7 +41,7 @@ type file struct {
 	waiters    []chan error              // receive the result of the next commit
 	closed     bool
 	lastErr    error // of the last commit
-	// committed, if set, is called after each commit.
+	// onCommit, if set, is called after each commit.
 	onCommit func(took time.Duration, err error)
 
 	flushLater chan struct{} // signals an asynchronous write
@@ -141,7 +141,7 @@ func (f *file) commit() error {
 	var err error
 	if len(values) > 0 {
 		began := time.Now()
-		err = classify(f.path, f.db.Update(func(tx *bbolt.Tx) error { return write(tx, values) }))
+		err = wrapWriteError(f.path, f.db.Update(func(tx *bbolt.Tx) error { return write(tx, values) }))
 		preallocate(f.path, f.db)
 		if observe != nil {
 			observe(time.Since(began), err)

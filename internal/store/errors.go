@@ -79,8 +79,8 @@ func (e *FullError) Unwrap() error { return e.Err }
 // ErrClosed is returned by writes after Close.
 var ErrClosed = errors.New("cannot write the state: the store is closed")
 
-// classify wraps a write error, as a FullError where that applies.
-func classify(path string, err error) error {
+// wrapWriteError wraps a write error, as a FullError where that applies.
+func wrapWriteError(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -191,7 +191,7 @@ func openFile(path string) (db *bbolt.DB, err error) {
 	if db, err = bbolt.Open(path, 0o600, options); err != nil {
 		return nil, openError(path, err)
 	}
-	if err = prepare(path, db); err == nil && fresh {
+	if err = validateAndMigrate(path, db); err == nil && fresh {
 		err = atomicfile.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
@@ -219,9 +219,9 @@ func openError(path string, err error) error {
 	return &CorruptError{Path: path, Err: err}
 }
 
-// prepare checks the format and the content, then initializes an empty file or migrates an
+// validateAndMigrate checks the format and the content, then initializes an empty file or migrates an
 // older one. Both are one flushed transaction, so the format is durable before any other write.
-func prepare(path string, db *bbolt.DB) error {
+func validateAndMigrate(path string, db *bbolt.DB) error {
 	found := 0
 	err := db.View(func(tx *bbolt.Tx) error {
 		info, err := os.Stat(path)
@@ -250,7 +250,7 @@ func prepare(path string, db *bbolt.DB) error {
 	if err != nil || found == Format {
 		return err
 	}
-	return classify(path, db.Update(func(tx *bbolt.Tx) error {
+	return wrapWriteError(path, db.Update(func(tx *bbolt.Tx) error {
 		for _, name := range []string{bucketMeta, bucketInstances, bucketRecords, bucketObjects} {
 			if _, err := tx.CreateBucketIfNotExists([]byte(name)); err != nil {
 				return err

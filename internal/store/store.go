@@ -41,8 +41,8 @@ func (s *Store) Check() error {
 	return s.lastErr
 }
 
-// specs is the stored form of an instance without its record.
-type specs struct {
+// storedSpecs is the stored form of an instance without its record.
+type storedSpecs struct {
 	User     *corev1.Pod  `json:"user"`
 	Pod      *corev1.Pod  `json:"pod"`
 	Sidecars pod.Sidecars `json:"sidecars,omitempty"`
@@ -56,7 +56,7 @@ func (s *Store) Put(i pod.Instance) error {
 	if i.Pod == nil || i.Pod.UID == "" {
 		return errors.New("cannot store an instance without UID")
 	}
-	text, err := json.Marshal(specs{i.User, i.Pod, i.Sidecars})
+	text, err := json.Marshal(storedSpecs{i.User, i.Pod, i.Sidecars})
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -69,7 +69,7 @@ func (s *Store) Put(i pod.Instance) error {
 
 // PutSpecs updates a stored instance except for its record, which the pod worker may be writing concurrently.
 func (s *Store) PutSpecs(i pod.Instance) error {
-	text, err := json.Marshal(specs{i.User, i.Pod, i.Sidecars})
+	text, err := json.Marshal(storedSpecs{i.User, i.Pod, i.Sidecars})
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -124,7 +124,7 @@ func (s *Store) All() ([]pod.Instance, error) {
 }
 
 func decodeInstance(value, record []byte) (pod.Instance, error) {
-	var found specs
+	var found storedSpecs
 	if err := json.Unmarshal(maskOrigins(value), &found); err != nil {
 		return pod.Instance{}, err
 	}

@@ -443,8 +443,8 @@ func TestFormat1(t *testing.T) {
 func TestErrorsUnwrap(t *testing.T) {
 	cause := errors.New("x")
 	require.ErrorIs(t, &CorruptError{Err: cause}, cause)
-	require.ErrorIs(t, classify("p", cause), cause)
-	require.NoError(t, classify("p", nil))
+	require.ErrorIs(t, wrapWriteError("p", cause), cause)
+	require.NoError(t, wrapWriteError("p", nil))
 }
 
 // TestRandomKey checks that a key is stable and unique to its store.
