@@ -27,17 +27,17 @@ func podWithCPU(name, cpu string, edits ...func(*corev1.Pod)) *corev1.Pod {
 // limitToThreeCPUs leaves three CPUs allocatable.
 func (s *testAgent) limitToThreeCPUs() {
 	cpu := resource.MustParse("3")
-	s.a.components.Facts.Allocatable = s.a.components.Facts.Allocatable.DeepCopy()
-	s.a.components.Facts.Allocatable[corev1.ResourceCPU] = cpu
+	s.a.components.NodeInfo.Allocatable = s.a.components.NodeInfo.Allocatable.DeepCopy()
+	s.a.components.NodeInfo.Allocatable[corev1.ResourceCPU] = cpu
 	s.reconfigure()
 }
 
 // reconfigure makes the pod manager reread the node's configuration.
 func (s *testAgent) reconfigure() {
 	s.Helper()
-	facts := s.a.components.Facts
+	nodeInfo := s.a.components.NodeInfo
 	require.NoError(s, s.a.loop.call(s.Context(), func() error {
-		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), facts) }
+		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), nodeInfo) }
 		s.a.loop.Handle(podmanager.Configured{Config: s.a.loop.config()})
 		return nil
 	}))
@@ -45,7 +45,7 @@ func (s *testAgent) reconfigure() {
 
 // A pod that does not fit reports the missing resource and starts when it is free. Pods are admitted by priority, then
 // by waiting time.
-func TestRoom(t *testing.T) {
+func TestAdmissionWaitsForResources(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.limitToThreeCPUs()
 		a, c, d := podWithCPU("a", "2"), podWithCPU("c", "2"), podWithCPU("d", "1500m")
@@ -80,7 +80,7 @@ func TestAdmissionIsFinal(t *testing.T) {
 		s.send("file", pods...)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
 		s.reloadWith(func(c *config.Configuration) { c.NodeLabels = nil })
-		s.a.components.Facts.Allocatable = nil
+		s.a.components.NodeInfo.Allocatable = nil
 		s.reconfigure()
 		s.advance(time.Minute)
 		s.restart()
@@ -114,7 +114,7 @@ func TestChangedForAnotherNode(t *testing.T) {
 func TestLabels(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := podWithCPU("a", "0", func(p *corev1.Pod) {
-			p.Spec.NodeSelector = map[string]string{"disk": "ssd", "kubernetes.io/os": "linux", "kubernetes.io/hostname": s.a.components.Facts.Name}
+			p.Spec.NodeSelector = map[string]string{"disk": "ssd", "kubernetes.io/os": "linux", "kubernetes.io/hostname": s.a.components.NodeInfo.Name}
 		})
 		s.send("file", p)
 		require.Empty(s, s.running())

@@ -46,11 +46,11 @@ type Agent struct {
 	ruleWatcher   *network.RuleWatcher // nil without netfilter
 	evictor       *pressure.Evictor
 	loop          *syncLoop
-	membership    *membership
-	kubeAPIGate   *access.Gate                    // nil in a cluster; set before the socket is served
+	membership    *clusterMembership
+	kubeAPIServer *access.Gate                    // nil in a cluster; set before the socket is served
 	statsProvider func() (*stats.Provider, error) // created on first use
-	// instances are the pods that the previous agent stored.
-	instances            []pod.Instance
+	// storedPods are the pods that the previous agent stored.
+	storedPods           []pod.Instance
 	noPlugins, noInotify bool // in tests
 
 	// Callers stop before their dependencies: first controlLoops (sources, PLEG and the sync loop), then the workers,
@@ -83,11 +83,11 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		a.openKubeAPI()
 		a.backends.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
-			record := a.recordListening("Metrics", "The metrics are served on "+address)
+			record := a.listenerEventRecorder("Metrics", "The metrics are served on "+address)
 			a.backends.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })
 		}
 		if address := a.cfg.HealthzAddress(); address != "" {
-			record := a.recordListening("Healthz", "The health endpoint is served on "+address)
+			record := a.listenerEventRecorder("Healthz", "The health endpoint is served on "+address)
 			a.backends.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, record) })
 		}
 		ready()
@@ -100,9 +100,9 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return a.stop()
 }
 
-// recordListening returns a function that records the event NAMEUnavailable when an endpoint fails, and NAMEAvailable when
+// listenerEventRecorder returns a function that records the event NAMEUnavailable when an endpoint fails, and NAMEAvailable when
 // it recovers.
-func (a *Agent) recordListening(name, recovered string) func(error) {
+func (a *Agent) listenerEventRecorder(name, recovered string) func(error) {
 	return func(err error) {
 		if err != nil {
 			a.events.Node(corev1.EventTypeWarning, name+"Unavailable", err.Error())
@@ -128,7 +128,7 @@ func (a *Agent) start(loaded func()) {
 	loop.Handle(podmanager.Configured{Config: loop.config()})
 	loop.Handle(loop.shutdown.Open(backends.ctx))
 	loop.Handle(podmanager.PressureChanged{Pressures: a.evictor.Pressures()})
-	stored := executor.Recover(a.store, a.instances, checkpoint.SidecarSets(a.store))
+	stored := executor.Recover(a.store, a.storedPods, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
 	loop.Handle(stored)
 	loop.publishSources() // stored objects apply until all sources have delivered

@@ -35,9 +35,9 @@ type api struct {
 	client    *runtime.Client
 	services  *proxy.Proxy
 	nodeStats *stats.Machine
-	// stateLost is the warning to show if the agent found claim data but no state file.
-	stateLost string
-	logs      *logs.Manager
+	// stateLostWarning is the warning to show if the agent found claim data but no state file.
+	stateLostWarning string
+	logs             *logs.Manager
 }
 
 var _ server.Agent = &Agent{}

@@ -24,7 +24,7 @@ func (a api) Inspection() server.Inspection { return inspector{a} }
 // Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
 // covers pods that have just started.
 func (a inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
-	provider, err := a.nodeStats.NewProvider(a.Facts.Name)
+	provider, err := a.nodeStats.NewProvider(a.NodeInfo.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -54,15 +54,15 @@ type hostOverrides struct {
 
 // build is New with a replaceable host.
 func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, error) {
-	facts, err := nodeFacts(cfg)
+	nodeInfo, err := readNodeInfo(cfg)
 	if err != nil {
 		return nil, err
 	}
 	if m.allocatable != nil {
-		facts.Allocatable = m.allocatable
+		nodeInfo.Allocatable = m.allocatable
 	}
 	if m.clock == nil {
-		clock, err := node.NewClock(facts.BootID)
+		clock, err := node.NewClock(nodeInfo.BootID)
 		if err != nil {
 			return nil, err
 		}
@@ -76,14 +76,16 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 	if err != nil {
 		return nil, err
 	}
-	if err := discardClusterState(db, &cfg, facts.Name); err != nil {
+	if err := discardClusterState(db, &cfg, nodeInfo.Name); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	agentMetrics := metrics.New(metrics.Options{Node: facts.Name, Version: version})
+	agentMetrics := metrics.New(metrics.Options{Node: nodeInfo.Name, Version: version})
 	db.Observe(func(took time.Duration, err error) { agentMetrics.StateCommitted(took, err != nil) })
-	newState := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
-	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, agentMetrics.Event), backends: newGroup(), controlLoops: newGroup()}
-	a.statsProvider = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(facts.Name) })
+	newState := executor.LoadMeta(db, bootIDKey) == "" // newEvents stores it
+	a := &Agent{
+		cfg: cfg, store: db, events: newEvents(nodeInfo, version, db, agentMetrics.Event), backends: newGroup(), controlLoops: newGroup(),
+	}
+	a.statsProvider = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(nodeInfo.Name) })
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
@@ -91,12 +93,12 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 				salvage.Cause, salvage.MovedTo, store.DamagedDays),
 		})
 	}
-	if a.instances, err = db.All(); err != nil {
+	if a.storedPods, err = db.All(); err != nil {
 		// Pods with unreadable state are adopted from the runtime; the others keep their state.
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
-	a.components = newComponents(a.controlLoops.ctx, shared{
-		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
+	a.components = newComponents(a.controlLoops.ctx, commonDeps{
+		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), NodeInfo: nodeInfo, Now: m.clock.Now, Store: db, Events: a.events,
 		Metrics: agentMetrics, Pods: cache.New(), Objects: objects.NewHolder(),
 		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
 	}, m)
@@ -108,7 +110,7 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 		return nil, errors.Join(err, db.Close())
 	}
 	if newState {
-		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)
+		a.stateLostWarning = recordStateLost(a.events, a.components.Volumes.Claims)
 	}
 	return a, nil
 }
@@ -117,14 +119,14 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	r := a.components
 	statsSource := &stats.Machine{
-		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
+		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.NodeInfo.MemoryBytes,
 		Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
 	}
-	a.membership = newMembership(r.shared, statsSource)
+	a.membership = newMembership(r.commonDeps, statsSource)
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if m.sources == nil {
-		m.sources = newSources(a.cfg, checkpoints.LastGood(a.instances))
+		m.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods))
 		if s, joins := a.membership.Source(); joins {
 			m.sources = append(m.sources, podSource{Source: s, run: a.membership.RunSource})
 		}
@@ -147,7 +149,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		health.Sources = append(health.Sources, s.Source)
 	}
 	view := introspection.NewView(health, introspection.ViewOptions{
-		Version: r.Version, StartupConfig: a.cfg, Current: r.Current, Facts: r.Facts, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
+		Version: r.Version, StartupConfig: a.cfg, Current: r.Current, NodeInfo: r.NodeInfo, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
@@ -163,11 +165,11 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.Facts.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
-		Uses: func(p *corev1.Pod, container string) string { return r.hashUsedValues(p, container, "") }, CheckObjects: r.checkObjects,
+		NodeName: r.NodeInfo.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
+		Uses: func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") }, CheckObjects: r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
-	r.Images.Needed = a.loop.needed
+	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
 		SetConditions: host.publishPressures, Stats: m.statsSource, RemoveDead: r.RemoveDead,
@@ -176,7 +178,8 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
 	a.reloader = &reloader{
-		startupConfig: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
+		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: m.sources,
+		events: a.events, metrics: r.Metrics,
 		view: view,
 	}
 	return nil
@@ -197,9 +200,9 @@ func (a *Agent) newSyncLoop(
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
 			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, Adoption: r.Adoption,
 		}),
-		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
+		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, userNamespaces: r.UserNamespaces, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
-		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
+		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.NodeInfo) },
 		configCh:       make(chan objects.Set), requestCh: make(chan request), shutdown: shutdown,
 		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
@@ -208,7 +211,7 @@ func (a *Agent) newSyncLoop(
 // workerConfig replaces the defaults of the pod workers with the node's components.
 func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	sink := workerdeps.Sink{
-		Pods: r.Pods, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
+		Pods: r.Pods, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, UserNamespaces: r.UserNamespaces,
 		Devices: r.Devices,
 	}
 	return podworkers.Config{
@@ -228,7 +231,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 		Messages:      r.Logs, Ports: ports, Store: r.Store.Async(), Sink: sink, Prober: r.Prober, Now: r.Now,
 		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.StartupConfig.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
-			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.hashUsedValues, CurrentHostIPs: r.Network.NodeIPs,
+			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.hashContainerConfig, CurrentHostIPs: r.Network.NodeIPs,
 		},
 	}
 }

@@ -29,11 +29,11 @@ const (
 // bindClaims assigns storage to the declared claims, records what changed and returns it.
 func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 	store, superseded := l.claims, needed.SupersededClaims()
-	l.keepsClaims = len(superseded) > 0
+	l.hasRetainedClaims = len(superseded) > 0
 	for _, key := range store.KeepFor(superseded) { // first, so that no pod misses a claim that Bind releases
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.Facts.Name, Labels: l.config().Labels}}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}
 	for _, key := range store.Bind(l.objects.Storage(), node, needed.ClaimInUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 		switch c, found := store.Get(key); {
@@ -89,8 +89,8 @@ func recordStateLost(log *events.Log, store *volumes.ClaimStore) string {
 // Status implements server.Agent. It adds the warnings about storage.
 func (a api) Status(ctx context.Context) agentapi.Status {
 	out := a.View.Status(ctx)
-	if a.stateLost != "" {
-		out.Warnings = append(out.Warnings, a.stateLost)
+	if a.stateLostWarning != "" {
+		out.Warnings = append(out.Warnings, a.stateLostWarning)
 	}
 	for _, c := range a.loop.claims.Unresolved() {
 		out.Warnings = append(out.Warnings, claimMessage(c))
@@ -100,8 +100,8 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 
 // Claims implements server.Storage.
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
-	out := agentapi.ClaimList{Warning: a.stateLost, Items: []agentapi.ClaimState{}}
-	needed, err := a.loop.needed(ctx)
+	out := agentapi.ClaimList{Warning: a.stateLostWarning, Items: []agentapi.ClaimState{}}
+	needed, err := a.loop.referencedObjects(ctx)
 	if err != nil {
 		return out, err
 	}

@@ -42,12 +42,12 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// shared is the configuration and state that most components need.
-type shared struct {
+// commonDeps is the configuration and state that most components need.
+type commonDeps struct {
 	Version       string
 	StartupConfig config.Configuration // at startup
 	Current       *config.Current      // after reloads
-	Facts         node.Facts
+	NodeInfo      node.Facts
 	Network       *hostnet.Monitor
 	Now           func() pod.Timestamp
 	Store         *store.Store
@@ -57,42 +57,45 @@ type shared struct {
 	Objects       *objects.Holder
 	CSI           clusterCSI
 	Devices       *devices.Manager
-	Names         workerdeps.Names
+	Names         workerdeps.PodNamer
 	// NodeChanged triggers an update of the cluster's Node object.
 	NodeChanged chan struct{}
 }
 
 // components constructs, starts and stops the node's managers. Other types receive only the ones that they call.
 type components struct {
-	shared
-	Client       *runtime.Client
-	PLEG         *pleg.PLEG
-	Adoption     *housekeeping.Adoption
-	Images       *images.Manager
-	Logs         *logs.Manager
-	Activity     *activity.Tracker
-	Volumes      *volumes.Manager
-	Cgroups      *cgroups.Manager
-	Users        *node.UserRanges
-	Prober       *probes.Manager
-	Services     *proxy.Proxy
-	PodDNS       *poddns.Manager
-	ProbeMetrics *metrics.Probes
-	PodAPI       *access.PodGate // nil without podAPIAccess, and in a cluster
+	commonDeps
+	Client         *runtime.Client
+	PLEG           *pleg.PLEG
+	Adoption       *housekeeping.Adoption
+	Images         *images.Manager
+	Logs           *logs.Manager
+	Activity       *activity.Tracker
+	Volumes        *volumes.Manager
+	Cgroups        *cgroups.Manager
+	UserNamespaces *node.UserRanges
+	Prober         *probes.Manager
+	Services       *proxy.Proxy
+	PodDNS         *poddns.Manager
+	ProbeMetrics   *metrics.Probes
+	PodAPI         *access.PodGate // nil without podAPIAccess, and in a cluster
 
-	usesKey     convert.UsesKey
-	tracer      *telemetry.Tracer // nil when tracing is off
-	containerGC *gc.Collector
+	configHashKey convert.UsesKey
+	tracer        *telemetry.Tracer // nil when tracing is off
+	containerGC   *gc.Collector
 }
 
 // newComponents constructs the components. Probes stop when ctx is done.
-func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
+func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *components {
 	o.NodeChanged = make(chan struct{}, 1)
-	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.StartupConfig.JoinsCluster(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods}
+	o.Names = workerdeps.PodNamer{
+		Node: o.NodeInfo.Name, Cluster: o.StartupConfig.JoinsCluster(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods,
+	}
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
-		shared: o, Users: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
-		usesKey: usesKey(o.Store), tracer: newTracer(o.StartupConfig, o.Facts.Name, o.Version), Adoption: housekeeping.NewAdoption(),
+		commonDeps: o, UserNamespaces: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
+		configHashKey: loadConfigHashKey(o.Store), tracer: newTracer(o.StartupConfig, o.NodeInfo.Name, o.Version),
+		Adoption: housekeeping.NewAdoption(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
@@ -105,7 +108,7 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
 	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
-	cgroupOpts := cgroupOptions(o.StartupConfig, o.Facts, driver, o.Events)
+	cgroupOpts := cgroupOptions(o.StartupConfig, o.NodeInfo, driver, o.Events)
 	cgroupOpts.Off = cgroupOpts.Off || m.noCgroups
 	r.Cgroups = cgroups.New(cgroupOpts)
 	r.Client = r.newClient(m, sources)
@@ -119,16 +122,16 @@ func newComponents(ctx context.Context, o shared, m hostOverrides) *components {
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
 	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
-	r.Logs.NodeName = o.Facts.Name
+	r.Logs.NodeName = o.NodeInfo.Name
 	return r
 }
 
 func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtime.Client {
-	o := runtimeOptions(r.StartupConfig, r.Facts)
+	o := runtimeOptions(r.StartupConfig, r.NodeInfo)
 	o.Node.HostIPs = r.Network.NodeIPs() // watchAddresses updates them
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.AwaitImport, sources, sources.BeginPull
-	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
+	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.UserNamespaces, r.configHashKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
 	o.Pulled = r.Metrics.Pulled
 	if r.tracer != nil {
@@ -141,7 +144,7 @@ func (r *components) newServices(m hostOverrides) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: r.StartupConfig.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := volumes.HostsText(r.Names.Inner(p), ips, names, r.StartupConfig.ClusterDomain)
+			text, err := volumes.HostsText(r.Names.WithInContainerName(p), ips, names, r.StartupConfig.ClusterDomain)
 			if err != nil {
 				return err
 			}
@@ -158,7 +161,7 @@ func (r *components) newServices(m hostOverrides) *proxy.Proxy {
 	if !m.noNetfilter {
 		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
 		table := strings.TrimPrefix(cgroups.DefaultRoot(r.StartupConfig.RootDirectory, config.Default().RootDirectory), "/")
-		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.StartupConfig, r.Facts, table)
+		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.StartupConfig, r.NodeInfo, table)
 	}
 	return proxy.New(o)
 }
@@ -168,22 +171,22 @@ func (r *components) checkObjects(p *corev1.Pod) error {
 	return cmp.Or(r.Volumes.CheckSources(p), convert.CheckEnvSources(p, r.Objects))
 }
 
-// hashUsedValues hashes the ConfigMap and Secret values that a container uses.
-func (r *components) hashUsedValues(p *corev1.Pod, container, previousHash string) string {
+// hashContainerConfig hashes the ConfigMap and Secret values that a container uses.
+func (r *components) hashContainerConfig(p *corev1.Pod, container, previousHash string) string {
 	c, _ := pod.Find(&p.Spec, container)
 	if c == nil {
 		return ""
 	}
-	return r.usesKey.Uses(p, c, r.Objects, previousHash)
+	return r.configHashKey.Uses(p, c, r.Objects, previousHash)
 }
 
-func newVolumes(o shared) *volumes.Manager {
-	c, facts := o.StartupConfig, o.Facts
+func newVolumes(o commonDeps) *volumes.Manager {
+	c, nodeInfo := o.StartupConfig, o.NodeInfo
 	return volumes.New(volumes.Options{
-		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
-		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.Inner,
+		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: nodeInfo.Allocatable.Memory().Value(), Objects: o.Objects,
+		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.WithInContainerName,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
-			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
+			return convert.ResourceValue(p, ref, convert.Node{Allocatable: nodeInfo.Allocatable})
 		},
 	})
 }
@@ -238,8 +241,8 @@ func canRemoveDeadContainers(pods *cache.Cache, uid types.UID) bool {
 	return known && (status.Terminal(r.Status.Phase) || evicted && !r.Observed.Live())
 }
 
-// usesKey returns the secret key for hashUsedValues.
-func usesKey(db *store.Store) convert.UsesKey {
+// loadConfigHashKey returns the secret key for hashContainerConfig.
+func loadConfigHashKey(db *store.Store) convert.UsesKey {
 	key, err := db.RandomKey("usesKey")
 	if err != nil {
 		klog.ErrorS(err, "Cannot load or store the hash key; after the agent restarts, restart-on-change misses containers created now")

@@ -16,7 +16,7 @@ import (
 
 // cgroupOptions returns the options for pod cgroups. driver queries the runtime's cgroup driver; log receives warnings.
 func cgroupOptions(
-	cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log,
+	cfg config.Configuration, nodeInfo node.Facts, driver func(context.Context) (string, error), log *events.Log,
 ) cgroups.Options {
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
@@ -32,8 +32,8 @@ func cgroupOptions(
 		},
 		PodPidsLimit: int64(cfg.PodPidsLimit),
 		CPU:          cpuPolicy(cfg),
-		Memory:       memoryPolicy(cfg, facts),
-		Node:         allocatableCgroupLimits(cfg, facts),
+		Memory:       memoryPolicy(cfg, nodeInfo),
+		Node:         allocatableCgroupLimits(cfg, nodeInfo),
 	}
 }
 
@@ -61,10 +61,10 @@ func cgroupRoot(cfg config.Configuration) string {
 
 // allocatableCgroupLimits returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are
 // not subtracted, so that eviction starts before the OOM killer does.
-func allocatableCgroupLimits(cfg config.Configuration, facts node.Facts) cgroups.Values {
+func allocatableCgroupLimits(cfg config.Configuration, nodeInfo node.Facts) cgroups.Values {
 	if !cfg.EnforcesPods() {
 		return cgroups.Values{}
 	}
-	resources := pod.ResourcesOf(&corev1.ResourceRequirements{Requests: node.Allocatable(facts.Capacity, cfg.Reserved()...)})
+	resources := pod.ResourcesOf(&corev1.ResourceRequirements{Requests: node.Allocatable(nodeInfo.Capacity, cfg.Reserved()...)})
 	return cgroups.Values{Shares: convert.Shares(resources.CPURequest), MemoryBytes: resources.MemoryRequest}
 }

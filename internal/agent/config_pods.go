@@ -14,32 +14,32 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// nodeFacts reads the machine's facts and applies the configured root directory and reservations.
-func nodeFacts(cfg config.Configuration) (node.Facts, error) {
-	facts, err := node.Read(cfg.NodeName)
+// readNodeInfo reads the machine's facts and applies the configured root directory and reservations.
+func readNodeInfo(cfg config.Configuration) (node.Facts, error) {
+	nodeInfo, err := node.Read(cfg.NodeName)
 	if err != nil {
-		return facts, err
+		return nodeInfo, err
 	}
-	if facts, err = facts.WithStorage(cfg.RootDirectory); err != nil {
-		return facts, err
+	if nodeInfo, err = nodeInfo.WithStorage(cfg.RootDirectory); err != nil {
+		return nodeInfo, err
 	}
-	facts.Allocatable = node.Allocatable(facts.Capacity, append(cfg.Reserved(), cfg.EvictionReserve(facts.Capacity))...)
-	return facts, nil
+	nodeInfo.Allocatable = node.Allocatable(nodeInfo.Capacity, append(cfg.Reserved(), cfg.EvictionReserve(nodeInfo.Capacity))...)
+	return nodeInfo, nil
 }
 
 // podManagerConfig returns the resources and admission policy of the node under the current configuration.
-func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Config {
+func podManagerConfig(c *config.Configuration, nodeInfo node.Facts) podmanager.Config {
 	classes := map[string]corev1.ResourceList{}
 	for _, class := range c.RuntimeClasses {
 		classes[class.Name] = class.Overhead.ResourceList()
 	}
 	return podmanager.Config{
-		Labels: nodeLabels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),
+		Labels: nodeLabels(c.NodeLabels, nodeInfo.Name), Allocatable: nodeInfo.Allocatable, MaxPods: int(c.MaxPods),
 		RuntimeClasses: classes, NamespaceLabels: c.NamespaceLabels,
 		Security: admission.Policy{
 			AllowedUnsafeSysctls: c.AllowedUnsafeSysctls,
 			Enforce:              c.PodSecurity.Enforce, Warn: c.PodSecurity.Warn,
-			Kernel: facts.Kernel,
+			Kernel: nodeInfo.Kernel,
 		},
 	}
 }

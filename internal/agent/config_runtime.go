@@ -28,16 +28,16 @@ func logLinksDir(c config.Configuration) string {
 }
 
 // runtimeOptions derives the runtime client's options from the configuration.
-func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
+func runtimeOptions(c config.Configuration, nodeInfo node.Facts) runtime.Options {
 	o := runtime.Options{
 		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
 		ContainerLogLinksDir: logLinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
 		Node: convert.Node{
-			Name: facts.Name, BootID: facts.BootID, PodLogsDir: c.PodLogsDir,
+			Name: nodeInfo.Name, BootID: nodeInfo.BootID, PodLogsDir: c.PodLogsDir,
 			ClusterDNS: c.ClusterDNS, ClusterDomain: c.ClusterDomain,
 			SeccompDir: filepath.Join(c.RootDirectory, seccompDir), SeccompDefault: c.SeccompDefault,
-			Allocatable: facts.Allocatable, MemoryCapacityBytes: facts.MemoryBytes, MinOOMScoreAdj: facts.MinOOMScoreAdj,
-			Memory: memoryPolicy(c, facts), CPU: cpuPolicy(c), HugepageSizes: cgroups.HugepageSizes(),
+			Allocatable: nodeInfo.Allocatable, MemoryCapacityBytes: nodeInfo.MemoryBytes, MinOOMScoreAdj: nodeInfo.MinOOMScoreAdj,
+			Memory: memoryPolicy(c, nodeInfo), CPU: cpuPolicy(c), HugepageSizes: cgroups.HugepageSizes(),
 		},
 	}
 	o.RuntimeHandler = runtimeHandler(c)
@@ -52,10 +52,10 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 }
 
 // dnsOptions configures the DNS server of the agent that owns an nftables table.
-func dnsOptions(c config.Configuration, facts node.Facts, table string) proxy.DNSOptions {
+func dnsOptions(c config.Configuration, nodeInfo node.Facts, table string) proxy.DNSOptions {
 	return proxy.DNSOptions{
 		Serve: !c.JoinsCluster() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
-		Agent: strings.TrimPrefix(table, "nodelet"), BootID: facts.BootID,
+		Agent: strings.TrimPrefix(table, "nodelet"), BootID: nodeInfo.BootID,
 	}
 }
 
@@ -92,7 +92,7 @@ func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
 }
 
 // memoryPolicy returns the throttling, OOM, swap and reservation settings, restricted to what the kernel supports.
-func memoryPolicy(cfg config.Configuration, facts node.Facts) convert.MemoryPolicy {
+func memoryPolicy(cfg config.Configuration, nodeInfo node.Facts) convert.MemoryPolicy {
 	features := cgroups.ReadFeatures()
 	single := cfg.SingleProcessOOMKill
 	factor := 0.0
@@ -103,7 +103,7 @@ func memoryPolicy(cfg config.Configuration, facts node.Facts) convert.MemoryPoli
 		ThrottlingFactor: factor,
 		OOMGroup:         features.OOMGroup && (single == nil || !*single), LimitsSwap: features.Swap,
 		LimitedSwap: cfg.MemorySwap.SwapBehavior == config.SwapLimited,
-		SwapBytes:   facts.SwapBytes,
+		SwapBytes:   nodeInfo.SwapBytes,
 		Reserves:    features.Reserve, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // newDevices returns the device manager. It serves its sockets only if listen is set.
-func newDevices(o shared, listen bool) *devices.Manager {
+func newDevices(o commonDeps, listen bool) *devices.Manager {
 	options := devices.Options{
 		BootID: o.Now().BootID, Cluster: o.StartupConfig.JoinsCluster(), Store: o.Store, Event: o.Events.Node,
 		Pods: o.activePods,
@@ -24,10 +24,10 @@ func newDevices(o shared, listen bool) *devices.Manager {
 }
 
 // activePods returns the admitted pods that have not terminated, under the names that CNI plug-ins are given.
-func (o shared) activePods() (out []*corev1.Pod) {
+func (o commonDeps) activePods() (out []*corev1.Pod) {
 	for _, r := range o.Pods.List().All() {
 		if r.Phase < pod.PhaseTerminated && o.Pods.Has(r.Pod.UID) {
-			out = append(out, o.Names.Named(r.Pod))
+			out = append(out, o.Names.WithSandboxName(r.Pod))
 		}
 	}
 	return out

@@ -109,7 +109,7 @@ func (c *clusterRun) run() {
 		}
 		for {
 			pods := c.waitUntilIdle()
-			if !step.Hurry && c.advance(pods) {
+			if !step.SkipTerminationWait && c.advance(pods) {
 				continue
 			}
 			result := c.result()
@@ -222,7 +222,7 @@ func (c *clusterRun) advance(pods []corev1.Pod) (worked bool) {
 			continue
 		}
 		ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.Now()}
-		if c.sc.Init || tagOf(p.Spec.Containers[0].Image) == crashing {
+		if c.sc.Init || tagOf(p.Spec.Containers[0].Image) == crashingVersion {
 			ready.Status = corev1.ConditionFalse
 		}
 		status := corev1.PodStatus{Phase: corev1.PodRunning, StartTime: new(metav1.Now()), Conditions: []corev1.PodCondition{ready}}

@@ -30,7 +30,7 @@ func TestWorkloadsMatchKubernetes(t *testing.T) {
 		t.Run(sc.Kind+"/"+sc.Name, func(t *testing.T) {
 			t.Parallel()
 			t.Run("image", func(t *testing.T) { runFromFiles(t, &sc, false) })
-			if !sc.batch() {
+			if !sc.isJobOrCronJob() {
 				t.Run("annotation", func(t *testing.T) { runFromFiles(t, &sc, true) })
 			}
 		})
@@ -64,7 +64,7 @@ func runFromFiles(t *testing.T, sc *scenario, annotate bool) {
 				s.start()
 				s.sendSet(set)
 			}
-			if !step.Hurry {
+			if !step.SkipTerminationWait {
 				s.advance(90 * time.Second)
 			}
 			got := sc.observe(since, historyOf(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
@@ -115,7 +115,7 @@ func scenarioRuntime() fakecri.Options {
 	}
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	return fakecri.Options{
-		Programs: map[string]fakecri.Program{"app:v1": serve, "app:v2": serve, "app:" + crashing: crash},
+		Programs: map[string]fakecri.Program{"app:v1": serve, "app:v2": serve, "app:" + crashingVersion: crash},
 		Latency:  map[string]time.Duration{"": time.Millisecond}, // so that cause and effect have different times
 	}
 }

@@ -41,9 +41,9 @@ func TestDifferencesAreDocumented(t *testing.T) {
 	for _, sc := range loadScenarios(t) {
 		for _, step := range sc.Steps {
 			require.NotEqual(t, step.Kubernetes, step.Nodelet, sc.Name)
-			require.Equal(t, step.Nodelet == "", step.Because == "", sc.Name)
-			if step.Because != "" {
-				observed[sc.Kind+" "+step.Because] = true
+			require.Equal(t, step.Nodelet == "", step.DocumentedField == "", sc.Name)
+			if step.DocumentedField != "" {
+				observed[sc.Kind+" "+step.DocumentedField] = true
 			}
 		}
 	}

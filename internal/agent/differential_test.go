@@ -26,8 +26,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// crashing is the version whose containers exit before they become ready.
-const crashing = "bad"
+// crashingVersion is the version whose containers exit before they become ready.
+const crashingVersion = "bad"
 
 type scenario struct {
 	Kind string `json:"-"`
@@ -53,14 +53,14 @@ type scenarioStep struct {
 	Delete bool
 	// Due lets a scheduled time of a CronJob pass, and Missed does so during ten minutes or more of downtime.
 	Due, Missed bool
-	// Hurry ends the step while pods are still terminating.
-	Hurry bool
+	// SkipTerminationWait ends the step while pods are still terminating.
+	SkipTerminationWait bool
 
 	// Kubernetes is the observation in a cluster; see observe.
 	Kubernetes string
-	// Nodelet is nodelet's observation, if it differs. Because names the field under which the guide lists the
+	// Nodelet is nodelet's observation, if it differs. DocumentedField is the field under which the guide lists the
 	// difference.
-	Nodelet, Because string
+	Nodelet, DocumentedField string
 }
 
 func loadScenarios(t *testing.T) []scenario {
@@ -82,7 +82,7 @@ func loadScenarios(t *testing.T) []scenario {
 	return all
 }
 
-func (sc *scenario) batch() bool { return strings.HasSuffix(sc.Kind, "Job") }
+func (sc *scenario) isJobOrCronJob() bool { return strings.HasSuffix(sc.Kind, "Job") }
 
 func apiVersionOf(kind string) string {
 	switch kind {
@@ -111,7 +111,7 @@ func (sc *scenario) minReady(step int) time.Duration {
 }
 
 // manifest returns the workload at a step. A CronJob runs daily at the time of due. With annotate, the version is in a
-// template annotation too, so that nodelet has to replace pods instead of swapping their containers.
+// template annotation too, so that nodelet has to replace pods instead of updating them in place.
 func (sc *scenario) manifest(tb testing.TB, step int, due time.Time, annotate bool) []byte {
 	tb.Helper()
 	spec, version := sc.specAt(step)
@@ -127,7 +127,7 @@ func (sc *scenario) manifest(tb testing.TB, step int, due time.Time, annotate bo
 	if sc.Init {
 		template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: main.Image}}
 	}
-	if sc.batch() {
+	if sc.isJobOrCronJob() {
 		template.Spec.RestartPolicy = cmp.Or(sc.RestartPolicy, corev1.RestartPolicyNever)
 	} else {
 		main.ReadinessProbe = &corev1.Probe{InitialDelaySeconds: 2, PeriodSeconds: 3}
@@ -175,7 +175,7 @@ func availableAt(seen, ready time.Time, minReady time.Duration) time.Time {
 	return seen.Add(max(0, ready.Truncate(time.Second).Add(minReady).Sub(seen)))
 }
 
-func during(at, from, until time.Time) bool {
+func inInterval(at, from, until time.Time) bool {
 	return !from.IsZero() && !at.Before(from) && (until.IsZero() || at.Before(until))
 }
 
@@ -200,7 +200,7 @@ func (sc *scenario) observe(since time.Time, history []*lifespan, pods []corev1.
 		if l.started.After(since) {
 			started, moments = started+1, append(moments, l.started)
 			overlap = overlap || slices.ContainsFunc(history, func(o *lifespan) bool {
-				return o.version != l.version && o.version != crashing && during(l.started, o.started, o.gone)
+				return o.version != l.version && o.version != crashingVersion && inInterval(l.started, o.started, o.gone)
 			})
 		}
 		if l.stopping.After(since) {
@@ -211,20 +211,20 @@ func (sc *scenario) observe(since time.Time, history []*lifespan, pods []corev1.
 	for _, at := range moments {
 		available, count := 0, 0
 		for _, l := range history {
-			if !during(at, l.started, l.gone) {
+			if !inInterval(at, l.started, l.gone) {
 				continue
 			}
-			if during(at, l.available, l.stopping) {
+			if inInterval(at, l.available, l.stopping) {
 				available++
 			}
-			if sc.batch() || during(at, l.started, l.stopping) {
+			if sc.isJobOrCronJob() || inInterval(at, l.started, l.stopping) {
 				count++
 			}
 		}
 		minAvailable, maxPods = min(minAvailable, available), max(maxPods, count)
 	}
 	text := fmt.Sprintf("%v started=%d", final, started)
-	if !sc.batch() {
+	if !sc.isJobOrCronJob() {
 		text += fmt.Sprintf(" available=%d", minAvailable)
 	}
 	if sc.Kind != "CronJob" { // under Replace, the garbage collector races with the next Job
@@ -251,16 +251,16 @@ func changeOrder(since time.Time, history []*lifespan) string {
 		}
 	}
 	rest := slices.SortedFunc(maps.Keys(began), func(a, b string) int { return began[a].Compare(began[b]) })
-	var waves []string
+	var batches []string
 	for len(rest) > 0 {
 		n := 1
-		for n < len(rest) && !slices.ContainsFunc(rest[:n], func(o string) bool { return !during(began[rest[n]], began[o], finished[o]) }) {
+		for n < len(rest) && !slices.ContainsFunc(rest[:n], func(o string) bool { return !inInterval(began[rest[n]], began[o], finished[o]) }) {
 			n++
 		}
 		slices.Sort(rest[:n])
-		waves, rest = append(waves, strings.Join(rest[:n], "+")), rest[n:]
+		batches, rest = append(batches, strings.Join(rest[:n], "+")), rest[n:]
 	}
-	return strings.Join(waves, ",")
+	return strings.Join(batches, ",")
 }
 
 func tagOf(image string) string { return image[strings.LastIndexByte(image, ':')+1:] }

@@ -62,9 +62,9 @@ func TestStateDump(t *testing.T) {
 		require.NotEmpty(s, p.Observed.Containers[0].Hash)
 
 		p = d.Pods[1]
-		require.Equal(s, []string{"pull-image main slow:1 attempt=0"}, p.Plan.Beside)
-		require.Contains(s, p.Doing.Pulling, "main slow:1")
-		require.Empty(s, p.Doing.Batch)
+		require.Equal(s, []string{"pull-image main slow:1 attempt=0"}, p.Plan.Background)
+		require.Contains(s, p.InFlight.Pulling, "main slow:1")
+		require.Empty(s, p.InFlight.Batch)
 
 		// A hung call appears immediately.
 		dumped := func() introspection.Dump { return state(s.Context()).(introspection.Dump) }
@@ -72,10 +72,10 @@ func TestStateDump(t *testing.T) {
 		s.send("file", crash, stuck, newPod("web"))
 		d = dumped()
 		require.Equal(s, "web", d.Pods[2].Name)
-		require.Contains(s, d.Pods[2].Doing.Batch, "create-sandbox attempt=0")
-		require.False(s, d.Pods[2].Doing.Since.IsZero())
+		require.Contains(s, d.Pods[2].InFlight.Batch, "create-sandbox attempt=0")
+		require.False(s, d.Pods[2].InFlight.Since.IsZero())
 		s.advance(2 * time.Minute)
-		require.Empty(s, dumped().Pods[2].Doing.Batch)
+		require.Empty(s, dumped().Pods[2].InFlight.Batch)
 	})
 }
 

@@ -128,7 +128,7 @@ func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 	app := newWebApp(g.pick("Deployment", "StatefulSet", "DaemonSet")).edit(setup)
 	app.replicas += g.Int32N(2)
 	history := []string{fmt.Sprintf("repeat with -equal.seed=%d -equal.n=1\n%s of %d: %s", seed, app.kind, app.replicas, setup)}
-	withWebApp(t, app, func(r *webRig) {
+	withWebApp(t, app, func(r *webFixture) {
 		for range 4 {
 			uid := r.uid("web-0")
 			history = append(history, "> "+g.change(app))

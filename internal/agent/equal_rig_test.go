@@ -202,16 +202,16 @@ func (w *webApp) manifests(s *testAgent) objects.Set {
 	return set
 }
 
-// webRig runs a webApp on a whole agent.
-type webRig struct {
+// webFixture runs a webApp on a whole agent.
+type webFixture struct {
 	*testAgent
 	app *webApp
 }
 
 // withWebApp starts the app on a new agent. Memory emptyDirs and subPaths need inMountNamespace.
-func withWebApp(t *testing.T, app *webApp, test func(r *webRig)) {
+func withWebApp(t *testing.T, app *webApp, test func(r *webFixture)) {
 	t.Helper()
-	r := &webRig{app: app}
+	r := &webFixture{app: app}
 	programs := map[string]fakecri.Program{"init": r.program, "proxy": r.program, "main": r.program, "helper": r.program, "log": r.program}
 	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) {
 		r.testAgent = s
@@ -225,23 +225,23 @@ func withWebApp(t *testing.T, app *webApp, test func(r *webRig)) {
 	})
 }
 
-func (r *webRig) configureRuntimeClass() {
+func (r *webFixture) configureRuntimeClass() {
 	overhead := config.RuntimeOverhead{PodFixed: map[string]string{"cpu": r.app.overhead}}
 	r.cfg.RuntimeClasses = []config.RuntimeClass{{Name: "vm", Handler: "other", Overhead: overhead}}
 	r.restart()
 }
 
 // begin delivers edits without waiting for the rollout.
-func (r *webRig) begin(edits string) { r.sendSet(r.app.edit(edits).manifests(r.testAgent)) }
+func (r *webFixture) begin(edits string) { r.sendSet(r.app.edit(edits).manifests(r.testAgent)) }
 
-func (r *webRig) apply(edits string) {
+func (r *webFixture) apply(edits string) {
 	r.begin(edits)
 	r.advance(90 * time.Second)
 }
 
 // program writes its image name and its startup environment and files to each writable emptyDir, unless already
 // written. It crashes if its tag is "bad" or its memory limit at startup is below 32Mi, and takes 2 s to stop.
-func (r *webRig) program(ctx context.Context, p *fakecri.Process) int {
+func (r *webFixture) program(ctx context.Context, p *fakecri.Process) int {
 	created := r.created(p.UID, p.Name, p.Attempt)
 	image := created.GetAnnotations()[convert.AnnotationContainerImage]
 	input := fmt.Append(nil, image, " ", p.Env)
@@ -274,7 +274,7 @@ func (r *webRig) program(ctx context.Context, p *fakecri.Process) int {
 	return 0
 }
 
-func (r *webRig) created(uid, name string, attempt uint32) *runtimeapi.ContainerConfig {
+func (r *webFixture) created(uid, name string, attempt uint32) *runtimeapi.ContainerConfig {
 	for _, c := range slices.Backward(r.calls("CreateContainer", "")) {
 		if c.UID == uid && c.Container == name && c.Attempt == attempt {
 			return c.Request.(*runtimeapi.CreateContainerRequest).GetConfig()
@@ -302,7 +302,7 @@ func contentOf(path string) string {
 }
 
 // observedState returns the state of all pods in the runtime and the file system, keyed by "POD CONTAINER ASPECT".
-func (r *webRig) observedState() map[string]string {
+func (r *webFixture) observedState() map[string]string {
 	state := map[string]string{}
 	for _, p := range r.a.Pods(r.Context()).Items {
 		state[p.Name] = fmt.Sprint(p.Labels, p.Status.Phase, p.Status.QOSClass, *p.Spec.Priority, p.Spec.Overhead.Cpu())
@@ -340,7 +340,7 @@ func (r *webRig) observedState() map[string]string {
 	return state
 }
 
-func (r *webRig) addMountState(state map[string]string, at string, m *runtimeapi.Mount) {
+func (r *webFixture) addMountState(state map[string]string, at string, m *runtimeapi.Mount) {
 	path := m.GetContainerPath()
 	if path == "/etc/hosts" { // contains the IP address
 		return
@@ -359,7 +359,7 @@ func (r *webRig) addMountState(state map[string]string, at string, m *runtimeapi
 func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history string) {
 	t.Helper()
 	var want map[string]string
-	withWebApp(t, app, func(r *webRig) { want = r.observedState() })
+	withWebApp(t, app, func(r *webFixture) { want = r.observedState() })
 	require.Equal(t, "CONTAINER_RUNNING", want["web-0 main state"], history)
 	all := maps.Clone(want)
 	maps.Copy(all, got)
@@ -375,7 +375,7 @@ func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history
 }
 
 // actions applies edits, and returns for each disturbed pod "replace", or the containers that were started or resized.
-func (r *webRig) actions(edits string) map[string]string {
+func (r *webFixture) actions(edits string) map[string]string {
 	before := len(r.cri.Calls())
 	r.apply(edits)
 	verbs := map[string]string{"RunPodSandbox": "replace", "StartContainer": "start ", "UpdateContainerResources": "resize "}

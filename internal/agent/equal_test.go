@@ -55,15 +55,15 @@ func TestSmallestAction(t *testing.T) {
 		{"outdated Secret", "env init secret", "value b, " + image, "replace", "init has outdated values"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			requireAction(t, newWebApp("StatefulSet").edit(c.setup), func(*webRig) {}, c.edit, c.action, c.reason)
+			requireAction(t, newWebApp("StatefulSet").edit(c.setup), func(*webFixture) {}, c.edit, c.action, c.reason)
 		})
 	}
 }
 
-func requireAction(t *testing.T, app *webApp, prepare func(r *webRig), edit, action, reason string) {
+func requireAction(t *testing.T, app *webApp, prepare func(r *webFixture), edit, action, reason string) {
 	t.Helper()
 	var state map[string]string
-	withWebApp(t, app, func(r *webRig) {
+	withWebApp(t, app, func(r *webFixture) {
 		prepare(r)
 		require.Equal(r, action, r.actions(edit)["web-0"])
 		if action == "replace" {
@@ -76,43 +76,43 @@ func requireAction(t *testing.T, app *webApp, prepare func(r *webRig), edit, act
 
 // A change outside the template disturbs no pod, but the next edit must catch up with it.
 func TestEditCatchesUpWithOtherObjects(t *testing.T) {
-	for reason, change := range map[string]func(r *webRig){
-		"PriorityClass":   func(r *webRig) { r.app.priority = 5 },
-		"RuntimeClass":    func(r *webRig) { r.app.overhead = "20m"; r.configureRuntimeClass() },
-		"outdated values": func(r *webRig) { r.app.value = "b" },
-		"another revision of SidecarSet": func(r *webRig) {
+	for reason, change := range map[string]func(r *webFixture){
+		"PriorityClass":   func(r *webFixture) { r.app.priority = 5 },
+		"RuntimeClass":    func(r *webFixture) { r.app.overhead = "20m"; r.configureRuntimeClass() },
+		"outdated values": func(r *webFixture) { r.app.value = "b" },
+		"another revision of SidecarSet": func(r *webFixture) {
 			r.app.sidecarSet = strings.Replace(r.app.sidecarSet, "log:1", "log:2", 1) + "\nupdateStrategy: {type: NotUpdate}"
 		},
 	} {
 		t.Run(reason, func(t *testing.T) {
 			app := newWebApp("Deployment").edit("label logs v2, env helper config")
 			app.Spec.RuntimeClassName = new("vm")
-			requireAction(t, app, func(r *webRig) { change(r); require.Empty(r, r.actions("")) }, "image main 2", "replace", reason)
+			requireAction(t, app, func(r *webFixture) { change(r); require.Empty(r, r.actions("")) }, "image main 2", "replace", reason)
 		})
 	}
 }
 
 // The second edit arrives while main is stopping and its successor is already created.
-func TestEditDuringSwap(t *testing.T) {
+func TestEditDuringInPlaceUpdate(t *testing.T) {
 	for edit, action := range map[string]string{
 		"image main 1": "start main", "image main 3": "start main", "label tier v2": "start main", "label release r2": "start main",
 		"value b, image main 3": "start main", "value b, label release r2": "replace",
 	} {
 		t.Run(edit, func(t *testing.T) {
 			app := newWebApp("StatefulSet").edit("env main config, env main tier, mount main disk")
-			requireAction(t, app, func(r *webRig) { r.begin("image main 2") }, edit, action, "main has outdated values")
+			requireAction(t, app, func(r *webFixture) { r.begin("image main 2") }, edit, action, "main has outdated values")
 		})
 	}
 }
 
-func TestSwapKeepsEmptyDirs(t *testing.T) {
+func TestInPlaceUpdateKeepsEmptyDirs(t *testing.T) {
 	const setup = "mount main disk-main, mount main disk, mount helper disk"
 	for name, app := range map[string]*webApp{
 		"annotation": newWebApp("Deployment").edit(setup + ", annotate " + pod.KeepEmptyDirsAnnotation + " true"),
 		"bare Pod":   newWebApp("Pod").edit(setup),
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebApp(t, app, func(r *webRig) {
+			withWebApp(t, app, func(r *webFixture) {
 				require.Equal(r, "start main", r.actions("image main 2")["web-0"])
 				require.Contains(r, r.observedState()["web-0 main /disk-main"], "main=main:1")
 				require.Contains(r, r.observedState()["web-0 main /disk"], "main=main:1")
@@ -120,7 +120,7 @@ func TestSwapKeepsEmptyDirs(t *testing.T) {
 		})
 	}
 	t.Run("SidecarSet update", func(t *testing.T) {
-		withWebApp(t, newWebApp("Deployment").edit("sidecar disk, label logs v2"), func(r *webRig) {
+		withWebApp(t, newWebApp("Deployment").edit("sidecar disk, label logs v2"), func(r *webFixture) {
 			r.app.sidecarSet = strings.Replace(r.app.sidecarSet, "log:1", "log:2", 1)
 			require.Equal(r, map[string]string{"web-0": "start log"}, r.actions(""))
 			require.Contains(r, r.observedState()["web-0 log /disk"], "log=log:1")
@@ -129,7 +129,7 @@ func TestSwapKeepsEmptyDirs(t *testing.T) {
 }
 
 func TestRestartKeepsEmptyDirs(t *testing.T) {
-	withWebApp(t, newWebApp("StatefulSet").edit("mount main disk, env main tier"), func(r *webRig) {
+	withWebApp(t, newWebApp("StatefulSet").edit("mount main disk, env main tier"), func(r *webFixture) {
 		r.apply("image main 2")
 		r.touch("web-0", "main", "/disk/cache")
 		r.crash("web-0")
@@ -142,7 +142,7 @@ func TestRestartKeepsEmptyDirs(t *testing.T) {
 }
 
 func TestBarePodKeepsItsStartValues(t *testing.T) {
-	withWebApp(t, newWebApp("Pod").edit("env main tier, env main limits.memory"), func(r *webRig) {
+	withWebApp(t, newWebApp("Pod").edit("env main tier, env main limits.memory"), func(r *webFixture) {
 		require.Equal(r, "resize main", r.actions("label tier v2, label logs v2, limit main memory 64Mi")["web-0"])
 	})
 }
@@ -155,7 +155,7 @@ func TestFirstPodProvesLowerMemoryLimit(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			app := newWebApp(kind)
 			app.replicas = 3
-			withWebApp(t, app, func(r *webRig) {
+			withWebApp(t, app, func(r *webFixture) {
 				require.Equal(r, want, r.actions("limit main memory 64Mi"))
 				require.Len(r, r.actions("limit main memory 20Mi"), 1, "the program can run with this limit, but not start")
 				require.Regexp(r, `memory_limit_in_bytes: ?67108864`, r.observedState()["web-1 main resources"])
@@ -164,7 +164,7 @@ func TestFirstPodProvesLowerMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestSwapsFollowLaunchPriority(t *testing.T) {
+func TestInPlaceUpdatesFollowLaunchPriority(t *testing.T) {
 	const setup = "set helper KRUISE_CONTAINER_PRIORITY 10"
 	probed := newWebApp("Pod").edit(setup + ", annotate nodelet.dev/swap-order serial")
 	probed.container("helper").ReadinessProbe = &corev1.Probe{
@@ -172,7 +172,7 @@ func TestSwapsFollowLaunchPriority(t *testing.T) {
 	}
 	for name, app := range map[string]*webApp{"serial with a probe": probed, "workload": newWebApp("StatefulSet").edit(setup)} {
 		t.Run(name, func(t *testing.T) {
-			withWebApp(t, app, func(r *webRig) {
+			withWebApp(t, app, func(r *webFixture) {
 				require.Equal(r, "start helper, start main", r.actions("image main 2, image helper 2")["web-0"])
 				start, stop := r.calls("StartContainer", "web-0")[4], r.calls("StopContainer", "web-0")[1]
 				require.Equal(r, []string{"helper", "main"}, []string{start.Container, stop.Container})
@@ -191,7 +191,7 @@ func TestSwapsFollowLaunchPriority(t *testing.T) {
 }
 
 // restartFromEarlierRelease removes the parts of container hashes and revision IDs that earlier releases did not write.
-func (r *webRig) restartFromEarlierRelease() {
+func (r *webFixture) restartFromEarlierRelease() {
 	require.NoError(r, r.a.stop())
 	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
 		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
@@ -212,7 +212,7 @@ func (r *webRig) restartFromEarlierRelease() {
 func TestUpgradeRestartsNoWorkload(t *testing.T) {
 	for _, kind := range []string{"Deployment", "StatefulSet", "DaemonSet"} {
 		t.Run(kind, func(t *testing.T) {
-			requireAction(t, newWebApp(kind).edit("env main tier, mount main disk"), func(r *webRig) {
+			requireAction(t, newWebApp(kind).edit("env main tier, mount main disk"), func(r *webFixture) {
 				r.restartFromEarlierRelease()
 				r.apply("")
 				require.Len(r, r.calls("CreateContainer", ""), 4)
@@ -226,7 +226,7 @@ func TestUpgradeRestartsNoWorkload(t *testing.T) {
 func TestUpgradeRemembersRollback(t *testing.T) {
 	app := newWebApp("Deployment")
 	app.Spec.HostNetwork = true // no surge pod
-	withWebApp(t, app, func(r *webRig) {
+	withWebApp(t, app, func(r *webFixture) {
 		r.apply("image main bad")
 		r.advance(11 * time.Minute)
 		id := r.containerID("web-0", "main")

@@ -14,33 +14,33 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// metaBoot is the store key for the last boot ID.
-const metaBoot = "bootID"
+// bootIDKey is the store key for the last boot ID.
+const bootIDKey = "bootID"
 
 // newEvents loads the stored event log and records the startup events.
-func newEvents(facts node.Facts, version string, db *store.Store, count func(kind, reason string)) *events.Log {
-	log := events.NewLog("nodelet", facts.Name)
+func newEvents(nodeInfo node.Facts, version string, db *store.Store, count func(kind, reason string)) *events.Log {
+	log := events.NewLog("nodelet", nodeInfo.Name)
 	log.Observe(count)
 	if err := log.Load(db); err != nil {
 		klog.ErrorS(err, "Cannot load some stored events")
 	}
 	log.Node(corev1.EventTypeNormal, "Starting", "Starting nodelet "+version)
-	boot, err := db.Meta(metaBoot)
-	if err == nil && len(boot) > 0 && string(boot) != facts.BootID {
-		log.Node(corev1.EventTypeWarning, "Rebooted", fmt.Sprintf("The machine has been rebooted, boot id: %s", facts.BootID))
+	boot, err := db.Meta(bootIDKey)
+	if err == nil && len(boot) > 0 && string(boot) != nodeInfo.BootID {
+		log.Node(corev1.EventTypeWarning, "Rebooted", fmt.Sprintf("The machine has been rebooted, boot id: %s", nodeInfo.BootID))
 	}
-	if err == nil && string(boot) != facts.BootID {
-		err = db.Async().PutMeta(metaBoot, []byte(facts.BootID))
+	if err == nil && string(boot) != nodeInfo.BootID {
+		err = db.Async().PutMeta(bootIDKey, []byte(nodeInfo.BootID))
 	}
 	if err != nil {
 		klog.ErrorS(err, "Cannot load or store the boot ID")
 	}
-	recordSwap(log, facts.SwapBytes, volumes.SupportsNoSwap())
+	warnIfSecretsCanSwap(log, nodeInfo.SwapBytes, volumes.SupportsNoSwap())
 	return log
 }
 
-// recordSwap warns if Secrets and other memory-backed volumes can be swapped to disk.
-func recordSwap(log *events.Log, swapBytes int64, noswap bool) {
+// warnIfSecretsCanSwap warns if Secrets and other memory-backed volumes can be swapped to disk.
+func warnIfSecretsCanSwap(log *events.Log, swapBytes int64, noswap bool) {
 	if swapBytes > 0 && !noswap {
 		log.Node(corev1.EventTypeWarning, "PossibleMemoryBackedVolumesOnDisk",
 			"Swap is enabled and the kernel lacks the tmpfs noswap option, so Secrets may be written to disk; "+

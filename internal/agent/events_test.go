@@ -26,7 +26,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 		require.Zero(t, s.eventCounts("edge")["Rebooted"])
 
 		s.stop()
-		s.a.components.Facts.BootID = "the one before"
+		s.a.components.NodeInfo.BootID = "the one before"
 		require.NoError(t, os.Rename(filepath.Join(s.cfg.RootDirectory, stateFile), filepath.Join(s.cfg.RootDirectory, "kept")))
 		s.start()
 		require.Equal(t, 1, s.eventCounts("edge")["Starting"], "a new state file starts a new event log")
@@ -36,7 +36,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 // A reboot causes exactly one event.
 func TestRebooted(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
-		require.NoError(t, s.a.store.PutMeta(metaBoot, []byte("the boot before")))
+		require.NoError(t, s.a.store.PutMeta(bootIDKey, []byte("the boot before")))
 		s.restart()
 		require.Equal(t, 1, s.eventCounts("edge")["Rebooted"])
 		s.restart()
@@ -47,10 +47,10 @@ func TestRebooted(t *testing.T) {
 // The swap warning appears only if Secrets can be swapped to disk.
 func TestSwapWarning(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
-		recordSwap(s.a.events, 0, false)
-		recordSwap(s.a.events, 1, true)
+		warnIfSecretsCanSwap(s.a.events, 0, false)
+		warnIfSecretsCanSwap(s.a.events, 1, true)
 		require.Zero(t, s.eventCounts("edge")["PossibleMemoryBackedVolumesOnDisk"])
-		recordSwap(s.a.events, 1, false)
+		warnIfSecretsCanSwap(s.a.events, 1, false)
 		require.Equal(t, 1, s.eventCounts("edge")["PossibleMemoryBackedVolumesOnDisk"])
 	})
 }

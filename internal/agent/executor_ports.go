@@ -43,7 +43,7 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 			n.ports.Adopt(p)
 		}
 	}
-	n.activity.Begin(p.UID, podsync.Stored(p, rec).Status.Phase)
+	n.activity.TrackPod(p.UID, podsync.Stored(p, rec).Status.Phase)
 	return n.logs.CountAttempts(p, rec)
 }
 

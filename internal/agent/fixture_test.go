@@ -63,9 +63,9 @@ func withAgent(t *testing.T, cri fakecri.Options, sources []string, test func(s 
 func (s *testAgent) start() {
 	s.Helper()
 	if s.clock == nil { // the real boot clock does not follow virtual time
-		facts, err := node.Read("")
+		nodeInfo, err := node.Read("")
 		require.NoError(s, err)
-		clock, err := node.NewClock(facts.BootID)
+		clock, err := node.NewClock(nodeInfo.BootID)
 		require.NoError(s, err)
 		s.clock = &clock
 	}

@@ -193,9 +193,9 @@ func TestWithoutRuntime(t *testing.T) {
 		st := s.a.Status(context.Background())
 		require.Empty(s, st.Runtime.Problem)
 		require.Equal(s, "pod cgroups are disabled: cgroupsPerQOS is false", st.Cgroups.Problem, "the test agent has cgroups disabled")
-		require.Equal(s, s.a.components.Facts.Capacity, st.Capacity)
+		require.Equal(s, s.a.components.NodeInfo.Capacity, st.Capacity)
 		require.Equal(s, int64(s.a.cfg.MaxPods), st.Allocatable.Pods().Value())
-		require.NotContains(s, s.a.components.Facts.Allocatable, corev1.ResourcePods, "the response is a copy")
+		require.NotContains(s, s.a.components.NodeInfo.Allocatable, corev1.ResourcePods, "the response is a copy")
 	})
 }
 

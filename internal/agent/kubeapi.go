@@ -17,20 +17,20 @@ func (a *Agent) openKubeAPI() {
 	if a.cfg.JoinsCluster() {
 		return
 	}
-	a.kubeAPIGate = access.Open(a.backends.ctx, access.Options{
-		Store: a.store, NodeName: a.components.Facts.Name, HostIPs: a.components.Network.NodeIPs, NewHandler: a.newKubeAPI,
-		Report: a.recordListening("KubeAPI", "The Kubernetes API is served"),
+	a.kubeAPIServer = access.Open(a.backends.ctx, access.Options{
+		Store: a.store, NodeName: a.components.NodeInfo.Name, HostIPs: a.components.Network.NodeIPs, NewHandler: a.newKubeAPI,
+		Report: a.listenerEventRecorder("KubeAPI", "The Kubernetes API is served"),
 	})
 	a.backends.run("kubeapi", func(ctx context.Context) error {
 		<-ctx.Done()
-		a.kubeAPIGate.Close()
+		a.kubeAPIServer.Close()
 		return nil
 	})
 	if gate := a.components.PodAPI; gate != nil {
 		a.backends.run("pod API", func(ctx context.Context) error {
 			// The node's addresses change, so the listener binds all and checks the client's instead.
 			gate.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
-				a.recordListening("PodAPI", "The Kubernetes API is served to pods"))
+				a.listenerEventRecorder("PodAPI", "The Kubernetes API is served to pods"))
 			return nil
 		})
 	}
@@ -40,15 +40,15 @@ func (a *Agent) openKubeAPI() {
 func (a *Agent) podAPIHosts() []string {
 	return append([]string{
 		"kubernetes", "kubernetes.default", "kubernetes.default.svc", strings.TrimRight("kubernetes.default.svc."+a.cfg.ClusterDomain, "."),
-		a.services.APIService().Spec.ClusterIP, a.services.APIAddress().String(), a.Facts.Name, "localhost", "127.0.0.1",
+		a.services.APIService().Spec.ClusterIP, a.services.APIAddress().String(), a.NodeInfo.Name, "localhost", "127.0.0.1",
 	}, a.components.Network.NodeIPs()...)
 }
 
 // Status adds the listeners of the Kubernetes API to the agent's status.
 func (a *Agent) Status(ctx context.Context) agentapi.Status {
 	out := a.api.Status(ctx)
-	if a.kubeAPIGate != nil {
-		out.KubeAPI = agentapi.ListenerState{Address: a.kubeAPIGate.Address(), Problem: a.kubeAPIGate.Problem()}
+	if a.kubeAPIServer != nil {
+		out.KubeAPI = agentapi.ListenerState{Address: a.kubeAPIServer.Address(), Problem: a.kubeAPIServer.Problem()}
 	}
 	if gate := a.components.PodAPI; gate != nil {
 		service := a.services.APIService().Spec
@@ -69,18 +69,18 @@ func (a *Agent) Status(ctx context.Context) agentapi.Status {
 
 // EnableKubeAPI implements server.Credentials.
 func (a *Agent) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, error) {
-	if a.kubeAPIGate == nil {
+	if a.kubeAPIServer == nil {
 		return nil, clusterNodeError()
 	}
-	return a.kubeAPIGate.Enable(address, view)
+	return a.kubeAPIServer.Enable(address, view)
 }
 
 // DisableKubeAPI implements server.Credentials.
 func (a *Agent) DisableKubeAPI() error {
-	if a.kubeAPIGate == nil {
+	if a.kubeAPIServer == nil {
 		return clusterNodeError()
 	}
-	return a.kubeAPIGate.Disable()
+	return a.kubeAPIServer.Disable()
 }
 
 func clusterNodeError() error {

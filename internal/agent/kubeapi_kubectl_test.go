@@ -20,14 +20,14 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// kubectlRig is an agent with a manifest directory and a fake runtime, in real time.
-type kubectlRig struct {
+// kubectlFixture is an agent with a manifest directory and a fake runtime, in real time.
+type kubectlFixture struct {
 	dir, manifest, kubectl, url string
 }
 
-func newKubectlRig(t *testing.T) *kubectlRig {
+func newKubectlRig(t *testing.T) *kubectlFixture {
 	t.Helper()
-	r := &kubectlRig{dir: t.TempDir(), kubectl: filepath.Join(controlplane.FindForTest(t, "../.."), "kubectl")}
+	r := &kubectlFixture{dir: t.TempDir(), kubectl: filepath.Join(controlplane.FindForTest(t, "../.."), "kubectl")}
 	cfg := config.Default()
 	cfg.RootDirectory, cfg.PodLogsDir, cfg.StaticPodPath = filepath.Join(r.dir, "root"), filepath.Join(r.dir, "logs"), filepath.Join(r.dir, "manifests")
 	cfg.NodeName, cfg.RegistryPullQPS, cfg.ContainerRuntimeEndpoint = "edge", new(int32(0)), "memory"
@@ -58,13 +58,13 @@ func newKubectlRig(t *testing.T) *kubectlRig {
 }
 
 // command splits args at spaces. A later --token replaces the administrator's.
-func (r *kubectlRig) command(ctx context.Context, args string) *exec.Cmd {
+func (r *kubectlFixture) command(ctx context.Context, args string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, r.kubectl, strings.Fields("--insecure-skip-tls-verify --token=admin --server="+r.url+" "+args)...)
 	cmd.Env = []string{"HOME=" + r.dir}
 	return cmd
 }
 
-func (r *kubectlRig) run(t *testing.T, args string) (string, error) {
+func (r *kubectlFixture) run(t *testing.T, args string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -19,7 +19,7 @@ func TestKubeAPIServesPassiveObjectsAfterAnOfflineRestart(t *testing.T) {
 ---
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /d}}}
 `))
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.sendSet(objects.Set{Source: "file", Objects: append(m.Objects, m.Passive...)})
 		r.restart()
 		api := r.a.newKubeAPI(r.Context())

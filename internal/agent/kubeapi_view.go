@@ -50,7 +50,7 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
 	created, _ := fileTimes(a.cfg.RootDirectory)
 	k := &kubeView{a: a, created: metav1.NewTime(created)}
-	k.node.System, k.node.Port = registration.SystemInfo("/", a.Facts, version), a.services.APIPort
+	k.node.System, k.node.Port = registration.SystemInfo("/", a.NodeInfo, version), a.services.APIPort
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
 		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
@@ -83,9 +83,9 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 		host.Sleep(ctx, 50*time.Millisecond)
 	}
 	in := apiview.Input{
-		Node:    k.describeNode(ctx),
-		Written: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
-		Binding: func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
+		Node:               k.describeNode(ctx),
+		ManifestChangeTime: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
+		Binding:            func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
 	}
 	a.WaitForSync(ctx)
 	snapshot := a.Snapshot()
@@ -100,7 +100,7 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 	if endpoints := a.services.APIEndpoints(); endpoints != nil {
 		in.Objects = append(in.Objects, endpoints)
 	}
-	in.Passive = a.components.Objects.Passive()
+	in.StoredOnly = a.components.Objects.Passive()
 	for _, s := range snapshot.SidecarSets {
 		in.Objects = append(in.Objects, s.Object())
 	}
@@ -122,10 +122,10 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 	c := a.Current.Load()
 	in.HostIPs = a.components.Network.NodeIPs()
-	in.Facts, in.MaxPods, in.Pressures = a.NodeFacts(), c.MaxPods, a.Pressures()
+	in.Facts, in.MaxPods, in.Pressures = a.NodeInfoWithDevices(), c.MaxPods, a.Pressures()
 	return corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: a.Facts.Name, Labels: nodeLabels(c.NodeLabels, a.Facts.Name), CreationTimestamp: k.created},
-		Spec:       corev1.NodeSpec{Unschedulable: a.Suspended() != ""},
+		ObjectMeta: metav1.ObjectMeta{Name: a.NodeInfo.Name, Labels: nodeLabels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created},
+		Spec:       corev1.NodeSpec{Unschedulable: a.SuspensionReason() != ""},
 		Status:     registration.Status(*in),
 	}
 }

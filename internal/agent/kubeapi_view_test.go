@@ -64,7 +64,7 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				api := r.a.newKubeAPI(r.Context())
 				for _, version := range []string{"1", "2"} {
 					// The old container stays ready during the pull.
@@ -88,7 +88,7 @@ func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
 }
 
 func TestKubeAPIReportsMissedProgressDeadline(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		api := r.a.newKubeAPI(r.Context())
 		get := func() appsv1.Deployment {
 			return apiGet[appsv1.Deployment](r.testAgent, api, "/apis/apps/v1/namespaces/shop/deployments/web")

@@ -26,9 +26,9 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// membership connects the node to a cluster. On a standalone node, source is nil and it does nothing.
-type membership struct {
-	shared
+// clusterMembership connects the node to a cluster. On a standalone node, source is nil and it does nothing.
+type clusterMembership struct {
+	commonDeps
 	statsSource *stats.Machine
 	source      *cluster.Source
 	reporter    *cluster.Reporter
@@ -41,18 +41,18 @@ type membership struct {
 }
 
 // newMembership returns the configured membership. Nothing is sent before Run.
-func newMembership(r shared, statsSource *stats.Machine) *membership {
-	m := &membership{shared: r, statsSource: statsSource}
-	if r.StartupConfig.JoinsCluster() {
-		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
-		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
-		r.Pods.OnUpdate(m.reporter.Put)
+func newMembership(deps commonDeps, statsSource *stats.Machine) *clusterMembership {
+	m := &clusterMembership{commonDeps: deps, statsSource: statsSource}
+	if deps.StartupConfig.JoinsCluster() {
+		m.source, m.connected = cluster.NewSource(deps.NodeInfo.Name), make(chan struct{})
+		m.reporter = cluster.NewReporter(m.source, func() bool { return deps.Pods.Sources().Complete() })
+		deps.Pods.OnUpdate(m.reporter.Put)
 	}
 	return m
 }
 
 // Source describes the cluster source for status output. joins is false on a standalone node.
-func (m *membership) Source() (source introspection.Source, joins bool) {
+func (m *clusterMembership) Source() (source introspection.Source, joins bool) {
 	if m.source == nil {
 		return source, false
 	}
@@ -60,7 +60,7 @@ func (m *membership) Source() (source introspection.Source, joins bool) {
 }
 
 // RunSource delivers the pods bound to this node until ctx is done.
-func (m *membership) RunSource(ctx context.Context, out chan<- objects.Set) error {
+func (m *clusterMembership) RunSource(ctx context.Context, out chan<- objects.Set) error {
 	select {
 	case <-ctx.Done():
 		return nil
@@ -70,14 +70,14 @@ func (m *membership) RunSource(ctx context.Context, out chan<- objects.Set) erro
 }
 
 // Deleted reports that a pod has been removed from the node.
-func (m *membership) Deleted(p *corev1.Pod) {
+func (m *clusterMembership) Deleted(p *corev1.Pod) {
 	if m.source != nil {
 		m.reporter.Deleted(p)
 	}
 }
 
 // Forget stops reporting the status of a pod.
-func (m *membership) Forget(uid types.UID) {
+func (m *clusterMembership) Forget(uid types.UID) {
 	if m.source != nil {
 		m.reporter.Forget(uid)
 	}
@@ -91,10 +91,10 @@ func credentials(c *config.Configuration, node string) certificates.Credentials 
 }
 
 // connect retries until the node has credentials and a client. It returns nil if ctx is done first.
-func (m *membership) connect(ctx context.Context) *certificates.Connection {
+func (m *clusterMembership) connect(ctx context.Context) *certificates.Connection {
 	report := m.newErrorReporter("Cannot join the cluster")
 	for {
-		conn, err := credentials(&m.StartupConfig, m.Facts.Name).Connect(ctx)
+		conn, err := credentials(&m.StartupConfig, m.NodeInfo.Name).Connect(ctx)
 		if err == nil {
 			m.client, err = kubeclient.New(conn.Config(), "nodelet/"+m.Version)
 		}
@@ -114,7 +114,7 @@ func (m *membership) connect(ctx context.Context) *certificates.Connection {
 const joinRetryPeriod = 5 * time.Second
 
 // newErrorReporter returns a function that records an error unless it equals the previous one.
-func (m *membership) newErrorReporter(message string) func(error) {
+func (m *clusterMembership) newErrorReporter(message string) func(error) {
 	return host.OnNewError(func(err error) {
 		klog.ErrorS(err, message+"; trying again")
 		m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", message+": "+err.Error())
@@ -122,12 +122,12 @@ func (m *membership) newErrorReporter(message string) func(error) {
 }
 
 // systemInfo returns the names and versions of the machine and its software.
-func (m *membership) systemInfo() corev1.NodeSystemInfo {
-	return registration.SystemInfo("/", m.Facts, m.version.String())
+func (m *clusterMembership) systemInfo() corev1.NodeSystemInfo {
+	return registration.SystemInfo("/", m.NodeInfo, m.version.String())
 }
 
 // Run reports status and events to the cluster and serves the kubelet API until ctx is done.
-func (m *membership) Run(ctx context.Context, a api) error {
+func (m *clusterMembership) Run(ctx context.Context, a api) error {
 	if m.source == nil {
 		return nil
 	}
@@ -156,12 +156,12 @@ func (m *membership) Run(ctx context.Context, a api) error {
 }
 
 // rotateClientCertificate renews the client certificate, which may be nil, if that is configured.
-func (m *membership) rotateClientCertificate(ctx context.Context, cert *certificates.Certificate) {
+func (m *clusterMembership) rotateClientCertificate(ctx context.Context, cert *certificates.Certificate) {
 	switch {
 	case !m.StartupConfig.RotateCertificates:
 	case cert == nil:
 		m.Events.Node(corev1.EventTypeWarning, "CertificateNotRotated", "rotateCertificates has no effect: kubeconfig "+
-			m.StartupConfig.Kubeconfig+" has no client certificate of user system:node:"+m.Facts.Name)
+			m.StartupConfig.Kubeconfig+" has no client certificate of user system:node:"+m.NodeInfo.Name)
 	default:
 		m.Metrics.WatchCertificate(metrics.CertificateClient, cert.NotAfter)
 		cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateClient) }
@@ -169,12 +169,12 @@ func (m *membership) rotateClientCertificate(ctx context.Context, cert *certific
 	}
 }
 
-// metaEvents is the store key for the revision of the last event sent to the cluster.
-const metaEvents store.Value[uint64] = "clusterEvents"
+// sentEventRevisionKey is the store key for the revision of the last event sent to the cluster.
+const sentEventRevisionKey store.Value[uint64] = "clusterEvents"
 
 // lastSentRevision returns the revision of the last event sent to the cluster.
-func (m *membership) lastSentRevision() uint64 {
-	sent, err := metaEvents.Load(m.Store)
+func (m *clusterMembership) lastSentRevision() uint64 {
+	sent, err := sentEventRevisionKey.Load(m.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot determine the last event sent to the cluster; resending all events")
 	}
@@ -184,8 +184,8 @@ func (m *membership) lastSentRevision() uint64 {
 	return sent
 }
 
-func (m *membership) saveSentRevision(revision uint64) {
-	if err := metaEvents.Save(m.Store.Async(), revision); err != nil {
+func (m *clusterMembership) saveSentRevision(revision uint64) {
+	if err := sentEventRevisionKey.Save(m.Store.Async(), revision); err != nil {
 		klog.ErrorS(err, "Cannot store the revision of the last event sent to the cluster")
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // watchMetrics adds the series that a cluster's monitoring expects from a kubelet.
-func (m *membership) watchMetrics(ctx context.Context, usage *stats.Provider) {
+func (m *clusterMembership) watchMetrics(ctx context.Context, usage *stats.Provider) {
 	m.client.Observe(m.Metrics.Request)
 	cgroups.NewMeter(m.statsSource.Cgroups).Observe(m.Metrics.CgroupOperation)
 	m.Metrics.WatchVersion(m.version.String)
@@ -24,7 +24,7 @@ func (m *membership) watchMetrics(ctx context.Context, usage *stats.Provider) {
 }
 
 // measureClaims lists each mounted claim once, however many pods share it.
-func (m *membership) measureClaims(ctx context.Context, usage *stats.Provider) []metrics.Claim {
+func (m *clusterMembership) measureClaims(ctx context.Context, usage *stats.Provider) []metrics.Claim {
 	var pods []corev1.Pod
 	for _, r := range m.Pods.Started() {
 		pods = append(pods, *r.Pod)
@@ -50,7 +50,7 @@ func (a mirroredAPI) ProbeMetrics() http.Handler {
 		names := map[types.NamespacedName]string{}
 		for _, r := range a.Cache.Started() {
 			if !pod.FromCluster(r.Pod) {
-				names[pod.KeyOf(r.Pod)] = pod.MirrorName(r.Pod.Name, a.Facts.Name)
+				names[pod.KeyOf(r.Pod)] = pod.MirrorName(r.Pod.Name, a.NodeInfo.Name)
 			}
 		}
 		return names

@@ -15,12 +15,12 @@ import (
 )
 
 // register maintains the Node object and its Lease until ctx is done.
-func (m *membership) register(ctx context.Context, a api) error {
+func (m *clusterMembership) register(ctx context.Context, a api) error {
 	c := m.StartupConfig
 	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
 	network := podNetwork{runtime: a.client, events: m.Events}
 	return registration.New(registration.Options{
-		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
+		Client: m.client, Events: m.Events, Name: m.NodeInfo.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportPeriod: c.NodeStatusReportFrequency.Duration, Describe: describe,
 		Changed: m.NodeChanged, Flush: m.CSI.storage.Flush,
@@ -55,7 +55,7 @@ func (n *podNetwork) update(ctx context.Context, cidrs []string) {
 }
 
 // Waiting reports why a cluster pod has not started.
-func (m *membership) Waiting(p *corev1.Pod, why pod.Wait) {
+func (m *clusterMembership) Waiting(p *corev1.Pod, why pod.Wait) {
 	if m.source != nil {
 		m.reporter.Waiting(p, why)
 	}
@@ -63,13 +63,13 @@ func (m *membership) Waiting(p *corev1.Pod, why pod.Wait) {
 
 // certificateHosts returns the addresses and names of the node, for its serving certificate. The API server connects to those in the
 // Node object, which a cloud provider may have set.
-func (m *membership) certificateHosts() (out []string) {
+func (m *clusterMembership) certificateHosts() (out []string) {
 	node := m.reporter.Node()
 	switch {
 	case node == nil && m.StartupConfig.CloudProvider == config.CloudExternal:
 		return nil
 	case node == nil:
-		return append(slices.Clone(m.Network.NodeIPs()), m.Facts.Name)
+		return append(slices.Clone(m.Network.NodeIPs()), m.NodeInfo.Name)
 	}
 	for _, a := range node.Status.Addresses {
 		out = append(out, a.Address)
@@ -92,10 +92,10 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 }
 
 // describe returns the labels and status of the Node object.
-func (m *membership) describe(ctx context.Context, a api) registration.Description {
+func (m *clusterMembership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
+		Facts: a.NodeInfoWithDevices(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
 		Pressures: a.Pressures(), DeclaredFeatures: declaredFeatures(),
 	}
 	now, err := m.statsSource.Runtime.Status(ctx)
@@ -121,7 +121,7 @@ func nodeProblems(ctx context.Context, a api) (problems []string) {
 			problems = append(problems, check.Err.Error())
 		}
 	}
-	if why := a.Suspended(); why != "" && len(problems) == 0 { // so that no pods are scheduled here
+	if why := a.SuspensionReason(); why != "" && len(problems) == 0 { // so that no pods are scheduled here
 		problems = append(problems, why)
 	}
 	return problems

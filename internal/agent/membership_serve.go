@@ -9,20 +9,20 @@ import (
 )
 
 // serve serves the kubelet API.
-func (m *membership) serve(ctx context.Context, a api) error {
-	usage, err := m.statsSource.NewProvider(m.Facts.Name)
+func (m *clusterMembership) serve(ctx context.Context, a api) error {
+	usage, err := m.statsSource.NewProvider(m.NodeInfo.Name)
 	if err != nil {
 		return err
 	}
 	m.watchMetrics(ctx, usage)
 	o := kubeletapi.Options{
-		Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
+		Config: m.Current, Facts: m.NodeInfo, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
 		HostIPs: m.Network.NodeIPs,
 	}
 	if !m.StartupConfig.ServerTLSBootstrap || m.StartupConfig.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}
-	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.Facts.Name, m.certificateHosts)
+	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.NodeInfo.Name, m.certificateHosts)
 	o.GetCertificate = cert.GetCertificate
 	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
 	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }

@@ -20,11 +20,11 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// metaCluster is the store key for the identity of the cluster that the stored pods belong to.
-const metaCluster = "clusterCA"
+// clusterIdentityKey is the store key for the identity of the cluster that the stored pods belong to.
+const clusterIdentityKey = "clusterCA"
 
 func storedCluster(db *store.Store) certificates.Identity {
-	return strings.Fields(executor.LoadMeta(db, metaCluster))
+	return strings.Fields(executor.LoadMeta(db, clusterIdentityKey))
 }
 
 // storeCluster records an identity, unless it is unknown or unchanged.
@@ -32,7 +32,7 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 	if len(id) == 0 || slices.Equal(id, storedCluster(db)) {
 		return
 	}
-	if err := db.PutMeta(metaCluster, []byte(strings.Join(id, " "))); err != nil {
+	if err := db.PutMeta(clusterIdentityKey, []byte(strings.Join(id, " "))); err != nil {
 		klog.ErrorS(err, "Cannot store the cluster's identity")
 	}
 }

@@ -24,13 +24,13 @@ type clusterCSI struct {
 	storage *cluster.Storage
 }
 
-func newClusterCSI(o shared) clusterCSI {
+func newClusterCSI(o commonDeps) clusterCSI {
 	if !o.StartupConfig.JoinsCluster() {
 		return clusterCSI{}
 	}
-	storage := cluster.NewStorage(o.Facts.Name)
+	storage := cluster.NewStorage(o.NodeInfo.Name)
 	return clusterCSI{storage: storage, manager: csi.New(csi.Options{
-		Root: o.StartupConfig.RootDirectory, NodeName: o.Facts.Name, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events,
+		Root: o.StartupConfig.RootDirectory, NodeName: o.NodeInfo.Name, BootID: o.NodeInfo.BootID, Cluster: storage, Events: o.Events,
 		ApplyFSGroup: volumes.Ownership{Events: o.Events}.Apply,
 		Accept:       func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
 		Changed:      func() { host.Notify(o.NodeChanged) },

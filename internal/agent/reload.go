@@ -19,13 +19,13 @@ import (
 type reloader struct {
 	startupConfig config.Configuration // at startup
 	current       *config.Current
-	facts         node.Facts
+	nodeInfo      node.Facts
 	runtime       *runtime.Client
 	sources       []podSource
 	events        *events.Log
 	metrics       *metrics.Metrics
 	view          *introspection.View
-	status        introspection.Reload
+	status        introspection.ReloadResult
 }
 
 // Reload handles the result of reloading the configuration. It applies the reloadable fields and reports those that
@@ -73,14 +73,14 @@ func (r *reloader) applyLive(next config.Configuration) error {
 	if err != nil {
 		return err
 	}
-	options := runtimeOptions(live, r.facts)
+	options := runtimeOptions(live, r.nodeInfo)
 	r.runtime.SetPullRate(options.PullQPS, options.PullBurst)
 	r.runtime.SetSeccompDefault(options.Node.SeccompDefault)
 	r.current.Store(live)
 	for _, c := range applied {
 		klog.InfoS("The configuration changed", "field", c.Field, "old", c.Old, "new", c.New)
 	}
-	r.status = introspection.Reload{}
+	r.status = introspection.ReloadResult{}
 	for _, c := range needRestart {
 		klog.InfoS("The configuration changed; restart nodelet to apply it", "field", c.Field, "old", c.Old, "new", c.New)
 		r.status.NeedsRestart = append(r.status.NeedsRestart, c.Field)

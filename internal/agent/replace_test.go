@@ -65,7 +65,7 @@ func TestReplaceLacksImage(t *testing.T) {
 
 // The image of a pending in-place update does not count as present. With PullAlways, a cached image counts only if the
 // pod may fall back to it.
-func TestReplaceWhileSwapPends(t *testing.T) {
+func TestReplaceDuringPendingImageUpdate(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
 	offline := fakecri.Image{Ref: "tool:latest", Present: true, PullError: status.Error(codes.Unknown, "dial tcp: no route to host")}
 	withAgent(t, fakecri.Options{Images: []fakecri.Image{missing, offline}}, fileSource, func(s *testAgent) {

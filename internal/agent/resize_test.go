@@ -280,7 +280,7 @@ func TestResizeFaults(t *testing.T) {
 }
 
 // One edit changes both the resources and the image.
-func TestResizeAndSwap(t *testing.T) {
+func TestResizeAndImageUpdate(t *testing.T) {
 	withSizedNode(t, fakecri.Options{}, func(s *testAgent) {
 		s.send("file", podWithResources("a", "100m/200m", "64Mi/128Mi"))
 		uid := s.uid("a")

@@ -67,7 +67,7 @@ func TestImageCollectionKeepsNamedImages(t *testing.T) {
 }
 
 // mountClaim makes a claim the only object of the manifests, and mounts it.
-func (r *rolloutRig) mountClaim(name string) {
+func (r *rolloutFixture) mountClaim(name string) {
 	set := podWithClaim(name)
 	r.set.Objects, r.web.Spec.Template.Spec.Volumes = set.Objects, set.Pods[0].Spec.Volumes
 	r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
@@ -76,7 +76,7 @@ func (r *rolloutRig) mountClaim(name string) {
 func TestRollbackMountsReleasedClaim(t *testing.T) {
 	for _, order := range []string{"together", "claim first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
 				r.mountClaim("data")
 				r.apply()
@@ -111,7 +111,7 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 }
 
 func TestRemovedClaimOfCurrentTemplateHoldsNewPods(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.mountClaim("data")
 		r.apply()
 		r.set.Objects, r.web.Spec.Replicas = nil, new(int32(2))

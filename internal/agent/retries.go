@@ -25,8 +25,8 @@ type retrier struct {
 	runtime *runtime.Client
 	images  *images.Manager
 	pods    *cache.Cache
-	// seen records which images were present at the last poll.
-	seen map[string]bool
+	// imagePresent records which images were present at the last poll.
+	imagePresent map[string]bool
 }
 
 // run calls retry with the unblocked pods until ctx is done.
@@ -66,7 +66,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 			seen[image] = ref != ""
 		}
 		// With the policy Always, only an image that has just appeared justifies a retry.
-		before, known := w.seen[image]
+		before, known := w.imagePresent[image]
 		return seen[image] && !before && (known || !need.Always)
 	}
 	w.images.RetryUpdates(appeared)
@@ -83,7 +83,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 			}
 		}
 	}
-	w.seen = seen
+	w.imagePresent = seen
 	return slices.Compact(unblocked), waiting
 }
 

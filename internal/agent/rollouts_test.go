@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// rolloutRig runs the Deployment web on a whole agent and records what its processes do.
-type rolloutRig struct {
+// rolloutFixture runs the Deployment web on a whole agent and records what its processes do.
+type rolloutFixture struct {
 	*testAgent
 	web *appsv1.Deployment
 	set objects.Set // the other objects
@@ -33,7 +33,7 @@ type rolloutRig struct {
 
 // program simulates a container without probes. Its version is the image tag followed by $VALUE. A version containing
 // "bad" crashes after half a second.
-func (r *rolloutRig) program(tag string) fakecri.Program {
+func (r *rolloutFixture) program(tag string) fakecri.Program {
 	return func(ctx context.Context, p *fakecri.Process) int {
 		version := tag + p.Env["VALUE"]
 		if strings.Contains(version, "bad") {
@@ -58,21 +58,21 @@ func (r *rolloutRig) program(tag string) fakecri.Program {
 	}
 }
 
-func withRollouts(t *testing.T, replicas int32, test func(r *rolloutRig)) {
+func withRollouts(t *testing.T, replicas int32, test func(r *rolloutFixture)) {
 	t.Helper()
-	r := &rolloutRig{web: deploymentOf(replicas, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
+	r := &rolloutFixture{web: deploymentOf(replicas, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
 	programs := map[string]fakecri.Program{"app:1": r.program("1"), "app:2": r.program("2"), "app:bad": r.program("bad")}
 	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) { r.testAgent = s; test(r) })
 }
 
-func (r *rolloutRig) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
+func (r *rolloutFixture) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
 
-func (r *rolloutRig) setMaxUnavailable(n int32) {
+func (r *rolloutFixture) setMaxUnavailable(n int32) {
 	r.web.Spec.Strategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(n))
 }
 
 // apply sends the manifests and returns the process starts and exits of the next 30 seconds.
-func (r *rolloutRig) apply() string {
+func (r *rolloutFixture) apply() string {
 	set := r.set
 	set.Source, set.Workloads = "file", append([]apps.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
 	r.sendSet(set)
@@ -84,23 +84,23 @@ func (r *rolloutRig) apply() string {
 	return history
 }
 
-func (r *rolloutRig) image(tag string) string {
+func (r *rolloutFixture) image(tag string) string {
 	r.main().Image = "app:" + tag
 	return r.apply()
 }
 
-func (r *rolloutRig) config(name, value string) {
+func (r *rolloutFixture) config(name, value string) {
 	r.set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}, &corev1.Secret{ObjectMeta: metaOf(name)}}
 }
 
-func (r *rolloutRig) setEnvFrom(name string) {
+func (r *rolloutFixture) setEnvFrom(name string) {
 	ref := corev1.LocalObjectReference{Name: name}
 	r.main().EnvFrom = []corev1.EnvFromSource{
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref}},
 	}
 }
 
-func (r *rolloutRig) reboot() {
+func (r *rolloutFixture) reboot() {
 	r.stop()
 	r.cri.Reboot()
 	require.NoError(r, r.cri.Resume())
@@ -108,7 +108,7 @@ func (r *rolloutRig) reboot() {
 	r.apply()
 }
 
-func (r *rolloutRig) expect(reason string, serving ...string) {
+func (r *rolloutFixture) expect(reason string, serving ...string) {
 	r.Helper()
 	workloads := r.a.Status(r.Context()).Workloads
 	r.mu.Lock()
@@ -123,7 +123,7 @@ func (r *rolloutRig) expect(reason string, serving ...string) {
 
 // A stuck rollout keeps the old revision running across a reboot (INV-32).
 func TestStuckRolloutSurvivesReboot(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutRig) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-1", r.image("bad"))
@@ -137,7 +137,7 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 
 // Without a probe, a crashing program is ready for a moment. That must not end `apply --wait`.
 func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.ProgressDeadlineSeconds, r.main().Image = new(int32(20)), "app:bad"
 		r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{r.web}})
 		for range 100 {
@@ -151,7 +151,7 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 }
 
 // An overloaded runtime shows a dead container as running for seconds.
-func TestSlowRuntimeLengthensProof(t *testing.T) {
+func TestSlowRuntimeExtendsStabilization(t *testing.T) {
 	slow := fakecri.Options{
 		Latency:  map[string]time.Duration{"StartContainer": 3 * time.Second},
 		Programs: map[string]fakecri.Program{"app:bad": func(_ context.Context, p *fakecri.Process) int { p.Sleep(5 * time.Second); return 1 }},
@@ -167,7 +167,7 @@ func TestSlowRuntimeLengthensProof(t *testing.T) {
 }
 
 func TestSurge(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.apply()
 		uid := r.uid("web-0")
 		require.Equal(r, "+web-surge=2 -web-0 +web-0=2 -web-surge", r.image("2"))
@@ -182,28 +182,28 @@ func TestSurge(t *testing.T) {
 }
 
 func TestRollbackWithoutSurge(t *testing.T) {
-	mount := func(r *rolloutRig, from corev1.VolumeSource) {
+	mount := func(r *rolloutFixture, from corev1.VolumeSource) {
 		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: from}}
 		r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	}
-	for why, prepare := range map[string]func(r *rolloutRig){
-		"host network": func(r *rolloutRig) { r.web.Spec.Template.Spec.HostNetwork = true },
-		"host port":    func(r *rolloutRig) { r.main().Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}} },
-		"writable hostPath": func(r *rolloutRig) {
+	for why, prepare := range map[string]func(r *rolloutFixture){
+		"host network": func(r *rolloutFixture) { r.web.Spec.Template.Spec.HostNetwork = true },
+		"host port":    func(r *rolloutFixture) { r.main().Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}} },
+		"writable hostPath": func(r *rolloutFixture) {
 			mount(r, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}})
 		},
-		"writable claim": func(r *rolloutRig) {
+		"writable claim": func(r *rolloutFixture) {
 			r.set.Objects = []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}}
 			mount(r, corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}})
 		},
-		"does not fit": func(r *rolloutRig) {
+		"does not fit": func(r *rolloutFixture) {
 			r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
 			r.restart()
 			r.main().Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600m")}
 		},
 	} {
 		t.Run(why, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
 				prepare(r)
 				r.apply()
@@ -221,7 +221,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 }
 
 func TestTemplateAnnotationReplacesPods(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: []string{"true"}}}
 		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b"} {
@@ -248,7 +248,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 }
 
 func TestRestartOnChangeKeepsBudget(t *testing.T) {
-	withRollouts(t, 3, func(r *rolloutRig) {
+	withRollouts(t, 3, func(r *rolloutFixture) {
 		value := func(v string) string { r.config("env", v); return r.apply() }
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.setEnvFrom("env")
@@ -267,7 +267,7 @@ func TestRestartOnChangeKeepsBudget(t *testing.T) {
 }
 
 func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.main().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
 		r.setEnvFrom("env")
@@ -281,7 +281,7 @@ func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
 func TestOldRevisionKeepsItsObjects(t *testing.T) {
 	for _, order := range []string{"together", "objects first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.config("env-a", "a")
 				r.setEnvFrom("env-a")
 				r.apply()
@@ -313,7 +313,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 }
 
 func TestRecreateStopsAllPodsFirst(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutRig) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 		r.apply()
 		r.main().ImagePullPolicy = corev1.PullNever
@@ -329,13 +329,13 @@ func TestRecreateStopsAllPodsFirst(t *testing.T) {
 
 func TestJobAndDeploymentShareName(t *testing.T) {
 	job := []apps.Object{jobOf("web", "tool:1")}
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.set.Workloads = job
 		r.apply()
 		r.expect(apps.ReasonAvailable, "web-0=1")
 		require.Equal(r, corev1.PodSucceeded, r.getPod("web-job-0").Status.Phase)
 	})
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.sendSet(objects.Set{Source: "file", Workloads: job})
 		r.set.Workloads = job
 		require.Equal(r, "+web-deployment-0=1", r.apply())

@@ -18,7 +18,7 @@ import (
 )
 
 func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		page := writeClaimFile(r.testAgent, "data/index.html")
 		requireGroup := func(want uint32) {
 			r.Helper()
@@ -44,7 +44,7 @@ func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
 }
 
 func TestScaleDownKeepsServingPod(t *testing.T) {
-	withRollouts(t, 4, func(r *rolloutRig) {
+	withRollouts(t, 4, func(r *rolloutFixture) {
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
 		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.apply()
@@ -60,7 +60,7 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 
 // After a power failure, the runtime may have forgotten a container whose in-place update waits for its image.
 func TestLostContainerRestartsWithOldImage(t *testing.T) {
-	withRollouts(t, 0, func(r *rolloutRig) {
+	withRollouts(t, 0, func(r *rolloutFixture) {
 		r.neighbor("bare", "1m").Image = "app:1"
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
@@ -81,7 +81,7 @@ func TestLostContainerRestartsWithOldImage(t *testing.T) {
 // A pod whose in-place update waits for its image counts as the last known good version, even while its container is
 // down.
 func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
@@ -99,7 +99,7 @@ func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
 }
 
 func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.HostNetwork, r.web.Spec.ProgressDeadlineSeconds = true, new(int32(20))
 		r.apply()
 		r.setEnvFrom("late")
@@ -114,7 +114,7 @@ func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
 func TestLostStateKeepsAllPodsOfStatefulSet(t *testing.T) {
 	app := newWebApp("StatefulSet")
 	app.replicas = 3
-	withWebApp(t, app, func(r *webRig) {
+	withWebApp(t, app, func(r *webFixture) {
 		r.cri.SetImage(fakecri.Image{Ref: "main:2", PullError: status.Error(codes.Unavailable, "no route")})
 		r.apply("image main 2")
 		before := r.running()
@@ -127,7 +127,7 @@ func TestLostStateKeepsAllPodsOfStatefulSet(t *testing.T) {
 }
 
 func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.setMaxUnavailable(1)
 		requestCPU(r.main(), "500m")
@@ -147,7 +147,7 @@ func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
 }
 
 func TestRelabelingKeepsUnreadyPodsProven(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutRig) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
 		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
 		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.setMaxUnavailable(1)

@@ -67,7 +67,7 @@ func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
 
 // Open restores the metrics of the last shutdown. It returns an event if a shutdown is already in progress, else nil.
 func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
-	if times, err := metaShutdown.Load(h.Store); err != nil {
+	if times, err := shutdownTimesKey.Load(h.Store); err != nil {
 		klog.ErrorS(err, "Cannot restore the metrics of the last node shutdown")
 	} else {
 		h.Metrics.Shutdown(times.Start, times.End)
@@ -96,7 +96,7 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podma
 
 // PodsStopped lets the shutdown proceed after the pods have stopped or timed out.
 func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
-	times, err := metaShutdown.Load(h.Store)
+	times, err := shutdownTimesKey.Load(h.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the start time of the node shutdown")
 	}
@@ -122,8 +122,8 @@ func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) [
 	return levels
 }
 
-// metaShutdown is the store key for the shutdownTimes, which are exported as metrics after the reboot.
-const metaShutdown store.Value[shutdownTimes] = "shutdown"
+// shutdownTimesKey is the store key for the shutdownTimes, which are exported as metrics after the reboot.
+const shutdownTimesKey store.Value[shutdownTimes] = "shutdown"
 
 // shutdownTimes records when pod termination for a shutdown started and finished.
 type shutdownTimes struct {
@@ -133,7 +133,7 @@ type shutdownTimes struct {
 
 func (h shutdownHandler) saveTimes(t shutdownTimes) {
 	h.Metrics.Shutdown(t.Start, t.End)
-	if err := metaShutdown.Save(h.Store, t); err != nil {
+	if err := shutdownTimesKey.Save(h.Store, t); err != nil {
 		klog.ErrorS(err, "Cannot store the times of the node shutdown")
 	}
 }

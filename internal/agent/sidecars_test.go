@@ -161,7 +161,7 @@ func TestSetsBeforePods(t *testing.T) {
 
 // A cold upgrade pulls the image and then recreates only the sidecar, one pod at a time. Editing the pod keeps its
 // sidecars.
-func TestColdSwap(t *testing.T) {
+func TestColdUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
@@ -196,7 +196,7 @@ func reasons(events []string) []string {
 }
 
 // A failed pull halts the rollout and leaves the old sidecar running. A valid image resumes the rollout.
-func TestColdSwapFails(t *testing.T) {
+func TestColdUpgradeFails(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
@@ -251,7 +251,7 @@ func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) 
 
 // In a hot upgrade, the standby container (slot) takes over, and then the old one gets the empty image. The pod stays
 // ready, even across an agent restart.
-func TestHotSwap(t *testing.T) {
+func TestHotUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
@@ -340,7 +340,7 @@ func TestSetRefused(t *testing.T) {
 }
 
 // No pod is updated until the pulls for the latest revision have succeeded or failed.
-func TestPullsAhead(t *testing.T) {
+func TestSidecarImagesArePrePulled(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
 	withAgent(t, o, []string{objects.FileSource}, func(s *testAgent) {

@@ -31,7 +31,7 @@ func (s *testAgent) rollout(name string) agentapi.Rollout {
 }
 
 func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		api, mostPods := r.a.newKubeAPI(r.Context()), 0
 		for _, image := range []string{"app:1", "app:2"} {
 			r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
@@ -86,7 +86,7 @@ containers: [{name: proxy, image: "`+image+`"}]`))
 }
 
 func TestSnapshotIsNotServedToWaitersWhileLoopIsBusy(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.apply()
 		release := make(chan struct{})
 		defer close(release)

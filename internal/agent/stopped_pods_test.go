@@ -41,7 +41,7 @@ func TestStoppedPodReleasesResources(t *testing.T) {
 		require.Equal(s, "OutOfcpu", s.getPod("a").Status.Reason)
 		require.Equal(s, 1, s.eventCounts("a")["OutOfcpu"])
 		s.stop()
-		s.allocatable = s.a.components.Facts.Allocatable
+		s.allocatable = s.a.components.NodeInfo.Allocatable
 		s.start()
 		s.send("file", a, critical)
 		s.advance(time.Minute)
@@ -96,7 +96,7 @@ func TestDrainKeepsResources(t *testing.T) {
 		require.Empty(s, s.running())
 		require.Equal(s, "OutOfcpu", s.getPod("a").Status.Reason)
 		s.stop()
-		s.allocatable = s.a.components.Facts.Allocatable
+		s.allocatable = s.a.components.NodeInfo.Allocatable
 		s.start()
 		s.send("file", a, b)
 		require.NoError(s, s.a.Undrain(s.Context()))

@@ -30,7 +30,7 @@ func requestCPU(c *corev1.Container, cpu string) {
 }
 
 // neighbor adds a bare pod to the manifests.
-func (r *rolloutRig) neighbor(name, cpu string) *corev1.Container {
+func (r *rolloutFixture) neighbor(name, cpu string) *corev1.Container {
 	p := fromSource("file", newPod(name))
 	p.Spec.Containers[0].Image = "other:1"
 	requestCPU(&p.Spec.Containers[0], cpu)
@@ -39,16 +39,16 @@ func (r *rolloutRig) neighbor(name, cpu string) *corev1.Container {
 }
 
 // withCPUs restarts the agent on a node of that size.
-func (r *rolloutRig) withCPUs(cpu string) {
+func (r *rolloutFixture) withCPUs(cpu string) {
 	r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 	r.restart()
 }
 
-func (r *rolloutRig) setValue(value string) {
+func (r *rolloutFixture) setValue(value string) {
 	r.main().Env = []corev1.EnvVar{{Name: "VALUE", Value: value}}
 }
 
-func (r *rolloutRig) updatePending(name string) string {
+func (r *rolloutFixture) updatePending(name string) string {
 	for _, c := range r.getPod(name).Status.Conditions {
 		if c.Type == pod.ConditionUpdatePending {
 			return c.Reason
@@ -59,50 +59,53 @@ func (r *rolloutRig) updatePending(name string) string {
 
 // A running pod is not stopped until its replacement can start (INV-38).
 func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
-	unreachable := func(r *rolloutRig, present bool) (fix func()) {
+	unreachable := func(r *rolloutFixture, present bool) (fix func()) {
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
 		r.setValue("x")
 		return func() { r.cri.SetImage(fakecri.Image{Ref: "app:2"}); r.advance(6 * time.Minute) }
 	}
-	noNeighbor := func(r *rolloutRig) func() { return func() { r.set.Pods = nil } }
+	noNeighbor := func(r *rolloutFixture) func() { return func() { r.set.Pods = nil } }
 	for name, c := range map[string]struct {
 		reason string
-		edit   func(r *rolloutRig) (fix func())
+		edit   func(r *rolloutFixture) (fix func())
 	}{
-		"CPU for a replacement": {"OutOfcpu", func(r *rolloutRig) func() {
+		"CPU for a replacement": {"OutOfcpu", func(r *rolloutFixture) func() {
 			requestCPU(r.main(), "1500m")
 			r.setValue("x")
 			return noNeighbor(r)
 		}},
-		"CPU for an in-place update": {"ResizeDeferred", func(r *rolloutRig) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
-		"host port": {"NodePorts", func(r *rolloutRig) func() {
+		"CPU for an in-place update": {"ResizeDeferred", func(r *rolloutFixture) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
+		"host port": {"NodePorts", func(r *rolloutFixture) func() {
 			r.main().Ports = r.set.Pods[0].Spec.Containers[0].Ports
 			return noNeighbor(r)
 		}},
-		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutRig) func() { r.setEnvFrom("late"); return func() { r.config("late", "x") } }},
-		"claim": {"FailedMount", func(r *rolloutRig) func() {
+		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutFixture) func() { r.setEnvFrom("late"); return func() { r.config("late", "x") } }},
+		"claim": {"FailedMount", func(r *rolloutFixture) func() {
 			r.mountClaim("data")
 			r.set.Objects = nil
 			return func() { r.mountClaim("data") }
 		}},
-		"host path": {"FailedMount", func(r *rolloutRig) func() {
+		"host path": {"FailedMount", func(r *rolloutFixture) func() {
 			disk := &corev1.HostPathVolumeSource{Path: filepath.Join(r.TempDir(), "disk"), Type: new(corev1.HostPathDirectory)}
 			r.mountClaim("data")
 			r.web.Spec.Template.Spec.Volumes[0].VolumeSource = corev1.VolumeSource{HostPath: disk}
 			return func() { require.NoError(r, os.Mkdir(disk.Path, 0o700)) }
 		}},
-		"local volume": {"FailedMount", func(r *rolloutRig) func() {
+		"local volume": {"FailedMount", func(r *rolloutFixture) func() {
 			disk := &corev1.PersistentVolume{ObjectMeta: metaOf("disk")}
 			disk.Namespace, disk.Spec.Local = "", &corev1.LocalVolumeSource{Path: filepath.Join(r.TempDir(), "disk")}
 			r.mountClaim("data")
 			r.set.Objects = []objects.Object{disk, &corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}}
 			return func() { require.NoError(r, os.Mkdir(disk.Spec.Local.Path, 0o700)) }
 		}},
-		"image":         {"ErrImagePull", func(r *rolloutRig) func() { return unreachable(r, false) }},
-		"policy Always": {"ErrImagePull", func(r *rolloutRig) func() { r.main().ImagePullPolicy = corev1.PullAlways; return unreachable(r, true) }},
+		"image": {"ErrImagePull", func(r *rolloutFixture) func() { return unreachable(r, false) }},
+		"policy Always": {"ErrImagePull", func(r *rolloutFixture) func() {
+			r.main().ImagePullPolicy = corev1.PullAlways
+			return unreachable(r, true)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.withCPUs("2")
 				r.setMaxUnavailable(1)
 				requestCPU(r.main(), "500m")
@@ -124,8 +127,8 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 	}
 }
 
-func TestRecreateNeedsRoomForAllReplicas(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutRig) {
+func TestRecreateNeedsResourcesForAllReplicas(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 		requestCPU(r.main(), "500m")
@@ -138,8 +141,8 @@ func TestRecreateNeedsRoomForAllReplicas(t *testing.T) {
 	})
 }
 
-func TestSuccessorKeepsItsRoom(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+func TestSuccessorKeepsItsReservation(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.setMaxUnavailable(1)
 		requestCPU(r.main(), "500m")
@@ -176,7 +179,7 @@ func TestRuntimeOutageProvesNothing(t *testing.T) {
 }
 
 func TestFailedRevisionOutlivesItsPod(t *testing.T) {
-	withRollouts(t, 3, func(r *rolloutRig) {
+	withRollouts(t, 3, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		require.Equal(r, "-web-2", r.image("bad"))
@@ -194,7 +197,7 @@ func TestFailedRevisionOutlivesItsPod(t *testing.T) {
 }
 
 func TestProgressCountsSurgePod(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.apply()
 		r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, "app:2")}})
 		for range 100 {
@@ -208,7 +211,7 @@ func TestProgressCountsSurgePod(t *testing.T) {
 }
 
 func TestRevertHealsEvictedPod(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.image("2")
@@ -224,7 +227,7 @@ func TestRevertHealsEvictedPod(t *testing.T) {
 
 // An outdated state file must not start a second pod with the same name (INV-4).
 func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.stop()
@@ -247,8 +250,8 @@ func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
 	})
 }
 
-func TestOldStateFileSwapsNoImageBack(t *testing.T) {
-	withRollouts(t, 2, func(r *rolloutRig) {
+func TestOldStateFileRevertsNoImage(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.apply()
 		r.stop()
 		path := filepath.Join(r.cfg.RootDirectory, stateFile)
@@ -266,8 +269,8 @@ func TestOldStateFileSwapsNoImageBack(t *testing.T) {
 	})
 }
 
-func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+func TestAbandonedPullNeitherUpdatesNorDelays(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:bad", PullLatency: 100 * time.Second})
@@ -284,7 +287,7 @@ func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
 }
 
 func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.neighbor("other", "1m")
 		r.apply()
@@ -299,7 +302,7 @@ func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
 }
 
 func TestImportEndsBackOffOfUpdate(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		image := fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")}
@@ -313,8 +316,8 @@ func TestImportEndsBackOffOfUpdate(t *testing.T) {
 	})
 }
 
-func TestResizeWithoutRoomKeepsOldRevision(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+func TestResizeThatDoesNotFitKeepsOldRevision(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		requestCPU(r.main(), "500m")
 		r.neighbor("other", "1")
@@ -327,8 +330,8 @@ func TestResizeWithoutRoomKeepsOldRevision(t *testing.T) {
 	})
 }
 
-func TestSurgePodYieldsItsRoom(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+func TestSurgePodYieldsItsResources(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.web.Spec.MinReadySeconds = 45
 		requestCPU(r.main(), "500m")
@@ -344,7 +347,7 @@ func TestSurgePodYieldsItsRoom(t *testing.T) {
 }
 
 func TestRollbackAfterSecondBadEdit(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
+	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.HostNetwork = true
 		r.apply()
 		require.Equal(r, "-web-0", r.image("bad"))
@@ -377,7 +380,7 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 		"Secret":   `image: "log:2", envFrom: [{secretRef: {name: late}}]`,
 	} {
 		t.Run(why, func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.setMaxUnavailable(1)
 				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", PullError: status.Error(codes.Unavailable, "no route")})
@@ -406,7 +409,7 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
 	for _, strategy := range []appsv1.DeploymentStrategyType{"RollingUpdate", "Recreate"} {
 		t.Run(string(strategy), func(t *testing.T) {
-			withRollouts(t, 1, func(r *rolloutRig) {
+			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.setMaxUnavailable(1)
 				r.web.Spec.Strategy.Type = strategy
 				r.apply()

@@ -125,7 +125,7 @@ func TestStalled(t *testing.T) {
 		loop, since := s.a.Stalled()
 		require.Equal(s, "syncLoop", loop)
 		require.Greater(s, since, 2*time.Minute)
-		s.a.Beat()
+		s.a.RecordHeartbeat()
 		loop, since = s.a.Stalled()
 		require.Equal(s, "pleg", loop)
 		require.Greater(s, since, 2*time.Minute)

@@ -68,7 +68,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		l.health.Beat()
+		l.health.RecordHeartbeat()
 		l.pollBusyChannels()
 	}
 }
@@ -84,21 +84,21 @@ type syncLoop struct {
 	pleg      *pleg.PLEG
 	shutdown  shutdownHandler
 
-	recorder       recorder
-	store          *store.Store
-	pods           *cache.Cache
-	view           *introspection.View
-	images         *images.Manager
-	nodeChanged    chan struct{} // triggers an update of the cluster's Node object
-	housekeeper    *housekeeping.Housekeeper
-	health         *introspection.Health
-	objects        *checkpoint.Store
-	claims         *volumes.ClaimStore
-	keepsClaims    bool // claims are retained for superseded revisions; any local source update may release them
-	users          *node.UserRanges
-	devices        *devices.Manager
-	config         func() podmanager.Config
-	updateServices func() // passes the current Services and endpoints to the proxy
+	recorder          recorder
+	store             *store.Store
+	pods              *cache.Cache
+	view              *introspection.View
+	images            *images.Manager
+	nodeChanged       chan struct{} // triggers an update of the cluster's Node object
+	housekeeper       *housekeeping.Housekeeper
+	health            *introspection.Health
+	objects           *checkpoint.Store
+	claims            *volumes.ClaimStore
+	hasRetainedClaims bool // claims are retained for superseded revisions; any local source update may release them
+	userNamespaces    *node.UserRanges
+	devices           *devices.Manager
+	config            func() podmanager.Config
+	updateServices    func() // passes the current Services and endpoints to the proxy
 }
 
 // pollBusyChannels serves each of the busy channels once, so that a flood on one cannot starve another.
@@ -125,7 +125,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
 	needed := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
 	kept, changed := l.objects.Update(set, len(others) == 0, needed)
-	if changed.Storage || set.Source != pod.ClusterSource && l.keepsClaims {
+	if changed.Storage || set.Source != pod.ClusterSource && l.hasRetainedClaims {
 		changed.Objects = append(changed.Objects, l.bindClaims(needed())...)
 	}
 	if changed.Services {
@@ -151,7 +151,7 @@ func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 func (l *syncLoop) listRuntimePods(ctx context.Context) error {
 	if pods := l.housekeeper.Inventory(ctx); pods != nil {
 		_ = l.call(ctx, func() error { // fails only at shutdown
-			l.users.Inventory(pods, l.manager.Knows)
+			l.userNamespaces.Inventory(pods, l.manager.Knows)
 			l.devices.Reconcile(pods)
 			l.handleDevices() // admission must know the stored resources
 			l.Handle(podmanager.Listed{Pods: pods})
@@ -204,8 +204,8 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 	}
 }
 
-// needed returns the objects and images that pods reference, for callers outside the sync loop.
-func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
+// referencedObjects returns the objects and images that pods reference, for callers outside the sync loop.
+func (l *syncLoop) referencedObjects(ctx context.Context) (objects.Needed, error) {
 	var needed objects.Needed
 	err := l.call(ctx, func() error {
 		l.HandleReports() // they have the images that workers pulled

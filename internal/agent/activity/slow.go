@@ -19,9 +19,9 @@ func (t *Tracker) BeginCall(p *corev1.Pod, a plan.Action) (done func()) {
 	return func() { t.update(p.UID, func(p *podActivity) { delete(p.calls, &a) }) }
 }
 
-// Slow describes a pod's long-running calls by container name, or under "" for the pod itself. A runtime call can hang
+// SlowCalls describes a pod's long-running calls by container name, or under "" for the pod itself. A runtime call can hang
 // until its timeout, and nothing else would explain the delay.
-func (t *Tracker) Slow(uid types.UID) map[string]string {
+func (t *Tracker) SlowCalls(uid types.UID) map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.pods[uid]

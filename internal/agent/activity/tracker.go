@@ -55,8 +55,8 @@ func New(m *metrics.Metrics, t *telemetry.Tracer, log *events.Log, now func() po
 	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*podActivity{}}
 }
 
-// Begin tracks a pod whose worker is about to start. Startup latency is measured only if the pod is Pending.
-func (t *Tracker) Begin(uid types.UID, phase corev1.PodPhase) {
+// TrackPod tracks a pod whose worker is about to start. Startup latency is measured only if the pod is Pending.
+func (t *Tracker) TrackPod(uid types.UID, phase corev1.PodPhase) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.pods[uid] = &podActivity{
@@ -94,8 +94,8 @@ func (p *podActivity) updateExcluded(now time.Time) {
 	}
 }
 
-// Report records the metrics and events for the changes between two worker reports.
-func (t *Tracker) Report(before, r podsync.Report) {
+// RecordChanges records the metrics and events for the changes between two worker reports.
+func (t *Tracker) RecordChanges(before, r podsync.Report) {
 	t.measureStart(r)
 	if was := before.Record.Resizing; was != nil && r.Record.Resizing == nil {
 		t.metrics.Resized(was.Since.Since(t.now()), r.Record.Phase == pod.PhaseSyncing)

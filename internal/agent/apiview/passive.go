@@ -13,9 +13,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// addPassive adds the objects that nodelet does not run, with the statuses that their clients wait for.
-func (p *projection) addPassive() {
-	all := objects.Of[*apis.Passive](p.Passive)
+// addStoredOnly adds the objects that nodelet does not run, with the statuses that their clients wait for.
+func (p *projection) addStoredOnly() {
+	all := objects.Of[*apis.Passive](p.StoredOnly)
 	clusterScoped := map[schema.GroupKind]bool{}
 	for _, o := range all {
 		if r := o.Defines; r != nil {
@@ -34,14 +34,14 @@ func (p *projection) addPassive() {
 			}
 			m.spec, o.Generation = o.Fields["spec"], m.generation
 		}
-		if status := p.passiveStatus(o); status != nil {
+		if status := p.storedOnlyStatus(o); status != nil {
 			o.Fields = maps.Clone(o.Fields)
 			o.Fields["status"] = status
 		}
 	}
 }
 
-func (p *projection) passiveStatus(o *apis.Passive) (status json.RawMessage) {
+func (p *projection) storedOnlyStatus(o *apis.Passive) (status json.RawMessage) {
 	switch r := o.Defines; {
 	case apis.KindOf(o) == apis.KindIngress: // a controller copies this from its Service, and retries while they differ
 		status, _ = json.Marshal(corev1.ServiceStatus{LoadBalancer: p.loadBalancer()}) // API types always encode

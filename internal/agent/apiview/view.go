@@ -31,18 +31,18 @@ type Input struct {
 	// Pods are ordered by name and then by age.
 	Pods      []corev1.Pod
 	Workloads []workload.Progress
-	// Objects and Passive are the other declared objects, with their defaults.
-	Objects, Passive []objects.Object
-	Services         []services.State
+	// Objects and StoredOnly are the other declared objects, with their defaults.
+	Objects, StoredOnly []objects.Object
+	Services            []services.State
 	// Binding returns the storage of a claim.
 	Binding func(types.NamespacedName) claims.Binding
 	Events  []corev1.Event
-	// Written returns when a manifest last changed, or the zero time.
-	Written func(origin string) time.Time
+	// ManifestChangeTime returns when a manifest last changed, or the zero time.
+	ManifestChangeTime func(origin string) time.Time
 }
 
 // View remembers what the agent does not record: creation times, generations and the transition times of conditions.
-type View struct{ known map[types.UID]*objectHistory }
+type View struct{ history map[types.UID]*objectHistory }
 
 type objectHistory struct {
 	created    time.Time
@@ -59,14 +59,14 @@ type condition struct {
 // projection is one call of Project.
 type projection struct {
 	Input
-	before, known map[types.UID]*objectHistory
-	out           []objects.Object
-	byKey         map[apps.Key]objects.Object
+	previousHistory, history map[types.UID]*objectHistory
+	out                      []objects.Object
+	byKey                    map[apps.Key]objects.Object
 }
 
 // Project returns all objects of the API. They are shallow copies.
 func (v *View) Project(in Input) []objects.Object {
-	p := &projection{Input: in, before: v.known, known: map[types.UID]*objectHistory{}, byKey: map[apps.Key]objects.Object{}}
+	p := &projection{Input: in, previousHistory: v.history, history: map[types.UID]*objectHistory{}, byKey: map[apps.Key]objects.Object{}}
 	p.addNode()
 	p.addPods()
 	for _, w := range in.Workloads {
@@ -75,13 +75,13 @@ func (v *View) Project(in Input) []objects.Object {
 	p.addServices()
 	p.addClaims()
 	p.addVolumes()
-	p.addPassive()
+	p.addStoredOnly()
 	for _, o := range in.Objects { // objects without a status; add skips those already added
 		p.add(apis.VersionOf(o), apis.KindOf(o), objects.Copy(o))
 	}
 	p.addEvents()
 	p.addNamespaces()
-	v.known = p.known
+	v.history = p.history
 	return p.out
 }
 
@@ -116,7 +116,7 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
 	m := p.historyOf(o.GetUID())
 	if m.created.IsZero() {
-		m.created = earliest(latest, p.Written(o.GetAnnotations()[pod.OriginAnnotation]))
+		m.created = earliest(latest, p.ManifestChangeTime(o.GetAnnotations()[pod.OriginAnnotation]))
 	}
 	o.SetCreationTimestamp(metav1.NewTime(m.created))
 }
@@ -129,15 +129,15 @@ func earliest(a, b time.Time) time.Time {
 }
 
 func (p *projection) historyOf(uid types.UID) *objectHistory {
-	p.known[uid] = cmp.Or(p.known[uid], p.before[uid])
-	if p.known[uid] == nil {
-		p.known[uid] = &objectHistory{}
+	p.history[uid] = cmp.Or(p.history[uid], p.previousHistory[uid])
+	if p.history[uid] == nil {
+		p.history[uid] = &objectHistory{}
 	}
-	return p.known[uid]
+	return p.history[uid]
 }
 
-// since returns when a condition was first seen with its current status.
-func (p *projection) since(uid types.UID, name string, status corev1.ConditionStatus) metav1.Time {
+// transitionTime returns when a condition was first seen with its current status.
+func (p *projection) transitionTime(uid types.UID, name string, status corev1.ConditionStatus) metav1.Time {
 	m := p.historyOf(uid)
 	if m.conditions == nil {
 		m.conditions = map[string]condition{}
@@ -154,7 +154,7 @@ func (p *projection) addNode() {
 	node.Status.Conditions = slices.Clone(node.Status.Conditions)
 	for i := range node.Status.Conditions {
 		c := &node.Status.Conditions[i]
-		c.LastTransitionTime = p.since(node.UID, string(c.Type), c.Status)
+		c.LastTransitionTime = p.transitionTime(node.UID, string(c.Type), c.Status)
 		c.LastHeartbeatTime = c.LastTransitionTime // a real heartbeat would be a change for every watcher
 	}
 }

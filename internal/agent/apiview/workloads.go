@@ -66,7 +66,7 @@ func (p *projection) addWorkload(w workload.Progress) {
 	case *batchv1.Job:
 		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, n.ReadyReplicas)
 	case *batchv1.CronJob:
-		p.addRuns(o, w)
+		p.addCronJobRuns(o, w)
 	}
 }
 
@@ -103,7 +103,7 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress,
 	out := n
 	out.ObservedGeneration, out.UnavailableReplicas = o.Generation, max(0, want-n.AvailableReplicas)
 	for _, c := range []appsv1.DeploymentCondition{available, progress} {
-		c.LastTransitionTime = p.since(o.UID, string(c.Type), c.Status)
+		c.LastTransitionTime = p.transitionTime(o.UID, string(c.Type), c.Status)
 		c.LastUpdateTime = c.LastTransitionTime
 		out.Conditions = append(out.Conditions, c)
 	}
@@ -137,15 +137,15 @@ func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Statu
 	case result != nil:
 		c.Type, c.LastTransitionTime = batchv1.JobFailed, metav1.NewTime(result.At.Wall)
 	case s.Reason == apps.ReasonSuspended:
-		c.Type, c.LastTransitionTime, o.Status.StartTime = batchv1.JobSuspended, p.since(o.UID, s.Reason, c.Status), nil
+		c.Type, c.LastTransitionTime, o.Status.StartTime = batchv1.JobSuspended, p.transitionTime(o.UID, s.Reason, c.Status), nil
 	default:
 		return
 	}
 	o.Status.Conditions = []batchv1.JobCondition{c}
 }
 
-// addRuns adds the Jobs of a CronJob and sets its status.
-func (p *projection) addRuns(o *batchv1.CronJob, w workload.Progress) {
+// addCronJobRuns adds the Jobs of a CronJob and sets its status.
+func (p *projection) addCronJobRuns(o *batchv1.CronJob, w workload.Progress) {
 	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.Last)}
 	for _, name := range slices.Sorted(maps.Keys(w.State.Runs)) {
 		run := w.State.Runs[name]

@@ -33,12 +33,12 @@ type Dump struct {
 }
 
 type plegDump struct {
-	Looped    time.Time `json:"looped,omitzero"`
-	Relisted  time.Time `json:"relisted,omitzero"`
-	Stream    bool      `json:"stream"`
-	Problem   string    `json:"problem,omitempty"`
-	Slow      string    `json:"slow,omitempty"`
-	SlowSince time.Time `json:"slowSince,omitzero"`
+	LastIteration time.Time `json:"looped,omitzero"`
+	Relisted      time.Time `json:"relisted,omitzero"`
+	Stream        bool      `json:"stream"`
+	Problem       string    `json:"problem,omitempty"`
+	Slow          string    `json:"slow,omitempty"`
+	SlowSince     time.Time `json:"slowSince,omitzero"`
 }
 
 type podDump struct {
@@ -54,7 +54,7 @@ type podDump struct {
 	Images    map[string]string `json:"images"`
 	Waits     []pod.Wait        `json:"waits,omitempty"`
 	Plan      planDump          `json:"plan"`
-	Doing     activity.InFlight `json:"doing"`
+	InFlight  activity.InFlight `json:"doing"`
 	Observed  observedDump      `json:"observed"`
 	// Record is persisted. Memory is lost when the agent restarts.
 	Record pod.Record `json:"record"`
@@ -63,9 +63,9 @@ type podDump struct {
 
 // planDump is the pod's latest plan.
 type planDump struct {
-	Wave   []string  `json:"wave,omitempty"`
-	Beside []string  `json:"beside,omitempty"`
-	WakeAt time.Time `json:"wakeAt,omitzero"`
+	Batch      []string  `json:"wave,omitempty"`
+	Background []string  `json:"beside,omitempty"`
+	WakeAt     time.Time `json:"wakeAt,omitzero"`
 }
 
 // observedDump is the latest status from the runtime.
@@ -117,8 +117,8 @@ func (v *View) dump(ctx context.Context) Dump {
 	h := v.PLEG.Health()
 	d := Dump{
 		TakenAt: time.Now(), Agent: v.Status(ctx), Config: v.Current.Load().Redacted(),
-		IterationTime: v.sinceBeat().Round(time.Millisecond).String(),
-		PLEG:          &plegDump{Looped: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
+		IterationTime: v.sinceHeartbeat().Round(time.Millisecond).String(),
+		PLEG:          &plegDump{LastIteration: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
 		Pods:          []podDump{},
 	}
 	if h.Err != nil {
@@ -127,7 +127,7 @@ func (v *View) dump(ctx context.Context) Dump {
 	for _, r := range v.Snapshot().Pods.All() {
 		p := dumpOf(r)
 		p.HasWorker = v.Cache.Has(r.Pod.UID)
-		p.Doing = v.Activity.InFlight(r.Pod.UID)
+		p.InFlight = v.Activity.InFlight(r.Pod.UID)
 		d.Pods = append(d.Pods, p)
 	}
 	return d
@@ -137,7 +137,7 @@ func dumpOf(r *podsync.Report) podDump {
 	d := podDump{
 		Namespace: r.Pod.Namespace, Name: r.Pod.Name, UID: string(r.Pod.UID), Source: pod.Source(r.Pod), Origin: pod.Origin(r.Pod),
 		Phase: r.Phase.String(), Status: r.Status.Phase, Images: imagesOf(&r.Pod.Spec), Waits: r.Waits,
-		Plan:     planDump{Wave: plan.Strings(r.Plan.Wave), Beside: plan.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall},
+		Plan:     planDump{Batch: plan.Strings(r.Plan.Wave), Background: plan.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall},
 		Observed: observedDump{TakenAt: r.Observed.TakenAt},
 		Record:   r.Record,
 		Memory: memoryDump{

@@ -55,9 +55,9 @@ type HealthOptions struct {
 type Health struct {
 	HealthOptions
 	startedAt time.Time
-	// beat is when the sync loop last finished an iteration, in nanoseconds since startedAt.
-	beat         atomic.Int64
-	shuttingDown atomic.Bool
+	// lastHeartbeat is when the sync loop last finished an iteration, in nanoseconds since startedAt.
+	lastHeartbeat atomic.Int64
+	shuttingDown  atomic.Bool
 }
 
 // NewHealth returns a Health whose first heartbeat is now.
@@ -66,13 +66,13 @@ func NewHealth(o HealthOptions) *Health { return &Health{HealthOptions: o, start
 // Uptime returns how long the agent has been running.
 func (h *Health) Uptime() time.Duration { return time.Since(h.startedAt) }
 
-// Beat records a sync loop heartbeat. It uses the monotonic clock, so that a clock step or a host suspend is not
+// RecordHeartbeat records a sync loop heartbeat. It uses the monotonic clock, so that a clock step or a host suspend is not
 // mistaken for a stuck loop.
-func (h *Health) Beat() { h.beat.Store(int64(time.Since(h.startedAt))) }
+func (h *Health) RecordHeartbeat() { h.lastHeartbeat.Store(int64(time.Since(h.startedAt))) }
 
-// sinceBeat returns the time since the last heartbeat.
-func (h *Health) sinceBeat() time.Duration {
-	return time.Since(h.startedAt) - time.Duration(h.beat.Load())
+// sinceHeartbeat returns the time since the last heartbeat.
+func (h *Health) sinceHeartbeat() time.Duration {
+	return time.Since(h.startedAt) - time.Duration(h.lastHeartbeat.Load())
 }
 
 // SetShuttingDown records whether the host is shutting down, which fails readiness.
@@ -80,7 +80,7 @@ func (h *Health) SetShuttingDown(shuttingDown bool) { h.shuttingDown.Store(shutt
 
 // Live implements server.Agent.
 func (h *Health) Live() error {
-	if since := h.sinceBeat(); since > livenessThreshold {
+	if since := h.sinceHeartbeat(); since > livenessThreshold {
 		return fmt.Errorf("the sync loop has been blocked for %s", since.Round(time.Second))
 	}
 	return nil
@@ -89,7 +89,7 @@ func (h *Health) Live() error {
 // Stalled returns the name of a stuck main loop and how long it has been stuck, or "". The loops never call the
 // runtime, so a hung or unavailable runtime does not stall them.
 func (h *Health) Stalled() (loop string, since time.Duration) {
-	if since := h.sinceBeat(); since > watchdogThreshold {
+	if since := h.sinceHeartbeat(); since > watchdogThreshold {
 		return "syncLoop", since
 	}
 	if looped := h.PLEG.Health().Looped; !looped.IsZero() && time.Since(looped) > watchdogThreshold {

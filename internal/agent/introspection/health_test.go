@@ -21,7 +21,7 @@ func TestWatchdogNoticesAStuckLoopBeforeLivenessFails(t *testing.T) {
 		require.NoError(t, h.Live())
 		time.Sleep(3 * time.Minute)
 		require.ErrorContains(t, h.Live(), "6m0s")
-		h.Beat()
+		h.RecordHeartbeat()
 		require.NoError(t, h.Live())
 	})
 }

@@ -45,7 +45,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 		add(w.Key.Kind, w.Key.NamespacedName, w.Object.GetAnnotations()[pod.OriginAnnotation], workloadRollout(w, pods))
 	}
 	for _, s := range snapshot.SidecarSets {
-		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, s.Set.Annotations[pod.OriginAnnotation], setRollout(s, pods))
+		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, s.Set.Annotations[pod.OriginAnnotation], sidecarSetRollout(s, pods))
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(snapshot.BarePods), pod.ObjectKey.Compare) {
 		p := snapshot.BarePods[key]
@@ -63,7 +63,7 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	if r.Phase == apps.RolloutComplete {
 		return r
 	}
-	r.Pod = blockingPod(pods, named(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
+	r.Pod = blockingPod(pods, hasKey(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
 	if w.Key.Kind == "Job" {
 		r.Message = cmp.Or(r.Message, fmt.Sprintf("%d of %d pods succeeded", s.Succeeded, s.Completions))
 		r.Pod = cmp.Or(r.Pod, blockingPod(pods, func(p *corev1.Pod) bool {
@@ -74,9 +74,9 @@ func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	return r
 }
 
-func setRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentapi.Rollout {
+func sidecarSetRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentapi.Rollout {
 	s := set.Progress
-	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: set.Status.LatestRevision, Pod: blockingPod(pods, named(s.Pod))}
+	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: set.Status.LatestRevision, Pod: blockingPod(pods, hasKey(s.Pod))}
 	switch s.State {
 	case sidecarset.StateUpdated:
 		r.Phase, r.Reason = apps.RolloutComplete, apps.ReasonAvailable
@@ -103,17 +103,17 @@ func podRollout(key types.NamespacedName, p podmanager.PodProgress, pods []corev
 	case p.Phase == corev1.PodSucceeded:
 		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: apps.ReasonCompleted}
 	case p.Phase == corev1.PodFailed:
-		failed := blockingPod(pods, named(key))
+		failed := blockingPod(pods, hasKey(key))
 		return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: "Failed", Message: cmp.Or(failed.Why, failed.Status), Pod: failed}
 	case p.Stopped:
 		return agentapi.Rollout{Phase: apps.RolloutHeld, Reason: podmanager.ReasonStopped}
 	case p.Ready:
 		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: "Ready"}
 	}
-	return agentapi.Rollout{Phase: apps.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(key))}
+	return agentapi.Rollout{Phase: apps.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, hasKey(key))}
 }
 
-func named(key types.NamespacedName) func(*corev1.Pod) bool {
+func hasKey(key types.NamespacedName) func(*corev1.Pod) bool {
 	return func(p *corev1.Pod) bool { return pod.KeyOf(p) == key }
 }
 

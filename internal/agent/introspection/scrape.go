@@ -45,7 +45,7 @@ func (v *View) Scrape() metrics.State {
 		for _, c := range r.Observed.Containers {
 			s.Containers[c.State.String()]++
 		}
-		s.Working[working(r)]++
+		s.Working[workingPodLabels(r)]++
 	}
 	return s
 }
@@ -96,8 +96,8 @@ func volumePlugin(v *corev1.Volume) string {
 	return "kubernetes.io/" + name
 }
 
-// working returns a pod's labels in kubelet_working_pods.
-func working(r *podsync.Report) metrics.Working {
+// workingPodLabels returns a pod's labels in kubelet_working_pods.
+func workingPodLabels(r *podsync.Report) metrics.Working {
 	w := metrics.Working{Lifecycle: "sync", Config: "desired", Cluster: pod.FromCluster(r.Pod)}
 	switch r.Phase {
 	case pod.PhaseSyncing:

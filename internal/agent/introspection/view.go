@@ -33,7 +33,7 @@ type ViewOptions struct {
 	// StartupConfig is the configuration at startup, and Current the one after the latest reload.
 	StartupConfig config.Configuration
 	Current       *config.Current
-	Facts         node.Facts
+	NodeInfo      node.Facts
 	Now           func() pod.Timestamp
 	Cgroups       *cgroups.Manager
 	Images        *images.Manager
@@ -44,7 +44,7 @@ type ViewOptions struct {
 type View struct {
 	*Health
 	ViewOptions
-	reload    atomic.Pointer[Reload]
+	reload    atomic.Pointer[ReloadResult]
 	suspended atomic.Pointer[string]
 	pressures atomic.Pointer[[]eviction.Pressure]
 	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
@@ -53,8 +53,8 @@ type View struct {
 	published podmanager.Status
 }
 
-// Reload is the result of the last configuration reload.
-type Reload struct {
+// ReloadResult is the result of the last configuration reload.
+type ReloadResult struct {
 	// Problem is why the configuration was rejected, or empty.
 	Problem string
 	// NeedsRestart lists the changed fields that take effect only after a restart.
@@ -64,7 +64,7 @@ type Reload struct {
 // NewView returns a View.
 func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o}
-	v.reload.Store(&Reload{})
+	v.reload.Store(&ReloadResult{})
 	v.suspended.Store(new(string))
 	v.pressures.Store(&[]eviction.Pressure{})
 	v.devices.Store(&map[corev1.ResourceName]pod.DeviceResource{})
@@ -76,17 +76,17 @@ func (v *View) SetDevices(resources map[corev1.ResourceName]pod.DeviceResource) 
 	return !maps.Equal(*v.devices.Swap(&resources), resources)
 }
 
-// NodeFacts returns Facts with the resources of device plug-ins. The caller may modify its resource lists.
-func (v *View) NodeFacts() node.Facts {
-	facts := v.Facts
+// NodeInfoWithDevices returns NodeInfo with the resources of device plug-ins. The caller may modify its resource lists.
+func (v *View) NodeInfoWithDevices() node.Facts {
+	facts := v.NodeInfo
 	facts.Capacity, facts.Allocatable = pod.DeviceAmounts(*v.devices.Load())
-	maps.Copy(facts.Capacity, v.Facts.Capacity)
-	maps.Copy(facts.Allocatable, v.Facts.Allocatable)
+	maps.Copy(facts.Capacity, v.NodeInfo.Capacity)
+	maps.Copy(facts.Allocatable, v.NodeInfo.Allocatable)
 	return facts
 }
 
 // SetReload publishes the result of a reload.
-func (v *View) SetReload(r Reload) { v.reload.Store(&r) }
+func (v *View) SetReload(r ReloadResult) { v.reload.Store(&r) }
 
 // SetSuspended publishes why all pods are suspended, or "" when they resume.
 func (v *View) SetSuspended(why string) { v.suspended.Store(&why) }
@@ -94,18 +94,18 @@ func (v *View) SetSuspended(why string) { v.suspended.Store(&why) }
 // SetPressures publishes the active pressure conditions.
 func (v *View) SetPressures(p []eviction.Pressure) { v.pressures.Store(&p) }
 
-// Suspended returns why all pods are suspended, or "".
-func (v *View) Suspended() string { return *v.suspended.Load() }
+// SuspensionReason returns why all pods are suspended, or "".
+func (v *View) SuspensionReason() string { return *v.suspended.Load() }
 
 // Pressures returns the active pressure conditions.
 func (v *View) Pressures() []eviction.Pressure { return *v.pressures.Load() }
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
-	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeFacts()
+	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeInfoWithDevices()
 	out := agentapi.Status{
-		Version: v.Version, Node: v.Facts.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
-		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
+		Version: v.Version, Node: v.NodeInfo.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
+		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.SuspensionReason(),
 		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
 		Sources: v.sourceStates(snapshot),
 	}
@@ -206,7 +206,7 @@ func (v *View) PodList(s *Snapshot) *corev1.PodList {
 	list := s.Pods.PodList(v.uninspected())
 	for i := range list.Items {
 		p := &list.Items[i]
-		slow := v.Activity.Slow(p.UID)
+		slow := v.Activity.SlowCalls(p.UID)
 		p.Status.Message = cmp.Or(p.Status.Message, slow[""])
 		p.Status.InitContainerStatuses = v.withProgress(p.Status.InitContainerStatuses, slow)
 		p.Status.ContainerStatuses = v.withProgress(p.Status.ContainerStatuses, slow)

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	period = 10 * time.Second
+	monitoringPeriod = 10 * time.Second
 	// memoryPollPeriod is how often memory is polled between rounds. Kernel threshold notifications need cgroup v1 and
 	// count reclaimable cache. slowPollPeriod applies while memory is plentiful: a process that exhausts it faster
 	// could not be evicted in time anyway.
@@ -36,8 +36,8 @@ const (
 	limitCheckFactor = 50
 )
 
-// metaPressure is the store key of the threshold history.
-const metaPressure store.Value[eviction.History] = "pressure"
+// pressureHistoryKey is the store key of the threshold history.
+const pressureHistoryKey store.Value[eviction.History] = "pressure"
 
 // Loop is the goroutine that owns the pod manager.
 type Loop interface {
@@ -73,18 +73,18 @@ type Evictor struct {
 	// nextLimitCheck is when the pods' storage limits are next checked.
 	nextLimitCheck time.Time
 	pressures      []eviction.Pressure
-	// deferred means that an eviction for a full disk is waiting for fresh measurements.
-	deferred bool
-	// victims are the pods that were evicted for a full disk, and victimsUntil limits the wait for their exits.
-	victims      []*corev1.Pod
-	victimsUntil time.Time
+	// evictionDeferred means that an eviction for a full disk is waiting for fresh measurements.
+	evictionDeferred bool
+	// fullDiskVictims are the pods that were evicted for a full disk, and victimExitDeadline limits the wait for their exits.
+	fullDiskVictims    []*corev1.Pod
+	victimExitDeadline time.Time
 }
 
 // New returns an Evictor with the pressure conditions stored by the previous agent.
 func New(o Options) *Evictor {
 	e := &Evictor{Options: o}
 	var err error
-	if e.history, err = metaPressure.Load(o.Store); err != nil {
+	if e.history, err = pressureHistoryKey.Load(o.Store); err != nil {
 		klog.ErrorS(err, "Cannot load the node pressure history")
 	}
 	v := e.evaluate(nil)
@@ -118,7 +118,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 	if e.Stats == nil {
 		return nil
 	}
-	ticker, memoryPoll := time.NewTicker(period), time.NewTicker(memoryPollPeriod)
+	ticker, memoryPoll := time.NewTicker(monitoringPeriod), time.NewTicker(memoryPollPeriod)
 	defer ticker.Stop()
 	defer memoryPoll.Stop()
 	for {
@@ -136,7 +136,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 			if !e.memoryCritical(readings) {
 				continue
 			}
-			ticker.Reset(period)
+			ticker.Reset(monitoringPeriod)
 		}
 		if err := e.synchronize(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errLowMemory) {
 			klog.ErrorS(err, "Cannot relieve node pressure")
@@ -198,7 +198,7 @@ func (e *Evictor) synchronize(ctx context.Context) error {
 	if len(v.Met) > 0 {
 		return e.relieve(ctx, v.Met[0])
 	}
-	e.deferred, e.victims = false, nil
+	e.evictionDeferred, e.fullDiskVictims = false, nil
 	return e.resume(ctx)
 }
 
@@ -210,7 +210,7 @@ func (e *Evictor) updateConditions(ctx context.Context) (eviction.Result, sample
 	}
 	v := e.evaluate(m.Readings)
 	if v.Changed {
-		if err := metaPressure.Save(e.Store.Async(), v.History); err != nil {
+		if err := pressureHistoryKey.Save(e.Store.Async(), v.History); err != nil {
 			klog.ErrorS(err, "Cannot store the node pressure history")
 		}
 	}

@@ -183,7 +183,7 @@ func TestPressureSurvivesRestartUntilTransitionPeriodEnds(t *testing.T) {
 		require.Len(t, e.Pressures(), 1)
 		require.NoError(t, e.synchronize(t.Context()))
 		require.Empty(t, n.handled)
-		time.Sleep(e.Config.Load().EvictionPressureTransitionPeriod.Duration + period)
+		time.Sleep(e.Config.Load().EvictionPressureTransitionPeriod.Duration + monitoringPeriod)
 		require.NoError(t, e.synchronize(t.Context()))
 		require.Equal(t, []string{"pressures 0", "restore large"}, n.handled)
 	})

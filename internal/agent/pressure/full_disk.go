@@ -39,8 +39,8 @@ const (
 	maxCauses = 1024
 )
 
-// metaImagesDir is the store key of the runtime's image directory. A runtime that cannot start cannot report it.
-const metaImagesDir = "imagesDir"
+// imagesDirKey is the store key of the runtime's image directory. A runtime that cannot start cannot report it.
+const imagesDirKey = "imagesDir"
 
 // DiskRecovery unblocks termination and garbage collection when nodefs or imagefs is completely full. It keeps a
 // reserve on each, and releases it only for work that is blocked: space that is freed before the writer has exited is lost.
@@ -62,7 +62,7 @@ type DiskRecovery struct {
 
 // Run checks the disks until ctx is done.
 func (d *DiskRecovery) Run(ctx context.Context) error {
-	if dir, err := d.Store.Meta(metaImagesDir); err == nil {
+	if dir, err := d.Store.Meta(imagesDirKey); err == nil {
 		d.setImagesDir(string(dir))
 	}
 	ticker := time.NewTicker(diskCheckPeriod)
@@ -76,9 +76,9 @@ func (d *DiskRecovery) Run(ctx context.Context) error {
 			}
 			d.unblock(ctx, full)
 		case time.Now().After(d.refillAt):
-			d.refill(ctx)
+			d.refillReserves(ctx)
 		default:
-			d.removeDropped(ctx)
+			d.removeUnloadedContainers(ctx)
 		}
 		reported = len(full) > 0
 		select {
@@ -117,16 +117,16 @@ func (d *DiskRecovery) fullDirs() []string {
 	return slices.DeleteFunc(d.dirs(), func(dir string) bool { return !reserve.DiskFull(dir) })
 }
 
-func (d *DiskRecovery) refill(ctx context.Context) {
+func (d *DiskRecovery) refillReserves(ctx context.Context) {
 	d.refillAt = time.Now().Add(refillPeriod)
 	if !d.imagesDirKnown {
-		stored, _ := d.Store.Meta(metaImagesDir)
+		stored, _ := d.Store.Meta(imagesDirKey)
 		ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		defer cancel()
 		dir, err := d.Runtime.ImageFilesystem(ctx)
 		if d.imagesDirKnown = err == nil; d.imagesDirKnown && dir != string(stored) {
 			d.setImagesDir(dir)
-			_ = d.Store.Async().PutMeta(metaImagesDir, []byte(dir)) // it fails only after Close
+			_ = d.Store.Async().PutMeta(imagesDirKey, []byte(dir)) // it fails only after Close
 		}
 	}
 	var errs []error
@@ -142,7 +142,7 @@ func (d *DiskRecovery) refill(ctx context.Context) {
 
 // unblock frees space in the full directories if any work is waiting for it.
 func (d *DiskRecovery) unblock(ctx context.Context, full []string) {
-	d.refillAt = time.Now().Add(period) // soon after the recovery, but not right after a release
+	d.refillAt = time.Now().Add(monitoringPeriod) // soon after the recovery, but not right after a release
 	causes, exited := d.blockedWork(ctx)
 	if d.backoff.allow(causes, time.Now()) {
 		for _, dir := range full {
@@ -170,7 +170,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 	if _, err := d.Runtime.ImageFilesystem(ctx); err != nil {
 		return sets.New("runtime startup"), nil
 	}
-	causes = sets.New(d.removeDropped(ctx)...)
+	causes = sets.New(d.removeUnloadedContainers(ctx)...)
 	if d.gcFailed.Load() {
 		causes.Insert("garbage collection")
 	}
@@ -187,7 +187,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 				causes.Insert("exit in pod " + string(r.Pod.UID))
 			}
 		}
-		if deadline, discarded := discardDeadline(r); discarded && !running {
+		if deadline, discarded := terminationDeadline(r); discarded && !running {
 			causes.Insert(fmt.Sprintf("cleanup of pod %s (deleted: %t)", r.Pod.UID, r.Deletion != nil))
 			if deadline.Before(d.Now()) { // the agent may be unable to see processes that use their grace period
 				exited = append(exited, r.Pod)
@@ -197,8 +197,8 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 	return causes, exited
 }
 
-// removeDropped removes the containers that a runtime dropped when it started on a full disk, and returns their IDs.
-func (d *DiskRecovery) removeDropped(ctx context.Context) []string {
+// removeUnloadedContainers removes the containers that a runtime dropped when it started on a full disk, and returns their IDs.
+func (d *DiskRecovery) removeUnloadedContainers(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
 	found, err := d.Runtime.RemoveDroppedContainers(ctx)
@@ -208,8 +208,8 @@ func (d *DiskRecovery) removeDropped(ctx context.Context) []string {
 	return found
 }
 
-// discardDeadline returns the end of the grace period of a pod that is terminating or evicted.
-func discardDeadline(r *podsync.Report) (deadline pod.Timestamp, discarded bool) {
+// terminationDeadline returns the end of the grace period of a pod that is terminating or evicted.
+func terminationDeadline(r *podsync.Report) (deadline pod.Timestamp, discarded bool) {
 	if stop := r.Record.Stop; stop != nil {
 		return stop.Deadline, true
 	}

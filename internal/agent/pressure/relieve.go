@@ -52,7 +52,7 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 		return err
 	}
 	if full {
-		e.victims, e.victimsUntil = append(e.victims, victim.Pod), time.Now().Add(exitRetryTimeout)
+		e.fullDiskVictims, e.victimExitDeadline = append(e.fullDiskVictims, victim.Pod), time.Now().Add(exitRetryTimeout)
 	}
 	if err := e.awaitTermination(ctx, victim.Pod); err != nil {
 		return err
@@ -66,18 +66,18 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 // deferEviction reports whether to skip this round, because a full disk would make it evict the wrong pod.
 func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 	if full { // the runtime's sample of the writable layers may predate the writes
-		first := !e.deferred
-		e.deferred = true
+		first := !e.evictionDeferred
+		e.evictionDeferred = true
 		return first
 	}
-	if len(e.victims) == 0 {
+	if len(e.fullDiskVictims) == 0 {
 		return false
 	}
 	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
 	terminated := false
-	err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(e.victims) })
-	if err != nil || terminated || time.Now().After(e.victimsUntil) {
-		e.victims = nil
+	err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(e.fullDiskVictims) })
+	if err != nil || terminated || time.Now().After(e.victimExitDeadline) {
+		e.fullDiskVictims = nil
 	}
 	return true
 }

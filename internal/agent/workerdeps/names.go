@@ -12,9 +12,9 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Names decides under which name other programs see a pod. On a cluster node, a local pod has the name of its mirror
+// PodNamer decides under which name other programs see a pod. On a cluster node, a local pod has the name of its mirror
 // pod. A sandbox cannot be renamed, so a pod that ran before the node joined keeps its name until its next sandbox.
-type Names struct {
+type PodNamer struct {
 	Node    string
 	Cluster bool
 	LogsDir string
@@ -22,7 +22,7 @@ type Names struct {
 }
 
 // mirrorName returns the name of a pod's next sandbox, or "" for the pod's own name.
-func (n Names) mirrorName(p *corev1.Pod) string {
+func (n PodNamer) mirrorName(p *corev1.Pod) string {
 	if !n.Cluster || pod.FromCluster(p) {
 		return ""
 	}
@@ -33,8 +33,8 @@ func (n Names) mirrorName(p *corev1.Pod) string {
 	return name
 }
 
-// Named returns a pod under the name of its ready sandbox, or else of its next one.
-func (n Names) Named(p *corev1.Pod) *corev1.Pod {
+// WithSandboxName returns a pod under the name of its ready sandbox, or else of its next one.
+func (n PodNamer) WithSandboxName(p *corev1.Pod) *corev1.Pod {
 	r, _ := n.Pods.Get(p.UID)
 	if sandbox, _ := r.Observed.Newest(); sandbox.Ready {
 		return pod.WithName(p, sandbox.MirrorName)
@@ -49,5 +49,7 @@ func (n Names) Named(p *corev1.Pod) *corev1.Pod {
 	return pod.WithName(p, name)
 }
 
-// Inner returns a pod under the name that its own containers see.
-func (n Names) Inner(p *corev1.Pod) *corev1.Pod { return pod.WithInnerName(p, n.Named(p).Name) }
+// WithInContainerName returns a pod under the name that its own containers see.
+func (n PodNamer) WithInContainerName(p *corev1.Pod) *corev1.Pod {
+	return pod.WithInnerName(p, n.WithSandboxName(p).Name)
+}

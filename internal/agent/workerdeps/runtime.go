@@ -35,7 +35,7 @@ type Runtime struct {
 	Objects  *objects.Holder
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
-	Names    Names
+	Names    PodNamer
 	PLEG     *pleg.PLEG
 	Adoption *housekeeping.Adoption
 	PodAPI   *access.PodGate // nil without podAPIAccess

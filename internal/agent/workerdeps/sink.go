@@ -20,13 +20,13 @@ import (
 
 // Sink implements podworkers.Sink: it distributes the workers' reports.
 type Sink struct {
-	Pods     *cache.Cache
-	Activity *activity.Tracker
-	Services *proxy.Proxy
-	Events   *events.Log
-	Logs     *logs.Manager
-	Users    *node.UserRanges
-	Devices  *devices.Manager
+	Pods           *cache.Cache
+	Activity       *activity.Tracker
+	Services       *proxy.Proxy
+	Events         *events.Log
+	Logs           *logs.Manager
+	UserNamespaces *node.UserRanges
+	Devices        *devices.Manager
 }
 
 // Publish passes a pod's status to the cache, the metrics and the Service proxy.
@@ -36,7 +36,7 @@ func (s Sink) Publish(r podworkers.Report) {
 	published := r
 	published.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
 	before := s.Pods.Put(published)
-	s.Activity.Report(before, r)
+	s.Activity.RecordChanges(before, r)
 	s.Services.PodChanged(before, r)
 }
 
@@ -56,7 +56,7 @@ func (s Sink) Event(p *corev1.Pod, e plan.Event) {
 func (s Sink) Finished(p *corev1.Pod) {
 	s.Logs.Remove(p.UID, pod.KeyOf(p))
 	s.Activity.Forget(p.UID)
-	s.Users.Release(p.UID)
+	s.UserNamespaces.Release(p.UID)
 }
 
 // BeginAction records the start of an action; done records its end. Service traffic is

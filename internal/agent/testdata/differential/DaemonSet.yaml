@@ -16,7 +16,7 @@
   - version: v2
     kubernetes: "[v2] started=1 available=1 pods=2 overlap"
     nodelet:    "[v2] started=2 available=1 pods=2 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: bad
     kubernetes: "[bad:unready v2] started=1 available=1 pods=2 overlap"
   - version: v2
@@ -29,7 +29,7 @@
   - version: v2
     kubernetes: "[v2] started=1 available=1 pods=2 overlap"
     nodelet:    "[v2] started=2 available=1 pods=2 overlap"
-    because: maxSurge
+    documentedField: maxSurge
 
 - name: OnDelete
   steps:
@@ -52,4 +52,4 @@
   - version: v2
     kubernetes: "[v1 v2:unready] started=0 available=1 pods=1"
     nodelet:    "[v2] started=1 available=0 pods=1"
-    because: maxSurge
+    documentedField: maxSurge

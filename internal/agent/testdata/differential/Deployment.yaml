@@ -5,7 +5,7 @@
   - version: v2
     kubernetes: "[v2] started=1 available=1 pods=2 overlap"
     nodelet:    "[v2] started=2 available=1 pods=2 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: bad
     kubernetes: "[bad:unready v2] started=1 available=1 pods=2 overlap"
   - version: v2
@@ -18,7 +18,7 @@
   - version: v2
     kubernetes: "[v2 v2 v2] started=3 available=3 pods=4 overlap"
     nodelet:    "[v2 v2 v2] started=4 available=3 pods=4 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: bad
     kubernetes: "[bad:unready v2 v2 v2] started=1 available=3 pods=4 overlap"
   - version: v2
@@ -31,15 +31,15 @@
   - version: v2
     kubernetes: "[v2 v2 v2 v2] started=4 available=3 pods=5 overlap"
     nodelet:    "[v2 v2 v2 v2] started=4 available=3 pods=4 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: bad
     kubernetes: "[bad:unready bad:unready v2 v2 v2] started=2 available=3 pods=5 overlap"
     nodelet:    "[bad:unready v2 v2 v2] started=1 available=3 pods=4 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: v2
     kubernetes: "[v2 v2 v2 v2] started=1 available=3 pods=5"
     nodelet:    "[v2 v2 v2 v2] started=1 available=3 pods=4"
-    because: maxSurge
+    documentedField: maxSurge
 
 - name: maxUnavailable 1
   steps:
@@ -92,15 +92,15 @@
   - version: v2
     kubernetes: "[v2 v2] started=2 available=2 pods=4 overlap"
     nodelet:    "[v2 v2] started=3 available=2 pods=3 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: bad
     kubernetes: "[bad:unready bad:unready v2 v2] started=2 available=2 pods=4 overlap"
     nodelet:    "[bad:unready v2 v2] started=1 available=2 pods=3 overlap"
-    because: maxSurge
+    documentedField: maxSurge
   - version: v2
     kubernetes: "[v2 v2] started=0 available=2 pods=4"
     nodelet:    "[v2 v2] started=0 available=2 pods=3"
-    because: maxSurge
+    documentedField: maxSurge
 
 - name: fix forward
   steps:
@@ -119,7 +119,7 @@
   - version: v2
     kubernetes: "[v2 v2] started=2 available=0 pods=3"
     nodelet:    "[v2 v2] started=2 available=0 pods=2"
-    because: maxSurge
+    documentedField: maxSurge
 
 - name: scale while stuck
   steps:
@@ -130,11 +130,11 @@
   - spec: {replicas: 4}
     kubernetes: "[bad:unready bad:unready v1 v1] started=2 available=1 pods=4 overlap"
     nodelet:    "[bad:unready v1 v1 v1] started=2 available=1 pods=4"
-    because: replicas
+    documentedField: replicas
   - spec: {replicas: 2}
     kubernetes: "[bad:unready v1] started=0 available=1 pods=4"
     nodelet:    "[bad:unready v1 v1] started=0 available=2 pods=4"
-    because: replicas
+    documentedField: replicas
 
 - name: Recreate
   steps:
@@ -185,11 +185,11 @@
   - spec: {paused: true}
     kubernetes: "[] started=0 available=0 pods=0"
     nodelet:    "[v1] started=1 available=0 pods=1"
-    because: paused
+    documentedField: paused
   - spec: {paused: false}
     kubernetes: "[v1] started=1 available=0 pods=1"
     nodelet:    "[v1] started=0 available=1 pods=1"
-    because: paused
+    documentedField: paused
 
 - name: progress deadline
   steps:
@@ -218,7 +218,7 @@
   - version: v2
     kubernetes: "[v1 v2:unready] started=0 available=1 pods=1"
     nodelet:    "[v2] started=1 available=0 pods=1"
-    because: maxSurge
+    documentedField: maxSurge
 
 - name: host port with a crashing version
   hostPort: 18082
@@ -229,7 +229,7 @@
     version: bad
     kubernetes: "[bad:unready v1] started=0 available=1 pods=1 ProgressDeadlineExceeded"
     nodelet:    "[v1] started=2 available=0 pods=1 RolledBack"
-    because: progressDeadlineSeconds
+    documentedField: progressDeadlineSeconds
 
 - name: scale
   steps:

@@ -61,7 +61,7 @@
   - exit: 1
     kubernetes: "[v1:failed] started=0 pods=2 BackoffLimitExceeded"
     nodelet:    "[v1:failed v1:failed] started=0 pods=2 BackoffLimitExceeded"
-    because: backoffLimit
+    documentedField: backoffLimit
 
 - name: OnFailure
   restartPolicy: OnFailure
@@ -73,7 +73,7 @@
   - exit: 1
     kubernetes: "[] started=0 pods=1 BackoffLimitExceeded"
     nodelet:    "[v1:failed] started=0 pods=1 BackoffLimitExceeded"
-    because: backoffLimit
+    documentedField: backoffLimit
 
 - name: OnFailure recovers
   restartPolicy: OnFailure
@@ -94,7 +94,7 @@
   - exit: 1
     kubernetes: "[] started=0 pods=1 BackoffLimitExceeded"
     nodelet:    "[v1:failed] started=0 pods=1 BackoffLimitExceeded"
-    because: backoffLimit
+    documentedField: backoffLimit
 
 - name: deadline
   steps:
@@ -103,7 +103,7 @@
   - spec: {activeDeadlineSeconds: 1}
     kubernetes: "[] started=0 pods=1 DeadlineExceeded"
     nodelet:    "[v1:failed] started=0 pods=1 DeadlineExceeded"
-    because: activeDeadlineSeconds
+    documentedField: activeDeadlineSeconds
 
 - name: Indexed
   steps:
@@ -147,7 +147,7 @@
   - spec: {podReplacementPolicy: TerminatingOrFailed}
     kubernetes: "[v1] started=1 pods=1"
   - spec: {suspend: true}
-    hurry: true
+    skipTerminationWait: true
     kubernetes: "[v1:terminating] started=0 pods=1"
   - spec: {suspend: false}
     kubernetes: "[v1] started=1 pods=2"
@@ -157,7 +157,7 @@
   - spec: {podReplacementPolicy: Failed}
     kubernetes: "[v1] started=1 pods=1"
   - spec: {suspend: true}
-    hurry: true
+    skipTerminationWait: true
     kubernetes: "[v1:terminating] started=0 pods=1"
   - spec: {suspend: false}
     kubernetes: "[v1] started=1 pods=1"
@@ -171,7 +171,7 @@
   - spec: {ttlSecondsAfterFinished: 1}
     kubernetes: "[] started=0 pods=0 Deleted"
     nodelet:    "[] started=0 pods=0 Completed"
-    because: ttlSecondsAfterFinished
+    documentedField: ttlSecondsAfterFinished
 
 - name: new template
   steps:
@@ -182,7 +182,7 @@
   - version: v2
     kubernetes: "[v1:succeeded] started=0 pods=0 Rejected"
     nodelet:    "[v2] started=1 pods=1"
-    because: template
+    documentedField: template
 
 - name: deleted pod
   steps:
@@ -191,4 +191,4 @@
   - delete: true
     kubernetes: "[] started=0 pods=1 BackoffLimitExceeded"
     nodelet:    "[v1] started=1 pods=2"
-    because: backoffLimit
+    documentedField: backoffLimit

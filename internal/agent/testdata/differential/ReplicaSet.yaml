@@ -16,12 +16,12 @@
   - version: v2
     kubernetes: "[v1 v1] started=0 available=2 pods=2"
     nodelet:    "[v2 v2] started=2 available=1 pods=2 overlap"
-    because: template
+    documentedField: template
   - version: bad
     kubernetes: "[v1 v1] started=0 available=2 pods=2"
     nodelet:    "[bad:unready v2] started=1 available=1 pods=2 overlap"
-    because: template
+    documentedField: template
   - version: v2
     kubernetes: "[v1 v1] started=0 available=2 pods=2"
     nodelet:    "[v2 v2] started=1 available=1 pods=2"
-    because: template
+    documentedField: template

@@ -9,7 +9,7 @@
   - version: v2
     kubernetes: "[0=v2 1=v2 2=bad:unready] started=0 available=2 pods=3"
     nodelet:    "[0=v2 1=v2 2=v2] started=1 available=2 pods=3 order=2"
-    because: updateStrategy
+    documentedField: updateStrategy
 
 - name: Parallel
   steps:
@@ -22,7 +22,7 @@
   - version: v2
     kubernetes: "[0=v2 1=v2 2=bad:unready] started=0 available=2 pods=3"
     nodelet:    "[0=v2 1=v2 2=v2] started=1 available=2 pods=3 order=2"
-    because: updateStrategy
+    documentedField: updateStrategy
 
 - name: scale in order
   steps:
@@ -66,7 +66,7 @@
   - delete: true
     kubernetes: "[0=bad:unready 1=bad:unready] started=1 available=0 pods=2 order=0"
     nodelet:    "[0=v1 1=bad:unready] started=1 available=0 pods=2 order=0"
-    because: updateStrategy
+    documentedField: updateStrategy
 
 - name: scale up and update
   steps:
@@ -129,7 +129,7 @@
   - version: bad
     kubernetes: "[0=v2 1=bad:unready] started=1 available=1 pods=3 overlap order=1+2"
     nodelet:    "[0=v2 1=bad:unready 2=bad:unready] started=2 available=1 pods=3 overlap order=1+2"
-    because: maxUnavailable
+    documentedField: maxUnavailable
 
 - name: maxUnavailable rounds down
   steps:
@@ -185,4 +185,4 @@
   - spec: {podManagementPolicy: Parallel}
     kubernetes: "[0=v1] started=0 available=1 pods=1 Rejected"
     nodelet:    "[0=v1] started=0 available=1 pods=1"
-    because: podManagementPolicy
+    documentedField: podManagementPolicy

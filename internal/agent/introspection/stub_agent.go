@@ -18,7 +18,7 @@ import (
 // StubAgent is a stub server.Agent for when the state file has an unsupported format. It leaves the pods untouched and
 // only reports the reason.
 type StubAgent struct {
-	refuser
+	unavailableAPI
 	config    config.Configuration
 	version   string
 	startedAt time.Time
@@ -27,10 +27,10 @@ type StubAgent struct {
 
 var _ server.Agent = &StubAgent{}
 
-// NewStubAgent returns a Refusal.
+// NewStubAgent returns a StubAgent.
 func NewStubAgent(c config.Configuration, version string, why error) *StubAgent {
 	return &StubAgent{
-		config: c, version: version, startedAt: time.Now(), refuser: refuser{why},
+		config: c, version: version, startedAt: time.Now(), unavailableAPI: unavailableAPI{why},
 		metrics: metrics.New(metrics.Options{Node: c.NodeName, Version: version}),
 	}
 }
