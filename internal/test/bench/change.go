@@ -51,15 +51,15 @@ func onFakeNode(ctx context.Context, o options, dir string, prepare, measure fun
 	return errors.Join(measure(n), n.stop())
 }
 
-// growth runs a measurement at the usual size and at ten times that.
-type growth struct {
+// scalingTest runs a measurement at the usual size and at ten times that.
+type scalingTest struct {
 	key, what string
-	usual     int
+	baseSize  int
 }
 
-func (g growth) run(dir string, r *results, cost func(dir string, size int) ([]time.Duration, error)) error {
-	m := measure{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.usual, 10*g.usual, g.what), unit: unitTime}
-	for subject, size := range map[string]int{subjectUsual: g.usual, subjectTenfold: 10 * g.usual} {
+func (g scalingTest) run(dir string, r *results, cost func(dir string, size int) ([]time.Duration, error)) error {
+	m := measure{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.baseSize, 10*g.baseSize, g.what), unit: unitTime}
+	for subject, size := range map[string]int{subjectUsual: g.baseSize, subjectTenfold: 10 * g.baseSize} {
 		fmt.Fprintf(os.Stderr, "one change with %d %s\n", size, g.what)
 		took, err := cost(filepath.Join(dir, fmt.Sprint(g.key, size)), size)
 		if err != nil {
@@ -136,10 +136,10 @@ func standaloneCost(
 }
 
 func changeWithPods(ctx context.Context, o options, dir string, r *results) error {
-	deployments := growth{"Pods", "pods of Deployments", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
+	deployments := scalingTest{"Pods", "pods of Deployments", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		return standaloneCost(ctx, o, dir, map[string]string{"workloads": workloads(size/10, 10, 0)}, size, nil)
 	})
-	bare := growth{"Bare", "pods with a file each", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
+	bare := scalingTest{"Bare", "pods with a file each", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{}
 		for _, name := range numbered("pod", size) {
 			files[name] = manifest(name, false)
@@ -150,7 +150,7 @@ func changeWithPods(ctx context.Context, o options, dir string, r *results) erro
 }
 
 func changeWithFiles(ctx context.Context, o options, dir string, r *results) error {
-	return growth{"Files", "files with a ConfigMap each", 100}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
+	return scalingTest{"Files", "files with a ConfigMap each", 100}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{}
 		for _, name := range numbered("settings", size) {
 			files[name] = fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {text: %s}\n", name, strings.Repeat("x", 1000))
@@ -161,7 +161,7 @@ func changeWithFiles(ctx context.Context, o options, dir string, r *results) err
 
 func changeWithWatchers(ctx context.Context, o options, dir string, r *results) error {
 	const pods = 100
-	return growth{"Watchers", "watches of 100 pods", 10}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
+	return scalingTest{"Watchers", "watches of 100 pods", 10}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{"workloads": workloads(pods/10, 10, 0)}
 		return standaloneCost(ctx, o, dir, files, pods, func(n fakeNode, measure func() error) error {
 			var readers sync.WaitGroup
@@ -208,7 +208,7 @@ func (n fakeNode) watchPods(ctx context.Context, count int, readers *sync.WaitGr
 }
 
 func changeWithServices(ctx context.Context, o options, dir string, r *results) error {
-	return growth{"Services", "Services of a cluster", 200}.run(dir, r, func(dir string, size int) (cost []time.Duration, err error) {
+	return scalingTest{"Services", "Services of a cluster", 200}.run(dir, r, func(dir string, size int) (cost []time.Duration, err error) {
 		plane, err := startCluster(ctx, filepath.Join(dir, "controlplane"))
 		if err != nil {
 			return nil, err
@@ -245,7 +245,7 @@ func job(ctx context.Context, o options, dir string, r *results) error {
 			return err
 		}
 		done := 0
-		if err := n.await(ctx, pollEach, func() (_ bool, err error) {
+		if err := n.await(ctx, pollPerPod, func() (_ bool, err error) {
 			for _, c := range n.cri.Snapshot().Containers {
 				if c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
 					done, err = done+1, errors.Join(err, n.cri.Exit(c.ID, 0, "Completed"))

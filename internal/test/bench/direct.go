@@ -64,13 +64,13 @@ type directPod struct {
 	main   *runtimeapi.ContainerConfig
 }
 
-func (r *directClient) name() string {
+func (r *directClient) nextPodName() string {
 	r.serial++
 	return fmt.Sprintf("raw-%d", r.serial)
 }
 
-// pod creates and starts a pod with one container.
-func (r *directClient) pod(ctx context.Context, name string) (directPod, error) {
+// runPod creates and starts a pod with one container.
+func (r *directClient) runPod(ctx context.Context, name string) (directPod, error) {
 	p := directPod{name: name}
 	spec, err := r.spec(name)
 	if err != nil {
@@ -224,10 +224,10 @@ func (r *directClient) remove(ctx context.Context, p directPod) error {
 	return nil
 }
 
-// once starts one pod and stops it, and returns how long each took.
-func (r *directClient) once(ctx context.Context) (started, stopped time.Duration, err error) {
+// startAndStopPod starts one pod and stops it, and returns how long each took.
+func (r *directClient) startAndStopPod(ctx context.Context) (started, stopped time.Duration, err error) {
 	began := time.Now()
-	p, err := r.pod(ctx, r.name())
+	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, 0, err
 	}
@@ -248,7 +248,7 @@ func (r *directClient) once(ctx context.Context) (started, stopped time.Duration
 func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
 	pods := make([]directPod, n)
 	for i := range pods {
-		pods[i].name = r.name()
+		pods[i].name = r.nextPodName()
 	}
 	each := func(do func(p *directPod) error) error {
 		var calls errgroup.Group
@@ -261,7 +261,7 @@ func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, sto
 	time.Sleep(kernelCleanupDelay)
 	began := time.Now()
 	if err := each(func(p *directPod) (err error) {
-		*p, err = r.pod(ctx, p.name)
+		*p, err = r.runPod(ctx, p.name)
 		return err
 	}); err != nil {
 		return 0, 0, err
@@ -280,8 +280,8 @@ func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, sto
 	return last, stopped, errors.Join(err, each(func(p *directPod) error { return r.remove(ctx, *p) }))
 }
 
-// sweep removes the sandboxes that a kubelet leaves to its garbage collection.
-func (r *directClient) sweep(ctx context.Context) error {
+// removeSandboxes removes the sandboxes that a kubelet leaves to its garbage collection.
+func (r *directClient) removeSandboxes(ctx context.Context) error {
 	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
 	for _, s := range list.GetItems() {
 		_, failure := r.rt.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: s.GetId()})

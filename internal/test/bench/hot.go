@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// hotVersions returns the images that upgrades alternate between. The empty slot runs the default busybox image.
+// hotVersions returns the images that upgrades alternate between. The empty hot-upgrade slot runs the default busybox image.
 func hotVersions() []string { return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"} }
 
 // hotImages builds the images of hotVersions.
@@ -56,8 +56,8 @@ spec:
     command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
 `
 
-// hot compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
-func (b *bench) hot(ctx context.Context) error {
+// hotUpgrade compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
+func (b *bench) hotUpgrade(ctx context.Context) error {
 	m := measure{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
 	if err := b.agent.write("hot-set", hotSet(hotVersions()[0])); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (b *bench) hot(ctx context.Context) error {
 	}
 	time.Sleep(2 * time.Second) // let the agent observe the first version as ready
 	for i := range b.o.samples {
-		took, err := b.cri.hot(ctx)
+		took, err := b.cri.hotUpgrade(ctx)
 		if err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (b *bench) hot(ctx context.Context) error {
 // awaitSlotsStarted waits until both slots have started after since, and stores the later start time in at.
 func (b *bench) awaitSlotsStarted(ctx context.Context, since time.Time, at *time.Time) error {
 	return b.agent.await(ctx, pollCoarse, func() (bool, error) {
-		list, err := b.cri.instances(ctx, "hot")
+		list, err := b.cri.containerStatuses(ctx, "hot")
 		started := map[string]bool{}
 		for _, s := range list {
 			when, name := time.Unix(0, s.GetStartedAt()), s.GetMetadata().GetName()
@@ -107,9 +107,9 @@ func (b *bench) awaitSlotsStarted(ctx context.Context, since time.Time, at *time
 	})
 }
 
-// hot replaces one container twice, which takes the same CRI calls as a hot upgrade.
-func (r *directClient) hot(ctx context.Context) (took time.Duration, err error) {
-	p, err := r.pod(ctx, r.name())
+// hotUpgrade replaces one container twice, which takes the same CRI calls as a hot upgrade.
+func (r *directClient) hotUpgrade(ctx context.Context) (took time.Duration, err error) {
+	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, err
 	}

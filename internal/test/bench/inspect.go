@@ -58,8 +58,8 @@ func (r *directClient) countSandboxes(ctx context.Context, ready bool) (int, err
 	return n, nil
 }
 
-// instances returns the runtime statuses of a pod's containers. A kubelet appends its node name to the pod name.
-func (r *directClient) instances(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
+// containerStatuses returns the runtime statuses of a pod's containers. A kubelet appends its node name to the pod name.
+func (r *directClient) containerStatuses(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
 	list, err := r.rt.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 	}})
@@ -115,7 +115,7 @@ func (r *directClient) inspectAll(ctx context.Context) (time.Duration, error) {
 
 // startTime returns when the newest container of a pod started.
 func (r *directClient) startTime(ctx context.Context, name string) (time.Time, error) {
-	list, err := r.instances(ctx, name)
+	list, err := r.containerStatuses(ctx, name)
 	if err != nil {
 		return time.Time{}, err
 	}

@@ -29,10 +29,10 @@ type options struct {
 	rounds           int
 	samples          int // of each single-pod measure in a round
 	burst            int // pods at once
-	many             int // pods for the idle figures
+	idlePods         int // pods for the idle figures
 	idle             int // seconds to watch an idle agent
 	scale            string
-	probed           int
+	probedPods       int
 	sim              int // histories
 }
 
@@ -53,10 +53,10 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds in which the agents take turns")
 	flag.IntVar(&o.samples, "samples", 5, "samples of each single-pod measure in a round")
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
-	flag.IntVar(&o.many, "many", 100, "pods for the idle figures")
+	flag.IntVar(&o.idlePods, "many", 100, "pods for the idle figures")
 	flag.IntVar(&o.idle, "idle", 120, "seconds to watch an idle agent; Go collects garbage every 120")
 	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on an in-memory runtime")
-	flag.IntVar(&o.probed, "probed", 1000, "pods with three probes each on an in-memory runtime")
+	flag.IntVar(&o.probedPods, "probed", 1000, "pods with three probes each on an in-memory runtime")
 	flag.IntVar(&o.sim, "sim", 40, "number of simulator histories")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -100,12 +100,12 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	// The results before a failure are worth reading too.
 	fmt.Fprintf(os.Stdout, "The OCI runtime is %s, except in columns that name crun.\n\n", testenv.OCIRuntime())
-	r.comparison(os.Stdout)
-	r.pair(os.Stdout, subjectCrun, subjectNodelet)
-	r.pair(os.Stdout, subjectNodelet, subjectPodman)
-	r.pair(os.Stdout, subjectCrun, subjectPodmanCrun)
-	r.pair(os.Stdout, subjectNodelet, subjectBaseline)
-	r.growth(os.Stdout)
-	r.samples(os.Stdout)
+	r.writeComparison(os.Stdout)
+	r.writePair(os.Stdout, subjectCrun, subjectNodelet)
+	r.writePair(os.Stdout, subjectNodelet, subjectPodman)
+	r.writePair(os.Stdout, subjectCrun, subjectPodmanCrun)
+	r.writePair(os.Stdout, subjectNodelet, subjectBaseline)
+	r.writeScaling(os.Stdout)
+	r.writeSamples(os.Stdout)
 	return err
 }

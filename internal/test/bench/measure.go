@@ -12,13 +12,13 @@ import (
 const (
 	pollCoarse = 100 * time.Millisecond
 	pollFine   = 2 * time.Millisecond
-	pollEach   = 10 * time.Millisecond // for each of many pods
+	pollPerPod = 10 * time.Millisecond // for each of many pods
 )
 
 // awaitRunning waits until exactly n of the agent's pods run. It polls less often for many pods, because listing loads the
 // runtime and the direct calls do not poll.
 func (b *bench) awaitRunning(ctx context.Context, n int) error {
-	return b.agent.await(ctx, max(pollCoarse, time.Duration(n)*pollEach), func() (bool, error) {
+	return b.agent.await(ctx, max(pollCoarse, time.Duration(n)*pollPerPod), func() (bool, error) {
 		names, err := b.cri.running(ctx)
 		return len(names) == n, err
 	})
@@ -86,15 +86,15 @@ func (b *bench) footprint(key, title string) error {
 	return err
 }
 
-// single starts and stops one pod at a time. It alternates with the direct calls, so that both see the same noise.
-func (b *bench) single(ctx context.Context) error {
+// singlePod starts and stops one pod at a time. It alternates with the direct calls, so that both see the same noise.
+func (b *bench) singlePod(ctx context.Context) error {
 	start := startMeasure()
 	remove := measure{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
 	command := measure{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
 	for i := range 2 * b.o.samples {
 		stop := []measure{remove, command}[i%2]
 		if b.measuresDirect() {
-			started, stopped, err := b.cri.once(ctx)
+			started, stopped, err := b.cri.startAndStopPod(ctx)
 			if err != nil {
 				return err
 			}
@@ -102,7 +102,7 @@ func (b *bench) single(ctx context.Context) error {
 			b.results.addDuration(stop, subjectDirect, stopped)
 		}
 		byCommand := b.isNodelet() && stop == command
-		started, took, err := b.once(ctx, fmt.Sprint("single-", i), byCommand)
+		started, took, err := b.startAndStopPod(ctx, fmt.Sprint("single-", i), byCommand)
 		if err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (b *bench) single(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) once(ctx context.Context, name string, byCommand bool) (started time.Duration, took removal, err error) {
+func (b *bench) startAndStopPod(ctx context.Context, name string, byCommand bool) (started time.Duration, took removal, err error) {
 	time.Sleep(5 * pollCoarse) // for the cleanup of the previous pod
 	began, err := b.agent.apply(name)
 	if err != nil {
@@ -147,7 +147,7 @@ func (b *bench) restart(ctx context.Context) error {
 	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
 	for i := range b.o.samples {
 		if b.measuresDirect() {
-			p, err := b.cri.pod(ctx, b.cri.name())
+			p, err := b.cri.runPod(ctx, b.cri.nextPodName())
 			if err != nil {
 				return err
 			}
@@ -179,7 +179,7 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 	if err := b.awaitRunning(ctx, 1); err != nil {
 		return 0, err
 	}
-	list, err := b.cri.instances(ctx, name)
+	list, err := b.cri.containerStatuses(ctx, name)
 	if err != nil {
 		return 0, err
 	}
@@ -197,7 +197,7 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 // downtime waits until the container of a pod has exited since a time and started again, and returns the time between.
 func (b *bench) downtime(ctx context.Context, name string, since time.Time) (took time.Duration, err error) {
 	err = b.agent.await(ctx, pollCoarse, func() (bool, error) {
-		list, err := b.cri.instances(ctx, name)
+		list, err := b.cri.containerStatuses(ctx, name)
 		var exited, started int64
 		for _, s := range list {
 			exited = max(exited, s.GetFinishedAt())
@@ -219,7 +219,7 @@ func numbered(name string, n int) []string {
 
 // idle watches an agent that has many pods and nothing to do, and then restarts it.
 func (b *bench) idle(ctx context.Context) error {
-	n := b.o.many
+	n := b.o.idlePods
 	if _, err := b.agent.apply(numbered("idle", n)...); err != nil {
 		return err
 	}
@@ -257,10 +257,10 @@ func (b *bench) measureIdle(ctx context.Context, n int, key, title string) error
 // workloads measures an idle agent with 10 Deployments and 30 Services.
 func (b *bench) workloads(ctx context.Context) error {
 	const deployments, services = 10, 30
-	if err := b.agent.write("workloads", workloads(deployments, b.o.many/deployments, services)); err != nil {
+	if err := b.agent.write("workloads", workloads(deployments, b.o.idlePods/deployments, services)); err != nil {
 		return err
 	}
-	n := b.o.many / deployments * deployments
+	n := b.o.idlePods / deployments * deployments
 	if err := b.measureIdle(ctx, n, "Workloads", fmt.Sprintf("%d pods behind %d Services", n, services)); err != nil {
 		return err
 	}
@@ -270,7 +270,7 @@ func (b *bench) workloads(ctx context.Context) error {
 // adoption measures the time from an agent restart until it reports every pod as running. The baseline is inspectAll.
 func (b *bench) adoption(ctx context.Context) error {
 	m := measure{
-		key: fmt.Sprintf("Adopt%d", b.o.many), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.many),
+		key: fmt.Sprintf("Adopt%d", b.o.idlePods), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.idlePods),
 		unit: unitTime, goal: "3 x direct",
 	}
 	for range 9 {
@@ -286,7 +286,7 @@ func (b *bench) adoption(ctx context.Context) error {
 		if err := b.agent.start(ctx); err != nil {
 			return err
 		}
-		if err := b.agent.awaitReady(ctx, b.o.many); err != nil {
+		if err := b.agent.awaitReady(ctx, b.o.idlePods); err != nil {
 			return err
 		}
 		b.results.addDuration(m, b.agent.subject, time.Since(began))

@@ -130,14 +130,14 @@ func (p *podman) runStages(ctx context.Context) (err error) {
 		return err
 	}
 	for _, name := range numbered("single", p.o.samples) {
-		if err := p.single(ctx, name); err != nil {
+		if err := p.singlePod(ctx, name); err != nil {
 			return err
 		}
 	}
 	return p.burst(ctx)
 }
 
-func (p *podman) single(ctx context.Context, name string) error {
+func (p *podman) singlePod(ctx context.Context, name string) error {
 	time.Sleep(5 * pollCoarse) // for the cleanup of the previous pod
 	started, err := p.play(ctx, name)
 	if err != nil {
@@ -250,14 +250,14 @@ func (p *podman) replace(ctx context.Context, image string) error {
 		exited <- time.Now()
 	}()
 	began := time.Now()
-	if _, err := p.command(ctx, swapManifest(image, p.o.hostNetwork), "kube", "play", "--replace", "-"); err != nil {
+	if _, err := p.command(ctx, imageUpdateManifest(image, p.o.hostNetwork), "kube", "play", "--replace", "-"); err != nil {
 		return err
 	}
 	started, err := p.inspect(ctx, "StartedAt.UnixNano", "swap")
 	if err != nil {
 		return err
 	}
-	downtime, total := swapMeasures()
+	downtime, total := imageUpdateMetrics()
 	p.results.addDuration(downtime, p.subject, time.Unix(0, started).Sub(<-exited))
 	p.results.addDuration(total, p.subject, time.Unix(0, started).Sub(began))
 	return nil

@@ -34,7 +34,7 @@ func probeCost(ctx context.Context, o options, dir string, r *results) (err erro
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	p := &prober{n: o.probed, results: r}
+	p := &prober{n: o.probedPods, results: r}
 	cri := fakecri.New(fakecri.Options{
 		PullAny: true, JournalSize: 1000,
 		Exec: func(context.Context, string, []string) (fakecri.ExecResult, bool) {

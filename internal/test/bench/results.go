@@ -60,8 +60,8 @@ func (r *results) addDuration(m measure, subject string, d time.Duration) {
 	r.add(m, subject, float64(d))
 }
 
-// comparison writes nodelet's results beside those of the direct calls and the kubelet.
-func (r *results) comparison(w io.Writer) {
+// writeComparison writes nodelet's results beside those of the direct calls and the kubelet.
+func (r *results) writeComparison(w io.Writer) {
 	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet | goal |\n|---|---|---|---|---|---|---|")
 	for _, m := range r.order {
 		v := r.values[m.key]
@@ -72,8 +72,8 @@ func (r *results) comparison(w io.Writer) {
 	}
 }
 
-// pair writes the results of two subjects side by side, if they have a measure in common.
-func (r *results) pair(w io.Writer, a, b string) {
+// writePair writes the results of two subjects side by side, if they have a measure in common.
+func (r *results) writePair(w io.Writer, a, b string) {
 	header := fmt.Sprintf("\n| measure | %[1]s | %[2]s | %[1]s / %[2]s |\n|---|---|---|---|\n", a, b)
 	for _, m := range r.order {
 		if v := r.values[m.key]; len(v[a]) > 0 && len(v[b]) > 0 {
@@ -83,19 +83,19 @@ func (r *results) pair(w io.Writer, a, b string) {
 	}
 }
 
-// growth writes the cost of one change at two sizes.
-func (r *results) growth(w io.Writer) {
+// writeScaling writes the cost of one change at two sizes.
+func (r *results) writeScaling(w io.Writer) {
 	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
 	for _, m := range r.order {
-		if usual, tenfold := r.values[m.key][subjectUsual], r.values[m.key][subjectTenfold]; len(usual) > 0 {
+		if baseSize, tenfold := r.values[m.key][subjectUsual], r.values[m.key][subjectTenfold]; len(baseSize) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %.3g |\n",
-				m.title, m.text(usual), m.text(tenfold), ratio(tenfold, usual), mean(tenfold)/mean(usual))
+				m.title, m.text(baseSize), m.text(tenfold), ratio(tenfold, baseSize), mean(tenfold)/mean(baseSize))
 		}
 	}
 }
 
-// samples writes every sample as benchstat reads it.
-func (r *results) samples(w io.Writer) {
+// writeSamples writes every sample as benchstat reads it.
+func (r *results) writeSamples(w io.Writer) {
 	fmt.Fprintln(w)
 	for _, m := range r.order {
 		for _, subject := range slices.Sorted(maps.Keys(r.values[m.key])) {

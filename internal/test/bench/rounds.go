@@ -33,10 +33,10 @@ type stage struct {
 func (b *bench) stages(subject string, round int) []stage {
 	return slices.DeleteFunc([]stage{
 		{name: "empty", run: b.memoryIdle},
-		{name: "single", run: b.single, crun: true},
+		{name: "single", run: b.singlePod, crun: true},
 		{name: "restart", run: b.restart},
-		{name: "swap", run: b.swap, onlyNodelet: true, crun: true},
-		{name: "hot", run: b.hot, onlyNodelet: true},
+		{name: "swap", run: b.imageUpdate, onlyNodelet: true, crun: true},
+		{name: "hot", run: b.hotUpgrade, onlyNodelet: true},
 		{name: "burst", run: b.burst, crun: true},
 		{name: "idle", run: b.idle, once: true},
 		{name: "flushes", run: b.flushes, once: true, onlyNodelet: true},
@@ -118,7 +118,7 @@ func (b *bench) runStages(ctx context.Context, round int) (err error) {
 	if err := b.agent.start(ctx); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, b.agent.stop(), b.cri.sweep(ctx)) }()
+	defer func() { err = errors.Join(err, b.agent.stop(), b.cri.removeSandboxes(ctx)) }()
 	// A first pod shows that the agent is ready.
 	if _, err := b.agent.apply("first"); err != nil {
 		return err

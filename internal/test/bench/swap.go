@@ -11,18 +11,18 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-func swapMeasures() (downtime, total measure) {
+func imageUpdateMetrics() (downtime, total measure) {
 	return measure{key: "Swap", title: "image swap: old exit to new start", unit: unitTime},
 		measure{key: "SwapTotal", title: "image swap: manifest written to new start", unit: unitTime}
 }
 
-func swapManifest(image string, hostNetwork bool) string {
+func imageUpdateManifest(image string, hostNetwork bool) string {
 	return strings.Replace(manifest("swap", hostNetwork), testenv.BusyboxImage, image, 1)
 }
 
-// swap measures the downtime of an in-place image swap. A standalone kubelet replaces the whole pod instead.
-func (b *bench) swap(ctx context.Context) error {
-	downtime, total := swapMeasures()
+// imageUpdate measures the downtime of an in-place image update. A standalone kubelet replaces the whole pod instead.
+func (b *bench) imageUpdate(ctx context.Context) error {
+	downtime, total := imageUpdateMetrics()
 	if _, err := b.agent.apply("swap"); err != nil {
 		return err
 	}
@@ -32,14 +32,14 @@ func (b *bench) swap(ctx context.Context) error {
 	for i := range b.o.samples {
 		time.Sleep(pollCoarse) // the shell must install its trap
 		if b.measuresDirect() {
-			down, err := b.cri.swap(ctx)
+			down, err := b.cri.updateImage(ctx)
 			if err != nil {
 				return err
 			}
 			b.results.addDuration(downtime, subjectDirect, down)
 		}
 		began := time.Now()
-		if err := b.agent.write("swap", swapManifest(hotVersions()[i%2], b.o.hostNetwork)); err != nil {
+		if err := b.agent.write("swap", imageUpdateManifest(hotVersions()[i%2], b.o.hostNetwork)); err != nil {
 			return err
 		}
 		down, err := b.downtime(ctx, "swap", began)
@@ -56,9 +56,9 @@ func (b *bench) swap(ctx context.Context) error {
 	return b.clear(ctx)
 }
 
-// swap creates a successor, stops the container and starts the successor. It returns the downtime.
-func (r *directClient) swap(ctx context.Context) (time.Duration, error) {
-	p, err := r.pod(ctx, r.name())
+// updateImage creates a successor, stops the container and starts the successor. It returns the downtime.
+func (r *directClient) updateImage(ctx context.Context) (time.Duration, error) {
+	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, err
 	}

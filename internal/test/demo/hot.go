@@ -22,8 +22,8 @@ const upgrades = 50
 // upgradeWait bounds how long one upgrade may take.
 const upgradeWait = time.Minute
 
-// hot runs hot and then cold upgrades of a server under closed-loop load, and prints the client's statistics.
-func (d demo) hot(ctx context.Context) (err error) {
+// compareUpgrades runs hot and then cold upgrades of a server under closed-loop load, and prints the client's statistics.
+func (d demo) compareUpgrades(ctx context.Context) (err error) {
 	defer func() {
 		err = errors.Join(err, d.down(context.WithoutCancel(ctx))) //nolint:forbidigo // to clean up after an interrupt
 	}()
@@ -40,7 +40,7 @@ func (d demo) hot(ctx context.Context) (err error) {
 	if err := d.startAgent(ctx, runtime.Endpoint()); err != nil {
 		return err
 	}
-	var rows []row
+	var rows []upgradeResult
 	for _, kind := range []string{"HotUpgrade", "ColdUpgrade"} {
 		row, err := d.upgradeUnderLoad(ctx, kind)
 		if err != nil {
@@ -121,16 +121,16 @@ spec:
 `, strings.ToLower(kind))
 }
 
-// row holds the results for one upgrade type.
-type row struct {
+// upgradeResult holds the results for one upgrade type.
+type upgradeResult struct {
 	kind         string
 	stats        testenv.ClientStats
 	meanDuration time.Duration // mean duration of an upgrade
 }
 
 // upgradeUnderLoad repeatedly upgrades a pod's server while a client sends requests.
-func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (row, error) {
-	r := row{kind: kind}
+func (d demo) upgradeUnderLoad(ctx context.Context, kind string) (upgradeResult, error) {
+	r := upgradeResult{kind: kind}
 	name := strings.ToLower(kind)
 	if err := errors.Join(d.write(name, sidecarSet(kind, "a")), d.write("pod-"+name, application(kind))); err != nil {
 		return r, err

@@ -60,7 +60,7 @@ func run(ctx context.Context, args []string) error {
 	case "down":
 		return d.down(ctx)
 	case "hot":
-		return d.hot(ctx)
+		return d.compareUpgrades(ctx)
 	}
 	return fmt.Errorf("unknown command %q, want up, down or hot", args[0])
 }

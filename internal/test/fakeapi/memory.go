@@ -13,19 +13,19 @@ import (
 func InMemory(tb testing.TB) *Server {
 	tb.Helper()
 	s := newServer(tb)
-	s.address, s.memory = "127.0.0.1:6443", &memory{}
+	s.address, s.memory = "127.0.0.1:6443", &memoryNetwork{}
 	s.Start()
 	tb.Cleanup(s.Stop)
 	return s
 }
 
-// memory is an in-memory network with one server.
-type memory struct {
+// memoryNetwork is an in-memory network with one server.
+type memoryNetwork struct {
 	mu       sync.Mutex
 	listener *listener // nil before the first Start
 }
 
-func (m *memory) listen() net.Listener {
+func (m *memoryNetwork) listen() net.Listener {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.listener = &listener{accepted: make(chan net.Conn), closed: make(chan struct{})}
@@ -33,7 +33,7 @@ func (m *memory) listen() net.Listener {
 }
 
 // dial connects to the server, or fails with ECONNREFUSED if it is stopped.
-func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (m *memoryNetwork) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	m.mu.Lock()
 	l := m.listener
 	m.mu.Unlock()

@@ -40,7 +40,7 @@ type Server struct {
 	api     *api
 	ca      *authority
 	address string
-	memory  *memory          // nil if the server uses TCP
+	memory  *memoryNetwork   // nil if the server uses TCP
 	http    *httptest.Server // nil while the server is stopped
 
 	mu       sync.Mutex // guards the rest
@@ -53,12 +53,12 @@ func New(tb testing.TB) *Server {
 	tb.Helper()
 	s := newServer(tb)
 	// A bound socket that never listens reserves the port, and refuses connections while the server is stopped.
-	held, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	reservedSocket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	require.NoError(tb, err)
-	tb.Cleanup(func() { require.NoError(tb, syscall.Close(held)) })
-	require.NoError(tb, syscall.SetsockoptInt(held, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	require.NoError(tb, syscall.Bind(held, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	name, err := syscall.Getsockname(held)
+	tb.Cleanup(func() { require.NoError(tb, syscall.Close(reservedSocket)) })
+	require.NoError(tb, syscall.SetsockoptInt(reservedSocket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	require.NoError(tb, syscall.Bind(reservedSocket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	name, err := syscall.Getsockname(reservedSocket)
 	require.NoError(tb, err)
 	s.address = net.JoinHostPort("127.0.0.1", strconv.Itoa(name.(*syscall.SockaddrInet4).Port)) //nolint:errcheck // the socket is IPv4
 	s.Start()

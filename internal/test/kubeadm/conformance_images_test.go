@@ -77,7 +77,7 @@ func (s *scenario) mirrorImages(layersDir string) {
 		hosts := "server = 'http://" + s.serveIn(n, registry) + "'"
 		require.NoError(s, n.WriteFile(s.ctx, "/etc/containerd/certs.d/"+suiteRegistry+"/hosts.toml", hosts))
 		for _, i := range suiteImages {
-			s.on(n, "ctr --namespace k8s.io images pull --local --hosts-dir /etc/containerd/certs.d %s/%s", suiteRegistry, i.name)
+			s.runOn(n, "ctr --namespace k8s.io images pull --local --hosts-dir /etc/containerd/certs.d %s/%s", suiteRegistry, i.name)
 		}
 	}
 }

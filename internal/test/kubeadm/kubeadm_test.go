@@ -170,8 +170,8 @@ func (s *scenario) saveLogs() {
 	}
 }
 
-// on runs a script that must succeed on a node.
-func (s *scenario) on(n *Node, format string, args ...any) string {
+// runOn runs a script that must succeed on a node.
+func (s *scenario) runOn(n *Node, format string, args ...any) string {
 	s.Helper()
 	out, err := n.Run(s.ctx, fmt.Sprintf(format, args...))
 	require.NoError(s, err)
@@ -181,7 +181,7 @@ func (s *scenario) on(n *Node, format string, args ...any) string {
 // admin runs a script on the control-plane node, where kubectl and helm have credentials.
 func (s *scenario) admin(format string, args ...any) string {
 	s.Helper()
-	return s.on(s.ControlPlane, format, args...)
+	return s.runOn(s.ControlPlane, format, args...)
 }
 
 // get decodes the output of kubectl get.

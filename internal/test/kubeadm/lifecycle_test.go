@@ -60,7 +60,7 @@ func (s *scenario) join() {
 
 func (s *scenario) certificate(n *Node) *x509.Certificate {
 	s.Helper()
-	block, _ := pem.Decode([]byte(s.on(n, "sed -n '/BEGIN CERT/,/END CERT/p' %s", currentCertificate)))
+	block, _ := pem.Decode([]byte(s.runOn(n, "sed -n '/BEGIN CERT/,/END CERT/p' %s", currentCertificate)))
 	require.NotNil(s, block)
 	certificate, err := x509.ParseCertificate(block.Bytes)
 	require.NoError(s, err)
@@ -78,7 +78,7 @@ func (s *scenario) version() {
 	for _, n := range s.Nodes() {
 		var node corev1.Node
 		s.get(&node, "node "+n.Name)
-		printed, found := strings.CutPrefix(s.on(n, "kubelet --version"), "Kubernetes ")
+		printed, found := strings.CutPrefix(s.runOn(n, "kubelet --version"), "Kubernetes ")
 		require.True(s, found, "kubeadm cannot parse %q", printed)
 		require.Equal(s, printed, node.Status.NodeInfo.KubeletVersion)
 		v, err := version.ParseSemantic(printed)
@@ -128,9 +128,9 @@ func (s *scenario) upgrade() {
 	s.admin("kubeadm upgrade apply %s --yes --patches %s --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration",
 		release, PatchesDir)
 	s.awaitControlPlane(release)
-	s.on(s.Worker, "kubeadm upgrade node")
+	s.runOn(s.Worker, "kubeadm upgrade node")
 	for _, n := range s.Nodes() {
-		s.on(n, "systemctl daemon-reload; systemctl restart kubelet")
+		s.runOn(n, "systemctl daemon-reload; systemctl restart kubelet")
 	}
 	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", waitTimeout)
 	for _, n := range s.Nodes() {
@@ -163,16 +163,16 @@ func (s *scenario) reset() {
 			"the agent's state": "find /var/lib/kubelet -mindepth 1",
 		}
 		for what, script := range traces {
-			require.NotEmpty(s, s.on(n, "%s", script), "the search for %s finds nothing on %s before the reset", what, n.Name)
+			require.NotEmpty(s, s.runOn(n, "%s", script), "the search for %s finds nothing on %s before the reset", what, n.Name)
 		}
 		traces["the encoded Secret"] = fmt.Sprintf(search, base64.StdEncoding.EncodeToString([]byte(s.password)))
 		require.NoError(s, n.WriteFile(s.ctx, claim, "local data"))
 
 		// kubeadm upgrade leaves a backup of etcd in kubeadm's temporary directory.
-		s.on(n, "kubeadm reset --force --cleanup-tmp-dir")
+		s.runOn(n, "kubeadm reset --force --cleanup-tmp-dir")
 		for what, script := range traces {
-			assert.Empty(s, s.on(n, "%s", script), "%s remains on %s", what, n.Name)
+			assert.Empty(s, s.runOn(n, "%s", script), "%s remains on %s", what, n.Name)
 		}
-		require.Equal(s, "local data", s.on(n, "cat %s", claim))
+		require.Equal(s, "local data", s.runOn(n, "cat %s", claim))
 	}
 }

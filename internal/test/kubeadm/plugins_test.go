@@ -66,7 +66,7 @@ func (s *statefulSet) awaitStart() {
 	s.Helper()
 	s.starts++
 	s.await(strconv.Itoa(s.starts), "kubectl exec db-0 -- grep -c start /data/starts")
-	require.Equal(s, strconv.Itoa(s.starts), s.on(s.Worker, "cat /var/lib/csi/volumes/*/starts | wc -l"))
+	require.Equal(s, strconv.Itoa(s.starts), s.runOn(s.Worker, "cat /var/lib/csi/volumes/*/starts | wc -l"))
 	s.requireInUse()
 }
 
@@ -84,28 +84,28 @@ func (s *statefulSet) scale(replicas int) {
 func (s *statefulSet) awaitRelease() {
 	s.Helper()
 	s.await("", "kubectl get pods,volumeattachments -o name; kubectl get node worker -o jsonpath={.status.volumesInUse}")
-	require.Empty(s, s.on(s.Worker, "grep -e kubernetes.io~csi -e globalmount /proc/mounts || true"))
-	require.Empty(s, s.on(s.Worker, "find /var/lib/kubelet -name globalmount -o -path '*/kubernetes.io~csi/*'"))
+	require.Empty(s, s.runOn(s.Worker, "grep -e kubernetes.io~csi -e globalmount /proc/mounts || true"))
+	require.Empty(s, s.runOn(s.Worker, "find /var/lib/kubelet -name globalmount -o -path '*/kubernetes.io~csi/*'"))
 }
 
 // calls returns how often the driver has executed a method.
 func (s *statefulSet) calls(method string) string {
 	s.Helper()
-	return s.on(s.Worker, "grep -c 'Node/%s' %s || true", method, driverLog)
+	return s.runOn(s.Worker, "grep -c 'Node/%s' %s || true", method, driverLog)
 }
 
-// f calls trigger, and runs f while the driver has executed the method but not yet responded.
-func (s *statefulSet) during(method string, trigger, f func()) {
+// duringCall calls trigger, and runs f while the driver has executed the method but not yet responded.
+func (s *statefulSet) duringCall(method string, trigger, f func()) {
 	s.Helper()
 	before := s.calls(method)
-	s.on(s.Worker, "touch /var/lib/csi/hold-%s", method)
+	s.runOn(s.Worker, "touch /var/lib/csi/hold-%s", method)
 	trigger()
 	require.True(s, testenv.Poll(waitTimeout, time.Second, func() bool { return s.calls(method) != before }), "no call of %s", method)
 	f()
-	s.on(s.Worker, "rm /var/lib/csi/hold-%s", method)
+	s.runOn(s.Worker, "rm /var/lib/csi/hold-%s", method)
 }
 
-func (s *statefulSet) killAgent() { s.on(s.Worker, "systemctl kill kubelet") }
+func (s *statefulSet) killAgent() { s.runOn(s.Worker, "systemctl kill kubelet") }
 
 func (s *statefulSet) statistics() {
 	s.await("7.340032e+06", `kubectl get --raw /api/v1/nodes/worker/proxy/metrics |
@@ -131,16 +131,16 @@ func (s *statefulSet) killWhileRunning() {
 func (s *statefulSet) killInEachCall() {
 	up, down := func() { s.scale(1) }, func() { s.scale(0) }
 	for _, methods := range [][2]string{{"NodeUnstageVolume", "NodeStageVolume"}, {"NodeUnpublishVolume", "NodePublishVolume"}} {
-		s.during(methods[0], down, s.killAgent)
+		s.duringCall(methods[0], down, s.killAgent)
 		s.awaitRelease()
 		// The next agent finds the mount of a pod that no longer exists.
-		s.during(methods[1], up, func() {
-			s.on(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
+		s.duringCall(methods[1], up, func() {
+			s.runOn(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 			s.forceDelete()
 		})
-		s.on(s.Worker, "systemctl start kubelet")
+		s.runOn(s.Worker, "systemctl start kubelet")
 		s.awaitRelease()
-		s.during(methods[1], up, s.killAgent)
+		s.duringCall(methods[1], up, s.killAgent)
 		s.awaitStart()
 	}
 }
@@ -157,18 +157,18 @@ func (s *statefulSet) restartDriver() {
 }
 
 func (s *statefulSet) failUnpublish() {
-	s.on(s.Worker, "touch /var/lib/csi/fail-NodeUnpublishVolume")
+	s.runOn(s.Worker, "touch /var/lib/csi/fail-NodeUnpublishVolume")
 	s.scale(0)
 	s.await("fails on request", "kubectl events --for pod/db-0 | grep -om1 'fails on request'")
-	require.Equal(s, strconv.Itoa(s.starts), s.on(s.Worker, "cat /var/lib/kubelet/pods/*/volumes/kubernetes.io~csi/*/mount/starts | wc -l"))
+	require.Equal(s, strconv.Itoa(s.starts), s.runOn(s.Worker, "cat /var/lib/kubelet/pods/*/volumes/kubernetes.io~csi/*/mount/starts | wc -l"))
 	s.admin("kubectl get pod db-0")
 	s.requireInUse()
-	s.on(s.Worker, "rm /var/lib/csi/fail-NodeUnpublishVolume")
+	s.runOn(s.Worker, "rm /var/lib/csi/fail-NodeUnpublishVolume")
 	s.awaitRelease()
 }
 
 func (s *statefulSet) hangDriver() {
-	s.during("NodeStageVolume", func() { s.scale(1) }, func() {
+	s.duringCall("NodeStageVolume", func() { s.scale(1) }, func() {
 		s.admin(`kubectl run other --image=%s --restart=Never --overrides='{"spec":{"nodeName":"worker"}}' -- true
 			kubectl wait pod/other --for=jsonpath={.status.phase}=Succeeded --timeout=60s
 			kubectl delete pod other --timeout=30s`, testenv.BusyboxImage)
@@ -178,26 +178,26 @@ func (s *statefulSet) hangDriver() {
 
 // rebootOffline simulates a reboot without the API server: no processes, no mounts and a new boot ID.
 func (s *statefulSet) rebootOffline() {
-	s.on(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
+	s.runOn(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 	s.removeSandboxes(s.Worker)
 	before := s.calls("NodeStageVolume")
 	registrations := s.calls("NodeGetInfo")
-	s.on(s.Worker, `findmnt -rno TARGET | grep ^/var/lib/kubelet/ | sort -ru | xargs -r umount
+	s.runOn(s.Worker, `findmnt -rno TARGET | grep ^/var/lib/kubelet/ | sort -ru | xargs -r umount
 		cat /proc/sys/kernel/random/uuid > /run/boot_id; mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
 		ip route add unreachable %s
 		systemctl start kubelet`, s.ControlPlane.Address)
 	require.True(s, testenv.Poll(waitTimeout, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
 	time.Sleep(15 * time.Second) // for a call that must not come
 	require.Equal(s, before, s.calls("NodeStageVolume"), "the volume may be attached elsewhere")
-	require.Contains(s, s.on(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
-	s.on(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)
+	require.Contains(s, s.runOn(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
+	s.runOn(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)
 	s.awaitStart()
 }
 
 func (s *statefulSet) deleteWhileDown() {
-	s.on(s.Worker, "systemctl stop kubelet")
+	s.runOn(s.Worker, "systemctl stop kubelet")
 	s.forceDelete()
-	s.on(s.Worker, "systemctl start kubelet")
+	s.runOn(s.Worker, "systemctl start kubelet")
 	s.awaitRelease()
 	s.scale(1)
 	s.awaitStart()
@@ -221,12 +221,12 @@ func (s *scenario) devices() {
 	s.await("2", allocatable)
 	s.await("Dev-1\nDev-2", seen+" | sort")
 	assigned := s.admin(seen)
-	s.on(s.Worker, "systemctl kill kubelet")
+	s.runOn(s.Worker, "systemctl kill kubelet")
 	s.await(assigned, seen)
 	s.admin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", waitTimeout)
 	s.await("0", allocatable)
 	// With this file the plug-in does not call kubelet.sock, so the agent has to find its socket in the registry.
-	s.on(s.Worker, "touch /var/lib/kubelet/device-plugins/DEPRECATION")
+	s.runOn(s.Worker, "touch /var/lib/kubelet/device-plugins/DEPRECATION")
 	s.admin("sed '/value:/s/device-plugins/plugins_registry/' /tmp/plugin.yaml | kubectl apply -f -")
 	s.await("2", allocatable)
 	require.Equal(s, assigned, s.admin(seen))

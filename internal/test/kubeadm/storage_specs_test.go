@@ -91,5 +91,5 @@ func (s *scenario) programImage(path string) v1.Image {
 // requireNoViolation checks that the test driver received no call in a forbidden order.
 func (s *scenario) requireNoViolation() {
 	s.Helper()
-	require.Empty(s, s.on(s.Worker, "grep VIOLATION %s || true", driverLog))
+	require.Empty(s, s.runOn(s.Worker, "grep VIOLATION %s || true", driverLog))
 }

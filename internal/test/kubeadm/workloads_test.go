@@ -94,7 +94,7 @@ func (s *scenario) storage() {
 	s.admin("kubectl apply -f /testdata/storage.yaml")
 	s.await("/mnt/disk/data", `kubectl get events --field-selector involvedObject.name=storage,reason=FailedMount \
 		-o jsonpath={..message} | grep -o /mnt/disk/data | sort -u`)
-	s.on(s.Worker, "test ! -e /mnt/disk; mkdir -p /mnt/disk; mkdir -m 755 /mnt/disk/data")
+	s.runOn(s.Worker, "test ! -e /mnt/disk; mkdir -p /mnt/disk; mkdir -m 755 /mnt/disk/data")
 	s.await("Succeeded", "kubectl get pod storage -o jsonpath={.status.phase}")
 	require.Equal(s, "drwxrwsr-x 2000\n1000 2000 3000", s.admin("kubectl logs storage"))
 	s.admin("kubectl delete pod storage")

@@ -101,7 +101,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 		if _, planned := k.input.Observed.ByID(r.c.ID); r.c.foreign && (!planned || t.newerExists(k, r.c)) {
 			continue // the agent detects it by a name conflict or at the next inspection
 		}
-		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only a swap creates its container early
+		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only an in-place update creates its container early
 			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
 		}
 	}
@@ -128,7 +128,7 @@ func (t *oracle) checkNoOtherInstance(k *worker, p *podOracle, a plan.Action) {
 
 // checkRestartPolicy checks that a container that completed under its restart policy runs again only if it was replaced (INV-7).
 func (t *oracle) checkRestartPolicy(k *worker, p *podOracle, spec *corev1.Container, kind pod.Kind, a plan.Action, r *run) {
-	if p.hasForeign || r.round != p.round || r.replaced.known(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
+	if p.hasForeign || r.restartAllRound != p.restartAllRound || r.replaced.known(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
 		return
 	}
 	known := t.exitKnown(r)
@@ -160,7 +160,7 @@ func (t *oracle) checkStartOrder(k *worker, p *podOracle, name, sandbox string) 
 			at = i
 		}
 	}
-	if round, done := p.initializedRound[sandbox]; done && round == p.round && kind == pod.KindNormal || t.reachedPosition(p, k, at, sandbox) {
+	if round, done := p.initializedRound[sandbox]; done && round == p.restartAllRound && kind == pod.KindNormal || t.reachedPosition(p, k, at, sandbox) {
 		return
 	}
 	for i := range k.input.Pod.Spec.InitContainers[:at] {
@@ -176,7 +176,7 @@ func (t *oracle) checkStartOrder(k *worker, p *podOracle, name, sandbox string) 
 // checkSidecarStarted checks that a sidecar has started once in this sandbox. A later exit blocks no other container.
 func (t *oracle) checkSidecarStarted(p *podOracle, c *corev1.Container, sandbox, what string) {
 	for _, r := range p.runsOf(c.Name) {
-		if r.c.SandboxID == sandbox && r.round == p.round && (c.StartupProbe == nil || r.startupPassed) {
+		if r.c.SandboxID == sandbox && r.restartAllRound == p.restartAllRound && (c.StartupProbe == nil || r.startupPassed) {
 			return
 		}
 	}
@@ -193,7 +193,7 @@ func (t *oracle) reachedPosition(p *podOracle, k *worker, at int, sandbox string
 		index[k.input.Pod.Spec.Containers[i].Name] = len(k.input.Pod.Spec.InitContainers)
 	}
 	for _, r := range p.runs {
-		if i, ok := index[r.c.Name]; ok && r.round == p.round && r.c.SandboxID == sandbox && i >= at {
+		if i, ok := index[r.c.Name]; ok && r.restartAllRound == p.restartAllRound && r.c.SandboxID == sandbox && i >= at {
 			return true
 		}
 	}
@@ -241,7 +241,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		return
 	}
 	same := w.key == key && w.delay > 0 && last.exitedAt-w.updated <= 10*time.Minute-time.Second
-	if t.w.jumped(last.exitedAt, max(last.exitSeenAt, last.exitedAt)) || last.exitSeenAt == 0 || (w.boot != t.w.boots || last.boot != t.w.boots) && len(t.w.jumps) > 0 || p.hasForeign {
+	if t.w.clockStepped(last.exitedAt, max(last.exitSeenAt, last.exitedAt)) || last.exitSeenAt == 0 || (w.boot != t.w.boots || last.boot != t.w.boots) && len(t.w.clockSteps) > 0 || p.hasForeign {
 		// The time since the exit is unknown, so the agent may reset the back-off.
 		*w = backoffModel{boot: t.w.boots, lastCounted: last, uncertain: true}
 		return
@@ -309,7 +309,7 @@ func (t *oracle) checkSidecarStopOrder(k *worker, a plan.Action, c *container) {
 		}
 		return -1
 	}
-	for _, other := range t.alive(k.uid) {
+	for _, other := range t.runningContainers(k.uid) {
 		view, planned := k.input.Observed.ByID(other.ID)
 		if !planned || view.State == pod.StateCreated || other == c || other.Kind == pod.KindEphemeral {
 			continue
@@ -343,16 +343,16 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 	case t.newerExists(k, c):
 	case !pod.SameHash(c.Hash, pod.ContainerHash(spec)):
 		cr := k.rec().Containers[c.Name]
-		// An unhealthy container is stopped without waiting for the new image or for other swaps.
-		sick := c.run.probeFailed || cr.PostStart.Stage == pod.HookFailed
-		if !sick {
-			if !t.w.node.pulled[spec.Image] && !c.run.stopping && !k.replacing(c) {
+		// An unhealthy container is stopped without waiting for the new image or for other in-place updates.
+		unhealthy := c.run.probeFailed || cr.PostStart.Stage == pod.HookFailed
+		if !unhealthy {
+			if !t.w.node.everPulled[spec.Image] && !c.run.stopping && !k.replacing(c) {
 				t.w.violate("swap", "%s: %v, and image %s was never pulled", k.uid, a, spec.Image)
 			}
-			t.checkSerialSwap(k, a, c)
+			t.checkSerialUpdate(k, a, c)
 		}
-		t.w.rollouts.checkSwap(k, a, c)
-		c.run.superseded = !sick || cr.Replacing == c.ID
+		t.w.rollouts.checkSlotStop(k, a, c)
+		c.run.superseded = !unhealthy || cr.Replacing == c.ID
 	case restartsToResize(c, spec, k.rec().Containers[c.Name]):
 		c.run.superseded = true
 	case k.rec().Restart.Begun(c.Name) && c.run.replaced.known(t.w) && !c.run.probeFailed:

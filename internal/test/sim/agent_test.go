@@ -42,16 +42,16 @@ type agent struct {
 
 	timer          int // identifies the manager's current deadline
 	pendingReports int // scheduled calls of HandleReports
-	listed         bool
-	pulls          pulls
+	runtimeListed  bool
+	pulls          prePulls
 	probes         map[probeKey]*probeWorker
 	collections    int // rounds of the garbage collector
 
 	// The latest outputs, for the checks.
 	workers      map[types.UID]*worker
 	reports      map[types.UID]podsync.Report
-	added        types.UID // the last pod that was new to the state file
-	sets         []podmanager.SidecarSetView
+	lastAddedPod types.UID // the last pod that was new to the state file
+	sidecarSets  []podmanager.SidecarSetView
 	pending      map[types.NamespacedName]string // why pods have no worker
 	descriptions map[types.UID]pod.Description
 }
@@ -77,9 +77,9 @@ func (w *world) startAgent() {
 	if w.agent != nil {
 		return
 	}
-	w.gen++
+	w.agentGeneration++
 	a := &agent{
-		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
+		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
 		probes:       map[probeKey]*probeWorker{},
 		descriptions: map[types.UID]pod.Description{},
 	}
@@ -87,7 +87,7 @@ func (w *world) startAgent() {
 	w.workloads.agentStarts()
 	w.storage.agentStarts()
 	w.csi.agentStarts()
-	w.logf("agent %d starts", w.gen)
+	w.logf("agent %d starts", w.agentGeneration)
 	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, Guard: guard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
@@ -102,9 +102,9 @@ func (w *world) startAgent() {
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
 	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
 	w.commands.agentStarts()
-	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sets))
-	w.after(w.between(time.Millisecond, time.Second), a.deliver)
-	a.after(w.between(time.Millisecond, time.Second), a.takeInventory)
+	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sidecarSets))
+	w.after(w.between(time.Millisecond, time.Second), a.sendManifests)
+	a.after(w.between(time.Millisecond, time.Second), a.listRuntimePods)
 	w.after(gcPeriod, a.collectGarbage)
 	a.after(resyncPeriod, a.resync)
 }
@@ -114,10 +114,10 @@ func (w *world) killAgent() {
 	if w.agent == nil {
 		return
 	}
-	w.logf("agent %d is killed", w.gen)
+	w.logf("agent %d is killed", w.agentGeneration)
 	w.agent.scheduler.kill()
 	w.agent = nil
-	w.gen++ // invalidates the old process's pending callbacks
+	w.agentGeneration++ // invalidates the old process's pending callbacks
 	w.node.abandonCalls()
 	w.node.abortProbes()
 	w.disk.crash()
@@ -135,8 +135,8 @@ func (a *agent) after(d time.Duration, f func()) {
 	})
 }
 
-// deliver models the file source: it sends the complete set of current manifests.
-func (a *agent) deliver() {
+// sendManifests models the file source: it sends the complete set of current manifests.
+func (a *agent) sendManifests() {
 	if !a.alive() {
 		return
 	}
@@ -152,7 +152,7 @@ func (a *agent) deliver() {
 	}
 	for _, uid := range sortedKeys(a.workers) {
 		k := a.workers[uid]
-		if grace, asked := a.w.user.gracePeriods[pod.KeyOf(k.pod())]; asked && k.deleting {
+		if grace, requested := a.w.user.gracePeriods[pod.KeyOf(k.pod())]; requested && k.deleting {
 			a.podWorkers.Dispatch(uid, podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &grace}})
 		}
 		if a.w.injector.changed(k) {
@@ -176,7 +176,7 @@ func (a *agent) iterate(handle func()) {
 			a.w.countWakeup()
 			a.handle(podmanager.Tick{DiskErr: a.w.disk.check()})
 			if u := a.w.updates; u != nil {
-				u.checks.ticked(a)
+				u.checks.recordCrashLoops(a)
 			}
 		}
 	})
@@ -198,12 +198,12 @@ func (a *agent) pollChannels() {
 	}
 }
 
-func (a *agent) takeInventory() {
+func (a *agent) listRuntimePods() {
 	if a.w.node.down {
-		a.after(time.Second, a.takeInventory)
+		a.after(time.Second, a.listRuntimePods)
 		return
 	}
-	a.listed = true
+	a.runtimeListed = true
 	a.handle(podmanager.Listed{Pods: a.w.node.list(a.w.monotonic())})
 }
 
@@ -259,10 +259,10 @@ func (a *agent) collectGarbage() {
 	}
 	victims := gc.Victims(pods, func(uid types.UID) bool { return a.workers[uid] != nil }, ended)
 	for _, id := range victims.Containers {
-		a.w.node.removeContainer(&scope{}, "", id, func(error) {})
+		a.w.node.removeContainer(&callScope{}, "", id, func(error) {})
 	}
 	for _, id := range victims.Sandboxes {
-		a.w.node.removeSandbox(&scope{}, "", id, func(error) {})
+		a.w.node.removeSandbox(&callScope{}, "", id, func(error) {})
 	}
 }
 

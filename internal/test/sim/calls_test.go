@@ -15,13 +15,13 @@ const (
 	inspectTimeout = 15 * time.Second
 )
 
-// scope models a context: canceling it aborts its calls.
-type scope struct {
+// callScope models a context: canceling it aborts its calls.
+type callScope struct {
 	cancelled bool
 	calls     []*call
 }
 
-func (s *scope) cancel(class pod.Class) {
+func (s *callScope) cancel(class pod.Class) {
 	if s.cancelled {
 		return
 	}
@@ -63,7 +63,7 @@ type request struct {
 }
 
 // issue sends a request. It gets exactly one response, unless the agent dies.
-func (m *nodeModel) issue(s *scope, r request) {
+func (m *nodeModel) issue(s *callScope, r request) {
 	w := m.w
 	c := &call{m: m, op: r.op, uid: r.uid, release: func() {}}
 	c.reply = func(err error) {

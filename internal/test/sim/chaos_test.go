@@ -251,7 +251,7 @@ func (c *chaos) stepClock() {
 	most := pick(w, []time.Duration{30 * time.Second, 10 * time.Minute, 3 * time.Hour})
 	by := w.between(0, 2*most) - most
 	w.clockOffset += by
-	w.jumps = append(w.jumps, w.now)
+	w.clockSteps = append(w.clockSteps, w.now)
 	w.logf("the wall clock steps by %v", by)
 }
 
@@ -323,7 +323,7 @@ func (c *chaos) remove() {
 var podNames = []string{"alpha", "beta", "gamma"}
 
 func (c *chaos) add() {
-	name := pick(c.w, c.w.rollouts.names())
+	name := pick(c.w, c.w.rollouts.podNames())
 	if c.w.user.desired[types.NamespacedName{Namespace: "default", Name: name}] == nil {
 		c.w.user.apply(c.w.rollouts.makeLongRunning(c.w.user.randomPod(name)))
 	}
@@ -343,7 +343,7 @@ func (c *chaos) failProbes() {
 func (c *chaos) removeImages() {
 	w := c.w
 	w.logf("all images are removed")
-	w.node.present = map[string]bool{}
+	w.node.presentImages = map[string]bool{}
 }
 
 // retry makes a worker retry its blocked operations.

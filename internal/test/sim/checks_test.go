@@ -50,23 +50,23 @@ func (t *oracle) onStopRequest(k *worker, req pod.StopRequest) {
 	t.enforceGracePeriod(k, grace, req.GraceSeconds != nil)
 }
 
-func (t *oracle) enforceGracePeriod(k *worker, grace int64, given bool) {
+func (t *oracle) enforceGracePeriod(k *worker, grace int64, explicit bool) {
 	p := t.pod(k.uid)
 	deadline := t.w.now + time.Duration(grace)*time.Second
 	switch {
 	case p.stop == nil:
 		p.stop = &stopRequest{requestedAt: t.w.now, deadline: deadline}
-	case given && deadline < p.stop.deadline:
+	case explicit && deadline < p.stop.deadline:
 		p.stop.deadline = deadline
 	default:
 		return
 	}
-	asked := t.w.now
+	requestedAt := t.w.now
 	t.w.at(p.stop.deadline+terminationBound, func() {
-		if p.faultsUntil >= asked || p.stop == nil || p.stop.deadline+terminationBound > t.w.now {
+		if p.faultsUntil >= requestedAt || p.stop == nil || p.stop.deadline+terminationBound > t.w.now {
 			return
 		}
-		for _, c := range t.alive(p.uid) {
+		for _, c := range t.runningContainers(p.uid) {
 			t.w.violate("INV-5", "%s of %s still runs %v after its grace period, without any fault",
 				c.ID, p.uid, terminationBound)
 		}
@@ -96,8 +96,8 @@ func (t *oracle) checkPlan(k *worker, in plan.Input, next plan.Plan) {
 	if next.InspectFirst {
 		return
 	}
-	t.observed(k.uid, in.Observed)
-	visit(&in.Pod.Spec, func(c *corev1.Container, image *string) {
+	t.recordObservation(k.uid, in.Observed)
+	visitContainers(&in.Pod.Spec, func(c *corev1.Container, image *string) {
 		now := backoffKey(c, *image)
 		if old, ok := p.backoffKeys[c.Name]; ok && old != now {
 			p.edited[c.Name] = t.w.now
@@ -139,7 +139,7 @@ func (t *oracle) checkTransitions(k *worker, p *podOracle, before, after pod.Rec
 		}
 		for _, r := range p.runs {
 			if r.c.ID == cr.Replacing {
-				r.replaced.gen = t.w.gen
+				r.replaced.gen = t.w.agentGeneration
 			}
 		}
 	}
@@ -187,8 +187,8 @@ func (t *oracle) checkActiveDeadline(p *podOracle) {
 	if limit == nil {
 		t.w.violate("INV-28", "%s failed with DeadlineExceeded but has no deadline", p.uid)
 	}
-	age := t.w.now - p.since
-	if len(t.w.jumps) > 0 && t.w.boots > 1 || p.adopted {
+	age := t.w.now - p.firstSyncAt
+	if len(t.w.clockSteps) > 0 && t.w.boots > 1 || p.adopted {
 		return // the agent cannot know the age: the record was lost, or the wall clock stepped across boots
 	}
 	if age < time.Duration(*limit)*time.Second-2*time.Second {
@@ -198,15 +198,15 @@ func (t *oracle) checkActiveDeadline(p *podOracle) {
 
 // checkRestartAll checks that an exit triggers RestartAllContainers at most once.
 func (t *oracle) checkRestartAll(p *podOracle, r *pod.RestartAll) {
-	if round, again := p.triggers[r.TriggerID]; again {
+	if round, again := p.restartAllTriggers[r.TriggerID]; again {
 		for _, run := range p.runs {
-			if run.round > round {
+			if run.restartAllRound > round {
 				t.w.violate("restart all", "the exit of %s restarts all containers of %s a second time", r.TriggerID, p.uid)
 			}
 		}
 	}
-	p.triggers[r.TriggerID] = p.round
-	p.round++
+	p.restartAllTriggers[r.TriggerID] = p.restartAllRound
+	p.restartAllRound++
 }
 
 // checkInitialized checks INV-8 when a pod becomes initialized.
@@ -214,11 +214,11 @@ func (t *oracle) checkInitialized(k *worker, p *podOracle, in plan.Input, after 
 	now := after.Initialized
 	// After RestartAllContainers, one plan may reset and complete initialization. A terminating pod abandons the
 	// restart.
-	again := after.RestartAll == nil && after.Phase == pod.PhaseSyncing && p.initializedRound[now.SandboxID] < p.round
+	again := after.RestartAll == nil && after.Phase == pod.PhaseSyncing && p.initializedRound[now.SandboxID] < p.restartAllRound
 	if now == in.Record.Initialized && !again || now.SandboxID == "" {
 		return
 	}
-	p.initializedRound[now.SandboxID] = p.round
+	p.initializedRound[now.SandboxID] = p.restartAllRound
 	for _, c := range in.Observed.Containers {
 		if c.SandboxID == now.SandboxID && pod.KindOf(&in.Pod.Spec, c.Name) == pod.KindNormal {
 			return // it was initialized earlier, and that record was lost
@@ -236,7 +236,7 @@ func (t *oracle) checkInitialized(k *worker, p *podOracle, in plan.Input, after 
 
 func (t *oracle) checkInitSucceeded(p *podOracle, c *corev1.Container, sandbox, what string) {
 	for _, r := range p.runsOf(c.Name) {
-		if r.c.SandboxID == sandbox && r.round == p.round && r.exited && r.code == 0 {
+		if r.c.SandboxID == sandbox && r.restartAllRound == p.restartAllRound && r.exited && r.code == 0 {
 			return
 		}
 	}
@@ -262,7 +262,7 @@ func (t *oracle) checkPodStatus(k *worker, st *corev1.PodStatus) {
 		t.w.violate("INV-2", "%s changed from terminal phase %s to %s", k.uid, p.terminalPhase, st.Phase)
 	}
 	if status.Terminal(st.Phase) {
-		for _, c := range t.alive(k.uid) {
+		for _, c := range t.runningContainers(k.uid) {
 			if c.foreign {
 				continue
 			}

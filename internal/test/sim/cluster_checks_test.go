@@ -58,10 +58,10 @@ func (c *cluster) confirmDeletion(p *corev1.Pod) {
 		c.w.violate("INV-24", "the deletion of %s is confirmed but was not requested", p.UID)
 		return
 	}
-	for _, x := range c.w.oracle.alive(p.UID) {
+	for _, x := range c.w.oracle.runningContainers(p.UID) {
 		c.w.violate("INV-2", "the deletion of %s is confirmed while %s runs", p.UID, x.ID)
 	}
-	object.confirmed = true
+	object.deletionConfirmed = true
 }
 
 // onStart checks that a pod does not start if it must be rejected, or after the API server has its terminal phase.
@@ -83,7 +83,7 @@ func (c *cluster) mismatch() string {
 			return fmt.Sprintf("local pod %s has declared=%t and running=%t", name, declared, !declared)
 		}
 		if p := c.pods[name]; p != nil {
-			if text := p.mismatch(c.w.oracle.alive(p.UID)); text != "" {
+			if text := p.mismatch(c.w.oracle.runningContainers(p.UID)); text != "" {
 				return fmt.Sprintf("%s %s", p.UID, text)
 			}
 		}

@@ -46,9 +46,9 @@ type apiPod struct {
 	*corev1.Pod // as the source delivers it
 
 	oversized, completes, evicted bool
-	// reported and confirmed are the status and the deletion that the current agent has passed to its reporter.
-	reported  *corev1.PodStatus
-	confirmed bool
+	// reported and deletionConfirmed are the status and the deletion that the current agent has passed to its reporter.
+	reported          *corev1.PodStatus
+	deletionConfirmed bool
 }
 
 func (c *cluster) play() {
@@ -95,7 +95,7 @@ func (c *cluster) restartOffline() {
 	}
 	w.converge(func() string {
 		for _, old := range before {
-			if len(w.oracle.alive(old.uid)) == 0 {
+			if len(w.oracle.runningContainers(old.uid)) == 0 {
 				return fmt.Sprintf("%s does not run without the API server", old.uid)
 			}
 		}
@@ -121,7 +121,7 @@ func (c *cluster) agentStarts(a *agent, settings *podmanager.Settings) {
 	}
 	settings.Sources, c.changed = append(settings.Sources, pod.ClusterSource), true
 	for _, p := range c.pods {
-		p.reported, p.confirmed = nil, false
+		p.reported, p.deletionConfirmed = nil, false
 	}
 	c.poll(a)
 }
@@ -139,7 +139,7 @@ func (c *cluster) sync(a *agent) {
 	set := objects.Set{Source: pod.ClusterSource}
 	for _, name := range sortedKeys(c.pods) {
 		p := c.pods[name]
-		if p.confirmed {
+		if p.deletionConfirmed {
 			c.w.logf("the API server removes %s", p.UID)
 			delete(c.pods, name)
 			c.changed = true

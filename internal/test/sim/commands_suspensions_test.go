@@ -17,14 +17,14 @@ type suspensions struct {
 
 	stopped, evicted, emptied map[string]bool // by pod name
 	drained, shuttingDown     bool
-	// down holds the pods that were found stopped and have been suspended ever since.
-	down map[string]bool
-	// released is set when the agent lets a drain or shutdown proceed.
-	released bool
+	// confirmedStopped holds the pods that were found stopped and have been suspended ever since.
+	confirmedStopped map[string]bool
+	// podsStoppedReported is set when the agent lets a drain or shutdown proceed.
+	podsStoppedReported bool
 }
 
 func newSuspensions(w *world) *suspensions {
-	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, emptied: map[string]bool{}, down: map[string]bool{}}
+	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, emptied: map[string]bool{}, confirmedStopped: map[string]bool{}}
 }
 
 func shutdownEvent() podmanager.Shutdown {
@@ -54,8 +54,8 @@ func (s *suspensions) isEvicted(name string) bool {
 	return evicted
 }
 
-// episode mixes commands with faults, and then lifts all suspensions. The pods must keep their UIDs.
-func (s *suspensions) episode() {
+// runEpisode mixes commands with faults, and then lifts all suspensions. The pods must keep their UIDs.
+func (s *suspensions) runEpisode() {
 	w, c := s.w, s.w.chaos
 	before := c.runningContainers()
 	stop := func() { s.toggleStop(pick(w, permanentPods)) }
@@ -73,7 +73,7 @@ func (s *suspensions) episode() {
 		w.converge(s.mismatch)
 		s.emptyVolumes()
 		for _, name := range permanentPods {
-			s.down[name] = s.suspended(name)
+			s.confirmedStopped[name] = s.suspended(name)
 		}
 	}
 	s.resumeAll()
@@ -85,7 +85,7 @@ func (s *suspensions) episode() {
 }
 
 func (s *suspensions) resumeAll() {
-	clear(s.down)
+	clear(s.confirmedStopped)
 	for _, name := range permanentPods {
 		if s.stopped[name] {
 			s.toggleStop(name)
@@ -109,22 +109,23 @@ func (s *suspensions) resumeAll() {
 }
 
 func (s *suspensions) forgetResumed() {
-	maps.DeleteFunc(s.down, func(name string, _ bool) bool { return !s.suspended(name) })
+	maps.DeleteFunc(s.confirmedStopped, func(name string, _ bool) bool { return !s.suspended(name) })
 }
 
-// orderedShutdown checks that a drain or shutdown without faults stops the critical pod last, and reports its end.
+// orderedShutdown checks that a drain or shutdown without faults stops the critical pod last, and reports its
+// completion.
 func (s *suspensions) orderedShutdown() {
 	w := s.w
 	critical, all := w.runningLocal("critical", "main"), w.chaos.runningContainers()
-	s.released = false
+	s.podsStoppedReported = false
 	pick(w, []func(){s.toggleDrain, s.toggleShutdown})()
 	w.converge(s.mismatch)
 	for _, c := range all {
-		if c != critical && c.run.exitedAt > critical.run.exitedAt-critical.step.stopDelay {
+		if c != critical && c.run.exitedAt > critical.run.exitedAt-critical.script.stopDelay {
 			w.violate("suspension", "the critical pod was signalled while %s of %s ran", c.Name, c.key.Name)
 		}
 	}
-	if !s.released {
+	if !s.podsStoppedReported {
 		w.violate("suspension", "all pods have stopped, and the agent has not reported it")
 	}
 	s.resumeAll()
@@ -132,18 +133,18 @@ func (s *suspensions) orderedShutdown() {
 
 // onStart checks that a suspended pod stays down, also across restarts of the agent.
 func (s *suspensions) onStart(c *container) {
-	if s.down[c.key.Name] {
+	if s.confirmedStopped[c.key.Name] {
 		s.w.violate("suspension", "%s of %s starts while the pod is suspended", c.Name, c.key.Name)
 	}
 }
 
 func (s *suspensions) toggleStop(name string) {
 	w, key := s.w, defaultKey(name)
-	note := podmanager.Stopped{Since: w.wall(), Cluster: new(false)}
+	record := podmanager.Stopped{Since: w.wall(), Cluster: new(false)}
 	switch {
-	case !s.stopped[name] && w.putNote(podmanager.ReasonStopped, key, encode(note)):
+	case !s.stopped[name] && w.persistSuspension(podmanager.ReasonStopped, key, encode(record)):
 		s.stopped[name] = true
-		w.send(podmanager.Stop{Key: key, Stopped: note})
+		w.send(podmanager.Stop{Key: key, Stopped: record})
 	case s.stopped[name] && w.disk.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}) == nil:
 		delete(s.stopped, name)
 		w.send(podmanager.Resume{Key: key})
@@ -187,15 +188,16 @@ func (s *suspensions) restore() {
 	delete(s.emptied, name)
 }
 
-// emptyVolumes checks that volumes are offered for emptying once per eviction, and only while nothing uses them.
+// emptyVolumes checks that an evicted pod is listed for volume cleanup only once, and only while none of its containers
+// runs.
 func (s *suspensions) emptyVolumes() {
 	w := s.w
 	for _, p := range w.agent.manager.Holding(diskSignal) {
-		if running := len(w.oracle.alive(p.UID)); running > 0 || s.emptied[p.Name] {
+		if running := len(w.oracle.runningContainers(p.UID)); running > 0 || s.emptied[p.Name] {
 			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.emptied[p.Name])
 		}
 		why, _ := w.agent.manager.Eviction(pod.KeyOf(p))
-		if why.Emptied = true; w.putNote(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
+		if why.Emptied = true; w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
 			s.emptied[p.Name] = true
 			w.send(podmanager.VolumesEmptied{Key: pod.KeyOf(p), Volumes: []string{"scratch"}})
 		}

@@ -54,7 +54,7 @@ func (c *commands) play() {
 	w.startAgent()
 	w.converge(c.suspensions.mismatch)
 	steps := []func(){
-		c.suspensions.episode, c.suspensions.episode, c.suspensions.orderedShutdown,
+		c.suspensions.runEpisode, c.suspensions.runEpisode, c.suspensions.orderedShutdown,
 		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetJob, c.registerDevice, c.bindClaim,
 	}
 	for _, i := range w.rng.Perm(len(steps)) {
@@ -100,18 +100,18 @@ func (c *commands) deliver(set *objects.Set) {
 	mesh.Namespace, mesh.Spec.Selector = "", &metav1.LabelSelector{MatchLabels: web.Spec.Template.Labels}
 	mesh.Spec.Containers = []kruise.Container{{Container: corev1.Container{Name: "mesh", Image: "good-mesh", Args: []string{"forever~1s"}}}}
 	set.SidecarSets = []*kruise.SidecarSet{kruise.WithDefaults(mesh)}
-	c.w.disk.sets = set.SidecarSets
+	c.w.disk.sidecarSets = set.SidecarSets
 }
 
-// disturb injects faults that justify no restart of a container.
-func (c *commands) disturb() { c.w.interleave(3, c.w.chaos.crashKeepingState, func() {}) }
+// injectHarmlessFaults injects faults that justify no restart of a container.
+func (c *commands) injectHarmlessFaults() { c.w.interleave(3, c.w.chaos.crashKeepingState, func() {}) }
 
 // expectRestarts sends an event, and checks that the matching containers start once more and no others do.
 func (c *commands) expectRestarts(e podmanager.Event, inPlace bool, matches func(*container) bool) {
 	w, before := c.w, c.w.chaos.runningContainers()
 	w.send(e)
 	w.run(w.now + commitDelay) // these commands do not wait for the disk
-	c.disturb()
+	c.injectHarmlessFaults()
 	w.converge(func() string {
 		for _, old := range before {
 			now := w.runningLocal(old.key.Name, old.Name)
@@ -190,7 +190,7 @@ func (c *commands) applyAndRemoveJob(totalRuns int) {
 	for _, c.jobDeclared = range []bool{true, false} {
 		w.logf("the Job is declared: %t", c.jobDeclared)
 		w.user.notifyAgent()
-		c.disturb()
+		c.injectHarmlessFaults()
 		w.converge(func() string {
 			runs := 0
 			for _, uid := range w.oracle.order {
@@ -258,7 +258,7 @@ func (c *commands) expectUnblocked(p *corev1.Pod, unblock func()) {
 		}
 		return ""
 	}
-	w.node.present[imageOf(&p.Spec)] = true
+	w.node.presentImages[imageOf(&p.Spec)] = true
 	w.user.apply(p)
 	w.run(w.now + w.between(0, 2*time.Minute))
 	w.chaos.crashKeepingState()
@@ -268,6 +268,6 @@ func (c *commands) expectUnblocked(p *corev1.Pod, unblock func()) {
 		w.violate("INV-22", "%s does not run %v after it was unblocked", p.Name, startBound)
 	}
 	w.user.remove(pod.KeyOf(p), nil)
-	c.disturb()
+	c.injectHarmlessFaults()
 	w.converge(absent)
 }

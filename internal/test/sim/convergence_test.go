@@ -55,8 +55,8 @@ func (w *world) checkConverged() {
 }
 
 func (w *world) checkPodConverged(k *worker) {
-	if d := k.pod().Spec.ActiveDeadlineSeconds; d != nil && !w.oracle.pod(k.uid).adopted && w.now-w.oracle.pod(k.uid).since > time.Duration(*d)*time.Second+10*time.Minute &&
-		len(w.jumps) == 0 && k.rec().Phase < pod.PhaseTerminated {
+	if d := k.pod().Spec.ActiveDeadlineSeconds; d != nil && !w.oracle.pod(k.uid).adopted && w.now-w.oracle.pod(k.uid).firstSyncAt > time.Duration(*d)*time.Second+10*time.Minute &&
+		len(w.clockSteps) == 0 && k.rec().Phase < pod.PhaseTerminated {
 		w.violate("INV-28", "%s outlived its deadline", k.uid)
 	}
 	switch k.rec().Phase {
@@ -69,7 +69,7 @@ func (w *world) checkPodConverged(k *worker) {
 		if !k.rec().TornDown {
 			w.violate("INV-22", "%s has terminated but its volumes are not torn down", k.uid)
 		}
-		for _, c := range w.oracle.alive(k.uid) {
+		for _, c := range w.oracle.runningContainers(k.uid) {
 			w.violate("INV-2", "%s has terminated but %s runs", k.uid, c.ID)
 		}
 		w.checkIdle(k)
@@ -91,7 +91,7 @@ func (w *world) checkPodRunning(k *worker) {
 	if ready != 1 {
 		w.violate("INV-1", "%s has %d ready sandboxes after everything has settled:\n%v", k.uid, ready, k.lastPlan)
 	}
-	if w.stillInitializing(k, sb) || w.rollouts.stuck(k) {
+	if w.stillInitializing(k, sb) || w.rollouts.blockedByBrokenSidecar(k) {
 		return
 	}
 	for i := range k.pod().Spec.InitContainers {
@@ -125,13 +125,13 @@ func (w *world) checkPodRunning(k *worker) {
 func (w *world) stillInitializing(k *worker, sb *sandbox) bool {
 	for i := range k.pod().Spec.InitContainers {
 		h := pod.HookOf(&k.pod().Spec.InitContainers[i], pod.PostStart)
-		if h != nil && parseStep(h.Exec.Command[0]).code != 0 {
+		if h != nil && parseRunScript(h.Exec.Command[0]).code != 0 {
 			return true // its postStart hook always fails
 		}
 	}
 	for i := range k.pod().Spec.InitContainers {
 		c := &k.pod().Spec.InitContainers[i]
-		last := stepOf(c, len(c.Args))
+		last := runScriptFor(c, len(c.Args))
 		if pod.IsSidecar(c) || (!last.forever && last.code == 0) {
 			continue
 		}
@@ -149,14 +149,14 @@ func (w *world) keepsRestarting(k *worker) bool {
 	for i := range k.pod().Spec.InitContainers {
 		c := &k.pod().Spec.InitContainers[i]
 		runs := p.runsOf(c.Name)
-		sick := func(r *run) bool { return r.probeFailed }
-		if last := stepOf(c, len(c.Args)); pod.IsSidecar(c) && len(runs) > 1 && (!last.forever || slices.ContainsFunc(runs[len(runs)-2:], sick)) {
+		unhealthy := func(r *run) bool { return r.probeFailed }
+		if last := runScriptFor(c, len(c.Args)); pod.IsSidecar(c) && len(runs) > 1 && (!last.forever || slices.ContainsFunc(runs[len(runs)-2:], unhealthy)) {
 			return true
 		}
 	}
 	for _, c := range k.pod().Spec.Containers {
 		for _, text := range c.Args {
-			if parseStep(text).code == 42 && len(c.RestartPolicyRules) > 0 {
+			if parseRunScript(text).code == 42 && len(c.RestartPolicyRules) > 0 {
 				return true // it repeatedly triggers RestartAllContainers
 			}
 		}
@@ -239,7 +239,7 @@ func (w *world) checkNoLeaks() {
 	for _, s := range w.node.sandboxes {
 		w.violate("INV-22", "sandbox %s of %s has leaked", s.ID, s.UID)
 	}
-	for uid := range w.disk.instances {
+	for uid := range w.disk.pods {
 		w.violate("INV-22", "the record of %s has leaked", uid)
 	}
 }

@@ -21,9 +21,9 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 	missing, clusterPodRan := managerEvents(t), false
 	require.Contains(t, missing, "Tick")
 	play := func(number uint64, with func(*world, uint64)) {
-		failure, w := history(number, with)
+		failure, w := runHistory(number, with)
 		require.Empty(t, failure)
-		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sent[event] })
+		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sentEvents[event] })
 		for _, p := range w.oracle.pods {
 			clusterPodRan = clusterPodRan || len(p.runs) > 0 && pod.FromCluster(p.pod)
 		}

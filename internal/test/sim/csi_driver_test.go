@@ -16,9 +16,9 @@ type csiDriver struct {
 	w              *world
 	stages, mounts bool
 	boot           int
-	// needsCleanup maps the paths that must be unstaged or unpublished to their volumes. Unlike live, it survives a reboot.
-	needsCleanup         map[string]string
-	live, busy, attached map[string]bool
+	// needsCleanup maps the paths that must be unstaged or unpublished to their volumes. Unlike activeMounts, it survives a reboot.
+	needsCleanup                 map[string]string
+	activeMounts, busy, attached map[string]bool
 }
 
 // errFinal is an error after which the call has had no effect and will have none.
@@ -31,11 +31,11 @@ func newCSIDriver(w *world) *csiDriver {
 // noticeReboot drops the mounts. The volumes may have been detached by force meanwhile.
 func (d *csiDriver) noticeReboot() {
 	if d.boot != d.w.boots {
-		d.boot, d.live, d.busy, d.attached = d.w.boots, map[string]bool{}, map[string]bool{}, map[string]bool{}
+		d.boot, d.activeMounts, d.busy, d.attached = d.w.boots, map[string]bool{}, map[string]bool{}, map[string]bool{}
 	}
 }
 
-func (d *csiDriver) mounted(path string) bool { return d.mounts && d.live[path] }
+func (d *csiDriver) mounted(path string) bool { return d.mounts && d.activeMounts[path] }
 
 func (d *csiDriver) setAttached(handle string, attached bool) {
 	d.w.csi.checkRecords()
@@ -87,7 +87,7 @@ func (d *csiDriver) apply(op lifecycle.Op, handle, path string) {
 	switch op {
 	case lifecycle.Unstage, lifecycle.Unpublish:
 		delete(d.needsCleanup, path)
-		delete(d.live, path)
+		delete(d.activeMounts, path)
 		for _, other := range sortedKeys(d.needsCleanup) {
 			if op == lifecycle.Unstage && d.needsCleanup[other] == handle {
 				w.violate("INV-34", "volume %s is unstaged while it is published at %s", handle, other)
@@ -101,10 +101,10 @@ func (d *csiDriver) apply(op lifecycle.Op, handle, path string) {
 		if !d.attached[handle] {
 			w.violate("INV-35", "%s of volume %s, which is not attached", op, handle)
 		}
-		if op != lifecycle.Stage && d.stages && !d.live[handle] {
+		if op != lifecycle.Stage && d.stages && !d.activeMounts[handle] {
 			w.violate("INV-34", "volume %s is published, but not staged", handle)
 		}
-		d.needsCleanup[path], d.live[path] = handle, true
+		d.needsCleanup[path], d.activeMounts[path] = handle, true
 	}
 	w.csi.checkRecords()
 }

@@ -49,9 +49,9 @@ type csiVolume struct {
 
 // later runs f unless the agent has died by then.
 func (n *csiNode) later(d time.Duration, f func()) {
-	gen := n.w.gen
+	gen := n.w.agentGeneration
 	n.w.after(d, func() {
-		if gen == n.w.gen {
+		if gen == n.w.agentGeneration {
 			f()
 		}
 	})
@@ -105,7 +105,7 @@ func (n *csiNode) sweep() {
 			}
 			for _, u := range slices.Clone(v.Publications) {
 				a := n.w.agent
-				if n.tornDown(u.Pod) || a.listed && !a.manager.Knows(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
+				if n.tornDown(u.Pod) || a.runtimeListed && !a.manager.Knows(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
 					v.Release(u)
 				}
 			}
@@ -126,7 +126,7 @@ func (n *csiNode) checkConverged() {
 		return
 	}
 	for _, uid := range sortedKeys(n.w.agent.workers) {
-		if _, u := n.use(uid); u != nil && n.tornDown(uid) {
+		if _, u := n.publicationOf(uid); u != nil && n.tornDown(uid) {
 			n.w.violate("INV-33", "%s is torn down, but still holds its volume", uid)
 		}
 	}
@@ -136,7 +136,7 @@ var csiHandles = []string{"a", "b"}
 
 func handleOf(uid types.UID) string { return csiHandles[crc32.ChecksumIEEE([]byte(uid))%2] }
 
-func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Publication) {
+func (n *csiNode) publicationOf(uid types.UID) (*csiVolume, *lifecycle.Publication) {
 	v := n.volumes[handleOf(uid)]
 	if v != nil {
 		if i := slices.IndexFunc(v.Publications, func(u *lifecycle.Publication) bool { return u.Pod == uid }); i >= 0 {
@@ -146,8 +146,8 @@ func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Publication) {
 	return v, nil
 }
 
-func (n *csiNode) tearDown(s *scope, uid types.UID, done func(error)) {
-	v, u := n.use(uid)
+func (n *csiNode) tearDown(s *callScope, uid types.UID, done func(error)) {
+	v, u := n.publicationOf(uid)
 	if u != nil {
 		v.Release(u)
 	}
@@ -159,8 +159,8 @@ func (n *csiNode) tearDown(s *scope, uid types.UID, done func(error)) {
 	})
 }
 
-func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
-	v, u := n.use(uid)
+func (n *csiNode) setUp(s *callScope, uid types.UID, done func(error)) {
+	v, u := n.publicationOf(uid)
 	if handle := handleOf(uid); v == nil {
 		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.timestamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
 		n.volumes[handle] = v
@@ -177,7 +177,7 @@ func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
 	n.await(s, v, u, lifecycle.Done, done)
 }
 
-func (n *csiNode) await(s *scope, v *csiVolume, u *lifecycle.Publication, goal lifecycle.State, done func(error)) {
+func (n *csiNode) await(s *callScope, v *csiVolume, u *lifecycle.Publication, goal lifecycle.State, done func(error)) {
 	if u == nil {
 		done(nil)
 		return
@@ -207,9 +207,9 @@ func (n *csiNode) reconcile(v *csiVolume) {
 	driver := lifecycle.Capabilities{Registered: n.registered, Stage: n.registered && n.driver.stages}
 	s, wake := v.Next(n.w.monotonic(), driver)
 	if v.timer++; s.Op == lifecycle.None {
-		if mine := v.timer; !wake.IsZero() {
+		if timer := v.timer; !wake.IsZero() {
 			n.later(wake.Sub(n.w.monotonic()), func() {
-				if mine == v.timer {
+				if timer == v.timer {
 					n.w.countWakeup()
 					n.reconcile(v)
 				}
@@ -267,12 +267,12 @@ func (n *csiNode) afterCrashPoint(f func()) {
 }
 
 func (n *csiNode) call(v *csiVolume, s lifecycle.Step, end func(error)) {
-	path, answered, gen := v.Staging.Path, false, n.w.gen
+	path, answered, gen := v.Staging.Path, false, n.w.agentGeneration
 	if s.Op != lifecycle.Stage && s.Publication != nil {
 		path = s.Publication.Target.Path
 	}
 	respond := func(err error) {
-		if !answered && gen == n.w.gen {
+		if !answered && gen == n.w.agentGeneration {
 			answered = true
 			end(err)
 		}
@@ -293,7 +293,7 @@ func (n *csiNode) checkRecords() {
 }
 
 func (n *csiNode) checkCreateContainer(k *worker) {
-	if n != nil && !n.driver.live[string(k.uid)] {
+	if n != nil && !n.driver.activeMounts[string(k.uid)] {
 		n.w.violate("INV-34", "a container of %s is created without its volume", k.uid)
 	}
 }

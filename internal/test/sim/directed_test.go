@@ -28,7 +28,7 @@ func TestDirected(t *testing.T) {
 		"UnlistedPod":        (*directed).unlistedPod,
 		"MissedOrphan":       (*directed).missedOrphan,
 		"CrashLoop":          (*directed).crashLoop,
-		"ImageSwap":          (*directed).imageSwap,
+		"ImageSwap":          (*directed).imageUpdate,
 		"FullDisk":           (*directed).fullDisk,
 		"StopDuringStart":    (*directed).stopDuringStart,
 		"LateStatus":         (*directed).lateStatus,
@@ -144,10 +144,10 @@ func (d *directed) exitEvent() {
 func (d *directed) lostExitEvent() {
 	c := d.start("first")
 	d.dropEvents()
-	clear(d.sent)
+	clear(d.sentEvents)
 	d.node.exit(c, 1, "")
 	d.awaitExitObserved(c, relistPeriod)
-	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sent["Observed"] })
+	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sentEvents["Observed"] })
 }
 
 // A container starts and disappears between two relists, so the PLEG sees no change.
@@ -167,14 +167,14 @@ func (d *directed) unlistedContainer() {
 func (d *directed) unlistedPod() {
 	d.dropEvents()
 	c := d.start("first")
-	d.node.removeSandbox(&scope{}, c.uid, c.SandboxID, func(error) {})
+	d.node.removeSandbox(&callScope{}, c.uid, c.SandboxID, func(error) {})
 	d.awaitExitObserved(c, relistPeriod)
 }
 
 // The only change of an orphan is discarded, as when it arrives while the pod's worker exits.
 func (d *directed) missedOrphan() {
 	d.manifest.UID = "orphan"
-	d.node.createSandbox(&scope{}, d.manifest, "", 0, func(error) {})
+	d.node.createSandbox(&callScope{}, d.manifest, "", 0, func(error) {})
 	d.await("INV-22", "the PLEG reports the orphan", relistPeriod, func() bool { return len(d.agent.pleg.Changes().Take()) > 0 })
 	d.await("INV-22", "the orphan is removed", 2*relistPeriod, func() bool { return len(d.node.sandboxes) == 0 })
 }
@@ -190,7 +190,7 @@ func (d *directed) crashLoop() {
 }
 
 // An idle pod's spec and record are on disk, before and after an in-place update.
-func (d *directed) imageSwap() {
+func (d *directed) imageUpdate() {
 	for _, image := range []string{"good-a", "good-b"} {
 		d.manifest.Spec.Containers[0].Image = image
 		d.apply()
@@ -206,7 +206,7 @@ func (d *directed) imageSwap() {
 	}
 }
 
-// The disk fills up during an image swap. The new container waits until the old one's exit is stored.
+// The disk fills up during an in-place update. The new container waits until the old one's exit is stored.
 func (d *directed) fullDisk() {
 	c := d.start("first")
 	d.manifest.Spec.Containers[0].Image = "good-b"
@@ -278,7 +278,7 @@ func (d *directed) duplicateContainer() {
 	for !d.oracle.pod(c.uid).hasForeign { // the random attempt number may be taken
 		d.node.startForeignContainer(d.node.sandbox(c.SandboxID), c.spec, d.worker().pod())
 	}
-	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.oracle.alive(c.uid)) == len(d.manifest.Spec.Containers) })
+	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.oracle.runningContainers(c.uid)) == len(d.manifest.Spec.Containers) })
 }
 
 // A sidecar is in back-off when the last init container completes. It must still start first and stop last.
@@ -295,7 +295,8 @@ func (d *directed) sidecarOrder() {
 	d.checkNoLeaks()
 }
 
-// An injected pod starts only when its spec is on disk, and a hot upgrade stores its revision and slot version.
+// An injected pod starts only when its spec is on disk. A SidecarSet update stores its revision and the hot-upgrade
+// slot's version.
 func (d *directed) sidecarSetState() {
 	r := newRollouts(d.world, firstSeed)
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: []desiredSidecar{
@@ -359,7 +360,7 @@ func (d *directed) fullNode() {
 func (d *directed) slowBatch() {
 	d.apply()
 	d.await("INV-22", "a batch starts", time.Minute, func() bool { return d.worker() != nil && d.worker().busy > 0 })
-	if k := d.worker(); !bytes.Equal(d.disk.instances[string(k.uid)].record, encode(k.rec())) {
+	if k := d.worker(); !bytes.Equal(d.disk.pods[string(k.uid)].record, encode(k.rec())) {
 		d.violate("INV-28", "the record of %s is not staged during its first batch", k.uid)
 	}
 }

@@ -23,16 +23,16 @@ const (
 	storeRetry  = 5 * time.Second
 )
 
-// disk models the state file. Instances are stored as JSON, so unserialized fields are lost with the agent. A crash
-// also loses uncommitted writes.
+// disk models the state file. Pods are stored as JSON, so unserialized fields are lost with the agent. A crash also
+// loses uncommitted writes.
 type disk struct {
 	w               *world
 	full            bool
 	failing         bool                         // the last commit failed
-	instances       map[string]storedInstance    // including uncommitted writes
-	durable         map[string]storedInstance    // committed writes only
-	notes           map[string]map[string][]byte // by kind and key; committed at once
-	sets            []*kruise.SidecarSet
+	pods            map[string]storedPod         // including uncommitted writes
+	durable         map[string]storedPod         // committed writes only
+	notes           map[string]map[string][]byte // controller state by kind and key; committed at once
+	sidecarSets     []*kruise.SidecarSet
 	commitHooks     []commitHook // run by the next commit
 	commitScheduled bool
 	syncs           int // commits in flight
@@ -44,26 +44,26 @@ type commitHook struct {
 	run func()
 }
 
-// storedInstance is a serialized instance. Its specs and its record are written separately.
-type storedInstance struct{ specs, record []byte }
+// storedPod is a serialized pod. Its specs and its record are written separately.
+type storedPod struct{ specs, record []byte }
 
-// put stores a whole instance. One with injected sidecars is committed immediately.
+// put stores a pod's specs and record. A pod with injected sidecars is committed immediately.
 func (d *disk) put(in pod.Instance) {
 	rec := in.Record
 	d.putSpecs(in, encode(rec))
 	d.commitHooks = append(d.commitHooks, commitHook{in.Pod.UID, func() { d.w.oracle.onCommit(in.Pod.UID, rec) }})
 }
 
-// putPod replaces the specs of an instance.
-func (d *disk) putPod(in pod.Instance) {
-	if old, ok := d.instances[string(in.Pod.UID)]; ok { // otherwise it has not been added yet
+// updateSpecs replaces the specs of a stored pod.
+func (d *disk) updateSpecs(in pod.Instance) {
+	if old, ok := d.pods[string(in.Pod.UID)]; ok { // otherwise it has not been added yet
 		d.putSpecs(in, old.record)
 	}
 }
 
 func (d *disk) putSpecs(in pod.Instance, record []byte) {
 	in.Record = pod.Record{}
-	d.instances[string(in.Pod.UID)] = storedInstance{specs: encode(in), record: record}
+	d.pods[string(in.Pod.UID)] = storedPod{specs: encode(in), record: record}
 	d.commitHooks = append(d.commitHooks, commitHook{run: func() { d.w.rollouts.onCommit(in) }})
 	if len(in.Sidecars) > 0 {
 		_ = d.commit()
@@ -71,19 +71,19 @@ func (d *disk) putSpecs(in pod.Instance, record []byte) {
 	d.scheduleCommit(commitDelay)
 }
 
-// putRecord stores the record of an instance, unless it is stored already.
+// putRecord stores a pod's record if it has changed.
 func (d *disk) putRecord(uid types.UID, rec pod.Record) {
 	text := encode(rec)
-	if bytes.Equal(text, d.instances[string(uid)].record) {
+	if bytes.Equal(text, d.pods[string(uid)].record) {
 		return
 	}
-	d.instances[string(uid)] = storedInstance{specs: d.instances[string(uid)].specs, record: text}
+	d.pods[string(uid)] = storedPod{specs: d.pods[string(uid)].specs, record: text}
 	d.commitHooks = append(d.commitHooks, commitHook{uid, func() { d.w.oracle.onCommit(uid, rec) }})
 	d.scheduleCommit(commitDelay)
 }
 
 func (d *disk) remove(uid types.UID) {
-	delete(d.instances, string(uid))
+	delete(d.pods, string(uid))
 	d.commitHooks = slices.DeleteFunc(d.commitHooks, func(c commitHook) bool { return c.uid == uid })
 	d.scheduleCommit(commitDelay)
 }
@@ -94,9 +94,9 @@ func (d *disk) scheduleCommit(after time.Duration) {
 		return
 	}
 	d.commitScheduled = true
-	gen := d.w.gen
+	gen := d.w.agentGeneration
 	d.w.after(after, func() {
-		if gen != d.w.gen {
+		if gen != d.w.agentGeneration {
 			return
 		}
 		if d.commitScheduled = false; d.commit() != nil {
@@ -107,10 +107,10 @@ func (d *disk) scheduleCommit(after time.Duration) {
 
 // sync commits after a short I/O latency.
 func (d *disk) sync(done func(error)) {
-	gen := d.w.gen
+	gen := d.w.agentGeneration
 	d.syncs++
 	d.w.after(d.w.between(0, 5*time.Millisecond), func() {
-		if gen == d.w.gen {
+		if gen == d.w.agentGeneration {
 			d.syncs--
 			done(d.commit())
 		}
@@ -121,7 +121,7 @@ func (d *disk) commit() error {
 	if d.failing = d.full; d.full {
 		return errDiskFull
 	}
-	d.durable = maps.Clone(d.instances)
+	d.durable = maps.Clone(d.pods)
 	for _, c := range d.commitHooks {
 		c.run()
 	}
@@ -142,25 +142,25 @@ func (d *disk) crash() {
 	if d.syncs > 0 && d.w.chance(0.5) {
 		_ = d.commit()
 	}
-	for _, uid := range sortedKeys(d.instances) {
+	for _, uid := range sortedKeys(d.pods) {
 		if _, kept := d.durable[uid]; !kept {
 			d.w.oracle.recordLost(d.w.oracle.pod(types.UID(uid)))
-			d.w.rollouts.lost(types.UID(uid))
+			d.w.rollouts.onRecordLost(types.UID(uid))
 		}
 	}
 	for _, uid := range sortedKeys(d.durable) {
-		now, exists := d.instances[uid]
+		now, exists := d.pods[uid]
 		if (!exists || now.decode().Record.Stop != nil) && d.durable[uid].decode().Record.Stop == nil {
 			d.w.oracle.pod(types.UID(uid)).stopLost = true
 		}
 	}
-	d.instances = maps.Clone(d.durable)
+	d.pods = maps.Clone(d.durable)
 	d.commitHooks, d.commitScheduled, d.syncs = nil, false, 0
 }
 
 // lose deletes the state file.
 func (d *disk) lose() {
-	d.instances, d.durable, d.notes, d.sets = map[string]storedInstance{}, map[string]storedInstance{}, map[string]map[string][]byte{}, nil
+	d.pods, d.durable, d.notes, d.sidecarSets = map[string]storedPod{}, map[string]storedPod{}, map[string]map[string][]byte{}, nil
 }
 
 // SaveNotes implements executor.NoteStore.
@@ -204,7 +204,7 @@ func (d *disk) durableRecord(uid types.UID) (rec pod.Record) {
 // all returns what a new agent reads.
 func (d *disk) all() []pod.Instance {
 	var list []pod.Instance
-	for _, s := range d.instances {
+	for _, s := range d.pods {
 		list = append(list, s.decode())
 	}
 	slices.SortFunc(list, func(a, b pod.Instance) int {
@@ -224,7 +224,7 @@ func encode(v any) []byte {
 	return text
 }
 
-func (s storedInstance) decode() pod.Instance {
+func (s storedPod) decode() pod.Instance {
 	var in pod.Instance
 	if err := json.Unmarshal(s.specs, &in); err != nil {
 		panic(err)

@@ -70,9 +70,9 @@ func (w *world) send(e podmanager.Event) {
 	w.agent.handle(e)
 }
 
-// putNote stores the note that must precede an event, and reports whether that succeeded.
-func (w *world) putNote(reason string, key types.NamespacedName, note []byte) bool {
-	return w.disk.SaveNotes(reason, map[string][]byte{key.String(): note}, nil) == nil
+// persistSuspension persists a stop or eviction, which must precede its event, and reports whether that succeeded.
+func (w *world) persistSuspension(reason string, key types.NamespacedName, record []byte) bool {
+	return w.disk.SaveNotes(reason, map[string][]byte{key.String(): record}, nil) == nil
 }
 
 // evictAny evicts a pod as package pressure does, and returns it or nil.
@@ -82,7 +82,7 @@ func (w *world) evictAny() *corev1.Pod {
 	}
 	p := pick(w, w.agent.manager.Evictable())
 	why := podmanager.Eviction{UID: p.UID, Signal: diskSignal, At: w.timestamp(), Message: "the disk is low", GraceSeconds: 1}
-	if !w.putNote(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
+	if !w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
 		return nil
 	}
 	w.send(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})

@@ -36,7 +36,7 @@ type countingManager struct {
 }
 
 func (m countingManager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect {
-	m.w.sent[reflect.TypeOf(e).Name()] = true
+	m.w.sentEvents[reflect.TypeOf(e).Name()] = true
 	effects := m.Manager.Handle(now, e)
 	for _, effect := range effects {
 		switch p := effect.(type) {
@@ -58,7 +58,7 @@ func (s podStore) Put(in pod.Instance) error {
 	if u := s.w.updates; u != nil {
 		u.checks.assigned(in.Pod)
 	}
-	s.a.added = in.UID()
+	s.a.lastAddedPod = in.UID()
 	s.w.disk.put(in)
 	return nil
 }
@@ -66,9 +66,9 @@ func (s podStore) Put(in pod.Instance) error {
 func (s podStore) PutSpecs(in pod.Instance) error {
 	if u := s.w.updates; u != nil {
 		u.checks.assigned(in.Pod)
-		u.checks.decided(in.UID(), in.Pod)
+		u.checks.recordStopDecision(in.UID(), in.Pod)
 	}
-	s.w.disk.putPod(in)
+	s.w.disk.updateSpecs(in)
 	s.w.rollouts.onSpecStored(in)
 	return nil
 }
@@ -91,7 +91,7 @@ func (p executorPorts) PutPending(pending *corev1.Pod, why pod.Wait) {
 func (p executorPorts) Describe(uid types.UID, d pod.Description) { p.a.descriptions[uid] = d }
 
 func (p executorPorts) Publish(s podmanager.Status) {
-	p.a.sets = s.SidecarSets
+	p.a.sidecarSets = s.SidecarSets
 	p.w.workloads.onStatus(s.Workloads)
 	if u := p.w.updates; u != nil {
 		u.checks.onStatus(s.Workloads)
@@ -109,7 +109,9 @@ func (p executorPorts) RecordProblem(problem objects.Problem) {
 	p.w.violate("INV-6", "a manifest is refused: %s", problem.Message)
 }
 
-func (p executorPorts) PodsStopped(podmanager.NodeDown) { p.w.commands.suspensions.released = true }
+func (p executorPorts) PodsStopped(podmanager.NodeDown) {
+	p.w.commands.suspensions.podsStoppedReported = true
+}
 
 func (p executorPorts) PutRejected(rejected *corev1.Pod, _ pod.Wait) {
 	p.w.cluster.report(rejected, &corev1.PodStatus{Phase: corev1.PodFailed})

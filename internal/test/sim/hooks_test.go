@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// runHook runs a lifecycle hook, whose command gives its duration and exit code. See parseStep.
-func (m *nodeModel) runHook(s *scope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
+// runHook runs a lifecycle hook, whose command gives its duration and exit code. See parseRunScript.
+func (m *nodeModel) runHook(s *callScope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
 	c := &call{m: m, op: kind.String() + " of " + id, uid: uid, release: func() {}, reply: reply}
 	s.calls, m.calls = append(s.calls, c), append(m.calls, c)
 	inst := m.container(id)
@@ -24,7 +24,7 @@ func (m *nodeModel) runHook(s *scope, uid types.UID, id string, kind pod.HookKin
 		return
 	}
 	m.w.oracle.checkHookStart(inst, kind, c)
-	step := parseStep(pod.HookOf(inst.spec, kind).Exec.Command[0])
+	step := parseRunScript(pod.HookOf(inst.spec, kind).Exec.Command[0])
 	generation := inst.generation
 	var poll func()
 	end := m.w.now + step.after
@@ -55,15 +55,15 @@ func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) 
 	}
 	r.hooks[kind] = running
 	// Termination proceeds on a full disk, so the next agent may not know that the hook ran.
-	r.hookUnsaved = r.hookUnsaved || t.w.agent.workers[c.uid].failure != nil
+	r.hookUnsaved = r.hookUnsaved || t.w.agent.workers[c.uid].flushErr != nil
 	r.stopping = r.stopping || kind == pod.PreStop
 }
 
 // checkHookDeadline checks that a preStop hook does not outlive the grace period, even across agent restarts (INV-26).
 func (t *oracle) checkHookDeadline(id string, within time.Duration) {
-	losses := t.losses
+	losses := t.stateLosses
 	t.w.after(within+time.Second, func() {
-		if losses != t.losses {
+		if losses != t.stateLosses {
 			return // the deadline was lost with the state file
 		}
 		if c := t.w.node.container(id); c != nil && c.run != nil && c.alive && c.run.hookRuns(pod.PreStop) {
@@ -94,11 +94,11 @@ func (t *oracle) checkPreStopRan(k *worker, a plan.Action, c *container) {
 // checkPostStartOrder checks that a container starts only after the postStart hooks of earlier containers have returned.
 func (t *oracle) checkPostStartOrder(k *worker, a plan.Action) {
 	order := map[string]int{}
-	visit(&k.input.Pod.Spec, func(c *corev1.Container, _ *string) { order[c.Name] = len(order) + 1 })
+	visitContainers(&k.input.Pod.Spec, func(c *corev1.Container, _ *string) { order[c.Name] = len(order) + 1 })
 	if kind := pod.KindOf(&k.input.Pod.Spec, a.Container); kind == pod.KindEphemeral || kind == pod.KindInit {
 		return
 	}
-	for _, other := range t.alive(k.uid) {
+	for _, other := range t.runningContainers(k.uid) {
 		if other.run.hookRuns(pod.PostStart) && order[other.Name] < order[a.Container] && pod.KindOf(&k.input.Pod.Spec, a.Container) == pod.KindNormal {
 			t.w.violate("hooks", "%s: %v while the postStart hook of %s runs", k.uid, a, other.Name)
 		}

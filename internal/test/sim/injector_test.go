@@ -71,9 +71,9 @@ func (s *injector) change() {
 	}
 	s.desired[key] = list
 	s.generation[key]++
-	s.w.logf("injected into %s: %s", key, describe(&corev1.Pod{Spec: corev1.PodSpec{Containers: list, TerminationGracePeriodSeconds: new(int64)}}))
+	s.w.logf("injected into %s: %s", key, describePod(&corev1.Pod{Spec: corev1.PodSpec{Containers: list, TerminationGracePeriodSeconds: new(int64)}}))
 	if a := s.w.agent; a != nil {
-		s.w.after(time.Duration(s.rng.Int64N(int64(300*time.Millisecond))), a.deliver)
+		s.w.after(time.Duration(s.rng.Int64N(int64(300*time.Millisecond))), a.sendManifests)
 	}
 }
 
@@ -134,7 +134,7 @@ func (t *oracle) checkInjectedStopOrder(k *worker, c *container, what string) {
 	if spec, _ := pod.Find(&k.input.Pod.Spec, c.Name); spec == nil || !pod.Injected(spec) {
 		return
 	}
-	for _, other := range t.alive(k.uid) {
+	for _, other := range t.runningContainers(k.uid) {
 		spec, kind := pod.Find(&k.input.Pod.Spec, other.Name)
 		view, planned := k.input.Observed.ByID(other.ID)
 		if planned && view.State != pod.StateCreated && kind == pod.KindNormal && !pod.Injected(spec) {

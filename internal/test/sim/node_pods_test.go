@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func (m *nodeModel) stopSandbox(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) stopSandbox(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "stop sandbox " + id, uid: uid, timeout: callTimeout,
 		latency: m.w.between(5*time.Millisecond, 200*time.Millisecond),
@@ -37,7 +37,7 @@ func (m *nodeModel) stopSandbox(s *scope, uid types.UID, id string, reply func(e
 
 // killShim terminates a pod, bypassing the runtime. id is a sandbox or container ID. If that container is still alive,
 // only the container is killed.
-func (m *nodeModel) killShim(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) killShim(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "kill shim of " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
@@ -87,7 +87,7 @@ func (m *nodeModel) markNotReady(sb *sandbox) {
 	m.send(pod.ContainerEvent{UID: sb.UID, ID: sb.ID, Exited: true})
 }
 
-func (m *nodeModel) removeSandbox(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) removeSandbox(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "remove sandbox " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
@@ -113,14 +113,14 @@ func (m *nodeModel) removeSandbox(s *scope, uid types.UID, id string, reply func
 
 func (m *nodeModel) dropSandbox(sb *sandbox) {
 	m.sandboxes = slices.DeleteFunc(m.sandboxes, func(o *sandbox) bool { return o == sb })
-	delete(m.names, sb.name)
+	delete(m.reservedNames, sb.name)
 	m.w.oracle.dirty = true
 	m.notifyChange(sb.UID)
 }
 
-func (m *nodeModel) pullImage(s *scope, uid types.UID, image string, reply func(error)) {
+func (m *nodeModel) pullImage(s *callScope, uid types.UID, image string, reply func(error)) {
 	latency := m.w.between(20*time.Millisecond, 3*time.Second)
-	if m.present[image] {
+	if m.presentImages[image] {
 		latency = time.Millisecond
 	} else if strings.HasPrefix(image, "slow") {
 		latency = m.w.between(10*time.Second, 100*time.Second)
@@ -132,11 +132,11 @@ func (m *nodeModel) pullImage(s *scope, uid types.UID, image string, reply func(
 				finish(pod.Errorf(pod.ClassNotFound, "ErrImagePull", "cannot pull image %s: not found", image))
 				return
 			}
-			if strings.HasPrefix(image, "flaky") && m.w.chaos.on && m.w.chance(0.7) || m.w.now < m.offlineUntil && !m.present[image] {
+			if strings.HasPrefix(image, "flaky") && m.w.chaos.on && m.w.chance(0.7) || m.w.now < m.registryDownUntil && !m.presentImages[image] {
 				finish(pod.Errorf(pod.ClassUnavailable, "RegistryUnavailable", "cannot pull image %s: the registry is unavailable", image))
 				return
 			}
-			m.present[image], m.pulled[image] = true, true
+			m.presentImages[image], m.everPulled[image] = true, true
 			finish(nil)
 		},
 		reply: reply,
@@ -145,7 +145,7 @@ func (m *nodeModel) pullImage(s *scope, uid types.UID, image string, reply func(
 
 // inspect returns a pod's runtime status. As with two CRI list calls, sandboxes and containers are read at different
 // times, in either order.
-func (m *nodeModel) inspect(s *scope, uid types.UID, reply func(pod.Observation, error)) {
+func (m *nodeModel) inspect(s *callScope, uid types.UID, reply func(pod.Observation, error)) {
 	o := pod.Observation{TakenAt: m.w.monotonic()}
 	m.issue(s, request{
 		op: fmt.Sprintf("inspect %s", uid), uid: uid, timeout: callTimeout,
@@ -267,7 +267,7 @@ func (m *nodeModel) reboot(loseRecords bool) {
 	for _, c := range slices.Clone(m.containers) {
 		if m.w.chance(0.5) {
 			_ = m.drop(c) // nothing is alive, so this cannot fail
-			m.w.oracle.vanished(c)
+			m.w.oracle.onContainerLost(c)
 		}
 	}
 	for _, s := range slices.Clone(m.sandboxes) {
@@ -281,7 +281,7 @@ func (m *nodeModel) reboot(loseRecords bool) {
 func (m *nodeModel) createForeignSandbox(like *sandbox) {
 	one := &sandbox{name: like.name + "'", Sandbox: like.Sandbox}
 	one.ID, one.Ready, one.EarlierBoot, one.CreatedAt, one.IPs = m.id("s"), true, false, m.w.wall(), nil
-	if m.names[one.name] != "" {
+	if m.reservedNames[one.name] != "" {
 		return
 	}
 	if m.w.chance(0.5) {
@@ -290,7 +290,7 @@ func (m *nodeModel) createForeignSandbox(like *sandbox) {
 	if !one.HostNetwork {
 		one.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
 	}
-	m.names[one.name] = one.ID
+	m.reservedNames[one.name] = one.ID
 	m.sandboxes = append(m.sandboxes, one)
 	m.w.logf("another client creates sandbox %s (attempt %d) of %s", one.ID, one.Attempt, one.UID)
 	m.w.oracle.recordFault(one.UID, 0)
@@ -304,7 +304,7 @@ func (m *nodeModel) startForeignContainer(sb *sandbox, spec *corev1.Container, p
 	}
 	attempt := uint32(m.w.rng.IntN(4))
 	name := fmt.Sprintf("%s_%s_%d", sb.UID, spec.Name, attempt)
-	if m.names[name] != "" {
+	if m.reservedNames[name] != "" {
 		return
 	}
 	one := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), foreign: true, Container: pod.Container{
@@ -312,7 +312,7 @@ func (m *nodeModel) startForeignContainer(sb *sandbox, spec *corev1.Container, p
 		Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 	}}
 	one.initResources()
-	m.names[name] = one.ID
+	m.reservedNames[name] = one.ID
 	m.containers = append(m.containers, one)
 	m.w.logf("another client creates %s, attempt %d of %s of %s", one.ID, attempt, spec.Name, sb.UID)
 	m.w.oracle.recordFault(sb.UID, 0)

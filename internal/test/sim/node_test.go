@@ -13,19 +13,19 @@ import (
 
 // nodeModel models the container runtime and its processes. Slices are in creation order, so iteration is deterministic.
 type nodeModel struct {
-	w          *world
-	sandboxes  []*sandbox
-	containers []*container
-	names      map[string]string // holder of each reserved name
-	starts     map[string]int    // runs so far, by UID and container name
-	present    map[string]bool   // images
-	pulled     map[string]bool   // images that were present once
-	ids        int
-	resizes    int // number of resize requests
-	down       bool
-	calls      []*call
-	// offlineUntil is when the registry becomes reachable.
-	offlineUntil moment
+	w             *world
+	sandboxes     []*sandbox
+	containers    []*container
+	reservedNames map[string]string // holder of each reserved name
+	starts        map[string]int    // runs so far, by UID and container name
+	presentImages map[string]bool   // images
+	everPulled    map[string]bool   // images that were present once
+	ids           int
+	resizes       int // number of resize requests
+	down          bool
+	calls         []*call
+	// registryDownUntil is when the registry becomes reachable.
+	registryDownUntil simTime
 }
 
 type sandbox struct {
@@ -36,18 +36,18 @@ type sandbox struct {
 // container is a container instance. alive is the real process state; State is what the runtime reports.
 type container struct {
 	pod.Container
-	uid   types.UID
-	name  string // reserved
-	spec  *corev1.Container
-	step  step
-	alive bool
+	uid    types.UID
+	name   string // reserved
+	spec   *corev1.Container
+	script runScript
+	alive  bool
 	// unkillableUntil is the time until which the process survives SIGKILL.
-	unkillableUntil moment
+	unkillableUntil simTime
 	generation      int // incremented on start and exit, to invalidate older timers
 	run             *run
 	key             types.NamespacedName
 	// Probes fail before both of these times.
-	healthyAt, unhealthyUntil moment
+	healthyAt, unhealthyUntil simTime
 	activeProbes              map[pod.ProbeKind]*probeWorker // probes that are in flight
 	// foreign is set if another runtime client created the container.
 	foreign bool
@@ -55,8 +55,8 @@ type container struct {
 	// to lower the limit.
 	applied         pod.Resources
 	resizeSeq       int
-	highMemoryUntil moment
-	slot            *slotProcess // nil unless it runs in a hot upgrade slot
+	highMemoryUntil simTime
+	slot            *slotProcess // nil unless it runs in a hot-upgrade slot
 }
 
 // statusID returns the ID in the format of ContainerStatus.
@@ -87,14 +87,14 @@ func (m *nodeModel) container(id string) *container {
 
 // reserve reserves a name, as containerd does when a request arrives.
 func (m *nodeModel) reserve(name string) (release func(), err error) {
-	if m.names[name] != "" {
+	if m.reservedNames[name] != "" {
 		return nil, pod.Errorf(pod.ClassExists, "", "name %q is reserved", name)
 	}
-	m.names[name] = "a request"
-	return func() { delete(m.names, name) }, nil
+	m.reservedNames[name] = "a request"
+	return func() { delete(m.reservedNames, name) }, nil
 }
 
-func (m *nodeModel) createSandbox(s *scope, p *corev1.Pod, specHash string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, attempt uint32, reply func(error)) {
 	name := fmt.Sprintf("%s_%d", p.UID, attempt)
 	m.issue(s, request{
 		op: fmt.Sprintf("create sandbox %s", name), uid: p.UID, timeout: sandboxTimeout,
@@ -111,7 +111,7 @@ func (m *nodeModel) createSandbox(s *scope, p *corev1.Pod, specHash string, atte
 			if !one.HostNetwork {
 				one.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
 			}
-			m.names[name] = one.ID
+			m.reservedNames[name] = one.ID
 			m.sandboxes = append(m.sandboxes, one)
 			m.w.logf("  sandbox %s of %s is ready", one.ID, p.UID)
 			m.w.oracle.dirty = true
@@ -122,7 +122,7 @@ func (m *nodeModel) createSandbox(s *scope, p *corev1.Pod, specHash string, atte
 	})
 }
 
-func (m *nodeModel) createContainer(s *scope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, in string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, in string, attempt uint32, reply func(error)) {
 	name := fmt.Sprintf("%s_%s_%d", p.UID, spec.Name, attempt)
 	key := pod.KeyOf(p)
 	m.issue(s, request{
@@ -131,7 +131,7 @@ func (m *nodeModel) createContainer(s *scope, p *corev1.Pod, spec *corev1.Contai
 			if sb := m.sandbox(in); sb == nil || !sb.Ready {
 				return nil, callError(pod.ClassUnknown, "create container "+name+": its sandbox is not running")
 			}
-			if !m.present[spec.Image] {
+			if !m.presentImages[spec.Image] {
 				return nil, callError(pod.ClassNotFound, "create container "+name+": there is no image "+spec.Image)
 			}
 			return m.reserve(name)
@@ -152,7 +152,7 @@ func (m *nodeModel) createContainer(s *scope, p *corev1.Pod, spec *corev1.Contai
 			}
 			one.initResources()
 			one.slot = m.w.rollouts.slot(p, spec)
-			m.names[name] = one.ID
+			m.reservedNames[name] = one.ID
 			m.containers = append(m.containers, one)
 			m.w.oracle.onCreate(one)
 			finish(nil)
@@ -161,7 +161,7 @@ func (m *nodeModel) createContainer(s *scope, p *corev1.Pod, spec *corev1.Contai
 	})
 }
 
-func (m *nodeModel) startContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) startContainer(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "start container " + id, uid: uid, timeout: callTimeout,
 		arrive: func() (func(), error) {
@@ -208,7 +208,7 @@ func (m *nodeModel) failStart(c *container) {
 // startProcess starts a container's process.
 func (m *nodeModel) startProcess(c *container) {
 	n := string(c.uid) + " " + c.Name
-	c.step = stepOf(c.spec, m.starts[n])
+	c.script = runScriptFor(c.spec, m.starts[n])
 	m.starts[n]++
 	c.alive, c.State, c.StartedAt = true, pod.StateRunning, m.w.wall()
 	c.healthyAt = m.w.now + m.w.chaos.startupDelay()
@@ -228,11 +228,11 @@ func (m *nodeModel) startProcess(c *container) {
 		u.checks.onStart(c)
 	}
 	m.notifyChange(c.uid)
-	if generation := c.generation; !c.step.forever {
-		m.w.after(c.step.after, func() {
+	if generation := c.generation; !c.script.forever {
+		m.w.after(c.script.after, func() {
 			if c.generation == generation {
 				c.run.selfExited = true
-				m.exit(c, c.step.code, "")
+				m.exit(c, c.script.code, "")
 			}
 		})
 	}
@@ -260,13 +260,13 @@ func (m *nodeModel) exit(c *container, code int32, reason string) {
 
 // signal delivers the stop signal.
 func (m *nodeModel) signal(c *container) {
-	if c.step.ignoresStop || !c.alive {
+	if c.script.ignoresStop || !c.alive {
 		return
 	}
 	generation := c.generation
-	m.w.after(c.step.stopDelay, func() {
+	m.w.after(c.script.stopDelay, func() {
 		if c.generation == generation {
-			m.exit(c, c.step.stopCode, "")
+			m.exit(c, c.script.stopCode, "")
 		}
 	})
 }
@@ -285,7 +285,7 @@ func (m *nodeModel) kill(c *container) {
 }
 
 // stopContainer signals a container and waits for it. After the grace period it kills the container, or gives up.
-func (m *nodeModel) stopContainer(s *scope, uid types.UID, id string, grace time.Duration, kill bool, reply func(error)) {
+func (m *nodeModel) stopContainer(s *callScope, uid types.UID, id string, grace time.Duration, kill bool, reply func(error)) {
 	m.issue(s, request{
 		op: fmt.Sprintf("stop container %s", id), uid: uid, timeout: callTimeout + grace,
 		effect: func(call *call, finish func(error)) {
@@ -338,7 +338,7 @@ func (m *nodeModel) reap(c *container) {
 	m.notifyChange(c.uid)
 }
 
-func (m *nodeModel) killContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) killContainer(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "kill container " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
@@ -351,7 +351,7 @@ func (m *nodeModel) killContainer(s *scope, uid types.UID, id string, reply func
 	})
 }
 
-func (m *nodeModel) removeContainer(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) removeContainer(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "remove container " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
@@ -385,7 +385,7 @@ func (m *nodeModel) drop(c *container) error {
 		return nil
 	}
 	m.containers = slices.DeleteFunc(m.containers, func(o *container) bool { return o == c })
-	delete(m.names, c.name)
+	delete(m.reservedNames, c.name)
 	m.w.oracle.onRemove(c)
 	m.w.logs.removed(c)
 	m.notifyChange(c.uid)

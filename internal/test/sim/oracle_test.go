@@ -14,12 +14,12 @@ import (
 
 // oracle is the test oracle. It records what really happened, independently of the agent's state.
 type oracle struct {
-	losses int // times that the state file was lost
-	w      *world
-	pods   map[types.UID]*podOracle
-	order  []types.UID
-	dirty  bool // the runtime state changed since the last check
-	steps  int  // plans checked
+	stateLosses int // times that the state file was lost
+	w           *world
+	pods        map[types.UID]*podOracle
+	order       []types.UID
+	dirty       bool // the runtime state changed since the last check
+	steps       int  // plans checked
 }
 
 // podOracle is the oracle's state for one pod UID.
@@ -28,66 +28,68 @@ type podOracle struct {
 	key      types.NamespacedName
 	pod      *corev1.Pod
 	runs     []*run
-	attempts map[string]map[uint32]*knowledge // instances created, by name and attempt
+	attempts map[string]map[uint32]*agentKnowledge // instances created, by name and attempt
 
-	since         moment // when its first worker started
-	adopted       bool   // its record was lost
-	stopLost      bool   // a crash lost its uncommitted termination
-	hasForeign    bool   // another runtime client created containers in it
-	grace         int64  // grace period of the worker's stop request
-	stop          *stopRequest
-	round         int // restarts of all containers so far
-	triggers      map[string]int
-	storedStop    *stopRequest    // the stop request on disk
-	storedRound   int             // restarts of all containers recorded on disk
-	terminalPhase corev1.PodPhase // a terminal phase that was published
-	restartCounts map[string]int32
-	record        pod.Record // the record on disk
-	backoffs      map[string]*backoffModel
+	firstSyncAt        simTime // when its first worker started
+	adopted            bool    // its record was lost
+	stopLost           bool    // a crash lost its uncommitted termination
+	hasForeign         bool    // another runtime client created containers in it
+	grace              int64   // grace period of the worker's stop request
+	stop               *stopRequest
+	restartAllRound    int // restarts of all containers so far
+	restartAllTriggers map[string]int
+	storedStop         *stopRequest    // the stop request on disk
+	storedRound        int             // restarts of all containers recorded on disk
+	terminalPhase      corev1.PodPhase // a terminal phase that was published
+	restartCounts      map[string]int32
+	record             pod.Record // the record on disk
+	backoffs           map[string]*backoffModel
 	// startFailed holds the containers of which an instance failed to start.
 	startFailed map[string]bool
 	// startRejected holds those for which the runtime returned the start error.
 	startRejected   map[string]bool
-	backoffKeys     map[string]string // back-off key of each container in the last plan
-	edited          map[string]moment // when that key last changed
-	faultsUntil     moment            // faults can affect the pod until then
+	backoffKeys     map[string]string  // back-off key of each container in the last plan
+	edited          map[string]simTime // when that key last changed
+	faultsUntil     simTime            // faults can affect the pod until then
 	suspended       bool
-	suspendRequests int    // number of suspend and resume requests
-	resumed         moment // time of the last resume
+	suspendRequests int     // number of suspend and resume requests
+	resumed         simTime // time of the last resume
 	// initializedRound holds, by sandbox, the round in which the pod was initialized. A sidecar that is injected later
 	// blocks no container.
 	initializedRound map[string]int
 	restarted        map[string]string // instances that were restarted, by request and container
 }
 
-// knowledge records whether a fact is in an agent's memory or on disk.
-type knowledge struct {
+// agentKnowledge records whether a fact is in an agent's memory or on disk.
+type agentKnowledge struct {
 	gen  int // generation of the last agent process that observed it
 	disk bool
 	ran  bool // the attempt has logs, so its number must not be reused
 }
 
-func (k knowledge) known(w *world) bool { return k.disk || (k.gen == w.gen && k.gen > 0) }
+func (k agentKnowledge) known(w *world) bool {
+	return k.disk || (k.gen == w.agentGeneration && k.gen > 0)
+}
 
 // run is one execution of a container, from start to exit.
 type run struct {
 	c                   *container
-	round               int
-	startedAt, exitedAt moment
+	restartAllRound     int
+	startedAt, exitedAt simTime
 	exited, selfExited  bool
 	code                int32
-	boot                int       // the boot in which it exited
-	running, exit       knowledge // whether the agent knows of the start and of the exit
-	replaced            knowledge // whether the agent knows of the decision to replace it
-	listed              bool
-	exitSeenAt          moment // when an agent first observed the exit
+	boot                int            // the boot in which it exited
+	running, exit       agentKnowledge // whether the agent knows of the start and of the exit
+	replaced            agentKnowledge // whether the agent knows of the decision to replace it
+	inRuntime           bool
+	exitSeenAt          simTime // when an agent first observed the exit
 	probeFailed         bool
 	superseded          bool // it was stopped to be replaced
 	startupPassed       bool
 	hooks               map[pod.HookKind]*call
 	stopping            bool             // its preStop hook or its stop has begun
 	hookUnsaved         bool             // a hook started without a record on disk
-	swapped             bool             // it was stopped for a serial swap
+	updatedInPlace      bool             // it was stopped for a serial in-place update
 	restartToken        string           // token of the request that restarts it
 	probeResults        pod.ProbeResults // in the agent's memory
 	storedProbeResults  pod.ProbeResults
@@ -95,14 +97,14 @@ type run struct {
 
 // stopRequest is a request to terminate a pod.
 type stopRequest struct {
-	requestedAt moment
-	deadline    moment
+	requestedAt simTime
+	deadline    simTime
 }
 
 // backoffModel is the oracle's independent model of a container's restart back-off.
 type backoffModel struct {
 	delay       time.Duration
-	updated     moment
+	updated     simTime
 	boot        int
 	lastCounted *run
 	key         string // see backoffKey
@@ -116,8 +118,8 @@ func (t *oracle) pod(uid types.UID) *podOracle {
 	p := t.pods[uid]
 	if p == nil {
 		p = &podOracle{
-			uid: uid, attempts: map[string]map[uint32]*knowledge{}, triggers: map[string]int{}, restartCounts: map[string]int32{},
-			backoffs: map[string]*backoffModel{}, startFailed: map[string]bool{}, startRejected: map[string]bool{}, backoffKeys: map[string]string{}, edited: map[string]moment{}, initializedRound: map[string]int{}, since: t.w.now,
+			uid: uid, attempts: map[string]map[uint32]*agentKnowledge{}, restartAllTriggers: map[string]int{}, restartCounts: map[string]int32{},
+			backoffs: map[string]*backoffModel{}, startFailed: map[string]bool{}, startRejected: map[string]bool{}, backoffKeys: map[string]string{}, edited: map[string]simTime{}, initializedRound: map[string]int{}, firstSyncAt: t.w.now,
 		}
 		t.pods[uid] = p
 		t.order = append(t.order, uid)
@@ -160,7 +162,7 @@ func (t *oracle) onCommit(uid types.UID, rec pod.Record) {
 		p.storedStop = &kept
 	}
 	if r := rec.RestartAll; r != nil {
-		p.storedRound = max(p.storedRound, p.triggers[r.TriggerID]+1)
+		p.storedRound = max(p.storedRound, p.restartAllTriggers[r.TriggerID]+1)
 	}
 	for name, cr := range rec.Containers {
 		for attempt, k := range p.attempts[name] {
@@ -190,13 +192,13 @@ func (t *oracle) onCreate(c *container) {
 	p := t.pod(c.uid)
 	byAttempt := p.attempts[c.Name]
 	if byAttempt == nil {
-		byAttempt = map[uint32]*knowledge{}
+		byAttempt = map[uint32]*agentKnowledge{}
 		p.attempts[c.Name] = byAttempt
 	}
 	if k := byAttempt[c.Attempt]; k != nil && k.known(t.w) && k.ran {
 		t.w.violate("INV-11", "attempt %d of %s of %s is created a second time", c.Attempt, c.Name, c.uid)
 	}
-	byAttempt[c.Attempt] = &knowledge{}
+	byAttempt[c.Attempt] = &agentKnowledge{}
 	t.dirty = true
 }
 
@@ -205,14 +207,14 @@ func (t *oracle) onForeignContainer(c *container) {
 	p := t.pod(c.uid)
 	p.hasForeign = true
 	if p.attempts[c.Name] == nil {
-		p.attempts[c.Name] = map[uint32]*knowledge{}
+		p.attempts[c.Name] = map[uint32]*agentKnowledge{}
 	}
-	p.attempts[c.Name][c.Attempt] = &knowledge{}
+	p.attempts[c.Name][c.Attempt] = &agentKnowledge{}
 }
 
 func (t *oracle) onStart(c *container) {
 	p := t.pod(c.uid)
-	c.run = &run{c: c, round: p.round, startedAt: t.w.now, listed: true}
+	c.run = &run{c: c, restartAllRound: p.restartAllRound, startedAt: t.w.now, inRuntime: true}
 	p.runs = append(p.runs, c.run)
 	p.attempts[c.Name][c.Attempt].ran = true
 	t.dirty = true
@@ -228,35 +230,35 @@ func (t *oracle) onExit(c *container) {
 
 func (t *oracle) onRemove(c *container) {
 	if c.run != nil {
-		c.run.listed = false
+		c.run.inRuntime = false
 	}
 	t.dirty = true
 }
 
-// vanished records that a power failure lost a container. The agent can know its attempt number only from the state
+// onContainerLost records that a power failure lost a container. The agent can know its attempt number only from the state
 // file.
-func (t *oracle) vanished(c *container) {
+func (t *oracle) onContainerLost(c *container) {
 	if k := t.pod(c.uid).attempts[c.Name][c.Attempt]; k != nil && !k.disk {
-		*k = knowledge{}
+		*k = agentKnowledge{}
 	}
 }
 
-// observed records the status that a worker planned from.
-func (t *oracle) observed(uid types.UID, o pod.Observation) {
+// recordObservation records the status that a worker planned from.
+func (t *oracle) recordObservation(uid types.UID, o pod.Observation) {
 	p := t.pod(uid)
 	for _, c := range o.Containers {
 		if k := p.attempts[c.Name][c.Attempt]; k != nil {
-			k.gen = t.w.gen
+			k.gen = t.w.agentGeneration
 		}
 		for _, r := range p.runs {
 			if r.c.ID != c.ID {
 				continue
 			}
 			if c.State == pod.StateRunning {
-				r.running.gen = t.w.gen
+				r.running.gen = t.w.agentGeneration
 			}
 			if newest, _ := o.Latest(c.Name); c.State == pod.StateExited && newest.ID == c.ID {
-				r.running.gen, r.exit.gen = t.w.gen, t.w.gen
+				r.running.gen, r.exit.gen = t.w.agentGeneration, t.w.agentGeneration
 				if r.exitSeenAt == 0 {
 					r.exitSeenAt = t.w.now
 				}
@@ -289,8 +291,8 @@ func (t *oracle) agentDied() {
 			kept := *p.storedStop
 			p.stop = &kept
 		}
-		p.grace, p.round = 0, p.storedRound
-		maps.DeleteFunc(p.triggers, func(_ string, round int) bool { return round >= p.storedRound })
+		p.grace, p.restartAllRound = 0, p.storedRound
+		maps.DeleteFunc(p.restartAllTriggers, func(_ string, round int) bool { return round >= p.storedRound })
 		for _, r := range p.runs {
 			if !r.exit.disk {
 				r.exitSeenAt = 0
@@ -316,7 +318,7 @@ func (t *oracle) agentDied() {
 
 // stateLost discards the facts that were in the state file.
 func (t *oracle) stateLost() {
-	t.losses++
+	t.stateLosses++
 	for _, uid := range t.order {
 		t.recordLost(t.pods[uid])
 	}
@@ -327,15 +329,15 @@ func (t *oracle) recordLost(p *podOracle) {
 	p.stop, p.storedStop, p.terminalPhase, p.record = nil, nil, "", pod.Record{}
 	p.restartCounts = map[string]int32{}
 	p.backoffs = map[string]*backoffModel{}
-	p.adopted, p.triggers, p.restarted = true, map[string]int{}, nil
+	p.adopted, p.restartAllTriggers, p.restarted = true, map[string]int{}, nil
 	for _, byAttempt := range p.attempts {
 		for _, k := range byAttempt {
-			*k = knowledge{}
+			*k = agentKnowledge{}
 		}
 	}
 	for _, r := range p.runs {
-		r.running, r.exit, r.superseded, r.exitSeenAt, r.hooks = knowledge{}, knowledge{}, false, 0, nil
-		r.stopping, r.swapped = false, false
+		r.running, r.exit, r.superseded, r.exitSeenAt, r.hooks = agentKnowledge{}, agentKnowledge{}, false, 0, nil
+		r.stopping, r.updatedInPlace = false, false
 		r.probeResults, r.storedProbeResults = pod.ProbeResults{}, pod.ProbeResults{}
 	}
 }
@@ -366,9 +368,9 @@ func (p *podOracle) runsOf(name string) []*run {
 }
 
 // exitKnown reports whether the agent can know a run's exit code.
-func (t *oracle) exitKnown(r *run) bool { return r.exited && (r.listed || r.exit.known(t.w)) }
+func (t *oracle) exitKnown(r *run) bool { return r.exited && (r.inRuntime || r.exit.known(t.w)) }
 
-func (t *oracle) alive(uid types.UID) []*container {
+func (t *oracle) runningContainers(uid types.UID) []*container {
 	var list []*container
 	for _, c := range t.w.node.containers {
 		if c.uid == uid && c.alive {

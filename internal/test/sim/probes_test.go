@@ -204,13 +204,13 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 		return
 	}
 	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IdleSlot(next) != pod.IdleSlot(spec) {
-		return // the slot gains or loses its probes with a version that is not stored yet
+		return // the hot-upgrade slot gains or loses its probes with a version that is not stored yet
 	}
 	for _, r := range p.runs {
 		if r.c.statusID() != s.ContainerID {
 			continue
 		}
-		if k.failure == nil && s.Ready && r.probeResults.Readiness != r.storedProbeResults.Readiness {
+		if k.flushErr == nil && s.Ready && r.probeResults.Readiness != r.storedProbeResults.Readiness {
 			t.w.violate("INV-10", "%s of %s is reported as ready=%t before that result is on disk", r.c.ID, p.uid, s.Ready)
 		}
 		h := k.rec().Containers[s.Name].PostStart

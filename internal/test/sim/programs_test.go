@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// step scripts one run of a container. A container's args list one step per start, and the last step repeats.
-type step struct {
+// runScript scripts one run of a container. A container's args list one step per start, and the last step repeats.
+type runScript struct {
 	forever     bool
 	after       time.Duration
 	code        int32
@@ -20,10 +20,10 @@ type step struct {
 	stopCode  int32
 }
 
-// parseStep parses "5s:0" (exit after 5s with code 0) or "forever". Optional suffixes set the reaction to the stop
+// parseRunScript parses "5s:0" (exit after 5s with code 0) or "forever". Optional suffixes set the reaction to the stop
 // signal: "!" ignores it, "~3s" exits after 3s, and "~3s=7" does so with code 7.
-func parseStep(text string) step {
-	s := step{stopCode: 143, stopDelay: 20 * time.Millisecond}
+func parseRunScript(text string) runScript {
+	s := runScript{stopCode: 143, stopDelay: 20 * time.Millisecond}
 	head, dies, ok := strings.Cut(text, "~")
 	if ok {
 		dies, code, given := strings.Cut(dies, "=")
@@ -58,12 +58,12 @@ func mustCode(text string) int32 {
 	return int32(n)
 }
 
-// stepOf returns what the n-th run of a container does.
-func stepOf(c *corev1.Container, n int) step {
+// runScriptFor returns what the n-th run of a container does.
+func runScriptFor(c *corev1.Container, n int) runScript {
 	if len(c.Args) == 0 {
-		return parseStep("forever") // the entrypoint of the empty image
+		return parseRunScript("forever") // the entrypoint of the empty image
 	}
-	return parseStep(c.Args[min(n, len(c.Args)-1)])
+	return parseRunScript(c.Args[min(n, len(c.Args)-1)])
 }
 
 // failIfBroken keeps a container of a "sick" or "crash" image unready, and crashes the latter.

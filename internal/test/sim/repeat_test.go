@@ -17,8 +17,8 @@ func TestHistoryRepeats(t *testing.T) {
 			t.Parallel()
 			for i := range uint64(max(1, *seedCount)) {
 				s := max(firstSeed, *seedFirst) + i
-				_, first := history(s, with)
-				_, second := history(s, with)
+				_, first := runHistory(s, with)
+				_, second := runHistory(s, with)
 				require.Equal(t, first.lines, second.lines, "seed %d", s)
 				require.Equal(t, first.hash, second.hash, "seed %d differs earlier; raise -sim.lines to see where", s)
 				require.Equal(t, first.steps, second.steps, "seed %d", s)
@@ -27,15 +27,15 @@ func TestHistoryRepeats(t *testing.T) {
 	}
 }
 
-func TestParseStep(t *testing.T) {
+func TestParseRunScript(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]step{
+	for text, want := range map[string]runScript{
 		"5s:3":         {after: mustDuration("5s"), code: 3, stopDelay: mustDuration("20ms"), stopCode: 143},
 		"forever":      {forever: true, stopDelay: mustDuration("20ms"), stopCode: 143},
 		"forever!":     {forever: true, ignoresStop: true, stopDelay: mustDuration("20ms"), stopCode: 143},
 		"forever~1s=0": {forever: true, stopDelay: mustDuration("1s")},
 		"2s:0~3s":      {after: mustDuration("2s"), stopDelay: mustDuration("3s"), stopCode: 143},
 	} {
-		require.Equal(t, want, parseStep(text), text)
+		require.Equal(t, want, parseRunScript(text), text)
 	}
 }

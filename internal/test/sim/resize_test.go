@@ -51,7 +51,7 @@ func (u *user) resize(c *corev1.Container) {
 // editResources resizes a random container that has limits.
 func (u *user) editResources(p *corev1.Pod) {
 	var list []*corev1.Container
-	visit(&p.Spec, func(c *corev1.Container, _ *string) {
+	visitContainers(&p.Spec, func(c *corev1.Container, _ *string) {
 		if c.Resources.Limits != nil {
 			list = append(list, c)
 		}
@@ -81,7 +81,7 @@ func (c *container) reportResources() {
 
 // resizeContainer updates a container's resources. The runtime applies resizes in request order, so a superseded one
 // has no effect.
-func (m *nodeModel) resizeContainer(s *scope, a runtime.ResizeRequest, reply func(error)) {
+func (m *nodeModel) resizeContainer(s *callScope, a runtime.ResizeRequest, reply func(error)) {
 	spec, _ := pod.Find(&a.Pod.Spec, a.Name)
 	m.resizes++
 	seq := m.resizes
@@ -116,7 +116,7 @@ func (m *nodeModel) resizeContainer(s *scope, a runtime.ResizeRequest, reply fun
 }
 
 // resizeSandbox is a runtime call without effect on the model.
-func (m *nodeModel) resizeSandbox(s *scope, uid types.UID, id string, reply func(error)) {
+func (m *nodeModel) resizeSandbox(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "resize sandbox " + id, uid: uid, timeout: callTimeout, latency: m.w.between(time.Millisecond, 20*time.Millisecond),
 		effect: func(_ *call, finish func(error)) { finish(nil) },

@@ -7,15 +7,15 @@ import (
 
 // checkRestartRequest checks that a request restarts each container once, and one at a time, even across agent restarts.
 func (t *oracle) checkRestartRequest(k *worker, p *podOracle, a plan.Action, c *container) {
-	asked := k.rec().Restart.Token + " " + c.Name
+	requestKey := k.rec().Restart.Token + " " + c.Name
 	if p.restarted == nil {
 		p.restarted = map[string]string{}
 	}
-	if before := p.restarted[asked]; before != "" && before != c.ID {
+	if before := p.restarted[requestKey]; before != "" && before != c.ID {
 		t.w.violate("restart", "%s: %v on request %s, which restarted %s before", k.uid, a, k.rec().Restart.Token, before)
 	}
-	p.restarted[asked] = c.ID
-	for _, other := range t.alive(k.uid) {
+	p.restarted[requestKey] = c.ID
+	for _, other := range t.runningContainers(k.uid) {
 		if other != c && other.run.restartToken == k.rec().Restart.Token && other.run.stopping {
 			t.w.violate("restart", "%s: %v while %s (%s) is being restarted on the same request", k.uid, a, other.ID, other.Name)
 		}
@@ -29,16 +29,16 @@ func (k *worker) replacing(c *container) bool {
 	return k.input.Record.Containers[c.Name].Replacing == c.ID
 }
 
-// checkSerialSwap checks that a pod with serial swap order swaps one container at a time.
-func (t *oracle) checkSerialSwap(k *worker, a plan.Action, c *container) {
+// checkSerialUpdate checks that a pod with serial in-place updates replaces one container at a time.
+func (t *oracle) checkSerialUpdate(k *worker, a plan.Action, c *container) {
 	if !pod.SwapsSerially(k.input.Pod) || c.run.stopping || k.replacing(c) {
 		return
 	}
-	for _, other := range t.alive(k.uid) {
-		removed := pod.KindOf(&k.input.Pod.Spec, other.Name) == pod.KindUnknown // removed from the spec, so it blocks no swap
-		if other != c && other.run.swapped && !other.foreign && !removed {
+	for _, other := range t.runningContainers(k.uid) {
+		removed := pod.KindOf(&k.input.Pod.Spec, other.Name) == pod.KindUnknown // so it blocks no update
+		if other != c && other.run.updatedInPlace && !other.foreign && !removed {
 			t.w.violate("swap", "%s: %v while %s (%s) is being swapped", k.uid, a, other.ID, other.Name)
 		}
 	}
-	c.run.swapped = true
+	c.run.updatedInPlace = true
 }

@@ -24,7 +24,7 @@ func (r *rollouts) deliver() []*kruise.SidecarSet {
 	r.recordDelivery()
 	manifests := r.manifests()
 	if !r.w.disk.full {
-		r.w.disk.sets = manifests
+		r.w.disk.sidecarSets = manifests
 	}
 	return manifests
 }
@@ -47,8 +47,8 @@ func (r *rollouts) maybeKillAgent() {
 	}
 }
 
-// pulls tracks the images that are pre-pulled for updates.
-type pulls struct {
+// prePulls tracks the images that are pre-pulled for updates.
+type prePulls struct {
 	desired []string
 	states  map[string]pod.ImageState // results of attempted pulls
 }
@@ -70,7 +70,7 @@ func (a *agent) prepull(images map[string]pod.ImageNeed) {
 
 func (a *agent) pull(image string) {
 	p := &a.pulls
-	a.w.node.pullImage(&scope{}, "", image, func(err error) {
+	a.w.node.pullImage(&callScope{}, "", image, func(err error) {
 		if !a.alive() || !slices.Contains(p.desired, image) {
 			return
 		}
@@ -89,13 +89,13 @@ func (a *agent) pull(image string) {
 
 // sidecarSetStatus returns the last published status of a SidecarSet.
 func (a *agent) sidecarSetStatus(set string) podmanager.SidecarSetView {
-	if i := slices.IndexFunc(a.sets, func(v podmanager.SidecarSetView) bool { return v.Set.Name == set }); i >= 0 {
-		return a.sets[i]
+	if i := slices.IndexFunc(a.sidecarSets, func(v podmanager.SidecarSetView) bool { return v.Set.Name == set }); i >= 0 {
+		return a.sidecarSets[i]
 	}
 	return podmanager.SidecarSetView{}
 }
 
-// blocked reports whether a SidecarSet reports an update error for a pod.
-func (a *agent) blocked(set string, key types.NamespacedName) bool {
+// hasUpdateError reports whether a SidecarSet reports an update error for a pod.
+func (a *agent) hasUpdateError(set string, key types.NamespacedName) bool {
 	return slices.ContainsFunc(a.sidecarSetStatus(set).Pods, func(r sidecarset.Row) bool { return r.Key == key && r.Error != "" })
 }

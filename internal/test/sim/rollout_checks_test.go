@@ -26,7 +26,8 @@ type rolloutPod struct {
 	// specs is the stored pod, including injected containers.
 	specs *corev1.Pod
 	user  *corev1.Pod
-	// Every slot spec ever stored and, by container, the image of each slot version and the highest version.
+	// Every stored spec of a hot-upgrade slot and, by container, the image of each slot version and the highest
+	// version.
 	storedSlots   map[slotSpec]bool
 	versionImages map[string]map[int64]string
 	maxVersion    map[string]int64
@@ -34,39 +35,39 @@ type rolloutPod struct {
 	disruptedBy map[string]bool
 	// proven are the sets whose current version has worked in the pod.
 	proven map[string]bool
-	// unserved holds the containers that may have no serving slot, because the new slot took over but was rolled back
+	// mayLackServingSlot holds the containers that may have no serving slot, because the new slot took over but was rolled back
 	// before the agent saw it ready.
-	unserved map[string]bool
+	mayLackServingSlot map[string]bool
 	// racedStartup holds the containers whose upgrade or rollback began before the serving slot was observed running. The
 	// versions that this slot reads at startup are then unpredictable.
 	racedStartup map[string]bool
 	// rolledBack holds the rolled-back revision of each SidecarSet.
 	rolledBack map[string]string
 	// Whether the pod is available, and since when.
-	available bool
-	since     moment
-	lost      bool // its record was lost once
+	available  bool
+	since      simTime
+	recordLost bool // its record was lost once
 	// The start of the current one-minute window, and the number of updates in it.
-	minute moment
-	steps  int
+	windowStart     simTime
+	updatesInWindow int
 }
 
 // untracked reports whether the pod is unknown or its record was lost, so that the tracked state is unreliable.
-func (p *rolloutPod) untracked() bool { return p == nil || p.lost }
+func (p *rolloutPod) untracked() bool { return p == nil || p.recordLost }
 
 func (r *rollouts) stateLost() {
 	if r == nil {
 		return
 	}
 	for _, p := range r.pods {
-		p.lost = true
+		p.recordLost = true
 	}
 }
 
-// lost records that a pod is no longer in the state file.
-func (r *rollouts) lost(uid types.UID) {
+// onRecordLost records that a pod is no longer in the state file.
+func (r *rollouts) onRecordLost(uid types.UID) {
 	if r != nil && r.pods[uid] != nil {
-		r.pods[uid].lost = true
+		r.pods[uid].recordLost = true
 	}
 }
 
@@ -98,8 +99,8 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	p := r.pods[in.Pod.UID]
 	if p == nil {
 		p = &rolloutPod{
-			uid: in.Pod.UID, storedSlots: map[slotSpec]bool{}, versionImages: map[string]map[int64]string{}, maxVersion: map[string]int64{}, disruptedBy: map[string]bool{}, unserved: map[string]bool{}, racedStartup: map[string]bool{},
-			proven: map[string]bool{}, lost: r.w.oracle.pod(in.Pod.UID).adopted,
+			uid: in.Pod.UID, storedSlots: map[slotSpec]bool{}, versionImages: map[string]map[int64]string{}, maxVersion: map[string]int64{}, disruptedBy: map[string]bool{}, mayLackServingSlot: map[string]bool{}, racedStartup: map[string]bool{},
+			proven: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).adopted,
 		}
 		r.pods[in.Pod.UID] = p
 	}
@@ -119,7 +120,7 @@ func (r *rollouts) onCommit(in pod.Instance) {
 			p.storedSlots[f] = true
 		}
 	}
-	if before == nil || p.lost {
+	if before == nil || p.recordLost {
 		return
 	}
 	old := slotPairs(before)
@@ -170,7 +171,7 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, base string, pair []slotSpec) {
 		r.w.violate("SidecarSets", "%s: %s has the wrong standby slots: %v", p.uid, base, standby)
 	}
 	for _, f := range pair {
-		if f.empty || p.lost {
+		if f.empty || p.recordLost {
 			continue
 		}
 		if p.versionImages[base] == nil {
@@ -217,7 +218,7 @@ func (r *rollouts) checkSlotTransition(p *rolloutPod, base string, old, now []sl
 
 // observedRunning reports whether a slot runs its stored spec, and the worker has reported that.
 func (r *rollouts) observedRunning(uid types.UID, f slotSpec) bool {
-	c := r.newest(uid, f.name)
+	c := r.latestContainer(uid, f.name)
 	if c == nil || !c.alive || !pod.SameHash(c.Hash, f.hash) {
 		return false
 	}
@@ -230,14 +231,14 @@ func (r *rollouts) checkSlotReady(p *rolloutPod, f slotSpec, set *desiredSet, wh
 	if r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 		return
 	}
-	c := r.newest(p.uid, f.name)
+	c := r.latestContainer(p.uid, f.name)
 	// It may have taken over earlier, with the same spec but another slot version.
 	again := c != nil && c.slot != nil && c.slot.serving && pod.SameHash(c.Hash, f.hash)
-	if c == nil || c.slot == nil || c.slot.version != f.version && !again || !c.slot.everReady || !c.slot.ready && r.w.now-c.slot.until > maxStatusAge {
+	if c == nil || c.slot == nil || c.slot.version != f.version && !again || !c.slot.everReady || !c.slot.ready && r.w.now-c.slot.readyUntil > maxStatusAge {
 		r.w.violate("SidecarSets", "%s: %s, and %s of the newer version is not ready: %+v", p.uid, what, f.name, c)
 	}
-	if want := set.annotations[kruise.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.since < mustDuration(want+"s")-time.Second {
-		r.w.violate("SidecarSets", "%s: %s, but %s has been ready for only %v", p.uid, what, f.name, r.w.now-c.slot.since)
+	if want := set.annotations[kruise.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.readySince < mustDuration(want+"s")-time.Second {
+		r.w.violate("SidecarSets", "%s: %s, but %s has been ready for only %v", p.uid, what, f.name, r.w.now-c.slot.readySince)
 	}
 }
 
@@ -246,8 +247,8 @@ func (r *rollouts) wasReady(uid types.UID, c *container) bool {
 	return slices.ContainsFunc(r.w.oracle.pod(uid).runsOf(c.Name), func(o *run) bool { return o.c.slot != nil && o.c.slot.version == c.slot.version && o.c.slot.everReady })
 }
 
-// newest returns the most recently started instance of a container, or nil.
-func (r *rollouts) newest(uid types.UID, name string) *container {
+// latestContainer returns the most recently started instance of a container, or nil.
+func (r *rollouts) latestContainer(uid types.UID, name string) *container {
 	runs := r.w.oracle.pod(uid).runsOf(name)
 	if len(runs) == 0 {
 		return nil
@@ -270,7 +271,7 @@ func (r *rollouts) setOf(name string) *desiredSet {
 // checkOthersUnchanged checks that a rollout step changes no application container, and no sidecar with unchanged image and args,
 // except for a deliberate restart.
 func (r *rollouts) checkOthersUnchanged(p *rolloutPod, before, user *corev1.Pod) {
-	visit(&p.specs.Spec, func(c *corev1.Container, _ *string) {
+	visitContainers(&p.specs.Spec, func(c *corev1.Container, _ *string) {
 		was, _ := pod.Find(&before.Spec, c.Name)
 		if was == nil || pod.ContainerHash(was) == pod.ContainerHash(c) || pod.SpecHash(user) != pod.SpecHash(p.user) {
 			return
@@ -301,7 +302,7 @@ func (r *rollouts) check() {
 			continue
 		}
 		empty := map[string]*container{}
-		for _, c := range r.w.oracle.alive(uid) {
+		for _, c := range r.w.oracle.runningContainers(uid) {
 			if c.slot == nil {
 				continue
 			}
@@ -324,23 +325,24 @@ func (r *rollouts) checkUpdateRate(uid types.UID) {
 	if p == nil {
 		return
 	}
-	if r.w.now-p.minute > time.Minute {
-		p.minute, p.steps = r.w.now, 0
+	if r.w.now-p.windowStart > time.Minute {
+		p.windowStart, p.updatesInWindow = r.w.now, 0
 	}
-	if p.steps++; p.steps > maxUpdatesPerMinute {
-		r.w.violate("SidecarSets", "%s was updated %d times in a minute", uid, p.steps)
+	if p.updatesInWindow++; p.updatesInWindow > maxUpdatesPerMinute {
+		r.w.violate("SidecarSets", "%s was updated %d times in a minute", uid, p.updatesInWindow)
 	}
 }
 
-// checkSwap checks a slot that is stopped for a swap: a serving slot may stop only after the other one has taken over.
-func (r *rollouts) checkSwap(k *worker, a plan.Action, c *container) {
+// checkSlotStop checks a slot that is stopped for an in-place update: a serving slot may stop only after the other one has
+// taken over.
+func (r *rollouts) checkSlotStop(k *worker, a plan.Action, c *container) {
 	if r == nil || c.slot == nil || c.slot.empty || c.run.stopping || r.pods[k.uid].untracked() || r.w.oracle.pod(k.uid).hasForeign {
 		return
 	}
-	other := r.newest(k.uid, otherSlot(c.Name))
+	other := r.latestContainer(k.uid, otherSlot(c.Name))
 	if c.slot.serving {
 		newer := other != nil && other.slot != nil && !other.slot.empty && other.slot.version < c.slot.version
-		known := c.slot.ready && r.w.now-c.slot.since > maxStatusAge && r.w.oracle.pod(k.uid).faultsUntil < r.w.now-maxStatusAge
+		known := c.slot.ready && r.w.now-c.slot.readySince > maxStatusAge && r.w.oracle.pod(k.uid).faultsUntil < r.w.now-maxStatusAge
 		if r.pods[k.uid].racedStartup[c.slot.base] {
 			return
 		}
@@ -350,7 +352,7 @@ func (r *rollouts) checkSwap(k *worker, a plan.Action, c *container) {
 			r.w.violate("SidecarSets", "%s: %v while the slot is serving", k.uid, a)
 		}
 		if !known {
-			r.pods[k.uid].unserved[c.slot.base] = true // it took over before the agent could observe that
+			r.pods[k.uid].mayLackServingSlot[c.slot.base] = true // it took over before the agent could observe that
 		}
 	}
 	// A slot that restarts with the same image is exempt: it was idle, because it started beside a newer one.
@@ -358,7 +360,7 @@ func (r *rollouts) checkSwap(k *worker, a plan.Action, c *container) {
 	if other != nil && other.slot != nil && c.slot.everReady && other.slot.version > c.slot.version && !r.wasReady(k.uid, other) && next.Image != c.Image {
 		r.w.violate("SidecarSets", "%s: %v, and the other slot was never ready", k.uid, a)
 	}
-	for _, x := range r.w.oracle.alive(k.uid) {
+	for _, x := range r.w.oracle.runningContainers(k.uid) {
 		spec, _ := pod.Find(&r.pods[k.uid].specs.Spec, x.Name)
 		if x.Name == otherSlot(c.Name) && x.run.stopping && !pod.SameHash(x.Hash, pod.ContainerHash(spec)) {
 			r.w.violate("SidecarSets", "%s: %v while the other slot is stopping", k.uid, a)

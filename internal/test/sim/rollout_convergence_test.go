@@ -31,7 +31,7 @@ func (r *rollouts) updateAvailability(p *rolloutPod) {
 	p.available = up
 	r.recordProven(p)
 	for name := range p.disruptedBy {
-		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.settled(p, p.specs, r.setByName(name)) {
+		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.updateFinished(p, p.specs, r.setByName(name)) {
 			delete(p.disruptedBy, name)
 		}
 	}
@@ -41,14 +41,14 @@ func (r *rollouts) setByName(name string) *desiredSet {
 	return r.sets[slices.IndexFunc(r.sets, func(s *desiredSet) bool { return s.name == name })]
 }
 
-// available reports whether a pod is active and all its containers are ready. An empty slot only has to run.
+// available reports whether a pod is active and all its containers are ready. An empty hot-upgrade slot only has to run.
 func (r *rollouts) available(p *rolloutPod) bool {
 	t := r.w.oracle.pod(p.uid)
 	if t.stop != nil || t.suspended || t.terminalPhase != "" {
 		return false
 	}
 	ready := func(c *corev1.Container) bool {
-		x := r.newest(p.uid, c.Name)
+		x := r.latestContainer(p.uid, c.Name)
 		if x == nil || !x.alive || !r.sandboxReady(x) {
 			return false
 		}
@@ -72,8 +72,8 @@ func (r *rollouts) sandboxReady(c *container) bool {
 	return sb != nil && sb.Ready
 }
 
-// settled reports whether a SidecarSet's containers match specs, with no hot upgrade in progress.
-func (r *rollouts) settled(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool {
+// updateFinished reports whether a SidecarSet's containers match specs, with no hot upgrade in progress.
+func (r *rollouts) updateFinished(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool {
 	for _, pair := range slotPairs(specs) {
 		if r.setOf(pair[0].base) == s && !pair[0].empty && !pair[1].empty {
 			return false
@@ -85,7 +85,7 @@ func (r *rollouts) settled(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool
 			if r.setOf(c.Name) != s {
 				continue
 			}
-			if x := r.newest(p.uid, c.Name); x == nil || !pod.SameHash(x.Hash, pod.ContainerHash(c)) {
+			if x := r.latestContainer(p.uid, c.Name); x == nil || !pod.SameHash(x.Hash, pod.ContainerHash(c)) {
 				return false
 			}
 		}
@@ -145,7 +145,7 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 	if !p.available || r.w.now-p.since < maxStatusAge || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge || p.disruptedBy[s.name] {
 		return // an unavailable pod uses no budget
 	}
-	if !r.settled(p, before, r.setByName(s.name)) {
+	if !r.updateFinished(p, before, r.setByName(s.name)) {
 		return // nor does a pod that was already being updated
 	}
 	p.disruptedBy[s.name] = true
@@ -202,14 +202,14 @@ func (r *rollouts) checkRollback(p *rolloutPod, has pod.Sidecars) {
 		if text := s.annotations[kruise.AnnotationMinReady]; text != "" {
 			known += mustDuration(text + "s")
 		}
-		if p.available && r.w.now-p.since > known && r.settled(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
+		if p.available && r.w.now-p.since > known && r.updateFinished(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
 			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, has[name].Refused)
 		}
 	}
 }
 
 // lastStart returns the latest start time of a SidecarSet's containers in a pod.
-func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at moment) {
+func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at simTime) {
 	for _, run := range r.w.oracle.pod(p.uid).runs {
 		if r.setOf(run.c.Name) == s {
 			at = max(at, run.startedAt)
@@ -247,7 +247,7 @@ func (r *rollouts) checkConverged() {
 }
 
 // blockedByOtherSet reports whether another SidecarSet's broken container blocks this one. A native sidecar blocks the whole pod,
-// and any container blocks serial swaps.
+// and any container blocks serial in-place updates.
 func (r *rollouts) blockedByOtherSet(k *worker, s *desiredSet) bool {
 	blocks := func(c corev1.Container) bool { return r.setOf(c.Name) != s && r.isBrokenSidecar(&c) }
 	return slices.ContainsFunc(k.pod().Spec.InitContainers, blocks) || pod.SwapsSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, blocks)
@@ -266,7 +266,7 @@ func (r *rollouts) initializing(k *worker) bool {
 func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 	newest, injected := s.appliedTo(p.specs)
 	// Some pods cannot be updated in place.
-	blocked := r.w.agent.blocked(s.name, pod.KeyOf(k.pod()))
+	blocked := r.w.agent.hasUpdateError(s.name, pod.KeyOf(k.pod()))
 	expectUpdate := r.healed && s.matches(p.specs) && !blocked && !r.budgetExhausted(p, s)
 	if !injected {
 		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject {
@@ -280,7 +280,7 @@ func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 		}
 	}
 	if expectUpdate && !newest && !s.outOfScope(p) && !r.rolledBack(p, s) {
-		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describe(p.specs))
+		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describePod(p.specs))
 	}
 }
 
@@ -300,8 +300,8 @@ func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, base st
 	if f.empty {
 		f = pair[1]
 	}
-	c := r.newest(k.uid, f.name)
-	if !p.unserved[base] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
+	c := r.latestContainer(k.uid, f.name)
+	if !p.mayLackServingSlot[base] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
 		r.w.violate("SidecarSets", "%s: no slot of %s is serving: %s started with versions %d/%d", k.uid, base, c.ID, c.slot.version, c.slot.altVersion)
 	}
 }
@@ -356,8 +356,8 @@ func (r *rollouts) isBrokenSidecar(c *corev1.Container) bool {
 	return r != nil && r.setOf(c.Name) != nil && (neverReady(c.Image) || strings.HasPrefix(c.Image, "bad"))
 }
 
-// stuck reports whether a broken injected container blocks the pod's initialization or its serial swaps.
-func (r *rollouts) stuck(k *worker) bool {
+// blockedByBrokenSidecar reports whether a broken injected container blocks the pod's initialization or its serial in-place updates.
+func (r *rollouts) blockedByBrokenSidecar(k *worker) bool {
 	for i := range k.pod().Spec.InitContainers {
 		if r.isBrokenSidecar(&k.pod().Spec.InitContainers[i]) {
 			return true

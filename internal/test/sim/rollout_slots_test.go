@@ -13,7 +13,7 @@ import (
 // never is later than the end of any history.
 const never = 1000 * time.Hour
 
-// takeoverTimeout is how long a slot waits for the other slot to release the listener.
+// takeoverTimeout is how long a hot-upgrade slot waits for the other slot to release the listener.
 const takeoverTimeout = 10 * time.Second
 
 // slotProcess models the process in a hot upgrade slot. The two slots share one listener.
@@ -25,9 +25,9 @@ type slotProcess struct {
 	// serving is set while it owns the listener. A handover to a newer slot is final.
 	serving bool
 	// Current readiness, and the start and end of the last ready period.
-	ready        bool
-	since, until moment
-	everReady    bool
+	ready                  bool
+	readySince, readyUntil simTime
+	everReady              bool
 }
 
 // slot returns the process model for a new container, or nil if it is not a hot upgrade slot.
@@ -54,12 +54,12 @@ type slotSpec struct {
 }
 
 func slotSpecOf(p *corev1.Pod, c *corev1.Container) (slotSpec, bool) {
-	own, slotted := annotationEnv(p, c, "SIDECARSET_VERSION")
+	own, isSlot := annotationEnv(p, c, "SIDECARSET_VERSION")
 	other, _ := annotationEnv(p, c, "SIDECARSET_VERSION_ALT")
 	return slotSpec{
 		name: c.Name, base: strings.TrimSuffix(strings.TrimSuffix(c.Name, "-1"), "-2"), image: c.Image, version: own, altVersion: other,
 		empty: c.Image == emptyImage, hash: pod.ContainerHash(c),
-	}, slotted
+	}, isSlot
 }
 
 // annotationEnv resolves an integer environment variable that refers to an annotation.
@@ -108,8 +108,8 @@ func (r *rollouts) onStart(c *container) {
 
 // takeOver acquires the listener for a slot. During an upgrade the other slot hands it over. Otherwise the process
 // waits for it to be released, and exits at the deadline.
-func (r *rollouts) takeOver(c *container, until moment) {
-	for _, other := range r.w.oracle.alive(c.uid) {
+func (r *rollouts) takeOver(c *container, until simTime) {
+	for _, other := range r.w.oracle.runningContainers(c.uid) {
 		if other == c || other.slot == nil || other.slot.base != c.slot.base || !other.slot.serving {
 			continue
 		}
@@ -133,7 +133,7 @@ func (r *rollouts) takeOver(c *container, until moment) {
 	c.slot.serving, c.healthyAt = true, r.w.now
 	if p := r.pods[c.uid]; p != nil {
 		// If a stopping slot takes over, no slot serves after its grace period.
-		p.unserved[c.slot.base] = c.run.stopping && c.slot.altVersion > 0
+		p.mayLackServingSlot[c.slot.base] = c.run.stopping && c.slot.altVersion > 0
 	}
 	r.w.logf("  %s (%s of %s) serves", c.ID, c.Name, c.uid)
 }
@@ -141,7 +141,7 @@ func (r *rollouts) takeOver(c *container, until moment) {
 func (r *rollouts) onExit(c *container) {
 	if s := c.slot; s != nil {
 		if s.ready {
-			s.until = r.w.now
+			s.readyUntil = r.w.now
 		}
 		s.serving, s.ready = false, false
 	}
@@ -153,9 +153,9 @@ func (r *rollouts) updateReadiness(c *container) {
 	now := r.w.oracle.isReady(c)
 	switch {
 	case now && !s.ready:
-		s.since, s.everReady = r.w.now, true
+		s.readySince, s.everReady = r.w.now, true
 	case !now && s.ready:
-		s.until = r.w.now
+		s.readyUntil = r.w.now
 	}
 	s.ready = now
 }
@@ -168,8 +168,8 @@ func (t *oracle) isReady(c *container) bool {
 	if h := pod.HookOf(c.spec, pod.PostStart); h != nil {
 		call, kept := c.run.hooks[pod.PostStart], t.pod(c.uid).record.Containers[c.Name].PostStart
 		// A hook that was about to start when the agent died counts as done.
-		cutOff := call == nil && kept.ContainerID == c.ID && (kept.Stage == pod.HookStarted || kept.Stage == pod.HookDone)
-		if !cutOff && (call == nil || !call.replied || parseStep(h.Exec.Command[0]).code != 0) {
+		interrupted := call == nil && kept.ContainerID == c.ID && (kept.Stage == pod.HookStarted || kept.Stage == pod.HookDone)
+		if !interrupted && (call == nil || !call.replied || parseRunScript(h.Exec.Command[0]).code != 0) {
 			return false
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// emptyImage is the image of an idle hot upgrade slot.
+// emptyImage is the image of an idle hot-upgrade slot.
 const emptyImage = "empty"
 
 // rollouts models a user who edits SidecarSets at random times. The manifests survive all faults. It has its own random
@@ -63,15 +63,15 @@ func newRollouts(w *world, seed uint64) *rollouts {
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
-		[]desiredSidecar{r.hot("mesh")},
-		[]desiredSidecar{r.hot("mesh"), r.hot("proxy")},
-		[]desiredSidecar{r.hot("mesh"), r.cold("stats")},
-		[]desiredSidecar{r.cold("mesh"), r.cold("stats")},
+		[]desiredSidecar{r.hotUpgradeSidecar("mesh")},
+		[]desiredSidecar{r.hotUpgradeSidecar("mesh"), r.hotUpgradeSidecar("proxy")},
+		[]desiredSidecar{r.hotUpgradeSidecar("mesh"), r.coldUpgradeSidecar("stats")},
+		[]desiredSidecar{r.coldUpgradeSidecar("mesh"), r.coldUpgradeSidecar("stats")},
 	)}
 	logs := &desiredSet{name: "logs", label: "team", annotations: map[string]string{}, containers: oneOf(r,
-		[]desiredSidecar{r.cold("logs")},
-		[]desiredSidecar{r.cold("logs"), r.native("seed")},
-		[]desiredSidecar{r.hot("logs")},
+		[]desiredSidecar{r.coldUpgradeSidecar("logs")},
+		[]desiredSidecar{r.coldUpgradeSidecar("logs"), r.nativeSidecar("seed")},
+		[]desiredSidecar{r.hotUpgradeSidecar("logs")},
 	)}
 	r.sets = oneOf(r, []*desiredSet{mesh}, []*desiredSet{mesh}, []*desiredSet{logs}, []*desiredSet{mesh, logs}, []*desiredSet{mesh, logs})
 	for _, s := range r.sets {
@@ -84,22 +84,22 @@ func oneOf[T any](r *rollouts, list ...T) T { return list[r.rng.IntN(len(list))]
 
 func (r *rollouts) chance(p float64) bool { return r.rng.Float64() < p }
 
-// hot returns a hot upgrade container. Without its probe, it would be ready before it took over.
-func (r *rollouts) hot(name string) desiredSidecar {
-	c := r.cold(name)
+// hotUpgradeSidecar returns a hot upgrade container. Without its probe, it would be ready before it took over.
+func (r *rollouts) hotUpgradeSidecar(name string) desiredSidecar {
+	c := r.coldUpgradeSidecar(name)
 	c.hot = true
 	c.ReadinessProbe = r.probe()
 	return c
 }
 
-func (r *rollouts) native(name string) desiredSidecar {
-	c := r.cold(name)
+func (r *rollouts) nativeSidecar(name string) desiredSidecar {
+	c := r.coldUpgradeSidecar(name)
 	c.native = true
 	c.RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return c
 }
 
-func (r *rollouts) cold(name string) desiredSidecar {
+func (r *rollouts) coldUpgradeSidecar(name string) desiredSidecar {
 	c := desiredSidecar{Container: corev1.Container{
 		Name: name, Image: "good-1", Args: oneOf(r, []string{"forever"}, []string{"forever~2s=0"}, []string{"forever!"}, []string{"90s:1", "forever"}),
 	}}
@@ -240,8 +240,8 @@ func (r *rollouts) label(p *corev1.Pod) {
 	maps.Copy(p.Labels, r.labels[key])
 }
 
-// names returns the pod names. Rollouts need more pods to exercise their budgets.
-func (r *rollouts) names() []string {
+// podNames returns the pod names. Rollouts need more pods to exercise their budgets.
+func (r *rollouts) podNames() []string {
 	if r == nil {
 		return podNames
 	}
@@ -265,7 +265,7 @@ func (r *rollouts) makeLongRunning(p *corev1.Pod) *corev1.Pod {
 		c := &p.Spec.Containers[i]
 		c.Args, c.RestartPolicy, c.RestartPolicyRules = oneOf(r, []string{"forever"}, []string{"forever~3s"}, []string{"50s:1", "forever"}), nil, nil
 	}
-	visit(&p.Spec, func(c *corev1.Container, _ *string) { c.Lifecycle = nil })
+	visitContainers(&p.Spec, func(c *corev1.Container, _ *string) { c.Lifecycle = nil })
 	return p
 }
 

@@ -17,7 +17,7 @@ const provenAfter = maxStatusAge + 20*time.Second
 // versionOf identifies the version of a SidecarSet's containers in a pod.
 func (r *rollouts) versionOf(p *corev1.Pod, s *desiredSet) string {
 	version := s.name
-	visit(&p.Spec, func(c *corev1.Container, _ *string) {
+	visitContainers(&p.Spec, func(c *corev1.Container, _ *string) {
 		if r.setOf(c.Name) == s {
 			version += " " + pod.ContainerHash(c)
 		}
@@ -32,7 +32,7 @@ func (r *rollouts) recordProven(p *rolloutPod) {
 	}
 	for _, s := range r.sets {
 		if known := r.delivered[s.name]; !p.proven[s.name] && known != nil && known.matches(p.specs) &&
-			r.w.now-r.lastStart(p, s) >= provenAfter && r.settled(p, p.specs, s) {
+			r.w.now-r.lastStart(p, s) >= provenAfter && r.updateFinished(p, p.specs, s) {
 			p.proven[s.name] = true
 		}
 	}

@@ -50,7 +50,7 @@ func (r modelRuntime) check(ctx context.Context, checks ...func(*worker, plan.Ac
 }
 
 func (r modelRuntime) Inspect(ctx context.Context, uid types.UID) (observed pod.Observation, err error) {
-	err = r.await(ctx, func(s *scope, reply func(error)) {
+	err = r.await(ctx, func(s *callScope, reply func(error)) {
 		r.m.inspect(s, uid, func(o pod.Observation, err error) {
 			observed = o
 			reply(err)
@@ -73,7 +73,7 @@ func (r workerRuntime) Inspect(ctx context.Context, uid types.UID) (pod.Observat
 func (r modelRuntime) ListPods(ctx context.Context) (map[types.UID]pod.Observation, error) {
 	var pods map[types.UID]pod.Observation
 	began := r.Now()
-	err := r.await(ctx, func(s *scope, reply func(error)) {
+	err := r.await(ctx, func(s *callScope, reply func(error)) {
 		r.m.issue(s, request{op: "list pods", timeout: callTimeout, reply: reply, effect: func(_ *call, finish func(error)) {
 			pods = r.m.list(began)
 			finish(nil)
@@ -88,7 +88,7 @@ func (r modelRuntime) WatchEvents(ctx context.Context, handle func(pod.Container
 	}
 	r.a.onEvent = handle
 	defer func() { r.a.onEvent = nil }()
-	return r.await(ctx, func(s *scope, reply func(error)) {
+	return r.await(ctx, func(s *callScope, reply func(error)) {
 		stream := &call{m: r.m, op: "watch events", release: func() {}, reply: reply}
 		s.calls, r.m.calls = append(s.calls, stream), append(r.m.calls, stream)
 	})
@@ -96,40 +96,40 @@ func (r modelRuntime) WatchEvents(ctx context.Context, handle func(pod.Container
 
 func (r modelRuntime) PullImage(ctx context.Context, req runtime.ImageRequest) (runtime.Image, error) {
 	defer r.a.workers[req.Pod.UID].beginWork()()
-	return runtime.Image{Ref: "ref-" + req.Container.Image}, r.await(ctx, func(s *scope, reply func(error)) {
+	return runtime.Image{Ref: "ref-" + req.Container.Image}, r.await(ctx, func(s *callScope, reply func(error)) {
 		r.m.pullImage(s, req.Pod.UID, req.Container.Image, reply)
 	})
 }
 
 func (r modelRuntime) CreateSandbox(ctx context.Context, req runtime.SandboxRequest) (string, error) {
 	r.check(ctx, r.t.checkMayStart, r.t.checkCreateSandbox)
-	return "", r.await(ctx, func(s *scope, reply func(error)) { r.m.createSandbox(s, req.Pod, req.SpecHash, req.Attempt, reply) })
+	return "", r.await(ctx, func(s *callScope, reply func(error)) { r.m.createSandbox(s, req.Pod, req.SpecHash, req.Attempt, reply) })
 }
 
 func (r modelRuntime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, _ pod.Resources) error {
 	r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeSandbox(s, p.UID, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.resizeSandbox(s, p.UID, id, reply) })
 }
 
 func (r modelRuntime) StopSandbox(ctx context.Context, id string) error {
 	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved, r.t.checkStopSandbox)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopSandbox(s, k.uid, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.stopSandbox(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) RemoveSandbox(ctx context.Context, id string) error {
 	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeSandbox(s, k.uid, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.removeSandbox(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (string, error) {
 	r.w.csi.checkCreateContainer(r.check(ctx, r.t.checkMayStart, r.t.checkCreateContainer))
 	if u := r.w.updates; u != nil {
-		if err := convert.CheckEnvSources(req.Pod, u.node.held); err != nil {
+		if err := convert.CheckEnvSources(req.Pod, u.node.objectCache); err != nil {
 			return "", err
 		}
 	}
 	spec, kind := pod.Find(&req.Pod.Spec, req.Name)
-	return "", r.await(ctx, func(s *scope, reply func(error)) {
+	return "", r.await(ctx, func(s *callScope, reply func(error)) {
 		r.m.createContainer(s, req.Pod, spec, kind, req.Sandbox.ID, req.Attempt, reply)
 	})
 }
@@ -137,27 +137,27 @@ func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.Container
 func (r modelRuntime) StartContainer(ctx context.Context, id string) error {
 	k := r.check(ctx, r.t.checkIntentStored, r.t.checkMayStart, r.t.checkContainerObserved, r.t.checkStartContainer)
 	defer func() { k.starts = k.starts[1:] }()
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) ResizeContainer(ctx context.Context, req runtime.ResizeRequest) error {
 	r.check(ctx, r.t.checkIntentStored, r.t.checkResize)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeContainer(s, req, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.resizeContainer(s, req, reply) })
 }
 
 func (r modelRuntime) SignalContainer(ctx context.Context, id, _ string, wait time.Duration) error {
 	k := r.check(ctx, r.t.checkStopContainer)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, wait, false, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.stopContainer(s, k.uid, id, wait, false, reply) })
 }
 
 func (r modelRuntime) StopContainer(ctx context.Context, id string, grace time.Duration) error {
 	k := r.check(ctx, r.t.checkStopContainer)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, grace, true, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.stopContainer(s, k.uid, id, grace, true, reply) })
 }
 
 func (r modelRuntime) KillContainer(ctx context.Context, id string) error {
 	k := r.check(ctx, r.t.checkStopContainer)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killContainer(s, k.uid, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.killContainer(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) KillShim(ctx context.Context, sandboxID, containerID string) error {
@@ -166,12 +166,12 @@ func (r modelRuntime) KillShim(ctx context.Context, sandboxID, containerID strin
 		check = r.t.checkSandboxObserved
 	}
 	k := r.check(ctx, check)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killShim(s, k.uid, cmp.Or(containerID, sandboxID), reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.killShim(s, k.uid, cmp.Or(containerID, sandboxID), reply) })
 }
 
 func (r modelRuntime) RemoveContainer(ctx context.Context, id string) error {
 	k := r.check(ctx, r.t.checkStopContainer)
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeContainer(s, k.uid, id, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.removeContainer(s, k.uid, id, reply) })
 }
 
 // Run implements podworkers.Hooks.
@@ -184,7 +184,7 @@ func (r modelRuntime) Run(ctx context.Context, req podworkers.HookRequest) error
 		kind = pod.PreStop
 		r.t.checkHookDeadline(req.ContainerID, r.current.call.k.rec().Containers[req.Container.Name].PreStop.Until.Until(r.w.timestamp())+time.Second)
 	}
-	return r.await(ctx, func(s *scope, reply func(error)) { r.m.runHook(s, req.Pod.UID, req.ContainerID, kind, reply) })
+	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.runHook(s, req.Pod.UID, req.ContainerID, kind, reply) })
 }
 
 // SetUp implements podworkers.Volumes.
@@ -194,7 +194,7 @@ func (r modelRuntime) SetUp(ctx context.Context, p *corev1.Pod) error {
 
 func (r modelRuntime) Refresh(ctx context.Context, p *corev1.Pod) error { return r.setUp(ctx, p, nil) }
 
-func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*scope, types.UID, func(error))) error {
+func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*callScope, types.UID, func(error))) error {
 	if err := r.volumeCall(ctx, p.UID, csi); err != nil {
 		return err
 	}
@@ -212,8 +212,8 @@ func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
 }
 
 // volumeCall takes time, may fail, and calls the CSI driver if the history has one.
-func (r modelRuntime) volumeCall(ctx context.Context, uid types.UID, csi func(*scope, types.UID, func(error))) error {
-	return r.await(ctx, func(s *scope, reply func(error)) {
+func (r modelRuntime) volumeCall(ctx context.Context, uid types.UID, csi func(*callScope, types.UID, func(error))) error {
+	return r.await(ctx, func(s *callScope, reply func(error)) {
 		r.a.after(r.w.between(0, 20*time.Millisecond), func() {
 			switch {
 			case r.w.chaos.volumeFails():

@@ -126,8 +126,8 @@ func (s *scheduler) WithTimeout(ctx context.Context, timeout time.Duration) (con
 }
 
 // await turns a request to the model into a blocking call.
-func (s *scheduler) await(ctx context.Context, request func(calls *scope, reply func(error))) (err error) {
-	t, calls := s.current, &scope{cancelled: ctx.Err() != nil}
+func (s *scheduler) await(ctx context.Context, request func(calls *callScope, reply func(error))) (err error) {
+	t, calls := s.current, &callScope{cancelled: ctx.Err() != nil}
 	request(calls, func(result error) {
 		err = result
 		s.resume(t, 0)

@@ -54,15 +54,15 @@ func playHistories(t *testing.T, count int, with func(w *world, seed uint64)) {
 
 func runSeed(t *testing.T, test string, seed uint64, with func(w *world, seed uint64)) {
 	t.Helper()
-	if text, w := history(seed, with); text != "" {
+	if text, w := runHistory(seed, with); text != "" {
 		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -v\n%s\n%s",
 			seed, test, seed, text, w.transcript())
 	}
 }
 
-// history runs the simulation for one seed, and returns its failure or "". If set, with adds optional models to the
+// runHistory runs the simulation for one seed, and returns its failure or "". If set, with adds optional models to the
 // world.
-func history(seed uint64, with func(w *world, seed uint64)) (failure string, w *world) {
+func runHistory(seed uint64, with func(w *world, seed uint64)) (failure string, w *world) {
 	w = newWorld(seed)
 	if with != nil {
 		with(w, seed)

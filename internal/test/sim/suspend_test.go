@@ -42,7 +42,7 @@ func (t *oracle) onSuspendRequest(k *worker, paused bool) {
 		if p.suspendRequests != seq || p.stop != nil || p.faultsUntil >= began || !k.alive() {
 			return
 		}
-		for _, c := range t.alive(k.uid) {
+		for _, c := range t.runningContainers(k.uid) {
 			if !c.foreign {
 				t.w.violate("suspension", "%s was suspended %v ago, but %s still runs", k.uid, grace+suspendBound, c.ID)
 			}

@@ -17,19 +17,19 @@ import (
 type updateChecks struct {
 	*updates
 	// toStop holds the serving containers that the agent has decided to stop, and stopping those that it has signalled.
-	toStop   map[*container]decision
+	toStop   map[*container]stopDecision
 	stopping map[*container]bool
 	// successors holds the pod for which a serving pod of the same name was stopped, until it is admitted.
 	successors map[string]*corev1.Pod
 	// failed lists, for each image that the agent has seen in a crash loop, the pods that had it by then.
 	failed map[string][]string
 	// Containers that started before this time must not be stopped.
-	protectedBefore moment
+	protectedBefore simTime
 }
 
-// decision holds the circumstances in which the agent decided to stop a container.
-type decision struct {
-	at moment
+// stopDecision holds the circumstances in which the agent decided to stop a container.
+type stopDecision struct {
+	at simTime
 	// minServing is how many pods must keep serving.
 	minServing int
 	// ready are the containers that were last reported as ready. The agent cannot foresee their failures.
@@ -38,12 +38,12 @@ type decision struct {
 
 func newUpdateChecks(u *updates) *updateChecks {
 	return &updateChecks{
-		updates: u, toStop: map[*container]decision{}, stopping: map[*container]bool{},
+		updates: u, toStop: map[*container]stopDecision{}, stopping: map[*container]bool{},
 		successors: map[string]*corev1.Pod{}, failed: map[string][]string{},
 	}
 }
 
-func (s *service) budget() int {
+func (s *testWorkload) budget() int {
 	if s.surgeSkipped {
 		return max(1, s.maxUnavailable)
 	}
@@ -51,13 +51,13 @@ func (s *service) budget() int {
 }
 
 func (k *updateChecks) serves(c *container) bool {
-	return c.alive && !fails(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
+	return c.alive && !neverServes(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
 }
 
 // pods returns the sorted names of a service's pods that have a matching container.
-func (k *updateChecks) pods(s *service, match func(*container) bool) (names []string) {
+func (k *updateChecks) pods(s *testWorkload, match func(*container) bool) (names []string) {
 	for _, c := range k.w.node.containers {
-		if k.serviceOf(c.key.Name) == s && match(c) {
+		if k.workloadOf(c.key.Name) == s && match(c) {
 			names = append(names, c.key.Name)
 		}
 	}
@@ -88,19 +88,19 @@ func (k *updateChecks) checkSuccessorFits(p *corev1.Pod, why pod.Wait) {
 	}
 }
 
-// decided records that a pod changes to next, or is deleted if next is nil. It reports whether that disrupts a serving pod.
-func (k *updateChecks) decided(uid types.UID, next *corev1.Pod) (disrupts bool) {
-	for _, c := range k.w.oracle.alive(uid) {
-		s := k.serviceOf(c.key.Name)
+// recordStopDecision records that a pod changes to next, or is deleted if next is nil. It reports whether that disrupts a serving pod.
+func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disrupts bool) {
+	for _, c := range k.w.oracle.runningContainers(uid) {
+		s := k.workloadOf(c.key.Name)
 		if next != nil && imageOf(&next.Spec) == c.Image {
 			delete(k.toStop, c)
 			continue
 		}
 		ready := k.reportedReady()
-		proven := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBad
-		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.restored && !k.removed {
+		proven := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBadVersions
+		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.backupRestored && !k.removed {
 			if _, known := k.toStop[c]; !known {
-				k.toStop[c] = decision{at: k.w.now, minServing: s.delivered - s.budget(), ready: ready}
+				k.toStop[c] = stopDecision{at: k.w.now, minServing: s.observedReplicas - s.budget(), ready: ready}
 			}
 			disrupts = true
 		}
@@ -126,7 +126,7 @@ func (k *updateChecks) checkSuccessorCanStart(key types.NamespacedName) {
 	next := k.w.agent.manager.Find(key).Desired
 	k.successors[key.Name] = next
 	switch c := &next.Spec.Containers[0]; {
-	case !k.w.node.present[c.Image]:
+	case !k.w.node.presentImages[c.Image]:
 		k.w.violate("INV-38", "%s is stopped for a successor that lacks image %s", key.Name, c.Image)
 	case c.EnvFrom[0].ConfigMapRef.Name == "missing" || next.Spec.Volumes[0].PersistentVolumeClaim.ClaimName == "missing":
 		k.w.violate("INV-38", "%s is stopped for a successor that lacks its ConfigMap or claim", key.Name)
@@ -139,21 +139,21 @@ func (k *updateChecks) onStop(c *container) {
 		k.w.violate("INV-21", "%s of %s is stopped although it runs the declared version", c.ID, c.key.Name)
 	}
 	d, toStop := k.toStop[c]
-	if worker := k.workerOf(c); !toStop || !k.serves(c) || k.node.restored || worker == nil || worker.rec().Suspension != nil {
+	if worker := k.workerOf(c); !toStop || !k.serves(c) || k.node.backupRestored || worker == nil || worker.rec().Suspension != nil {
 		return
 	}
 	k.stopping[c] = true
-	s := k.serviceOf(c.key.Name)
+	s := k.workloadOf(c.key.Name)
 	left := k.pods(s, k.serves)
 	for _, other := range d.ready {
-		if k.serviceOf(other.key.Name) == s && !k.stopping[other] && !fails(other.Image) && !slices.Contains(left, other.key.Name) {
+		if k.workloadOf(other.key.Name) == s && !k.stopping[other] && !neverServes(other.Image) && !slices.Contains(left, other.key.Name) {
 			left = append(left, other.key.Name)
 		}
 	}
 	if s.stateful && c.key.Name == "db-1" && s.minReplicas == 1 {
 		return // it cannot stand in for db-0
 	}
-	if minServing := min(d.minServing, s.delivered-s.budget()); len(left) < minServing {
+	if minServing := min(d.minServing, s.observedReplicas-s.budget()); len(left) < minServing {
 		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, minServing)
 	}
 }
@@ -167,7 +167,7 @@ func (k *updateChecks) workerOf(c *container) *worker {
 
 // onStart runs the program of a container, and checks that a StatefulSet's pod is the only writer of its original claim.
 func (k *updateChecks) onStart(c *container) {
-	w, s := k.w, k.serviceOf(c.key.Name)
+	w, s := k.w, k.workloadOf(c.key.Name)
 	w.failIfBroken(c)
 	if strings.HasPrefix(c.Image, "late") {
 		w.exitAfter(c, max(s.minReady, 3*time.Second)*2/3)
@@ -185,13 +185,13 @@ func (k *updateChecks) onStart(c *container) {
 	}
 }
 
-// ticked records the failures that the pod manager has just had the chance to store.
-func (k *updateChecks) ticked(a *agent) {
+// recordCrashLoops records the failures that the pod manager has just had the chance to store.
+func (k *updateChecks) recordCrashLoops(a *agent) {
 	if sets, _ := a.manager.Delivered(); a.pendingReports == 0 && len(sets) > 0 {
 		for _, worker := range a.activeWorkers() {
 			r, image := a.reports[worker.uid], imageOf(&worker.desired.Spec)
 			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
-			if !loops || r.Pod != worker.desired || !fails(image) || k.failed[image] != nil {
+			if !loops || r.Pod != worker.desired || !neverServes(image) || k.failed[image] != nil {
 				continue
 			}
 			k.failed[image] = []string{worker.desired.Name} // even if its next version is already desired
@@ -206,7 +206,7 @@ func (k *updateChecks) ticked(a *agent) {
 
 // assigned checks that a failed version reaches no further pod.
 func (k *updateChecks) assigned(p *corev1.Pod) {
-	if len(p.Spec.Containers) == 0 || k.node.restored {
+	if len(p.Spec.Containers) == 0 || k.node.backupRestored {
 		return
 	}
 	if had := k.failed[imageOf(&p.Spec)]; had != nil && !slices.Contains(had, p.Name) {
@@ -217,12 +217,12 @@ func (k *updateChecks) assigned(p *corev1.Pod) {
 // onStatus checks that a version that never serves is not reported as rolled out.
 func (k *updateChecks) onStatus(list []workload.Progress) {
 	for _, v := range list {
-		if k.serviceOf(v.Key.Name+"-") == nil {
+		if k.workloadOf(v.Key.Name+"-") == nil {
 			continue
 		}
 		k.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		first := k.w.agent.manager.Find(types.NamespacedName{Namespace: "default", Name: v.Key.Name + "-0"}).Desired
-		if v.Status.Reason == apps.ReasonAvailable && !k.node.restored && fails(imageOf(&first.Spec)) {
+		if v.Status.Reason == apps.ReasonAvailable && !k.node.backupRestored && neverServes(imageOf(&first.Spec)) {
 			k.w.violate("INV-32", "%s counts as available with %s", v.Key, imageOf(&first.Spec))
 		}
 	}
@@ -230,28 +230,30 @@ func (k *updateChecks) onStatus(list []workload.Progress) {
 
 // checkImageUnneeded checks that no manifest and no revision that could be restored needs an image.
 func (k *updateChecks) checkImageUnneeded(image string) {
-	needs := func(s *service) bool { return s.onlyBad && image == s.base.image && !k.node.restored }
-	if image == "good-cron" || image == "good-idle" || slices.ContainsFunc(k.services(), needs) {
+	needs := func(s *testWorkload) bool {
+		return s.onlyBadVersions && image == s.base.image && !k.node.backupRestored
+	}
+	if image == "good-cron" || image == "good-idle" || slices.ContainsFunc(k.allWorkloads(), needs) {
 		k.w.violate("INV-40", "image %s is collected although it is needed", image)
 	}
 }
 
 // checkAvailability checks that the old version has recovered from all faults while the last edit is still declared.
 func (k *updateChecks) checkAvailability() {
-	for _, s := range k.services() {
+	for _, s := range k.allWorkloads() {
 		minServing := s.minReplicas - s.maxUnavailable // without a surge pod, the rollback is over by now
 		if !s.startable {
 			minServing = s.minReplicas
 		} else if k.neighborMilliCPU > 0 {
 			minServing = s.minReplicas - s.budget() // the neighbor may have taken the failed pod's CPU
 		}
-		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.restored {
+		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.backupRestored {
 			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, minServing, s.name)
 		}
 	}
 }
 
-func (k *updateChecks) checkReverted(s *service) {
+func (k *updateChecks) checkReverted(s *testWorkload) {
 	if names := k.pods(s, k.serves); len(names) < s.minReplicas {
 		k.w.violate("INV-32", "%v after the revert %v serve, and %d of %s must", revertBound, names, s.minReplicas, s.name)
 	}
@@ -259,7 +261,7 @@ func (k *updateChecks) checkReverted(s *service) {
 
 // checkAllServing checks that exactly the declared pods run, at the declared version.
 func (k *updateChecks) checkAllServing() {
-	for _, s := range k.services() {
+	for _, s := range k.allWorkloads() {
 		alive := k.pods(s, func(c *container) bool { return c.alive })
 		updated := k.pods(s, func(c *container) bool {
 			v := s.declared

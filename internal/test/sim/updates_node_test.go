@@ -27,17 +27,17 @@ const evictionHold = 5 * time.Minute
 // updateNode adds to the agent what updates depend on: the shipped object store and volume manager on real files, and
 // models of eviction and image collection.
 type updateNode struct {
-	w       *world
-	root    string
-	file    *store.Store // holds only the objects, which no fault reverts
-	held    *objects.Holder
-	objects *checkpoint.Store
-	volumes *volumes.Manager
+	w           *world
+	root        string
+	file        *store.Store // holds only the objects, which no fault reverts
+	objectCache *objects.Holder
+	objects     *checkpoint.Store
+	volumes     *volumes.Manager
 
-	backupPods      map[string]storedInstance
+	backupPods      map[string]storedPod
 	backupWorkloads map[string][]byte
-	// restored is set if an old state file was restored in this episode, so the agent may lack the history of revisions.
-	restored bool
+	// backupRestored is set if an old state file was restored in this episode, so the agent may lack the history of revisions.
+	backupRestored bool
 }
 
 func newUpdateNode(w *world, root string) *updateNode {
@@ -55,10 +55,10 @@ func (n *updateNode) close() {
 }
 
 func (n *updateNode) agentStarts(a *agent, settings *podmanager.Settings) {
-	n.held = objects.NewHolder()
-	n.objects, n.volumes = checkpoint.Open(n.file, n.held), volumes.New(volumes.Options{Root: n.root, Objects: n.held})
+	n.objectCache = objects.NewHolder()
+	n.objects, n.volumes = checkpoint.Open(n.file, n.objectCache), volumes.New(volumes.Options{Root: n.root, Objects: n.objectCache})
 	settings.CheckObjects = func(p *corev1.Pod) error {
-		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.held))
+		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.objectCache))
 	}
 	n.housekeep(a)
 }
@@ -110,11 +110,11 @@ func (n *updateNode) collectImages() (removed []string) {
 		return nil
 	}
 	needed := a.manager.Needed()
-	for _, image := range sortedKeys(m.present) {
+	for _, image := range sortedKeys(m.presentImages) {
 		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.Image == image })
 		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.desired, image) {
 			n.w.logf("image %s is collected", image)
-			delete(m.present, image)
+			delete(m.presentImages, image)
 			removed = append(removed, image)
 		}
 	}
@@ -122,8 +122,8 @@ func (n *updateNode) collectImages() (removed []string) {
 }
 
 func (n *updateNode) loseRegistry() {
-	n.w.node.offlineUntil = n.w.now + n.w.between(0, 3*time.Minute)
-	n.w.logf("the registry is unreachable until %v", n.w.node.offlineUntil)
+	n.w.node.registryDownUntil = n.w.now + n.w.between(0, 3*time.Minute)
+	n.w.logf("the registry is unreachable until %v", n.w.node.registryDownUntil)
 }
 
 func (n *updateNode) evict(p *corev1.Pod, signal eviction.Signal) {
@@ -147,9 +147,9 @@ func (n *updateNode) evictSomePod() {
 }
 
 // evictFailing evicts some pods of a bad version for exceeding their own limit.
-func (n *updateNode) evictFailing(s *service) {
+func (n *updateNode) evictFailing(s *testWorkload) {
 	for _, p := range n.w.agent.manager.Evictable() {
-		if n.w.updates.serviceOf(p.Name) == s && fails(imageOf(&p.Spec)) && n.w.chance(0.5) {
+		if n.w.updates.workloadOf(p.Name) == s && neverServes(imageOf(&p.Spec)) && n.w.chance(0.5) {
 			n.evict(p, eviction.EmptyDirLimit)
 		}
 	}
@@ -173,8 +173,8 @@ func (n *updateNode) restoreBackup() {
 	w, d := n.w, n.w.disk
 	w.chaos.crashLosingState(0)
 	w.logf("an old state file is restored")
-	n.restored = true
-	d.instances, d.durable, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	n.backupRestored = true
+	d.pods, d.durable, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
 	w.oracle.stateLost()
 	for _, uid := range sortedKeys(d.durable) {
 		w.oracle.onCommit(types.UID(uid), d.durable[uid].decode().Record)

@@ -48,11 +48,11 @@ type version struct {
 	config, claim string
 }
 
-// fails reports whether the program of an image never serves. A "late" one is ready, but exits before it is proven.
-func fails(image string) bool { return neverReady(image) || strings.HasPrefix(image, "late") }
+// neverServes reports whether the program of an image never serves. A "late" one is ready, but exits before it is proven.
+func neverServes(image string) bool { return neverReady(image) || strings.HasPrefix(image, "late") }
 
-// service is a workload of TestUpdates.
-type service struct {
+// testWorkload is a workload of TestUpdates.
+type testWorkload struct {
 	name                     string
 	stateful, probed, writes bool
 	maxUnavailable           int
@@ -60,14 +60,14 @@ type service struct {
 
 	replicas int
 	declared version
-	// base is the version that served when the episode began. onlyBad is set if no usable one was declared since.
-	base    version
-	onlyBad bool
+	// base is the version that served when the episode began. onlyBadVersions is set if no usable one was declared since.
+	base            version
+	onlyBadVersions bool
 	// startable is set if this episode declared a version whose pods can start.
 	startable bool
-	// minReplicas is the lowest number of replicas in this episode, and delivered the number that the agent read last.
-	minReplicas, delivered int
-	surgeSkipped           bool
+	// minReplicas is the lowest number of replicas in this episode, and observedReplicas the number that the agent read last.
+	minReplicas, observedReplicas int
+	surgeSkipped                  bool
 }
 
 // updates is the author of the manifests of TestUpdates.
@@ -75,7 +75,7 @@ type updates struct {
 	w                *world
 	node             *updateNode
 	checks           *updateChecks
-	app, db          *service
+	app, db          *testWorkload
 	neighborMilliCPU int64 // 0 for no neighbor
 	edits            int
 	removed          bool
@@ -83,25 +83,25 @@ type updates struct {
 
 func newUpdates(w *world, root string) *updates {
 	u := &updates{w: w, node: newUpdateNode(w, root)}
-	u.app, u.db, u.checks = u.newService("app"), u.newService("db"), newUpdateChecks(u)
+	u.app, u.db, u.checks = u.newWorkload("app"), u.newWorkload("db"), newUpdateChecks(u)
 	u.db.stateful, u.db.writes, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
 	return u
 }
 
-func (u *updates) newService(name string) *service {
+func (u *updates) newWorkload(name string) *testWorkload {
 	w := u.w
-	return &service{
+	return &testWorkload{
 		name: name, probed: w.chance(0.6), writes: w.chance(0.3), maxUnavailable: pick(w, []int{0, 0, 1, 1, 2}),
 		minReady: pick(w, []time.Duration{0, 12 * time.Second}), replicas: 1 + w.rng.IntN(maxReplicas),
 		declared: version{image: "good-" + name, label: "first", milliCPU: baseMilliCPU, config: name, claim: name},
 	}
 }
 
-func (u *updates) services() []*service { return []*service{u.app, u.db} }
+func (u *updates) allWorkloads() []*testWorkload { return []*testWorkload{u.app, u.db} }
 
-// serviceOf returns the owner of a pod, or nil.
-func (u *updates) serviceOf(podName string) *service {
-	for _, s := range u.services() {
+// workloadOf returns the owner of a pod, or nil.
+func (u *updates) workloadOf(podName string) *testWorkload {
+	for _, s := range u.allWorkloads() {
 		if strings.HasPrefix(podName, s.name+"-") {
 			return s
 		}
@@ -112,11 +112,11 @@ func (u *updates) serviceOf(podName string) *service {
 func (u *updates) play() {
 	w := u.w
 	defer u.node.close()
-	w.node.present["good-cron"], w.node.present["good-idle"] = true, true
+	w.node.presentImages["good-cron"], w.node.presentImages["good-idle"] = true, true
 	w.startAgent()
 	w.run(3 * time.Minute)
 	for range episodes {
-		u.episode()
+		u.runEpisode()
 	}
 	u.removed = true
 	w.user.notifyAgent()
@@ -124,12 +124,12 @@ func (u *updates) play() {
 	w.checkNoLeaks()
 }
 
-func (u *updates) episode() {
+func (u *updates) runEpisode() {
 	w := u.w
 	u.checks.checkAllServing()
-	u.node.restored = false
-	for _, s := range u.services() {
-		s.base, s.onlyBad, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
+	u.node.backupRestored = false
+	for _, s := range u.allWorkloads() {
+		s.base, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
 	}
 	if w.chance(0.5) {
 		u.node.backUp()
@@ -149,7 +149,7 @@ func (u *updates) episode() {
 func (u *updates) editUnderFaults() {
 	w, c := u.w, u.w.chaos
 	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0, 0, 0.03}), pick(w, []float64{0, 0, 0.5, 1})
-	edits := []func(*service){u.declareBadVersion, u.declareBadVersion, u.scale}
+	edits := []func(*testWorkload){u.declareBadVersion, u.declareBadVersion, u.scale}
 	if w.chance(0.5) {
 		edits = append(edits, u.declareGoodVersion, u.declareGoodVersion)
 	}
@@ -161,7 +161,7 @@ func (u *updates) editUnderFaults() {
 		faults = append(faults, u.node.restoreBackup, u.node.backUp)
 	}
 	for range 3 + w.rng.IntN(12) {
-		if s := pick(w, []*service{u.app, u.app, u.db}); w.chance(0.45) {
+		if s := pick(w, []*testWorkload{u.app, u.app, u.db}); w.chance(0.45) {
 			pick(w, edits)(s)
 			u.apply(s)
 		} else {
@@ -173,7 +173,7 @@ func (u *updates) editUnderFaults() {
 	w.logf("fault injection has stopped")
 }
 
-func (u *updates) apply(s *service) {
+func (u *updates) apply(s *testWorkload) {
 	u.w.logf("%s is declared: %d of %+v, maxUnavailable %d", s.name, s.replicas, s.declared, s.maxUnavailable)
 	u.w.user.notifyAgent()
 }
@@ -183,8 +183,8 @@ func (u *updates) unique(prefix string) string {
 	return fmt.Sprintf("%s-%d", prefix, u.edits)
 }
 
-// vary returns the base version with harmless changes, of which some replace the pod.
-func (u *updates) vary(s *service) version {
+// randomGoodVersion returns the base version with harmless changes, of which some replace the pod.
+func (u *updates) randomGoodVersion(s *testWorkload) version {
 	w, v := u.w, s.base
 	if w.chance(0.7) {
 		v.image = u.unique(pick(w, []string{"good", "good", "slow"}))
@@ -204,13 +204,13 @@ func (u *updates) vary(s *service) version {
 	return v
 }
 
-func (u *updates) declareGoodVersion(s *service) {
-	s.declared, s.onlyBad, s.startable = u.vary(s), false, true
+func (u *updates) declareGoodVersion(s *testWorkload) {
+	s.declared, s.onlyBadVersions, s.startable = u.randomGoodVersion(s), false, true
 }
 
 // declareBadVersion declares a version that cannot start, cannot serve, or must be refused.
-func (u *updates) declareBadVersion(s *service) {
-	v := u.vary(s)
+func (u *updates) declareBadVersion(s *testWorkload) {
+	v := u.randomGoodVersion(s)
 	switch n := u.w.rng.IntN(9); {
 	case n == 0:
 		v.image = u.unique("bad")
@@ -225,10 +225,10 @@ func (u *updates) declareBadVersion(s *service) {
 	default:
 		v.image = u.unique("late")
 	}
-	s.declared, s.startable = v, s.startable || fails(v.image)
+	s.declared, s.startable = v, s.startable || neverServes(v.image)
 }
 
-func (u *updates) scale(s *service) {
+func (u *updates) scale(s *testWorkload) {
 	if s.replicas = 1 + u.w.rng.IntN(maxReplicas); s.stateful {
 		s.replicas = min(s.replicas, 2)
 	}
@@ -257,11 +257,11 @@ func (u *updates) repair() {
 	w := u.w
 	u.collectImages()
 	u.neighborMilliCPU = 0
-	for _, s := range u.services() {
+	for _, s := range u.allWorkloads() {
 		if w.chance(0.4) {
 			u.declareGoodVersion(s)
 			s.declared.image = u.unique("good")
-		} else if s.declared = s.base; s.onlyBad && !u.node.restored {
+		} else if s.declared = s.base; s.onlyBadVersions && !u.node.backupRestored {
 			u.node.evictFailing(s)
 			w.after(revertBound, func() { u.checks.checkReverted(s) })
 		}
@@ -282,7 +282,7 @@ func plainTemplate(image string, milliCPU int64) corev1.PodTemplateSpec {
 }
 
 // manifests returns the workload and the objects of the declared version.
-func (s *service) manifests() (workload apps.Object, data []objects.Object) {
+func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object) {
 	v := s.declared
 	t := plainTemplate(v.image, v.milliCPU)
 	t.Labels = map[string]string{"label": v.label}
@@ -325,11 +325,11 @@ func (u *updates) deliver(set *objects.Set) []objects.Ref {
 	cron.Spec.Schedule, cron.Spec.JobTemplate.Spec.Template = "@yearly", plainTemplate("good-cron", 1)
 	idle.Spec.Replicas, idle.Spec.Template = new(int32(0)), plainTemplate("good-idle", 1)
 	set.Workloads = []apps.Object{apis.DefaultWorkload[apps.Object](cron), apis.DefaultWorkload[apps.Object](idle)}
-	for _, s := range u.services() {
+	for _, s := range u.allWorkloads() {
 		workload, data := s.manifests()
 		set.Workloads, set.Objects = append(set.Workloads, apis.DefaultWorkload(workload)), append(set.Objects, data...)
 		if !s.stateful || s.declared.claim == s.name {
-			s.delivered = s.replicas
+			s.observedReplicas = s.replicas
 		}
 	}
 	set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("resident"), Spec: plainTemplate("good-resident", 1).Spec})

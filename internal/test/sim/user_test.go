@@ -26,10 +26,10 @@ type user struct {
 
 type manifest struct {
 	pod   *corev1.Pod
-	since moment
+	since simTime
 }
 
-// newUID returns the UID of the next instance.
+// newUID returns the UID of the next pod.
 func (u *user) newUID() types.UID {
 	u.count++
 	return types.UID(fmt.Sprintf("u%d", u.count))
@@ -38,7 +38,7 @@ func (u *user) newUID() types.UID {
 // notifyAgent delivers the manifests to the agent after a short delay.
 func (u *user) notifyAgent() {
 	if a := u.w.agent; a != nil {
-		u.w.after(u.w.between(time.Millisecond, 300*time.Millisecond), a.deliver)
+		u.w.after(u.w.between(time.Millisecond, 300*time.Millisecond), a.sendManifests)
 	}
 }
 
@@ -51,7 +51,7 @@ func (u *user) apply(p *corev1.Pod) {
 	}
 	p.Annotations[pod.SourceAnnotation] = objects.FileSource
 	u.desired[key] = &manifest{pod: p, since: u.w.now}
-	u.w.logf("user applies %s: %s", key, describe(p))
+	u.w.logf("user applies %s: %s", key, describePod(p))
 	u.notifyAgent()
 }
 
@@ -106,7 +106,7 @@ func (u *user) edit(key types.NamespacedName) {
 func (u *user) requestRestart(p *corev1.Pod) {
 	u.tokens++
 	names := []string{"*", "*"}
-	visit(&p.Spec, func(c *corev1.Container, _ *string) { names = append(names, c.Name) })
+	visitContainers(&p.Spec, func(c *corev1.Container, _ *string) { names = append(names, c.Name) })
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
 	}
@@ -119,7 +119,7 @@ func (u *user) heal() {
 		p := u.desired[key].pod.DeepCopy()
 		changed := pod.Stopped(p)
 		delete(p.Annotations, pod.StoppedAnnotation)
-		visit(&p.Spec, func(_ *corev1.Container, image *string) {
+		visitContainers(&p.Spec, func(_ *corev1.Container, image *string) {
 			if strings.HasPrefix(*image, "bad") {
 				*image, changed = "good-healed", true
 			}
@@ -130,7 +130,7 @@ func (u *user) heal() {
 	}
 }
 
-func visit(spec *corev1.PodSpec, f func(c *corev1.Container, image *string)) {
+func visitContainers(spec *corev1.PodSpec, f func(c *corev1.Container, image *string)) {
 	for i := range spec.InitContainers {
 		f(&spec.InitContainers[i], &spec.InitContainers[i].Image)
 	}
@@ -271,8 +271,8 @@ func (u *user) probes(c *corev1.Container) {
 	}
 }
 
-// describe formats a pod on one line.
-func describe(p *corev1.Pod) string {
+// describePod formats a pod on one line.
+func describePod(p *corev1.Pod) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s grace=%d", p.Spec.RestartPolicy, *p.Spec.TerminationGracePeriodSeconds)
 	if d := p.Spec.ActiveDeadlineSeconds; d != nil {
@@ -284,10 +284,10 @@ func describe(p *corev1.Pod) string {
 	if pod.SwapsSerially(p) {
 		b.WriteString(" serial")
 	}
-	if asked := p.Annotations[pod.RestartAnnotation]; asked != "" {
-		fmt.Fprintf(&b, " restart=%q", asked)
+	if requested := p.Annotations[pod.RestartAnnotation]; requested != "" {
+		fmt.Fprintf(&b, " restart=%q", requested)
 	}
-	visit(&p.Spec, func(c *corev1.Container, image *string) {
+	visitContainers(&p.Spec, func(c *corev1.Container, image *string) {
 		fmt.Fprintf(&b, " %s(%s %s", c.Name, *image, strings.Join(c.Args, ","))
 		if c.RestartPolicy != nil {
 			fmt.Fprintf(&b, " %s", *c.RestartPolicy)

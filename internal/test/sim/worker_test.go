@@ -22,13 +22,13 @@ type worker struct {
 	desired, received *corev1.Pod
 	record            pod.Record
 	deleting          bool
-	deletedAt         moment
+	deletedAt         simTime
 	finished          bool
 
 	busy       int           // batches and pulls in flight
 	starts     []plan.Action // the current batch's unfinished starts, in planned order
 	diskFailed bool          // a flush has failed since the last plan that began with a working disk
-	failure    error         // of the last flush
+	flushErr   error         // of the last flush
 
 	// The input and output of the last plan that had a fresh status.
 	input    plan.Input
@@ -71,7 +71,7 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Record, observed pod.Observation) {
 	k := &worker{a: o.a, uid: p.UID, desired: p, received: o.w.injector.effective(p, rec.Stop != nil), record: rec, deleting: rec.Deletion() != nil}
 	o.a.workers[p.UID] = k
-	if o.a.added == p.UID && len(observed.Sandboxes)+len(observed.Containers) > 0 { // it runs without a record
+	if o.a.lastAddedPod == p.UID && len(observed.Sandboxes)+len(observed.Containers) > 0 { // it runs without a record
 		o.w.oracle.recordLost(o.w.oracle.pod(p.UID))
 	}
 	if u := o.w.updates; u != nil {
@@ -106,13 +106,13 @@ func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 }
 
 func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
-	if u := o.w.updates; u != nil && u.checks.decided(k.uid, nil) && req.Reason == "Replaced" {
+	if u := o.w.updates; u != nil && u.checks.recordStopDecision(k.uid, nil) && req.Reason == "Replaced" {
 		u.checks.checkSuccessorCanStart(pod.KeyOf(k.pod()))
 	}
 	if req.Delete && !k.deleting {
 		k.deleting, k.deletedAt = true, o.w.now
 	}
-	if grace, asked := o.w.user.gracePeriods[pod.KeyOf(k.pod())]; asked {
+	if grace, requested := o.w.user.gracePeriods[pod.KeyOf(k.pod())]; requested {
 		req.GraceSeconds = &grace
 	}
 }
@@ -130,7 +130,7 @@ func (o *observedWorkers) plan(in plan.Input) plan.Plan {
 		if !in.Observed.TakenAt.Equal(k.input.Observed.TakenAt) {
 			o.w.logf("%s: sees %s", k.uid, formatObservation(o.w, in.Observed))
 		}
-		k.input, k.lastPlan, k.diskFailed = in, next, k.failure != nil
+		k.input, k.lastPlan, k.diskFailed = in, next, k.flushErr != nil
 	}
 	k.record = in.Record
 	o.w.oracle.checkPlan(k, in, next)
@@ -156,9 +156,9 @@ func (o *observedWorkers) PutRecord(uid types.UID, rec pod.Record) error {
 
 func (o *observedWorkers) Sync(uid types.UID) error {
 	k := o.a.workers[uid]
-	k.failure = o.a.scheduler.await(context.Background(), func(_ *scope, reply func(error)) { o.w.disk.sync(reply) })
-	k.diskFailed = k.diskFailed || k.failure != nil
-	return k.failure
+	k.flushErr = o.a.scheduler.await(context.Background(), func(_ *callScope, reply func(error)) { o.w.disk.sync(reply) })
+	k.diskFailed = k.diskFailed || k.flushErr != nil
+	return k.flushErr
 }
 
 // Publish implements podworkers.Sink.

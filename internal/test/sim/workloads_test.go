@@ -49,7 +49,7 @@ type workloads struct {
 	// complete holds the Jobs whose completion is in the state file, by image.
 	complete map[string]bool
 	// stateLostAt is when the state file was last lost. Running pods are then updated to the newest version on adoption.
-	stateLostAt moment
+	stateLostAt simTime
 	edits       int
 }
 
@@ -150,11 +150,11 @@ func (u *workloads) heal() {
 	u.apply()
 	// A fault that outlasts the edit, such as a call that an outage cut off, can make this rollout miss its deadline.
 	// The rollback is then correct, and the author applies another version.
-	troubled := func(uid types.UID) bool {
+	hasActiveFault := func(uid types.UID) bool {
 		p := u.w.oracle.pod(uid)
 		return strings.HasPrefix(p.key.Name, "web-") && p.faultsUntil > u.w.now
 	}
-	if slices.ContainsFunc(u.w.oracle.order, troubled) {
+	if slices.ContainsFunc(u.w.oracle.order, hasActiveFault) {
 		u.w.after(convergenceBound/3, func() {
 			if u.rolledBack {
 				u.web = u.web.DeepCopy()
@@ -281,7 +281,7 @@ func (u *workloads) checkConverged() {
 	if state := string(u.w.disk.notes[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not finished: %s", state)
 	}
-	if state := string(u.w.disk.notes[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
+	if state := string(u.w.disk.notes[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// moment is monotonic virtual time since the start of the history.
-type moment = time.Duration
+// simTime is monotonic virtual time since the start of the history.
+type simTime = time.Duration
 
 // epoch is the node's initial wall clock time.
 var epoch = time.Date(2031, 5, 4, 3, 2, 1, 0, time.UTC)
@@ -27,46 +27,46 @@ const maxWakesPerSecond = 500
 type world struct {
 	rng *rand.Rand
 
-	now    moment
-	seq    uint64
-	events eventHeap
-	steps  int
-	second moment // start of the one-second window in which wakes are counted
-	wakes  int
+	now             simTime
+	seq             uint64
+	events          eventHeap
+	steps           int
+	wakeWindowStart simTime // start of the one-second window in which wakes are counted
+	wakes           int
 
 	clockOffset time.Duration // sum of all wall clock steps
-	jumps       []moment      // times of those steps
+	clockSteps  []simTime     // times of those steps
 	boots       int
-	booted      moment
+	booted      simTime
 
-	node      *nodeModel
-	disk      *disk
-	agent     *agent // nil while it is down
-	gen       int    // generation of the agent process
-	user      *user
-	oracle    *oracle
-	chaos     *chaos
-	logs      *logs      // nil in most histories
-	injector  *injector  // likewise
-	rollouts  *rollouts  // likewise
-	workloads *workloads // likewise
-	storage   *storage   // likewise
-	csi       *csiNode   // likewise
-	updates   *updates   // likewise
-	commands  *commands  // likewise
-	cluster   *cluster   // likewise
+	node            *nodeModel
+	disk            *disk
+	agent           *agent // nil while it is down
+	agentGeneration int    // generation of the agent process
+	user            *user
+	oracle          *oracle
+	chaos           *chaos
+	logs            *logs      // nil in most histories
+	injector        *injector  // likewise
+	rollouts        *rollouts  // likewise
+	workloads       *workloads // likewise
+	storage         *storage   // likewise
+	csi             *csiNode   // likewise
+	updates         *updates   // likewise
+	commands        *commands  // likewise
+	cluster         *cluster   // likewise
 
-	sent  map[string]bool // the kinds of events that the pod manager received
-	lines []string        // the tail of the transcript
-	hash  uint32          // of the whole transcript
+	sentEvents map[string]bool // the kinds of events that the pod manager received
+	lines      []string        // the tail of the transcript
+	hash       uint32          // of the whole transcript
 }
 
 // violation is the panic value for a violated invariant.
 type violation struct{ text string }
 
 func newWorld(seed uint64) *world {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sent: map[string]bool{}} //nolint:gosec // a history has to be repeatable
-	w.node = &nodeModel{w: w, names: map[string]string{}, starts: map[string]int{}, present: map[string]bool{}, pulled: map[string]bool{}}
+	w := &world{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a history has to be repeatable
+	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
 	w.disk = &disk{w: w}
 	w.disk.lose()
 	w.user = &user{w: w, desired: map[types.NamespacedName]*manifest{}}
@@ -76,7 +76,7 @@ func newWorld(seed uint64) *world {
 }
 
 // at schedules f for time t.
-func (w *world) at(t moment, f func()) {
+func (w *world) at(t simTime, f func()) {
 	w.seq++
 	heap.Push(&w.events, event{at: max(t, w.now), seq: w.seq, run: f})
 }
@@ -84,7 +84,7 @@ func (w *world) at(t moment, f func()) {
 func (w *world) after(d time.Duration, f func()) { w.at(w.now+d, f) }
 
 // run processes events up to the given time, and checks the invariants after each.
-func (w *world) run(until moment) {
+func (w *world) run(until simTime) {
 	for len(w.events) > 0 && w.events[0].at <= until {
 		e := heap.Pop(&w.events).(event)
 		w.now = e.at
@@ -98,8 +98,8 @@ func (w *world) run(until moment) {
 
 // countWakeup counts a timer wake-up of the agent.
 func (w *world) countWakeup() {
-	if w.now-w.second > time.Second {
-		w.second, w.wakes = w.now, 0
+	if w.now-w.wakeWindowStart > time.Second {
+		w.wakeWindowStart, w.wakes = w.now, 0
 	}
 	if w.wakes++; w.wakes > maxWakesPerSecond {
 		w.violate("INV-22", "the agent spins: %d timers within a second", w.wakes)
@@ -113,9 +113,9 @@ func (w *world) timestamp() pod.Timestamp {
 
 func (w *world) wall() time.Time { return epoch.Add(w.now + w.clockOffset) }
 
-// jumped reports whether the wall clock stepped in an interval.
-func (w *world) jumped(from, to moment) bool {
-	return slices.ContainsFunc(w.jumps, func(at moment) bool { return from <= at && at <= to })
+// clockStepped reports whether the wall clock stepped in an interval.
+func (w *world) clockStepped(from, to simTime) bool {
+	return slices.ContainsFunc(w.clockSteps, func(at simTime) bool { return from <= at && at <= to })
 }
 
 // monotonic returns the monotonic time, which observations use.
@@ -155,7 +155,7 @@ func (w *world) between(low, high time.Duration) time.Duration {
 func pick[T any](w *world, list []T) T { return list[w.rng.IntN(len(list))] }
 
 type event struct {
-	at  moment
+	at  simTime
 	seq uint64
 	run func()
 }

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	readyWait   = 60 * time.Second
-	pollPeriod  = 20 * time.Millisecond
-	savedName   = "rig.json"
-	messageSize = 16 << 20
+	readyWait     = 60 * time.Second
+	pollPeriod    = 20 * time.Millisecond
+	stateFileName = "rig.json"
+	messageSize   = 16 << 20
 )
 
 // Containerd is a private containerd instance. Only Endpoint, Address and Dial are safe for concurrent use.
@@ -60,7 +60,7 @@ func Start(ctx context.Context, o Options) (*Containerd, error) {
 		return nil, err
 	}
 	l := layout(o.Dir)
-	if _, err := os.Stat(l.file(savedName)); err == nil {
+	if _, err := os.Stat(l.file(stateFileName)); err == nil {
 		return nil, fmt.Errorf("cannot start containerd in %s: an instance already exists; open or stop it", o.Dir)
 	}
 	c := &Containerd{layout: l, saved: savedState{Flavor: o.Flavor, Binaries: found, HadCgroups: len(defaultCgroups()) > 0}}
@@ -79,7 +79,7 @@ func Start(ctx context.Context, o Options) (*Containerd, error) {
 
 // Open loads the running or stopped instance in dir, which another process may have started.
 func Open(dir string) (*Containerd, error) {
-	data, err := os.ReadFile(filepath.Join(dir, savedName))
+	data, err := os.ReadFile(filepath.Join(dir, stateFileName))
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the containerd instance in %s: %w", dir, err)
 	}
@@ -155,7 +155,7 @@ func (c *Containerd) save() error {
 	if err != nil {
 		return fmt.Errorf("cannot encode the instance's description: %w", err)
 	}
-	if err := os.WriteFile(c.layout.file(savedName), data, 0o600); err != nil {
+	if err := os.WriteFile(c.layout.file(stateFileName), data, 0o600); err != nil {
 		return fmt.Errorf("cannot write the instance's description: %w", err)
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // Sweep stops the owned instances under dir whose owner has died: a test that is killed, for example by its timeout,
 // stops nothing itself.
 func Sweep(ctx context.Context, dir string) error {
-	paths, err := filepath.Glob(filepath.Join(dir, "*", savedName))
+	paths, err := filepath.Glob(filepath.Join(dir, "*", stateFileName))
 	if err != nil {
 		return err
 	}

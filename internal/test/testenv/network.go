@@ -36,7 +36,7 @@ func pickNetwork(ctx context.Context) (network, error) {
 			continue
 		}
 		n := network{Bridge: fmt.Sprintf(bridgePrefix+"%08x", rand.Uint32()), Subnet: prefix.String()}
-		others, err := n.othersExist()
+		others, err := n.otherBridgesExist()
 		if err != nil {
 			return network{}, err
 		}
@@ -48,9 +48,9 @@ func pickNetwork(ctx context.Context) (network, error) {
 	return network{}, errors.New("cannot find a free subnet in 10.192.0.0 to 10.251.255.0")
 }
 
-// othersExist reports whether another instance has a bridge. A bridge is created before its instance's portmap rules,
+// otherBridgesExist reports whether another instance has a bridge. A bridge is created before its instance's portmap rules,
 // and also removed before them.
-func (n network) othersExist() (bool, error) {
+func (n network) otherBridgesExist() (bool, error) {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return false, fmt.Errorf("cannot list the machine's network interfaces: %w", err)
@@ -118,7 +118,7 @@ func (n network) removePortmapChains(ctx context.Context) error {
 		if len(portmapChains(ctx)) == 0 {
 			return nil
 		}
-		others, err := n.othersExist()
+		others, err := n.otherBridgesExist()
 		if err != nil || others {
 			return err
 		}

@@ -109,7 +109,7 @@ func (p *Proxy) handle(_ any, client grpc.ServerStream) error {
 	if err := p.runHook(method, Before); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(forwarded(ctx))
+	ctx, cancel := context.WithCancel(withForwardedHeaders(ctx))
 	defer cancel()
 	stream, err := p.target.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
 	if err != nil {
@@ -164,9 +164,9 @@ func (rawCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	return nil
 }
 
-// forwarded carries the client's headers over to the runtime: containerd reads
+// withForwardedHeaders carries the client's headers over to the runtime: containerd reads
 // its namespace from them.
-func forwarded(ctx context.Context) context.Context {
+func withForwardedHeaders(ctx context.Context) context.Context {
 	headers, ok := metadata.FromIncomingContext(ctx)
 	if !ok {
 		return ctx

@@ -27,12 +27,12 @@ type Registry struct {
 	served  chan struct{}
 
 	mu    sync.Mutex // guards rules and pulls, never held while responding
-	rules map[string]rule
+	rules map[string]repositoryFaults
 	pulls map[string]int
 }
 
-// rule holds the faults of one repository, such as "busybox".
-type rule struct {
+// repositoryFaults holds the faults of one repository, such as "busybox".
+type repositoryFaults struct {
 	hidden   bool
 	user     string
 	password string
@@ -50,7 +50,7 @@ func NewRegistry(ctx context.Context) (*Registry, error) {
 	r := &Registry{
 		address: listener.Addr().String(),
 		store:   registry.New(registry.Logger(log.New(io.Discard, "", 0))),
-		rules:   map[string]rule{},
+		rules:   map[string]repositoryFaults{},
 		pulls:   map[string]int{},
 	}
 	r.serve(listener)
@@ -97,37 +97,41 @@ func (r *Registry) Push(ctx context.Context, ref string, image v1.Image) (string
 	if err != nil {
 		return "", fmt.Errorf("cannot push image %q: %w", ref, err)
 	}
-	if err := remote.Write(tag, image, remote.WithContext(ctx), remote.WithTransport(direct{r.store})); err != nil {
+	if err := remote.Write(tag, image, remote.WithContext(ctx), remote.WithTransport(handlerTransport{r.store})); err != nil {
 		return "", fmt.Errorf("cannot push image %q: %w", ref, err)
 	}
 	return full, nil
 }
 
 // Hide makes every image of a repository unknown (404) until Show.
-func (r *Registry) Hide(repository string) { r.change(repository, func(u *rule) { u.hidden = true }) }
+func (r *Registry) Hide(repository string) {
+	r.change(repository, func(u *repositoryFaults) { u.hidden = true })
+}
 
 // Show undoes Hide.
-func (r *Registry) Show(repository string) { r.change(repository, func(u *rule) { u.hidden = false }) }
+func (r *Registry) Show(repository string) {
+	r.change(repository, func(u *repositoryFaults) { u.hidden = false })
+}
 
 // Protect requires basic authentication for a repository.
 func (r *Registry) Protect(repository, user, password string) {
-	r.change(repository, func(u *rule) { u.user, u.password = user, password })
+	r.change(repository, func(u *repositoryFaults) { u.user, u.password = user, password })
 }
 
 // Delay adds latency to each blob request of a repository.
 func (r *Registry) Delay(repository string, delay time.Duration) {
-	r.change(repository, func(u *rule) { u.delay = delay })
+	r.change(repository, func(u *repositoryFaults) { u.delay = delay })
 }
 
 // Throttle limits the rate of each blob download of a repository, including throttled ones in progress. Zero removes
 // the limit.
 func (r *Registry) Throttle(repository string, bytesPerSecond int) {
-	r.change(repository, func(u *rule) { u.speed = bytesPerSecond })
+	r.change(repository, func(u *repositoryFaults) { u.speed = bytesPerSecond })
 }
 
 // Stall blocks a repository's blob downloads until Resume, including throttled ones in progress.
 func (r *Registry) Stall(repository string) {
-	r.change(repository, func(u *rule) {
+	r.change(repository, func(u *repositoryFaults) {
 		if u.stalled == nil {
 			u.stalled = make(chan struct{})
 		}
@@ -136,7 +140,7 @@ func (r *Registry) Stall(repository string) {
 
 // Resume unblocks stalled downloads.
 func (r *Registry) Resume(repository string) {
-	r.change(repository, func(u *rule) {
+	r.change(repository, func(u *repositoryFaults) {
 		if u.stalled != nil {
 			close(u.stalled)
 			u.stalled = nil
@@ -152,7 +156,7 @@ func (r *Registry) Pulls(ref string) int {
 	return r.pulls[ref]
 }
 
-func (r *Registry) change(repository string, set func(*rule)) {
+func (r *Registry) change(repository string, set func(*repositoryFaults)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	u := r.rules[repository]
@@ -184,12 +188,12 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	if kind == "blobs" && u.speed > 0 {
-		w = &slowWriter{ResponseWriter: w, ctx: req.Context(), rule: func() rule { return r.ruleOf(repository) }}
+		w = &slowWriter{ResponseWriter: w, ctx: req.Context(), rule: func() repositoryFaults { return r.ruleOf(repository) }}
 	}
 	r.store.ServeHTTP(w, req)
 }
 
-func (r *Registry) ruleOf(repository string) rule {
+func (r *Registry) ruleOf(repository string) repositoryFaults {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.rules[repository]
@@ -203,14 +207,14 @@ type slowWriter struct {
 	http.ResponseWriter
 
 	ctx  context.Context //nolint:containedctx // of the request
-	rule func() rule
+	rule func() repositoryFaults
 }
 
 // Write implements [io.Writer].
 func (s *slowWriter) Write(body []byte) (sent int, err error) {
 	for sent < len(body) {
 		u := s.rule()
-		if !pauseBlob(s.ctx, rule{stalled: u.stalled, delay: slowPeriod}) {
+		if !pauseBlob(s.ctx, repositoryFaults{stalled: u.stalled, delay: slowPeriod}) {
 			return sent, s.ctx.Err()
 		}
 		piece := len(body) - sent
@@ -230,7 +234,7 @@ func (s *slowWriter) Write(body []byte) (sent int, err error) {
 }
 
 // pauseBlob applies a rule's stall and delay, and reports whether the client is still connected.
-func pauseBlob(ctx context.Context, u rule) bool {
+func pauseBlob(ctx context.Context, u repositoryFaults) bool {
 	if u.stalled != nil {
 		select {
 		case <-u.stalled:
@@ -265,11 +269,11 @@ func parsePath(path string) (repository, kind, ref string) {
 	return strings.Join(parts[:last-1], "/"), parts[last-1], parts[last]
 }
 
-// direct calls a handler in process, so that pushes bypass the rules and the pull count.
-type direct struct{ handler http.Handler }
+// handlerTransport calls a handler in process, so that pushes bypass the rules and the pull count.
+type handlerTransport struct{ handler http.Handler }
 
 // RoundTrip implements [http.RoundTripper].
-func (d direct) RoundTrip(req *http.Request) (*http.Response, error) {
+func (d handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	inbound := req.Clone(req.Context())
 	if inbound.Body == nil {
 		inbound.Body = http.NoBody

@@ -15,7 +15,7 @@ import (
 const twoSlotProgram = "nodelet.dev/nodelet/internal/test/twoslot"
 
 // TwoSlot compiles the twoslot server, and returns a function that builds its image for a version. The server listens
-// on port 8080 and shares /handover with the other slot.
+// on port 8080 and shares /handover with the other hot-upgrade slot.
 func TwoSlot(ctx context.Context, into string) (func(version string) (v1.Image, error), error) {
 	path := filepath.Join(into, "twoslot")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, twoSlotProgram)

@@ -76,16 +76,16 @@ func version(name string) int64 {
 
 // serve runs one slot. With ColdUpgrade, neither version variable is set and it always serves.
 func serve(ctx context.Context, address, dir string) error {
-	own, other := version("SIDECARSET_VERSION"), version("SIDECARSET_VERSION_ALT")
-	_, slotted := os.LookupEnv("SIDECARSET_VERSION")
-	if slotted && (own == 0 || other > own) { // the empty slot, or a restarted old slot
+	slotVersion, peerVersion := version("SIDECARSET_VERSION"), version("SIDECARSET_VERSION_ALT")
+	_, isSlot := os.LookupEnv("SIDECARSET_VERSION")
+	if isSlot && (slotVersion == 0 || peerVersion > slotVersion) { // the empty slot, or a restarted old slot
 		return idle(ctx)
 	}
-	listener, err := takeOver(ctx, address, dir, other > 0)
+	listener, err := takeOver(ctx, address, dir, peerVersion > 0)
 	if err != nil {
 		return err
 	}
-	s := &server{listener: listener, line: fmt.Sprintf("version %s, number %d\n", os.Getenv("TWOSLOT_VERSION"), own)}
+	s := &server{listener: listener, line: fmt.Sprintf("version %s, number %d\n", os.Getenv("TWOSLOT_VERSION"), slotVersion)}
 	var wg sync.WaitGroup
 	wg.Go(s.accept)
 	if err := markReady(); err != nil {

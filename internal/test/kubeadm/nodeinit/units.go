@@ -32,7 +32,7 @@ exec kubelet $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $KUBELET_KUBEADM_ARGS
 // unit is a service with Restart=always. The supervisor's loop owns its fields.
 type unit struct {
 	name, command string
-	wanted        bool
+	shouldRun     bool
 	pid           int
 	exited        time.Time
 }
@@ -85,7 +85,7 @@ func supervise() error {
 
 func (all units) restartExited() (err error) {
 	for _, u := range all {
-		if u.wanted && time.Since(u.exited) >= restartDelay {
+		if u.shouldRun && time.Since(u.exited) >= restartDelay {
 			err = errors.Join(err, u.start())
 		}
 	}
@@ -146,7 +146,7 @@ func (all units) serve(conn net.Conn) error {
 }
 
 func (u *unit) start() error {
-	u.wanted = true
+	u.shouldRun = true
 	if u.pid != 0 {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (u *unit) start() error {
 }
 
 func (all units) stop(u *unit) error {
-	u.wanted = false
+	u.shouldRun = false
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		if u.pid == 0 {
 			break
