@@ -14,13 +14,13 @@ func TestFeatures(t *testing.T) {
 		files []string
 		want  Features
 	}{
-		"none":        {nil, Features{}},
-		"both":        {[]string{"memory.stat", "init.scope/pids.max", "system.slice/memory.oom.group", "system.slice/memory.swap.max"}, Features{OOMGroup: true, Swap: true}},
-		"no swap":     {[]string{"system.slice/memory.oom.group", "system.slice/memory.max"}, Features{OOMGroup: true}},
-		"slows down":  {[]string{"system.slice/memory.high"}, Features{High: true}},
-		"reserves":    {[]string{"system.slice/memory.min", "system.slice/memory.low"}, Features{Reserve: true}},
-		"half of it":  {[]string{"system.slice/memory.low"}, Features{}},
-		"of the root": {[]string{"memory.oom.group", "memory.swap.max", "init.scope/pids.max"}, Features{}},
+		"none":               {nil, Features{}},
+		"OOM group, swap":    {[]string{"memory.stat", "init.scope/pids.max", "system.slice/memory.oom.group", "system.slice/memory.swap.max"}, Features{OOMGroup: true, Swap: true}},
+		"no swap":            {[]string{"system.slice/memory.oom.group", "system.slice/memory.max"}, Features{OOMGroup: true}},
+		"memory.high":        {[]string{"system.slice/memory.high"}, Features{High: true}},
+		"memory.min and low": {[]string{"system.slice/memory.min", "system.slice/memory.low"}, Features{Reserve: true}},
+		"only memory.low":    {[]string{"system.slice/memory.low"}, Features{}},
+		"root cgroup":        {[]string{"memory.oom.group", "memory.swap.max", "init.scope/pids.max"}, Features{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			top := t.TempDir()

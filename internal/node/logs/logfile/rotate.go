@@ -67,7 +67,7 @@ func (r *Rotator) recreate(ctx context.Context, path string) error {
 		_ = os.Remove(dir) // succeeds only if empty
 		return fmt.Errorf("cannot recreate the log %s: %w", path, err)
 	}
-	return r.stepDone("brought back")
+	return r.stepDone("recreated")
 }
 
 // rotate renames the current file and has the runtime reopen the log. Until then it writes to the renamed file, so
@@ -93,7 +93,7 @@ func (r *Rotator) rotate(ctx context.Context, path string) error {
 
 // undo reverts the rename, unless the runtime created a new file despite reporting an error.
 func (r *Rotator) undo(path, to string, cause error) error {
-	if err := r.stepDone("refused"); err != nil {
+	if err := r.stepDone("reopen failed"); err != nil {
 		return err
 	}
 	if err := renameNoReplace(to, path); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -187,7 +187,7 @@ func TestCrashBeforeUndo(t *testing.T) {
 	crash := errors.New("crash")
 	r := c.rotator(rotationTime(0))
 	c.reopenErr, r.afterStep = errors.New("the runtime is busy"), func(step string) error {
-		if step == "refused" {
+		if step == "reopen failed" {
 			return crash
 		}
 		return nil
