@@ -228,11 +228,11 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 			return false
 		}
 		usage = now
-		return limits.missing(now) > 0
+		return limits.bytesToLowThreshold(now) > 0
 	}
 	failed := removed.remove(ctx, snapshot.Removable(), removedForSpace, needsSpace)
 	if err == nil && ctx.Err() == nil && needsSpace() {
-		missing := limits.missing(usage)
+		missing := limits.bytesToLowThreshold(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s remain to be freed to reach %d%% usage of the image file system, "+
 			"and all remaining images are in use; delete other files or pods",
 			printable.Bytes(missing), printable.Bytes(goal), limits.LowPercent)

@@ -40,11 +40,11 @@ func (l gcLimits) ToFree(fs host.FileSystem) int64 {
 	if fs.Total == 0 || l.HighPercent >= 100 || usedPercent(fs) < l.HighPercent {
 		return 0
 	}
-	return l.missing(fs)
+	return l.bytesToLowThreshold(fs)
 }
 
-// missing returns the number of bytes to free to reach LowPercent.
-func (l gcLimits) missing(fs host.FileSystem) int64 {
+// bytesToLowThreshold returns the number of bytes to free to reach LowPercent.
+func (l gcLimits) bytesToLowThreshold(fs host.FileSystem) int64 {
 	return max(0, int64(fs.Total)*int64(100-l.LowPercent)/100-int64(fs.Free))
 }
 

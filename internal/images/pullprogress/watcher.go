@@ -88,17 +88,17 @@ func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 
 // Subscribe subscribes to the notices for an image until end is called.
 func (w *Watcher) Subscribe(image string, notify NotifyFunc) (end func()) {
-	name, own := fullName(image), &subscriber{image, notify}
+	name, sub := fullName(image), &subscriber{image, notify}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.subscribers[name] == nil {
 		w.subscribers[name] = map[*subscriber]bool{}
 	}
-	w.subscribers[name][own] = true
+	w.subscribers[name][sub] = true
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.subscribers[name], own)
+		delete(w.subscribers[name], sub)
 		if len(w.subscribers[name]) == 0 {
 			delete(w.subscribers, name)
 		}
@@ -166,7 +166,7 @@ func (w *Watcher) pollWhileActive(ctx context.Context) (err error) {
 			return nil
 		case <-ticker.C:
 		}
-		since := w.since()
+		since := w.startTimes()
 		if len(since) == 0 {
 			return nil
 		}
@@ -195,7 +195,7 @@ func (w *Watcher) poll(ctx context.Context, source *Source, since map[string]tim
 	return (*source).Poll(ctx, since)
 }
 
-func (w *Watcher) since() map[string]time.Time {
+func (w *Watcher) startTimes() map[string]time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := map[string]time.Time{}
@@ -236,8 +236,8 @@ func (w *Watcher) advance(samples map[string]Sample, now time.Time) (out []deliv
 			f.stalled = nil
 		}
 		for _, n := range notices {
-			for own := range maps.Keys(w.subscribers[name]) {
-				out = append(out, delivery{own, n, name})
+			for sub := range maps.Keys(w.subscribers[name]) {
+				out = append(out, delivery{sub, n, name})
 			}
 		}
 	}

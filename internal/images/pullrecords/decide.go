@@ -70,8 +70,8 @@ type Request struct {
 type Decision struct {
 	// Use means that the local image may be used. Otherwise the pod must pull it.
 	Use bool
-	// Learn are credentials to add to the record, because either their Secret or their hash matched.
-	Learn []Credential
+	// ToRecord are credentials to add to the record, because either their Secret or their hash matched.
+	ToRecord []Credential
 }
 
 // maxCredentials limits the credentials per image and repository. At the limit, only the hash can match.
@@ -94,7 +94,7 @@ func Decide(q Request) Decision {
 	}
 	for _, have := range q.Credentials {
 		if use, toRecord := access.admits(have); use {
-			return Decision{Use: true, Learn: toRecord}
+			return Decision{Use: true, ToRecord: toRecord}
 		}
 	}
 	return Decision{}

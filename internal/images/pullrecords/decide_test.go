@@ -79,7 +79,7 @@ func TestDecide(t *testing.T) {
 			if tc.policy != "" {
 				q.Policy = tc.policy
 			}
-			require.Equal(t, Decision{Use: tc.allowed, Learn: tc.toRecord}, Decide(q))
+			require.Equal(t, Decision{Use: tc.allowed, ToRecord: tc.toRecord}, Decide(q))
 		})
 	}
 }

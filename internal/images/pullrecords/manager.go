@@ -98,7 +98,7 @@ func (k *Manager) MayUse(ref string, q Request) bool {
 	}
 	k.mu.Unlock()
 	a := Decide(q)
-	for _, c := range a.Learn {
+	for _, c := range a.ToRecord {
 		if err := k.put(ref, q.Image, &c); err != nil {
 			klog.ErrorS(err, "Cannot record that a pod may use an image", "image", q.Image)
 		}
