@@ -14,11 +14,11 @@ const (
 	DNSNamespace = metav1.NamespaceSystem
 )
 
-// dnsOffset is the conventional position of the DNS server in the range of Services.
+// dnsOffset is the conventional position of the DNS server in the Service CIDR.
 const dnsOffset = 10
 
-// DNSAddress chooses the DNS server's address from the start of the range. agent is "" for the machine's
-// usual agent. Others begin at another offset, because a stopped agent's address does not look taken.
+// DNSAddress chooses the DNS server's address from the start of the Service CIDR. agent is "" for the default agent.
+// Additional agents on the host begin at another offset, because a stopped agent's address appears to be free.
 func DNSAddress(list []Service, r Ranges, agent string, taken func(netip.Addr) bool) (netip.Addr, bool) {
 	size := uint32(1)<<min(32-r.ClusterIPs.Bits(), 24) - 2 // without the first and the last
 	begin := uint32(dnsOffset - 1)
