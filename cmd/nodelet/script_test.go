@@ -33,7 +33,7 @@ const scriptTimeout = 5 * time.Minute
 
 func TestMain(m *testing.M) {
 	testenv.EnterOwnNetwork()
-	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "ask": ask})
+	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "httpget": httpGetMain})
 }
 
 // TestScripts runs the command-line tests in testdata/script. In addition to the
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 //	fakecri                       a CRI runtime in memory at $CRI
 //	await REGEXP PROGRAM ARG...   wait until the output matches
 //	replace FILE OLD NEW          edit a file
-//	ask WHERE PATH                GET from an agent's run directory or host:port
+//	httpget ADDRESS PATH          GET from an agent's run directory or host:port
 //	address VARIABLE [held]       a free loopback address, or one that is in use
 //	                              until `release`; its port is in VARIABLE_PORT
 //	collector                     an OTLP collector at $OTLP
@@ -71,7 +71,7 @@ func runScripts(t *testing.T, dir string) {
 			})
 			e.Setenv("SHORT", short)
 			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.NoBus(short)) // keeps test agents off the host's D-Bus
-			e.Values[heldKey{}], e.Values[tracesKey{}] = new(net.Listener), &traces{}
+			e.Values[listenerKey{}], e.Values[tracesKey{}] = new(net.Listener), &traces{}
 			e.Setenv("CRI", "unix://"+filepath.Join(short, "cri.sock"))
 			return nil
 		},
@@ -129,22 +129,22 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// ask replaces curl in scripts. It prints the response to a GET request, and exits with 1 unless the status is 200.
-func ask() {
+// httpGetMain replaces curl in scripts. It prints the response to a GET request, and exits with 1 unless the status is 200.
+func httpGetMain() {
 	if err := httpGet(context.Background(), os.Args[1], os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func httpGet(ctx context.Context, where, path string) error {
-	client := newClient(where).http
-	if strings.Contains(where, ":") {
+func httpGet(ctx context.Context, address, path string) error {
+	client := newClient(address).http
+	if strings.Contains(address, ":") {
 		client = http.DefaultClient
 	} else {
-		where = "nodelet"
+		address = "nodelet"
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+where+path, http.NoBody)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, http.NoBody)
 	if err != nil {
 		return err
 	}
@@ -159,8 +159,8 @@ func httpGet(ctx context.Context, where, path string) error {
 	return errors.Join(err, resp.Body.Close())
 }
 
-// heldKey is the script value key of the listener that occupies an address.
-type heldKey struct{}
+// listenerKey is the script value key of the listener that occupies an address.
+type listenerKey struct{}
 
 // reserve sets a variable to a loopback address.
 func reserve(ts *testscript.TestScript, neg bool, args []string) {
@@ -175,20 +175,20 @@ func reserve(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(l.Close())
 		return
 	}
-	held, ok := ts.Value(heldKey{}).(*net.Listener)
+	listener, ok := ts.Value(listenerKey{}).(*net.Listener)
 	if !ok {
 		ts.Fatalf("cannot store the listener")
 	}
-	*held = l
+	*listener = l
 }
 
 // release closes the listener that occupies an address.
 func release(ts *testscript.TestScript, neg bool, args []string) {
-	held, ok := ts.Value(heldKey{}).(*net.Listener)
-	if neg || len(args) > 0 || !ok || *held == nil {
+	listener, ok := ts.Value(listenerKey{}).(*net.Listener)
+	if neg || len(args) > 0 || !ok || *listener == nil {
 		ts.Fatalf("usage: release, after address VARIABLE held")
 	}
-	ts.Check((*held).Close())
+	ts.Check((*listener).Close())
 }
 
 // traces is an OTLP collector that writes each span as a line.

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// swapScenarios change an image at each point of a pod's lifecycle.
-func swapScenarios() []scenario {
+// inPlaceUpdateScenarios change an image at each point of a pod's lifecycle.
+func inPlaceUpdateScenarios() []scenario {
 	return slices.Concat(
 		forEachPolicy("swap while running", swapRunning),
 		forEachPolicy("swap while initializing", swapWhileInitializing),

@@ -323,7 +323,7 @@ func (s *scenarioT) awaitEvent(text string) {
 	})
 }
 
-// seenPhases returns the observed phases of an instance.
+// seenPhases returns the observed phases of the pod with this UID.
 func (s *scenarioT) seenPhases(uid types.UID) []corev1.PodPhase {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -391,7 +391,7 @@ const anyPolicy = " (always|onfailure|never)$"
 func (runner *scenarioRunner) runAll(t *testing.T) {
 	t.Helper()
 	t.Run("lifecycle", func(t *testing.T) {
-		runner.run(t, slices.Concat(swapScenarios(), initScenarios(), sidecarScenarios(), hookScenarios(), terminationScenarios(), restartAllScenarios(), orderScenarios()))
+		runner.run(t, slices.Concat(inPlaceUpdateScenarios(), initScenarios(), sidecarScenarios(), hookScenarios(), terminationScenarios(), restartAllScenarios(), orderScenarios()))
 		runner.n.removeAllPods()
 	})
 	t.Run("agent", func(t *testing.T) {

@@ -59,14 +59,14 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	if c == nil {
 		return list
 	}
-	held := checkRootDir(m, c.RootDirectory)
-	list = append(list, checkServices(m, c.Services.Off()), held.result)
+	rootDirLock := checkRootDir(m, c.RootDirectory)
+	list = append(list, checkServices(m, c.Services.Off()), rootDirLock.result)
 	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
 	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownLevels())))
 	list = append(list, checkDisk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
 	list = append(list, checkCluster(ctx, m, c)...)
-	return append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, held.pid, r.sandboxes))
+	return append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, rootDirLock.pid, r.sandboxes))
 }
 
 func ok(name, format string, args ...any) Result {
