@@ -87,9 +87,10 @@ func TestRealRestart(t *testing.T) {
 			touch()
 			p = n.await("two", "both were swapped", func(p *corev1.Pod) bool { return restarts(p, "b") == 3 && isReady(p) })
 			require.Empty(t, conditionOf(&p, status.SwapPending))
-			require.JSONEq(t, `{"a": "nodelet.local/busybox:1", "b": "nodelet.local/busybox:1"}`, p.Annotations[pod.GoodImagesAnnotation])
 			n.apply("two", twoContainerPod)
 			p = n.await("two", "both were reverted", func(p *corev1.Pod) bool { return restarts(p, "b") == 4 && isReady(p) })
+			// Only this swap is sure to start from ready containers, which a rollback target requires.
+			require.JSONEq(t, `{"a": "nodelet.local/busybox:2", "b": "nodelet.local/busybox:2"}`, p.Annotations[pod.GoodImagesAnnotation])
 			require.Equal(t, first.Status.PodIP, p.Status.PodIP)
 			require.Equal(t, first.UID, p.UID)
 		})
