@@ -108,7 +108,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 		c.Hooks = &HookRunner{Execer: client, Event: c.Sink.Event}
 	}
 	manager := volumes.New(volumes.Options{
-		Root: c.RootDir, Objects: objects.NewHolder(),
+		Root: c.RootDir, Objects: objects.NewCache(),
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, info)
 		},

@@ -80,7 +80,7 @@ func TestRealPullErrors(t *testing.T) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
 			registry := registryWith(t, "shop/private:1", "shop/hidden:1")
-			registry.Protect("shop/private", "user", "secret")
+			registry.RequireAuth("shop/private", "user", "secret")
 			registry.Hide("shop/hidden")
 			var listen net.ListenConfig
 			closed, err := listen.Listen(t.Context(), "tcp", "127.0.0.1:0")

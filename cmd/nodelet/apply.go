@@ -69,7 +69,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		warnings := printProblems(cmd, inputs)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
-			Undo: f.undo, Failing: failingHooks(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath),
+			Undo: f.undo, IsHookFailing: failingHooks(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath),
 		})
 		if err == nil {
 			err = errors.Join(admitSidecarSets(cmd, plan), admitObjects(&l.Config, inputs, plan))

@@ -23,12 +23,12 @@ import (
 // not part of validation, so that installed files and stored objects stay valid.
 func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *manifests.Plan) error {
 	errs := []error{admitPods(c, plan)}
-	for _, n := range objects.Of[*corev1.Namespace](plan.Inputs) {
+	for _, n := range objects.OfType[*corev1.Namespace](plan.Inputs) {
 		if _, err := admission.NamespacePolicy(n.Labels); err != nil {
 			errs = append(errs, fmt.Errorf("cannot accept Namespace %s: %w", n.Name, err))
 		}
 	}
-	for _, s := range objects.Of[*corev1.Service](plan.Inputs) {
+	for _, s := range objects.OfType[*corev1.Service](plan.Inputs) {
 		for i, port := range s.Spec.Ports {
 			if err := services.CheckNodePort(port.NodePort); port.NodePort != 0 && err != nil {
 				errs = append(errs, fmt.Errorf("cannot accept Service %s: spec.ports[%d]: %w", pod.KeyOf(s), i, err))
@@ -76,7 +76,7 @@ func admitPods(c *config.Configuration, plan *manifests.Plan) error {
 }
 
 func podInstalled(plan *manifests.Plan, p *corev1.Pod) bool {
-	return slices.ContainsFunc(objects.Of[*corev1.Pod](plan.Installed), func(old *corev1.Pod) bool {
+	return slices.ContainsFunc(objects.OfType[*corev1.Pod](plan.Installed), func(old *corev1.Pod) bool {
 		return pod.KeyOf(old) == pod.KeyOf(p) && equality.Semantic.DeepEqual(old.Spec, p.Spec)
 	})
 }
@@ -84,11 +84,11 @@ func podInstalled(plan *manifests.Plan, p *corev1.Pod) bool {
 // warnMissingPullSecrets warns if an applied ServiceAccount names a pull secret that no manifest has.
 func warnMissingPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) {
 	declared := map[types.NamespacedName]bool{}
-	for _, s := range objects.Of[*corev1.Secret](slices.Concat(plan.Inputs, plan.Kept)) {
+	for _, s := range objects.OfType[*corev1.Secret](slices.Concat(plan.Inputs, plan.Kept)) {
 		declared[pod.KeyOf(s)] = true
 	}
 	for _, in := range inputs {
-		for _, o := range objects.Of[*apis.Passive](in.Passive) {
+		for _, o := range objects.OfType[*apis.StoredOnlyObject](in.StoredOnly) {
 			account, ok := o.Typed.(*corev1.ServiceAccount)
 			if !ok {
 				continue

@@ -33,7 +33,7 @@ type agentSets struct {
 
 // admitSidecarSets returns an error if the agent would reject a SidecarSet of the input.
 func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
-	inputs := objects.Of[*kruise.SidecarSet](plan.Inputs)
+	inputs := objects.OfType[*kruise.SidecarSet](plan.Inputs)
 	if len(inputs) == 0 {
 		return nil
 	}
@@ -75,12 +75,12 @@ func sameName(set *kruise.SidecarSet) func(*kruise.SidecarSet) bool {
 // admit returns the sets that the agent would accept and reject if the manifest directory held the given objects.
 func (a agentSets) admit(active []*kruise.SidecarSet, dir []objects.Object) ([]*kruise.SidecarSet, []sidecarset.Rejection) {
 	var whitelist *corev1.ConfigMap
-	for _, c := range slices.Backward(objects.Of[*corev1.ConfigMap](dir)) {
+	for _, c := range slices.Backward(objects.OfType[*corev1.ConfigMap](dir)) {
 		if c.Namespace == kruise.ConfigNamespace && c.Name == kruise.ConfigName {
 			whitelist = c
 		}
 	}
-	return sidecarset.Resolve(active, slices.Concat(objects.Of[*kruise.SidecarSet](dir), a.external), whitelist)
+	return sidecarset.Resolve(active, slices.Concat(objects.OfType[*kruise.SidecarSet](dir), a.external), whitelist)
 }
 
 func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, err error) {
@@ -104,7 +104,7 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, 
 			return known, fmt.Errorf("cannot decode SidecarSet %s from the agent: %w", state.Name, err)
 		}
 		known.active = append(known.active, set)
-		if state.Source != objects.FileSource || !slices.ContainsFunc(objects.Of[*kruise.SidecarSet](plan.Installed), sameName(set)) {
+		if state.Source != objects.FileSource || !slices.ContainsFunc(objects.OfType[*kruise.SidecarSet](plan.Installed), sameName(set)) {
 			known.external = append(known.external, set)
 		}
 		for _, r := range state.Revisions {

@@ -50,7 +50,7 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		if !f.dryRun {
 			selection.ForgetJob = func(key types.NamespacedName) (bool, error) { return forgetJob(cmd, key) }
 		}
-		if selection.Inputs, err = f.load(cmd, manifests.Identify); err != nil {
+		if selection.Inputs, err = f.load(cmd, manifests.LoadForDelete); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
 		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, args) })

@@ -68,10 +68,10 @@ func awaitDrained(ctx context.Context, w io.Writer, c *client, timeout time.Dura
 		if !state.Drained {
 			return false, errors.New("the drain was canceled by nodelet undrain")
 		}
-		return len(state.Left) == 0, nil
+		return len(state.RemainingPods) == 0, nil
 	})
 	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("timed out waiting for the drain; these pods are still stopping: %s", strings.Join(state.Left, ", "))
+		return fmt.Errorf("timed out waiting for the drain; these pods are still stopping: %s", strings.Join(state.RemainingPods, ", "))
 	}
 	if err != nil {
 		return err

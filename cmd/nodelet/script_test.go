@@ -70,7 +70,7 @@ func runScripts(t *testing.T, dir string) {
 				}
 			})
 			e.Setenv("SHORT", short)
-			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.NoBus(short)) // keeps test agents off the host's D-Bus
+			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.PrivateBusAddress(short)) // keeps test agents off the host's D-Bus
 			e.Values[listenerKey{}], e.Values[tracesKey{}] = new(net.Listener), &traces{}
 			e.Setenv("CRI", "unix://"+filepath.Join(short, "cri.sock"))
 			return nil

@@ -247,7 +247,7 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	printListener(w, "kubeconfigs", st.KubeAPI)
 	printListener(w, "pods", st.PodAPI)
 	for _, s := range st.Sources {
-		if s.Delivered {
+		if s.Synced {
 			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, printable.Count(s.Pods, "pod"))
 		} else {
 			fmt.Fprintf(w, "source   %s %s: has not delivered yet\n", s.Name, s.Origin)

@@ -30,13 +30,13 @@ func TestPrintStatus(t *testing.T) {
 	well := agentapi.Status{
 		Version: "v1.2.3", Node: "edge", Started: now.Add(-26 * time.Hour),
 		Runtime: agentapi.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Name: "containerd", Version: "v2.4.2", Events: "cri"},
-		Sources: []agentapi.SourceState{{Name: "file", Origin: "/etc/nodelet/manifests", Delivered: true, Pods: 4}},
+		Sources: []agentapi.SourceState{{Name: "file", Origin: "/etc/nodelet/manifests", Synced: true, Pods: 4}},
 	}
 	waiting := agentapi.Status{
 		Version: "v1.2.3", Node: "edge", Started: now.Add(-3 * time.Second),
 		Runtime: agentapi.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Problem: "cannot call the container runtime: it is not connected"},
 		Sources: []agentapi.SourceState{
-			{Name: "file", Origin: "/etc/nodelet/manifests", Delivered: true, Problems: []string{"/etc/nodelet/manifests/web.yaml: spec.containers[0].image: Required value; the last good version stays in force"}},
+			{Name: "file", Origin: "/etc/nodelet/manifests", Synced: true, Problems: []string{"/etc/nodelet/manifests/web.yaml: spec.containers[0].image: Required value; the last good version stays in force"}},
 			{Name: "http", Origin: "https://fleet.example/pods", Problems: []string{"cannot fetch https://fleet.example/pods: connection refused"}},
 		},
 	}
@@ -101,7 +101,7 @@ func withWorkloads(st agentapi.Status, now time.Time) agentapi.Status {
 		return agentapi.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
 	}
 	st.Workloads = []agentapi.WorkloadState{
-		owned("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
+		owned("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, LastScheduleTime: now.Add(-9 * time.Hour), NextScheduleTime: now.Add(15 * time.Hour)}),
 		owned("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
 		owned("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
 	}

@@ -28,8 +28,8 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 	switch state.Kind {
 	case "Job", "CronJob":
 		fmt.Fprintf(w, "runs     %d active, %d succeeded, %d failed\n", s.Active, s.Succeeded, s.Failed)
-		if !s.Last.IsZero() {
-			fmt.Fprintf(w, "last     %s\n", s.Last.Format(time.RFC3339))
+		if !s.LastScheduleTime.IsZero() {
+			fmt.Fprintf(w, "last     %s\n", s.LastScheduleTime.Format(time.RFC3339))
 		}
 	default:
 		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
@@ -44,8 +44,8 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 
 // workloadWhy returns the WHY cell of a workload.
 func workloadWhy(s *apps.Status, now time.Time) string {
-	if s.Message == "" && !s.Next.IsZero() {
-		return "next run in " + duration.HumanDuration(s.Next.Sub(now))
+	if s.Message == "" && !s.NextScheduleTime.IsZero() {
+		return "next run in " + duration.HumanDuration(s.NextScheduleTime.Sub(now))
 	}
 	return printable.Line(s.Message)
 }

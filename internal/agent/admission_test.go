@@ -38,7 +38,7 @@ func (s *testAgent) reconfigure() {
 	nodeInfo := s.a.components.NodeInfo
 	require.NoError(s, s.a.loop.call(s.Context(), func() error {
 		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), nodeInfo) }
-		s.a.loop.Handle(podmanager.Configured{Config: s.a.loop.config()})
+		s.a.loop.Handle(podmanager.ConfigChanged{Config: s.a.loop.config()})
 		return nil
 	}))
 }

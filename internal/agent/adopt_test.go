@@ -159,7 +159,7 @@ func TestOrphanOfUnknownOrigin(t *testing.T) {
 		s.stop()
 		s.loseState()
 		s.start()
-		s.sendSet(objects.Set{Source: "file", Unknown: []string{"/file/a"}})
+		s.sendSet(objects.Set{Source: "file", IncompleteOrigins: []string{"/file/a"}})
 		s.advance(time.Hour)
 		require.Equal(s, []string{"a main"}, s.running())
 		s.send("file")

@@ -125,7 +125,7 @@ func (a *Agent) start(loaded func()) {
 	}
 	backends.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Async()) })
 	loop.updateServices()
-	loop.Handle(podmanager.Configured{Config: loop.config()})
+	loop.Handle(podmanager.ConfigChanged{Config: loop.config()})
 	loop.Handle(loop.shutdown.Open(backends.ctx))
 	loop.Handle(podmanager.PressureChanged{Pressures: a.evictor.Pressures()})
 	stored := executor.Recover(a.store, a.storedPods, checkpoint.SidecarSets(a.store))

@@ -69,7 +69,7 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 		switch {
 		case p.Desired == nil:
 			return nil, agentapi.NewStatusError(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
-		case p.Ended:
+		case p.Terminated:
 			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q has terminated", name)
 		}
 		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds, Cluster: new(pod.FromCluster(p.Desired))}
@@ -128,7 +128,7 @@ func (a api) Drained(ctx context.Context) (out agentapi.DrainState, err error) {
 	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Drained = m.Suspended(podmanager.ReasonDrained); out.Drained {
 			for _, key := range m.Running() {
-				out.Left = append(out.Left, key.String())
+				out.RemainingPods = append(out.RemainingPods, key.String())
 			}
 		}
 		return nil, nil

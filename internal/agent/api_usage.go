@@ -16,5 +16,5 @@ func (a *Agent) ServeUsage(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "cannot measure usage: "+err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	kubeletapi.UsageHandler(kubeletapi.Options{Config: a.Current, Facts: a.NodeInfo, Agent: a.api, Stats: provider}).ServeHTTP(w, r)
+	kubeletapi.UsageHandler(kubeletapi.Options{Config: a.Current, NodeInfo: a.NodeInfo, Agent: a.api, Stats: provider}).ServeHTTP(w, r)
 }

@@ -99,7 +99,7 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 	}
 	a.components = newComponents(a.controlLoops.ctx, commonDeps{
 		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), NodeInfo: nodeInfo, Now: m.clock.Now, Store: db, Events: a.events,
-		Metrics: agentMetrics, Pods: cache.New(), Objects: objects.NewHolder(),
+		Metrics: agentMetrics, Pods: cache.New(), Objects: objects.NewCache(),
 		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
 	}, m)
 	if !m.noNetfilter {
@@ -124,7 +124,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	}
 	a.membership = newMembership(r.commonDeps, statsSource)
 	checkpoints := checkpoint.Open(a.store, r.Objects)
-	checkpoints.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
+	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if m.sources == nil {
 		m.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods))
 		if s, joins := a.membership.Source(); joins {
@@ -166,7 +166,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	}
 	manager := podmanager.New(podmanager.Settings{
 		NodeName: r.NodeInfo.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
-		Uses: func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") }, CheckObjects: r.checkObjects,
+		ConfigHash: func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") }, CheckObjects: r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	r.Images.Needed = a.loop.referencedObjects

@@ -143,7 +143,7 @@ func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
 
 // unsyncedSourceReason names a standalone source whose claims and pods are still unknown, or returns "".
 func unsyncedSourceReason(needed objects.Needed) string {
-	if name := needed.UndeliveredLocal(); name != "" {
+	if name := needed.UnsyncedLocalSource(); name != "" {
 		return "the " + name + " source has not been read yet"
 	}
 	return ""

@@ -59,7 +59,7 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 			podWithClaim("renamed"),
 			{Problems: []objects.Problem{broken}},
 			{Problems: []objects.Problem{{Origin: "/file", Reason: objects.ReasonMissing}}},
-			{Unknown: []string{"/file/data"}},
+			{IncompleteOrigins: []string{"/file/data"}},
 			{},
 		} {
 			set.Source = "file"
@@ -115,7 +115,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		set := podWithClaim("data")
-		objects.Of[*corev1.PersistentVolumeClaim](set.Objects)[0].Spec.VolumeName = "disk"
+		objects.OfType[*corev1.PersistentVolumeClaim](set.Objects)[0].Spec.VolumeName = "disk"
 		s.sendSet(set)
 		s.restart() // the stored claim gets no directory either
 		s.advance(time.Minute)

@@ -271,7 +271,7 @@ func TestUnreliableCluster(t *testing.T) {
 			m.start()
 		}
 	}
-	m.api.Heal()
+	m.api.ClearFaults()
 	m.eventually(fmt.Sprintf("seed %d: all pods have converged", seed), func() string { return m.clusterMismatch(len(existing) + 1) })
 	m.checkInvariants()
 

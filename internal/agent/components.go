@@ -47,14 +47,14 @@ type commonDeps struct {
 	Version       string
 	StartupConfig config.Configuration // at startup
 	Current       *config.Current      // after reloads
-	NodeInfo      node.Facts
+	NodeInfo      node.Info
 	Network       *hostnet.Monitor
 	Now           func() pod.Timestamp
 	Store         *store.Store
 	Events        *events.Log
 	Metrics       *metrics.Metrics
 	Pods          *cache.Cache
-	Objects       *objects.Holder
+	Objects       *objects.Cache
 	CSI           clusterCSI
 	Devices       *devices.Manager
 	Names         workerdeps.PodNamer

@@ -17,8 +17,8 @@ import (
 
 // A memory-backed volume is limited to the node's allocatable memory.
 func TestMemoryVolumes(t *testing.T) {
-	nodeInfo := node.Facts{MemoryBytes: 1 << 30, Allocatable: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}}
-	v := newVolumes(commonDeps{StartupConfig: config.Configuration{RootDirectory: t.TempDir()}, NodeInfo: nodeInfo, Objects: objects.NewHolder()})
+	nodeInfo := node.Info{MemoryBytes: 1 << 30, Allocatable: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}}
+	v := newVolumes(commonDeps{StartupConfig: config.Configuration{RootDirectory: t.TempDir()}, NodeInfo: nodeInfo, Objects: objects.NewCache()})
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "a"}}
 	p.Spec.Volumes = []corev1.Volume{{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}}}
 	require.NoError(t, v.SetUp(t.Context(), p))

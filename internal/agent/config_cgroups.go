@@ -16,7 +16,7 @@ import (
 
 // cgroupOptions returns the options for pod cgroups. driver queries the runtime's cgroup driver; log receives warnings.
 func cgroupOptions(
-	cfg config.Configuration, nodeInfo node.Facts, driver func(context.Context) (string, error), log *events.Log,
+	cfg config.Configuration, nodeInfo node.Info, driver func(context.Context) (string, error), log *events.Log,
 ) cgroups.Options {
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
@@ -61,7 +61,7 @@ func cgroupRoot(cfg config.Configuration) string {
 
 // allocatableCgroupLimits returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are
 // not subtracted, so that eviction starts before the OOM killer does.
-func allocatableCgroupLimits(cfg config.Configuration, nodeInfo node.Facts) cgroups.Values {
+func allocatableCgroupLimits(cfg config.Configuration, nodeInfo node.Info) cgroups.Values {
 	if !cfg.EnforcesPods() {
 		return cgroups.Values{}
 	}

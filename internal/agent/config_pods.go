@@ -15,7 +15,7 @@ import (
 )
 
 // readNodeInfo reads the machine's facts and applies the configured root directory and reservations.
-func readNodeInfo(cfg config.Configuration) (node.Facts, error) {
+func readNodeInfo(cfg config.Configuration) (node.Info, error) {
 	nodeInfo, err := node.Read(cfg.NodeName)
 	if err != nil {
 		return nodeInfo, err
@@ -28,7 +28,7 @@ func readNodeInfo(cfg config.Configuration) (node.Facts, error) {
 }
 
 // podManagerConfig returns the resources and admission policy of the node under the current configuration.
-func podManagerConfig(c *config.Configuration, nodeInfo node.Facts) podmanager.Config {
+func podManagerConfig(c *config.Configuration, nodeInfo node.Info) podmanager.Config {
 	classes := map[string]corev1.ResourceList{}
 	for _, class := range c.RuntimeClasses {
 		classes[class.Name] = class.Overhead.ResourceList()

@@ -28,7 +28,7 @@ func logLinksDir(c config.Configuration) string {
 }
 
 // runtimeOptions derives the runtime client's options from the configuration.
-func runtimeOptions(c config.Configuration, nodeInfo node.Facts) runtime.Options {
+func runtimeOptions(c config.Configuration, nodeInfo node.Info) runtime.Options {
 	o := runtime.Options{
 		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
 		ContainerLogLinksDir: logLinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
@@ -52,7 +52,7 @@ func runtimeOptions(c config.Configuration, nodeInfo node.Facts) runtime.Options
 }
 
 // dnsOptions configures the DNS server of the agent that owns an nftables table.
-func dnsOptions(c config.Configuration, nodeInfo node.Facts, table string) proxy.DNSOptions {
+func dnsOptions(c config.Configuration, nodeInfo node.Info, table string) proxy.DNSOptions {
 	return proxy.DNSOptions{
 		Serve: !c.JoinsCluster() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
 		Agent: strings.TrimPrefix(table, "nodelet"), BootID: nodeInfo.BootID,
@@ -92,7 +92,7 @@ func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
 }
 
 // memoryPolicy returns the throttling, OOM, swap and reservation settings, restricted to what the kernel supports.
-func memoryPolicy(cfg config.Configuration, nodeInfo node.Facts) convert.MemoryPolicy {
+func memoryPolicy(cfg config.Configuration, nodeInfo node.Info) convert.MemoryPolicy {
 	features := cgroups.ReadFeatures()
 	single := cfg.SingleProcessOOMKill
 	factor := 0.0

@@ -10,7 +10,7 @@ import (
 )
 
 func TestOnlyAStandaloneNodeServesDNS(t *testing.T) {
-	require.True(t, dnsOptions(config.Default(), node.Facts{}, "nodelet").Serve)
+	require.True(t, dnsOptions(config.Default(), node.Info{}, "nodelet").Serve)
 	for name, change := range map[string]func(*config.Configuration){
 		"in a cluster":    func(c *config.Configuration) { c.Kubeconfig = "/kubeconfig" },
 		"with clusterDNS": func(c *config.Configuration) { c.ClusterDNS = []string{"192.0.2.53"} },
@@ -19,6 +19,6 @@ func TestOnlyAStandaloneNodeServesDNS(t *testing.T) {
 	} {
 		c := config.Default()
 		change(&c)
-		require.False(t, dnsOptions(c, node.Facts{}, "nodelet").Serve, name)
+		require.False(t, dnsOptions(c, node.Info{}, "nodelet").Serve, name)
 	}
 }

@@ -224,7 +224,7 @@ func TestUnknownOrigin(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("http")
 		s.send("file", newPod("a"), newPod("b"))
-		s.sendSet(objects.Set{Source: "file", Unknown: []string{"/file/a"}, Problems: []objects.Problem{{Origin: "/file/a", Reason: "Unreadable", Message: "cannot read /file/a"}}})
+		s.sendSet(objects.Set{Source: "file", IncompleteOrigins: []string{"/file/a"}, Problems: []objects.Problem{{Origin: "/file/a", Reason: "Unreadable", Message: "cannot read /file/a"}}})
 		s.advance(time.Minute)
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Contains(s, s.events("edge"), "Unreadable cannot read /file/a")

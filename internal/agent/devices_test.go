@@ -117,7 +117,7 @@ func TestContainerGetsThePluginsEdits(t *testing.T) {
 			return s.getPod("a").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources[0].Health
 		}
 		require.Equal(s, corev1.ResourceHealthStatusHealthy, health())
-		plugin.List("x", "y!", "z!")
+		plugin.SetDevices("x", "y!", "z!")
 		require.Equal(s, corev1.ResourceHealthStatusUnhealthy, health())
 		require.Contains(s, s.events("edge"), "DeviceUnhealthy Unhealthy devices of example.com/gpu: y")
 		plugin.Stop()
@@ -358,7 +358,7 @@ func TestTensOfThousandsOfDevices(t *testing.T) {
 		require.Equal(s, []string{"Allocate " + ids[last]}, plugin.Calls())
 
 		ids[5000] += "!"
-		plugin.List(ids...)
+		plugin.SetDevices(ids...)
 		s.advance(time.Second)
 		shown := s.getPod("large").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources
 		require.Len(s, shown, 1024)

@@ -26,7 +26,7 @@ func TestDrainLevels(t *testing.T) {
 		state, err := s.a.Drained(s.Context())
 		require.NoError(s, err)
 		require.True(s, state.Drained)
-		require.Equal(s, []string{"shop/slow", "shop/vital"}, state.Left)
+		require.Equal(s, []string{"shop/slow", "shop/vital"}, state.RemainingPods)
 		require.Empty(s, s.notReady(), "a drain does not fail the readiness checks")
 
 		pods = append(pods, newPod("new"), editedPod(critical, func(p *corev1.Pod) { p.Name = "vital-new" }))
@@ -48,7 +48,7 @@ func TestDrainLevels(t *testing.T) {
 		require.Empty(s, s.running())
 		state, err = s.a.Drained(s.Context())
 		require.NoError(s, err)
-		require.Empty(s, state.Left)
+		require.Empty(s, state.RemainingPods)
 
 		created := len(s.calls("CreateContainer", ""))
 		s.restart() // after the drain

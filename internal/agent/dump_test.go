@@ -41,7 +41,7 @@ func TestStateDump(t *testing.T) {
 		var d introspection.Dump
 		require.NoError(s, json.Unmarshal(text, &d))
 		require.Equal(s, "edge", d.Agent.Node)
-		require.True(s, d.Agent.Sources[0].Delivered)
+		require.True(s, d.Agent.Sources[0].Synced)
 		require.EqualValues(s, 110, d.Config.MaxPods)
 		require.Empty(s, d.PLEG.Problem)
 		require.False(s, d.PLEG.Relisted.IsZero())

@@ -18,7 +18,7 @@ import (
 const bootIDKey = "bootID"
 
 // newEvents loads the stored event log and records the startup events.
-func newEvents(nodeInfo node.Facts, version string, db *store.Store, count func(kind, reason string)) *events.Log {
+func newEvents(nodeInfo node.Info, version string, db *store.Store, count func(kind, reason string)) *events.Log {
 	log := events.NewLog("nodelet", nodeInfo.Name)
 	log.Observe(count)
 	if err := log.Load(db); err != nil {

@@ -43,7 +43,7 @@ func (g *fakeStats) Memory(context.Context) eviction.Readings {
 	return g.memory
 }
 
-func (g *fakeStats) Split(context.Context) bool { return false }
+func (g *fakeStats) HasSeparateImageFS(context.Context) bool { return false }
 
 func (g *fakeStats) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
 	if g.measureHangs.Load() && (s == "" || s.OnDisk()) {

@@ -58,7 +58,7 @@ func (n *hostNode) SetSuspended(reason string) {
 
 func (n *hostNode) PodsStopped(e podmanager.NodeDown) {
 	if e.Reason == podmanager.ReasonShutdown {
-		n.podsStopped(e.Left)
+		n.podsStopped(e.StillRunning)
 	}
 }
 

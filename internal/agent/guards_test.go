@@ -18,7 +18,7 @@ import (
 func (s *testAgent) sendWith(manifest string, pods ...*corev1.Pod) {
 	m := source.Parse("objects.yaml", []byte(manifest))
 	require.Empty(s, m.Errors())
-	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, Objects: slices.Concat(m.Objects, m.Passive)})
+	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, Objects: slices.Concat(m.Objects, m.StoredOnly)})
 	s.advance(3 * time.Second)
 }
 

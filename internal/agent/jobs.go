@@ -23,7 +23,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (agentapi
 		if out.Declared = m.Workload(key) != nil; out.Declared { // forgetting it now would run it again
 			return nil, nil
 		}
-		out.Forgotten = m.Remembers(key)
+		out.Forgotten = m.HasWorkloadState(key)
 		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(executor.NoteWorkload, nil, []string{key.String()})
 	})
 	if err != nil {

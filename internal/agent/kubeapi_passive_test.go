@@ -20,18 +20,18 @@ func TestKubeAPIServesPassiveObjectsAfterAnOfflineRestart(t *testing.T) {
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /d}}}
 `))
 	withRollouts(t, 1, func(r *rolloutFixture) {
-		r.sendSet(objects.Set{Source: "file", Objects: append(m.Objects, m.Passive...)})
+		r.sendSet(objects.Set{Source: "file", Objects: append(m.Objects, m.StoredOnly...)})
 		r.restart()
 		api := r.a.newKubeAPI(r.Context())
-		ingress := apiGet[apis.Passive](r.testAgent, api, "/apis/networking.k8s.io/v1/namespaces/default/ingresses/web")
+		ingress := apiGet[apis.StoredOnlyObject](r.testAgent, api, "/apis/networking.k8s.io/v1/namespaces/default/ingresses/web")
 		address := apiGet[corev1.NodeList](r.testAgent, api, "/api/v1/nodes").Items[0].Status.Addresses[0].Address
 		require.JSONEq(r, `{"loadBalancer": {"ingress": [{"ip": "`+address+`"}]}}`, string(ingress.Fields["status"]))
 		require.Len(r, apiGet[corev1.ServiceAccount](r.testAgent, api, "/api/v1/namespaces/default/serviceaccounts/web").ImagePullSecrets, 1)
 		require.Equal(r, corev1.VolumeAvailable, apiGet[corev1.PersistentVolume](r.testAgent, api, "/api/v1/persistentvolumes/disk").Status.Phase)
 
-		r.sendSet(objects.Set{Source: "file", Objects: m.Passive})
-		r.sendSet(objects.Set{Source: "file", Objects: m.Passive[:1]})
+		r.sendSet(objects.Set{Source: "file", Objects: m.StoredOnly})
+		r.sendSet(objects.Set{Source: "file", Objects: m.StoredOnly[:1]})
 		r.restart()
-		require.Len(r, r.a.components.Objects.Passive(), 1)
+		require.Len(r, r.a.components.Objects.StoredOnlyObjects(), 1)
 	})
 }

@@ -100,7 +100,7 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 	if endpoints := a.services.APIEndpoints(); endpoints != nil {
 		in.Objects = append(in.Objects, endpoints)
 	}
-	in.StoredOnly = a.components.Objects.Passive()
+	in.StoredOnly = a.components.Objects.StoredOnlyObjects()
 	for _, s := range snapshot.SidecarSets {
 		in.Objects = append(in.Objects, s.Object())
 	}
@@ -122,7 +122,7 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 	c := a.Current.Load()
 	in.HostIPs = a.components.Network.NodeIPs()
-	in.Facts, in.MaxPods, in.Pressures = a.NodeInfoWithDevices(), c.MaxPods, a.Pressures()
+	in.NodeInfo, in.MaxPods, in.Pressures = a.NodeInfoWithDevices(), c.MaxPods, a.Pressures()
 	return corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: a.NodeInfo.Name, Labels: nodeLabels(c.NodeLabels, a.NodeInfo.Name), CreationTimestamp: k.created},
 		Spec:       corev1.NodeSpec{Unschedulable: a.SuspensionReason() != ""},

@@ -72,7 +72,7 @@ func (m *clusterMembership) RunSource(ctx context.Context, out chan<- objects.Se
 // Deleted reports that a pod has been removed from the node.
 func (m *clusterMembership) Deleted(p *corev1.Pod) {
 	if m.source != nil {
-		m.reporter.Deleted(p)
+		m.reporter.ReportDeleted(p)
 	}
 }
 
@@ -164,7 +164,7 @@ func (m *clusterMembership) rotateClientCertificate(ctx context.Context, cert *c
 			m.StartupConfig.Kubeconfig+" has no client certificate of user system:node:"+m.NodeInfo.Name)
 	default:
 		m.Metrics.WatchCertificate(metrics.CertificateClient, cert.NotAfter)
-		cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateClient) }
+		cert.OnRenewalFailure = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateClient) }
 		cert.Run(ctx, m.client.Certificates)
 	}
 }

@@ -57,7 +57,7 @@ func (n *podNetwork) update(ctx context.Context, cidrs []string) {
 // Waiting reports why a cluster pod has not started.
 func (m *clusterMembership) Waiting(p *corev1.Pod, why pod.Wait) {
 	if m.source != nil {
-		m.reporter.Waiting(p, why)
+		m.reporter.ReportPending(p, why)
 	}
 }
 
@@ -95,7 +95,7 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 func (m *clusterMembership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: a.NodeInfoWithDevices(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
+		NodeInfo: a.NodeInfoWithDevices(), HostIPs: m.Network.NodeIPs(), System: m.systemInfo(), MaxPods: c.MaxPods, Port: m.StartupConfig.Port,
 		Pressures: a.Pressures(), DeclaredFeatures: declaredFeatures(),
 	}
 	now, err := m.statsSource.Runtime.Status(ctx)

@@ -16,7 +16,7 @@ func (m *clusterMembership) serve(ctx context.Context, a api) error {
 	}
 	m.watchMetrics(ctx, usage)
 	o := kubeletapi.Options{
-		Config: m.Current, Facts: m.NodeInfo, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
+		Config: m.Current, NodeInfo: m.NodeInfo, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
 		HostIPs: m.Network.NodeIPs,
 	}
 	if !m.StartupConfig.ServerTLSBootstrap || m.StartupConfig.TLSCertFile != "" {
@@ -25,7 +25,7 @@ func (m *clusterMembership) serve(ctx context.Context, a api) error {
 	cert := certificates.NewServing(m.StartupConfig.CertDir(), m.NodeInfo.Name, m.certificateHosts)
 	o.GetCertificate = cert.GetCertificate
 	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
-	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }
+	cert.OnRenewalFailure = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }
 	renewal := make(chan struct{})
 	go func() { cert.Run(ctx, m.client.Certificates); close(renewal) }()
 	defer func() { <-renewal }()

@@ -40,7 +40,7 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 // discardClusterState deletes what the node must not keep. It runs before any state is loaded.
 func discardClusterState(db *store.Store, c *config.Configuration, node string) error {
 	if config.IsOff(c.CacheClusterSecrets) {
-		if err := errors.Join(checkpoint.WithholdSecrets(db), db.Compact()); errors.Is(err, syscall.ENOSPC) {
+		if err := errors.Join(checkpoint.RedactSecrets(db), db.Compact()); errors.Is(err, syscall.ENOSPC) {
 			// The agent must start to free the disk.
 			klog.ErrorS(err, "Cannot erase previously cached Secrets from the state file; restart nodelet when the disk has space")
 		} else if err != nil {

@@ -47,7 +47,7 @@ func TestObjectsOfUnknownPods(t *testing.T) {
 		require.Equal(s, []string{"web main"}, s.running())
 		for range 2 {
 			s.restart()
-			s.sendSet(objects.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(consumer)}})
+			s.sendSet(objects.Set{Source: pod.ClusterSource, IncompleteOrigins: []string{pod.Origin(consumer)}})
 			require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 			s.advance(time.Minute)
 			require.Equal(s, []string{"web main"}, s.running())

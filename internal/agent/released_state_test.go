@@ -85,7 +85,7 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 		require.Len(t, r.Stopped, len(released["Stopped"]))
 		require.Len(t, r.Evicted, len(released["Evicted"]))
 		require.Len(t, r.Workloads, len(released["WorkloadState"]))
-		require.Len(t, r.SidecarSets.Wanted, len(released["SidecarSet"]))
+		require.Len(t, r.SidecarSets.Desired, len(released["SidecarSet"]))
 		require.Len(t, r.SidecarSets.Revisions, len(released["SidecarSetRevision"]))
 		require.Equal(t, released["meta"]["user.drained"], r.DrainedSince)
 
@@ -121,7 +121,7 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 
 func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
 	db, _, _ := openReleased(t, "1873f70", "standalone")
-	held := objects.NewHolder()
+	held := objects.NewCache()
 	checkpoint.Open(db, held)
 	settings, found := held.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
 	require.True(t, found, "the old pods of Deployment surging need it")

@@ -19,7 +19,7 @@ import (
 type reloader struct {
 	startupConfig config.Configuration // at startup
 	current       *config.Current
-	nodeInfo      node.Facts
+	nodeInfo      node.Info
 	runtime       *runtime.Client
 	sources       []podSource
 	events        *events.Log
@@ -64,7 +64,7 @@ func (r *reloader) reportInvalid(err error) {
 // applyLive applies the fields that can change without a restart.
 func (r *reloader) applyLive(next config.Configuration) error {
 	before := *r.current.Load()
-	live := config.Applied(r.startupConfig, next)
+	live := config.WithLiveFields(r.startupConfig, next)
 	applied, err := config.Changes(before, live)
 	if err != nil {
 		return err

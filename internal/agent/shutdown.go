@@ -108,16 +108,16 @@ func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
 
 // shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
 // Otherwise the most important pods, which stop last, would get no time.
-func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.Level {
+func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.PriorityGroup {
 	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
-	levels := make([]podmanager.Level, 0, len(configured))
+	levels := make([]podmanager.PriorityGroup, 0, len(configured))
 	for _, l := range configured {
 		grace := l.Grace
 		if allowed := maxDelay - pod.ShutdownSlack; maxDelay > 0 && allowed < total {
 			scaled := float64(grace) * float64(allowed) / float64(total)
 			grace = max(time.Duration(scaled).Truncate(time.Second), time.Second)
 		}
-		levels = append(levels, podmanager.Level{Below: l.Below, Grace: grace})
+		levels = append(levels, podmanager.PriorityGroup{Below: l.Below, Grace: grace})
 	}
 	return levels
 }

@@ -32,6 +32,6 @@ func TestLastGoodObjects(t *testing.T) {
 		s.restart()
 		require.Equal(s, map[string]map[string][]objects.Object{
 			"file": {"/m/mesh.yaml": {mesh}, "/m/web.yaml": {configMap, password, data}},
-		}, checkpoint.Open(s.a.store, objects.NewHolder()).LastGood(nil))
+		}, checkpoint.Open(s.a.store, objects.NewCache()).LastGood(nil))
 	})
 }

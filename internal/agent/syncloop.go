@@ -61,7 +61,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 		case <-l.devices.Changes():
 			l.handleDevices()
 		case <-l.reloadCh:
-			l.Handle(podmanager.Configured{Config: l.config()})
+			l.Handle(podmanager.ConfigChanged{Config: l.config()})
 			host.Notify(l.nodeChanged)
 		case s := <-l.shutdown.Changes():
 			l.Handle(l.shutdown.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
@@ -131,7 +131,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	if changed.Services {
 		l.updateServices()
 	}
-	l.Handle(podmanager.Delivered{
+	l.Handle(podmanager.SourceUpdated{
 		Set: kept, Changed: changed.Objects,
 		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
 	})
@@ -140,7 +140,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	l.housekeeper.Round(ctx, l.manager)
-	l.devices.Retain(l.manager.Knows)
+	l.devices.Retain(l.manager.HasPod)
 	l.objects.DropUnused(l.manager.Needed)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()
@@ -149,12 +149,12 @@ func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 
 // listRuntimePods lists the runtime once, outside the loop, and passes the result to the pod manager.
 func (l *syncLoop) listRuntimePods(ctx context.Context) error {
-	if pods := l.housekeeper.Inventory(ctx); pods != nil {
+	if pods := l.housekeeper.ListRuntimePods(ctx); pods != nil {
 		_ = l.call(ctx, func() error { // fails only at shutdown
-			l.userNamespaces.Inventory(pods, l.manager.Knows)
+			l.userNamespaces.Reconcile(pods, l.manager.HasPod)
 			l.devices.Reconcile(pods)
 			l.handleDevices() // admission must know the stored resources
-			l.Handle(podmanager.Listed{Pods: pods})
+			l.Handle(podmanager.RuntimePodsListed{Pods: pods})
 			l.publishSources()
 			return nil
 		})
@@ -164,10 +164,10 @@ func (l *syncLoop) listRuntimePods(ctx context.Context) error {
 
 // publishSources copies the state of the sources to the status cache.
 func (l *syncLoop) publishSources() {
-	sets, listed := l.manager.Delivered()
+	sets, listed := l.manager.SourceSnapshots()
 	v := &cache.Sources{Delivered: map[string]bool{}, Refused: map[string][]string{}, Listed: listed}
 	for _, set := range sets {
-		v.Delivered[set.Source], v.Refused[set.Source] = true, l.manager.RefusedSidecarSets(set)
+		v.Delivered[set.Source], v.Refused[set.Source] = true, l.manager.RejectedSidecarSets(set)
 		for _, p := range set.Problems {
 			if p.Reason == checkpoint.ReasonImmutable {
 				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)

@@ -91,7 +91,7 @@ func TestVariablesWithoutEffect(t *testing.T) {
 		}},
 	} {
 		p := &corev1.Pod{Spec: corev1.PodSpec{RestartPolicy: c.policy, InitContainers: c.inits, Containers: c.containers}}
-		require.Equal(t, c.want, apis.WithoutEffect(p), name)
+		require.Equal(t, c.want, apis.NoEffectMessages(p), name)
 	}
 }
 
@@ -104,21 +104,21 @@ func TestOwnAnnotations(t *testing.T) {
 		{"nodelet.dev/restart", "2026-11-30 web,db", ""},
 		{"nodelet.dev/restart", "web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "web": must be a token followed by container names, such as "2 web,db", or "2 *" for all`},
 		{"nodelet.dev/restart", "1 web, db", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web, db": must be a token followed by container names, such as "2 web,db", or "2 *" for all`},
-		{"nodelet.dev/restart", "1 web,web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,web": each container is named once, separated by commas and without spaces`},
-		{"nodelet.dev/restart", "1 web,", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,": each container is named once, separated by commas and without spaces`},
+		{"nodelet.dev/restart", "1 web,web", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,web": container names must be separated by commas, without spaces or duplicates`},
+		{"nodelet.dev/restart", "1 web,", `metadata.annotations[nodelet.dev/restart]: Invalid value: "1 web,": container names must be separated by commas, without spaces or duplicates`},
 		{"nodelet.dev/restart-on-change", "true", ""},
 		{"nodelet.dev/restart-on-change", "false", ""},
 		{"nodelet.dev/restart-on-change", "web", ""},
-		{"nodelet.dev/restart-on-change", "web,web", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "web,web": want "true", "false", or names of containers that run for long, each once, separated by commas and without spaces: web`},
-		{"nodelet.dev/restart-on-change", "yes", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "yes": want "true", "false", or names of containers that run for long, each once, separated by commas and without spaces: web`},
-		{"nodelet.dev/restart-on-change", "", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "": want "true", "false", or names of containers that run for long, each once, separated by commas and without spaces: web`},
+		{"nodelet.dev/restart-on-change", "web,web", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "web,web": must be "true", "false", or a comma-separated list, without spaces or duplicates, of these long-running containers: web`},
+		{"nodelet.dev/restart-on-change", "yes", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "yes": must be "true", "false", or a comma-separated list, without spaces or duplicates, of these long-running containers: web`},
+		{"nodelet.dev/restart-on-change", "", `metadata.annotations[nodelet.dev/restart-on-change]: Invalid value: "": must be "true", "false", or a comma-separated list, without spaces or duplicates, of these long-running containers: web`},
 		{"apps.kruise.io/container-launch-priority", "Ordered", ""},
 		{"apps.kruise.io/container-launch-priority", "ordered", `metadata.annotations[apps.kruise.io/container-launch-priority]: Unsupported value: "ordered": supported values: "Ordered"`},
-		{"nodelet.dev/inplace-update-grace-seconds", "5s", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "5s": want a whole number of seconds, such as 10`},
-		{"nodelet.dev/inplace-update-grace-seconds", "-5", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "-5": want a whole number of seconds, such as 10`},
-		{"nodelet.dev/inplace-update-grace-seconds", "5", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "5": the pod goes out of service only with the readiness gate InPlaceUpdateReady`},
+		{"nodelet.dev/inplace-update-grace-seconds", "5s", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "5s": must be a non-negative number of seconds, such as 10`},
+		{"nodelet.dev/inplace-update-grace-seconds", "-5", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "-5": must be a non-negative number of seconds, such as 10`},
+		{"nodelet.dev/inplace-update-grace-seconds", "5", `metadata.annotations[nodelet.dev/inplace-update-grace-seconds]: Invalid value: "5": requires the readiness gate InPlaceUpdateReady`},
 		{"nodelet.dev/standby-containers", "mesh-2", ""},
-		{"nodelet.dev/standby-containers", "web,web", `metadata.annotations[nodelet.dev/standby-containers]: Invalid value: "web,web": want names of containers, each once, separated by commas and without spaces, such as "web,db"`},
+		{"nodelet.dev/standby-containers", "web,web", `metadata.annotations[nodelet.dev/standby-containers]: Invalid value: "web,web": must be a comma-separated list of container names without spaces or duplicates, such as "web,db"`},
 	} {
 		p := apis.Default(&corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Name: "a", Namespace: "default", Annotations: map[string]string{tc.name: tc.value}},

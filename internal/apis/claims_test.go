@@ -13,7 +13,7 @@ func TestClaimsOfAnyClass(t *testing.T) {
 		documents, errs := decodeAll([]byte("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {" + spec + "}\n"))
 		require.Empty(t, errs)
 		require.Empty(t, ValidateObject(DefaultObject(documents[0].Object)))
-		return WithoutEffect(documents[0].Object)
+		return NoEffectMessages(documents[0].Object)
 	}
 	const size = "spec.resources.requests has no effect: the size is not enforced, and only selects a PersistentVolume"
 	require.Equal(t, []string{size}, warnings("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))

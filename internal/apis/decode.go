@@ -145,7 +145,7 @@ func (h header) isList() bool {
 // distinctKind adds the group to a custom kind that is named like a supported one, such as Knative's Service. reason is
 // the result of checkKind.
 func (h header) distinctKind(reason string) string {
-	if (reason == ReasonNeedsCluster || reason == ReasonPassive) && ResolveKind(h.kind) != "" {
+	if (reason == ReasonNeedsCluster || reason == ReasonStoredOnly) && ResolveKind(h.kind) != "" {
 		return h.kind + "." + groupOf(h.apiVersion)
 	}
 	return h.kind

@@ -184,7 +184,7 @@ func TestValidateAllFields(t *testing.T) {
 	pod := Default(decodePod(t, string(text)))
 	require.Empty(t, Validate(pod))
 	require.Empty(t, Unsupported(pod))
-	require.Empty(t, WithoutEffect(pod))
+	require.Empty(t, NoEffectMessages(pod))
 
 	pod.Spec.EphemeralContainers[0].Name = "main"
 	pod.Spec.Hostname = "no_host"

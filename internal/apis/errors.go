@@ -16,8 +16,8 @@ const (
 	ReasonNeedsCluster = "NeedsCluster"
 	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
 	ReasonSkipped = "Skipped"
-	// ReasonPassive marks a stored-only object whose effect depends on the other objects.
-	ReasonPassive = "Passive"
+	// ReasonStoredOnly marks a stored-only object whose effect depends on the other objects.
+	ReasonStoredOnly = "Passive"
 	// ReasonMalformed marks a stored-only object that is ignored because of a mistake in it.
 	ReasonMalformed = "Malformed"
 )
@@ -32,13 +32,13 @@ type Error struct {
 	Field     string // field path; empty for the whole object
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
 	Detail    string // human-readable description
-	// Passive is the object, if it is skipped but to be stored.
-	Passive *Passive
+	// StoredOnly is the object, if it is skipped but to be stored.
+	StoredOnly *StoredOnlyObject
 }
 
 // Skipped reports whether the object is only skipped, which does not make its file invalid.
 func (e *Error) Skipped() bool {
-	return slices.Contains([]string{ReasonWithoutEffect, ReasonNeedsCluster, ReasonSkipped, ReasonPassive, ReasonMalformed}, e.Reason)
+	return slices.Contains([]string{ReasonWithoutEffect, ReasonNeedsCluster, ReasonSkipped, ReasonStoredOnly, ReasonMalformed}, e.Reason)
 }
 
 // Error names the object, the line, the field and the reason.

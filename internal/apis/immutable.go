@@ -93,7 +93,7 @@ func mountsVolume(spec *corev1.PodSpec, name string) bool {
 // isOnlyClaim reports whether a volume names the claim that a template of its name would give to the only pod.
 func isOnlyClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
 	first := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
-	return apps.Count(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+apps.PodName(set.Name, int(first))
+	return apps.CountOrDefault(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+apps.PodName(set.Name, int(first))
 }
 
 func isSet(b *bool) bool { return b != nil && *b }

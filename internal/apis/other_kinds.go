@@ -56,14 +56,14 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if path, problems := checkNames(h); len(problems) > 0 {
 		return path, "Invalid", problems[0]
 	}
-	if h.name != "" && DependsOnOthers(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind}) {
-		return "", ReasonPassive, "stored for the Kubernetes API"
+	if h.name != "" && CanTakeEffect(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind}) {
+		return "", ReasonStoredOnly, "stored for the Kubernetes API"
 	}
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
 }
 
-// DependsOnOthers reports whether a stored-only kind can have the effect that it has in a cluster, given suitable other objects.
-func DependsOnOthers(kind schema.GroupKind) bool {
+// CanTakeEffect reports whether a stored-only kind can have the effect that it has in a cluster, given suitable other objects.
+func CanTakeEffect(kind schema.GroupKind) bool {
 	if _, builtin := BuiltinResource(kind); builtin {
 		return newTyped(kind) != nil || slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())
 	}

@@ -19,9 +19,9 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// Passive is an object that nodelet stores and serves, but does not run: a ServiceAccount, an Ingress or a custom
+// StoredOnlyObject is an object that nodelet stores and serves, but does not run: a ServiceAccount, an Ingress or a custom
 // resource, for example.
-type Passive struct {
+type StoredOnlyObject struct {
 	metav1.TypeMeta
 	metav1.ObjectMeta
 	// Fields are the other top-level fields. Their values are never modified.
@@ -62,15 +62,15 @@ func newTyped(kind schema.GroupKind) runtime.Object {
 }
 
 // GroupKind returns the object's group and kind.
-func (p *Passive) GroupKind() schema.GroupKind { return p.GroupVersionKind().GroupKind() }
+func (p *StoredOnlyObject) GroupKind() schema.GroupKind { return p.GroupVersionKind().GroupKind() }
 
 // DeepCopyObject implements runtime.Object.
-func (p *Passive) DeepCopyObject() runtime.Object {
-	return &Passive{TypeMeta: p.TypeMeta, ObjectMeta: *p.DeepCopy(), Fields: maps.Clone(p.Fields), Typed: p.Typed, Defines: p.Defines}
+func (p *StoredOnlyObject) DeepCopyObject() runtime.Object {
+	return &StoredOnlyObject{TypeMeta: p.TypeMeta, ObjectMeta: *p.DeepCopy(), Fields: maps.Clone(p.Fields), Typed: p.Typed, Defines: p.Defines}
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (p *Passive) UnmarshalJSON(data []byte) error {
+func (p *StoredOnlyObject) UnmarshalJSON(data []byte) error {
 	var h storedOnlyHeader
 	if err := errors.Join(kjson.UnmarshalCaseSensitivePreserveInts(data, &h), json.Unmarshal(data, &p.Fields)); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (p *Passive) UnmarshalJSON(data []byte) error {
 }
 
 // MarshalJSON implements json.Marshaler.
-func (p *Passive) MarshalJSON() ([]byte, error) {
+func (p *StoredOnlyObject) MarshalJSON() ([]byte, error) {
 	metadata, err := json.Marshal(&p.ObjectMeta)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) 
 	if h.name == "" || !builtin && !IsCustomGroup(kind.Group) {
 		return report
 	}
-	p := &Passive{}
+	p := &StoredOnlyObject{}
 	var problems []Error
 	switch typed := newTyped(kind.GroupKind()); {
 	case builtin && !slices.Contains(r.Versions, kind.Version):
@@ -130,11 +130,11 @@ func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) 
 		first := problems[0]
 		return Error{Line: cmp.Or(first.Line, report.Line), Field: first.Field, Reason: ReasonMalformed, Detail: first.Detail}
 	}
-	report.Passive = p
+	report.StoredOnly = p
 	return report
 }
 
-func (d *decoder) decodeStoredOnly(n *yaml3.Node, kind schema.GroupVersionKind, p *Passive) []Error {
+func (d *decoder) decodeStoredOnly(n *yaml3.Node, kind schema.GroupVersionKind, p *StoredOnlyObject) []Error {
 	var raw bytes.Buffer
 	if d.tree.json(&raw, n, 0); d.tree.syntaxErr != nil {
 		return nil

@@ -40,7 +40,7 @@ func TestPlacementRows(t *testing.T) {
 				rejected = append(rejected, e.Field)
 			}
 			require.Equal(t, tt.rejected, strings.Join(rejected, " "))
-			require.Equal(t, tt.warning, strings.Join(WithoutEffect(p), " "))
+			require.Equal(t, tt.warning, strings.Join(NoEffectMessages(p), " "))
 		})
 	}
 }

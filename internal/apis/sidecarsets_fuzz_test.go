@@ -76,7 +76,7 @@ func FuzzSidecarSetShapes(f *testing.F) {
 		for _, s := range []*kruise.SidecarSet{set, defaulted} {
 			sidecarset.Matches(s, p, nil)
 			injections := sidecarset.NewInjections([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
-			if _, err := sidecarset.Inject(p, injections, sidecarset.Library{"r": s}); err != nil {
+			if _, err := sidecarset.Inject(p, injections, sidecarset.RevisionIndex{"r": s}); err != nil {
 				require.ErrorContains(t, err, "cannot inject SidecarSet s: ")
 			}
 		}
@@ -116,7 +116,7 @@ func FuzzInject(f *testing.F) {
 			return
 		}
 		before := p.DeepCopy()
-		out, err := sidecarset.Inject(p, sidecarset.NewInjections([]sidecarset.Version{{Set: set, Revision: "r"}}, pod.Timestamp{}), sidecarset.Library{"r": set})
+		out, err := sidecarset.Inject(p, sidecarset.NewInjections([]sidecarset.Version{{Set: set, Revision: "r"}}, pod.Timestamp{}), sidecarset.RevisionIndex{"r": set})
 		require.Equal(t, before, p, "the input must not be modified")
 		if err != nil {
 			require.ErrorContains(t, err, "cannot inject SidecarSet "+set.Name+": ")

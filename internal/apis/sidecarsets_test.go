@@ -141,11 +141,11 @@ func TestValidateSidecarSet(t *testing.T) {
 	hot.Annotations[kruise.AnnotationEmptySlot] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
 	require.Empty(t, ValidateObject(hot))
 	_, cold := loadSidecarSet(t, "cold-v1beta1.yaml")
-	require.Empty(t, WithoutEffect(cold))
+	require.Empty(t, NoEffectMessages(cold))
 	cold.Spec.Containers[0].ShareVolumeDevicePolicy = &kruise.SharePolicy{Type: kruise.ShareDisabled}
-	require.Empty(t, WithoutEffect(cold))
+	require.Empty(t, NoEffectMessages(cold))
 	cold.Spec.Containers[0].ShareVolumeDevicePolicy.Type = kruise.ShareEnabled
-	require.Equal(t, []string{"spec.containers[0].shareVolumeDevicePolicy has no effect: pods of this node have no block devices that could be shared"}, WithoutEffect(cold))
+	require.Equal(t, []string{"spec.containers[0].shareVolumeDevicePolicy has no effect: pods of this node have no block devices that could be shared"}, NoEffectMessages(cold))
 	documents, errs := decodeAll([]byte("apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {labels: {a: '*'}}\nspec: {selector: {matchLabels: {app: web}}, containers: [{name: c, image: x}]}\n"))
 	require.Empty(t, errs)
 	list := ValidateObject(DefaultObject(documents[0].Object))

@@ -71,8 +71,8 @@ func rejectedFields(object reflect.Value, applies func(rule) bool) field.ErrorLi
 	return errs
 }
 
-// WithoutEffect returns a message for each field that is set but has no effect on a single node.
-func WithoutEffect(object runtime.Object) []string {
+// NoEffectMessages returns a message for each field that is set but has no effect on a single node.
+func NoEffectMessages(object runtime.Object) []string {
 	var notes []string
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
 		if r.support == fieldIgnored {
@@ -99,7 +99,7 @@ type IgnoredField struct {
 }
 
 // IgnoredFields returns what to report when a manifest is read. Harmless fields of pods, pod templates
-// and SidecarSets are left out: the agent reports those with WithoutEffect when it uses them.
+// and SidecarSets are left out: the agent reports those with NoEffectMessages when it uses them.
 func IgnoredFields(object runtime.Object) []IgnoredField {
 	var out []IgnoredField
 	k := kindNamed(KindOf(object))

@@ -167,7 +167,7 @@ func TestWithoutEffect(t *testing.T) {
 	pod := decodePod(t, `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: other, serviceAccountName: robot, priorityClassName: gold, nodeSelector: {a: b}, priority: 3, containers: [{name: a, image: b}]}}`)
 	require.Equal(t, []string{
 		"spec.nodeName has no effect: local pods are not scheduled",
-	}, WithoutEffect(Default(pod)))
+	}, NoEffectMessages(Default(pod)))
 }
 
 func TestVolumesThatNeedCluster(t *testing.T) {
@@ -192,7 +192,7 @@ spec:
 
 func TestMountOptionsApplyOnlyToNFS(t *testing.T) {
 	v := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{MountOptions: []string{"hard"}}}
-	require.Len(t, WithoutEffect(v), 1)
+	require.Len(t, NoEffectMessages(v), 1)
 	v.Spec.NFS = &corev1.NFSVolumeSource{Server: "files", Path: "/"}
-	require.Empty(t, WithoutEffect(v))
+	require.Empty(t, NoEffectMessages(v))
 }

@@ -28,7 +28,7 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 		s.api.Create(podWithVolume("db", fromClaim("data")))
 	}, func(s *fixture) {
 		delivered := func() map[string]string {
-			return objects.Of[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects)[0].Annotations
+			return objects.OfType[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects)[0].Annotations
 		}
 		require.Equal(s, "1234", delivered()[claims.GroupAnnotation])
 		require.Equal(s, "/data", delivered()[pod.VolumePathAnnotation])
@@ -44,7 +44,7 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 // claim returns the annotations of a claim as it is delivered to a pod.
 func (s *fixture) claim(podName, name string) map[string]string {
 	s.Helper()
-	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects) {
+	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects) {
 		if c.Name == pod.ResolvedClaimName(s.pod(podName), name) {
 			return c.Annotations
 		}

@@ -119,7 +119,7 @@ func names(set objects.Set) string {
 	for _, p := range set.Pods {
 		out = append(out, p.Name)
 	}
-	for _, origin := range set.Unknown {
+	for _, origin := range set.IncompleteOrigins {
 		out = append(out, "?"+origin[strings.LastIndex(origin, "/")+1:])
 	}
 	return strings.Join(out, " ")

@@ -33,7 +33,7 @@ func pemOf(contents ...string) string {
 func (s *fixture) projectedCertificates() (certificates, problem string) {
 	s.Helper()
 	require.Equal(s, "web", names(s.lastUpdate()))
-	secrets := objects.Of[*corev1.Secret](s.lastUpdate().Objects)
+	secrets := objects.OfType[*corev1.Secret](s.lastUpdate().Objects)
 	require.Len(s, secrets, 1)
 	return string(secrets[0].Data[pod.CertificatesKey]), secrets[0].Annotations[pod.VolumeProblemAnnotation]
 }

@@ -88,21 +88,21 @@ func TestReferences(t *testing.T) {
 		s.api.Create(newPod("db"))
 	}, func(s *fixture) {
 		web := s.pod("web")
-		require.Len(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects), 1)
-		require.Equal(s, "red", objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
+		require.Len(s, objects.OfType[*corev1.ConfigMap](s.lastUpdate().Objects), 1)
+		require.Equal(s, "red", objects.OfType[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
 		s.api.Update(settings, func() { settings.Data["color"] = "blue" })
 		s.settle()
-		require.Equal(s, "blue", objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
+		require.Equal(s, "blue", objects.OfType[*corev1.ConfigMap](s.lastUpdate().Objects)[0].Data["color"])
 		require.Same(s, web, s.pod("web"))
 		s.api.DeleteNow(settings)
 		s.settle()
-		require.Empty(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects))
+		require.Empty(s, objects.OfType[*corev1.ConfigMap](s.lastUpdate().Objects))
 		require.Equal(s, "db web", names(s.lastUpdate()))
 
 		s.api.Create(recreated)
 		s.api.DeleteNow(newPod("web"))
 		s.settle()
-		require.Empty(s, objects.Of[*corev1.ConfigMap](s.lastUpdate().Objects))
+		require.Empty(s, objects.OfType[*corev1.ConfigMap](s.lastUpdate().Objects))
 		before := len(s.api.Requests())
 		s.api.DropWatches()
 		s.settle()
@@ -117,9 +117,9 @@ func TestTokens(t *testing.T) {
 		web := s.pod("web")
 		requireToken := func(number string) {
 			s.Helper()
-			require.Len(s, objects.Of[*corev1.Secret](s.lastUpdate().Objects), 1)
-			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.lastUpdate().Objects)[0].Data[pod.TokenKey]))
-			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.Of[*corev1.Secret](s.lastUpdate().Objects)[0].Name)
+			require.Len(s, objects.OfType[*corev1.Secret](s.lastUpdate().Objects), 1)
+			require.Equal(s, "shop/default/vault/"+number, string(objects.OfType[*corev1.Secret](s.lastUpdate().Objects)[0].Data[pod.TokenKey]))
+			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.OfType[*corev1.Secret](s.lastUpdate().Objects)[0].Name)
 			require.Equal(s, "web", names(s.lastUpdate()))
 		}
 		requireToken("1")
@@ -176,7 +176,7 @@ func TestClaims(t *testing.T) {
 		}
 	}, func(s *fixture) {
 		require.Equal(s, "csi host local nfs rbd", names(s.lastUpdate()))
-		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects), len(volumes))
+		require.Len(s, objects.OfType[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects), len(volumes))
 		require.Equal(s, "PersistentVolumeClaim shop/csi is not bound yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
 		count := len(s.updates())
 		s.settle()

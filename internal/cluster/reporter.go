@@ -68,8 +68,8 @@ func (r *Reporter) Put(report *podsync.Report) {
 	}
 }
 
-// Waiting queues a Pending status with the reason why a cluster pod has not started.
-func (r *Reporter) Waiting(p *corev1.Pod, why pod.Wait) {
+// ReportPending queues a Pending status with the reason why a cluster pod has not started.
+func (r *Reporter) ReportPending(p *corev1.Pod, why pod.Wait) {
 	status := &corev1.PodStatus{Phase: corev1.PodPending, Reason: why.Reason, Message: why.Message}
 	r.enqueue(p, func(t *podState) { t.status, t.waiting = status, true })
 }
@@ -97,12 +97,12 @@ func (r *Reporter) Forget(uid types.UID) {
 	t, known := r.pods[uid]
 	r.mu.Unlock()
 	if known && !pod.FromCluster(t.pod) {
-		r.Deleted(t.pod)
+		r.ReportDeleted(t.pod)
 	}
 }
 
-// Deleted queues the final deletion of a pod that has been cleaned up.
-func (r *Reporter) Deleted(p *corev1.Pod) {
+// ReportDeleted queues the final deletion of a pod that has been cleaned up.
+func (r *Reporter) ReportDeleted(p *corev1.Pod) {
 	r.enqueue(p, func(t *podState) {
 		t.cleanedUp = true
 		if t.waiting { // a Job's finalizer may keep the pod until it has a terminal phase
@@ -155,7 +155,7 @@ func (r *Reporter) checkStatus() {
 			t.sent = nil
 			r.pods[uid] = t
 			r.queue.Add(uid)
-		} else if pod.FromCluster(t.pod) && !r.source.Waiting() && r.source.Pod(uid) == nil {
+		} else if pod.FromCluster(t.pod) && !r.source.AwaitingSync() && r.source.Pod(uid) == nil {
 			delete(r.pods, uid) // force-deleted; without a worker, no report follows that would drop it
 		}
 	}
@@ -163,7 +163,7 @@ func (r *Reporter) checkStatus() {
 
 // checkMirrors recreates deleted mirror pods and removes orphaned ones.
 func (r *Reporter) checkMirrors(ctx context.Context) {
-	if r.source.Waiting() {
+	if r.source.AwaitingSync() {
 		return
 	}
 	var mirrors []*corev1.Pod
@@ -218,7 +218,7 @@ func (r *Reporter) syncPod(ctx context.Context, uid types.UID) error {
 	if !known {
 		return nil
 	}
-	if pod.FromCluster(t.pod) && !r.source.Waiting() && r.source.Pod(uid) == nil {
+	if pod.FromCluster(t.pod) && !r.source.AwaitingSync() && r.source.Pod(uid) == nil {
 		r.drop(uid) // already deleted, so the Node authorizer would forbid any request
 		return nil
 	}

@@ -100,7 +100,7 @@ func TestDeleted(t *testing.T) {
 		require.NotNil(s, s.pod("web").DeletionTimestamp)
 		heal := s.api.Fail(fakeapi.Fault{Method: http.MethodPatch, Code: http.StatusServiceUnavailable})
 		s.put(web, corev1.PodSucceeded)
-		s.reporter.Deleted(web)
+		s.reporter.ReportDeleted(web)
 		s.settle()
 		require.Equal(s, corev1.PodPending, s.stored("web").Status.Phase)
 		before := len(s.api.Requests())
@@ -125,7 +125,7 @@ func TestLostReplies(t *testing.T) {
 
 		s.api.Fail(fakeapi.Fault{Method: http.MethodDelete, DropAfter: true, Times: 1})
 		s.api.Delete(newPod("web"))
-		s.reporter.Deleted(web)
+		s.reporter.ReportDeleted(web)
 		s.settle()
 		require.False(s, s.api.Get(newPod("web")))
 		s.requireIdle()
@@ -150,7 +150,7 @@ func TestReplaced(t *testing.T) {
 		s.put(old, corev1.PodFailed)
 		s.settle()
 		require.Equal(s, corev1.PodPending, s.stored("web").Status.Phase)
-		s.reporter.Deleted(old)
+		s.reporter.ReportDeleted(old)
 		s.settle()
 		require.Equal(s, corev1.PodPending, s.stored("web").Status.Phase)
 		s.requireIdle()
@@ -158,7 +158,7 @@ func TestReplaced(t *testing.T) {
 		gone := s.pod("web")
 		s.api.DeleteNow(newPod("web"))
 		s.put(gone, corev1.PodFailed)
-		s.reporter.Deleted(gone)
+		s.reporter.ReportDeleted(gone)
 		s.settle()
 		s.requireIdle()
 	})
@@ -173,7 +173,7 @@ func TestForgotten(t *testing.T) {
 		s.api.Fail(fakeapi.Fault{Path: "/pods/web", Code: http.StatusForbidden})
 		s.api.DeleteNow(newPod("web"))
 		s.put(web, corev1.PodFailed)
-		s.reporter.Deleted(web)
+		s.reporter.ReportDeleted(web)
 		s.settle()
 		s.requireIdle()
 	})
@@ -204,7 +204,7 @@ func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
 			}
 		})
 	}, func(s *fixture) {
-		s.reporter.Waiting(s.pod("web"), pod.Wait{Reason: "Unsupported", Message: "no nfs"})
+		s.reporter.ReportPending(s.pod("web"), pod.Wait{Reason: "Unsupported", Message: "no nfs"})
 		s.settle()
 		status := s.stored("web").Status
 		require.Equal(s, "Pending Unsupported no nfs", string(status.Phase)+" "+status.Reason+" "+status.Message)
@@ -212,7 +212,7 @@ func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
 		require.Len(s, status.ContainerStatuses, 1)
 
 		s.api.Fail(fakeapi.Fault{Method: http.MethodDelete, Code: http.StatusInternalServerError}) // keeps the pod, as a finalizer would
-		s.reporter.Deleted(s.pod("web"))
+		s.reporter.ReportDeleted(s.pod("web"))
 		s.settle()
 		require.Equal(s, corev1.PodFailed, s.stored("web").Status.Phase)
 	})

@@ -60,8 +60,8 @@ func (s *Source) HasPod(key types.NamespacedName) bool {
 	return false
 }
 
-// Waiting reports whether the pod watch has yet to sync.
-func (s *Source) Waiting() bool {
+// AwaitingSync reports whether the pod watch has yet to sync.
+func (s *Source) AwaitingSync() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pods == nil
@@ -187,7 +187,7 @@ func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 	set.Node = r.nodes.node
 	for _, p := range pods {
 		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.resolved(p, n, &set) {
-			set.Unknown = append(set.Unknown, pod.Origin(p)) // so that it is not killed if it already runs
+			set.IncompleteOrigins = append(set.IncompleteOrigins, pod.Origin(p)) // so that it is not killed if it already runs
 			continue
 		}
 		set.Pods = append(set.Pods, p)
@@ -220,7 +220,7 @@ func (r *setBuilder) resolved(p *corev1.Pod, n dependencies, set *objects.Set) b
 		resolved, why := check()
 		all = all && resolved
 		if why != nil {
-			set.Blocked = append(set.Blocked, objects.Blocked{Pod: p, Why: pod.Wait{Reason: reasonBlocked, Message: why.Error()}})
+			set.Blocked = append(set.Blocked, objects.BlockedPod{Pod: p, Why: pod.Wait{Reason: reasonBlocked, Message: why.Error()}})
 			r.mu.Lock()
 			r.problems = append(r.problems, objects.Problem{
 				Origin: pod.Origin(p), Object: pod.KeyOf(p), Kind: "Pod", Reason: "Unreachable",

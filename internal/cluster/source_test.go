@@ -22,14 +22,14 @@ func TestFirstSet(t *testing.T) {
 		s.api.Stop()
 	}, func(s *fixture) {
 		require.Empty(s, s.updates())
-		require.True(s, s.source.Waiting())
+		require.True(s, s.source.AwaitingSync())
 		require.Len(s, s.source.Problems(), 1)
 		require.Contains(s, s.source.Problems()[0].Message, "cannot reach the API server https://127.0.0.1:6443: ")
 
 		heal := s.api.Fail(fakeapi.Fault{Path: "/services$", Code: http.StatusForbidden})
 		s.api.Start()
 		s.settle()
-		require.False(s, s.source.Waiting())
+		require.False(s, s.source.AwaitingSync())
 		require.Empty(s, s.updates(), "no set is delivered until Services are synced")
 		heal()
 		s.settle()
@@ -126,7 +126,7 @@ func TestLostWatches(t *testing.T) {
 		}
 		for _, set := range s.updates()[before:] {
 			require.True(s, slices.Contains(set.Pods, steady), "an unchanged pod keeps its pointer")
-			require.Len(s, objects.Of[*corev1.ConfigMap](set.Objects), 1)
+			require.Len(s, objects.OfType[*corev1.ConfigMap](set.Objects), 1)
 		}
 	})
 }
@@ -246,7 +246,7 @@ func TestHeadlessServicesAreNotDelivered(t *testing.T) {
 			s.api.Create(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.ServiceSpec{ClusterIP: ip}})
 		}
 		s.settle()
-		services := objects.Of[*corev1.Service](s.lastUpdate().Objects)
+		services := objects.OfType[*corev1.Service](s.lastUpdate().Objects)
 		require.Len(s, services, 1)
 		require.Equal(s, "web", services[0].Name)
 	})

@@ -49,7 +49,7 @@ func TestUnreliable(t *testing.T) {
 					s.api.DeleteNow(old)
 				}
 			}
-			s.api.Heal()
+			s.api.ClearFaults()
 			s.settle()
 			var list corev1.PodList
 			s.api.List(&list)

@@ -41,7 +41,7 @@ func (r *accessFixture) start() {
 	cfg := config.Default()
 	cfg.ContainerRuntimeEndpoint = r.c.Endpoint()
 	r.s = NewSources(Options{
-		Config: config.NewCurrent(cfg), Store: db, Objects: objects.NewHolder(), Events: events.NewLog("nodelet", "edge"), Now: func() pod.Timestamp { return pod.Timestamp{} },
+		Config: config.NewCurrent(cfg), Store: db, Objects: objects.NewCache(), Events: events.NewLog("nodelet", "edge"), Now: func() pod.Timestamp { return pod.Timestamp{} },
 	})
 	r.runtime = runtime.New(runtime.Options{RuntimeEndpoint: r.c.Endpoint(), Access: r.s})
 	ctx, cancel := context.WithCancel(r.t.Context())
@@ -78,7 +78,7 @@ func TestRealImageAccess(t *testing.T) {
 				require.NoError(t, err)
 				_, err = registry.Push(t.Context(), repository+":1", image)
 				require.NoError(t, err)
-				registry.Protect(repository, "user", "right")
+				registry.RequireAuth(repository, "user", "right")
 			}
 			secret := runtime.Auth{Username: "user", Password: "right", Source: "secret shop/mine", Secret: runtime.SecretID{Namespace: "shop", Name: "mine", UID: "1"}}
 			wrongSecret := runtime.Auth{Username: "user", Password: "guess", Source: "secret bank/guess", Secret: runtime.SecretID{Namespace: "bank", Name: "guess", UID: "2"}}

@@ -30,7 +30,7 @@ const archivesDir = "images"
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
-	Objects *objects.Holder
+	Objects *objects.Cache
 	Events  *events.Log
 	Now     func() pod.Timestamp
 	// NoSocket means that the runtime is an in-process fake without containerd's own API.

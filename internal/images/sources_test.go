@@ -22,7 +22,7 @@ func newOptions(t *testing.T, c config.Configuration) Options {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return Options{
-		Config: config.NewCurrent(c), Store: db, Objects: objects.NewHolder(), Events: events.NewLog("nodelet", "edge"),
+		Config: config.NewCurrent(c), Store: db, Objects: objects.NewCache(), Events: events.NewLog("nodelet", "edge"),
 		Now: func() pod.Timestamp { return pod.Timestamp{} }, NoSocket: true,
 	}
 }

@@ -36,7 +36,7 @@ func hugepages(dir string) corev1.ResourceList {
 }
 
 // WithStorage adds the size of the root directory's file system as ephemeral storage capacity.
-func (f Facts) WithStorage(rootDirectory string) (Facts, error) {
+func (f Info) WithStorage(rootDirectory string) (Info, error) {
 	if err := os.MkdirAll(rootDirectory, 0o700); err != nil {
 		return f, fmt.Errorf("cannot create the root directory: %w", err)
 	}

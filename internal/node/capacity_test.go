@@ -38,7 +38,7 @@ func TestHugepages(t *testing.T) {
 
 func TestWithStorage(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "root")
-	f, err := Facts{Capacity: corev1.ResourceList{"cpu": resource.MustParse("1")}}.WithStorage(dir)
+	f, err := Info{Capacity: corev1.ResourceList{"cpu": resource.MustParse("1")}}.WithStorage(dir)
 	require.NoError(t, err)
 	disk, err := host.FileSystemOf(dir)
 	require.NoError(t, err)

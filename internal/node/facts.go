@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Facts are the node properties that are constant while the agent runs.
-type Facts struct {
+// Info are the node properties that are constant while the agent runs.
+type Info struct {
 	Name   string // of the node, in lower case
 	BootID string
 	Kernel string // the release of Linux, such as 6.1.0-18-amd64
@@ -30,8 +30,8 @@ type Facts struct {
 }
 
 // Read collects the facts. An empty name means the host name.
-func Read(name string) (Facts, error) {
-	f := Facts{Name: strings.ToLower(name)}
+func Read(name string) (Info, error) {
+	f := Info{Name: strings.ToLower(name)}
 	if f.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {

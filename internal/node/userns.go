@@ -96,9 +96,9 @@ func (r *UserRanges) Release(uid types.UID) {
 	r.settle(next)
 }
 
-// Inventory reconciles the ranges with the runtime. The ranges of sandboxes override the stored ones, and those of
+// Reconcile reconciles the ranges with the runtime. The ranges of sandboxes override the stored ones, and those of
 // pods that no longer exist are freed. known reports whether a pod has a record.
-func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
+func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := maps.Clone(r.held)

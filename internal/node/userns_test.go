@@ -93,7 +93,7 @@ func TestInventory(t *testing.T) {
 	sandbox := func(first uint32) pod.Observation {
 		return pod.Observation{Sandboxes: []pod.Sandbox{{Users: pod.IDRange{First: first, Length: 1 << 16}}}}
 	}
-	r.Inventory(map[types.UID]pod.Observation{"runs": sandbox(7 << 16), "plain": {Sandboxes: []pod.Sandbox{{}}}},
+	r.Reconcile(map[types.UID]pod.Observation{"runs": sandbox(7 << 16), "plain": {Sandboxes: []pod.Sandbox{{}}}},
 		func(uid types.UID) bool { return uid == "recorded" })
 	require.Equal(t, uint32(7<<16), allocate(t, r, "runs"), "the sandbox's range takes precedence")
 	require.Equal(t, uint32(1<<16), allocate(t, r, "new"), "the range of a removed pod is freed")
@@ -103,7 +103,7 @@ func TestInventory(t *testing.T) {
 	r = openRanges(t, d, "", "")
 	_, err := r.Range(podOf("runs"))
 	require.EqualError(t, err, "cannot map the users of pod n/runs: cannot load userns from the state file: it is damaged")
-	r.Inventory(map[types.UID]pod.Observation{"runs": sandbox(1 << 16)}, func(types.UID) bool { return false })
+	r.Reconcile(map[types.UID]pod.Observation{"runs": sandbox(1 << 16)}, func(types.UID) bool { return false })
 	require.Equal(t, uint32(2<<16), allocate(t, r, "new"), "ranges are recovered from the runtime")
 }
 

@@ -18,14 +18,14 @@ import (
 )
 
 // apply starts the workers of all stored pods, without waiting for their sources.
-func (e Recovered) apply(m *Manager) {
+func (e StateRecovered) apply(m *Manager) {
 	m.node.labelNamespaces(e.Namespaces)
 	m.suspensions.recover(e)
 	if e.DrainedSince != "" {
 		Drain{e.DrainedSince}.apply(m)
 	}
 	if err := errors.Join(m.sidecars.recover(e.SidecarSets), m.workloads.recover(e.Workloads)); err != nil {
-		m.emit(Failure{err})
+		m.emit(StateLoadFailed{err})
 	}
 	pods := slices.SortedFunc(slices.Values(e.Pods), func(a, b pod.Instance) int {
 		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), compareDeletion(a, b),
@@ -65,7 +65,7 @@ func compareDeletion(a, b pod.Instance) int {
 }
 
 // apply records the first listing. Pods without a record become orphans, to be adopted or deleted.
-func (e Listed) apply(m *Manager) {
+func (e RuntimePodsListed) apply(m *Manager) {
 	for _, uid := range slices.Sorted(maps.Keys(e.Pods)) {
 		o := e.Pods[uid]
 		Observed{uid, o}.apply(m)

@@ -19,7 +19,7 @@ func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
 		if what := m.staleField(key, e); what != "" {
 			return fmt.Errorf("pod %s: stale %s", key, what)
 		}
-		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.isBarePod() || found && p != e.progress(m.node.Uses)) {
+		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.isBarePod() || found && p != e.progress(m.node.ConfigHash)) {
 			return fmt.Errorf("pod %s: stale progress %+v", key, p)
 		}
 	}
@@ -66,7 +66,7 @@ func (s *sidecars) checkCaches(now pod.Timestamp) error {
 	for name, steady := range s.steady {
 		d := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
 		if !isSteady(d) || d.Progress != steady.Progress ||
-			!reflect.DeepEqual(d.Status, steady.Status) || !reflect.DeepEqual(d.Rows, steady.Rows) {
+			!reflect.DeepEqual(d.Status, steady.Status) || !reflect.DeepEqual(d.PodStatuses, steady.PodStatuses) {
 			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, steady.Decision, d)
 		}
 	}

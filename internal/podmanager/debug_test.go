@@ -17,9 +17,9 @@ func recoveredWith(t *testing.T, in pod.Instance) *Manager {
 	n := testNode(t)
 	n.Sources = []string{objects.FileSource}
 	m := New(n.Settings)
-	m.Handle(t0, Configured{n.Config})
-	m.Handle(t0, Recovered{Pods: []pod.Instance{in}})
-	m.Handle(t0, Listed{})
+	m.Handle(t0, ConfigChanged{n.Config})
+	m.Handle(t0, StateRecovered{Pods: []pod.Instance{in}})
+	m.Handle(t0, RuntimePodsListed{})
 	m.pods.instances[in.UID()].report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 	return m
 }
@@ -41,7 +41,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 
 	m = recoveredWith(t, saved)
 	deliver := func(edits ...func(*corev1.Pod)) (images []string) {
-		effects := m.Handle(t0, Delivered{Set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
+		effects := m.Handle(t0, SourceUpdated{Set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
 		require.NotContains(t, summary(effects), "StopPod")
 		for _, c := range m.pods.instances["web"].pod.Spec.EphemeralContainers {
 			images = append(images, c.Image)

@@ -99,7 +99,7 @@ func sidecarSetEvent(name, kind, reason, message string) RecordEvent {
 
 func workloadReference(o apps.Object) corev1.ObjectReference {
 	key := apps.KeyOf(o)
-	return corev1.ObjectReference{APIVersion: workload.VersionOf(o), Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
+	return corev1.ObjectReference{APIVersion: workload.APIVersionOf(o), Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
 }
 
 func eventType(warning bool) string {

@@ -14,10 +14,10 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-func (e Delivered) apply(m *Manager) {
+func (e SourceUpdated) apply(m *Manager) {
 	if e.Set.Source == pod.ClusterSource {
 		m.node.clusterNode = e.Set.Node
-		m.emit(m.sources.reportBlocked(e.Set, m.Knows)...)
+		m.emit(m.sources.reportBlocked(e.Set, m.HasPod)...)
 	}
 	first := m.sources.latest[e.Set.Source] == nil
 	before := m.sources.put(e.Set)
@@ -33,7 +33,7 @@ func (e Delivered) apply(m *Manager) {
 		m.emit(effects...)
 		m.emit(m.problems.report(topicSidecarSets, refused)...)
 	}
-	if first || newClasses || newLabels || !slices.Equal(before.Unknown, e.Set.Unknown) { // these can affect any pod
+	if first || newClasses || newLabels || !slices.Equal(before.IncompleteOrigins, e.Set.IncompleteOrigins) { // these can affect any pod
 		m.pods.reindexAll()
 		m.workloads.invalidateAll()
 	}
@@ -78,7 +78,7 @@ func (m *Manager) retryDependents(changed []objects.Ref) {
 func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	m.due.publish = true
 	m.emit(m.workloads.plan(workload.Input{
-		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
+		Node: m.node.object(), Now: m.now, ConfigHash: m.node.ConfigHash,
 		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.updatePlanner.disruptionCheck(m.now),
 	})...)
 	for _, key := range m.sources.changedPods.take() {
@@ -187,12 +187,12 @@ func (m *Manager) finalizeTerminalPod(key pod.ObjectKey, e *entry) {
 			m.emit(e.active.delete("")...)
 		}
 	case e.desired.DeletionTimestamp != nil && len(e.terminating) == 0:
-		m.emit(Deleted{e.desired})
+		m.emit(ConfirmDeletion{e.desired})
 	}
 }
 
 // apply stores a worker's report and triggers the steps that were waiting for it.
-func (e Reported) apply(m *Manager) {
+func (e WorkerReported) apply(m *Manager) {
 	c := m.pods.instances[e.Pod.UID]
 	if c == nil {
 		return
@@ -226,7 +226,7 @@ func (m *Manager) startSuccessor(c *instance) {
 }
 
 // apply forgets an instance after its cleanup, and queues the pod that waits for its name.
-func (e Finished) apply(m *Manager) {
+func (e WorkerFinished) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
 	if c == nil {
 		return

@@ -42,8 +42,8 @@ type (
 	}
 	// Retry wakes a worker because an object that its pod needs has changed.
 	Retry struct{ UID types.UID }
-	// Release lets a stored pod create a sandbox.
-	Release struct{ UID types.UID }
+	// AllowSandbox lets a stored pod create a sandbox.
+	AllowSandbox struct{ UID types.UID }
 	// Inspect asks a worker for a report that is based on an inspection from After or later.
 	Inspect struct {
 		UID   types.UID
@@ -88,8 +88,8 @@ type (
 	}
 	// Problem reports a declared object that cannot be applied.
 	Problem struct{ objects.Problem }
-	// Failure reports stored state that cannot be read.
-	Failure struct{ Err error }
+	// StateLoadFailed reports stored state that cannot be read.
+	StateLoadFailed struct{ Err error }
 	// Rejected counts a pod that has to wait.
 	Rejected struct{ Reason string }
 	// ResizeRequested counts a pod whose desired resources have changed.
@@ -113,8 +113,8 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
-	// Deleted confirms the deletion of a pod to its source.
-	Deleted struct{ Pod *corev1.Pod }
+	// ConfirmDeletion confirms the deletion of a pod to its source.
+	ConfirmDeletion struct{ Pod *corev1.Pod }
 	// NotPending cancels Pending.
 	NotPending struct{ Key pod.ObjectKey }
 	// StatusUpdate publishes the parts of a pod's status that its worker does not know.
@@ -134,8 +134,8 @@ type (
 	NodeSuspended struct{ Why string }
 	// NodeDown reports that a drain or shutdown has finished. Left lists the pods that timed out.
 	NodeDown struct {
-		Reason string
-		Left   []types.NamespacedName
+		Reason       string
+		StillRunning []types.NamespacedName
 	}
 )
 
@@ -146,7 +146,7 @@ func (Resize) effect()           {}
 func (Suspend) effect()          {}
 func (StopPod) effect()          {}
 func (Retry) effect()            {}
-func (Release) effect()          {}
+func (AllowSandbox) effect()     {}
 func (Inspect) effect()          {}
 func (ClaimPorts) effect()       {}
 func (FreeName) effect()         {}
@@ -158,14 +158,14 @@ func (Publish) effect()          {}
 func (PullImages) effect()       {}
 func (RecordEvent) effect()      {}
 func (Problem) effect()          {}
-func (Failure) effect()          {}
+func (StateLoadFailed) effect()  {}
 func (Rejected) effect()         {}
 func (ResizeRequested) effect()  {}
 func (Pending) effect()          {}
 func (Waiting) effect()          {}
 func (NotPending) effect()       {}
 func (Reject) effect()           {}
-func (Deleted) effect()          {}
+func (ConfirmDeletion) effect()  {}
 func (StatusUpdate) effect()     {}
 func (PublishPod) effect()       {}
 func (NodeSuspended) effect()    {}

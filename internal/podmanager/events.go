@@ -21,8 +21,8 @@ type Event interface{ apply(m *Manager) }
 
 // The events.
 type (
-	// Recovered is the state that the previous agent stored.
-	Recovered struct {
+	// StateRecovered is the state that the previous agent stored.
+	StateRecovered struct {
 		Pods    []pod.Instance
 		Stopped map[types.NamespacedName]Stopped
 		Evicted map[types.NamespacedName]Eviction
@@ -34,10 +34,10 @@ type (
 		// Namespaces are the labels of the stored Namespace manifests.
 		Namespaces sidecarset.Namespaces
 	}
-	// Configured is a new configuration.
-	Configured struct{ Config }
-	// Delivered is the newest set of a source.
-	Delivered struct {
+	// ConfigChanged is a new configuration.
+	ConfigChanged struct{ Config }
+	// SourceUpdated is the newest set of a source.
+	SourceUpdated struct {
 		Set objects.Set
 		// Changed lists the objects that differ from the previous delivery. A ServiceAccount changes with its pull secrets.
 		Changed []objects.Ref
@@ -47,17 +47,17 @@ type (
 		// Namespaces are the labels of the Namespace manifests of all sources.
 		Namespaces sidecarset.Namespaces
 	}
-	// Listed is the first listing of the runtime.
-	Listed struct{ Pods map[types.UID]pod.Observation }
+	// RuntimePodsListed is the first listing of the runtime.
+	RuntimePodsListed struct{ Pods map[types.UID]pod.Observation }
 	// Observed is the runtime's view of a pod that changed.
 	Observed struct {
 		UID      types.UID
 		Observed pod.Observation
 	}
-	// Reported is a report from a pod's worker.
-	Reported struct{ podsync.Report }
-	// Finished means that a pod is cleaned up and its worker has exited.
-	Finished struct{ UID types.UID }
+	// WorkerReported is a report from a pod's worker.
+	WorkerReported struct{ podsync.Report }
+	// WorkerFinished means that a pod is cleaned up and its worker has exited.
+	WorkerFinished struct{ UID types.UID }
 	// Stop suspends a pod until Resume. It is stored already.
 	Stop struct {
 		Key types.NamespacedName
@@ -70,7 +70,7 @@ type (
 	// Undrain cancels Drain.
 	Undrain struct{}
 	// Shutdown suspends all pods because the node is shutting down.
-	Shutdown struct{ Levels []Level }
+	Shutdown struct{ Levels []PriorityGroup }
 	// ShutdownCancelled cancels Shutdown.
 	ShutdownCancelled struct{}
 	// Evict suspends a pod because of node pressure or an exceeded limit. It is stored already.
@@ -78,8 +78,8 @@ type (
 		Key types.NamespacedName
 		Eviction
 	}
-	// Restore resumes an evicted pod.
-	Restore struct{ Key types.NamespacedName }
+	// ResumeEvicted resumes an evicted pod.
+	ResumeEvicted struct{ Key types.NamespacedName }
 	// VolumesEmptied means that the emptyDir volumes of an evicted pod were emptied. It is stored already.
 	VolumesEmptied struct {
 		Key     types.NamespacedName
@@ -108,8 +108,8 @@ type (
 
 // SavedSidecarSets is the stored state of the SidecarSets.
 type SavedSidecarSets struct {
-	// Wanted holds the sets that sources delivered.
-	Wanted []*kruise.SidecarSet
+	// Desired holds the sets that sources delivered.
+	Desired []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
 	// SlotVersion is the highest number issued to a hot-upgrade slot.
@@ -140,7 +140,7 @@ type Eviction struct {
 	Emptied bool `json:"emptied,omitempty"`
 }
 
-func (e Configured) apply(m *Manager) {
+func (e ConfigChanged) apply(m *Manager) {
 	m.node.Config = e.Config
 	m.node.labelNamespaces(m.node.declaredLabels)
 	m.warnOfViolations(m.pods.live())
@@ -190,7 +190,7 @@ func (e Evict) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.evict(m.pods.keyForUID(e.Key, e.UID), e.Eviction))
 }
 
-func (e Restore) apply(m *Manager) {
+func (e ResumeEvicted) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.restore(m.pods.keyForName(e.Key)))
 }
 

@@ -18,7 +18,7 @@ func TestPodOfFailedJobIsRecoveredAsStopping(t *testing.T) {
 		p.UID, p.Labels = "uid", map[string]string{batchv1.JobNameLabel: "fill"}
 		p.Annotations[apps.Annotation] = "Job/fill"
 		var started []pod.Record
-		for _, effect := range w.m.Handle(w.now, podmanager.Recovered{
+		for _, effect := range w.m.Handle(w.now, podmanager.StateRecovered{
 			Pods: []pod.Instance{{User: p, Pod: p}}, Workloads: map[string][]byte{"job/fill": []byte(`{"runs":{"fill":` + run + `}}`)},
 		}) {
 			if start, is := effect.(podmanager.Start); is {

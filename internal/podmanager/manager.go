@@ -21,8 +21,8 @@ type Settings struct {
 	NewUID func() types.UID
 	// Guard checks pods against Config.Security.
 	Guard *admission.Guard
-	// Uses reads the ConfigMaps and Secrets that were delivered last.
-	Uses pod.ConfigHashFunc
+	// ConfigHash reads the ConfigMaps and Secrets that were delivered last.
+	ConfigHash pod.ConfigHashFunc
 	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
 	// AccountSecrets, if set, returns the pull secrets that a pod inherits from its ServiceAccount.

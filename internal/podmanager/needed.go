@@ -43,8 +43,8 @@ type referenceCollector struct {
 func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
 	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
 		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
-		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.awaitsFirstSync(name) }),
-		Listed:      pods.runtimeListed, Unidentified: len(pods.orphans) > 0,
+		UnsyncedSources: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.awaitsFirstSync(name) }),
+		RuntimeListed:   pods.runtimeListed, HasUnknownPods: len(pods.orphans) > 0,
 	}}
 	for _, set := range from.sorted() {
 		n.addManifests(&set.Set)
@@ -96,7 +96,7 @@ func (n *referenceCollector) declare(owner apps.Key, o objects.Object) {
 
 // deleted reports whether an owner is known to have no manifest.
 func (n *referenceCollector) deleted(owner apps.Key) bool {
-	return n.declared[owner] == nil && n.UndeliveredLocal() == ""
+	return n.declared[owner] == nil && n.UnsyncedLocalSource() == ""
 }
 
 // addOrdinalClaims adds the claim that each replica gets for a volume, and returns the other volumes.
@@ -107,7 +107,7 @@ func (n *referenceCollector) addOrdinalClaims(
 	if o.Spec.Ordinals != nil {
 		first = int(o.Spec.Ordinals.Start)
 	}
-	for i := range apps.Count(o.Spec.Replicas) {
+	for i := range apps.CountOrDefault(o.Spec.Replicas) {
 		n.addObject(user, objects.Claim, o.Namespace, volume+"-"+apps.PodName(o.Name, first+i))
 	}
 	return slices.DeleteFunc(slices.Clone(all), func(v corev1.Volume) bool { return v.Name == volume })
@@ -123,7 +123,7 @@ func (n *referenceCollector) addPods(pods *podTable) {
 		}
 	}
 	for _, c := range pods.instances {
-		n.Unidentified = n.Unidentified || reconstructed(c.pod) && !c.isStopped()
+		n.HasUnknownPods = n.HasUnknownPods || reconstructed(c.pod) && !c.isStopped()
 		n.addPod(c.desired, objects.InPod)
 		n.addPod(c.pod, objects.Injected) // normalizeUsers drops what the pod names itself
 		if applied := c.report.Pod; applied != nil && applied != c.pod {
@@ -184,7 +184,7 @@ func (n *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 		byNamespace[c.key.Namespace] = append(byNamespace[c.key.Namespace], c.sidecars)
 	}
 	for namespace, all := range byNamespace {
-		for name := range sidecarset.Used(all) {
+		for name := range sidecarset.RevisionsInUse(all) {
 			if set := s.library[name]; set != nil {
 				n.addSpec(objects.User{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
 			}

@@ -77,7 +77,7 @@ func TestNeeded(t *testing.T) {
 			h = h.Revise(setReferencing(name), t0.Wall)
 		}
 		m.sidecars.histories["log"] = h
-		m.sidecars.library = sidecarset.LibraryOf(m.sidecars.histories)
+		m.sidecars.library = sidecarset.IndexRevisions(m.sidecars.histories)
 		return h
 	}
 	cronJob := &batchv1.CronJob{ObjectMeta: webMeta}
@@ -171,7 +171,7 @@ func TestNeeded(t *testing.T) {
 			m, set := managerAfterFirstListing(objects.FileSource), objects.Set{Source: objects.FileSource}
 			tt.prepare(m, &set)
 			needed := m.NeededWith(set)
-			require.Equal(t, objects.FileSource, m.Needed().UndeliveredLocal(), "the query delivers nothing")
+			require.Equal(t, objects.FileSource, m.Needed().UnsyncedLocalSource(), "the query delivers nothing")
 			m.sources.put(set)
 			require.Equal(t, needed, m.Needed())
 			require.Len(t, needed.Images, len(tt.want))
@@ -203,7 +203,7 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	m.pods.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Record.Containers = map[string]pod.ContainerRecord{"main": {
 		Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
 	}}
-	m.sources.put(objects.Set{Source: pod.ClusterSource, Blocked: []objects.Blocked{{Pod: blocked}}})
+	m.sources.put(objects.Set{Source: pod.ClusterSource, Blocked: []objects.BlockedPod{{Pod: blocked}}})
 	m.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}, Objects: []objects.Object{&corev1.Secret{ObjectMeta: webMeta}}})
 	require.ElementsMatch(t, strings.Fields("main init debug volume blocked sidecar sidecar-init empty web:3 sha256:3 web:1 sha256:1"),
 		slices.Collect(maps.Keys(m.Needed().Images)))

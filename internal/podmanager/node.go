@@ -106,7 +106,7 @@ func (n *node) checkClusterPod(p *corev1.Pod, admittedPods []admission.AdmittedP
 		}
 		return newRejection(reason, errs.ToAggregate().Error())
 	}
-	if r := cmp.Or(admission.Taints(n.clusterNode, p), admission.Ports(admittedPods, p)); r != nil {
+	if r := cmp.Or(admission.CheckTaints(n.clusterNode, p), admission.CheckHostPorts(admittedPods, p)); r != nil {
 		return newRejection(r.Reason, r.Message)
 	}
 	return nil
@@ -143,7 +143,7 @@ func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
 // resolveClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
 func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Rejection) {
 	if !pod.FromCluster(p) { // the API server sets the priority of its pods
-		p, refusal = admission.Prioritize(p, n.priorityClasses)
+		p, refusal = admission.ResolvePriority(p, n.priorityClasses)
 	}
 	if name, _ := n.runtimeClass(p); len(n.RuntimeClasses[name]) > 0 {
 		p = p.DeepCopy()
@@ -171,7 +171,7 @@ func (n *node) warnings(c *instance) (out []Effect) {
 		}
 		return out
 	}
-	for _, note := range apis.WithoutEffect(c.desired) {
+	for _, note := range apis.NoEffectMessages(c.desired) {
 		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", note))
 	}
 	if warning := n.Guard.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
@@ -182,7 +182,7 @@ func (n *node) warnings(c *instance) (out []Effect) {
 
 // duplicateDefaults returns a problem for each PriorityClass whose globalDefault is overridden.
 func (n *node) duplicateDefaults() (out []objects.Problem) {
-	first, others := admission.Default(n.priorityClasses)
+	first, others := admission.DefaultPriorityClass(n.priorityClasses)
 	for _, c := range others {
 		origin := c.Annotations[pod.OriginAnnotation]
 		out = append(out, objects.Problem{

@@ -36,14 +36,14 @@ func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
 				}
 			}
 		}
-		handle(Configured{Config{Allocatable: cpus("1000"), MaxPods: 1000}}, Recovered{}, Listed{}, Delivered{Set: set}, Tick{})
+		handle(ConfigChanged{Config{Allocatable: cpus("1000"), MaxPods: 1000}}, StateRecovered{}, RuntimePodsListed{}, SourceUpdated{Set: set}, Tick{})
 		require.Len(t, m.pods.instances, 2*n)
 		step := ""
 		return testing.AllocsPerRun(5, func() {
 			step += "x"
 			set.Pods = slices.Clone(set.Pods)
 			set.Pods[0] = testPod("pod0", func(p *corev1.Pod) { p.Labels["step"] = step })
-			handle(Delivered{Set: set, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
+			handle(SourceUpdated{Set: set, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
 			require.Equal(t, step, m.pods.activeInstance(podKey("pod0")).pod.Labels["step"])
 		})
 	}

@@ -193,7 +193,7 @@ func (t *podTable) running() (running []types.NamespacedName) {
 }
 
 // priorityGroupStopped reports whether all pods of a level are known to be down.
-func (t *podTable) priorityGroupStopped(l Level) bool {
+func (t *podTable) priorityGroupStopped(l PriorityGroup) bool {
 	if !t.runtimeListed {
 		return false
 	}

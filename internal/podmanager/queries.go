@@ -17,33 +17,33 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Found is the state of a pod name.
-type Found struct {
+// PodLookup is the state of a pod name.
+type PodLookup struct {
 	// Desired is the pod as declared, or nil.
 	Desired *corev1.Pod
-	// Ended means that the pod succeeded or failed, and Stopped that a command suspended it.
-	Ended, Stopped bool
+	// Terminated means that the pod succeeded or failed, and Stopped that a command suspended it.
+	Terminated, Stopped bool
 }
 
 // Find returns the state of a pod name. A local pod takes precedence over a cluster pod.
-func (m *Manager) Find(name types.NamespacedName) Found {
+func (m *Manager) Find(name types.NamespacedName) PodLookup {
 	key := m.pods.keyForName(name)
 	e := m.pods.entries[key]
 	if e == nil {
-		return Found{}
+		return PodLookup{}
 	}
 	_, stopped := m.suspensions.stopped[key]
-	return Found{Desired: e.desired, Ended: e.active != nil && e.active.terminated(), Stopped: stopped}
+	return PodLookup{Desired: e.desired, Terminated: e.active != nil && e.active.terminated(), Stopped: stopped}
 }
 
-// Knows reports whether a pod has a worker, or runs without one.
-func (m *Manager) Knows(uid types.UID) bool {
+// HasPod reports whether a pod has a worker, or runs without one.
+func (m *Manager) HasPod(uid types.UID) bool {
 	_, orphan := m.pods.orphans[uid]
 	return orphan || m.pods.instances[uid] != nil
 }
 
-// Known returns the UIDs for which Knows is true.
-func (m *Manager) Known() iter.Seq[types.UID] {
+// PodUIDs returns the UIDs for which Knows is true.
+func (m *Manager) PodUIDs() iter.Seq[types.UID] {
 	uids := slices.AppendSeq(slices.Collect(maps.Keys(m.pods.instances)), maps.Keys(m.pods.orphans))
 	return slices.Values(uids)
 }
@@ -56,8 +56,8 @@ func (m *Manager) Suspended(reason string) bool {
 	return slices.ContainsFunc(m.suspensions.nodeWide, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
 }
 
-// Delivered returns the latest set of each source, and whether the runtime was listed.
-func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
+// SourceSnapshots returns the latest set of each source, and whether the runtime was listed.
+func (m *Manager) SourceSnapshots() (sets []objects.Set, listed bool) {
 	for _, d := range m.sources.sorted() {
 		sets = append(sets, d.Set)
 	}
@@ -67,8 +67,8 @@ func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
 // Workload returns a declared workload, or nil.
 func (m *Manager) Workload(key apps.Key) apps.Object { return m.sources.workload(key) }
 
-// Remembers reports whether the node has the state of a workload.
-func (m *Manager) Remembers(key apps.Key) bool {
+// HasWorkloadState reports whether the node has the state of a workload.
+func (m *Manager) HasWorkloadState(key apps.Key) bool {
 	_, known := m.workloads.states[key]
 	return known
 }
@@ -86,7 +86,7 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 		return false, nil
 	case m.sources.workload(owner) == nil:
 		return true, fmt.Errorf("the manifest of %s is not loaded, so the pod would not be recreated", owner)
-	case ofJob && found.Ended && (run.Result == nil || m.workloads.saveFailed):
+	case ofJob && found.Terminated && (run.Result == nil || m.workloads.saveFailed):
 		return true, fmt.Errorf("%s needs the result of this pod until it has finished", owner)
 	}
 	return true, nil
@@ -112,8 +112,8 @@ func (m *Manager) MayEvict(p *corev1.Pod) bool {
 	return c != nil && m.pods.entries[c.key].active == c && c.evictable()
 }
 
-// Down reports whether all of the pods have stopped.
-func (m *Manager) Down(pods []*corev1.Pod) bool {
+// AllStopped reports whether all of the pods have stopped.
+func (m *Manager) AllStopped(pods []*corev1.Pod) bool {
 	for _, p := range pods {
 		if e := m.pods.entries[pod.ScopedKey(p)]; e != nil && !e.isStopped() {
 			return false
@@ -128,9 +128,9 @@ func (m *Manager) Eviction(key types.NamespacedName) (why Eviction, evicted bool
 	return why, evicted
 }
 
-// NextRestored returns the next evicted pod to resume: one that has been down for hold and that the node accepts
+// NextEvictedToResume returns the next evicted pod to resume: one that has been down for hold and that the node accepts
 // again. current is the evicted instance, or nil if it is gone.
-func (m *Manager) NextRestored(
+func (m *Manager) NextEvictedToResume(
 	now pod.Timestamp, hold time.Duration,
 ) (key types.NamespacedName, why Eviction, current *corev1.Pod, found bool) {
 	var waiting []eviction.Evicted
@@ -158,8 +158,8 @@ func (m *Manager) NextRestored(
 	return key, why, current, true
 }
 
-// Holding returns the evicted, stopped pods whose emptyDir volumes still use the resource of a signal.
-func (m *Manager) Holding(s eviction.Signal) []*corev1.Pod {
+// EvictedPodsWithVolumes returns the evicted, stopped pods whose emptyDir volumes still use the resource of a signal.
+func (m *Manager) EvictedPodsWithVolumes(s eviction.Signal) []*corev1.Pod {
 	var out []*corev1.Pod
 	for _, key := range sortedKeys(m.suspensions.evicted) {
 		e, why := m.pods.entries[key], m.suspensions.evicted[key]

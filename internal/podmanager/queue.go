@@ -157,7 +157,7 @@ func (q *queue) check(desired *corev1.Pod, admittedPods []admission.AdmittedPod,
 
 // preempt suspends pods to free resources for a critical one. They resume when they fit again.
 func (q *queue) preempt(admittedPods []admission.AdmittedPod, critical *corev1.Pod) (out []Effect) {
-	victims := admission.Victims(q.node.forAdmission(critical), admittedPods, apis.Default(critical))
+	victims := admission.PreemptionVictims(q.node.forAdmission(critical), admittedPods, apis.Default(critical))
 	for i := range admittedPods {
 		if !slices.Contains(victims, admittedPods[i].UID) {
 			continue
@@ -219,7 +219,7 @@ func sameOwner(a, b *corev1.Pod) bool {
 // awaitsOldPods reports whether the strategy Recreate holds a new pod back. This is decided at admission, so that the
 // old pods keep running until the new images are pulled.
 func (q *queue) awaitsOldPods(p *corev1.Pod) bool {
-	if !workload.Recreates(q.sources.ownerOf(p)) {
+	if !workload.UsesRecreateStrategy(q.sources.ownerOf(p)) {
 		return false
 	}
 	for _, c := range q.pods.instances {

@@ -49,13 +49,13 @@ func (q *queue) admitResizes() (out []Effect) {
 			continue
 		}
 		// The pod holds no resources, and needs admission to resume.
-		results := admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})
+		results := admission.AdmitResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})
 		out = append(out, q.applyResizeResult(results[0])...)
 	}
 	if len(requests) == 0 {
 		return out
 	}
-	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
+	for _, v := range admission.AdmitResizes(admission.AmountsOf(q.node.Allocatable), q.pods.admittedPods(), requests) {
 		out = append(out, q.applyResizeResult(v)...)
 	}
 	return out

@@ -34,7 +34,7 @@ type sidecars struct {
 	active    []*kruise.SidecarSet          // sorted by name
 	recovered []*kruise.SidecarSet          // from the state file; each applies until its source delivers
 	histories map[string]sidecarset.History // by set, including deleted sets that pods still use
-	library   sidecarset.Library            // all revisions in histories
+	library   sidecarset.RevisionIndex      // all revisions in histories
 
 	saved   map[string][]byte // revisions in the state file
 	saving  map[string][]byte // replaces saved when the save in progress succeeds; nil if there is none
@@ -67,7 +67,7 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
-		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
+		histories: map[string]sidecarset.History{}, library: sidecarset.RevisionIndex{}, saved: map[string][]byte{},
 		blocked: map[memberKey]blockedMove{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
 		configHashes: map[memberKey]cachedConfigHashes{}, announcedRollouts: map[string]string{}, steady: map[string]*steadySet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
@@ -77,7 +77,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 // recover loads the stored sets and revisions, which the stored pods refer to.
 func (s *sidecars) recover(from SavedSidecarSets) error {
 	var failed []error
-	s.recovered, s.slotVersions = from.Wanted, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
+	s.recovered, s.slotVersions = from.Desired, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -90,7 +90,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	for _, h := range s.histories {
 		sidecarset.SortHistory(h)
 	}
-	s.library = sidecarset.LibraryOf(s.histories)
+	s.library = sidecarset.IndexRevisions(s.histories)
 	// A declared set may have been rejected. Only those with a revision were active.
 	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
@@ -127,7 +127,7 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
-			for _, note := range apis.WithoutEffect(set) {
+			for _, note := range apis.NoEffectMessages(set) {
 				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", note))
 			}
 		}
@@ -177,7 +177,7 @@ func (s *sidecars) trimRevisions() {
 			all = append(all, e.active.sidecars)
 		}
 	}
-	used := sidecarset.Used(all)
+	used := sidecarset.RevisionsInUse(all)
 	for name, h := range s.histories {
 		if s.find(name) != nil {
 			h = h.Trim(used)
@@ -190,7 +190,7 @@ func (s *sidecars) trimRevisions() {
 			delete(s.histories, name)
 		}
 	}
-	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
+	s.library, s.dirty = sidecarset.IndexRevisions(s.histories), true
 	maps.DeleteFunc(s.blockedSince, func(revision string, _ pod.Timestamp) bool {
 		set := s.library[revision]
 		return set == nil || s.latestRevisionName(set.Name) != revision
@@ -296,7 +296,7 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 	}
 	var versions []sidecarset.Version
 	for _, set := range sidecarset.WithoutBases(matching) {
-		v, err := s.histories[set.Name].Choose(desired)
+		v, err := s.histories[set.Name].RevisionForNewPod(desired)
 		if err != nil {
 			return nil, err
 		}
@@ -316,7 +316,8 @@ func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sid
 			return "SidecarSet " + name + " is injected now"
 		case !willHave:
 			return "SidecarSet " + name + " is no longer injected"
-		case sidecarset.SetRevision(running.Revision) != injected.Revision && !s.histories[name].Reaches(desired, s.library.Of(running.Revision)):
+		case sidecarset.WithoutConfigHashes(running.Revision) != injected.Revision &&
+			!s.histories[name].WillUpdate(desired, s.library.Of(running.Revision)):
 			return "a new pod gets another revision of SidecarSet " + name
 		}
 	}
@@ -351,7 +352,7 @@ func (s *sidecars) renderUpdate(c *instance, desired *corev1.Pod, injections pod
 
 // adopt is injectNewPod for an orphan: it injects only the matching sets whose containers exist.
 func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
-	running := sidecarset.Running(func(name string) (pod.Container, bool) {
+	running := sidecarset.ContainerLookup(func(name string) (pod.Container, bool) {
 		c, present := o.Latest(name)
 		own, _ := pod.Find(&desired.Spec, name)
 		return c, present && (own == nil || !pod.SameHash(c.Hash, pod.ContainerHash(own)))
@@ -369,7 +370,7 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 	for _, set := range sidecarset.WithoutBases(present) {
 		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
 	}
-	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
+	s.library, s.dirty = sidecarset.IndexRevisions(s.histories), true
 	injections = sidecarset.DeriveValues(desired, injections, s.library)
 	out, err := s.inject(desired, injections)
 	if err != nil {

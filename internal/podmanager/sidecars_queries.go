@@ -14,8 +14,8 @@ import (
 // topicSidecarSets is the topic of the problems that sidecars.syncSets returns.
 const topicSidecarSets = "SidecarSets"
 
-// RefusedSidecarSets returns why valid SidecarSets of a delivery are not active as declared.
-func (m *Manager) RefusedSidecarSets(delivered objects.Set) (messages []string) {
+// RejectedSidecarSets returns why valid SidecarSets of a delivery are not active as declared.
+func (m *Manager) RejectedSidecarSets(delivered objects.Set) (messages []string) {
 	for p := range m.problems[topicSidecarSets] {
 		if slices.ContainsFunc(delivered.SidecarSets, func(s *kruise.SidecarSet) bool {
 			return s.Annotations[pod.OriginAnnotation] == p.Origin
@@ -73,7 +73,8 @@ func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetVie
 		d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
 	}
 	d.Status.ObservedGeneration = set.Generation
-	return SidecarSetView{Set: set, Status: d.Status, Progress: d.Progress, Pods: d.Rows, Revisions: slices.Clone(s.histories[set.Name])}
+	return SidecarSetView{Set: set, Status: d.Status, Progress: d.Progress, Pods: d.PodStatuses,
+		Revisions: slices.Clone(s.histories[set.Name])}
 }
 
 // injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice
@@ -86,7 +87,7 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 		}
 		if e.active != nil {
 			current, injected := e.active.sidecars[set.Name]
-			if !injected || sidecarset.SetRevision(current.Revision) == s.latestRevisionName(set.Name) {
+			if !injected || sidecarset.WithoutConfigHashes(current.Revision) == s.latestRevisionName(set.Name) {
 				continue
 			}
 		}

@@ -48,7 +48,7 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now
 	s.wakeAt = pod.Earliest(s.wakeAt, decision.WakeAt)
 	if decision.UsedSlotVersion && in.SlotVersion > s.slotVersions.reserved {
 		s.slotVersions.requested, s.dirty = in.SlotVersion, true
-		decision.Moves = nil // decided again once the hot-upgrade slot version is stored
+		decision.PodUpdates = nil // decided again once the hot-upgrade slot version is stored
 	} else if decision.UsedSlotVersion {
 		s.slotVersions.used = in.SlotVersion
 	}
@@ -92,13 +92,13 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 			continue
 		}
 		member := s.member(name, c, now)
-		if member.Injection == nil && set != nil && sidecarset.Yields(set, s.active, c.desired, in.Namespaces) {
+		if member.Injection == nil && set != nil && sidecarset.ReplacedByCanary(set, s.active, c.desired, in.Namespaces) {
 			continue
 		}
 		if member.BlockReason == "" && set != nil {
 			member.BlockReason = s.startBlockReason(name, c, now)
 		}
-		in.ProofTime = max(in.ProofTime, proof.Time(c.startLatency()))
+		in.StabilizationPeriod = max(in.StabilizationPeriod, proof.StabilizationPeriod(c.startLatency()))
 		in.Members = append(in.Members, member)
 	}
 	return in
@@ -113,7 +113,7 @@ func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp)
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = s.library.ColdSwaps(injection.Revision, latest, s.latestConfigHashes(name, c))
+	next.Spec.Containers = s.library.ColdUpgradedContainers(injection.Revision, latest, s.latestConfigHashes(name, c))
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -143,33 +143,33 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 		out.Injection = &injection
 	}
 	out.Observe(sidecarset.PodView{
-		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, Uses: s.node.Uses, Now: now,
+		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, ConfigHash: s.node.ConfigHash, Now: now,
 	})
-	out.Values = s.latestConfigHashes(name, c)
+	out.ConfigHashes = s.latestConfigHashes(name, c)
 	return out
 }
 
 // cachedConfigHashes is a result of latestConfigHashes, which has to inject the pod.
 type cachedConfigHashes struct {
 	pod    *corev1.Pod
-	hashes sidecarset.Values
+	hashes sidecarset.ConfigHashes
 }
 
 // latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
-func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.Values {
+func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.ConfigHashes {
 	latest, _ := s.histories[name].Latest()
 	if !sidecarset.MayRestartOnChange(c.pod, latest.Set) || !sidecarset.Matches(latest.Set, c.desired, s.node.Namespaces) {
 		return nil
 	}
 	key := memberKey{name, c.pod.UID}
 	if s.configHashes[key].pod != c.pod {
-		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ValuesFor(c.desired, c.sidecars, latest, s.library, s.node.Uses)}
+		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ConfigHashesFor(c.desired, c.sidecars, latest, s.library, s.node.ConfigHash)}
 	}
 	return s.configHashes[key].hashes
 }
 
 // prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
-func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, now pod.Timestamp) (pod.Sidecars, error) {
+func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.PodUpdate, now pod.Timestamp) (pod.Sidecars, error) {
 	injections := maps.Clone(c.sidecars)
 	if injections == nil {
 		injections = pod.Sidecars{}
@@ -191,7 +191,7 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, n
 }
 
 // finishMove unblocks the pod and returns the events of a successful move.
-func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (out []Effect) {
+func (s *sidecars) finishMove(name string, c *instance, move sidecarset.PodUpdate) (out []Effect) {
 	delete(s.blocked, memberKey{name, c.pod.UID})
 	for _, e := range move.Events {
 		out = append(out, podEvent(c.pod, e.Type, e.Reason, e.Message))
@@ -219,7 +219,7 @@ func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
 // checkResources returns insufficientResources if an instance cannot grow into next.
 func (s *sidecars) checkResources(c *instance, next *corev1.Pod, now pod.Timestamp) error {
 	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
-	v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]
+	v := admission.AdmitResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]
 	if v.Reason == "" {
 		return nil
 	}

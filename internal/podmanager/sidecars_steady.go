@@ -14,7 +14,7 @@ type steadySet struct {
 
 func isSteady(d sidecarset.Decision) bool {
 	return d.Progress.State == sidecarset.StateUpdated && d.Status.UpdatedPods >= d.Status.MatchedPods &&
-		!d.UsedSlotVersion && len(d.Moves)+len(d.Inspect) == 0 && d.WakeAt.IsZero()
+		!d.UsedSlotVersion && len(d.PodUpdates)+len(d.Inspect) == 0 && d.WakeAt.IsZero()
 }
 
 func (s *sidecars) markSteady(name string, d sidecarset.Decision) {

@@ -99,7 +99,7 @@ func TestSidecarsRetryBlockedMove(t *testing.T) {
 			c := s.pods.instances["web"]
 			_, has, err := s.injectNewPod(c.desired, t0)
 			require.NoError(t, err)
-			_, err = s.prepareMove("proxy", c, sidecarset.Move{Key: c.key.NamespacedName, To: new(has["proxy"])}, t0)
+			_, err = s.prepareMove("proxy", c, sidecarset.PodUpdate{Key: c.key.NamespacedName, To: new(has["proxy"])}, t0)
 			require.ErrorAs(t, err, &insufficientResources{})
 			for _, want := range []string{"event InjectionFailed", ""} {
 				effects, replan := s.block("proxy", c, err, t0)

@@ -78,7 +78,7 @@ func (s *sources) replacePods(d *sourceSnapshot, before, after []*corev1.Pod) {
 // reportBlocked reports the pods that next blocks for a new reason. It must precede put. Running pods keep their status
 // and use the stored objects.
 func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) (out []Effect) {
-	var before []objects.Blocked
+	var before []objects.BlockedPod
 	if last := s.latest[next.Source]; last != nil {
 		before = last.Blocked
 	}
@@ -114,7 +114,7 @@ func (s *sources) allSynced() bool { return len(s.latest) >= len(s.names) }
 // declares reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
 func (s *sources) declares(p *corev1.Pod) bool {
 	set := s.latest[pod.Source(p)]
-	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.Unknown, pod.Origin(p)))
+	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.IncompleteOrigins, pod.Origin(p)))
 }
 
 // isSourceSynced reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.

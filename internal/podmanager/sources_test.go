@@ -20,7 +20,7 @@ func TestSourcesDecideWhetherPodIsDesired(t *testing.T) {
 		"undecided until its source delivers": {set: objects.Set{Source: "http"}},
 		"unwanted if absent":                  {set: objects.Set{Source: objects.FileSource}, decided: true},
 		"wanted if declared":                  {set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{web}}, decided: true, desired: true},
-		"desired if its file is unreadable":   {set: objects.Set{Source: objects.FileSource, Unknown: []string{"web.yaml"}}, decided: true, desired: true},
+		"desired if its file is unreadable":   {set: objects.Set{Source: objects.FileSource, IncompleteOrigins: []string{"web.yaml"}}, decided: true, desired: true},
 		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileSource}, generated: []*corev1.Pod{web, web}, decided: true, desired: true, duplicates: 1},
 	} {
 		t.Run(name, func(t *testing.T) {

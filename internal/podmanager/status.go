@@ -53,7 +53,7 @@ type SidecarSetView struct {
 	Set       *kruise.SidecarSet
 	Status    kruise.Status
 	Progress  sidecarset.Progress
-	Pods      []sidecarset.Row
+	Pods      []sidecarset.PodUpdateStatus
 	Revisions sidecarset.History
 }
 
@@ -83,18 +83,18 @@ type PodProgress struct {
 // effects, so a client that waits for the sync loop to handle its change never reads an older status.
 func (m *Manager) publish(event Event) {
 	switch e := event.(type) {
-	case Reported:
+	case WorkerReported:
 		key := pod.ScopedKey(e.Pod)
 		if podEntry := m.pods.entries[key]; podEntry != nil && podEntry.isBarePod() {
-			m.emit(PublishPod{key, podEntry.progress(m.node.Uses)})
+			m.emit(PublishPod{key, podEntry.progress(m.node.ConfigHash)})
 		}
-	case Tick, Observed, Finished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
+	case Tick, Observed, WorkerFinished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
 		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
 	default:
 		m.due.publish = true
 		clear(m.sidecars.decisions)
 		clear(m.sidecars.injectable)
-		if _, is := e.(Delivered); !is { // a delivery knows what it has changed
+		if _, is := e.(SourceUpdated); !is { // a delivery knows what it has changed
 			clear(m.sidecars.steady)
 		}
 	}
@@ -113,7 +113,7 @@ func (m *Manager) status() Status {
 	}
 	for _, key := range m.pods.toPublish.take() {
 		if e := m.pods.entries[key]; e != nil && e.isBarePod() {
-			out.BarePods[key] = e.progress(m.node.Uses)
+			out.BarePods[key] = e.progress(m.node.ConfigHash)
 		} else {
 			out.BarePods[key] = PodProgress{removed: true}
 		}

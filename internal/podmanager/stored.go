@@ -27,7 +27,7 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 		}
 		delete(t.sandboxBlocked, uid)
 		if c != nil {
-			out = append(out, Release{uid})
+			out = append(out, AllowSandbox{uid})
 		}
 	}
 	return out

@@ -52,15 +52,15 @@ func (s *updatePlanner) plan(c *instance, desired *corev1.Pod, now pod.Timestamp
 	owner := s.sources.ownerOf(desired)
 	switch {
 	case u.class == specdiff.Replace && pod.FromCluster(c.pod):
-		u.class = specdiff.Swap // the API server allows only in-place changes
-	case owner != nil && workload.Replaces(owner, c.desired, desired):
+		u.class = specdiff.ImageUpdate // the API server allows only in-place changes
+	case owner != nil && workload.NeedsReplacement(owner, c.desired, desired):
 		u.class = specdiff.Replace
-	case owner == nil || u.class == specdiff.None || u.class == specdiff.Replace || !workload.Edited(c.desired, desired):
+	case owner == nil || u.class == specdiff.None || u.class == specdiff.Replace || !workload.TemplateChanged(c.desired, desired):
 	case c.report.Observed.TakenAt.IsZero():
 		u.unobserved = true
 	default:
 		s.compareWithNew(&u, c, desired, now)
-		if u.replaceReason != "" || workload.Recreates(owner) && u.disrupts() {
+		if u.replaceReason != "" || workload.UsesRecreateStrategy(owner) && u.disrupts() {
 			u.class = specdiff.Replace
 		}
 	}
@@ -86,8 +86,8 @@ func (s *updatePlanner) compareWithNew(u *updatePlan, c *instance, desired *core
 		u.replaceReason = err.Error() // admission reports it for the replacement
 		return
 	}
-	running := specdiff.Running{Pod: c.resize.desired, Observed: c.report.Observed, Uses: s.node.Uses}
-	u.recreated = running.Swaps(u.next)
+	running := specdiff.RunningPod{Pod: c.resize.desired, Observed: c.report.Observed, ConfigHash: s.node.ConfigHash}
+	u.recreated = running.RecreatedContainers(u.next)
 	u.replaceReason = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected),
 		running.Drift(u.next, apis.Default(s.node.withClasses(fresh))))
 }
@@ -167,12 +167,12 @@ func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestam
 	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
 		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
-		if v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]; v.Reason != "" {
+		if v := admission.AdmitResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]; v.Reason != "" {
 			return &rejection{Wait: pod.Wait{Reason: "Resize" + v.Reason, Message: v.Message}, cause: v.Reason}
 		}
 		return nil
 	}
-	recreate := workload.Recreates(s.sources.ownerOf(e.desired))
+	recreate := workload.UsesRecreateStrategy(s.sources.ownerOf(e.desired))
 	var others []admission.AdmittedPod
 	for _, h := range s.pods.admittedPods() {
 		switch {
@@ -184,7 +184,7 @@ func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestam
 		}
 	}
 	_, why := s.queue.check(e.desired, others, now)
-	if why != nil && why.mayFitLater && len(admission.Victims(s.node.forAdmission(next), others, next)) > 0 {
+	if why != nil && why.mayFitLater && len(admission.PreemptionVictims(s.node.forAdmission(next), others, next)) > 0 {
 		return nil // it preempts
 	}
 	return why

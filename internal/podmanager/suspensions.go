@@ -39,7 +39,7 @@ func newSuspensions(pods *podTable) *suspensions {
 }
 
 // recover restores the stops and evictions. They are stored by name, so their scope comes from the stored pods.
-func (s *suspensions) recover(e Recovered) {
+func (s *suspensions) recover(e StateRecovered) {
 	names, cluster := map[pod.ObjectKey]bool{}, map[types.UID]bool{}
 	for _, in := range e.Pods {
 		names[pod.ScopedKey(in.Pod)], cluster[in.UID()] = true, pod.FromCluster(in.Pod)
@@ -61,15 +61,15 @@ func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
 		return
 	}
 	c.suspended = &pod.SuspendRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}
-	c.releasesResources = Releases(p)
+	c.releasesResources = ReleasesResources(p)
 	if _, known := s.evicted[c.key]; p.Reason == ReasonEvicted && !known {
 		s.evicted[c.key] = Eviction{UID: c.pod.UID, At: p.RequestedAt, Message: p.Message, GraceSeconds: p.GraceSeconds}
 	}
 }
 
-// Releases reports whether a suspension, which may be nil, makes a pod give up its resources.
-func Releases(s *pod.Suspension) bool {
-	return s != nil && (s.Reason == ReasonStopped || s.Reason == ReasonPreempting || admission.OutOf(s.Reason))
+// ReleasesResources reports whether a suspension, which may be nil, makes a pod give up its resources.
+func ReleasesResources(s *pod.Suspension) bool {
+	return s != nil && (s.Reason == ReasonStopped || s.Reason == ReasonPreempting || admission.IsOutOfResource(s.Reason))
 }
 
 func (s Stopped) request(key pod.ObjectKey) *pod.SuspendRequest {
@@ -213,8 +213,8 @@ func (s *suspensions) markEmptied(e VolumesEmptied) (out []Effect) {
 	return out
 }
 
-// Level groups the pods below a priority, which stop together during a drain or shutdown.
-type Level struct {
+// PriorityGroup groups the pods below a priority, which stop together during a drain or shutdown.
+type PriorityGroup struct {
 	Below int64
 	// Grace is the time until the next level begins. Zero gives each pod its own grace period.
 	Grace time.Duration
@@ -223,7 +223,7 @@ type Level struct {
 // nodeSuspension is a drain or shutdown. Pods stop level by level, lowest priority first, and new pods wait.
 type nodeSuspension struct {
 	waiting, stopping pod.SuspendRequest // for pods without and with an instance
-	levels            []Level
+	levels            []PriorityGroup
 	levelIndex        int           // index of the current level
 	since             pod.Timestamp // start of the current level
 	done              bool          // the last level is down or timed out
@@ -234,7 +234,7 @@ func (e Drain) suspension() *nodeSuspension {
 		Reason:  ReasonDrained,
 		Message: fmt.Sprintf("The node is drained since %s; nodelet undrain starts its pods again", e.Since),
 	}
-	return &nodeSuspension{waiting: why, stopping: why, levels: []Level{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
+	return &nodeSuspension{waiting: why, stopping: why, levels: []PriorityGroup{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
 }
 
 func (e Shutdown) suspension() *nodeSuspension {
@@ -259,7 +259,7 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 		return &waiting
 	}
 	req := n.stopping
-	i := slices.IndexFunc(n.levels, func(l Level) bool { return int64(pod.Priority(c.pod)) < l.Below })
+	i := slices.IndexFunc(n.levels, func(l PriorityGroup) bool { return int64(pod.Priority(c.pod)) < l.Below })
 	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.isStopped()); i > n.levelIndex && !ended {
 		return nil
 	}
@@ -314,7 +314,7 @@ func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
 		for !n.done && (s.pods.priorityGroupStopped(n.levels[n.levelIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
 			if n.levelIndex == len(n.levels)-1 {
 				n.done = true
-				out = append(out, NodeDown{Reason: n.waiting.Reason, Left: s.pods.running()})
+				out = append(out, NodeDown{Reason: n.waiting.Reason, StillRunning: s.pods.running()})
 				break
 			}
 			n.levelIndex++

@@ -59,7 +59,7 @@ func TestShutdownAdvancesByLevel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) })))
-			s.suspendNode(Shutdown{[]Level{{Below: 1, Grace: 10 * time.Second}, {Below: 10, Grace: time.Second}}}.suspension(), t0)
+			s.suspendNode(Shutdown{[]PriorityGroup{{Below: 1, Grace: 10 * time.Second}, {Below: 10, Grace: time.Second}}}.suspension(), t0)
 			require.Equal(t, t0.Add(10*time.Second), s.nextDeadline())
 			for _, uid := range tt.down {
 				reportSuspended(s.pods.instances[uid])
@@ -94,7 +94,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 		"cluster, by an older agent": {[]pod.Instance{cluster}, Stopped{}, true},
 	} {
 		s := newSuspensions(newPodTable())
-		s.recover(Recovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.note}})
+		s.recover(StateRecovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.note}})
 		require.Equal(t, tt.cluster, s.reason(cluster.Pod, nil) != nil, name)
 		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
 	}
@@ -121,7 +121,7 @@ func TestEvictedClusterPodIsNotRestored(t *testing.T) {
 		s.evict(pod.ScopedKey(p), Eviction{UID: "web", Signal: eviction.Memory, At: t0})
 		reportSuspended(s.pods.instances["web"])
 		m := &Manager{node: testNode(t), pods: s.pods, suspensions: s}
-		_, _, _, found := m.NextRestored(t0.Add(time.Hour), time.Minute)
+		_, _, _, found := m.NextEvictedToResume(t0.Add(time.Hour), time.Minute)
 		require.Equal(t, !pod.FromCluster(p), found)
 	}
 }

@@ -131,7 +131,7 @@ func (m *Manager) rollOut(diskErr error) {
 	}
 	for _, name := range names {
 		decision := m.sidecars.stepRollout(name, images, m.now)
-		for _, move := range decision.Moves {
+		for _, move := range decision.PodUpdates {
 			m.applySidecarMove(name, move)
 		}
 		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
@@ -141,7 +141,7 @@ func (m *Manager) rollOut(diskErr error) {
 }
 
 // applySidecarMove applies one step of a SidecarSet's rollout to one pod.
-func (m *Manager) applySidecarMove(set string, move sidecarset.Move) {
+func (m *Manager) applySidecarMove(set string, move sidecarset.PodUpdate) {
 	c := m.pods.activeInstance(pod.ObjectKey{NamespacedName: move.Key})
 	injections, err := m.sidecars.prepareMove(set, c, move, m.now)
 	if err == nil {

@@ -309,24 +309,24 @@ func (w *workloads) currentMembers(owner apps.Key) map[string]workload.Member {
 	for key := range w.pods.byOwner[owner] {
 		e := w.pods.entries[key]
 		p := e.lastDesired()
-		out[key.Name] = e.member(p, w.suspensions.reason(p, nil), w.node.Uses)
+		out[key.Name] = e.member(p, w.suspensions.reason(p, nil), w.node.ConfigHash)
 	}
 	return out
 }
 
 func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, configHash pod.ConfigHashFunc) workload.Member {
-	out := workload.Member{Pod: p, Leaving: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
+	out := workload.Member{Pod: p, Terminating: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
 	c := e.active
 	out.Admitted = c != nil && !c.deleting
 	if c == nil || c.report.Status == nil {
 		return out
 	}
-	if out.Postponed = c.update.blockedBy != nil && !c.deleting && !out.Leaving && sameOwner(c.desired, p); out.Postponed {
+	if out.Postponed = c.update.blockedBy != nil && !c.deleting && !out.Terminating && sameOwner(c.desired, p); out.Postponed {
 		out.Pod = c.desired
 	}
-	out.Settled = !out.Leaving && c.isUpToDate(out.Pod) && !c.hasStaleConfig(configHash)
+	out.RunsCurrentSpec = !out.Terminating && c.isUpToDate(out.Pod) && !c.hasStaleConfig(configHash)
 	out.Unobserved, out.CrashLoops = c.report.Observed.TakenAt.IsZero(), c.desired == out.Pod && !c.deleting && c.crashLoops()
-	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
+	out.Phase, out.Created, out.FinishedAt = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {
 		out.ReadySince, out.InspectedAt, out.StartLatency = c.readySince.at, c.inspectedAt(), c.startLatency()
 	}

@@ -26,15 +26,15 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 		before := w.states[key]
 		state := before.Corrected(now)
 		result := state.Runs[key.Name].Result
-		if result != nil && state.Absent.IsZero() {
-			state.Absent = result.At.Renew(now)
+		if result != nil && state.ManifestRemovedAt.IsZero() {
+			state.ManifestRemovedAt = result.At.Renew(now)
 		}
-		expiry := state.Absent.Expiry(rememberJobsFor, now)
+		expiry := state.ManifestRemovedAt.Expiry(rememberJobsFor, now)
 		if key.Kind != "Job" || result == nil || expiry.Reached(now) {
 			w.forget(key)
 			continue
 		}
-		if state.Absent != before.Absent {
+		if state.ManifestRemovedAt != before.ManifestRemovedAt {
 			w.unsaved[key] = true
 		}
 		w.states[key], w.wakeAt = state, pod.Earliest(w.wakeAt, expiry)
@@ -42,7 +42,8 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 	}
 	if excess := len(remembered) - rememberedJobsMax; excess > 0 {
 		slices.SortFunc(remembered, func(a, b apps.Key) int {
-			return cmp.Or(w.states[a].Absent.Wall.Compare(w.states[b].Absent.Wall), pod.CompareKeys(a.NamespacedName, b.NamespacedName))
+			return cmp.Or(w.states[a].ManifestRemovedAt.Wall.Compare(w.states[b].ManifestRemovedAt.Wall),
+				pod.CompareKeys(a.NamespacedName, b.NamespacedName))
 		})
 		for _, key := range remembered[:excess] {
 			w.forget(key)

@@ -18,7 +18,7 @@ func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 	for i := range rememberedJobsMax + 1 {
 		name := strconv.Itoa(i)
 		w.states[apps.ParseKey("job/"+name)] = workload.State{
-			Absent: now.Add(-time.Duration(i) * time.Second), Runs: map[string]workload.Run{name: {Result: &workload.Result{}}},
+			ManifestRemovedAt: now.Add(-time.Duration(i) * time.Second), Runs: map[string]workload.Run{name: {Result: &workload.Result{}}},
 		}
 	}
 	forgetAllUndeclared(&w, now)

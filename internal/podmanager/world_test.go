@@ -63,9 +63,9 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "node": // sets the allocatable resources; the first use starts the agent
 		w.config = podmanager.Config{Allocatable: amounts(t, d.CmdArgs), MaxPods: 100}
-		out := w.handle(podmanager.Configured{Config: w.config})
+		out := w.handle(podmanager.ConfigChanged{Config: w.config})
 		if w.uids == 0 && len(w.desired) == 0 {
-			out += w.handle(podmanager.Recovered{})
+			out += w.handle(podmanager.StateRecovered{})
 		}
 		return out
 	case "want": // delivers the file source's pods, one per line
@@ -76,7 +76,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.object = parseNode(d.CmdArgs)
 		return ""
 	case "listed": // the first runtime listing, with one running pod per line
-		return w.handle(podmanager.Listed{Pods: w.orphans(t, d.Input)})
+		return w.handle(podmanager.RuntimePodsListed{Pods: w.orphans(t, d.Input)})
 	case "seen": // an observation of a pod's sandbox, possibly stale
 		return w.observe(t, name, d)
 	case "runs":
@@ -88,7 +88,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "terminated": // the deleted pod has no running containers
 		return w.report(name, corev1.PodFailed, pod.PhaseTerminated)
 	case "gone": // the instance with this UID is cleaned up
-		return w.handle(podmanager.Finished{UID: types.UID(name)})
+		return w.handle(podmanager.WorkerFinished{UID: types.UID(name)})
 	case "stop":
 		return w.handle(podmanager.Stop{Key: key, Stopped: podmanager.Stopped{Since: w.now.Wall}})
 	case "start":
@@ -98,7 +98,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "undrain":
 		return w.handle(podmanager.Undrain{})
 	case "shutdown": // ordinary pods get 10 s, critical ones 5 s
-		return w.handle(podmanager.Shutdown{Levels: []podmanager.Level{
+		return w.handle(podmanager.Shutdown{Levels: []podmanager.PriorityGroup{
 			{Below: int64(pod.CriticalPriority), Grace: 10 * time.Second}, {Below: 1 << 40, Grace: 5 * time.Second},
 		}})
 	case "shutdown-cancelled":
@@ -108,7 +108,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 			UID: w.reports[name].Pod.UID, Signal: eviction.Memory, At: w.now, Message: "the node is short of memory",
 		}})
 	case "restore":
-		return w.handle(podmanager.Restore{Key: key})
+		return w.handle(podmanager.ResumeEvicted{Key: key})
 	case "pulled":
 		return w.handle(podmanager.ImagesPulled{States: map[string]pod.ImageState{name: {Present: true}}})
 	case "wait":
@@ -157,14 +157,14 @@ func (w *world) deliver(t *testing.T, from, lines string) string {
 		now[line] = cmp.Or(before[line], parsePod(t, line))
 		now[line].Annotations[pod.SourceAnnotation] = from
 		if why, blocked := now[line].Annotations["blocked"]; blocked {
-			set.Blocked = append(set.Blocked, objects.Blocked{Pod: now[line], Why: pod.Wait{Reason: "ObjectUnavailable", Message: why}})
-			set.Unknown = append(set.Unknown, pod.Origin(now[line]))
+			set.Blocked = append(set.Blocked, objects.BlockedPod{Pod: now[line], Why: pod.Wait{Reason: "ObjectUnavailable", Message: why}})
+			set.IncompleteOrigins = append(set.IncompleteOrigins, pod.Origin(now[line]))
 			continue
 		}
 		set.Pods = append(set.Pods, now[line])
 	}
 	slices.SortFunc(set.Pods, func(a, b *corev1.Pod) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) })
-	return w.handle(podmanager.Delivered{Set: set})
+	return w.handle(podmanager.SourceUpdated{Set: set})
 }
 
 // report sends a worker's report. Its record includes any requested suspension or termination.
@@ -179,7 +179,7 @@ func (w *world) report(name string, phase corev1.PodPhase, at pod.Phase) string 
 		r.Observed.Containers = []pod.Container{{ID: "main", Name: "main", State: pod.StateRunning, Image: r.Pod.Spec.Containers[0].Image}}
 	}
 	w.reports[name] = r
-	return w.handle(podmanager.Reported{Report: r})
+	return w.handle(podmanager.WorkerReported{Report: r})
 }
 
 func (w *world) orphans(t *testing.T, lines string) map[types.UID]pod.Observation {
@@ -260,7 +260,7 @@ func (w *world) render(effect podmanager.Effect) string {
 		return "retry " + w.name(e.UID)
 	case podmanager.Reject:
 		return fmt.Sprintf("%s is rejected: %s", e.Pod.Name, e.Why.Reason)
-	case podmanager.Deleted:
+	case podmanager.ConfirmDeletion:
 		return fmt.Sprintf("%s %s is deleted", e.Pod.Name, e.Pod.UID)
 	case podmanager.Pending:
 		return fmt.Sprintf("%s waits: %s", e.Pod.Name, e.Why.Reason)
@@ -271,7 +271,7 @@ func (w *world) render(effect podmanager.Effect) string {
 	case podmanager.Problem:
 		return "  problem: " + e.Message
 	case podmanager.NodeDown:
-		return fmt.Sprintf("the node is down: %s, left %v", e.Reason, e.Left)
+		return fmt.Sprintf("the node is down: %s, left %v", e.Reason, e.StillRunning)
 	case podmanager.PullImages:
 		if len(e.Images) == 0 {
 			return ""

@@ -93,7 +93,7 @@ func (a *fakeAgent) Undrain(context.Context) error {
 }
 
 func (*fakeAgent) Drained(context.Context) (agentapi.DrainState, error) {
-	return agentapi.DrainState{Drained: true, Left: []string{"shop/web"}}, nil
+	return agentapi.DrainState{Drained: true, RemainingPods: []string{"shop/web"}}, nil
 }
 
 func (a *fakeAgent) Debug() server.Debug { return a.debug }
@@ -127,7 +127,7 @@ func (*fakeAgent) EventsSince(revision uint64) (changed []corev1.Event, newest u
 }
 
 func (*fakeAgent) Status(context.Context) agentapi.Status {
-	return agentapi.Status{Version: "v1", Node: "edge", Sources: []agentapi.SourceState{{Name: "file", Delivered: true, Pods: 3}}}
+	return agentapi.Status{Version: "v1", Node: "edge", Sources: []agentapi.SourceState{{Name: "file", Synced: true, Pods: 3}}}
 }
 
 func (a *fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {

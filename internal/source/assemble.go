@@ -39,7 +39,7 @@ func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
 		if s.Problems = append(s.Problems, h.withProblems[name].problems...); h.withProblems[name].incomplete {
-			s.Unknown = append(s.Unknown, name)
+			s.IncompleteOrigins = append(s.IncompleteOrigins, name)
 		}
 	}
 	changed, next := h.changed, map[id][]objects.Object{}
@@ -89,9 +89,9 @@ func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) 
 // duplicateProblem returns the problem of an object that another file or URL already defines.
 func (h *lastGoodStore) duplicateProblem(origin string, it item) []objects.Problem {
 	owner := h.owner[it.id]
-	if other, isStoredOnly := it.value.(*apis.Passive); isStoredOnly {
-		used, _ := h.origins[owner].items[it.id].value.(*apis.Passive)
-		return PassiveConflict(used, other)
+	if other, isStoredOnly := it.value.(*apis.StoredOnlyObject); isStoredOnly {
+		used, _ := h.origins[owner].items[it.id].value.(*apis.StoredOnlyObject)
+		return StoredOnlyConflict(used, other)
 	}
 	return []objects.Problem{{
 		Origin: origin, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
@@ -115,7 +115,7 @@ func (a *setBuilder) apply(next map[id][]objects.Object) {
 	s.Objects = patch(s.Objects, drop.Objects, add.Objects)
 	s.SidecarSets = patch(s.SidecarSets, drop.SidecarSets, add.SidecarSets)
 	s.Workloads = patch(s.Workloads, drop.Workloads, add.Workloads)
-	if len(objects.Of[*apis.Passive](slices.Concat(removed, added))) > 0 {
+	if len(objects.OfType[*apis.StoredOnlyObject](slices.Concat(removed, added))) > 0 {
 		a.compat = newCompatChecker(a.objectsToCheck, a.podAPIAccess)
 	} else {
 		a.compat.update(removed, added)
@@ -136,7 +136,7 @@ func sortedSet(list []objects.Object) (s objects.Set) {
 		case *kruise.SidecarSet:
 			s.SidecarSets = append(s.SidecarSets, typed)
 		default:
-			if objects.IsData(o) {
+			if objects.IsNonWorkload(o) {
 				s.Objects = append(s.Objects, o)
 			} else {
 				s.Workloads = append(s.Workloads, o)

@@ -61,11 +61,11 @@ func TestRealExport(t *testing.T) {
 			require.True(t, p.IsInformational() && !p.Warning(), p.Message)
 		}
 		require.Empty(t, names(s.Pods))
-		require.Equal(t, []string{"nas", "web"}, names(objects.Of[*corev1.Service](s.Objects)))
-		require.Equal(t, []string{"nas"}, names(objects.Of[*corev1.Endpoints](s.Objects)))
-		require.Empty(t, names(objects.Of[*discoveryv1.EndpointSlice](s.Objects)))
-		require.Equal(t, []string{"disk"}, names(objects.Of[*corev1.PersistentVolume](s.Objects)))
-		require.Equal(t, []string{"data-db-0"}, names(objects.Of[*corev1.PersistentVolumeClaim](s.Objects)))
+		require.Equal(t, []string{"nas", "web"}, names(objects.OfType[*corev1.Service](s.Objects)))
+		require.Equal(t, []string{"nas"}, names(objects.OfType[*corev1.Endpoints](s.Objects)))
+		require.Empty(t, names(objects.OfType[*discoveryv1.EndpointSlice](s.Objects)))
+		require.Equal(t, []string{"disk"}, names(objects.OfType[*corev1.PersistentVolume](s.Objects)))
+		require.Equal(t, []string{"data-db-0"}, names(objects.OfType[*corev1.PersistentVolumeClaim](s.Objects)))
 		require.ElementsMatch(t, []string{"web", "db", "old", "active", "nightly"}, names(s.Workloads))
 		var pods []string
 		noOrphan := func(*corev1.Pod) (runs, same bool) { return false, false }

@@ -128,8 +128,8 @@ func TestDirectory(t *testing.T) {
 		require.True(t, s.Problems[i].IsInformational())
 	}
 	require.Equal(t, "file", s.Source)
-	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)
-	require.Len(t, objects.Of[*corev1.Secret](s.Objects), 1)
+	require.Len(t, objects.OfType[*corev1.ConfigMap](s.Objects), 1)
+	require.Len(t, objects.OfType[*corev1.Secret](s.Objects), 1)
 	set := s.SidecarSets[0]
 	require.Equal(t, "set", set.Name)
 	require.Empty(t, set.Namespace)
@@ -158,11 +158,11 @@ func TestLastGoodStays(t *testing.T) {
 	write(t, file, manifest("a", "two")+"---\n"+strings.Replace(manifest("b", "two"), "spec:", "spec:\n  schedulingGates: [{name: wait}]", 1))
 	s := waitForSet(t, out, "a=two b=one !Unsupported(kept)")
 	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force`, s.Problems[0].Message)
-	require.Empty(t, s.Unknown, "all objects in the file were identified")
+	require.Empty(t, s.IncompleteOrigins, "all objects in the file were identified")
 
 	write(t, file, manifest("a", "three")+"---\n{broken")
 	s = waitForSet(t, out, "a=three b=one !Syntax(kept)")
-	require.Equal(t, []string{file}, s.Unknown)
+	require.Equal(t, []string{file}, s.IncompleteOrigins)
 
 	write(t, file, "")
 	waitForSet(t, out, "a=three b=one !Empty(kept)")
@@ -183,7 +183,7 @@ func TestOtherKinds(t *testing.T) {
 	require.Equal(t, file+`: no effect on one node: Namespace old, PodDisruptionBudget reader`, s.Problems[1].Message)
 	require.Contains(t, s.Problems[0].Message, file+": Ingress web: ignored")
 	require.True(t, s.Problems[0].IsInformational())
-	require.Empty(t, s.Unknown)
+	require.Empty(t, s.IncompleteOrigins)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))
 	waitForSet(t, out, "a=i !Kind")
 }
@@ -430,8 +430,8 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), dataFile: lastOf(dataObjects), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
 	s := <-out
 	require.Equal(t, "p=old !Syntax(kept) !Invalid(kept) !Syntax(kept)", summary(s))
-	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)
-	require.Len(t, objects.Of[*corev1.PersistentVolumeClaim](s.Objects), 1)
+	require.Len(t, objects.OfType[*corev1.ConfigMap](s.Objects), 1)
+	require.Len(t, objects.OfType[*corev1.PersistentVolumeClaim](s.Objects), 1)
 	require.Len(t, s.SidecarSets, 1)
 	require.Equal(t, "old", s.SidecarSets[0].Spec.Containers[0].Image)
 }

@@ -20,15 +20,15 @@ func TestHelmHooks(t *testing.T) {
 
 	h := newLastGoodStore(objects.FileSource, nil)
 	s := deliver(h, "/m", chart("a:1"))
-	require.ElementsMatch(t, installed, names(objects.Of[*corev1.ConfigMap](s.Objects)))
+	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](s.Objects)))
 	require.Equal(t, "!Skipped !Skipped", summary(s))
 	require.Contains(t, messages(s.Problems), "ConfigMap pre-delete")
 
 	h = restarted(t, s)
-	require.ElementsMatch(t, installed, names(objects.Of[*corev1.ConfigMap](deliver(h, "/m", "# comment\n"+chart("a:1")).Objects)))
+	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](deliver(h, "/m", "# comment\n"+chart("a:1")).Objects)))
 	s = deliver(h, "/m", chart("a:2"))
-	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](s.Objects)))
-	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](deliver(restarted(t, s), "/m", chart("a:2")).Objects)))
+	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](s.Objects)))
+	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](deliver(restarted(t, s), "/m", chart("a:2")).Objects)))
 }
 
 func TestInstallHookKeepsFirstVersion(t *testing.T) {
@@ -40,7 +40,7 @@ func TestInstallHookKeepsFirstVersion(t *testing.T) {
 		require.Empty(t, deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
 		for range 2 {
 			s = deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
-			require.Equal(t, want, objects.Of[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
+			require.Equal(t, want, objects.OfType[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
 		}
 	}
 }

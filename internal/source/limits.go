@@ -90,8 +90,8 @@ func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	}
 	if kept {
 		p.Message += "; the last good version stays in force"
-	} else if !slices.Contains(s.Unknown, origin) {
-		s.Unknown = append(s.Unknown, origin) // keeps the pods that an earlier release started for it
+	} else if !slices.Contains(s.IncompleteOrigins, origin) {
+		s.IncompleteOrigins = append(s.IncompleteOrigins, origin) // keeps the pods that an earlier release started for it
 	}
 	s.Problems = append(s.Problems, p)
 }

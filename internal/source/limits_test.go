@@ -42,7 +42,7 @@ func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
 	for _, text := range []string{deployment("web", math.MaxInt32, "i"), "{broken"} {
 		got := deliver(restarted(t, s), "/m", text)
 		require.Empty(t, got.Workloads)
-		require.Equal(t, []string{"/m"}, got.Unknown, "running pods are not removed")
+		require.Equal(t, []string{"/m"}, got.IncompleteOrigins, "running pods are not removed")
 		require.Contains(t, messages(got.Problems), "the limit is 1000")
 	}
 }
@@ -56,5 +56,5 @@ func TestManifestOfTenMiB(t *testing.T) {
 	write(t, dir+"/m.yaml", b.String()+strings.Repeat("\n", 10<<20-b.Len()))
 	s := <-start(t, &File{Path: dir})
 	require.Empty(t, s.Problems)
-	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 10)
+	require.Len(t, objects.OfType[*corev1.ConfigMap](s.Objects), 10)
 }

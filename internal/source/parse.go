@@ -73,8 +73,8 @@ func parse(source, origin string, data []byte) parsedManifest {
 		if err != nil {
 			present[idOf(err)] = true
 			out.reject(origin, err)
-			if err.Passive != nil {
-				out.addStoredOnly(source, origin, err.Passive, err.Line)
+			if err.StoredOnly != nil {
+				out.addStoredOnly(source, origin, err.StoredOnly, err.Line)
 			}
 			continue
 		}
@@ -152,7 +152,7 @@ func idOf(e *apis.Error) id {
 
 func (p *parsedManifest) reject(origin string, e *apis.Error) {
 	switch {
-	case e.Reason == apis.ReasonPassive: // Review reports it, if need be
+	case e.Reason == apis.ReasonStoredOnly: // Review reports it, if need be
 		return
 	case e.Reason == apis.ReasonMalformed:
 		p.report(objects.Problem{Origin: origin, Line: e.Line, Reason: e.Reason, Message: fmt.Sprintf("%s: ignored %s", origin, e)})

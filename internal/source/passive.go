@@ -13,7 +13,7 @@ import (
 )
 
 // addStoredOnly records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.
-func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.Passive, line int) {
+func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.StoredOnlyObject, line int) {
 	normalize(o, apis.KindOf(o), source, origin)
 	if r, _ := apis.BuiltinResource(o.GroupKind()); r.ClusterScoped {
 		o.Namespace = ""
@@ -21,9 +21,9 @@ func (p *parsedManifest) addStoredOnly(source, origin string, o *apis.Passive, l
 	p.storedOnly = append(p.storedOnly, item{id: id{kind: apis.KindOf(o), key: pod.KeyOf(o)}, line: line, value: o})
 }
 
-// PassiveConflict returns a warning if two copies of a stored-only object differ in more than metadata. Equal copies are
+// StoredOnlyConflict returns a warning if two copies of a stored-only object differ in more than metadata. Equal copies are
 // common, because applications repeat ClusterRoles and CustomResourceDefinitions.
-func PassiveConflict(used, other *apis.Passive) []objects.Problem {
+func StoredOnlyConflict(used, other *apis.StoredOnlyObject) []objects.Problem {
 	if maps.EqualFunc(used.Fields, other.Fields, sameJSON) {
 		return nil
 	}

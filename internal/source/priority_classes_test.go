@@ -21,7 +21,7 @@ func waitForClasses(t *testing.T, out <-chan objects.Set, want string) objects.S
 	for {
 		s := <-out
 		var got []string
-		for _, c := range objects.Of[*schedulingv1.PriorityClass](s.Objects) {
+		for _, c := range objects.OfType[*schedulingv1.PriorityClass](s.Objects) {
 			got = append(got, fmt.Sprintf("%s=%d", c.Name, c.Value))
 		}
 		if strings.Join(got, " ") == want {
@@ -40,20 +40,20 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	write(t, file, class("gold", "1000")+class("silver", "500"))
 	out := start(t, &File{Path: dir})
 	s := waitForClasses(t, out, "gold=1000 silver=500")
-	require.Empty(t, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Namespace)
-	require.Equal(t, file, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Annotations[pod.OriginAnnotation])
+	require.Empty(t, objects.OfType[*schedulingv1.PriorityClass](s.Objects)[0].Namespace)
+	require.Equal(t, file, objects.OfType[*schedulingv1.PriorityClass](s.Objects)[0].Annotations[pod.OriginAnnotation])
 
 	write(t, file, class("gold", "2000000000")+class("silver", "501"))
 	s = waitForClasses(t, out, "gold=1000 silver=501")
 	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force", s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "gold"}, s.Problems[0].Object)
 
-	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {objects.Of[*schedulingv1.PriorityClass](s.Objects)[0], objects.Of[*schedulingv1.PriorityClass](s.Objects)[1]}}})
+	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {objects.OfType[*schedulingv1.PriorityClass](s.Objects)[0], objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1]}}})
 	waitForClasses(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
 	s = waitForSet(t, out, "!Duplicate !Invalid(kept)")
-	require.Equal(t, int32(501), objects.Of[*schedulingv1.PriorityClass](s.Objects)[1].Value)
+	require.Equal(t, int32(501), objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
 	waitForClasses(t, out, "silver=7")
 }

@@ -67,7 +67,7 @@ func TestSeverities(t *testing.T) {
 	} {
 		t.Run(tt.message, func(t *testing.T) {
 			m, severity := Parse("/m", []byte(tt.text)), ""
-			m.Problems = append(m.Problems, Review(append(m.Objects, m.Passive...), false)...)
+			m.Problems = append(m.Problems, CompatibilityWarnings(append(m.Objects, m.StoredOnly...), false)...)
 			switch {
 			case len(m.Errors()) > 0:
 				severity = "error"
@@ -86,9 +86,9 @@ func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
 	s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
-	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Namespace)
-	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Status)
-	require.Equal(t, &corev1.ObjectReference{Namespace: "a", Name: "b"}, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Spec.ClaimRef)
+	require.Empty(t, objects.OfType[*corev1.PersistentVolume](s.Objects)[0].Namespace)
+	require.Empty(t, objects.OfType[*corev1.PersistentVolume](s.Objects)[0].Status)
+	require.Equal(t, &corev1.ObjectReference{Namespace: "a", Name: "b"}, objects.OfType[*corev1.PersistentVolume](s.Objects)[0].Spec.ClaimRef)
 }
 
 func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
@@ -127,7 +127,7 @@ func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
 	for _, body := range []string{list + "items: []", list + "items: null", document("v1", "Namespace", "a", "")} {
 		s := afterGood(body)
 		require.Empty(t, s.Pods, body)
-		require.Empty(t, s.Unknown, body)
+		require.Empty(t, s.IncompleteOrigins, body)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestFilesThatAreNotManifests(t *testing.T) {
 	write(t, filepath.Join(dir, "b.yaml.txt"), manifest("b", "i"))
 	write(t, filepath.Join(dir, "c.json.yaml"), manifest("c", "i"))
 	out := start(t, &File{Path: dir})
-	require.Empty(t, waitForSet(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).Unknown)
+	require.Empty(t, waitForSet(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).IncompleteOrigins)
 	write(t, filepath.Join(dir, "a.conf"), "")
 	waitForSet(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
 }

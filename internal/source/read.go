@@ -18,8 +18,8 @@ type Manifest struct {
 	Data []byte
 	// Objects have the source annotations.
 	Objects []objects.Object
-	// Passive are the objects that the agent stores and serves, but does not run.
-	Passive []objects.Object
+	// StoredOnly are the objects that the agent stores and serves, but does not run.
+	StoredOnly []objects.Object
 	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
 	UpgradeHooks []objects.Object
 	// Problems are the errors, warnings and notes.
@@ -35,7 +35,8 @@ func (m *Manifest) Errors() []objects.Problem {
 func Parse(origin string, data []byte) Manifest {
 	in := parse(objects.FileSource, origin, data)
 	return Manifest{
-		Data: data, Problems: in.problems, Objects: valuesOf(in.items), Passive: valuesOf(in.storedOnly), UpgradeHooks: valuesOf(in.upgradeHooks),
+		Data: data, Problems: in.problems, Objects: valuesOf(in.items), StoredOnly: valuesOf(in.storedOnly),
+		UpgradeHooks: valuesOf(in.upgradeHooks),
 	}
 }
 

@@ -22,9 +22,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Review returns a warning for each object that behaves differently here than in a cluster, given the other objects
+// CompatibilityWarnings returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
-func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
+func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Problem {
 	return newCompatChecker(func() []objects.Object { return all }, podAPIAccess).warnings()
 }
 
@@ -43,7 +43,7 @@ type compatChecker struct {
 
 func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChecker {
 	list := all()
-	storedOnly := objects.Of[*apis.Passive](list)
+	storedOnly := objects.OfType[*apis.StoredOnlyObject](list)
 	if len(storedOnly) == 0 {
 		return compatChecker{}
 	}
@@ -103,9 +103,9 @@ func (r compatChecker) difference(o objects.Object) string {
 	if template := podTemplate(o); template != nil {
 		return r.accountDifference(o.GetNamespace(), &template.Spec)
 	}
-	p, isStoredOnly := o.(*apis.Passive)
+	p, isStoredOnly := o.(*apis.StoredOnlyObject)
 	switch kind := apis.KindOf(o); {
-	case !isStoredOnly || !apis.DependsOnOthers(p.GroupKind()):
+	case !isStoredOnly || !apis.CanTakeEffect(p.GroupKind()):
 	case kind == apis.KindIngress && !r.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
 	case kind == apis.KindNetworkPolicy && r.restricts(p):
@@ -116,7 +116,7 @@ func (r compatChecker) difference(o objects.Object) string {
 	return ""
 }
 
-func (r compatChecker) hasClass(ingress *apis.Passive) bool {
+func (r compatChecker) hasClass(ingress *apis.StoredOnlyObject) bool {
 	var spec struct {
 		Class string `json:"ingressClassName"`
 	}
@@ -185,7 +185,7 @@ func (n networkRule) opens(port corev1.ContainerPort) bool {
 
 // restricts reports whether a NetworkPolicy would block any egress, or ingress to a declared port. The default policy
 // of many charts blocks neither.
-func (r compatChecker) restricts(policy *apis.Passive) bool {
+func (r compatChecker) restricts(policy *apis.StoredOnlyObject) bool {
 	var spec struct {
 		PodSelector metav1.LabelSelector `json:"podSelector"`
 		PolicyTypes []string             `json:"policyTypes"`

@@ -95,7 +95,7 @@ func openReal(flavor testenv.Flavor, as conformance.Flavor) func(*testing.T) con
 			OOMCommand:       []string{"tail", "/dev/zero"},
 			HoldCommand:      []string{"sh", "-c", "dd if=/dev/zero of=/dev/shm/held bs=1048576 count=40 && exec sleep 1000"},
 		}
-		registry.Protect("secret", target.User, target.Password)
+		registry.RequireAuth("secret", target.User, target.Password)
 		target.Restart = func(ctx context.Context) error {
 			if err := c.Kill9(ctx); err != nil {
 				return err

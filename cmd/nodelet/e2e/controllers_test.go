@@ -26,7 +26,7 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 	}
 	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
-		image, err := testenv.Programs(t.Context(), "1", filepath.Join(dir, program))
+		image, err := testenv.ImageWithPrograms(t.Context(), "1", filepath.Join(dir, program))
 		require.NoError(t, err)
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/" + program + ":1": image}))
 		importImageTwo(t, c)

@@ -90,7 +90,7 @@ func TestRealDevicePlugin(t *testing.T) {
 	}
 	c := testenv.ForTest(t, testenv.V2) // containerd 1.6 has no CDI
 	importImageTwo(t, c)
-	image, err := testenv.Programs(t.Context(), "1", "/tmp/sample-device-plugin")
+	image, err := testenv.ImageWithPrograms(t.Context(), "1", "/tmp/sample-device-plugin")
 	require.NoError(t, err)
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{samplePluginImage: image}))
 	n := newNode(t, binary(t), c.Endpoint(), "--root-dir", "/var/lib/nodelet")

@@ -71,7 +71,7 @@ func importResolvers(t *testing.T, c *testenv.Containerd) {
 	runShell(t, "musl-gcc -static -o "+dir+"/musl testdata/resolve.c; CGO_ENABLED=0 go build -trimpath -ldflags=-s -o "+dir+"/go ./testdata/resolve")
 	nginx, err := filepath.Abs(repoRoot + "/bin/nginx/usr/sbin/nginx")
 	require.NoError(t, err)
-	image, err := testenv.Programs(t.Context(), "resolvers", dir+"/musl", dir+"/go", "/usr/bin/getent", nginx)
+	image, err := testenv.ImageWithPrograms(t.Context(), "resolvers", dir+"/musl", dir+"/go", "/usr/bin/getent", nginx)
 	require.NoError(t, err)
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/resolvers:1": image}))
 }

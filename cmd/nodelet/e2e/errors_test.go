@@ -112,7 +112,7 @@ func TestRealPodErrors(t *testing.T) {
 			t.Cleanup(func() { require.NoError(t, registry.Close()) })
 			_, err = registry.Push(t.Context(), "shop/private:1", busybox(t, "private"))
 			require.NoError(t, err)
-			registry.Protect("shop/private", "user", "secret")
+			registry.RequireAuth("shop/private", "user", "secret")
 			address := registry.Address()
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			require.NoError(t, err)

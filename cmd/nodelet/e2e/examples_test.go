@@ -58,7 +58,7 @@ func TestRealExamples(t *testing.T) {
 		n.start()
 		var status agentapi.Status
 		n.eventually("the examples are read", func() bool {
-			return n.get("/status", &status) == nil && len(status.Sources) == 1 && status.Sources[0].Delivered
+			return n.get("/status", &status) == nil && len(status.Sources) == 1 && status.Sources[0].Synced
 		})
 		require.Empty(t, status.Sources[0].Problems)
 		for _, file := range files {

@@ -99,7 +99,7 @@ func (n *node) log() string {
 
 func (n *node) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(n.bin, args...)
-	cmd.Env = append(os.Environ(), "DBUS_SYSTEM_BUS_ADDRESS="+testenv.NoBus(n.dir))
+	cmd.Env = append(os.Environ(), "DBUS_SYSTEM_BUS_ADDRESS="+testenv.PrivateBusAddress(n.dir))
 	return cmd
 }
 

@@ -27,7 +27,7 @@ func TestRealImageCollection(t *testing.T) {
 			n.configure("imageMinimumGCAge: 1s\n")
 			list := map[string]v1.Image{}
 			for _, name := range []string{"running", "waits", "pinned", "done", "spare-1", "spare-2", "spare-3"} {
-				image, err := testenv.Big(t.Context(), name, 6*mebibyte)
+				image, err := testenv.LargeImage(t.Context(), name, 6*mebibyte)
 				require.NoError(t, err)
 				list["nodelet.local/"+name+":1"] = image
 			}
@@ -44,7 +44,7 @@ func TestRealImageCollection(t *testing.T) {
 
 			t.Run("above the high threshold", func(t *testing.T) {
 				for i := 4; !storeFull(t, c, 88); i++ {
-					image, err := testenv.Big(t.Context(), fmt.Sprintf("spare-%d", i), 6*mebibyte)
+					image, err := testenv.LargeImage(t.Context(), fmt.Sprintf("spare-%d", i), 6*mebibyte)
 					require.NoError(t, err)
 					require.NoError(t, c.Import(t.Context(), map[string]v1.Image{fmt.Sprintf("nodelet.local/spare-%d:1", i): image}))
 				}

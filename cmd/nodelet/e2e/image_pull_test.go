@@ -42,7 +42,7 @@ func TestRealPullFallback(t *testing.T) {
 			n.awaitGone(repository)
 		}
 		registry.Hide("shop/hidden")
-		registry.Protect("shop/closed", "user", "right")
+		registry.RequireAuth("shop/closed", "user", "right")
 		for _, repository := range []string{"hidden", "closed"} {
 			n.apply("no-"+repository, local("no-"+repository, repository))
 			n.eventually(repository+" waits", n.waiting("no-"+repository, "ImagePullBackOff"))
@@ -143,7 +143,7 @@ func TestRealPullProgress(t *testing.T) {
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)
 		defer func() { require.NoError(t, registry.Close()) }()
-		image, err := testenv.Big(t.Context(), "slow", 24*mebibyte)
+		image, err := testenv.LargeImage(t.Context(), "slow", 24*mebibyte)
 		require.NoError(t, err)
 		name, err := registry.Push(t.Context(), "shop/slow:1", image)
 		require.NoError(t, err)

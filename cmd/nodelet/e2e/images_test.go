@@ -243,7 +243,7 @@ func privateRegistry(t *testing.T, user string) string {
 	for _, repository := range []string{"shop/web", "shop/other"} {
 		_, err = registry.Push(t.Context(), repository+":1", busybox(t, registry.Address()+repository))
 		require.NoError(t, err)
-		registry.Protect(repository, name, password)
+		registry.RequireAuth(repository, name, password)
 	}
 	return registry.Address()
 }

@@ -120,7 +120,7 @@ func TestRealHotUpgrade(t *testing.T) {
 		require.Equal(t, "front", before.Annotations["kruise.io/sidecarset-injected-list"])
 
 		client, stop := startClient(t, before.Status.PodIP)
-		n.eventually("the client gets a response", func() bool { return client.Stats().Answered > 0 })
+		n.eventually("the client gets a response", func() bool { return client.Stats().Succeeded > 0 })
 		require.Contains(t, client.Stats().Last, "version a, number 1\n")
 		for i, version := range []string{"b", "a", "b", "a", "b", "a"} {
 			n.apply("front", frontSet(version))
@@ -139,7 +139,7 @@ func TestRealHotUpgrade(t *testing.T) {
 		}
 		stop()
 		require.NoError(t, client.Stats().Failure)
-		t.Logf("%d requests, the longest pause was %s", client.Stats().Answered, client.Stats().Longest)
+		t.Logf("%d requests, the longest pause was %s", client.Stats().Succeeded, client.Stats().LongestGap)
 		after := n.awaitReady("web")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))

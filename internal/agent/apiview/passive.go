@@ -15,7 +15,7 @@ import (
 
 // addStoredOnly adds the objects that nodelet does not run, with the statuses that their clients wait for.
 func (p *projection) addStoredOnly() {
-	all := objects.Of[*apis.Passive](p.StoredOnly)
+	all := objects.OfType[*apis.StoredOnlyObject](p.StoredOnly)
 	clusterScoped := map[schema.GroupKind]bool{}
 	for _, o := range all {
 		if r := o.Defines; r != nil {
@@ -41,7 +41,7 @@ func (p *projection) addStoredOnly() {
 	}
 }
 
-func (p *projection) storedOnlyStatus(o *apis.Passive) (status json.RawMessage) {
+func (p *projection) storedOnlyStatus(o *apis.StoredOnlyObject) (status json.RawMessage) {
 	switch r := o.Defines; {
 	case apis.KindOf(o) == apis.KindIngress: // a controller copies this from its Service, and retries while they differ
 		status, _ = json.Marshal(corev1.ServiceStatus{LoadBalancer: p.loadBalancer()}) // API types always encode

@@ -212,7 +212,7 @@ func (p *projection) addNamespaces() {
 
 // addClaims adds the claims with their bindings.
 func (p *projection) addClaims() {
-	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](p.Objects) {
+	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](p.Objects) {
 		c = objects.Copy(c)
 		p.add("v1", apis.KindPersistentVolumeClaim, c)
 		binding := p.Binding(pod.KeyOf(c))
@@ -221,7 +221,7 @@ func (p *projection) addClaims() {
 		}
 		c.Spec.VolumeName = binding.Volume.Name
 		c.Status.Phase, c.Status.AccessModes, c.Status.Capacity = corev1.ClaimBound, c.Spec.AccessModes, c.Spec.Resources.Requests
-		for _, v := range objects.Of[*corev1.PersistentVolume](p.Objects) {
+		for _, v := range objects.OfType[*corev1.PersistentVolume](p.Objects) {
 			if v.Name == c.Spec.VolumeName {
 				c.Status.AccessModes, c.Status.Capacity = v.Spec.AccessModes, v.Spec.Capacity
 			}
@@ -232,12 +232,12 @@ func (p *projection) addClaims() {
 // addVolumes adds the PersistentVolumes with the claims that are bound to them.
 func (p *projection) addVolumes() {
 	claimOf := map[string]*corev1.ObjectReference{}
-	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](p.out) {
+	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](p.out) {
 		if c.Status.Phase == corev1.ClaimBound {
 			claimOf[c.Spec.VolumeName] = &corev1.ObjectReference{APIVersion: "v1", Kind: c.Kind, Namespace: c.Namespace, Name: c.Name, UID: c.UID}
 		}
 	}
-	for _, v := range objects.Of[*corev1.PersistentVolume](p.Objects) {
+	for _, v := range objects.OfType[*corev1.PersistentVolume](p.Objects) {
 		v = objects.Copy(v)
 		if v.Status.Phase = corev1.VolumeAvailable; claimOf[v.Name] != nil {
 			v.Status.Phase, v.Spec.ClaimRef = corev1.VolumeBound, claimOf[v.Name]

@@ -35,7 +35,7 @@ func (p *projection) addWorkload(w workload.Progress) {
 		m.spec, m.generation = spec, m.generation+1
 	}
 	o.SetGeneration(m.generation)
-	p.add(workload.VersionOf(o), apps.KindOf(o), o)
+	p.add(workload.APIVersionOf(o), apps.KindOf(o), o)
 
 	n := w.Replicas()
 	switch o := o.(type) {
@@ -146,7 +146,7 @@ func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Statu
 
 // addCronJobRuns adds the Jobs of a CronJob and sets its status.
 func (p *projection) addCronJobRuns(o *batchv1.CronJob, w workload.Progress) {
-	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.Last)}
+	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.LastScheduleTime)}
 	for _, name := range slices.Sorted(maps.Keys(w.State.Runs)) {
 		run := w.State.Runs[name]
 		job := &batchv1.Job{Spec: run.Spec, ObjectMeta: metav1.ObjectMeta{
@@ -158,7 +158,7 @@ func (p *projection) addCronJobRuns(o *batchv1.CronJob, w workload.Progress) {
 		}}
 		status, ready := workload.RunStatus(job, run, w.Members)
 		job = withDefaults(job)
-		p.add(workload.VersionOf(job), "Job", job)
+		p.add(workload.APIVersionOf(job), "Job", job)
 		p.setJobStatus(job, run, status, ready)
 		if run.Result == nil {
 			o.Status.Active = append(o.Status.Active, corev1.ObjectReference{

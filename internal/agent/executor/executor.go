@@ -40,7 +40,7 @@ func (x *Executor) HandlePLEG(changes *pleg.Changes) {
 		x.Handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
 	}
 	for _, c := range orphans {
-		if !x.Manager.Knows(c.UID) { // its last change arrived while its worker was exiting
+		if !x.Manager.HasPod(c.UID) { // its last change arrived while its worker was exiting
 			x.Handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
 		}
 	}
@@ -50,10 +50,10 @@ func (x *Executor) HandlePLEG(changes *pleg.Changes) {
 func (x *Executor) HandleReports() {
 	reports, finished := x.Workers.TakeReports()
 	for _, r := range reports {
-		x.Handle(podmanager.Reported{Report: r})
+		x.Handle(podmanager.WorkerReported{Report: r})
 	}
 	for _, uid := range finished {
-		x.Handle(podmanager.Finished{UID: uid})
+		x.Handle(podmanager.WorkerFinished{UID: uid})
 	}
 }
 
@@ -89,7 +89,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.dispatch(e.UID, podworkers.Update{Stop: &e.Request})
 	case podmanager.Retry:
 		x.dispatch(e.UID, podworkers.Update{Retry: true})
-	case podmanager.Release:
+	case podmanager.AllowSandbox:
 		x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})
 	case podmanager.Inspect:
 		x.dispatch(e.UID, podworkers.Update{InspectAfter: e.After})
@@ -134,7 +134,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.View.PublishPod(e.Key, e.Progress)
 	case podmanager.Waiting:
 		x.Cluster.Waiting(e.Pod, e.Why)
-	case podmanager.Deleted:
+	case podmanager.ConfirmDeletion:
 		x.Cluster.Deleted(e.Pod)
 
 	// Events and metrics.
@@ -148,7 +148,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Recorder.CountResize(e.Before, e.After)
 	case podmanager.FreeName:
 		x.Recorder.DeleteMetrics(e.Key, e.UID)
-	case podmanager.Failure:
+	case podmanager.StateLoadFailed:
 		klog.ErrorS(e.Err, "Cannot recover all of the stored state")
 	default:
 		panic(fmt.Sprintf("unknown effect %T", effect))

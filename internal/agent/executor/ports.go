@@ -15,7 +15,7 @@ import (
 // Manager is implemented by [podmanager.Manager].
 type Manager interface {
 	Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect
-	Knows(uid types.UID) bool
+	HasPod(uid types.UID) bool
 }
 
 // Workers is implemented by [podworkers.Workers].

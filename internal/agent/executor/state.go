@@ -52,18 +52,18 @@ func (x *Executor) forgetSuspension(e podmanager.ForgetSuspension) {
 }
 
 // Recover loads the manager's stored state. Unreadable parts are logged and do not block the rest.
-func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.Recovered {
+func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.StateRecovered {
 	version, err := metaSlotVersion.Load(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the last hot upgrade version; deriving the next one from the clock")
 	}
-	return podmanager.Recovered{
+	return podmanager.StateRecovered{
 		Pods:         pods,
 		Stopped:      loadSuspensions[podmanager.Stopped](db, podmanager.ReasonStopped),
 		Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
 		DrainedSince: LoadMeta(db, MetaDrained),
 		Workloads:    loadNotes(db, NoteWorkload),
-		SidecarSets:  podmanager.SavedSidecarSets{Wanted: sets, Revisions: loadNotes(db, NoteRevision), SlotVersion: version},
+		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadNotes(db, NoteRevision), SlotVersion: version},
 	}
 }
 

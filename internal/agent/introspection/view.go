@@ -33,7 +33,7 @@ type ViewOptions struct {
 	// StartupConfig is the configuration at startup, and Current the one after the latest reload.
 	StartupConfig config.Configuration
 	Current       *config.Current
-	NodeInfo      node.Facts
+	NodeInfo      node.Info
 	Now           func() pod.Timestamp
 	Cgroups       *cgroups.Manager
 	Images        *images.Manager
@@ -77,7 +77,7 @@ func (v *View) SetDevices(resources map[corev1.ResourceName]pod.DeviceResource) 
 }
 
 // NodeInfoWithDevices returns NodeInfo with the resources of device plug-ins. The caller may modify its resource lists.
-func (v *View) NodeInfoWithDevices() node.Facts {
+func (v *View) NodeInfoWithDevices() node.Info {
 	facts := v.NodeInfo
 	facts.Capacity, facts.Allocatable = pod.DeviceAmounts(*v.devices.Load())
 	maps.Copy(facts.Capacity, v.NodeInfo.Capacity)
@@ -163,7 +163,7 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 	list := []agentapi.SourceState{}
 	for _, s := range v.Sources {
 		pods, delivered := snapshot.DesiredPods[s.Name]
-		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Delivered: delivered, Pods: pods}
+		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Synced: delivered, Pods: pods}
 		for _, p := range s.Problems() {
 			if p.Warning() {
 				state.Warnings = append(state.Warnings, p.Message)

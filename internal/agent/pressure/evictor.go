@@ -310,7 +310,7 @@ func (e *Evictor) awaitTermination(ctx context.Context, pods ...*corev1.Pod) err
 	defer ticker.Stop()
 	for {
 		terminated := false
-		err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(pods) })
+		err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.AllStopped(pods) })
 		if err != nil || terminated {
 			return err
 		}
@@ -372,8 +372,8 @@ type StatsSource interface {
 	Readings(ctx context.Context) eviction.Readings
 	// Memory measures only the memory signals, which is cheaper.
 	Memory(ctx context.Context) eviction.Readings
-	// Split reports whether imagefs is separate from nodefs.
-	Split(ctx context.Context) bool
+	// HasSeparateImageFS reports whether imagefs is separate from nodefs.
+	HasSeparateImageFS(ctx context.Context) bool
 	// Measure returns the usage needed to rank pods for a signal or, with an empty signal, to check their storage
 	// limits. It may be slow, and Memory may be called concurrently.
 	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod

@@ -44,9 +44,9 @@ type fakeNode struct {
 
 func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
 	if n.calls++; n.calls == n.removeAt {
-		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileSource}})
+		n.manager.Handle(n.now(), podmanager.SourceUpdated{Set: objects.Set{Source: objects.FileSource}})
 		for _, p := range n.running {
-			n.manager.Handle(n.now(), podmanager.Finished{UID: p.UID})
+			n.manager.Handle(n.now(), podmanager.WorkerFinished{UID: p.UID})
 		}
 	}
 	event, err := f(n.manager)
@@ -57,7 +57,7 @@ func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager
 	case podmanager.Evict:
 		n.handled = append(n.handled, "evict "+e.Key.Name)
 		n.evict(e.Key.Name, n.now())
-	case podmanager.Restore:
+	case podmanager.ResumeEvicted:
 		n.handled = append(n.handled, "restore "+e.Key.Name)
 	}
 	return err
@@ -68,13 +68,13 @@ func (n *fakeNode) evict(name string, at pod.Timestamp) {
 	p := testPod(name)
 	n.manager.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), Eviction: podmanager.Eviction{UID: p.UID, Signal: eviction.Memory, At: at}})
 	if !n.stuck {
-		n.manager.Handle(n.now(), podmanager.Reported{Report: podsync.Stored(p, pod.Record{Suspension: &pod.Suspension{}})})
+		n.manager.Handle(n.now(), podmanager.WorkerReported{Report: podsync.Stored(p, pod.Record{Suspension: &pod.Suspension{}})})
 	}
 }
 
 func evictedLongAgo(n *fakeNode) { n.evict("large", n.now().Add(-30*time.Minute)) }
 
-func (n *fakeNode) Split(context.Context) bool { return false }
+func (n *fakeNode) HasSeparateImageFS(context.Context) bool { return false }
 
 func (n *fakeNode) Memory(context.Context) eviction.Readings {
 	return eviction.Readings{eviction.Memory: {Available: n.memory, Capacity: 10 * gi}}
@@ -116,13 +116,13 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		guard, err := admission.NewGuard()
 		require.NoError(t, err)
 		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileSource}})
-		var stored podmanager.Recovered
+		var stored podmanager.StateRecovered
 		for _, p := range n.running {
 			stored.Pods = append(stored.Pods, pod.Instance{User: p, Pod: p})
 		}
 		n.manager.Handle(n.now(), stored)
-		n.manager.Handle(n.now(), podmanager.Listed{})
-		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileSource, Pods: n.running}})
+		n.manager.Handle(n.now(), podmanager.RuntimePodsListed{})
+		n.manager.Handle(n.now(), podmanager.SourceUpdated{Set: objects.Set{Source: objects.FileSource, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
 			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {},

@@ -30,7 +30,7 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if err != nil {
 		return err
 	}
-	separateImageFS := e.Stats.Split(ctx)
+	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
 	measured, err := e.measure(ctx, pods, t.Signal)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 	}
 	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
 	terminated := false
-	err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.Down(e.fullDiskVictims) })
+	err := e.query(ctx, func(m *podmanager.Manager) { terminated = m.AllStopped(e.fullDiskVictims) })
 	if err != nil || terminated || time.Now().After(e.victimExitDeadline) {
 		e.fullDiskVictims = nil
 	}
@@ -91,7 +91,7 @@ func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool,
 // reclaim frees, in order, dead containers and unused images (under disk pressure), the emptyDirs of evicted pods, and
 // large logs of exited containers. It reports whether that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
-	separateImageFS := e.Stats.Split(ctx)
+	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !separateImageFS) {
 		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
 		if err != nil {
@@ -133,7 +133,7 @@ func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, se
 		return nil // emptyDirs are on nodefs
 	}
 	var pods []*corev1.Pod
-	if err := e.query(ctx, func(m *podmanager.Manager) { pods = m.Holding(t.Signal) }); err != nil {
+	if err := e.query(ctx, func(m *podmanager.Manager) { pods = m.EvictedPodsWithVolumes(t.Signal) }); err != nil {
 		return err
 	}
 	for _, p := range pods {
@@ -185,7 +185,9 @@ func (e *Evictor) resume(ctx context.Context) error {
 	var current *corev1.Pod
 	var found bool
 	transitionPeriod := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.query(ctx, func(m *podmanager.Manager) { key, record, current, found = m.NextRestored(e.Now(), transitionPeriod) })
+	err := e.query(ctx, func(m *podmanager.Manager) {
+		key, record, current, found = m.NextEvictedToResume(e.Now(), transitionPeriod)
+	})
 	if err != nil || !found {
 		return err
 	}
@@ -210,6 +212,6 @@ func (e *Evictor) resume(ctx context.Context) error {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "VolumesEmptied",
 				"The pod exceeded its limits and restarts with empty volumes: "+strings.Join(record.Volumes, ", "))
 		}
-		return podmanager.Restore{Key: key}, nil
+		return podmanager.ResumeEvicted{Key: key}, nil
 	})
 }

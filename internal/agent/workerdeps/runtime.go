@@ -32,7 +32,7 @@ type Runtime struct {
 	Events   *events.Log
 	Services *proxy.Proxy
 	DNS      *poddns.Manager
-	Objects  *objects.Holder
+	Objects  *objects.Cache
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
 	Names    PodNamer

@@ -44,7 +44,7 @@ func (s Sink) Publish(r podworkers.Report) {
 // device to the host.
 func releasesDevices(r podworkers.Report) bool {
 	attached := slices.ContainsFunc(r.Observed.Sandboxes, func(s pod.Sandbox) bool { return s.NeedsStop(r.Record.Sandbox.Stopped) })
-	return r.Phase >= pod.PhaseTerminated || podmanager.Releases(r.Record.Suspension) && !attached
+	return r.Phase >= pod.PhaseTerminated || podmanager.ReleasesResources(r.Record.Suspension) && !attached
 }
 
 // Event records an event of a pod.

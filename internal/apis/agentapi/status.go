@@ -86,11 +86,11 @@ type RuntimeState struct {
 
 // SourceState is the state of one source of pods.
 type SourceState struct {
-	Name      string   `json:"name"`
-	Origin    string   `json:"origin"`
-	Delivered bool     `json:"delivered"`
-	Pods      int      `json:"pods"`
-	Problems  []string `json:"problems,omitempty"`
+	Name     string   `json:"name"`
+	Origin   string   `json:"origin"`
+	Synced   bool     `json:"delivered"`
+	Pods     int      `json:"pods"`
+	Problems []string `json:"problems,omitempty"`
 	// Warnings list ignored input that would have changed behaviour.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -128,6 +128,6 @@ type WatchEvent struct {
 
 // DrainState is the progress of a drain. Left lists the pods that are still stopping, as namespace/name.
 type DrainState struct {
-	Drained bool     `json:"drained"`
-	Left    []string `json:"left,omitempty"`
+	Drained       bool     `json:"drained"`
+	RemainingPods []string `json:"left,omitempty"`
 }

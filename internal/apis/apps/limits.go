@@ -67,15 +67,15 @@ func CheckLimit(o Object) *field.Error {
 func DemandOf(o Object) Demand {
 	switch o := o.(type) {
 	case *appsv1.Deployment:
-		return podDemand(Count(o.Spec.Replicas), &o.Spec.Template)
+		return podDemand(CountOrDefault(o.Spec.Replicas), &o.Spec.Template)
 	case *appsv1.ReplicaSet:
-		return podDemand(Count(o.Spec.Replicas), &o.Spec.Template)
+		return podDemand(CountOrDefault(o.Spec.Replicas), &o.Spec.Template)
 	case *corev1.ReplicationController:
-		return podDemand(Count(o.Spec.Replicas), o.Spec.Template)
+		return podDemand(CountOrDefault(o.Spec.Replicas), o.Spec.Template)
 	case *appsv1.DaemonSet:
 		return podDemand(1, &o.Spec.Template)
 	case *appsv1.StatefulSet:
-		d := podDemand(Count(o.Spec.Replicas), &o.Spec.Template)
+		d := podDemand(CountOrDefault(o.Spec.Replicas), &o.Spec.Template)
 		for i := range o.Spec.VolumeClaimTemplates {
 			d = d.Add(Demand{Claims: d.Pods, Bytes: d.Pods * int64(o.Spec.VolumeClaimTemplates[i].Size())})
 		}
@@ -89,9 +89,9 @@ func DemandOf(o Object) Demand {
 }
 
 func jobDemand(spec *batchv1.JobSpec) Demand {
-	pods := Count(spec.Parallelism)
+	pods := CountOrDefault(spec.Parallelism)
 	if spec.Completions != nil {
-		pods = min(pods, Count(spec.Completions))
+		pods = min(pods, CountOrDefault(spec.Completions))
 	}
 	return podDemand(pods, &spec.Template)
 }

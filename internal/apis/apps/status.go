@@ -20,9 +20,9 @@ type Status struct {
 	Active    int `json:"active,omitempty"`
 	Succeeded int `json:"succeeded,omitempty"`
 	Failed    int `json:"failed,omitempty"`
-	// Last and Next are the previous and next schedule times of a CronJob.
-	Last time.Time `json:"lastScheduleTime,omitzero"`
-	Next time.Time `json:"nextScheduleTime,omitzero"`
+	// LastScheduleTime and Next are the previous and next schedule times of a CronJob.
+	LastScheduleTime time.Time `json:"lastScheduleTime,omitzero"`
+	NextScheduleTime time.Time `json:"nextScheduleTime,omitzero"`
 	// Reason is the state in one word; Message describes what the workload is waiting for.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`

@@ -102,8 +102,8 @@ func OwnerOf(p *corev1.Pod) (Key, bool) {
 // PodName returns the name of the pod with an ordinal.
 func PodName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
 
-// Count returns an optional count such as spec.replicas, which defaults to 1.
-func Count(n *int32) int {
+// CountOrDefault returns an optional count such as spec.replicas, which defaults to 1.
+func CountOrDefault(n *int32) int {
 	if n == nil {
 		return 1
 	}
@@ -117,7 +117,7 @@ func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
 	if o.Spec.Ordinals != nil {
 		first = int(o.Spec.Ordinals.Start)
 	}
-	for number := first; number < first+Count(o.Spec.Replicas); number++ {
+	for number := first; number < first+CountOrDefault(o.Spec.Replicas); number++ {
 		for i := range o.Spec.VolumeClaimTemplates {
 			c := o.Spec.VolumeClaimTemplates[i].DeepCopy()
 			c.Namespace, c.Name = o.Namespace, c.Name+"-"+PodName(o.Name, number)

@@ -19,11 +19,11 @@ const VolumesMax = 1000
 type Manifests struct {
 	Claims  []*corev1.PersistentVolumeClaim
 	Volumes []*corev1.PersistentVolume
-	Refused []Refused
+	Refused []RejectedVolume
 }
 
-// Refused is a PersistentVolume that a source did not accept.
-type Refused struct{ Name, Origin string }
+// RejectedVolume is a PersistentVolume that a source did not accept.
+type RejectedVolume struct{ Name, Origin string }
 
 // Input is what a binding depends on.
 type Input struct {
@@ -160,7 +160,7 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 }
 
 // mayReferTo reports whether a claim may be meant for a volume of which only the name and the file are known.
-func mayReferTo(c *corev1.PersistentVolumeClaim, r Refused) bool {
+func mayReferTo(c *corev1.PersistentVolumeClaim, r RejectedVolume) bool {
 	if c.Spec.VolumeName != "" {
 		return c.Spec.VolumeName == r.Name
 	}

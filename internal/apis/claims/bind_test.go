@@ -46,7 +46,7 @@ func TestBind(t *testing.T) {
 		volumes  []string // named a, b, ...
 		bound    map[string]Volume
 		occupied bool
-		refused  []Refused
+		refused  []RejectedVolume
 
 		path, pending, warning string
 	}{
@@ -66,8 +66,8 @@ func TestBind(t *testing.T) {
 		"claimRef to another":                 {claim: ssd, volumes: []string{ssd + ", claimRef: {namespace: shop, name: db}"}, pending: `reserved for claim "shop/db"`},
 		"this node":                           {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "here")}, path: "/mnt/a"},
 		"another node":                        {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "there")}, pending: "nodeAffinity"},
-		"volume rejected in the claim's file": {refused: []Refused{{"nfs", "app.yaml"}}, pending: "nfs in app.yaml is refused"},
-		"volume rejected in another file":     {refused: []Refused{{"nfs", "other.yaml"}}},
+		"volume rejected in the claim's file": {refused: []RejectedVolume{{"nfs", "app.yaml"}}, pending: "nfs in app.yaml is refused"},
+		"volume rejected in another file":     {refused: []RejectedVolume{{"nfs", "other.yaml"}}},
 		"has data":                            {occupied: true},
 		"has data and a volume":               {occupied: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
 		"has data and a volumeName":           {occupied: true, claim: "volumeName: a", warning: "keeps its own directory"},

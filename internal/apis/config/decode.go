@@ -32,7 +32,7 @@ type decoder struct {
 	// asKubelet rejects unsupported security settings. nodelet run only warns about them, for compatibility.
 	asKubelet bool
 	errs      []*Error
-	ignored   []Ignored
+	ignored   []IgnoredSetting
 }
 
 func (d *decoder) origin(n *yaml3.Node) Origin {

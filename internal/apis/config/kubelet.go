@@ -10,8 +10,8 @@ import (
 	yaml3 "go.yaml.in/yaml/v3"
 )
 
-// Ignored is a field of a KubeletConfiguration, or a part of one, that has no effect.
-type Ignored struct {
+// IgnoredSetting is a field of a KubeletConfiguration, or a part of one, that has no effect.
+type IgnoredSetting struct {
 	Field  string
 	Origin Origin
 	Reason string
@@ -29,7 +29,7 @@ func (d *decoder) supportedPart(key, n *yaml3.Node, s *schema, path string) *yam
 		return nil
 	}
 	ignore := func(at *yaml3.Node, field, reason string) {
-		d.ignored = append(d.ignored, Ignored{Field: field, Origin: d.origin(at), Reason: reason})
+		d.ignored = append(d.ignored, IgnoredSetting{Field: field, Origin: d.origin(at), Reason: reason})
 	}
 	rest := *n
 	rest.Content = nil
@@ -125,7 +125,7 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 	case v.rejected && d.asKubelet:
 		d.errorf(key, "%s: %s; remove the setting", path, v.reason)
 	default:
-		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, reasonUnsupportedField)})
+		d.ignored = append(d.ignored, IgnoredSetting{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, reasonUnsupportedField)})
 	}
 }
 

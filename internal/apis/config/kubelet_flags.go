@@ -51,7 +51,7 @@ func (d *decoder) kubeletFlags(explicit *value, given map[string]string) *value 
 		}
 		d.path = f.Name
 		if f.Field == "" {
-			d.ignored = append(d.ignored, Ignored{Field: f.Name, Origin: d.origin(&yaml3.Node{}), Reason: "nodelet does not have this flag"})
+			d.ignored = append(d.ignored, IgnoredSetting{Field: f.Name, Origin: d.origin(&yaml3.Node{}), Reason: "nodelet does not have this flag"})
 			continue
 		}
 		n, err := flagNode(f, d.nodeletSchema.at(f.Field), text)

@@ -2,9 +2,9 @@ package config
 
 import "reflect"
 
-// Applied returns the configuration after a reload: live fields come from next, and the others keep their value until a
+// WithLiveFields returns the configuration after a reload: live fields come from next, and the others keep their value until a
 // restart.
-func Applied(running, next Configuration) Configuration {
+func WithLiveFields(running, next Configuration) Configuration {
 	applyLive(reflect.ValueOf(&running).Elem(), reflect.ValueOf(next))
 	return running
 }

@@ -20,7 +20,7 @@ type Loaded struct {
 	Origins map[string]Origin
 	// Ignored are the fields of KubeletConfigurations that nodelet does not have,
 	// in the order of the files.
-	Ignored []Ignored
+	Ignored []IgnoredSetting
 	// Warnings describe probable mistakes that do not prevent loading.
 	Warnings []string
 

@@ -194,7 +194,7 @@ func TestApplied(t *testing.T) {
 		found := name == "" || slices.ContainsFunc(all, func(c config.Change) bool { return c.Field == name || strings.HasPrefix(c.Field, name+".") })
 		require.True(t, found, "a new field %s must be changed here", name)
 	}
-	applied, err := config.Changes(before, config.Applied(before, after))
+	applied, err := config.Changes(before, config.WithLiveFields(before, after))
 	require.NoError(t, err)
 	live := map[string]bool{}
 	for _, c := range applied {
@@ -203,7 +203,7 @@ func TestApplied(t *testing.T) {
 	for field, is := range changed {
 		require.Equal(t, is, live[field], field)
 	}
-	rest, err := config.Changes(config.Applied(before, after), after)
+	rest, err := config.Changes(config.WithLiveFields(before, after), after)
 	require.NoError(t, err)
 	require.Len(t, rest, len(all)-len(applied))
 }

@@ -44,20 +44,20 @@ func ReferencesOf(p *corev1.Pod) (refs []Ref) {
 	return refs
 }
 
-// Holder indexes the current objects of all sources by kind and key. If two sources have the same object, the first
+// Cache indexes the current objects of all sources by kind and key. If two sources have the same object, the first
 // source by name wins. It is safe for concurrent use. Callers must not modify the objects.
-type Holder struct {
+type Cache struct {
 	mu      sync.RWMutex
 	sources map[string]map[Kind]byKey
 }
 
 type byKey map[pod.ObjectKey]Object
 
-// NewHolder returns an empty holder.
-func NewHolder() *Holder { return &Holder{sources: map[string]map[Kind]byKey{}} }
+// NewCache returns an empty holder.
+func NewCache() *Cache { return &Cache{sources: map[string]map[Kind]byKey{}} }
 
 // Replace is Update with all objects of a source removed.
-func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
+func (h *Cache) Replace(source string, all ...Object) (changes []Ref) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := h.sources[source]
@@ -66,7 +66,7 @@ func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
 }
 
 // Update removes and then adds objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
-func (h *Holder) Update(source string, removed, added []Object) (changes []Ref) {
+func (h *Cache) Update(source string, removed, added []Object) (changes []Ref) {
 	before, after := byKind(removed), byKind(added)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -125,7 +125,7 @@ func changed(kind Kind, before, after byKey) []Ref {
 }
 
 // Get returns one object, or nil.
-func (h *Holder) Get(kind Kind, key pod.ObjectKey) Object {
+func (h *Cache) Get(kind Kind, key pod.ObjectKey) Object {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	for _, name := range slices.Sorted(maps.Keys(h.sources)) {
@@ -137,9 +137,9 @@ func (h *Holder) Get(kind Kind, key pod.ObjectKey) Object {
 }
 
 // List returns the objects of a kind, ordered by namespace and name. A cluster object and a local one may share a name.
-func (h *Holder) List(kind Kind) []Object { return h.list(kind, true) }
+func (h *Cache) List(kind Kind) []Object { return h.list(kind, true) }
 
-func (h *Holder) list(kind Kind, withCluster bool) []Object {
+func (h *Cache) list(kind Kind, withCluster bool) []Object {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	merged := byKey{}
@@ -158,43 +158,45 @@ func (h *Holder) list(kind Kind, withCluster bool) []Object {
 }
 
 // ConfigMap returns a ConfigMap by key.
-func (h *Holder) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
+func (h *Cache) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
 	o, ok := h.Get(ConfigMap, key).(*corev1.ConfigMap)
 	return o, ok
 }
 
 // Secret returns a Secret by key.
-func (h *Holder) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+func (h *Cache) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 	o, ok := h.Get(Secret, key).(*corev1.Secret)
 	return o, ok
 }
 
 // Claim returns a PersistentVolumeClaim by key.
-func (h *Holder) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
+func (h *Cache) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
 	o, ok := h.Get(Claim, key).(*corev1.PersistentVolumeClaim)
 	return o, ok
 }
 
 // PriorityClasses lists the PriorityClasses.
-func (h *Holder) PriorityClasses() []*schedulingv1.PriorityClass {
-	return Of[*schedulingv1.PriorityClass](h.List(PriorityClass))
+func (h *Cache) PriorityClasses() []*schedulingv1.PriorityClass {
+	return OfType[*schedulingv1.PriorityClass](h.List(PriorityClass))
 }
 
 // Services lists the Services.
-func (h *Holder) Services() []*corev1.Service { return Of[*corev1.Service](h.List(apis.KindService)) }
+func (h *Cache) Services() []*corev1.Service {
+	return OfType[*corev1.Service](h.List(apis.KindService))
+}
 
 // LocalServices lists the Services that do not come from a cluster.
-func (h *Holder) LocalServices() []*corev1.Service {
-	return Of[*corev1.Service](h.list(apis.KindService, false))
+func (h *Cache) LocalServices() []*corev1.Service {
+	return OfType[*corev1.Service](h.list(apis.KindService, false))
 }
 
 // Endpoints lists the Endpoints and the EndpointSlices.
-func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
-	return Of[*corev1.Endpoints](h.List(apis.KindEndpoints)), Of[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
+func (h *Cache) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
+	return OfType[*corev1.Endpoints](h.List(apis.KindEndpoints)), OfType[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
 }
 
-// Passive lists the objects of all stored-only kinds.
-func (h *Holder) Passive() (out []Object) {
+// StoredOnlyObjects lists the objects of all stored-only kinds.
+func (h *Cache) StoredOnlyObjects() (out []Object) {
 	kinds := map[Kind]bool{}
 	h.mu.RLock()
 	for _, source := range h.sources {
@@ -213,8 +215,8 @@ func (h *Holder) Passive() (out []Object) {
 }
 
 // ServiceAccount returns a local ServiceAccount without its metadata, or nil.
-func (h *Holder) ServiceAccount(key types.NamespacedName) (account *corev1.ServiceAccount) {
-	if p, ok := h.Get(apis.KindServiceAccount, pod.ObjectKey{NamespacedName: key}).(*apis.Passive); ok {
+func (h *Cache) ServiceAccount(key types.NamespacedName) (account *corev1.ServiceAccount) {
+	if p, ok := h.Get(apis.KindServiceAccount, pod.ObjectKey{NamespacedName: key}).(*apis.StoredOnlyObject); ok {
 		account, _ = p.Typed.(*corev1.ServiceAccount)
 	}
 	return account

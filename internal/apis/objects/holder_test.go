@@ -23,7 +23,7 @@ func secret(name, value string) *corev1.Secret {
 
 // Replace swaps all objects of a source and returns the changed ones.
 func TestReplace(t *testing.T) {
-	h := objects.NewHolder()
+	h := objects.NewCache()
 	key := func(name string) types.NamespacedName { return types.NamespacedName{Namespace: "shop", Name: name} }
 	localKey := func(name string) pod.ObjectKey { return pod.ObjectKey{NamespacedName: key(name)} }
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}, {Kind: "Secret", NamespacedName: key("s")}},
@@ -57,7 +57,7 @@ func TestCluster(t *testing.T) {
 	clusterConfigMap := configMap("a", "theirs")
 	clusterConfigMap.Annotations = clusterPod.Annotations
 
-	h := objects.NewHolder()
+	h := objects.NewCache()
 	value := func(p *corev1.Pod) string {
 		o, ok := h.ConfigMap(pod.RefKey(p, "a"))
 		if !ok {
@@ -77,7 +77,7 @@ func TestCluster(t *testing.T) {
 
 // If several sources declare a class, the first source by name wins.
 func TestPriorityClasses(t *testing.T) {
-	h := objects.NewHolder()
+	h := objects.NewCache()
 	class := func(name string, value int32) *schedulingv1.PriorityClass {
 		return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
 	}

@@ -20,7 +20,7 @@ const ReasonOverridden = "Overridden"
 // its copies disagree, the first origin by name wins, and there is a warning.
 func NamespaceLabels(list []Object) (labels map[string]map[string]string, warnings []Problem) {
 	origin := func(n *corev1.Namespace) string { return n.Annotations[pod.OriginAnnotation] }
-	copies := Of[*corev1.Namespace](list)
+	copies := OfType[*corev1.Namespace](list)
 	slices.SortStableFunc(copies, func(a, b *corev1.Namespace) int { return cmp.Compare(origin(a), origin(b)) })
 	labels = map[string]map[string]string{}
 	setBy := map[[2]string]string{}

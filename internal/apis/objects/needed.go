@@ -20,12 +20,12 @@ type Needed struct {
 	// Objects omits those of a cluster, whose lifetime the cluster decides.
 	Objects map[Ref][]User
 
-	// Undelivered names the sources that have not delivered yet.
-	Undelivered []string
-	// Listed reports whether the runtime has been listed.
-	Listed bool
-	// Unidentified reports whether pods may be running whose specs are unknown.
-	Unidentified bool
+	// UnsyncedSources names the sources that have not delivered yet.
+	UnsyncedSources []string
+	// RuntimeListed reports whether the runtime has been listed.
+	RuntimeListed bool
+	// HasUnknownPods reports whether pods may be running whose specs are unknown.
+	HasUnknownPods bool
 }
 
 // User is one reason why an image or an object is needed.
@@ -51,17 +51,17 @@ const (
 )
 
 // ImagesComplete reports whether Images is complete. The runtime itself lists the images of unidentified pods.
-func (n Needed) ImagesComplete() bool { return n.Listed && len(n.Undelivered) == 0 }
+func (n Needed) ImagesComplete() bool { return n.RuntimeListed && len(n.UnsyncedSources) == 0 }
 
 // ObjectsComplete reports whether Objects is complete. It does not wait for a cluster, whose pods use no local objects.
-func (n Needed) ObjectsComplete() bool { return n.PodsKnown() && n.UndeliveredLocal() == "" }
+func (n Needed) ObjectsComplete() bool { return n.PodsKnown() && n.UnsyncedLocalSource() == "" }
 
 // PodsKnown reports whether the specs of all running pods are known.
-func (n Needed) PodsKnown() bool { return n.Listed && !n.Unidentified }
+func (n Needed) PodsKnown() bool { return n.RuntimeListed && !n.HasUnknownPods }
 
-// UndeliveredLocal names a source other than the cluster that has not delivered yet, or returns "".
-func (n Needed) UndeliveredLocal() string {
-	for _, name := range n.Undelivered {
+// UnsyncedLocalSource names a source other than the cluster that has not delivered yet, or returns "".
+func (n Needed) UnsyncedLocalSource() string {
+	for _, name := range n.UnsyncedSources {
 		if name != pod.ClusterSource {
 			return name
 		}

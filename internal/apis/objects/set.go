@@ -32,7 +32,7 @@ type Set struct {
 	Source string
 	// Pods are not defaulted. They have a namespace and origin annotations, and are sorted by namespace and name.
 	Pods []*corev1.Pod
-	// Objects are the objects of every kind for which IsData is true, in a stable order. Of selects one kind.
+	// Objects are the objects of every kind for which IsNonWorkload is true, in a stable order. Of selects one kind.
 	Objects []Object
 	// SidecarSets are v1beta1 and defaulted, because revisions hash the defaults. Each is valid by itself;
 	// sidecarset.Settle checks for conflicts.
@@ -41,30 +41,31 @@ type Set struct {
 	Workloads []apps.Object
 	// Problems are repeated in each set while they last.
 	Problems []Problem
-	// Unknown are origins with unreadable parts. They may declare more pods, so their running pods must stay.
-	Unknown []string
+	// IncompleteOrigins are origins with unreadable parts. They may declare more pods, so their running pods must stay.
+	IncompleteOrigins []string
 	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
 	// bound. It is nil for other sources, and if the Node does not exist.
 	Node *corev1.Node
 	// Blocked are cluster pods that are left out of Pods because an object that they need cannot be read.
-	Blocked []Blocked
+	Blocked []BlockedPod
 }
 
 // Equal compares objects by pointer, like [Diff].
 func (s *Set) Equal(other *Set) bool {
 	return s.Source == other.Source && slices.Equal(s.Pods, other.Pods) && slices.Equal(s.Objects, other.Objects) &&
 		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
-		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.Unknown, other.Unknown) && slices.Equal(s.Blocked, other.Blocked)
+		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.IncompleteOrigins, other.IncompleteOrigins) &&
+		slices.Equal(s.Blocked, other.Blocked)
 }
 
-// Blocked is a pod that its source cannot deliver yet.
-type Blocked struct {
+// BlockedPod is a pod that its source cannot deliver yet.
+type BlockedPod struct {
 	Pod *corev1.Pod
 	Why pod.Wait
 }
 
-// IsData reports whether an object is only looked up, unlike the pods, workloads and SidecarSets that the pod manager runs.
-func IsData(o runtime.Object) bool {
+// IsNonWorkload reports whether an object is only looked up, unlike the pods, workloads and SidecarSets that the pod manager runs.
+func IsNonWorkload(o runtime.Object) bool {
 	switch o.(type) {
 	case *corev1.Pod, *kruise.SidecarSet:
 		return false
@@ -72,8 +73,8 @@ func IsData(o runtime.Object) bool {
 	return apis.TemplateOf(o) == nil
 }
 
-// Of returns the objects of type T.
-func Of[T Object](list []Object) []T {
+// OfType returns the objects of type T.
+func OfType[T Object](list []Object) []T {
 	var out []T
 	for _, o := range list {
 		if typed, ok := o.(T); ok {

@@ -40,7 +40,7 @@ type binding struct {
 // New returns the policy of the RBAC objects in a list.
 func New(list []objects.Object) Policy {
 	p := Policy{roles: defaultRoles()}
-	for _, o := range objects.Of[*apis.Passive](list) {
+	for _, o := range objects.OfType[*apis.StoredOnlyObject](list) {
 		switch typed := o.Typed.(type) {
 		case *rbacv1.Role:
 			p.roles[pod.KeyOf(o)] = role{rules: typed.Rules}

@@ -20,11 +20,11 @@ type Class uint8
 
 // The classes, from weak to strong.
 const (
-	None     Class = iota // no relevant change
-	Metadata              // applied to the running pod
-	Swap                  // images: only those containers are replaced
-	Resize                // cpu and memory
-	Replace               // the old instance terminates, then a new one starts
+	None        Class = iota // no relevant change
+	Metadata                 // applied to the running pod
+	ImageUpdate              // images: only those containers are replaced
+	Resize                   // cpu and memory
+	Replace                  // the old instance terminates, then a new one starts
 )
 
 // Classify compares two declared versions of a pod. Both are defaulted first, so making a default explicit is not a change.
@@ -83,7 +83,7 @@ func applyInPlace(a, b, declaredA, declaredB []corev1.Container, isInit bool) Cl
 			continue
 		}
 		if a[i].Image != b[i].Image && (!isInit || pod.IsSidecar(&a[i])) {
-			class = max(class, Swap)
+			class = max(class, ImageUpdate)
 			a[i].Image = b[i].Image
 			if declaredA[i].ImagePullPolicy == declaredB[i].ImagePullPolicy {
 				a[i].ImagePullPolicy = b[i].ImagePullPolicy

@@ -58,8 +58,8 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"toleration", nil, func(p *corev1.Pod) { p.Spec.Tolerations = []corev1.Toleration{{Operator: "Exists"}} }, Metadata},
 		{"ephemeral added", nil, withDebug, Metadata},
 		{"ephemeral removed", userPod(withDebug), func(*corev1.Pod) {}, Metadata},
-		{"image", nil, image("busybox:2"), Swap},
-		{"image change that alters the default pull policy", nil, image("busybox:latest"), Swap},
+		{"image", nil, image("busybox:2"), ImageUpdate},
+		{"image change that alters the default pull policy", nil, image("busybox:latest"), ImageUpdate},
 		{"ephemeral changed", userPod(withDebug), func(p *corev1.Pod) {
 			withDebug(p)
 			p.Spec.EphemeralContainers[0].Image = "y"
@@ -71,8 +71,8 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"image of a sidecar", userPod(sidecar), func(p *corev1.Pod) {
 			sidecar(p)
 			p.Spec.InitContainers[0].Image = "x"
-		}, Swap},
-		{"image and label", nil, func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"}; p.Spec.Containers[0].Image = "x" }, Swap},
+		}, ImageUpdate},
+		{"image and label", nil, func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"}; p.Spec.Containers[0].Image = "x" }, ImageUpdate},
 		{"pull policy", nil, func(p *corev1.Pod) { p.Spec.Containers[0].ImagePullPolicy = corev1.PullNever }, Replace},
 		{"cpu", nil, func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("2")

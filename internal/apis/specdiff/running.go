@@ -12,16 +12,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Running is a workload's pod, as applied and as observed.
-type Running struct {
+// RunningPod is a workload's pod, as applied and as observed.
+type RunningPod struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
-	// Uses hashes the current ConfigMaps and Secrets of a container.
-	Uses pod.ConfigHashFunc
+	// ConfigHash hashes the current ConfigMaps and Secrets of a container.
+	ConfigHash pod.ConfigHashFunc
 }
 
-// Swaps returns the containers that an update in place to next recreates.
-func (r Running) Swaps(next *corev1.Pod) (names []string) {
+// RecreatedContainers returns the containers that an update in place to next recreates.
+func (r RunningPod) RecreatedContainers(next *corev1.Pod) (names []string) {
 	for c := range pod.Containers(&next.Spec) {
 		if r.recreates(next, c) {
 			names = append(names, c.Name)
@@ -30,7 +30,7 @@ func (r Running) Swaps(next *corev1.Pod) (names []string) {
 	return names
 }
 
-func (r Running) recreates(next *corev1.Pod, c *corev1.Container) bool {
+func (r RunningPod) recreates(next *corev1.Pod, c *corev1.Container) bool {
 	old, _ := pod.Find(&r.Pod.Spec, c.Name)
 	if old == nil || pod.KindOf(&next.Spec, c.Name) == pod.KindInit {
 		return false
@@ -43,7 +43,7 @@ func (r Running) recreates(next *corev1.Pod, c *corev1.Container) bool {
 
 // Drift returns a difference from a new pod that an update in place would leave, or "" if there is none. next is the
 // pod after that update, and fresh the pod that would be created now.
-func (r Running) Drift(next, fresh *corev1.Pod) string {
+func (r RunningPod) Drift(next, fresh *corev1.Pod) string {
 	if why := cmp.Or(podDrift(next, fresh), r.limitsDrift(next)); why != "" {
 		return why
 	}
@@ -73,7 +73,7 @@ func regularInitContainers(spec *corev1.PodSpec) []corev1.Container {
 }
 
 // limitsDrift finds what a resize cannot achieve.
-func (r Running) limitsDrift(next *corev1.Pod) string {
+func (r RunningPod) limitsDrift(next *corev1.Pod) string {
 	if qos.GetPodQOS(r.Pod) != qos.GetPodQOS(next) {
 		return "its QoS class changes"
 	}
@@ -90,7 +90,7 @@ func (r Running) limitsDrift(next *corev1.Pod) string {
 	return ""
 }
 
-func (r Running) containerDrift(next *corev1.Pod, c *corev1.Container) string {
+func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string {
 	old, _ := pod.Find(&r.Pod.Spec, c.Name)
 	if old == nil {
 		return ""
@@ -116,8 +116,8 @@ func (r Running) containerDrift(next *corev1.Pod, c *corev1.Container) string {
 }
 
 // configDrift compares an instance that outlives the update with the current ConfigMaps and Secrets.
-func (r Running) configDrift(next *corev1.Pod, inst pod.Container) string {
-	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.Uses(next, inst.Name)) {
+func (r RunningPod) configDrift(next *corev1.Pod, inst pod.Container) string {
+	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.ConfigHash(next, inst.Name)) {
 		return ""
 	}
 	return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", inst.Name)

@@ -35,7 +35,7 @@ const (
 // as client-go can reload both atomically.
 type Certificate struct {
 	// Failed, if set before Run, is called for each failed renewal.
-	Failed func()
+	OnRenewalFailure func()
 
 	node        string
 	file        string // the certificate and its key, in PEM
@@ -148,8 +148,8 @@ func (c *Certificate) Run(ctx context.Context, client rest.Interface) {
 			if err := c.request(ctx, client); err != nil && ctx.Err() == nil {
 				klog.ErrorS(err, "Cannot renew a certificate of the node", "path", c.file, "nextTryIn", retryAfter)
 				wait = retryAfter
-				if c.Failed != nil {
-					c.Failed()
+				if c.OnRenewalFailure != nil {
+					c.OnRenewalFailure()
 				}
 			}
 		}

@@ -22,10 +22,10 @@ const (
 
 // Input is the input of Status.
 type Input struct {
-	Facts   node.Facts
-	HostIPs []string
-	System  corev1.NodeSystemInfo // as SystemInfo returns it
-	MaxPods int32
+	NodeInfo node.Info
+	HostIPs  []string
+	System   corev1.NodeSystemInfo // as SystemInfo returns it
+	MaxPods  int32
 	// Port is the port of the kubelet API.
 	Port int32
 	// Runtime is the last known runtime status. It is kept during an outage, so that the node does not appear to lose
@@ -46,7 +46,7 @@ type Input struct {
 func Status(in Input) corev1.NodeStatus {
 	pods := *resource.NewQuantity(int64(in.MaxPods), resource.DecimalSI)
 	out := corev1.NodeStatus{
-		Capacity: in.Facts.Capacity.DeepCopy(), Allocatable: in.Facts.Allocatable.DeepCopy(),
+		Capacity: in.NodeInfo.Capacity.DeepCopy(), Allocatable: in.NodeInfo.Allocatable.DeepCopy(),
 		Conditions:       conditions(in.Pressures, in.Problems),
 		DaemonEndpoints:  corev1.NodeDaemonEndpoints{KubeletEndpoint: corev1.DaemonEndpoint{Port: in.Port}},
 		NodeInfo:         in.System,
@@ -62,7 +62,7 @@ func Status(in Input) corev1.NodeStatus {
 	for _, ip := range in.HostIPs {
 		out.Addresses = append(out.Addresses, corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: ip})
 	}
-	out.Addresses = append(out.Addresses, corev1.NodeAddress{Type: corev1.NodeHostName, Address: in.Facts.Name})
+	out.Addresses = append(out.Addresses, corev1.NodeAddress{Type: corev1.NodeHostName, Address: in.NodeInfo.Name})
 	for _, h := range in.Runtime.Handlers {
 		out.RuntimeHandlers = append(out.RuntimeHandlers, corev1.NodeRuntimeHandler{Name: h.Name, Features: &corev1.NodeRuntimeHandlerFeatures{
 			RecursiveReadOnlyMounts: &h.RecursiveReadOnlyMounts, UserNamespaces: &h.UserNamespaces,

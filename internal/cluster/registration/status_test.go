@@ -19,12 +19,12 @@ import (
 
 func TestStatus(t *testing.T) {
 	memory := resource.MustParse("2Gi")
-	facts := node.Facts{
+	facts := node.Info{
 		Name:     "edge",
 		Capacity: corev1.ResourceList{corev1.ResourceMemory: memory}, Allocatable: corev1.ResourceList{corev1.ResourceMemory: memory},
 	}
 	got := Status(Input{
-		Facts: facts, HostIPs: []string{"10.0.0.1", "fd00::1"}, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
+		NodeInfo: facts, HostIPs: []string{"10.0.0.1", "fd00::1"}, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
 		Runtime: runtime.Status{
 			Name: "containerd", Version: "2.4.2", SupplementalGroupsPolicy: true,
 			Handlers: []runtime.Handler{{UserNamespaces: true}, {Name: "kata", RecursiveReadOnlyMounts: true}},
@@ -93,7 +93,7 @@ func TestSystemInfo(t *testing.T) {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	}
-	facts := node.Facts{BootID: "b", Kernel: "6.1"}
+	facts := node.Info{BootID: "b", Kernel: "6.1"}
 	want := corev1.NodeSystemInfo{
 		BootID: "b", KernelVersion: "6.1", OSImage: "Linux", KubeletVersion: "v1.2.3", OperatingSystem: "linux", Architecture: goruntime.GOARCH,
 	}

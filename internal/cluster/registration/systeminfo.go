@@ -14,7 +14,7 @@ import (
 
 // SystemInfo returns the static part of status.nodeInfo. root is "/" except in tests. Missing files, as in many
 // containers and VMs, leave their fields empty.
-func SystemInfo(root string, facts node.Facts, kubeletVersion string) corev1.NodeSystemInfo {
+func SystemInfo(root string, facts node.Info, kubeletVersion string) corev1.NodeSystemInfo {
 	machineID := readLine(root, "etc/machine-id")
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,

@@ -163,19 +163,19 @@ func TestDelay(t *testing.T) {
 func TestReconnect(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), time.Second)
 	m.awaitLocks(1)
-	m.logind.Drop()
+	m.logind.DropConnections()
 	require.EqualError(t, m.report(), "the connection to the system bus is lost")
 	require.NoError(t, m.report(), "reconnected")
 	m.awaitLocks(1)
 
 	require.NoError(t, m.logind.PrepareForShutdown(true))
 	require.True(t, m.next().Active)
-	m.logind.Drop()
+	m.logind.DropConnections()
 	require.Error(t, m.report())
 	require.Equal(t, systemd.ShutdownSignal{Active: true, MaxDelay: time.Minute}, m.next(), "the shutdown state is resent after reconnecting")
 	require.NoError(t, m.report())
 	m.awaitLocks(1)
-	m.logind.Drop()
+	m.logind.DropConnections()
 	require.NoError(t, m.logind.PrepareForShutdown(false)) // the watcher may or may not have reconnected
 	for m.next().Active {
 		continue

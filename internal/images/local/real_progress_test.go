@@ -26,7 +26,7 @@ func TestRealPullProgress(t *testing.T) {
 		sizes := map[string]int64{}
 		for version, size := range []int{6 << 20, 3 << 20} {
 			version := strconv.Itoa(version)
-			image, err := testenv.Big(t.Context(), version, size)
+			image, err := testenv.LargeImage(t.Context(), version, size)
 			require.NoError(t, err)
 			name, err := registry.Push(t.Context(), "shop/big:"+version, image)
 			require.NoError(t, err)

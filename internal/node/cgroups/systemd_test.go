@@ -139,7 +139,7 @@ func TestSystemdErrors(t *testing.T) {
 	require.NoError(t, m.Ensure(t.Context(), p), "setup is retried")
 
 	// The manager reconnects after losing the bus.
-	b.Drop()
+	b.DropConnections()
 	require.Eventually(t, func() bool {
 		err := m.Set(t.Context(), p, podResources(p))
 		require.Contains(t, []pod.Class{pod.ClassNone, pod.ClassUnavailable}, pod.ClassOf(err))
@@ -150,7 +150,7 @@ func TestSystemdErrors(t *testing.T) {
 // Pods wait for D-Bus even if cgroups are optional, because the host may be booting.
 func TestNoBus(t *testing.T) {
 	b, l := bus(t), systemdKernel(t)
-	b.Drop()
+	b.DropConnections()
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := newManager(Options{Root: "/nodelettest", Driver: fixedDriver(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}, l)
 	err := m.Ensure(t.Context(), podWithResources("1", requirements("1", "", "", "")))

@@ -194,7 +194,7 @@ func TestBadRegistrationsAreRejected(t *testing.T) {
 	r.awaitEvent("DevicePluginRejected")
 	require.Empty(t, r.Resources())
 
-	r.plugin("a", "x").List("")
+	r.plugin("a", "x").SetDevices("")
 	r.awaitEvent(`DevicePluginDisconnected The device plug-in of example.com/gpu disconnected: it lists a device without an ID`)
 	require.Equal(t, pod.DeviceResource{Capacity: 1}, r.Resources()[gpu])
 }

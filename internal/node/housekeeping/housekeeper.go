@@ -52,8 +52,8 @@ type Options struct {
 
 // KnownPods are the pods whose files and cgroups must stay.
 type KnownPods interface {
-	Knows(uid types.UID) bool
-	Known() iter.Seq[types.UID]
+	HasPod(uid types.UID) bool
+	PodUIDs() iter.Seq[types.UID]
 }
 
 // Housekeeper removes leftovers. Inventory and ReleaseNetworks have their own goroutines; the rest runs on the sync loop.
@@ -114,7 +114,7 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 			fmt.Sprintf("The container runtime at %s is unavailable: %v; running pods continue, but none can start", h.Endpoint, err))
 	case err == nil && h.ready != readinessYes:
 		h.ready = readinessYes
-		h.Events.Node(corev1.EventTypeNormal, "NodeReady", "The container runtime at "+h.Endpoint+" answers")
+		h.Events.Node(corev1.EventTypeNormal, "NodeReady", "The container runtime at "+h.Endpoint+" is reachable")
 	}
 }
 
@@ -123,7 +123,7 @@ func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
 		return
 	}
 	h.swept = time.Now()
-	if err := h.Cgroups.Sweep(ctx, m.Known()); err != nil {
+	if err := h.Cgroups.Sweep(ctx, m.PodUIDs()); err != nil {
 		h.Events.Node(corev1.EventTypeWarning, "FailedToRemoveCgroup", err.Error())
 	}
 }
@@ -141,7 +141,7 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 			return
 		}
 		// The log directory is shared with other agents. A pod directory under our root proves that these logs are ours.
-		if m.Knows(uid) {
+		if m.HasPod(uid) {
 			if !h.tornDown(uid) {
 				continue
 			}

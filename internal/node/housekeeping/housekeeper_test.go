@@ -44,8 +44,8 @@ func TestTearDownAfterProcesses(t *testing.T) {
 
 type knownPods map[types.UID]bool
 
-func (k knownPods) Knows(uid types.UID) bool   { return k[uid] }
-func (k knownPods) Known() iter.Seq[types.UID] { return maps.Keys(k) }
+func (k knownPods) HasPod(uid types.UID) bool    { return k[uid] }
+func (k knownPods) PodUIDs() iter.Seq[types.UID] { return maps.Keys(k) }
 
 // TestSweepDoesNotWaitForCSI uses a volume record that lists an orphaned, a terminated and a running pod.
 func TestSweepDoesNotWaitForCSI(t *testing.T) {

@@ -20,8 +20,8 @@ const (
 	inventoryInspections = 8
 )
 
-// Inventory returns the runtime's pods, retrying until it responds. It returns nil if ctx is done first.
-func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observation {
+// ListRuntimePods returns the runtime's pods, retrying until it responds. It returns nil if ctx is done first.
+func (h *Housekeeper) ListRuntimePods(ctx context.Context) map[types.UID]pod.Observation {
 	for attempt := 1; ; attempt++ {
 		err := h.Runtime.Connect(ctx)
 		var pods map[types.UID]pod.Observation

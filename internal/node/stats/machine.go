@@ -92,8 +92,8 @@ func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 	return eviction.Readings(out)
 }
 
-// Split reports whether the images and the root directory are on different file systems.
-func (g *Machine) Split(ctx context.Context) bool {
+// HasSeparateImageFS reports whether the images and the root directory are on different file systems.
+func (g *Machine) HasSeparateImageFS(ctx context.Context) bool {
 	dir := g.imagesDir(ctx)
 	if dir == "" {
 		return false
@@ -182,7 +182,7 @@ const volumesTimeout = time.Minute
 func (g *Machine) addVolumes(ctx context.Context, m *eviction.Pod) {
 	ctx, cancel := context.WithTimeout(ctx, volumesTimeout)
 	defer cancel()
-	own, err := g.Volumes.OwnUsage(ctx, m.Pod.UID)
+	own, err := g.Volumes.UsageExcludingVolumes(ctx, m.Pod.UID)
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure the directory of a pod", "pod", klog.KObj(m.Pod), "err", err)
 	}

@@ -27,8 +27,8 @@ func (m *Manager) Usage(ctx context.Context, uid types.UID, volume string) (Usag
 	return used, nil
 }
 
-// OwnUsage measures a pod's hosts file and termination messages, whose size containers control.
-func (m *Manager) OwnUsage(ctx context.Context, uid types.UID) (Usage, error) {
+// UsageExcludingVolumes measures a pod's hosts file and termination messages, whose size containers control.
+func (m *Manager) UsageExcludingVolumes(ctx context.Context, uid types.UID) (Usage, error) {
 	if err := checkUID(uid); err != nil {
 		return Usage{}, err
 	}

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The kubelet's reasons for rejecting a pod. An insufficient resource is reported as OutOf followed by its name.
+// The kubelet's reasons for rejecting a pod. An insufficient resource is reported as IsOutOfResource followed by its name.
 const (
 	ReasonOutOfPods = "OutOfpods"
 	ReasonAffinity  = "NodeAffinity"
@@ -68,8 +68,8 @@ type Rejection struct {
 	MayFitLater bool
 }
 
-// OutOf reports whether a reason denotes an insufficient resource.
-func OutOf(reason string) bool { return strings.HasPrefix(reason, outOfPrefix) }
+// IsOutOfResource reports whether a reason denotes an insufficient resource.
+func IsOutOfResource(reason string) bool { return strings.HasPrefix(reason, outOfPrefix) }
 
 // Admit returns why a pod cannot start alongside the admitted pods, or nil if it can.
 func Admit(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {

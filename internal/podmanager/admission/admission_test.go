@@ -155,7 +155,7 @@ func TestVictims(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := Victims(tt.node, tt.admitted, tt.p)
+			got := PreemptionVictims(tt.node, tt.admitted, tt.p)
 			require.ElementsMatch(t, tt.want, got)
 		})
 	}
@@ -178,7 +178,7 @@ func TestVictimsProperty(t *testing.T) {
 			admitted = append(admitted, NewAdmittedPod(p, rapid.Bool().Draw(t, "terminating")))
 		}
 		critical := newPod("critical", drawRequests("critical"), priority(2_000_001_000))
-		victims := Victims(node, admitted, critical)
+		victims := PreemptionVictims(node, admitted, critical)
 		survivors := func(spared types.UID) []AdmittedPod {
 			return slices.DeleteFunc(slices.Clone(admitted), func(h AdmittedPod) bool {
 				return h.Terminating || (h.UID != spared && slices.Contains(victims, h.UID))

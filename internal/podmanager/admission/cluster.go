@@ -43,8 +43,8 @@ func (n Node) InCluster(object *corev1.Node, p *corev1.Pod) Node {
 	return n
 }
 
-// Taints rejects a pod that does not tolerate a NoExecute taint. The other effects concern only the scheduler.
-func Taints(object *corev1.Node, p *corev1.Pod) *Rejection {
+// CheckTaints rejects a pod that does not tolerate a NoExecute taint. The other effects concern only the scheduler.
+func CheckTaints(object *corev1.Node, p *corev1.Pod) *Rejection {
 	if object == nil {
 		return nil
 	}
@@ -59,8 +59,8 @@ func Taints(object *corev1.Node, p *corev1.Pod) *Rejection {
 	}
 }
 
-// Ports rejects a pod whose host port another pod holds. A terminating pod does not count: the new pod's worker waits for it.
-func Ports(admitted []AdmittedPod, p *corev1.Pod) *Rejection {
+// CheckHostPorts rejects a pod whose host port another pod holds. A terminating pod does not count: the new pod's worker waits for it.
+func CheckHostPorts(admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	for _, port := range scheduledPorts(p) {
 		for _, h := range admitted {
 			if !h.Terminating && slices.ContainsFunc(h.Ports, port.Conflicts) {

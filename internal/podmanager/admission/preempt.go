@@ -10,10 +10,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Victims returns the pods to preempt so that p fits, preferring lower QoS classes and then fewer pods. It returns none
+// PreemptionVictims returns the pods to preempt so that p fits, preferring lower QoS classes and then fewer pods. It returns none
 // if p may not preempt, if terminating pods will free enough resources, or if preempting all candidates would not
 // suffice.
-func Victims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types.UID {
+func PreemptionVictims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types.UID {
 	if !pod.Critical(p) || (p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever) {
 		return nil
 	}

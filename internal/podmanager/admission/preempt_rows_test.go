@@ -59,7 +59,7 @@ func TestVictimsCoverShortfall(t *testing.T) {
 			}
 			node := Node{Name: "edge", MaxPods: len(admitted) + 1 - tt.excessPods, Allocatable: allocatable}
 			require.Equal(t, tt.cpu+tt.memory == "" && tt.excessPods == 0, checkResources(node, admitted, p) == nil)
-			require.ElementsMatch(t, tt.want, Victims(node, admitted, p))
+			require.ElementsMatch(t, tt.want, PreemptionVictims(node, admitted, p))
 		})
 	}
 }

@@ -18,10 +18,10 @@ const (
 	ReasonPriorityMismatch = "PriorityMismatch"
 )
 
-// Prioritize sets a pod's priority and preemption policy from its PriorityClass, like the Priority admission plug-in.
+// ResolvePriority sets a pod's priority and preemption policy from its PriorityClass, like the Priority admission plug-in.
 // Explicit values must match a named class. Without a class name they take precedence over the default class, whose
 // name is set only if both values match it. The function is idempotent, and returns p itself if no class applies.
-func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.Pod, *Rejection) {
+func ResolvePriority(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.Pod, *Rejection) {
 	name := p.Spec.PriorityClassName
 	class := findClass(name, classes)
 	switch {
@@ -33,7 +33,7 @@ func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.P
 			return p, r
 		}
 	case p.Spec.Priority == nil:
-		class, _ = Default(classes)
+		class, _ = DefaultPriorityClass(classes)
 	}
 	if class == nil {
 		return p, nil
@@ -81,9 +81,9 @@ func preemptionPolicy(class *schedulingv1.PriorityClass) corev1.PreemptionPolicy
 	return *class.PreemptionPolicy
 }
 
-// Default returns the global default PriorityClass, or nil. If there are several, the lowest value wins and the rest
+// DefaultPriorityClass returns the global default PriorityClass, or nil. If there are several, the lowest value wins and the rest
 // are returned as others.
-func Default(classes []*schedulingv1.PriorityClass) (class *schedulingv1.PriorityClass, others []*schedulingv1.PriorityClass) {
+func DefaultPriorityClass(classes []*schedulingv1.PriorityClass) (class *schedulingv1.PriorityClass, others []*schedulingv1.PriorityClass) {
 	all := slices.DeleteFunc(slices.Clone(classes), func(c *schedulingv1.PriorityClass) bool { return !c.GlobalDefault })
 	if len(all) == 0 {
 		return nil, nil

@@ -57,7 +57,7 @@ func TestPrioritize(t *testing.T) {
 			p := newPod("p", nil)
 			require.NoError(t, yaml.UnmarshalStrict([]byte(tt.spec), &p.Spec))
 			before := p.DeepCopy()
-			got, r := Prioritize(p, tt.classes)
+			got, r := ResolvePriority(p, tt.classes)
 			require.Equal(t, before, p, "the input must not be modified")
 			if tt.reason != "" {
 				require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.message}, r)
@@ -68,7 +68,7 @@ func TestPrioritize(t *testing.T) {
 			want := newPod("p", nil)
 			require.NoError(t, yaml.UnmarshalStrict([]byte(tt.want), &want.Spec))
 			require.Equal(t, want, got)
-			again, r := Prioritize(got, tt.classes)
+			again, r := ResolvePriority(got, tt.classes)
 			require.Nil(t, r)
 			require.Equal(t, got, again)
 		})
@@ -78,10 +78,10 @@ func TestPrioritize(t *testing.T) {
 // Among several default classes, the lowest value wins, and names break ties.
 func TestDefault(t *testing.T) {
 	a, b, c, d := priorityClass("a", 5, asGlobalDefault), priorityClass("b", 3, asGlobalDefault), priorityClass("c", 3, asGlobalDefault), priorityClass("d", 1)
-	first, others := Default([]*schedulingv1.PriorityClass{d, c, a, b})
+	first, others := DefaultPriorityClass([]*schedulingv1.PriorityClass{d, c, a, b})
 	require.Same(t, b, first)
 	require.Equal(t, []*schedulingv1.PriorityClass{c, a}, others)
-	first, others = Default([]*schedulingv1.PriorityClass{d})
+	first, others = DefaultPriorityClass([]*schedulingv1.PriorityClass{d})
 	require.Nil(t, first)
 	require.Empty(t, others)
 }

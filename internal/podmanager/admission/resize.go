@@ -27,12 +27,12 @@ func AmountsOf(list corev1.ResourceList) Amounts {
 
 // Resize is a request to change the resources of a running pod.
 type Resize struct {
-	UID      types.UID
-	Key      types.NamespacedName
-	Granted  Amounts // currently allocated
-	Desired  Amounts
-	Priority int32
-	QoS      corev1.PodQOSClass
+	UID       types.UID
+	Key       types.NamespacedName
+	Allocated Amounts // currently allocated
+	Desired   Amounts
+	Priority  int32
+	QoS       corev1.PodQOSClass
 	// Since is when the resize was first requested.
 	Since pod.Timestamp
 }
@@ -41,7 +41,7 @@ type Resize struct {
 func NewResize(granted, desired *corev1.Pod, since pod.Timestamp) Resize {
 	return Resize{
 		UID: granted.UID, Key: pod.KeyOf(granted), QoS: qos.GetPodQOS(granted), Since: since,
-		Granted: AmountsOf(Requests(granted)), Desired: AmountsOf(Requests(desired)), Priority: pod.Priority(desired),
+		Allocated: AmountsOf(Requests(granted)), Desired: AmountsOf(Requests(desired)), Priority: pod.Priority(desired),
 	}
 }
 
@@ -52,9 +52,9 @@ type ResizeResult struct {
 	Message string
 }
 
-// GrantResizes grants each request entirely or not at all, and returns the results in the order of evaluation. Only
+// AdmitResizes grants each request entirely or not at all, and returns the results in the order of evaluation. Only
 // growth needs free resources, so a pod can shrink on an overcommitted node.
-func GrantResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []ResizeResult {
+func AdmitResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []ResizeResult {
 	var used Amounts
 	for _, h := range admitted {
 		used.MilliCPU += h.Requests.Cpu().MilliValue()
@@ -64,8 +64,8 @@ func GrantResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []Res
 	for _, r := range slices.SortedStableFunc(slices.Values(requests), compareResizes) {
 		v := decideResize(node, used, r)
 		if v.Reason == "" {
-			used.MilliCPU += r.Desired.MilliCPU - r.Granted.MilliCPU
-			used.Memory += r.Desired.Memory - r.Granted.Memory
+			used.MilliCPU += r.Desired.MilliCPU - r.Allocated.MilliCPU
+			used.Memory += r.Desired.Memory - r.Allocated.Memory
 		}
 		results = append(results, v)
 	}
@@ -85,8 +85,8 @@ func decideResize(node, used Amounts, r Resize) ResizeResult {
 			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, quantity(desired), usedByOthers, capacity))
 		}
 	}
-	check(corev1.ResourceCPU, cpuQuantity, node.MilliCPU, used.MilliCPU, r.Granted.MilliCPU, r.Desired.MilliCPU)
-	check(corev1.ResourceMemory, memoryQuantity, node.Memory, used.Memory, r.Granted.Memory, r.Desired.Memory)
+	check(corev1.ResourceCPU, cpuQuantity, node.MilliCPU, used.MilliCPU, r.Allocated.MilliCPU, r.Desired.MilliCPU)
+	check(corev1.ResourceMemory, memoryQuantity, node.Memory, used.Memory, r.Allocated.Memory, r.Desired.Memory)
 	switch {
 	case len(infeasible) > 0:
 		return ResizeResult{UID: r.UID, Reason: pod.ResizeInfeasible, Message: "The node is too small: " + strings.Join(infeasible, "; ")}
@@ -103,7 +103,7 @@ func memoryQuantity(n int64) *resource.Quantity { return resource.NewQuantity(n,
 
 // grows reports whether a resize increases any resource.
 func (r Resize) grows() bool {
-	return r.Desired.MilliCPU > r.Granted.MilliCPU || r.Desired.Memory > r.Granted.Memory
+	return r.Desired.MilliCPU > r.Allocated.MilliCPU || r.Desired.Memory > r.Allocated.Memory
 }
 
 // compareResizes puts requests that only shrink first, and then orders by priority, QoS class and age. Names and UIDs

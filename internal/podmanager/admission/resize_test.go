@@ -23,7 +23,7 @@ func admittedPod(uid types.UID, a Amounts) AdmittedPod {
 }
 
 func request(name string, granted, desired Amounts, edits ...func(*Resize)) Resize {
-	r := Resize{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Granted: granted, Desired: desired, QoS: corev1.PodQOSBurstable}
+	r := Resize{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Allocated: granted, Desired: desired, QoS: corev1.PodQOSBurstable}
 	for _, edit := range edits {
 		edit(&r)
 	}
@@ -91,7 +91,7 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := request("a", tt.granted, tt.desired)
-			got := GrantResizes(node, append(tt.admitted, admittedPod("a", tt.granted)), []Resize{r})
+			got := AdmitResizes(node, append(tt.admitted, admittedPod("a", tt.granted)), []Resize{r})
 			require.Equal(t, []ResizeResult{{UID: "a", Reason: tt.reason, Message: tt.message}}, got)
 		})
 	}
@@ -126,7 +126,7 @@ func TestResizeOrder(t *testing.T) {
 func TestResizeRound(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
 	admitted := []AdmittedPod{admittedPod("a", Amounts{2000, gi}), admittedPod("b", Amounts{1000, gi}), admittedPod("c", Amounts{1000, gi})}
-	got := GrantResizes(node, admitted, []Resize{
+	got := AdmitResizes(node, admitted, []Resize{
 		request("b", Amounts{1000, gi}, Amounts{2000, gi}),
 		request("c", Amounts{1000, gi}, Amounts{1500, gi}),
 		request("a", Amounts{2000, gi}, Amounts{1000, gi}),
@@ -167,11 +167,11 @@ func TestNoOvercommit(t *testing.T) {
 			}
 		}
 		after := before
-		for _, v := range GrantResizes(node, admitted, requests) {
+		for _, v := range AdmitResizes(node, admitted, requests) {
 			i := slices.IndexFunc(requests, func(r Resize) bool { return r.UID == v.UID })
 			if v.Reason == "" {
-				after.MilliCPU += requests[i].Desired.MilliCPU - requests[i].Granted.MilliCPU
-				after.Memory += requests[i].Desired.Memory - requests[i].Granted.Memory
+				after.MilliCPU += requests[i].Desired.MilliCPU - requests[i].Allocated.MilliCPU
+				after.Memory += requests[i].Desired.Memory - requests[i].Allocated.Memory
 			}
 		}
 		require.LessOrEqual(t, after.MilliCPU, max(node.MilliCPU, before.MilliCPU))
@@ -193,7 +193,7 @@ func TestNewResize(t *testing.T) {
 	}
 	got := NewResize(podWithCPU("1"), podWithCPU("2"), pod.Timestamp{BootID: "b"})
 	require.Equal(t, Resize{
-		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Granted: Amounts{MilliCPU: 1010}, Desired: Amounts{MilliCPU: 2010},
+		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Allocated: Amounts{MilliCPU: 1010}, Desired: Amounts{MilliCPU: 2010},
 		Priority: 7, QoS: corev1.PodQOSBurstable, Since: pod.Timestamp{BootID: "b"},
 	}, got)
 }

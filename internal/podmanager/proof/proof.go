@@ -11,15 +11,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Time returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
+// StabilizationPeriod returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
 // readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded node
 // that takes seconds, about as long as the start did.
-func Time(startLatency time.Duration) time.Duration {
+func StabilizationPeriod(startLatency time.Duration) time.Duration {
 	return min(3*time.Second+3*startLatency, 30*time.Second)
 }
 
-// Evidence is the observed readiness of a pod.
-type Evidence struct {
+// Readiness is the observed readiness of a pod.
+type Readiness struct {
 	Pod        types.NamespacedName
 	ReadySince pod.Timestamp
 	// InspectedAt is the latest time at which the runtime is known to have confirmed the pod's status.
@@ -34,9 +34,9 @@ type Waits struct {
 	Inspect []types.NamespacedName
 }
 
-// Lasted reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
+// WasReadyFor reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
 // stays ready while the runtime is unreachable: an inspection after the wait must confirm it.
-func (w *Waits) Lasted(e Evidence, wait time.Duration, now pod.Timestamp) bool {
+func (w *Waits) WasReadyFor(e Readiness, wait time.Duration, now pod.Timestamp) bool {
 	if wait == 0 {
 		return true
 	}

@@ -8,12 +8,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Running looks up the newest instance of a pod's container by name.
-type Running func(name string) (pod.Container, bool)
+// ContainerLookup looks up the newest instance of a pod's container by name.
+type ContainerLookup func(name string) (pod.Container, bool)
 
 // Has reports whether the pod has any container of a set. One is enough, because the others may be waiting for their
 // images.
-func (r Running) Has(s *kruise.SidecarSet) bool {
+func (r ContainerLookup) Has(s *kruise.SidecarSet) bool {
 	exists := func(name string) bool { _, ok := r(name); return ok }
 	return slices.ContainsFunc(slices.Concat(s.Spec.Containers, s.Spec.InitContainers), func(c kruise.Container) bool {
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
@@ -27,7 +27,7 @@ func (r Running) Has(s *kruise.SidecarSet) bool {
 // slotRoles returns the images of a container's two hot-upgrade slots, and the indexes of the working slot, which has
 // the newest image, and the serving slot, which handles traffic. They differ only during a hot upgrade. A cold-upgrade
 // container uses only index 0.
-func (r Running) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
+func (r ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		inst, _ := r(c.Name)
 		return [2]string{cmp.Or(inst.Image, c.Image)}, 0, 0
@@ -51,7 +51,7 @@ func (r Running) slotRoles(c *kruise.Container) (images [2]string, working, serv
 }
 
 // restarts returns the restart counts of a container's slots.
-func (r Running) restarts(base string) (out [2]int32) {
+func (r ContainerLookup) restarts(base string) (out [2]int32) {
 	for i, name := range kruise.SlotNames(base) {
 		inst, _ := r(name)
 		out[i] = int32(inst.Attempt) //nolint:gosec // attempts stay far below 2^31
@@ -62,7 +62,7 @@ func (r Running) restarts(base string) (out [2]int32) {
 // Adopt reconstructs the injection state of a running pod whose record is lost. It assumes the latest revision with the
 // running images, and adds that to the history as an older revision, so that the update strategy decides when to update
 // the pod. Other fields cannot be recovered: a container that differs in them is recreated.
-func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injection) {
+func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod.Injection) {
 	latest, _ := h.Latest()
 	version, served := latest.Set.DeepCopy(), latest.Set.DeepCopy()
 	version.Spec.CustomVersion, served.Spec.CustomVersion = "", "" // it names the latest revision

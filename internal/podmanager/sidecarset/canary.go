@@ -24,8 +24,8 @@ func WithoutBases(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
 	})
 }
 
-// Yields reports whether a pod gets a canary of the set in place of the set itself.
-func Yields(s *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
+// ReplacedByCanary reports whether a pod gets a canary of the set in place of the set itself.
+func ReplacedByCanary(s *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	return slices.ContainsFunc(active, func(o *kruise.SidecarSet) bool {
 		return baseOf(o) == s.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
 	})

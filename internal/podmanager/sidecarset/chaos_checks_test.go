@@ -40,7 +40,7 @@ func (h *chaosWorld) step() sidecarset.Decision {
 		before[name] = h.pods[name].effective
 	}
 	d := h.decideOn(in)
-	for _, m := range d.Moves {
+	for _, m := range d.PodUpdates {
 		h.logf("%s moves to %s %v", m.Key.Name, formatInjection(m.To), m.Events)
 		h.checkMove(in, before[m.Key.Name], m)
 	}
@@ -70,7 +70,7 @@ func formatInjection(inj *pod.Injection) string {
 }
 
 // checkMove checks one pod update against the input that it was based on.
-func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sidecarset.Move) {
+func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sidecarset.PodUpdate) {
 	name := m.Key.Name
 	p := h.pods[name]
 	at := slices.IndexFunc(in.Members, func(m sidecarset.Member) bool { return m.Pod == p.declared })
@@ -98,7 +98,7 @@ func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sideca
 func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Member, old, now pod.Slots, version int64) {
 	healthy := func(slot int) bool {
 		c := seen.Containers[slotNames(base)[slot]]
-		return seen.UpToDate && c.Settled && c.Ready
+		return seen.UpToDate && c.RunsCurrentSpec && c.Ready
 	}
 	for i := range now.Slot {
 		was, is := old.Slot[i], now.Slot[i]
@@ -162,7 +162,7 @@ func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 		name := m.Pod.Name
 		inj, ok := h.pods[name].sidecars[setName]
 		available := m.UpToDate && m.Ready && (m.Injection == nil || !hotUpgrading(*m.Injection)) && allSettled(m)
-		picked := slices.ContainsFunc(d.Moves, func(mv sidecarset.Move) bool {
+		picked := slices.ContainsFunc(d.PodUpdates, func(mv sidecarset.PodUpdate) bool {
 			return mv.Key.Name == name && slices.ContainsFunc(mv.Events, func(e plan.Event) bool { return e.Reason == "SidecarUpdate" || e.Reason == "SidecarsInjected" })
 		})
 		switch {
@@ -180,7 +180,7 @@ func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 
 func allSettled(m *sidecarset.Member) bool {
 	for _, c := range m.Containers {
-		if !c.Settled {
+		if !c.RunsCurrentSpec {
 			return false
 		}
 	}
@@ -256,7 +256,7 @@ func (h *chaosWorld) converge() {
 			h.reportPod(name)
 		}
 		stableRounds++
-		if len(h.step().Moves) > 0 {
+		if len(h.step().PodUpdates) > 0 {
 			stableRounds = 0
 		}
 		h.checkInvariants()
@@ -306,13 +306,13 @@ func (h *chaosWorld) checkConverged(name string, good bool) {
 	if !good || !matches {
 		return
 	}
-	at := slices.IndexFunc(h.lastDecision.Rows, func(r sidecarset.Row) bool { return r.Key.Name == name })
+	at := slices.IndexFunc(h.lastDecision.PodStatuses, func(r sidecarset.PodUpdateStatus) bool { return r.Key.Name == name })
 	require.GreaterOrEqual(h.t, at, 0, name)
 	if len(inj.ImmutableChanges) > 0 {
-		require.Equal(h.t, sidecarset.StateNotUpgradable, h.lastDecision.Rows[at].State, name)
+		require.Equal(h.t, sidecarset.StateNotUpgradable, h.lastDecision.PodStatuses[at].State, name)
 		return
 	}
-	require.Equal(h.t, sidecarset.StateUpdated, h.lastDecision.Rows[at].State, "%s: %+v", name, h.lastDecision.Rows[at])
+	require.Equal(h.t, sidecarset.StateUpdated, h.lastDecision.PodStatuses[at].State, "%s: %+v", name, h.lastDecision.PodStatuses[at])
 	for _, c := range h.desired.containers {
 		container := c.name
 		if c.hot {

@@ -38,7 +38,7 @@ func (h *chaosWorld) trim() {
 	for _, p := range h.pods {
 		all = append(all, p.sidecars)
 	}
-	used := sidecarset.Used(all)
+	used := sidecarset.RevisionsInUse(all)
 	if !h.deleted {
 		h.history = h.history.Trim(used)
 		return

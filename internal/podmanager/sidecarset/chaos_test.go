@@ -256,7 +256,7 @@ func (h *chaosWorld) addPod() {
 	h.logf("pod %s is created", name)
 	p := h.admit(name)
 	if !h.deleted && h.chance(0.8) { // otherwise the pod predates the set
-		version, err := h.history.Choose(p.declared)
+		version, err := h.history.RevisionForNewPod(p.declared)
 		require.NoError(h.t, err)
 		p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, h.now)
 		h.injectSidecars(p)

@@ -25,7 +25,7 @@ func TestColdUpgrade(t *testing.T) {
 	w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
 	w.decide()
 	require.Equal(t, "3/0/3/0 p0:Old p1:Old p2:Old", w.formatStatus())
-	require.Empty(t, w.decide().Moves, "two updates are in progress")
+	require.Empty(t, w.decide().PodUpdates, "two updates are in progress")
 	require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.formatStatus())
 	w.runPod("p1")
 	w.decide() // proves the revision
@@ -36,7 +36,7 @@ func TestColdUpgrade(t *testing.T) {
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v2", w.images("p2"))
 	annotations := w.pods["p2"].effective.Annotations
-	var records map[string]sidecarset.Record
+	var records map[string]sidecarset.HashAnnotationEntry
 	require.NoError(t, json.Unmarshal([]byte(annotations[sidecarset.AnnotationHash]), &records))
 	require.Equal(t, sidecarset.Hash(w.set), records[setName].Hash)
 	require.Equal(t, []string{"fixed", "log"}, records[setName].SidecarList)
@@ -94,7 +94,7 @@ func TestNotUpgradable(t *testing.T) {
 	w.edit(fmt.Sprintf(env, "v1"))
 	w.runUntilStable()
 	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.formatStatus())
-	require.Equal(t, "spec.containers[log].env", w.lastDecision.Rows[0].Error)
+	require.Equal(t, "spec.containers[log].env", w.lastDecision.PodStatuses[0].Error)
 	require.Equal(t, []string{"p0 NotUpgradablePods"}, w.events)
 	w.add("p1")
 	w.edit(fmt.Sprintf(env, "v2"))
@@ -149,7 +149,7 @@ volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}, {name: c, emptyDir: 
 	w.put(withHotUpgrade(w.set))
 	w.runUntilStable()
 	require.Equal(t, "1/0/1/0 p0:NotUpgradable", w.formatStatus())
-	require.Equal(t, "spec.containers[log].upgradeStrategy.upgradeType", w.lastDecision.Rows[0].Error)
+	require.Equal(t, "spec.containers[log].upgradeStrategy.upgradeType", w.lastDecision.PodStatuses[0].Error)
 }
 
 // withHotUpgrade returns the set with the upgrade type HotUpgrade.
@@ -246,12 +246,12 @@ func TestExistingPods(t *testing.T) {
 	w.runUntilStable()
 	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.formatStatus())
 	w.annotate(kruise.AnnotationExistingPods, kruise.PodsInject)
-	require.Empty(t, w.decide().Moves)
+	require.Empty(t, w.decide().PodUpdates)
 	require.Equal(t, "2/0/2/0 p0:NotUpgradable p1:NotUpgradable", w.formatStatus())
 	require.Contains(t, w.lastDecision.Progress.Message, "spec.initContainers[once] (init containers run only in a new pod)")
 	w.edit(coldSpec("v1", ""))
 	w.decide()
-	require.Empty(t, w.decide().Moves, "one at a time")
+	require.Empty(t, w.decide().PodUpdates, "one at a time")
 	w.runUntilStable()
 	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p1"))
@@ -282,7 +282,7 @@ func TestStaleReportIsIgnored(t *testing.T) {
 		m.UpToDate = false
 		in.Members = append(in.Members, m)
 	}
-	require.Empty(t, sidecarset.Decide(in).Moves)
+	require.Empty(t, sidecarset.Decide(in).PodUpdates)
 	in.Members[0].UpToDate = true
-	require.Len(t, sidecarset.Decide(in).Moves, 1)
+	require.Len(t, sidecarset.Decide(in).PodUpdates, 1)
 }

@@ -22,16 +22,16 @@ type Input struct {
 	// History holds the set's revisions, newest last. Deleted means that no source declares the set.
 	History    History
 	Deleted    bool
-	Library    Library
+	Library    RevisionIndex
 	Members    []Member
 	Namespaces Namespaces
 	// PullingImages postpones new updates until the set's images are pulled.
 	PullingImages bool
 	// BlockedSince is when the latest revision became blocked for some pod, or zero.
 	BlockedSince pod.Timestamp
-	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
+	// StabilizationPeriod is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
 	// It applies to the new hot-upgrade slot in every pod, with or without a probe.
-	ProofTime time.Duration
+	StabilizationPeriod time.Duration
 	// SlotVersion is an unused version number for the slots that start in this step.
 	SlotVersion int64
 	Now         pod.Timestamp
@@ -39,15 +39,15 @@ type Input struct {
 
 // Decision holds the pod updates to apply and the status to publish.
 type Decision struct {
-	Moves []Move
+	PodUpdates []PodUpdate
 	// UsedSlotVersion means that Input.SlotVersion was assigned to a slot.
 	UsedSlotVersion bool
 	proof.Waits
 	// Failure is the new value of the newest revision's field of that name.
 	Failure
-	Status   kruise.Status
-	Rows     []Row
-	Progress Progress
+	Status      kruise.Status
+	PodStatuses []PodUpdateStatus
+	Progress    Progress
 }
 
 // Decide reconciles one set with all pods of the node. It first advances the updates in progress, and then selects the
@@ -60,7 +60,7 @@ func Decide(in Input) Decision {
 	}
 	d.latest, d.ext = latest, kruise.ExtensionOf(latest.Set)
 	d.out.Status.LatestRevision = latest.Name
-	var matched []Matched
+	var matched []RolloutPod
 	for i := range in.Members {
 		if m, counts := d.syncPod(&in.Members[i]); counts {
 			matched = append(matched, m)
@@ -71,7 +71,7 @@ func Decide(in Input) Decision {
 		if m.Updated {
 			d.out.Status.UpdatedPods++
 		}
-		if m.Ready && m.Settled {
+		if m.Ready && m.UpdateApplied {
 			d.out.Status.ReadyPods++
 			if m.Updated {
 				d.out.Status.UpdatedReadyPods++
@@ -83,8 +83,8 @@ func Decide(in Input) Decision {
 		d.selectPodsToUpdate(matched)
 		d.out.Progress = d.progress(matched)
 	}
-	sort.Slice(d.out.Moves, func(i, j int) bool { return pod.CompareKeys(d.out.Moves[i].Key, d.out.Moves[j].Key) < 0 })
-	sort.Slice(d.out.Rows, func(i, j int) bool { return pod.CompareKeys(d.out.Rows[i].Key, d.out.Rows[j].Key) < 0 })
+	sort.Slice(d.out.PodUpdates, func(i, j int) bool { return pod.CompareKeys(d.out.PodUpdates[i].Key, d.out.PodUpdates[j].Key) < 0 })
+	sort.Slice(d.out.PodStatuses, func(i, j int) bool { return pod.CompareKeys(d.out.PodStatuses[i].Key, d.out.PodStatuses[j].Key) < 0 })
 	return d.out
 }
 
@@ -147,54 +147,54 @@ func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
 }
 
 func (d *decider) addPodUpdate(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
-	d.out.Moves = append(d.out.Moves, Move{Key: key, To: to, Events: events})
+	d.out.PodUpdates = append(d.out.PodUpdates, PodUpdate{Key: key, To: to, Events: events})
 	d.hasUpdate[key] = true
 }
 
 // syncPod advances a pod's update in progress and returns its rollout state. counts is false if the pod takes no part
 // in the rollout.
-func (d *decider) syncPod(m *Member) (out Matched, counts bool) {
+func (d *decider) syncPod(m *Member) (out RolloutPod, counts bool) {
 	key := pod.KeyOf(m.Pod)
 	matches := !d.Deleted && !m.Terminated && Matches(d.latest.Set, m.Pod, d.Namespaces)
 	if m.Injection == nil {
 		if !matches {
-			return Matched{}, false
+			return RolloutPod{}, false
 		}
 		return d.syncUninjected(m, key)
 	}
 	if m.Terminated {
-		return Matched{}, false
+		return RolloutPod{}, false
 	}
 	current := d.Library.Of(m.Injection.Revision)
 	if current == nil {
-		d.out.Rows = append(d.out.Rows, Row{
+		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{
 			Key: key, State: StateNotUpgradable,
 			Error: "its revision " + m.Injection.Revision + " is no longer in the history",
 		})
-		return Matched{}, false
+		return RolloutPod{}, false
 	}
 	inj := d.advance(m, key, current, matches)
 	if !matches {
 		d.removeSidecars(m, key, current)
-		return Matched{}, false
+		return RolloutPod{}, false
 	}
 	d.addPodStatus(m, key, inj)
 	return d.rolloutPod(m, key, inj), true
 }
 
 // syncUninjected handles a pod that was running before the set was created.
-func (d *decider) syncUninjected(m *Member, key types.NamespacedName) (out Matched, counts bool) {
+func (d *decider) syncUninjected(m *Member, key types.NamespacedName) (out RolloutPod, counts bool) {
 	if d.ext.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
-		d.out.Rows = append(d.out.Rows, Row{Key: key, State: StateNotInjected})
-		return Matched{}, false
+		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: key, State: StateNotInjected})
+		return RolloutPod{}, false
 	}
-	row := Row{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
+	row := PodUpdateStatus{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
 	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
 		row.State, row.Error = StateNotUpgradable, strings.Join(fields, ", ")
 	}
-	d.out.Rows = append(d.out.Rows, row)
-	return Matched{
-		Key: key, Labels: m.Pod.Labels, Settled: true, Suspended: m.Suspended, Updatable: m.UpToDate && row.Error == "" && d.preGateOpen(m),
+	d.out.PodStatuses = append(d.out.PodStatuses, row)
+	return RolloutPod{
+		Key: key, Labels: m.Pod.Labels, UpdateApplied: true, Suspended: m.Suspended, Updatable: m.UpToDate && row.Error == "" && d.preGateOpen(m),
 		Ready: m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}, true
 }
@@ -225,10 +225,10 @@ func hotUpgrading(inj pod.Injection) bool {
 func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
 	step := hotStep{
 		member: m, extension: d.ext, unmanaged: !matches, now: d.Now, injection: *m.Injection,
-		waits: &d.out.Waits, minReadyWithPeer: d.ProofTime, nextSlotVersion: d.SlotVersion,
+		waits: &d.out.Waits, minReadyWithPeer: d.StabilizationPeriod, nextSlotVersion: d.SlotVersion,
 	}
 	if hotUpgrading(*m.Injection) && !d.isProven(m.Injection.Revision) {
-		step.minReadyAlone = d.ProofTime
+		step.minReadyAlone = d.StabilizationPeriod
 	}
 	if d.Deleted {
 		step.extension = kruise.ExtensionOf(current)
@@ -315,13 +315,13 @@ func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
 	if first || !unprobed || d.isProven(inj.Revision) {
 		return 0
 	}
-	return d.ProofTime
+	return d.StabilizationPeriod
 }
 
 // runsCurrentSpec reports whether all of the set's containers were started from the current pod spec.
 func (d *decider) runsCurrentSpec(m *Member, inj pod.Injection) bool {
 	for name := range d.containerNames(inj) {
-		if !m.Containers[name].Settled {
+		if !m.Containers[name].RunsCurrentSpec {
 			return false
 		}
 	}
@@ -348,14 +348,14 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 }
 
 // rolloutPod returns the rollout state of an injected pod.
-func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Injection) Matched {
+func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Injection) RolloutPod {
 	updated := d.isUpdated(m, inj)
 	settled := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
 	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !hotUpgrading(inj) &&
 		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
-	return Matched{
+	return RolloutPod{
 		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.targetRevision(m),
-		Suspended: m.Suspended, Settled: settled,
+		Suspended: m.Suspended, UpdateApplied: settled,
 		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
 			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
 		Ready:      ready,
@@ -373,8 +373,8 @@ func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
 			names := kruise.SlotNames(base)
-			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].Outdated // see ensureServing
-			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.SwapBlocked && (!c.Settled || !awaitsValues) {
+			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
+			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsValues) {
 				return true
 			}
 		case pod.SlotStarting, pod.SlotFailed:

@@ -15,7 +15,7 @@ import (
 // DeriveValues returns the injection state with the resources and environment variables that sidecars derive from the
 // pod. Existing values are preserved: they do not follow later changes to the pod. Errors are left for Inject to
 // report.
-func DeriveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sidecars {
+func DeriveValues(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) pod.Sidecars {
 	in, err := newInjector(p, state, library)
 	if err != nil {
 		return state
@@ -40,7 +40,7 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sideca
 }
 
 // RederiveValues is DeriveValues for a pod that must equal a new one: it discards the existing values first.
-func RederiveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sidecars {
+func RederiveValues(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) pod.Sidecars {
 	state = maps.Clone(state)
 	for name, inj := range state {
 		inj.Made, inj.Retained = nil, nil

@@ -15,23 +15,23 @@ import (
 // verifyHandover advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
 func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other ContainerState) {
 	if s.Previous == "" { // started by a release that stored no rollback target
-		if other.Settled {
+		if other.RunsCurrentSpec {
 			*s = finishUpgrade(*s, h.now)
 		}
 		return
 	}
 	if why := h.handoverFailure(s, state); why != "" {
 		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
-			names[s.Serving], why, formatRevision(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
+			names[s.Serving], why, formatRevision(s.Slot[s.Serving].Revision), WithoutConfigHashes(s.Previous))
 		h.injection.Cause = why + " after it took over"
 		*s, h.needsRollback, h.usedSlotVersion = restorePreviousRevision(*s, h.nextSlotVersion, h.now), true, true
 		return
 	}
-	healthy := state.Settled && state.Ready
+	healthy := state.RunsCurrentSpec && state.Ready
 	if healthy && state.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
 		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, state.Restarts, s.ProbeRound+1
 	}
-	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.minReadyAlone) {
+	if other.RunsCurrentSpec && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.minReadyAlone) {
 		*s = finishUpgrade(*s, h.now)
 		h.eventf(corev1.EventTypeNormal, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image",
 			names[s.Serving], names[1-s.Serving])
@@ -87,13 +87,13 @@ func restorePreviousRevision(s pod.Slots, version int64, now pod.Timestamp) pod.
 
 // advanceRevert advances a SlotReverting upgrade: state is the serving slot, and other the one that is emptied.
 func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other ContainerState) {
-	if !other.Settled { // a restart must wait, because the other slot may hold resources that the serving one needs
+	if !other.RunsCurrentSpec { // a restart must wait, because the other slot may hold resources that the serving one needs
 		return
 	}
 	if s.Taken != 0 && (s.Stood == notStarted || state.Restarts == s.Stood) && !h.ensureServing(s, state) {
 		return
 	}
-	if s.Slot[s.Serving].Again != 0 && !state.Settled && state.Problem == "" {
+	if s.Slot[s.Serving].Again != 0 && !state.RunsCurrentSpec && state.Problem == "" {
 		return
 	}
 	*s = finishUpgrade(*s, h.now)
@@ -107,14 +107,14 @@ func (h *hotStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool
 			return result == pod.Passed
 		}
 	}
-	if !state.Outdated { // otherwise it would restart with the configuration that has just failed
+	if !state.ConfigOutdated { // otherwise it would restart with the configuration that has just failed
 		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
 	}
 	return false
 }
 
 // drainSeconds reads the drain time from the emptied slot, which keeps the revision that began the drain.
-func (l Library) drainSeconds(s pod.Slots) *int64 {
+func (l RevisionIndex) drainSeconds(s pod.Slots) *int64 {
 	if set := l.Of(s.Slot[1-s.Serving].Revision); set != nil {
 		return kruise.ExtensionOf(set).DrainSeconds
 	}

@@ -62,7 +62,8 @@ type hotStep struct {
 
 // wasReadyFor reports whether the pod is confirmed to have been ready for the given time.
 func (h *hotStep) wasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
-	return h.waits.Lasted(proof.Evidence{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait, h.now)
+	return h.waits.WasReadyFor(proof.Readiness{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait,
+		h.now)
 }
 
 func (h *hotStep) eventf(eventType, reason, format string, args ...any) {
@@ -121,7 +122,7 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 	names := kruise.SlotNames(base)
 	state := h.member.Containers[names[s.Working]]
 	other := h.member.Containers[names[1-s.Working]]
-	healthy := state.Settled && state.Ready
+	healthy := state.RunsCurrentSpec && state.Ready
 	switch s.Phase {
 	case pod.SlotStarting, pod.SlotFailed:
 		trackSuperseded(s, state)
@@ -147,7 +148,7 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 // trackSuperseded records a takeover by a version that was already superseded in its slot.
 func trackSuperseded(s *pod.Slots, working ContainerState) {
 	switch {
-	case working.Settled:
+	case working.RunsCurrentSpec:
 		s.Former = 0
 	case s.Former != 0 && working.Ready:
 		s.Taken, s.Former = s.Former, 0
@@ -159,7 +160,7 @@ func trackSuperseded(s *pod.Slots, working ContainerState) {
 func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving ContainerState) {
 	outage := s.Taken != 0 && !serving.Ready && state.Crashed
 	if s.Phase != pod.SlotFailed {
-		crashed := state.Settled && state.Restarts-s.Restarts >= maxCrashes
+		crashed := state.RunsCurrentSpec && state.Restarts-s.Restarts >= maxCrashes
 		if !h.elapsed(h.clampToSandboxStart(h.injection.Updated), h.extension.Deadline) &&
 			!crashed && !outage && (!h.unmanaged || state.Problem == "") {
 			return
@@ -184,7 +185,7 @@ func supersededVersion(s pod.Slots, working ContainerState) int64 {
 	switch {
 	case s.Phase != pod.SlotStarting && s.Phase != pod.SlotFailed:
 		return 0
-	case working.Settled:
+	case working.RunsCurrentSpec:
 		return s.Slot[s.Working].Version
 	}
 	return s.Former
@@ -251,7 +252,7 @@ func emptyNewSlot(s pod.Slots, revision string, restarts [2]int32, now pod.Times
 // upgradeHot updates the slots of a container to a revision. tookOver means that the working slot is ready, so the
 // serving one may have handed over to it.
 func upgradeHot(
-	base string, s pod.Slots, library Library, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
+	base string, s pod.Slots, library RevisionIndex, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
 ) pod.Slots {
 	same := func(slot pod.Slot) bool { return library.keepsContainer(base, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]

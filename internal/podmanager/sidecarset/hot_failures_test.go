@@ -207,7 +207,7 @@ func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	p := w.pods["p0"]
 	p.suspended = true
 	w.wait(24 * time.Hour)
-	require.Empty(t, w.decide().Moves)
+	require.Empty(t, w.decide().PodUpdates)
 	p.suspended, p.started = false, w.now
 	w.runUntilStable()
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
@@ -224,9 +224,9 @@ func TestStaleReportProvesNothing(t *testing.T) {
 	m := w.member(w.pods["p0"])
 	m.UpToDate = false
 	in := sidecarset.Input{Name: setName, History: w.history, Library: w.library(), SlotVersion: 2, Now: w.now, Members: []sidecarset.Member{m}}
-	require.Empty(t, sidecarset.Decide(in).Moves)
+	require.Empty(t, sidecarset.Decide(in).PodUpdates)
 	in.Members[0].UpToDate = true
-	require.Len(t, sidecarset.Decide(in).Moves, 1)
+	require.Len(t, sidecarset.Decide(in).PodUpdates, 1)
 }
 
 // Sidecars are not removed during a hot upgrade.
@@ -237,7 +237,7 @@ func TestNoRemovalDuringHotUpgrade(t *testing.T) {
 	w.edit(hotSpec("v2"))
 	w.decide()
 	w.set = nil
-	require.Empty(t, w.decide().Moves)
+	require.Empty(t, w.decide().PodUpdates)
 	w.runUntilStable()
 	require.Equal(t, "app=app:1", w.images("p0"))
 }
@@ -358,7 +358,7 @@ func TestHotFixWithBlockedInPlaceUpdate(t *testing.T) {
 	w.decide()
 	require.Equal(t, "empty 0/2  m2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 	w.edit(spec("m2", "l3"))
-	require.Empty(t, w.decide().Moves, "mesh-1 is being updated in place")
+	require.Empty(t, w.decide().PodUpdates, "mesh-1 is being updated in place")
 	w.updateBlocked = "mesh-1"
 	w.decide()
 	require.Contains(t, w.events, "p0 SidecarUpdate")

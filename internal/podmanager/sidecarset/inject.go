@@ -19,14 +19,16 @@ type Version struct {
 	Revision string
 }
 
-// Library maps revision names to their SidecarSets.
-type Library map[string]*kruise.SidecarSet
+// RevisionIndex maps revision names to their SidecarSets.
+type RevisionIndex map[string]*kruise.SidecarSet
 
 // Of returns the set of a pod's revision, or nil.
-func (l Library) Of(revision string) *kruise.SidecarSet { return l[SetRevision(revision)] }
+func (l RevisionIndex) Of(revision string) *kruise.SidecarSet {
+	return l[WithoutConfigHashes(revision)]
+}
 
 // keepsContainer reports whether a container keeps running in an update between two revisions of a pod.
-func (l Library) keepsContainer(base, from, to string) bool {
+func (l RevisionIndex) keepsContainer(base, from, to string) bool {
 	configHash := configHashesOf(to)[base]
 	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (configHash == "" || configHash == configHashesOf(from)[base])
 }
@@ -68,7 +70,7 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 // Inject returns the pod with the SidecarSet revisions that its injection state lists. p must be the pod as declared,
 // so that injected fields never affect further injection. Sets are applied by name, and their containers in spec order.
 // An error names the set and the conflicting field; the pod must not start then.
-func Inject(p *corev1.Pod, state pod.Sidecars, library Library) (*corev1.Pod, error) {
+func Inject(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) (*corev1.Pod, error) {
 	if len(state) == 0 {
 		return p, nil
 	}
@@ -96,7 +98,7 @@ type injector struct {
 	sets          []injectedSet
 }
 
-func newInjector(p *corev1.Pod, state pod.Sidecars, library Library) (injector, error) {
+func newInjector(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) (injector, error) {
 	in := injector{declared: p}
 	for name, inj := range state {
 		set := injectedSet{name: name, state: inj, library: library}
@@ -118,7 +120,7 @@ type injectedSet struct {
 	name             string
 	state            pod.Injection
 	initial, current *kruise.SidecarSet
-	library          Library
+	library          RevisionIndex
 }
 
 func (p injectedSet) find(revision string) (*kruise.SidecarSet, error) {

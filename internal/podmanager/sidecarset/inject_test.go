@@ -56,7 +56,7 @@ func inject(t *testing.T, p *corev1.Pod, versions ...sidecarset.Version) *corev1
 
 // injectNew injects sets into a new pod.
 func injectNew(p *corev1.Pod, versions ...sidecarset.Version) (*corev1.Pod, error) {
-	library := sidecarset.Library{}
+	library := sidecarset.RevisionIndex{}
 	versions = slices.Clone(versions)
 	for i := range versions {
 		versions[i].Revision = cmp.Or(versions[i].Revision, versions[i].Set.Name)

@@ -23,8 +23,8 @@ type Member struct {
 	InspectedAt pod.Timestamp
 	// Containers holds all containers by name, including injected ones.
 	Containers map[string]ContainerState
-	// Values is the result of ValuesFor for the newest revision.
-	Values Values
+	// ConfigHashes is the result of ConfigHashesFor for the newest revision.
+	ConfigHashes ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
 	// Terminated means that the pod has completed or is terminating, and Suspended that it must not run now.
@@ -42,8 +42,8 @@ type Member struct {
 
 // ContainerState is the observed state of one container.
 type ContainerState struct {
-	// Settled means that an instance was started from the current spec.
-	Settled bool
+	// RunsCurrentSpec means that an instance was started from the current spec.
+	RunsCurrentSpec bool
 	// Exited means that the newest instance has exited. A restart may be pending.
 	Exited bool
 	Ready  bool
@@ -56,23 +56,23 @@ type ContainerState struct {
 	// Probe is its Handover probe, nil if it has no probes. Probed holds the results for the newest instance.
 	Probe  *corev1.Probe
 	Probed pod.ProbeResults
-	// Values is the hash of its configuration, if it restarts on changes. Outdated means that a restart would change
+	// ConfigHash is the hash of its configuration, if it restarts on changes. Outdated means that a restart would change
 	// it.
-	Values   string
-	Outdated bool
-	Restarts int32
-	ImageID  string
-	// Problem is the error that the container is waiting on, or "". SwapBlocked means that its in-place update waits
+	ConfigHash     string
+	ConfigOutdated bool
+	Restarts       int32
+	ImageID        string
+	// Problem is the error that the container is waiting on, or "". UpdateBlocked means that its in-place update waits
 	// for those of other containers.
-	Problem     string
-	SwapBlocked bool
+	Problem       string
+	UpdateBlocked bool
 }
 
 // restarts returns the restart counts of a container's hot-upgrade slots.
 func (m *Member) restarts(base string, s pod.Slots) [2]int32 {
 	names := kruise.SlotNames(base)
 	out := [2]int32{m.Containers[names[0]].Restarts, m.Containers[names[1]].Restarts}
-	if c := m.Containers[names[s.Serving]]; !c.Settled || c.Exited {
+	if c := m.Containers[names[s.Serving]]; !c.RunsCurrentSpec || c.Exited {
 		out[s.Serving] = notStarted
 	}
 	return out
@@ -88,8 +88,8 @@ const (
 // ReasonNotUpgradable is the reason of the event that lists the immutable fields which block an update.
 const ReasonNotUpgradable = "NotUpgradablePods"
 
-// Move is an idempotent update of a pod's injection state. A nil To removes the set from the pod.
-type Move struct {
+// PodUpdate is an idempotent update of a pod's injection state. A nil To removes the set from the pod.
+type PodUpdate struct {
 	Key    types.NamespacedName
 	To     *pod.Injection
 	Events []plan.Event
@@ -106,8 +106,8 @@ const (
 	StateNotInjected   = "NotInjected"   // was running before the set was created
 )
 
-// Row is one pod in the status of a set.
-type Row struct {
+// PodUpdateStatus is one pod in the status of a set.
+type PodUpdateStatus struct {
 	Key   types.NamespacedName `json:"pod"`
 	State string               `json:"state"`
 	// From and To are revisions. From is empty unless an update is in progress.

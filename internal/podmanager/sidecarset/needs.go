@@ -37,8 +37,8 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 	return out
 }
 
-// ColdSwaps returns the new definitions of the containers that must stop for a pod to get a revision with the given values.
-func (l Library) ColdSwaps(from string, to Revision, values Values) (out []corev1.Container) {
+// ColdUpgradedContainers returns the new definitions of the containers that must stop for a pod to get a revision with the given values.
+func (l RevisionIndex) ColdUpgradedContainers(from string, to Revision, values ConfigHashes) (out []corev1.Container) {
 	for _, name := range longRunningNames(to.Set) {
 		c := kruise.FindContainer(to.Set, name)
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keepsContainer(name, from, withConfigHashes(to.Name, values)) {

@@ -14,7 +14,7 @@ import (
 )
 
 // selectPodsToUpdate chooses the pods to update now.
-func (d *decider) selectPodsToUpdate(matched []Matched) {
+func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	switch {
 	case u.Type == kruise.NotUpdate, u.Paused, d.out.Fallback != "":
@@ -27,15 +27,15 @@ func (d *decider) selectPodsToUpdate(matched []Matched) {
 	for i := range d.Members {
 		members[pod.KeyOf(d.Members[i].Pod)] = &d.Members[i]
 	}
-	if !slices.ContainsFunc(matched, func(m Matched) bool { return !m.Updated }) {
+	if !slices.ContainsFunc(matched, func(m RolloutPod) bool { return !m.Updated }) {
 		return // the usual case, which needs no hashes
 	}
 	for i := range matched {
 		p, m := &matched[i], members[matched[i].Key]
 		p.Unproven, p.TargetProven = m.Injection != nil && !d.isProven(m.Injection.Revision), d.isProven(d.targetRevision(m))
-		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedValues, d.targetRevision(m))
+		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedConfigs, d.targetRevision(m))
 	}
-	for _, key := range Pick(u, matched) {
+	for _, key := range SelectPodsToUpdate(u, matched) {
 		m := members[key]
 		if m.Injection == nil {
 			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.targetRevision(m)}}, d.Now)[d.latest.Set.Name]
@@ -76,7 +76,7 @@ func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.
 		names := kruise.SlotNames(base)
 		working := m.Containers[names[s.Working]]
 		s.Former = supersededVersion(s, working)
-		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.Settled && working.Ready
+		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.RunsCurrentSpec && working.Ready
 		next := upgradeHot(base, s, d.Library, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
 		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.SlotVersion {
 			d.out.UsedSlotVersion = true

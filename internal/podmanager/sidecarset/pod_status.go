@@ -15,9 +15,9 @@ import (
 
 // addPodStatus adds a pod to the set's status.
 func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Injection) {
-	r := Row{Key: key, State: StateUpdating, To: SetRevision(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
-	if SetRevision(inj.Good) != r.To {
-		r.From = SetRevision(inj.Good)
+	r := PodUpdateStatus{Key: key, State: StateUpdating, To: WithoutConfigHashes(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
+	if WithoutConfigHashes(inj.Good) != r.To {
+		r.From = WithoutConfigHashes(inj.Good)
 	}
 	updated := d.isUpdated(m, inj)
 	switch {
@@ -42,7 +42,7 @@ func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Inje
 		}
 		r.Slots[base] = strings.TrimSuffix(kruise.SlotNames(base)[s.Serving]+" "+string(s.Phase), " ")
 	}
-	d.out.Rows = append(d.out.Rows, r)
+	d.out.PodStatuses = append(d.out.PodStatuses, r)
 }
 
 // waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade slot that drains.
@@ -63,8 +63,8 @@ func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
 
 // reportPulling marks the outdated pods as waiting for images.
 func (d *decider) reportPulling() {
-	for i := range d.out.Rows {
-		if r := &d.out.Rows[i]; r.State == StateOld && r.Error == "" {
+	for i := range d.out.PodStatuses {
+		if r := &d.out.PodStatuses[i]; r.State == StateOld && r.Error == "" {
 			r.Error = "pulling the images of revision " + d.latest.Name
 		}
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 // byPriority stably sorts pods by descending total weight, or by ordered keys.
-func byPriority(s *kruise.PriorityStrategy, list []Matched) {
-	slices.SortStableFunc(list, func(a, b Matched) int {
+func byPriority(s *kruise.PriorityStrategy, list []RolloutPod) {
+	slices.SortStableFunc(list, func(a, b RolloutPod) int {
 		if len(s.WeightPriority) > 0 {
 			return cmp.Compare(weight(s.WeightPriority, b.Labels), weight(s.WeightPriority, a.Labels))
 		}

@@ -22,13 +22,13 @@ type Progress struct {
 // stateStopped holds a rollout, because a stopped pod cannot prove a revision.
 const stateStopped = "Stopped"
 
-func (d *decider) progress(matched []Matched) Progress {
-	rows := map[types.NamespacedName]Row{}
-	for _, r := range d.out.Rows {
+func (d *decider) progress(matched []RolloutPod) Progress {
+	rows := map[types.NamespacedName]PodUpdateStatus{}
+	for _, r := range d.out.PodStatuses {
 		rows[r.Key] = r
 	}
 	u := &d.latest.Set.Spec.UpdateStrategy
-	byState := map[string][]Row{}
+	byState := map[string][]PodUpdateStatus{}
 	for i := range matched {
 		r := rows[matched[i].Key]
 		state := matched[i].rolloutState(u, r.State)
@@ -48,7 +48,7 @@ func (d *decider) progress(matched []Matched) Progress {
 }
 
 // progressAt describes a rollout by the pod that it has failed in or waits for.
-func (d *decider) progressAt(state string, r Row, message string) Progress {
+func (d *decider) progressAt(state string, r PodUpdateStatus, message string) Progress {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	out := Progress{State: state, Message: message, Pod: r.Key}
 	switch {
@@ -72,8 +72,8 @@ func (d *decider) progressAt(state string, r Row, message string) Progress {
 // failedRevision names the revision that has stopped the rollout, or returns "".
 func (d *decider) failedRevision() string {
 	switch {
-	case len(d.out.FailedValues) > 0:
-		return formatRevision(d.out.FailedValues[0])
+	case len(d.out.FailedConfigs) > 0:
+		return formatRevision(d.out.FailedConfigs[0])
 	case d.out.Fallback != "":
 		return d.latest.Name
 	}
@@ -82,7 +82,7 @@ func (d *decider) failedRevision() string {
 
 // waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress
 // deadline, but the rollout continues when the pod is no longer blocked.
-func (d *decider) waitingState(r Row) string {
+func (d *decider) waitingState(r PodUpdateStatus) string {
 	if r.Error != "" && !d.BlockedSince.IsZero() && d.BlockedSince.Since(d.Now) >= d.ext.Deadline {
 		return StateFailed
 	}
@@ -91,7 +91,7 @@ func (d *decider) waitingState(r Row) string {
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
 // Its update status may still show the failure of an earlier revision.
-func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
+func (p *RolloutPod) rolloutState(u *kruise.UpdateStrategy, row string) string {
 	switch {
 	case p.RolledBack:
 		return StateRolledBack

@@ -11,8 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Record is the entry for one set in AnnotationHash.
-type Record struct {
+// HashAnnotationEntry is the entry for one set in AnnotationHash.
+type HashAnnotationEntry struct {
 	UpdateTimestamp string `json:"updateTimestamp"` // RFC 3339
 	Hash            string `json:"hash"`
 	SidecarSetName  string `json:"sidecarSetName"`
@@ -36,12 +36,13 @@ type InPlaceImageID struct {
 
 // annotateState writes the injection state to OpenKruise's pod annotations.
 func (in *injector) annotateState() {
-	hashes, hashesWithoutImage, working, inPlace := map[string]Record{}, map[string]Record{}, map[string]string{}, map[string]InPlaceState{}
+	hashes, hashesWithoutImage, working, inPlace := map[string]HashAnnotationEntry{}, map[string]HashAnnotationEntry{}, map[string]string{},
+		map[string]InPlaceState{}
 	var injected, standby []string
 	for _, p := range in.sets {
 		at := p.state.Updated.Wall.UTC().Format(time.RFC3339)
-		r := Record{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: longRunningNames(p.current)}
-		r.Revision = SetRevision(p.state.Revision)
+		r := HashAnnotationEntry{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: longRunningNames(p.current)}
+		r.Revision = WithoutConfigHashes(p.state.Revision)
 		hashes[p.name] = r
 		r.Hash, r.Revision = HashWithoutImage(p.current), ""
 		hashesWithoutImage[p.name] = r
@@ -82,7 +83,7 @@ func (in *injector) annotateHandover() {
 }
 
 func inPlaceState(inj pod.Injection, at string) InPlaceState {
-	out := InPlaceState{Revision: SetRevision(inj.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
+	out := InPlaceState{Revision: WithoutConfigHashes(inj.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
 	for name, id := range inj.LastImages {
 		out.LastStatuses[name] = InPlaceImageID{ImageID: id}
 	}

@@ -16,10 +16,10 @@ import (
 
 // Reasons for rejecting a declared set.
 const (
-	RefusedDuplicate = "Duplicate" // another source declares a set of the same name
-	RefusedEdit      = "Edit"      // the update changes an immutable field
-	RefusedPatch     = "Patch"     // it patches a forbidden annotation
-	RefusedConflict  = "Conflict"  // it conflicts with another active set
+	RejectedDuplicate = "Duplicate" // another source declares a set of the same name
+	RejectedEdit      = "Edit"      // the update changes an immutable field
+	RejectedPatch     = "Patch"     // it patches a forbidden annotation
+	RejectedConflict  = "Conflict"  // it conflicts with another active set
 )
 
 // Rejection explains why a declared set was rejected.
@@ -77,7 +77,7 @@ func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
 			s.next[set.Name] = set
 			continue
 		}
-		s.rejected = append(s.rejected, Rejection{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
+		s.rejected = append(s.rejected, Rejection{Set: set, Reason: RejectedDuplicate, Errors: field.ErrorList{
 			field.Forbidden(field.NewPath("metadata", "name"),
 				existing.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
@@ -100,12 +100,12 @@ func (s *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	if before != nil {
 		s.active[name] = before
 		if r.Errors = ValidateEdit(before, next); len(r.Errors) > 0 {
-			r.Reason = RefusedEdit
+			r.Reason = RejectedEdit
 		}
 	}
 	if r.Reason == "" && !samePatches(before, next) {
 		if r.Errors = ValidatePatches(next, config); len(r.Errors) > 0 {
-			r.Reason = RefusedPatch
+			r.Reason = RejectedPatch
 		}
 	}
 	switch {
@@ -152,7 +152,7 @@ func (s *resolver) acceptIndividually() {
 	for _, names := range [][]string{edited, added} {
 		for _, name := range s.accept(names) {
 			s.rejected = append(s.rejected, Rejection{
-				Set: s.next[name], Reason: RefusedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
+				Set: s.next[name], Reason: RejectedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
 			})
 		}
 	}

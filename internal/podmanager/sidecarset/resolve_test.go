@@ -167,7 +167,7 @@ func TestResolveProperties(t *testing.T) {
 			}
 			for _, r := range refused {
 				require.NotSame(rt, is[r.Set.Name], r.Set)
-				require.Equal(rt, r.Kept && r.Reason != sidecarset.RefusedDuplicate, is[r.Set.Name] != nil && is[r.Set.Name] == was[r.Set.Name] && r.Reason != sidecarset.RefusedDuplicate)
+				require.Equal(rt, r.Kept && r.Reason != sidecarset.RejectedDuplicate, is[r.Set.Name] != nil && is[r.Set.Name] == was[r.Set.Name] && r.Reason != sidecarset.RejectedDuplicate)
 			}
 			for _, s := range desired {
 				if is[s.Name] != s {

@@ -38,8 +38,8 @@ type Revision struct {
 type Failure struct {
 	// Fallback is the revision that new pods get instead.
 	Fallback string `json:"fallback,omitempty"`
-	// FailedValues lists the failed combinations of this revision with a configuration.
-	FailedValues []string `json:"failedValues,omitempty"`
+	// FailedConfigs lists the failed combinations of this revision with a configuration.
+	FailedConfigs []string `json:"failedValues,omitempty"`
 }
 
 // History is the revisions of a set, the newest last.
@@ -164,9 +164,9 @@ func (h History) CheckPinned() error {
 	return err
 }
 
-// Choose returns the revision to inject into a new pod. A percentage partition splits pods by a hash of their names, so
+// RevisionForNewPod returns the revision to inject into a new pod. A percentage partition splits pods by a hash of their names, so
 // that every attempt has the same result.
-func (h History) Choose(p *corev1.Pod) (Version, error) {
+func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 	latest, ok := h.Latest()
 	if !ok {
 		return Version{}, fmt.Errorf("the SidecarSet has no revision")
@@ -191,8 +191,8 @@ func (h History) newestUsable() Revision {
 	return latest
 }
 
-// Reaches reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
-func (h History) Reaches(p *corev1.Pod, from *kruise.SidecarSet) bool {
+// WillUpdate reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
+func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet) bool {
 	latest, _ := h.Latest()
 	u := &latest.Set.Spec.UpdateStrategy
 	selected := u.Selector == nil || selects(u.Selector, labels.Set(p.Labels))
@@ -223,9 +223,9 @@ func bucket(key types.NamespacedName) int {
 	return int(h.Sum32() % 100)
 }
 
-// LibraryOf returns all revisions by their names.
-func LibraryOf(histories map[string]History) Library {
-	out := Library{}
+// IndexRevisions returns all revisions by their names.
+func IndexRevisions(histories map[string]History) RevisionIndex {
+	out := RevisionIndex{}
 	for _, h := range histories {
 		for _, r := range h {
 			out[r.Name] = r.Set
@@ -234,17 +234,17 @@ func LibraryOf(histories map[string]History) Library {
 	return out
 }
 
-// Used returns the revisions that pods run or can roll back to.
-func Used(all []pod.Sidecars) map[string]bool {
+// RevisionsInUse returns the revisions that pods run or can roll back to.
+func RevisionsInUse(all []pod.Sidecars) map[string]bool {
 	out := map[string]bool{}
 	for _, sidecars := range all {
 		for inj := range maps.Values(sidecars) {
 			for _, name := range []string{inj.Base, inj.Revision, inj.Good} {
-				out[SetRevision(name)] = true
+				out[WithoutConfigHashes(name)] = true
 			}
 			for _, s := range inj.Hot {
 				for _, name := range []string{s.Slot[0].Revision, s.Slot[1].Revision, s.Previous} {
-					out[SetRevision(name)] = true
+					out[WithoutConfigHashes(name)] = true
 				}
 			}
 		}

@@ -33,7 +33,7 @@ func revisionNumbers(h sidecarset.History) []int64 {
 func TestHistory(t *testing.T) {
 	var h sidecarset.History
 	require.Equal(t, h, h.Trim(nil))
-	_, err := h.Choose(&corev1.Pod{})
+	_, err := h.RevisionForNewPod(&corev1.Pod{})
 	require.Error(t, err)
 	for i := range 15 {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+1), "")).Trim(nil)
@@ -62,7 +62,7 @@ func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+2), ""))
 	}
 	h = revised(t, h, coldSpec("v9", "revisionHistoryLimit: 0\ninjectionStrategy: {revision: {customVersion: stable}}"))
-	used := sidecarset.Used([]pod.Sidecars{{setName: {
+	used := sidecarset.RevisionsInUse([]pod.Sidecars{{setName: {
 		Base: h[1].Name, Revision: h[2].Name, Hot: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: h[3].Name}, {Revision: h[2].Name}}}},
 	}}})
 	require.Equal(t, []int64{1, 2, 3, 4, 7}, revisionNumbers(h.Trim(used)))
@@ -95,7 +95,7 @@ func TestChoose(t *testing.T) {
 			var got []string
 			for _, name := range []string{"a", "b"} {
 				p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"name": name}}}
-				v, err := h.Choose(p)
+				v, err := h.RevisionForNewPod(p)
 				if err != nil {
 					require.ErrorContains(t, err, c.want)
 					require.ErrorContains(t, h.CheckPinned(), c.want)
@@ -116,9 +116,9 @@ func TestChooseWithPercentPartition(t *testing.T) {
 	old := 0
 	for i := range 1000 {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: fmt.Sprintf("p%d", i)}}
-		v, err := h.Choose(p)
+		v, err := h.RevisionForNewPod(p)
 		require.NoError(t, err)
-		again, err := h.Choose(p)
+		again, err := h.RevisionForNewPod(p)
 		require.NoError(t, err)
 		require.Equal(t, v, again)
 		if v.Set.Spec.Containers[0].Image == "v1" {

@@ -21,7 +21,7 @@ func (d *decider) rollback(h *hotStep) {
 	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.Good)
 	d.markRolledBack(h, refused)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
-		SetRevision(h.injection.Good), d.Name)
+		WithoutConfigHashes(h.injection.Good), d.Name)
 }
 
 // fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
@@ -64,20 +64,20 @@ func (d *decider) rollbackHot(h *hotStep) {
 // that they failed with.
 func (d *decider) failure() Failure {
 	out := d.latest.Failure
-	out.FailedValues = slices.DeleteFunc(slices.Clone(out.FailedValues), d.configChanged)
-	if len(out.FailedValues) == 0 && len(d.latest.FailedValues) > 0 {
+	out.FailedConfigs = slices.DeleteFunc(slices.Clone(out.FailedConfigs), d.configChanged)
+	if len(out.FailedConfigs) == 0 && len(d.latest.FailedConfigs) > 0 {
 		out.Fallback = ""
 	}
 	for i := range d.Members {
 		m := &d.Members[i]
 		if target := d.targetRevision(m); m.Injection != nil && m.Injection.Good != target && d.failed(m, target) {
-			out.Fallback = cmp.Or(out.Fallback, SetRevision(m.Injection.Good))
-			if target != d.latest.Name && !slices.Contains(out.FailedValues, target) {
-				out.FailedValues = append(out.FailedValues, target)
+			out.Fallback = cmp.Or(out.Fallback, WithoutConfigHashes(m.Injection.Good))
+			if target != d.latest.Name && !slices.Contains(out.FailedConfigs, target) {
+				out.FailedConfigs = append(out.FailedConfigs, target)
 			}
 		}
 	}
-	out.FailedValues = slices.DeleteFunc(out.FailedValues, d.isProven)
+	out.FailedConfigs = slices.DeleteFunc(out.FailedConfigs, d.isProven)
 	if out.Fallback != "" && d.isProven(d.latest.Name) {
 		out.Fallback = ""
 	}
@@ -100,7 +100,7 @@ func (d *decider) failed(m *Member, revision string) bool {
 		if s, hot := inj.Hot[name]; hot {
 			return s.Phase == pod.SlotFailed
 		}
-		return m.UpToDate && m.Containers[name].Settled && m.Containers[name].CrashLoops
+		return m.UpToDate && m.Containers[name].RunsCurrentSpec && m.Containers[name].CrashLoops
 	})
 }
 

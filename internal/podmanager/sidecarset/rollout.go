@@ -14,12 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Matched is the rollout state of a pod that a set selects.
-type Matched struct {
+// RolloutPod is the rollout state of a pod that a set selects.
+type RolloutPod struct {
 	Key    types.NamespacedName
 	Labels map[string]string
 	// Updated means that the pod has the latest revision, and Settled that its last update has been applied.
-	Updated, Settled bool
+	Updated, UpdateApplied bool
 	// Updatable means that the pod can be updated in place now.
 	Updatable bool
 	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
@@ -37,12 +37,12 @@ type Matched struct {
 	Created    time.Time
 }
 
-// Pick returns the pods to update now, in order.
+// SelectPodsToUpdate returns the pods to update now, in order.
 //
 // Updating an unready pod does not count against maxUnavailable, so that a fix reaches all broken pods at once. The
 // exception is an update from a proven to an unproven revision: that pod may only be restarting, and might never
 // recover (INV-32).
-func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
+func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.NamespacedName {
 	next := candidates(s, pods)
 	sortCandidates(s, next)
 	limit := len(next) - Partition(s.Partition, len(pods))
@@ -69,17 +69,17 @@ func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 }
 
 // usesBudget reports whether a pod counts against maxUnavailable.
-func (p *Matched) usesBudget() bool {
+func (p *RolloutPod) usesBudget() bool {
 	if !p.TargetProven { // includes earlier failed revisions, or each new attempt would break more pods
 		return p.RolledBack || p.Updated || p.Unproven && !p.Ready
 	}
-	return p.RolledBack || p.Updated && !p.Suspended && (!p.Settled || !p.Ready)
+	return p.RolledBack || p.Updated && !p.Suspended && (!p.UpdateApplied || !p.Ready)
 }
 
 // candidates are the pods that could be updated now.
-func candidates(s *kruise.UpdateStrategy, pods []Matched) []Matched {
-	return slices.DeleteFunc(slices.Clone(pods), func(m Matched) bool {
-		waits := !m.Settled && m.Ready
+func candidates(s *kruise.UpdateStrategy, pods []RolloutPod) []RolloutPod {
+	return slices.DeleteFunc(slices.Clone(pods), func(m RolloutPod) bool {
+		waits := !m.UpdateApplied && m.Ready
 		return m.Updated || m.RolledBack || !m.Updatable || waits || (s.Selector != nil && !selects(s.Selector, labels.Set(m.Labels)))
 	})
 }
@@ -129,8 +129,8 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 }
 
 // sortCandidates sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
-func sortCandidates(s *kruise.UpdateStrategy, list []Matched) {
-	slices.SortFunc(list, func(a, b Matched) int {
+func sortCandidates(s *kruise.UpdateStrategy, list []RolloutPod) {
+	slices.SortFunc(list, func(a, b RolloutPod) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),
 			compareBool(a.Ready, b.Ready),

@@ -20,11 +20,11 @@ import (
 var startTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // outdatedPods returns n ready, updatable pods at the old revision, sorted by name.
-func outdatedPods(n int) []sidecarset.Matched {
-	out := make([]sidecarset.Matched, n)
+func outdatedPods(n int) []sidecarset.RolloutPod {
+	out := make([]sidecarset.RolloutPod, n)
 	for i := range out {
-		out[i] = sidecarset.Matched{
-			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetProven: true, Settled: true, Ready: true,
+		out[i] = sidecarset.RolloutPod{
+			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetProven: true, UpdateApplied: true, Ready: true,
 			Phase: corev1.PodRunning, Created: startTime, ReadySince: startTime, Labels: map[string]string{},
 		}
 	}
@@ -91,11 +91,11 @@ func TestPickAmongManyPods(t *testing.T) {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100")}, pods)
+		got := sidecarset.SelectPodsToUpdate(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100")}, pods)
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100%")}, outdatedPods(5))
+		got := sidecarset.SelectPodsToUpdate(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100%")}, outdatedPods(5))
 		require.Len(t, got, want, partition)
 	}
 }
@@ -104,37 +104,37 @@ func TestPick(t *testing.T) {
 	one := intOrPercent("1")
 	for name, c := range map[string]struct {
 		strategy kruise.UpdateStrategy
-		change   func(p []sidecarset.Matched)
+		change   func(p []sidecarset.RolloutPod)
 		want     string
 	}{
-		"one at a time": {kruise.UpdateStrategy{}, func([]sidecarset.Matched) {}, "1"},
-		"none while an update is in progress": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
+		"one at a time": {kruise.UpdateStrategy{}, func([]sidecarset.RolloutPod) {}, "1"},
+		"none while an update is in progress": {kruise.UpdateStrategy{}, func(p []sidecarset.RolloutPod) {
 			p[2].Updated, p[2].Ready = true, false
 		}, ""},
-		"none until the last update is applied": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
-			p[2].Updated, p[2].Settled = true, false
+		"none until the last update is applied": {kruise.UpdateStrategy{}, func(p []sidecarset.RolloutPod) {
+			p[2].Updated, p[2].UpdateApplied = true, false
 		}, ""},
-		"unready pods come first and use no budget": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
+		"unready pods come first and use no budget": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.RolloutPod) {
 			p[3].Ready, p[4].Ready = false, false
 		}, "4 5 1"},
-		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("2")}, func(p []sidecarset.Matched) {
+		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("2")}, func(p []sidecarset.RolloutPod) {
 			p[0].Ready, p[1].Ready = false, false
 		}, "1 2 3 4"},
-		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("0")}, func(p []sidecarset.Matched) {
+		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("0")}, func(p []sidecarset.RolloutPod) {
 			p[3].Ready = false
 		}, "4"},
-		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
+		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
 			p[0].Updatable, p[3].Updatable = false, false
 		}, "2 3 5"},
-		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
-			p[0].Settled = false
-			p[1].Settled, p[1].Ready = false, false
+		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
+			p[0].UpdateApplied = false
+			p[1].UpdateApplied, p[1].Ready = false, false
 		}, "2 3 4 5"},
 		"only selected pods": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
-			func(p []sidecarset.Matched) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
+			func(p []sidecarset.RolloutPod) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
 		},
-		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.Matched) {
+		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
 			p[1].Created = startTime.Add(time.Second)
 			p[2].Restarts = 3
 			p[3].ReadySince = startTime.Add(time.Minute)
@@ -145,7 +145,7 @@ func TestPick(t *testing.T) {
 				{Weight: 20, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"tier": "test"}}},
 				{Weight: 30, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			}}},
-			func(p []sidecarset.Matched) {
+			func(p []sidecarset.RolloutPod) {
 				p[2].Labels = map[string]string{"tier": "test"}
 				p[3].Labels = map[string]string{"canary": "yes"}
 				p[4].Labels = map[string]string{"tier": "test", "canary": "yes"}
@@ -153,7 +153,7 @@ func TestPick(t *testing.T) {
 		},
 		"by key: pods without it first, then descending": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), PriorityStrategy: &kruise.PriorityStrategy{OrderPriority: []kruise.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
-			func(p []sidecarset.Matched) {
+			func(p []sidecarset.RolloutPod) {
 				p[0].Labels = map[string]string{"then": "b-9"}
 				p[1].Labels = map[string]string{"first": "a-2"}
 				p[2].Labels = map[string]string{"first": "a-10", "then": "b-1"}
@@ -162,13 +162,13 @@ func TestPick(t *testing.T) {
 		},
 		"scattered": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "a"}}},
-			func(p []sidecarset.Matched) {
+			func(p []sidecarset.RolloutPod) {
 				p[0].Labels, p[1].Labels = map[string]string{"rack": "a"}, map[string]string{"rack": "a"}
 			}, "1 3 4 2 5",
 		},
 		"scattered by every value": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "*"}}},
-			func(p []sidecarset.Matched) {
+			func(p []sidecarset.RolloutPod) {
 				for i, rack := range []string{"a", "a", "b", "b", "b"} {
 					p[i].Labels = map[string]string{"rack": rack}
 				}
@@ -178,7 +178,7 @@ func TestPick(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pods := outdatedPods(6)[1:]
 			c.change(pods)
-			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods)))
+			require.Equal(t, c.want, names(sidecarset.SelectPodsToUpdate(&c.strategy, pods)))
 		})
 	}
 }
@@ -190,7 +190,7 @@ func TestPickProperties(t *testing.T) {
 		pods := outdatedPods(rapid.IntRange(0, 12).Draw(t, "n"))
 		for i := range pods {
 			p := &pods[i]
-			p.Updated, p.Settled = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "settled")
+			p.Updated, p.UpdateApplied = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "settled")
 			p.Updatable, p.Ready = rapid.Bool().Draw(t, "fits"), rapid.Bool().Draw(t, "ready")
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
@@ -200,16 +200,16 @@ func TestPickProperties(t *testing.T) {
 		if rapid.Bool().Draw(t, "scatter") {
 			s.ScatterStrategy = []kruise.ScatterTerm{{Key: "rack", Value: "*"}}
 		}
-		picked := sidecarset.Pick(&s, pods)
+		picked := sidecarset.SelectPodsToUpdate(&s, pods)
 		seen := map[types.NamespacedName]bool{}
 		unavailable := 0
 		candidates := 0
 		for i := range pods {
 			p := &pods[i]
-			if p.Updated && (!p.Settled || !p.Ready) {
+			if p.Updated && (!p.UpdateApplied || !p.Ready) {
 				unavailable++
 			}
-			if !p.Updated && p.Updatable && (p.Settled || !p.Ready) {
+			if !p.Updated && p.Updatable && (p.UpdateApplied || !p.Ready) {
 				candidates++
 			}
 		}
@@ -228,6 +228,6 @@ func TestPickProperties(t *testing.T) {
 		}
 		require.LessOrEqual(t, len(picked), max(candidates-sidecarset.Partition(s.Partition, len(pods)), 0))
 		shuffled := rapid.Permutation(pods).Draw(t, "order")
-		require.Equal(t, picked, sidecarset.Pick(&s, shuffled))
+		require.Equal(t, picked, sidecarset.SelectPodsToUpdate(&s, shuffled))
 	})
 }

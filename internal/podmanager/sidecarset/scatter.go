@@ -11,9 +11,9 @@ const wildcardValue = "*"
 
 // scatter spreads the pods of each term evenly among the others, term by term. It preserves the relative order within
 // both groups.
-func scatter(terms []kruise.ScatterTerm, list []Matched) {
+func scatter(terms []kruise.ScatterTerm, list []RolloutPod) {
 	for _, t := range expandWildcards(terms, list) {
-		spread(list, func(m Matched) bool {
+		spread(list, func(m RolloutPod) bool {
 			value, has := m.Labels[t.Key]
 			return has && value == t.Value
 		})
@@ -21,7 +21,7 @@ func scatter(terms []kruise.ScatterTerm, list []Matched) {
 }
 
 // expandWildcards replaces each wildcard term with one term per label value, sorted by value.
-func expandWildcards(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
+func expandWildcards(terms []kruise.ScatterTerm, list []RolloutPod) []kruise.ScatterTerm {
 	var out []kruise.ScatterTerm
 	add := func(t kruise.ScatterTerm) {
 		if !slices.Contains(out, t) {
@@ -48,8 +48,8 @@ func expandWildcards(terms []kruise.ScatterTerm, list []Matched) []kruise.Scatte
 }
 
 // spread places the selected pods at even intervals.
-func spread(list []Matched, selected func(Matched) bool) {
-	var in, out []Matched
+func spread(list []RolloutPod, selected func(RolloutPod) bool) {
+	var in, out []RolloutPod
 	for _, m := range list {
 		if selected(m) {
 			in = append(in, m)

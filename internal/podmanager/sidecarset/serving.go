@@ -27,7 +27,7 @@ func ServingContainer(p *corev1.Pod, name string) string {
 
 // InjectedSidecars returns the long-running containers that a set injected into a pod, by their names in the set.
 func InjectedSidecars(p *corev1.Pod, set string) (names []string, injected bool) {
-	var records map[string]Record
+	var records map[string]HashAnnotationEntry
 	if json.Unmarshal([]byte(p.Annotations[AnnotationHash]), &records) != nil {
 		return nil, false
 	}

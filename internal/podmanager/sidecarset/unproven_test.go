@@ -41,7 +41,7 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 			require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.formatStatus())
 
 			w.edit(coldSpec("v1", ""))
-			require.Len(t, w.decide().Moves, 2)
+			require.Len(t, w.decide().PodUpdates, 2)
 			w.runUntilStable()
 			require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 		})

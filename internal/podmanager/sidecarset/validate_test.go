@@ -106,6 +106,6 @@ func TestNeverPanics(t *testing.T) {
 		if err != nil {
 			require.ErrorContains(rt, err, "cannot inject SidecarSet ")
 		}
-		sidecarset.Pick(&s.Spec.UpdateStrategy, outdatedPods(3))
+		sidecarset.SelectPodsToUpdate(&s.Spec.UpdateStrategy, outdatedPods(3))
 	})
 }

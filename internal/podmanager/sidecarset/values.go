@@ -19,17 +19,17 @@ import (
 // "REVISION@CONTAINER=HASH,...", and a change of values is an update like any other.
 const configHashSeparator = "@"
 
-// Values maps a set's containers to the hashes of their configuration.
-type Values map[string]string
+// ConfigHashes maps a set's containers to the hashes of their configuration.
+type ConfigHashes map[string]string
 
-// SetRevision returns the revision in the set's history that a pod's revision is based on.
-func SetRevision(name string) string {
+// WithoutConfigHashes returns the revision in the set's history that a pod's revision is based on.
+func WithoutConfigHashes(name string) string {
 	revision, _, _ := strings.Cut(name, configHashSeparator)
 	return revision
 }
 
-func configHashesOf(name string) Values {
-	out := Values{}
+func configHashesOf(name string) ConfigHashes {
+	out := ConfigHashes{}
 	_, list, _ := strings.Cut(name, configHashSeparator)
 	for item := range strings.SplitSeq(list, ",") {
 		if container, configHash, ok := strings.Cut(item, "="); ok {
@@ -40,18 +40,18 @@ func configHashesOf(name string) Values {
 }
 
 // withConfigHashes adds configuration hashes to a revision name. It ignores empty ones.
-func withConfigHashes(name string, values Values) string {
+func withConfigHashes(name string, values ConfigHashes) string {
 	if len(values) == 0 {
 		return name
 	}
 	all := configHashesOf(name)
 	maps.Copy(all, values)
 	maps.DeleteFunc(all, func(_, configHash string) bool { return configHash == "" })
-	return strings.TrimSuffix(SetRevision(name)+configHashSeparator+all.String(), configHashSeparator)
+	return strings.TrimSuffix(WithoutConfigHashes(name)+configHashSeparator+all.String(), configHashSeparator)
 }
 
 // String returns the values in the format of [pod.ConfigHashAnnotation].
-func (v Values) String() string {
+func (v ConfigHashes) String() string {
 	var list []string
 	for _, container := range slices.Sorted(maps.Keys(v)) {
 		list = append(list, container+"="+v[container])
@@ -70,8 +70,8 @@ func formatRevision(name string) string {
 	return fmt.Sprintf("%s (configuration %08x)", revision, h.Sum32())
 }
 
-// ValuesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
-func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, hashConfig pod.ConfigHashFunc) Values {
+// ConfigHashesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
+func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library RevisionIndex, hashConfig pod.ConfigHashFunc) ConfigHashes {
 	next := NewInjections([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, existing := range inj {
 		if name == to.Set.Name {
@@ -83,7 +83,7 @@ func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, ha
 	if err != nil {
 		return nil // the update reports it
 	}
-	out, watched := Values{}, pod.RestartsOnChange(injected)
+	out, watched := ConfigHashes{}, pod.RestartsOnChange(injected)
 	for _, base := range longRunningNames(to.Set) {
 		if name := servingName(next[to.Set.Name], base); slices.Contains(watched, name) {
 			out[base] = hashConfig(injected, name)
@@ -92,7 +92,7 @@ func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, ha
 	return out
 }
 
-// MayRestartOnChange is a cheap precondition of ValuesFor, for the effective pod.
+// MayRestartOnChange is a cheap precondition of ConfigHashesFor, for the effective pod.
 func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
 	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || patchPolicies(s)[pod.RestartOnChangeAnnotation] != ""
 }
@@ -107,7 +107,7 @@ func servingName(inj pod.Injection, base string) string {
 
 // targetRevision returns the newest revision with the values that a pod would get. A deleted object changes nothing.
 func (d *decider) targetRevision(m *Member) string {
-	values := maps.Clone(m.Values)
+	values := maps.Clone(m.ConfigHashes)
 	for base, configHash := range values {
 		if configHash == "" && m.Injection != nil {
 			values[base] = configHashesOf(m.Injection.Revision)[base]
@@ -123,15 +123,15 @@ func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	if !h.member.UpToDate || hotUpgrading(*inj) {
 		return false
 	}
-	known, missing := configHashesOf(inj.Revision), Values{}
+	known, missing := configHashesOf(inj.Revision), ConfigHashes{}
 	for _, base := range longRunningNames(set) {
-		if configHash := h.member.Containers[servingName(*inj, base)].Values; configHash != "" && known[base] == "" {
+		if configHash := h.member.Containers[servingName(*inj, base)].ConfigHash; configHash != "" && known[base] == "" {
 			missing[base] = configHash
 		}
 	}
 	rename := func(name string) string { return withConfigHashes(name, missing) }
 	if h.unmanaged {
-		rename = SetRevision
+		rename = WithoutConfigHashes
 	}
 	if rename(inj.Revision) == inj.Revision {
 		return false
@@ -154,7 +154,7 @@ func (in *injector) annotateConfigHashes() {
 	if !given {
 		return
 	}
-	watched, released := strings.Split(text, ","), Values{}
+	watched, released := strings.Split(text, ","), ConfigHashes{}
 	for _, p := range in.sets {
 		maps.Copy(released, configHashesOf(p.state.Revision))
 		for base, s := range p.state.Hot {
@@ -183,13 +183,13 @@ func (s PodView) observeConfigHash(name string, inst pod.Container, out *Contain
 	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
 		return
 	}
-	current := s.Uses(s.Pod, name)
+	current := s.ConfigHash(s.Pod, name)
 	if pod.SameHash(inst.Uses, current) {
-		out.Values = cmp.Or(current, inst.Uses)
+		out.ConfigHash = cmp.Or(current, inst.Uses)
 		return
 	}
-	out.Values, out.Outdated = inst.Uses, true
+	out.ConfigHash, out.ConfigOutdated = inst.Uses, true
 	if released, _ := pod.RolloutConfigHash(s.Pod, name); released == current {
-		out.Settled = false // the worker is about to restart it
+		out.RunsCurrentSpec = false // the worker is about to restart it
 	}
 }

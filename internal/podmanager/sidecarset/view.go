@@ -14,11 +14,11 @@ type PodView struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	// Status is nil before the first report.
-	Status *corev1.PodStatus
-	Waits  []pod.Wait
-	Record pod.Record
-	Uses   pod.ConfigHashFunc
-	Now    pod.Timestamp
+	Status     *corev1.PodStatus
+	Waits      []pod.Wait
+	Record     pod.Record
+	ConfigHash pod.ConfigHashFunc
+	Now        pod.Timestamp
 }
 
 // Observe fills in the observed state of the member.
@@ -49,9 +49,9 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 	spec, _ := pod.Find(&s.Pod.Spec, st.Name)
 	inst, exists := s.Observed.Latest(st.Name)
 	out := ContainerState{
-		Settled: exists && spec != nil && inst.State != pod.StateCreated && pod.SameHash(inst.Hash, pod.ContainerHash(spec)),
-		Exited:  inst.State == pod.StateExited,
-		Ready:   st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
+		RunsCurrentSpec: exists && spec != nil && inst.State != pod.StateCreated && pod.SameHash(inst.Hash, pod.ContainerHash(spec)),
+		Exited:          inst.State == pod.StateExited,
+		Ready:           st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
 	}
 	if spec != nil && pod.Injected(spec) {
 		s.observeHealth(spec, inst, &out)
@@ -65,7 +65,7 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 			out.Problem = w.Reason + ": " + w.Message
 		}
 		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
-		out.SwapBlocked = out.SwapBlocked || w.Reason == pod.ReasonSwapBlocked
+		out.UpdateBlocked = out.UpdateBlocked || w.Reason == pod.ReasonSwapBlocked
 	}
 	return out
 }

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// TestObserve checks how a worker's report maps to Settled, Problem and SwapBlocked.
+// TestObserve checks how a worker's report maps to Settled, Problem and UpdateBlocked.
 func TestObserve(t *testing.T) {
 	began := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	p := &corev1.Pod{Spec: corev1.PodSpec{
@@ -59,10 +59,10 @@ func TestObserve(t *testing.T) {
 	require.EqualValues(t, 7, m.Restarts)
 	require.Equal(t, pod.FromWallTime(began, now), m.SandboxCreated)
 	require.Equal(t, map[string]sidecarset.ContainerState{
-		"native": {Settled: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
-		"main":   {Settled: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},
+		"native": {RunsCurrentSpec: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
+		"main":   {RunsCurrentSpec: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},
 		"made":   {ImageID: "sha256:made"},
-		"old":    {Ready: true, ImageID: "sha256:old", SwapBlocked: true},
+		"old":    {Ready: true, ImageID: "sha256:old", UpdateBlocked: true},
 		"none":   {Restarts: 4, ImageID: "sha256:none", Problem: "ErrImagePull: no such image"},
 		"gone":   {ImageID: "sha256:gone"},
 	}, m.Containers)

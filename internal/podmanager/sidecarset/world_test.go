@@ -107,7 +107,7 @@ func (w *world) annotate(key, value string) {
 // add admits a pod and starts it.
 func (w *world) add(name string) *fakePod {
 	p := w.admit(name)
-	version, err := w.history.Choose(p.declared)
+	version, err := w.history.RevisionForNewPod(p.declared)
 	require.NoError(w.t, err)
 	p.sidecars = sidecarset.NewInjections([]sidecarset.Version{version}, w.now)
 	w.injectSidecars(p)
@@ -126,8 +126,8 @@ func (w *world) admit(name string) *fakePod {
 	return p
 }
 
-func (w *world) library() sidecarset.Library {
-	return sidecarset.LibraryOf(map[string]sidecarset.History{setName: w.history})
+func (w *world) library() sidecarset.RevisionIndex {
+	return sidecarset.IndexRevisions(map[string]sidecarset.History{setName: w.history})
 }
 
 func (w *world) injectSidecars(p *fakePod) {
@@ -209,7 +209,7 @@ func (w *world) member(p *fakePod) sidecarset.Member {
 	m := sidecarset.Member{
 		InspectedAt: w.now,
 		Pod:         p.declared, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
-		Containers: map[string]sidecarset.ContainerState{}, Values: sidecarset.Values{"mesh": p.configHash},
+		Containers: map[string]sidecarset.ContainerState{}, ConfigHashes: sidecarset.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {
 		m.Injection = &inj
@@ -218,14 +218,14 @@ func (w *world) member(p *fakePod) sidecarset.Member {
 	for _, c := range p.effective.Spec.Containers {
 		r, runs := p.running[c.Name]
 		seen := sidecarset.ContainerState{
-			Settled: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.neverReady[r.image] && !p.suspended, Restarts: r.restarts, ImageID: "sha256:" + r.image,
+			RunsCurrentSpec: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.neverReady[r.image] && !p.suspended, Restarts: r.restarts, ImageID: "sha256:" + r.image,
 		}
-		seen.SwapBlocked, seen.Exited = c.Name == w.updateBlocked, r.crashed
+		seen.UpdateBlocked, seen.Exited = c.Name == w.updateBlocked, r.crashed
 		if w.unpullable[c.Image] {
 			seen.Problem = "ErrImagePull: no such image"
 		}
-		seen.Values = p.configHash
-		seen.Crashed = seen.Settled && (r.crashed || r.restarts > 0)
+		seen.ConfigHash = p.configHash
+		seen.Crashed = seen.RunsCurrentSpec && (r.crashed || r.restarts > 0)
 		seen.Probe, seen.Probed = pod.ProbeOf(&c, pod.Handover), w.probe(p, &c)
 		m.Containers[c.Name] = seen
 		m.Ready = m.Ready && (seen.Ready || standby[c.Name])
@@ -248,7 +248,7 @@ func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 // decide runs Decide once and applies its pod updates.
 func (w *world) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.slotVersion + 1, Now: w.now, ProofTime: w.stabilizationPeriod,
+		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.slotVersion + 1, Now: w.now, StabilizationPeriod: w.stabilizationPeriod,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Members = append(in.Members, w.member(w.pods[name]))
@@ -267,7 +267,7 @@ func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	if d.UsedSlotVersion {
 		w.slotVersion++
 	}
-	for _, m := range d.Moves {
+	for _, m := range d.PodUpdates {
 		w.apply(m)
 	}
 	if len(w.history) > 0 && w.set != nil {
@@ -277,7 +277,7 @@ func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	return d
 }
 
-func (w *world) apply(m sidecarset.Move) {
+func (w *world) apply(m sidecarset.PodUpdate) {
 	p := w.pods[m.Key.Name]
 	for _, e := range m.Events {
 		w.events = append(w.events, m.Key.Name+" "+e.Reason)
@@ -306,7 +306,7 @@ func (w *world) runUntilStable() int {
 				w.runPod(name)
 			}
 		}
-		if len(w.decide().Moves) == 0 {
+		if len(w.decide().PodUpdates) == 0 {
 			return n
 		}
 	}
@@ -327,7 +327,7 @@ func (w *world) images(name string) string {
 // formatStatus formats the matched, updated, ready and updated-ready counts, and the state of each pod.
 func (w *world) formatStatus() string {
 	out := []string{fmt.Sprintf("%d/%d/%d/%d", w.lastDecision.Status.MatchedPods, w.lastDecision.Status.UpdatedPods, w.lastDecision.Status.ReadyPods, w.lastDecision.Status.UpdatedReadyPods)}
-	for _, r := range w.lastDecision.Rows {
+	for _, r := range w.lastDecision.PodStatuses {
 		out = append(out, r.Key.Name+":"+r.State)
 	}
 	return strings.Join(out, " ")

@@ -58,7 +58,7 @@ func TestWrongClock(t *testing.T) {
 				}
 				if r.want == behind {
 					require.Contains(t, d.Status.Message, "set the clock")
-					require.True(t, d.Status.Next.After(state.Since), r)
+					require.True(t, d.Status.NextScheduleTime.After(state.Since), r)
 				}
 				require.False(t, d.State.Since.Before(state.Since) || d.State.Scheduled.Before(state.Scheduled), r)
 				if _, isCronJob := c.object.(*batchv1.CronJob); isCronJob {

@@ -21,8 +21,8 @@ const (
 func (r *replicas) recordEvents() {
 	state, status, revision := r.state, &r.d.Status, r.declared.hash
 	recordOnce := func(eventType, reason, format string, args ...any) {
-		if !slices.Contains(state.Recorded, reason) {
-			state.Recorded = append(slices.Clip(state.Recorded), reason)
+		if !slices.Contains(state.RecordedEvents, reason) {
+			state.RecordedEvents = append(slices.Clip(state.RecordedEvents), reason)
 			r.d.Events = append(r.d.Events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
 		}
 	}
@@ -35,12 +35,12 @@ func (r *replicas) recordEvents() {
 	switch {
 	case status.Reason == apps.ReasonStuck:
 		recordOnce(corev1.EventTypeWarning, apps.ReasonStuck, "%s", status.Message)
-	case state.Failed && !slices.Contains(state.Recorded, apps.ReasonStuck):
+	case state.Failed && !slices.Contains(state.RecordedEvents, apps.ReasonStuck):
 		recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", revision)
 	case status.Reason == apps.ReasonPartitioned:
 		recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", revision, status.Message)
-	case state.Complete && len(state.Recorded) > 0: // a rollout that an earlier release completed has none
+	case state.Complete && len(state.RecordedEvents) > 0: // a rollout that an earlier release completed has none
 		recordOnce(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", revision)
-		state.Recorded = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
+		state.RecordedEvents = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
 	}
 }

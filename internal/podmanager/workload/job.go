@@ -27,12 +27,12 @@ const (
 // run.
 func decideJob(in Input, o *batchv1.Job) Decision {
 	d := Decision{State: in.State}
-	d.State.Absent = pod.Timestamp{}
+	d.State.ManifestRemovedAt = pod.Timestamp{}
 	run, started := in.State.Runs[o.Name]
 	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
 		run = Run{Started: in.Now}
 		for _, m := range in.Members {
-			run.First = max(run.First, ordinalOf(m.Pod)+1)
+			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(m.Pod)+1)
 		}
 	}
 	if was := run.Spec.Suspend; was != nil && *was {
@@ -60,11 +60,11 @@ type job struct {
 }
 
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
-	j := &job{in: in, d: d, o: o, run: run, nextOrdinal: run.First}
+	j := &job{in: in, d: d, o: o, run: run, nextOrdinal: run.FirstOrdinal}
 	for _, m := range in.Members {
 		if ordinal := ordinalOf(m.Pod); nameOfJob(m.Pod) == o.Name {
 			j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
-			if ordinal >= run.First && !m.Leaving {
+			if ordinal >= run.FirstOrdinal && !m.Terminating {
 				j.pods = append(j.pods, m)
 			}
 			if j.blocksReplacement(m) {
@@ -90,7 +90,7 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 
 func (j *job) blocksReplacement(m Member) bool {
 	policy := j.o.Spec.PodReplacementPolicy
-	return policy != nil && *policy == batchv1.Failed && m.Leaving && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
+	return policy != nil && *policy == batchv1.Failed && m.Terminating && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
 }
 
 // indexOutOfRange reports whether an Indexed Job has shrunk below the index of a pod.
@@ -249,8 +249,8 @@ func (j *job) scaleActive() {
 // lastFinishTime returns when the last of the pods terminated, or zero.
 func lastFinishTime(pods []Member) (last pod.Timestamp) {
 	for _, m := range pods {
-		if last.IsZero() || last.Before(m.Ended) {
-			last = m.Ended
+		if last.IsZero() || last.Before(m.FinishedAt) {
+			last = m.FinishedAt
 		}
 	}
 	return last
@@ -259,7 +259,7 @@ func lastFinishTime(pods []Member) (last pod.Timestamp) {
 // backoffExpired reports whether a failed pod may be replaced. A success resets the back-off.
 func (j *job) backoffExpired() bool {
 	success := lastFinishTime(j.succeeded)
-	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m Member) bool { return !success.IsZero() && m.Ended.Before(success) })
+	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m Member) bool { return !success.IsZero() && m.FinishedAt.Before(success) })
 	last := lastFinishTime(failed)
 	if last.IsZero() {
 		return true

@@ -175,6 +175,6 @@ func TestCronJobTimeZones(t *testing.T) {
 		}
 		now := time.Date(2026, 3, 28, 20, 0, 0, 0, berlin)
 		d := workload.Decide(workload.Input{Workload: o, Now: pod.Timestamp{Wall: now}})
-		require.Equal(t, want, d.Status.Next.In(berlin).Format(time.RFC3339))
+		require.Equal(t, want, d.Status.NextScheduleTime.In(berlin).Format(time.RFC3339))
 	}
 }

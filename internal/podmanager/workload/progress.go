@@ -25,11 +25,11 @@ type Progress struct {
 // It hashes every pod, so it is left to readers and not called on the sync loop.
 func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
 	for _, m := range p.Members {
-		if m.Leaving {
+		if m.Terminating {
 			continue
 		}
 		s.Replicas++
-		if declared := p.State.Rollout.Declared; (m.Settled || !m.ready()) && declared != "" && RevisionOf(m.Pod) == declared {
+		if declared := p.State.Rollout.Declared; (m.RunsCurrentSpec || !m.ready()) && declared != "" && RevisionOf(m.Pod) == declared {
 			s.UpdatedReplicas++
 		}
 		if m.ready() {

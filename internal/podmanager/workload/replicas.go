@@ -76,7 +76,7 @@ func decideReplicas(in Input) Decision {
 
 func (in *Input) replica(name string) *replica {
 	m, exists := in.Members[name]
-	if !exists || m.Leaving {
+	if !exists || m.Terminating {
 		return &replica{}
 	}
 	m.Pod = in.atOwnRevision(m.Pod)
@@ -187,7 +187,7 @@ func (r *replicas) targetFor(s *replica) *corev1.Pod {
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
 func (r *replicas) awaitsEarlierUpdate(s *replica) bool {
-	return !r.updated(s) && s.ready() && !s.Settled && !r.unproven(s.revision)
+	return !r.updated(s) && s.ready() && !s.RunsCurrentSpec && !r.unproven(s.revision)
 }
 
 // onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
@@ -243,7 +243,7 @@ func (r *replicas) addRegularPods() {
 	}
 	surplus := r.surplus()
 	for i, m := range surplus {
-		if last := i == len(surplus)-1; !m.Leaving && (!last || blocked) {
+		if last := i == len(surplus)-1; !m.Terminating && (!last || blocked) {
 			r.d.Pods = append(r.d.Pods, m.Pod)
 		}
 	}
@@ -263,7 +263,7 @@ func (r *replicas) findSubstitutePods() {
 	}
 	for _, m := range r.surplus() {
 		id := RevisionOf(m.Pod)
-		if len(r.substitutePods) < missing && m.ready() && !m.Leaving && !pod.IsSurge(m.Pod) &&
+		if len(r.substitutePods) < missing && m.ready() && !m.Terminating && !pod.IsSurge(m.Pod) &&
 			!r.unproven(id) && (!r.recreate || id == r.target.id) {
 			r.substitutePods = append(r.substitutePods, m)
 		}

@@ -68,9 +68,9 @@ func withoutLabels(id string) string {
 	return base
 }
 
-// Edited reports whether two versions of a pod differ in what a template edit changes, as opposed to a restart request
+// TemplateChanged reports whether two versions of a pod differ in what a template edit changes, as opposed to a restart request
 // or another annotation that addresses nodelet.
-func Edited(before, after *corev1.Pod) bool {
+func TemplateChanged(before, after *corev1.Pod) bool {
 	return !apiequality.Semantic.DeepEqual(before.Spec, after.Spec) || !slices.Equal(effectiveLabels(before), effectiveLabels(after))
 }
 
@@ -83,11 +83,11 @@ func userAnnotations(p *corev1.Pod) map[string]string {
 	return out
 }
 
-// Replaces reports whether a workload needs a new pod for a change, even if the change is possible in place. An
+// NeedsReplacement reports whether a workload needs a new pod for a change, even if the change is possible in place. An
 // annotation such as checksum/config stands for input that init containers may read, too.
-func Replaces(o apps.Object, before, after *corev1.Pod) bool {
+func NeedsReplacement(o apps.Object, before, after *corev1.Pod) bool {
 	return !maps.Equal(userAnnotations(before), userAnnotations(after)) ||
-		Recreates(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
+		UsesRecreateStrategy(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
 }
 
 // declaredRevision returns the revision that the manifest and the latest restart request ask for.
@@ -100,7 +100,7 @@ func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
 	if token != "" {
 		p.Annotations[pod.RestartAnnotation] = token + " *"
 	}
-	if configHashes := pod.FormatConfigHashes(p, in.Uses); configHashes != "" {
+	if configHashes := pod.FormatConfigHashes(p, in.ConfigHash); configHashes != "" {
 		p.Annotations[pod.ConfigHashAnnotation] = configHashes
 	}
 	return in.revision(templateFrom(p))
@@ -127,7 +127,7 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 func (in *Input) atOwnRevision(p *corev1.Pod) *corev1.Pod {
 	annotations, configHashes := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
 	if configHashes == "" {
-		configHashes = pod.FormatConfigHashes(p, in.Uses)
+		configHashes = pod.FormatConfigHashes(p, in.ConfigHash)
 	}
 	for key, value := range map[string]string{
 		pod.SourceAnnotation: annotations[pod.SourceAnnotation], pod.OriginAnnotation: annotations[pod.OriginAnnotation],

@@ -43,8 +43,8 @@ type Rollout struct {
 	Postponed bool `json:"-"`
 	// FailedPod is the pod that caused a rollback.
 	FailedPod string `json:"failedPod,omitempty"`
-	// Recorded lists the reasons of the rollout's events, so that a restarted agent does not repeat them.
-	Recorded []string `json:"recorded,omitempty"`
+	// RecordedEvents lists the reasons of the rollout's events, so that a restarted agent does not repeat them.
+	RecordedEvents []string `json:"recorded,omitempty"`
 }
 
 func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }
@@ -108,21 +108,21 @@ func (r *replicas) migrateIDs() {
 
 // wasReadyFor reports whether a pod is confirmed to have been ready for the given time.
 func (r *replicas) wasReadyFor(s *replica, wait time.Duration) bool {
-	return r.d.Lasted(proof.Evidence{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
+	return r.d.WasReadyFor(proof.Readiness{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
 // observe finds the available pods, which prove their revision.
 func (r *replicas) observe() {
 	for _, s := range r.all() {
-		if s.Settled && r.unproven(r.target.id) && !r.unproven(s.revision) && r.onlyLabelsDiffer(s) {
+		if s.RunsCurrentSpec && r.unproven(r.target.id) && !r.unproven(s.revision) && r.onlyLabelsDiffer(s) {
 			r.markProven(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
 		}
-		if !s.ready() || !s.Settled {
+		if !s.ready() || !s.RunsCurrentSpec {
 			continue
 		}
 		wait := r.minReady
 		if r.unproven(s.revision) && s.revision != r.current.id {
-			wait = max(wait, proof.Time(s.StartLatency))
+			wait = max(wait, proof.StabilizationPeriod(s.StartLatency))
 		}
 		if s.available = r.wasReadyFor(s, wait); s.available {
 			r.markProven(s.revision)
@@ -141,7 +141,8 @@ func (r *replicas) trackFailure() {
 			r.state.Failed = true
 		}
 	}
-	if slices.ContainsFunc(r.all(), func(s *replica) bool { return s.revision == r.declared.id && s.Settled }) && r.deadlineExceeded() {
+	if slices.ContainsFunc(r.all(), func(s *replica) bool { return s.revision == r.declared.id && s.RunsCurrentSpec }) &&
+		r.deadlineExceeded() {
 		r.state.Failed = true
 	}
 }
@@ -158,7 +159,7 @@ func (r *replicas) trackCompletion() {
 	allUpdated := !slices.ContainsFunc(r.regular, func(s *replica) bool { return !r.updated(s) })
 	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
 	// A first revision is available without a proof time.
-	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, proof.Time(s.StartLatency)) }
+	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, proof.StabilizationPeriod(s.StartLatency)) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.regular, stayedReady))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || allUpdated && !r.unproven(r.target.id)) {
@@ -197,7 +198,7 @@ func (r *replicas) deadlineExceeded() bool {
 	deadline := last.Add(r.deadline)
 	// A pod that was ready in time may finish its minReadySeconds.
 	inTime := func(s *replica) bool {
-		return r.isTryingTarget(s) && !s.Postponed && s.Settled && s.ready() && s.ReadySince.Before(deadline)
+		return r.isTryingTarget(s) && !s.Postponed && s.RunsCurrentSpec && s.ready() && s.ReadySince.Before(deadline)
 	}
 	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.regular, inTime)
 }

@@ -58,7 +58,7 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 	o := surgeDeployment(2, "a:1")
 	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 	in := workload.Input{
-		Workload: o, Orphan: noOrphan, Members: map[string]workload.Member{}, Uses: func(*corev1.Pod, string) string { return "sum" },
+		Workload: o, Orphan: noOrphan, Members: map[string]workload.Member{}, ConfigHash: func(*corev1.Pod, string) string { return "sum" },
 	}
 	want := workload.Decide(in).Pods
 	for _, p := range workload.Decide(in).Pods {
@@ -156,6 +156,6 @@ func TestRolloutEvents(t *testing.T) {
 	require.Equal(t, []string{"RolloutStarted", apps.ReasonStuck}, apply(2, "hangs"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonStuck}, apply(2, "crashes"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(2, "a:2"))
-	w.state.Rollout.Recorded = nil
+	w.state.Rollout.RecordedEvents = nil
 	require.Empty(t, apply(2, "a:2"), "an earlier release completed it")
 }

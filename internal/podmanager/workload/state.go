@@ -22,14 +22,14 @@ type State struct {
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// Created is Since, corrected for the clock steps of its boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
-	// Absent is when the manifest of a finished Job disappeared, zero while a source declares the Job.
-	Absent pod.Timestamp `json:"absent,omitzero"`
+	// ManifestRemovedAt is when the manifest of a finished Job disappeared, zero while a source declares the Job.
+	ManifestRemovedAt pod.Timestamp `json:"absent,omitzero"`
 }
 
 // Corrected returns the state with [pod.Timestamp.Corrected] applied to the times that matter after a reboot.
 func (s *State) Corrected(now pod.Timestamp) State {
 	out := *s
-	out.Absent, out.Runs = s.Absent.Corrected(now), maps.Clone(s.Runs)
+	out.ManifestRemovedAt, out.Runs = s.ManifestRemovedAt.Corrected(now), maps.Clone(s.Runs)
 	for name, run := range out.Runs {
 		run.Started = run.Started.Corrected(now)
 		if run.Result != nil {
@@ -46,8 +46,8 @@ type Run struct {
 	// Spec is the Job as it was when the run began. A changed template starts a new run.
 	Spec    batchv1.JobSpec `json:"spec"`
 	Started pod.Timestamp   `json:"started"`
-	// First is the ordinal of the run's first pod.
-	First int `json:"first,omitempty"`
+	// FirstOrdinal is the ordinal of the run's first pod.
+	FirstOrdinal int `json:"first,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
 }

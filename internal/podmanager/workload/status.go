@@ -79,7 +79,7 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 // updating reports whether an update is in progress. Its revision becomes current before the last pod is available.
 func (r *replicas) updating() bool {
 	return r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.regular, r.outdated) ||
-		r.state.Update && !slices.Contains(r.state.Recorded, eventComplete)
+		r.state.Update && !slices.Contains(r.state.RecordedEvents, eventComplete)
 }
 
 func (j *job) status() apps.Status {
@@ -100,7 +100,7 @@ func (j *job) status() apps.Status {
 }
 
 func (c *cronJob) status() apps.Status {
-	s := apps.Status{Last: c.d.State.Scheduled, Next: c.next, Reason: apps.ReasonScheduled, Message: c.warning}
+	s := apps.Status{LastScheduleTime: c.d.State.Scheduled, NextScheduleTime: c.next, Reason: apps.ReasonScheduled, Message: c.warning}
 	for _, name := range slices.Sorted(maps.Keys(c.d.State.Runs)) {
 		switch result := c.d.State.Runs[name].Result; {
 		case result == nil:
@@ -113,7 +113,7 @@ func (c *cronJob) status() apps.Status {
 	}
 	switch {
 	case c.o.Spec.Suspend != nil && *c.o.Spec.Suspend:
-		s.Reason, s.Next = apps.ReasonSuspended, time.Time{}
+		s.Reason, s.NextScheduleTime = apps.ReasonSuspended, time.Time{}
 	case s.Active > 0:
 		s.Reason = apps.ReasonRunning
 	}

@@ -44,11 +44,11 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 		return deploymentStrategy(o)
 	case *appsv1.ReplicaSet:
 		return strategy{
-			spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+			spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		}
 	case *corev1.ReplicationController:
 		return strategy{
-			spec: o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+			spec: o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		}
 	case *appsv1.StatefulSet:
 		return statefulSetStrategy(o)
@@ -58,16 +58,16 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	panic("unexpected workload kind " + apps.KindOf(o))
 }
 
-// Recreates reports whether all old pods of a workload must stop before a new one starts.
-func Recreates(o apps.Object) bool {
+// UsesRecreateStrategy reports whether all old pods of a workload must stop before a new one starts.
+func UsesRecreateStrategy(o apps.Object) bool {
 	d, ok := o.(*appsv1.Deployment)
 	return ok && d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
 }
 
 func deploymentStrategy(o *appsv1.Deployment) strategy {
 	s := strategy{
-		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		paused: o.Spec.Paused, recreate: Recreates(o),
+		spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		paused: o.Spec.Paused, recreate: UsesRecreateStrategy(o),
 	}
 	if limit := o.Spec.ProgressDeadlineSeconds; limit != nil {
 		s.deadline = seconds(*limit)
@@ -84,7 +84,7 @@ func deploymentStrategy(o *appsv1.Deployment) strategy {
 
 func statefulSetStrategy(o *appsv1.StatefulSet) strategy {
 	s := strategy{
-		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType,
 		ordered:  o.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 	}

@@ -49,7 +49,7 @@ func (t template) pod(ordinal int) *corev1.Pod {
 		p.Annotations[key] = t.owner.GetAnnotations()[key]
 	}
 	p.OwnerReferences = []metav1.OwnerReference{{
-		APIVersion: VersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: apps.KeyOf(t.owner).UID(),
+		APIVersion: APIVersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: apps.KeyOf(t.owner).UID(),
 		Controller: new(true), BlockOwnerDeletion: new(true),
 	}}
 	switch o := t.owner.(type) {
@@ -95,8 +95,8 @@ func addClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeCl
 	}
 }
 
-// VersionOf returns the API version of a workload.
-func VersionOf(o apps.Object) string {
+// APIVersionOf returns the API version of a workload.
+func APIVersionOf(o apps.Object) string {
 	switch o.(type) {
 	case *corev1.ReplicationController:
 		return corev1.SchemeGroupVersion.String()

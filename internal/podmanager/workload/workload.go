@@ -16,10 +16,10 @@ import (
 type Member struct {
 	// Pod is the last desired version. Decisions return the same pointer until the rollout reaches the pod.
 	Pod *corev1.Pod
-	// Settled means that all containers run this version, and that the fields below were observed since.
-	Settled bool
-	// Leaving means that the pod is terminating because it is no longer desired.
-	Leaving bool
+	// RunsCurrentSpec means that all containers run this version, and that the fields below were observed since.
+	RunsCurrentSpec bool
+	// Terminating means that the pod is terminating because it is no longer desired.
+	Terminating bool
 	// Admitted means that the pod has an instance which is not being deleted.
 	Admitted bool
 	// Stopped means that a user or a shutdown keeps the pod from running.
@@ -35,8 +35,8 @@ type Member struct {
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
 	// Phase is PodSucceeded or PodFailed for a pod that terminated, at Ended.
-	Phase          corev1.PodPhase
-	Created, Ended pod.Timestamp
+	Phase               corev1.PodPhase
+	Created, FinishedAt pod.Timestamp
 	// Restarts is the sum of its containers' restart counts.
 	Restarts int32
 }
@@ -56,8 +56,8 @@ type Input struct {
 	Now  pod.Timestamp
 	// Suffix follows the name of the workload in the names of its pods. See [Suffixes].
 	Suffix string
-	// Uses hashes the values that a container would get from ConfigMaps and Secrets now.
-	Uses pod.ConfigHashFunc
+	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
+	ConfigHash pod.ConfigHashFunc
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.

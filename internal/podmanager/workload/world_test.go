@@ -66,13 +66,13 @@ func (w *world) ready(p *fakePod) bool {
 func (w *world) members() map[string]workload.Member {
 	out := map[string]workload.Member{}
 	for name, p := range w.pods {
-		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), Settled: true, Leaving: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
+		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
 		if w.ready(p) {
 			m.ReadySince = w.at(p.changed + w.startDelay)
 		}
 		m.CrashLoops = w.crashes && strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 		if p.ended > 0 {
-			m.Ended = w.at(p.ended)
+			m.FinishedAt = w.at(p.ended)
 		}
 		out[name] = m
 	}
@@ -108,7 +108,7 @@ func (w *world) step() {
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
 		w.events = append(w.events, e.Reason)
-		if !slices.Contains(d.State.Rollout.Recorded, e.Reason) { // TestRolloutEvents has those
+		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents has those
 			w.log("%s: %s", e.Reason, e.Message)
 		}
 	}

@@ -59,7 +59,7 @@ func customResources(list []objects.Object) (out []apis.Resource) {
 	for _, r := range apis.BuiltinResources() {
 		known[r.GroupKind] = true
 	}
-	passive := objects.Of[*apis.Passive](list)
+	passive := objects.OfType[*apis.StoredOnlyObject](list)
 	for _, o := range passive {
 		if r := o.Defines; r != nil && !known[r.GroupKind] {
 			known[r.GroupKind], out = true, append(out, *r)

@@ -25,7 +25,7 @@ func TestCustomResourcesFollowTheirDefinition(t *testing.T) {
 `), newPod("a", "web"))...)
 	require.Equal(t, "v1", decode[metav1.APIGroup](t, a.get("/apis/example.com")).PreferredVersion.Version)
 	require.Equal(t, "peas", decode[metav1.APIResourceList](t, a.get("/apis/example.com/v1beta1")).APIResources[0].Name)
-	o := decode[apis.Passive](t, a.get(path+"/a"))
+	o := decode[apis.StoredOnlyObject](t, a.get(path+"/a"))
 	require.Equal(t, `example.com/v1 {"size":9007199254740993}`, o.APIVersion+" "+string(o.Fields["spec"]))
 	require.Equal(t, corev1.PodRunning, decode[corev1.Pod](t, a.get(podsPath+"/a")).Status.Phase)
 	require.Equal(t, http.StatusForbidden, a.do(access.User{View: true}, http.MethodGet, path, "", nil).Code)

@@ -77,20 +77,20 @@ func withTemplate(t *corev1.PodTemplateSpec, selector *metav1.LabelSelector, cel
 func deploymentCells(o *appsv1.Deployment) []any {
 	s := &o.Status
 	return withTemplate(&o.Spec.Template, o.Spec.Selector,
-		ratio(s.ReadyReplicas, apps.Count(o.Spec.Replicas)), s.UpdatedReplicas, s.AvailableReplicas)
+		ratio(s.ReadyReplicas, apps.CountOrDefault(o.Spec.Replicas)), s.UpdatedReplicas, s.AvailableReplicas)
 }
 
 func replicaSetCells(o *appsv1.ReplicaSet) []any {
-	return withTemplate(&o.Spec.Template, o.Spec.Selector, apps.Count(o.Spec.Replicas), o.Status.Replicas, o.Status.ReadyReplicas)
+	return withTemplate(&o.Spec.Template, o.Spec.Selector, apps.CountOrDefault(o.Spec.Replicas), o.Status.Replicas, o.Status.ReadyReplicas)
 }
 
 func rcCells(o *corev1.ReplicationController) []any {
 	return withTemplate(o.Spec.Template, &metav1.LabelSelector{MatchLabels: o.Spec.Selector},
-		apps.Count(o.Spec.Replicas), o.Status.Replicas, o.Status.ReadyReplicas)
+		apps.CountOrDefault(o.Spec.Replicas), o.Status.Replicas, o.Status.ReadyReplicas)
 }
 
 func statefulSetCells(o *appsv1.StatefulSet) []any {
-	return withTemplate(&o.Spec.Template, o.Spec.Selector, ratio(o.Status.ReadyReplicas, apps.Count(o.Spec.Replicas)))
+	return withTemplate(&o.Spec.Template, o.Spec.Selector, ratio(o.Status.ReadyReplicas, apps.CountOrDefault(o.Spec.Replicas)))
 }
 
 func daemonSetCells(o *appsv1.DaemonSet) []any {
@@ -100,13 +100,13 @@ func daemonSetCells(o *appsv1.DaemonSet) []any {
 }
 
 func jobCells(o *batchv1.Job) []any {
-	state, completions, took := "Running", ratio(o.Status.Succeeded, apps.Count(o.Spec.Completions)), ""
+	state, completions, took := "Running", ratio(o.Status.Succeeded, apps.CountOrDefault(o.Spec.Completions)), ""
 	for _, c := range o.Status.Conditions {
 		if c.Status == corev1.ConditionTrue {
 			state = string(c.Type)
 		}
 	}
-	if parallel := apps.Count(o.Spec.Parallelism); o.Spec.Completions == nil && parallel > 1 {
+	if parallel := apps.CountOrDefault(o.Spec.Parallelism); o.Spec.Completions == nil && parallel > 1 {
 		completions += fmt.Sprintf(" of %d", parallel)
 	}
 	if start := o.Status.StartTime; start != nil {

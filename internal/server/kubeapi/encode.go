@@ -58,7 +58,7 @@ func (e encoder) object(o objects.Object) any {
 
 // item returns an element of a list.
 func (e encoder) item(o objects.Object) any {
-	if p, ok := o.(*apis.Passive); ok { // the conversion strategy None: only apiVersion differs between versions
+	if p, ok := o.(*apis.StoredOnlyObject); ok { // the conversion strategy None: only apiVersion differs between versions
 		p = objects.Copy(p)
 		p.APIVersion, o = e.kind.version.String(), p
 	}

@@ -20,7 +20,7 @@ const metricsWindow = time.Second
 // measure returns the objects of a kind of metrics.k8s.io.
 func (h *handler) measure(q request, st *state) ([]objects.Object, error) {
 	var pods []corev1.Pod
-	for _, p := range objects.Of[*corev1.Pod](st.list("Pod")) {
+	for _, p := range objects.OfType[*corev1.Pod](st.list("Pod")) {
 		pods = append(pods, *p)
 	}
 	used, err := h.Usage(q.Context(), pods)

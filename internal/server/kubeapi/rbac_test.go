@@ -28,7 +28,7 @@ func passive(t *testing.T, text string) []objects.Object {
 	t.Helper()
 	m := source.Parse("/m", []byte(text))
 	require.Empty(t, m.Problems)
-	return m.Passive
+	return m.StoredOnly
 }
 
 func rbacObject(kind, metadata, fields string) string {

@@ -42,7 +42,7 @@ type Snapshot struct {
 type key struct{ kind, namespace, name string }
 
 func keyOf(o objects.Object) key {
-	if p, ok := o.(*apis.Passive); ok {
+	if p, ok := o.(*apis.StoredOnlyObject); ok {
 		return key{apis.KindOf(p), p.Namespace, p.Name}
 	}
 	return key{o.GetObjectKind().GroupVersionKind().Kind, o.GetNamespace(), o.GetName()}

@@ -59,7 +59,7 @@ type authorizer struct {
 }
 
 func newAuthorizer(o Options) *authorizer {
-	a := &authorizer{node: o.Facts.Name}
+	a := &authorizer{node: o.NodeInfo.Name}
 	c := o.Config.Load().Authorization.Webhook
 	allowed, refused := durationOr(c.CacheAuthorizedTTL, defaultAllowTTL), durationOr(c.CacheUnauthorizedTTL, defaultDenyTTL)
 	a.reviewCache = newReviewCache(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {

@@ -43,7 +43,7 @@ func (o Options) certificate() (func(*tls.ClientHelloInfo) (*tls.Certificate, er
 		mu.Lock()
 		defer mu.Unlock()
 		if ips := o.HostIPs(); own == nil || !usable(own, ips) {
-			next, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.Facts.Name, ips)
+			next, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.NodeInfo.Name, ips)
 			if err != nil {
 				return nil, err
 			}

@@ -101,7 +101,7 @@ func resourceMetrics(used *statsapi.Summary, failure error) samples {
 
 // cadvisorMetrics returns the cAdvisor metrics that common dashboards use.
 func cadvisorMetrics(
-	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, facts node.Facts, c *config.Configuration,
+	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, facts node.Info, c *config.Configuration,
 ) samples {
 	var s samples
 	now := metav1.Time{}

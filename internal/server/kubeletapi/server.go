@@ -41,8 +41,8 @@ type Stats interface {
 type Options struct {
 	// Config is served at /configz. The address and TLS settings are read once, at startup.
 	Config *config.Current
-	// Facts describes the node.
-	Facts node.Facts
+	// NodeInfo describes the node.
+	NodeInfo node.Info
 	// HostIPs returns the node's current addresses.
 	HostIPs func() []string
 	Agent   server.Kubelet
@@ -87,7 +87,7 @@ func Run(ctx context.Context, o Options) error {
 // newHandler returns the routes behind authentication and authorization.
 func newHandler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	agent := clusterAgent{o.Agent, o.Facts.Name, o.Bound}
+	agent := clusterAgent{o.Agent, o.NodeInfo.Name, o.Bound}
 	server.KubeletRoutes(mux, agent)
 	mux.HandleFunc("GET /runningpods/{$}", func(w http.ResponseWriter, r *http.Request) {
 		list := agent.Pods(r.Context())

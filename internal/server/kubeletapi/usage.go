@@ -45,7 +45,7 @@ func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
 		used, counters, err = u.o.Stats.UsageWithCounters(ctx, pods)
 		return used, err
 	})
-	metrics.HandlerFor(gathererFor(cadvisorMetrics(used, counters, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
+	metrics.HandlerFor(gathererFor(cadvisorMetrics(used, counters, pods, u.o.NodeInfo, u.o.Config.Load()))).ServeHTTP(w, r)
 }
 
 // summary serves /stats/summary, even if the stats are partial.

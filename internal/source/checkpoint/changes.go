@@ -77,7 +77,7 @@ type savedSet struct {
 // save writes the objects of a set that changed. Local sources share their keys, so after another one all are compared.
 func (s *Store) save(set objects.Set) {
 	cluster, list := set.Source == pod.ClusterSource, set.Objects
-	if cluster && s.WithholdSecrets {
+	if cluster && s.RedactSecrets {
 		list = redactSecrets(list)
 	}
 	list = objects.Append(objects.Append(slices.Clip(list), set.SidecarSets...), set.Workloads...)

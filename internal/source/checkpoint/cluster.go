@@ -29,8 +29,8 @@ func ForgetCluster(disk *store.Store) error {
 	return errors.Join(failures...)
 }
 
-// WithholdSecrets replaces the stored Secrets of a cluster with name-only placeholders.
-func WithholdSecrets(disk *store.Store) error {
+// RedactSecrets replaces the stored Secrets of a cluster with name-only placeholders.
+func RedactSecrets(disk *store.Store) error {
 	const kind = apis.KindSecret
 	stored := map[string]map[string][]byte{kind: {}}
 	encode(stored, redactSecrets(load[objects.Object](disk, kind, func(o store.Object) bool { return o.Origin == pod.ClusterSource })))

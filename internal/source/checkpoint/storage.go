@@ -31,12 +31,12 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 	var templated []*corev1.PersistentVolumeClaim
 	for i := range sets {
 		set := &sets[i]
-		out.Claims = append(out.Claims, defaulted(objects.Of[*corev1.PersistentVolumeClaim](set.Objects))...)
-		out.Volumes = append(out.Volumes, defaulted(objects.Of[*corev1.PersistentVolume](set.Objects))...)
+		out.Claims = append(out.Claims, defaulted(objects.OfType[*corev1.PersistentVolumeClaim](set.Objects))...)
+		out.Volumes = append(out.Volumes, defaulted(objects.OfType[*corev1.PersistentVolume](set.Objects))...)
 		templated = append(templated, templateClaims(set.Workloads)...)
 		for _, p := range set.Problems {
 			if p.Kind == apis.KindPersistentVolume && !p.IsInformational() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {
-				out.Refused = append(out.Refused, claims.Refused{Name: p.Object.Name, Origin: p.Origin})
+				out.Refused = append(out.Refused, claims.RejectedVolume{Name: p.Object.Name, Origin: p.Origin})
 			}
 		}
 	}

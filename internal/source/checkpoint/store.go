@@ -26,11 +26,11 @@ const storedSource = "~stored"
 
 // Store is not safe for concurrent use.
 type Store struct {
-	// WithholdSecrets keeps the cluster's Secrets off the disk.
-	WithholdSecrets bool
+	// RedactSecrets keeps the cluster's Secrets off the disk.
+	RedactSecrets bool
 
 	disk  *store.Store
-	cache *objects.Holder
+	cache *objects.Cache
 	// retainedClaims are the defaulted claims from volumeClaimTemplates. They outlive their pods and their StatefulSet.
 	retainedClaims map[types.NamespacedName]objects.Object
 	// localSets holds the newest set of each source except the cluster, which binds its own claims.
@@ -45,18 +45,18 @@ type Store struct {
 const retainedSource = "StatefulSet"
 
 // Open loads the stored objects into cache.
-func Open(disk *store.Store, cache *objects.Holder) *Store {
+func Open(disk *store.Store, cache *objects.Cache) *Store {
 	s := &Store{
 		disk: disk, cache: cache, retainedClaims: map[types.NamespacedName]objects.Object{}, localSets: map[string]objects.Set{},
 		lastObjects: map[string][]objects.Object{}, saved: map[bool]savedSet{},
 	}
 	stored := load[objects.Object](disk, storedOnlyKind)
 	for _, kind := range apis.Kinds() {
-		if objects.IsData(apis.New(kind)) {
+		if objects.IsNonWorkload(apis.New(kind)) {
 			stored = append(stored, defaulted(load[objects.Object](disk, kind))...)
 		}
 	}
-	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](stored) {
+	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](stored) {
 		if c.Annotations[pod.SourceAnnotation] == retainedSource {
 			s.retainedClaims[pod.KeyOf(c)] = c
 		}
@@ -84,7 +84,7 @@ func (s *Store) NamespaceLabels() map[string]map[string]string {
 		return delivered
 	})
 	for _, set := range s.localSets {
-		current = objects.Append(current, objects.Of[*corev1.Namespace](set.Objects)...)
+		current = objects.Append(current, objects.OfType[*corev1.Namespace](set.Objects)...)
 	}
 	labels, _ := objects.NamespaceLabels(current) // the sources report conflicts
 	return labels
@@ -130,7 +130,7 @@ func load[T objects.Object](disk *store.Store, kind string, filters ...func(stor
 		if slices.ContainsFunc(filters, func(is func(store.Object) bool) bool { return !is(s) }) {
 			continue
 		}
-		var o runtime.Object = &apis.Passive{}
+		var o runtime.Object = &apis.StoredOnlyObject{}
 		if kind != storedOnlyKind {
 			o = apis.New(kind)
 		}
@@ -186,7 +186,7 @@ const storedOnlyKind = "Passive"
 // storedKey returns the kind and the key under which an object is stored.
 func storedKey(o objects.Object) (kind, key string) {
 	kind, key = apis.KindOf(o), pod.KeyOf(o).String()
-	if _, ok := o.(*apis.Passive); ok {
+	if _, ok := o.(*apis.StoredOnlyObject); ok {
 		return storedOnlyKind, key + "%" + kind // no name has a percent sign
 	}
 	return kind, key
@@ -205,7 +205,7 @@ func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
 func (s *Store) Update(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
 	set = s.revertImmutable(set)
-	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
+	if set.Source == pod.ClusterSource && len(set.IncompleteOrigins) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}
 	previous, known := s.lastObjects[set.Source]

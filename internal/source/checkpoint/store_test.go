@@ -36,12 +36,12 @@ func newObject(kind, source string) objects.Object {
 }
 
 func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
-	kinds := slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return !objects.IsData(apis.New(kind)) })
+	kinds := slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return !objects.IsNonWorkload(apis.New(kind)) })
 	require.GreaterOrEqual(t, len(kinds), 8)
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			disk, o := newDisk(t), newObject(kind, "file")
-			_, changed := Open(disk, objects.NewHolder()).Update(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nothingNeeded)
+			_, changed := Open(disk, objects.NewCache()).Update(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nothingNeeded)
 			require.Equal(t, slices.Contains([]string{"ConfigMap", "Secret", "PersistentVolumeClaim", "PriorityClass"}, kind), len(changed.Objects) == 1)
 			raw, err := json.Marshal(o)
 			require.NoError(t, err)
@@ -49,7 +49,7 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []store.Object{{Kind: kind, Key: pod.KeyOf(o), Origin: "file", Raw: raw}}, stored)
 
-			cache := objects.NewHolder()
+			cache := objects.NewCache()
 			restarted := Open(disk, cache)
 			require.Equal(t, apis.DefaultObject(o), cache.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
 			require.Equal(t, []objects.Object{o}, restarted.LastGood(nil)["file"]["/m/web.yaml"])
@@ -65,7 +65,7 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 func TestDifferencesGiveTheSameState(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	disk, reference := newDisk(t), newDisk(t)
-	s, kinds := Open(disk, objects.NewHolder()), []string{apis.KindConfigMap, apis.KindService}
+	s, kinds := Open(disk, objects.NewCache()), []string{apis.KindConfigMap, apis.KindService}
 	sources, current := []string{"file", "file", "http", pod.ClusterSource}, map[string]map[int]objects.Object{}
 	for step := range 300 {
 		source, n := sources[random.IntN(len(sources))], random.IntN(6)
@@ -80,7 +80,7 @@ func TestDifferencesGiveTheSameState(t *testing.T) {
 		}
 		set := objects.Set{Source: source, Objects: slices.Collect(maps.Values(current[source]))}
 		s.Update(set, true, nothingNeeded)
-		Open(reference, objects.NewHolder()).Update(set, true, nothingNeeded)
+		Open(reference, objects.NewCache()).Update(set, true, nothingNeeded)
 		for _, kind := range kinds {
 			want, err := reference.Objects(storageKind(kind, source))
 			require.NoError(t, err)
@@ -92,7 +92,7 @@ func TestDifferencesGiveTheSameState(t *testing.T) {
 }
 
 func TestImmutableObjectKeepsItsData(t *testing.T) {
-	s := Open(newDisk(t), objects.NewHolder())
+	s := Open(newDisk(t), objects.NewCache())
 	before, secret := newObject("ConfigMap", "file").(*corev1.ConfigMap), newObject("Secret", "file")
 	before.Immutable, before.Data = new(true), map[string]string{"key": "old"}
 	s.Update(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nothingNeeded)
@@ -109,12 +109,12 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 }
 
 func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
-	s := Open(newDisk(t), objects.NewHolder())
+	s := Open(newDisk(t), objects.NewCache())
 	all := []objects.Object{newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource), newObject("Service", pod.ClusterSource)}
 	s.Update(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingNeeded)
 	s.Update(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingNeeded)
 
-	kept, changed := s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1], Unknown: []string{"shop/web"}}, true, nothingNeeded)
+	kept, changed := s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1], IncompleteOrigins: []string{"shop/web"}}, true, nothingNeeded)
 	require.Empty(t, changed.Objects)
 	require.Equal(t, all[:2], kept.Objects)
 

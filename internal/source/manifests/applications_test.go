@@ -14,7 +14,7 @@ func applyApp(t *testing.T, dir, text string, failing ...Ref) *Plan {
 	in, err := LoadApp("shop", []byte(text), "")
 	require.NoError(t, err)
 	plan, err := open(t, dir).Apply([]*Manifest{in},
-		ApplyOptions{App: "shop", PruneApp: true, Failing: func(r Ref) bool { return slices.Contains(failing, r) }})
+		ApplyOptions{App: "shop", PruneApp: true, IsHookFailing: func(r Ref) bool { return slices.Contains(failing, r) }})
 	require.NoError(t, err)
 	require.NoError(t, plan.Commit(t.Context()))
 	return plan

@@ -29,7 +29,7 @@ type ApplyOptions struct {
 	// Undo means that the input is the previous manifest of App.
 	Undo bool
 	// Failing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
-	Failing func(Ref) bool
+	IsHookFailing func(Ref) bool
 }
 
 // applier plans one apply.
@@ -119,15 +119,15 @@ func (p *Plan) warnOfLabels() {
 func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess bool) {
 	others := slices.Concat(p.Kept, kept)
 	all := slices.Concat(p.Inputs, inputs, others)
-	known := source.Review(others, podAPIAccess)
-	warnings := filter(source.Review(all, podAPIAccess), func(w objects.Problem) bool { return !slices.Contains(known, w) })
-	installed := map[Ref]*apis.Passive{}
-	for _, o := range objects.Of[*apis.Passive](kept) {
+	known := source.CompatibilityWarnings(others, podAPIAccess)
+	warnings := filter(source.CompatibilityWarnings(all, podAPIAccess), func(w objects.Problem) bool { return !slices.Contains(known, w) })
+	installed := map[Ref]*apis.StoredOnlyObject{}
+	for _, o := range objects.OfType[*apis.StoredOnlyObject](kept) {
 		installed[refOf(o)] = o
 	}
-	for _, o := range objects.Of[*apis.Passive](inputs) {
+	for _, o := range objects.OfType[*apis.StoredOnlyObject](inputs) {
 		if used := installed[refOf(o)]; used != nil {
-			warnings = append(warnings, source.PassiveConflict(used, o)...)
+			warnings = append(warnings, source.StoredOnlyConflict(used, o)...)
 		}
 	}
 	for _, w := range warnings {
@@ -137,7 +137,7 @@ func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess boo
 
 func storedOnlyOf(all []*Manifest) (out []objects.Object) {
 	for _, m := range all {
-		out = append(out, m.Passive...)
+		out = append(out, m.StoredOnly...)
 	}
 	return out
 }

@@ -81,7 +81,9 @@ func (a *applier) survivors(in *Manifest, installed []*Manifest) (parts []apis.P
 // so is replacing a file that runs nothing, such as the CustomResourceDefinitions of a chart.
 func upgrades(in, f *Manifest) bool { return len(f.active) > 0 && !inOtherNamespaces(in, f) }
 
-func (a *applier) mayRetry(hook Ref) bool { return a.App != "" && a.Failing != nil && a.Failing(hook) }
+func (a *applier) mayRetry(hook Ref) bool {
+	return a.App != "" && a.IsHookFailing != nil && a.IsHookFailing(hook)
+}
 
 // installedPart finds an object, ignoring an upgrade hook of the same name.
 func installedPart(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {

@@ -58,8 +58,8 @@ func (m *Manifest) hasEffect(ref Ref) bool {
 
 func (m *Manifest) serves(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.kind, ".")
-	return !m.isActive(ref) && kind != "NetworkPolicy" && apis.DependsOnOthers(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
-		slices.ContainsFunc(m.Passive, func(o objects.Object) bool { return o.GetName() == ref.name })
+	return !m.isActive(ref) && kind != "NetworkPolicy" && apis.CanTakeEffect(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
+		slices.ContainsFunc(m.StoredOnly, func(o objects.Object) bool { return o.GetName() == ref.name })
 }
 
 // Unsupported returns an error for each OpenKruise object that nodelet does not run. Waiting for one cannot succeed.
@@ -153,8 +153,8 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 	return m, m.err()
 }
 
-// Identify parses an input to delete. Its objects need not be valid, but each must be identifiable.
-func Identify(name string, data []byte, namespace string) (*Manifest, error) {
+// LoadForDelete parses an input to delete. Its objects need not be valid, but each must be identifiable.
+func LoadForDelete(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data)
 	if err := cmp.Or(m.errorOutside(m.has), m.checkNamespace(namespace)); err != nil {
 		return nil, err
@@ -175,8 +175,9 @@ func (m *Manifest) checkNamespace(namespace string) error {
 // if it is not, the API ignores the namespace.
 func (m *Manifest) namespaced(p *apis.Part) bool {
 	kind, _, _ := strings.Cut(p.Kind, ".")
-	for _, o := range m.Passive {
-		if crd, ok := o.(*apis.Passive); ok && crd.Defines != nil && crd.Defines.GroupKind == (schema.GroupKind{Group: p.Group, Kind: kind}) {
+	for _, o := range m.StoredOnly {
+		if crd, ok := o.(*apis.StoredOnlyObject); ok && crd.Defines != nil &&
+			crd.Defines.GroupKind == (schema.GroupKind{Group: p.Group, Kind: kind}) {
 			return !crd.Defines.ClusterScoped
 		}
 	}

@@ -40,8 +40,8 @@ func (s *Server) Fail(f Fault) (heal func()) {
 	}
 }
 
-// Heal removes all faults that Fail added.
-func (s *Server) Heal() {
+// ClearFaults removes all faults that Fail added.
+func (s *Server) ClearFaults() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults = nil

@@ -149,9 +149,9 @@ func (s *Server) Requests() []Request {
 	return slices.Clone(s.requests)
 }
 
-// AnswerReviews sets the function that fills in the status of each TokenReview and SubjectAccessReview. By default, all
+// SetReviewHandler sets the function that fills in the status of each TokenReview and SubjectAccessReview. By default, all
 // are denied.
-func (s *Server) AnswerReviews(answer func(review runtime.Object)) {
+func (s *Server) SetReviewHandler(answer func(review runtime.Object)) {
 	s.api.mu.Lock()
 	defer s.api.mu.Unlock()
 	s.api.review = answer

@@ -211,7 +211,7 @@ func TestTokensAndReviews(t *testing.T) {
 	require.Equal(t, "shop/web/vault/1", request.Status.Token)
 	require.WithinDuration(t, time.Now().Add(10*time.Minute), request.Status.ExpirationTimestamp.Time, time.Minute)
 
-	s.AnswerReviews(func(review runtime.Object) {
+	s.SetReviewHandler(func(review runtime.Object) {
 		switch r := review.(type) {
 		case *authenticationv1.TokenReview:
 			r.Status.Authenticated = r.Spec.Token == "good"

@@ -30,7 +30,7 @@ type Plugin struct {
 // Serve starts a plug-in with healthy devices. options may be nil.
 func Serve(l net.Listener, options *api.DevicePluginOptions, ids ...string) *Plugin {
 	p := &Plugin{server: grpc.NewServer(), options: options}
-	p.List(ids...)
+	p.SetDevices(ids...)
 	api.RegisterDevicePluginServer(p.server, p)
 	go func() { _ = p.server.Serve(l) }() // fails only after Stop
 	return p
@@ -39,8 +39,8 @@ func Serve(l net.Listener, options *api.DevicePluginOptions, ids ...string) *Plu
 // Stop closes the listener and all connections.
 func (p *Plugin) Stop() { p.server.Stop() }
 
-// List replaces the devices. An ID that ends in "!" is an unhealthy device.
-func (p *Plugin) List(ids ...string) {
+// SetDevices replaces the devices. An ID that ends in "!" is an unhealthy device.
+func (p *Plugin) SetDevices(ids ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.devices = nil

@@ -30,11 +30,11 @@ func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 		case "pause":
 			everywhere[ref], err = testenv.Pause(ctx)
 		case "kube-proxy":
-			everywhere[ref], err = testenv.Programs(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program), "/usr/sbin/nft")
+			everywhere[ref], err = testenv.ImageWithPrograms(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program), "/usr/sbin/nft")
 		case "coredns":
 			everywhere[ref], err = coreDNS(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		default:
-			controlPlane[ref], err = testenv.Programs(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
+			controlPlane[ref], err = testenv.ImageWithPrograms(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		}
 		if err != nil {
 			return fmt.Errorf("cannot build image %s: %w", ref, err)
@@ -48,7 +48,7 @@ func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 
 // coreDNS builds the one image for which kubeadm sets no command.
 func coreDNS(ctx context.Context, version, program string) (v1.Image, error) {
-	image, err := testenv.Programs(ctx, version, program)
+	image, err := testenv.ImageWithPrograms(ctx, version, program)
 	if err != nil {
 		return nil, err
 	}

@@ -81,7 +81,7 @@ func (s *scenario) installDriver() {
 // programImage returns an image that runs a program.
 func (s *scenario) programImage(path string) v1.Image {
 	s.Helper()
-	image, err := testenv.Programs(s.ctx, "1", path)
+	image, err := testenv.ImageWithPrograms(s.ctx, "1", path)
 	require.NoError(s, err)
 	image, err = mutate.Config(image, v1.Config{Entrypoint: []string{"/usr/local/bin/" + filepath.Base(path)}})
 	require.NoError(s, err)

@@ -100,7 +100,7 @@ func (w *world) startAgent() {
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
-	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
+	a.handle(podmanager.ConfigChanged{Config: podmanager.Config{Allocatable: allocatable, MaxPods: 1000}})
 	w.commands.agentStarts()
 	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sidecarSets))
 	w.after(w.between(time.Millisecond, time.Second), a.sendManifests)
@@ -146,7 +146,7 @@ func (a *agent) sendManifests() {
 	}
 	a.w.commands.deliver(&set)
 	changed := append(a.w.storage.deliver(&set), a.w.updates.deliver(&set)...)
-	a.handle(podmanager.Delivered{Set: set, Changed: changed})
+	a.handle(podmanager.SourceUpdated{Set: set, Changed: changed})
 	if !a.alive() {
 		return
 	}
@@ -204,7 +204,7 @@ func (a *agent) listRuntimePods() {
 		return
 	}
 	a.runtimeListed = true
-	a.handle(podmanager.Listed{Pods: a.w.node.list(a.w.monotonic())})
+	a.handle(podmanager.RuntimePodsListed{Pods: a.w.node.list(a.w.monotonic())})
 }
 
 // injectionFailed reports whether sidecar injection failed for a pod, which then has no worker or runs its previous

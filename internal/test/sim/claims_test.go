@@ -61,7 +61,7 @@ func (s *storage) must(err error) {
 
 func (s *storage) agentStarts() {
 	if s != nil {
-		s.manager = volumes.New(volumes.Options{Root: s.root, Objects: objects.NewHolder()})
+		s.manager = volumes.New(volumes.Options{Root: s.root, Objects: objects.NewCache()})
 	}
 }
 

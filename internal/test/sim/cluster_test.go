@@ -152,7 +152,7 @@ func (c *cluster) sync(a *agent) {
 	}
 	if c.changed {
 		c.changed = false
-		a.handle(podmanager.Delivered{Set: set})
+		a.handle(podmanager.SourceUpdated{Set: set})
 	}
 }
 

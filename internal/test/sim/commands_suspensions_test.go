@@ -28,7 +28,7 @@ func newSuspensions(w *world) *suspensions {
 }
 
 func shutdownEvent() podmanager.Shutdown {
-	return podmanager.Shutdown{Levels: []podmanager.Level{
+	return podmanager.Shutdown{Levels: []podmanager.PriorityGroup{
 		{Below: int64(pod.CriticalPriority), Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second},
 	}}
 }
@@ -192,7 +192,7 @@ func (s *suspensions) restore() {
 // runs.
 func (s *suspensions) emptyVolumes() {
 	w := s.w
-	for _, p := range w.agent.manager.Holding(diskSignal) {
+	for _, p := range w.agent.manager.EvictedPodsWithVolumes(diskSignal) {
 		if running := len(w.oracle.runningContainers(p.UID)); running > 0 || s.emptied[p.Name] {
 			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.emptied[p.Name])
 		}

@@ -105,7 +105,7 @@ func (n *csiNode) sweep() {
 			}
 			for _, u := range slices.Clone(v.Publications) {
 				a := n.w.agent
-				if n.tornDown(u.Pod) || a.runtimeListed && !a.manager.Knows(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
+				if n.tornDown(u.Pod) || a.runtimeListed && !a.manager.HasPod(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
 					v.Release(u)
 				}
 			}

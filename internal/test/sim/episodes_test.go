@@ -93,10 +93,10 @@ const diskSignal eviction.Signal = "nodefs.available"
 
 // restoreNext resumes an evicted pod as package pressure does, and returns its name or "".
 func (w *world) restoreNext() string {
-	key, _, _, found := w.agent.manager.NextRestored(w.timestamp(), time.Second)
+	key, _, _, found := w.agent.manager.NextEvictedToResume(w.timestamp(), time.Second)
 	if !found || w.disk.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
 		return ""
 	}
-	w.send(podmanager.Restore{Key: key})
+	w.send(podmanager.ResumeEvicted{Key: key})
 	return key.Name
 }

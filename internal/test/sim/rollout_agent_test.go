@@ -97,5 +97,5 @@ func (a *agent) sidecarSetStatus(set string) podmanager.SidecarSetView {
 
 // hasUpdateError reports whether a SidecarSet reports an update error for a pod.
 func (a *agent) hasUpdateError(set string, key types.NamespacedName) bool {
-	return slices.ContainsFunc(a.sidecarSetStatus(set).Pods, func(r sidecarset.Row) bool { return r.Key == key && r.Error != "" })
+	return slices.ContainsFunc(a.sidecarSetStatus(set).Pods, func(r sidecarset.PodUpdateStatus) bool { return r.Key == key && r.Error != "" })
 }

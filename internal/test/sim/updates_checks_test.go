@@ -187,7 +187,7 @@ func (k *updateChecks) onStart(c *container) {
 
 // recordCrashLoops records the failures that the pod manager has just had the chance to store.
 func (k *updateChecks) recordCrashLoops(a *agent) {
-	if sets, _ := a.manager.Delivered(); a.pendingReports == 0 && len(sets) > 0 {
+	if sets, _ := a.manager.SourceSnapshots(); a.pendingReports == 0 && len(sets) > 0 {
 		for _, worker := range a.activeWorkers() {
 			r, image := a.reports[worker.uid], imageOf(&worker.desired.Spec)
 			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })

@@ -30,7 +30,7 @@ type updateNode struct {
 	w           *world
 	root        string
 	file        *store.Store // holds only the objects, which no fault reverts
-	objectCache *objects.Holder
+	objectCache *objects.Cache
 	objects     *checkpoint.Store
 	volumes     *volumes.Manager
 
@@ -55,7 +55,7 @@ func (n *updateNode) close() {
 }
 
 func (n *updateNode) agentStarts(a *agent, settings *podmanager.Settings) {
-	n.objectCache = objects.NewHolder()
+	n.objectCache = objects.NewCache()
 	n.objects, n.volumes = checkpoint.Open(n.file, n.objectCache), volumes.New(volumes.Options{Root: n.root, Objects: n.objectCache})
 	settings.CheckObjects = func(p *corev1.Pod) error {
 		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.objectCache))
@@ -69,8 +69,8 @@ func (n *updateNode) housekeep(a *agent) {
 			return
 		}
 		n.objects.DropUnused(a.manager.Needed)
-		if key, _, _, found := a.manager.NextRestored(n.w.timestamp(), evictionHold); found {
-			a.handle(podmanager.Restore{Key: key})
+		if key, _, _, found := a.manager.NextEvictedToResume(n.w.timestamp(), evictionHold); found {
+			a.handle(podmanager.ResumeEvicted{Key: key})
 		}
 		n.housekeep(a)
 	})

@@ -24,12 +24,12 @@ type Client struct {
 
 // ClientStats holds a Client's request statistics.
 type ClientStats struct {
-	Answered, Failed int64
+	Succeeded, Failed int64
 	// Last is the latest response, and Failure the latest error.
 	Last    string
 	Failure error
-	// Longest is the longest gap between two responses.
-	Longest time.Duration
+	// LongestGap is the longest gap between two responses.
+	LongestGap time.Duration
 }
 
 // Stats returns the statistics so far.
@@ -52,9 +52,9 @@ func (c *Client) Run(ctx context.Context, address string) {
 			c.stats.Failed++
 			c.stats.Failure = err
 		} else {
-			c.stats.Answered++
+			c.stats.Succeeded++
 			c.stats.Last = line
-			c.stats.Longest = max(c.stats.Longest, time.Since(answered))
+			c.stats.LongestGap = max(c.stats.LongestGap, time.Since(answered))
 			answered = time.Now()
 		}
 		c.mu.Unlock()

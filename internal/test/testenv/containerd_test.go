@@ -120,7 +120,7 @@ func pullFromRegistry(t *testing.T, conn *grpc.ClientConn) {
 	require.Equal(t, codes.NotFound, status.Code(pull(t.Context(), nil)))
 	r.Show("busybox")
 
-	r.Protect("busybox", "me", "secret")
+	r.RequireAuth("busybox", "me", "secret")
 	require.Error(t, pull(t.Context(), nil))
 
 	r.Stall("busybox")

@@ -69,8 +69,8 @@ func Pause(ctx context.Context) (v1.Image, error) {
 	return image, nil
 }
 
-// Big builds a Busybox image with an additional incompressible layer of the given size.
-func Big(ctx context.Context, version string, size int) (v1.Image, error) {
+// LargeImage builds a Busybox image with an additional incompressible layer of the given size.
+func LargeImage(ctx context.Context, version string, size int) (v1.Image, error) {
 	image, err := Busybox(ctx, version)
 	if err != nil {
 		return nil, err

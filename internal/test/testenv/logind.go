@@ -101,8 +101,8 @@ func (d *Logind) signal(path dbus.ObjectPath, iface, member string, body ...any)
 	return all
 }
 
-// Drop closes all connections, as a bus restart does. Locks remain held.
-func (d *Logind) Drop() {
+// DropConnections closes all connections, as a bus restart does. Locks remain held.
+func (d *Logind) DropConnections() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for c := range d.conns {
@@ -114,7 +114,7 @@ func (d *Logind) Drop() {
 // Close stops the bus and waits until all locks are released.
 func (d *Logind) Close() error {
 	err := d.listener.Close()
-	d.Drop()
+	d.DropConnections()
 	d.wait.Wait()
 	return err
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Programs builds a Busybox image with host programs in /usr/local/bin, and their shared libraries. The layer is
+// ImageWithPrograms builds a Busybox image with host programs in /usr/local/bin, and their shared libraries. The layer is
 // uncompressed, which saves seconds for each large program.
-func Programs(ctx context.Context, version string, paths ...string) (v1.Image, error) {
+func ImageWithPrograms(ctx context.Context, version string, paths ...string) (v1.Image, error) {
 	var entries []entry
 	for _, path := range paths {
 		files, err := programFiles(ctx, path)

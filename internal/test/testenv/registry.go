@@ -113,8 +113,8 @@ func (r *Registry) Show(repository string) {
 	r.change(repository, func(u *repositoryFaults) { u.hidden = false })
 }
 
-// Protect requires basic authentication for a repository.
-func (r *Registry) Protect(repository, user, password string) {
+// RequireAuth requires basic authentication for a repository.
+func (r *Registry) RequireAuth(repository, user, password string) {
 	r.change(repository, func(u *repositoryFaults) { u.user, u.password = user, password })
 }
 

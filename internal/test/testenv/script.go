@@ -29,6 +29,6 @@ func ExitsWith(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// NoBus returns a system bus address that exists only if the test creates it, so that an agent under test cannot change
+// PrivateBusAddress returns a system bus address that exists only if the test creates it, so that an agent under test cannot change
 // the host's shutdown delay.
-func NoBus(dir string) string { return "unix:path=" + filepath.Join(dir, "bus") }
+func PrivateBusAddress(dir string) string { return "unix:path=" + filepath.Join(dir, "bus") }

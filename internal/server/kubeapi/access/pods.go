@@ -32,7 +32,7 @@ type PodGate struct {
 	health
 	keys    podKeys
 	pods    *cache.Cache
-	objects *objects.Holder
+	objects *objects.Cache
 
 	mu sync.Mutex // guards issued
 	// issued has the addresses of pods with a token, because a container can connect before its pod's status has them.
@@ -40,7 +40,7 @@ type PodGate struct {
 }
 
 // NewPodGate returns a gate that issues tokens at once, and accepts them during Serve.
-func NewPodGate(db *store.Store, pods *cache.Cache, held *objects.Holder) *PodGate {
+func NewPodGate(db *store.Store, pods *cache.Cache, held *objects.Cache) *PodGate {
 	keys, err := loadPodKeys(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot store the keys of podAPIAccess; restart the pods that use the API after the agent's next start")
@@ -51,7 +51,7 @@ func NewPodGate(db *store.Store, pods *cache.Cache, held *objects.Holder) *PodGa
 // Issue returns the service account files for a new container of a pod with these addresses, or nil if it gets none.
 func (g *PodGate) Issue(p *corev1.Pod, ips []string) map[string][]byte {
 	user := podUser(p)
-	if !rbac.Automounts(&p.Spec, g.objects.ServiceAccount(user.Account)) || !rbac.New(g.objects.Passive()).Bound(user.Account) {
+	if !rbac.Automounts(&p.Spec, g.objects.ServiceAccount(user.Account)) || !rbac.New(g.objects.StoredOnlyObjects()).Bound(user.Account) {
 		return nil
 	}
 	g.mu.Lock()

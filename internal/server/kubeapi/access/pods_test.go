@@ -25,7 +25,7 @@ func TestTokenEndsWithItsPod(t *testing.T) {
 	tokenOf := func(m *fixture) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
 	token := tokenOf(m)
 	require.NoError(t, m.open().Disable())
-	g := NewPodGate(m.store, pods, objects.NewHolder()) // agent restart
+	g := NewPodGate(m.store, pods, objects.NewCache()) // agent restart
 	require.Nil(t, g.Issue(p, nil), "the account has no binding")
 
 	s := httptest.NewUnstartedServer(g.authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -16,14 +16,14 @@
 
 - name: sync/may-always-act
   file: podworkers/checkpoint.go
-  old: 'mayAct() bool {'
-  new: 'mayAct() bool { return true'
+  old: 'mayActWithoutFlush() bool {'
+  new: 'mayActWithoutFlush() bool { return true'
   history: TestDirected
 
 - name: sync/background-skips-flush
   file: podworkers/background.go
-  old: 'w.mayAct()'
-  new: 'true || w.mayAct()'
+  old: 'w.mayActWithoutFlush()'
+  new: 'true || w.mayActWithoutFlush()'
   history: TestDirected
 
 - name: sync/store-not-synced
@@ -148,8 +148,8 @@
 
 - name: relist/orphans-ignored
   file: internal/agent/executor/executor.go
-  old: '!x.Manager.Knows(c.UID)'
-  new: 'false && !x.Manager.Knows(c.UID)'
+  old: '!x.Manager.HasPod(c.UID)'
+  new: 'false && !x.Manager.HasPod(c.UID)'
   history: TestDirected
 
 - name: order/parallel-starts
@@ -214,8 +214,8 @@
 
 - name: executor/finished-not-reported
   file: internal/agent/executor/executor.go
-  old: 'x.Handle(podmanager.Finished{UID: uid})'
-  new: 'if false { x.Handle(podmanager.Finished{UID: uid}) }'
+  old: 'x.Handle(podmanager.WorkerFinished{UID: uid})'
+  new: 'if false { x.Handle(podmanager.WorkerFinished{UID: uid}) }'
   history: TestDirected
 
 - name: executor/release-dropped
