@@ -1,3 +1,3 @@
-// Package objects defines the [Set] that a source delivers, the [Holder] that indexes all sets by kind, and the list
+// Package objects defines the [Set] that a source delivers, the [Cache] that indexes all sets by kind, and the list
 // of what is still [Needed].
 package objects

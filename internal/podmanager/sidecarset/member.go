@@ -19,7 +19,7 @@ type Member struct {
 	Injection *pod.Injection
 	// UpToDate means that this agent observed the fields below after the pod's latest change.
 	UpToDate bool
-	// InspectedAt is described at [proof.Evidence].
+	// InspectedAt is described at [proof.Readiness].
 	InspectedAt pod.Timestamp
 	// Containers holds all containers by name, including injected ones.
 	Containers map[string]ContainerState

@@ -8,7 +8,7 @@ import (
 
 // OpenKruise's pod annotations.
 const (
-	// AnnotationHash holds a [Record] for each injected set, and AnnotationHashWithoutImage the same with hashes that
+	// AnnotationHash holds a [HashAnnotationEntry] for each injected set, and AnnotationHashWithoutImage the same with hashes that
 	// omit the images.
 	AnnotationHash             = "kruise.io/sidecarset-hash"
 	AnnotationHashWithoutImage = "kruise.io/sidecarset-hash-without-image"

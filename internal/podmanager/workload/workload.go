@@ -30,7 +30,7 @@ type Member struct {
 	CrashLoops bool
 	// Postponed means that a later version is desired and cannot start yet. Pod is then the version that runs.
 	Postponed bool
-	// ReadySince is zero for a pod that is not ready. For InspectedAt, see [proof.Evidence].
+	// ReadySince is zero for a pod that is not ready. For InspectedAt, see [proof.Readiness].
 	ReadySince, InspectedAt pod.Timestamp
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
