@@ -60,15 +60,15 @@ func Allocatable(capacity corev1.ResourceList, reserved ...corev1.ResourceList) 
 	}
 	for _, list := range reserved {
 		for name, q := range list {
-			left, has := out[name]
+			remaining, has := out[name]
 			if !has {
 				continue
 			}
-			left.Sub(q)
-			if left.Sign() < 0 {
-				left = *resource.NewQuantity(0, left.Format)
+			remaining.Sub(q)
+			if remaining.Sign() < 0 {
+				remaining = *resource.NewQuantity(0, remaining.Format)
 			}
-			out[name] = left
+			out[name] = remaining
 		}
 	}
 	return out

@@ -4,5 +4,5 @@
 //   - cgroups, volumes and logs manage those resources of a pod.
 //   - plugins registers CSI drivers and device plug-ins; devices assigns their devices to containers.
 //   - stats measures usage, and eviction selects victims under pressure.
-//   - gc removes dead containers; housekeeping takes the inventory at startup and cleans up after vanished pods.
+//   - gc removes dead containers; housekeeping lists the runtime's pods at startup and cleans up after deleted pods.
 package node

@@ -28,19 +28,19 @@ func memoryLevel(meminfo, group string, capacity int64) (Level, error) {
 	if err != nil {
 		return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 	}
-	used, idle := (fields["MemTotal:"]-fields["MemFree:"])*kibibyte, fields["Inactive(file):"]*kibibyte
-	if inGroup, err := readNumber(filepath.Join(group, "memory.usage_in_bytes")); err == nil {
+	used, inactiveFile := (fields["MemTotal:"]-fields["MemFree:"])*kibibyte, fields["Inactive(file):"]*kibibyte
+	if cgroupUsage, err := readNumber(filepath.Join(group, "memory.usage_in_bytes")); err == nil {
 		stat, err := readFields(filepath.Join(group, "memory.stat"))
 		if err != nil {
 			return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 		}
-		used, idle = inGroup, stat["total_inactive_file"]
+		used, inactiveFile = cgroupUsage, stat["total_inactive_file"]
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 	}
-	available := capacity - max(0, used-idle)
-	if kernel, known := fields["MemAvailable:"]; known {
-		available = min(available, kernel*kibibyte)
+	available := capacity - max(0, used-inactiveFile)
+	if memAvailable, ok := fields["MemAvailable:"]; ok {
+		available = min(available, memAvailable*kibibyte)
 	}
 	return Level{Available: max(0, available), Capacity: capacity}, nil
 }
@@ -61,12 +61,12 @@ func processLevel(proc string) (Level, error) {
 	if err != nil {
 		return Level{}, fmt.Errorf("cannot count processes: %w", err)
 	}
-	const runningOf = 3
+	const taskCountsField = 3
 	words := strings.Fields(string(text))
-	if len(words) <= runningOf {
+	if len(words) <= taskCountsField {
 		return Level{}, fmt.Errorf("cannot count processes: unexpected loadavg content %q", text)
 	}
-	_, count, _ := strings.Cut(words[runningOf], "/")
+	_, count, _ := strings.Cut(words[taskCountsField], "/")
 	n, err := strconv.ParseInt(count, 10, 64)
 	if err != nil {
 		return Level{}, fmt.Errorf("cannot count processes: %w", err)

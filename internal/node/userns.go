@@ -24,10 +24,10 @@ type UserRanges struct {
 	store          store.MetaStore
 	subUID, subGID string
 
-	// mu guards held and orders the writes to the store. It is held during a write so that no range is allocated
+	// mu guards allocated and orders the writes to the store. It is held during a write so that no range is allocated
 	// twice; few pods need one, so contention is low.
-	mu   sync.Mutex
-	held map[types.UID]pod.IDRange
+	mu        sync.Mutex
+	allocated map[types.UID]pod.IDRange
 	// loadErr is the error from loading the stored ranges. While it is set, allocation fails.
 	loadErr error
 }
@@ -38,9 +38,9 @@ func NewUserRanges(db store.MetaStore) *UserRanges {
 }
 
 func loadUserRanges(db store.MetaStore, subUID, subGID string) *UserRanges {
-	r := &UserRanges{store: db, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
+	r := &UserRanges{store: db, subUID: subUID, subGID: subGID, allocated: map[types.UID]pod.IDRange{}}
 	stored, err := metaUserRanges.Load(db)
-	maps.Copy(r.held, stored)
+	maps.Copy(r.allocated, stored)
 	r.loadErr = err
 	return r
 }
@@ -49,8 +49,8 @@ func loadUserRanges(db store.MetaStore, subUID, subGID string) *UserRanges {
 func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if own, ok := r.held[p.UID]; ok {
-		return own, nil
+	if idRange, ok := r.allocated[p.UID]; ok {
+		return idRange, nil
 	}
 	refuse := func(err error) (pod.IDRange, error) {
 		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, reasonUserNamespace, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
@@ -62,21 +62,21 @@ func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	if err != nil {
 		return refuse(err)
 	}
-	own, ok := pool.free(r.taken)
+	idRange, ok := pool.firstFree(r.overlapsAllocated)
 	if !ok {
-		return refuse(fmt.Errorf("all IDs in %s are allocated to other pods or host users", pool.whole))
+		return refuse(fmt.Errorf("all IDs in %s are allocated to other pods or host users", pool.bounds))
 	}
-	next := maps.Clone(r.held)
-	next[p.UID] = own
+	next := maps.Clone(r.allocated)
+	next[p.UID] = idRange
 	if err := r.write(next); err != nil {
 		return refuse(err)
 	}
-	r.held = next
-	return own, nil
+	r.allocated = next
+	return idRange, nil
 }
 
-func (r *UserRanges) taken(want pod.IDRange) bool {
-	for _, other := range r.held {
+func (r *UserRanges) overlapsAllocated(want pod.IDRange) bool {
+	for _, other := range r.allocated {
 		if want.Overlaps(other) {
 			return true
 		}
@@ -88,22 +88,22 @@ func (r *UserRanges) taken(want pod.IDRange) bool {
 func (r *UserRanges) Release(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, ok := r.held[uid]; !ok {
+	if _, ok := r.allocated[uid]; !ok {
 		return
 	}
-	next := maps.Clone(r.held)
+	next := maps.Clone(r.allocated)
 	delete(next, uid)
-	r.settle(next)
+	r.setRanges(next)
 }
 
-// Reconcile reconciles the ranges with the runtime. The ranges of sandboxes override the stored ones, and those of
-// pods that no longer exist are freed. known reports whether a pod has a record.
-func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
+// Reconcile corrects the ranges with the runtime's pods. The ranges of sandboxes override the stored ones, and those of
+// pods that are neither in the runtime nor in the state file are freed.
+func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, hasRecord func(types.UID) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := maps.Clone(r.held)
+	next := maps.Clone(r.allocated)
 	for uid := range next {
-		if _, there := pods[uid]; !there && !known(uid) {
+		if _, inRuntime := pods[uid]; !inRuntime && !hasRecord(uid) {
 			delete(next, uid)
 		}
 	}
@@ -115,14 +115,14 @@ func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, known func(ty
 			}
 		}
 	}
-	if r.loadErr != nil || !maps.Equal(next, r.held) {
-		r.settle(next)
+	if r.loadErr != nil || !maps.Equal(next, r.allocated) {
+		r.setRanges(next)
 	}
 }
 
-// settle applies the ranges even if storing them fails; the next inventory reconstructs them.
-func (r *UserRanges) settle(next map[types.UID]pod.IDRange) {
-	r.held = next
+// setRanges applies the ranges even if storing them fails; Reconcile recovers them from the runtime at the next start.
+func (r *UserRanges) setRanges(next map[types.UID]pod.IDRange) {
+	r.allocated = next
 	if err := r.write(next); err != nil {
 		klog.ErrorS(err, "Cannot store the user ranges of pods")
 		return
@@ -130,9 +130,9 @@ func (r *UserRanges) settle(next map[types.UID]pod.IDRange) {
 	r.loadErr = nil
 }
 
-func (r *UserRanges) write(held map[types.UID]pod.IDRange) error {
-	if len(held) == 0 {
+func (r *UserRanges) write(ranges map[types.UID]pod.IDRange) error {
+	if len(ranges) == 0 {
 		return metaUserRanges.Delete(r.store)
 	}
-	return metaUserRanges.Save(r.store, held)
+	return metaUserRanges.Save(r.store, ranges)
 }

@@ -21,14 +21,14 @@ const subIDUser = "nodelet"
 // idPool is the IDs available to pods: one range, minus those delegated to other users, for example for rootless
 // containers. The kubelet ignores such delegations.
 type idPool struct {
-	whole  pod.IDRange
-	others []pod.IDRange
+	bounds    pod.IDRange
+	delegated []pod.IDRange
 }
 
 // readIDPool parses the subordinate ID files. A missing file counts as empty.
 func readIDPool(subUID, subGID string) (idPool, error) {
-	p := idPool{whole: pod.IDRange{First: idsPerPod, Length: math.MaxUint32 - 2*idsPerPod + 1}}
-	var own [2][]pod.IDRange
+	p := idPool{bounds: pod.IDRange{First: idsPerPod, Length: math.MaxUint32 - 2*idsPerPod + 1}}
+	var nodeletRanges [2][]pod.IDRange
 	for i, file := range []string{subUID, subGID} {
 		entries, err := user.ParseSubIDFile(file)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -40,22 +40,22 @@ func readIDPool(subUID, subGID string) (idPool, error) {
 			case !ok:
 				continue // not a valid range of Linux IDs
 			case e.Name == subIDUser:
-				own[i] = append(own[i], r)
+				nodeletRanges[i] = append(nodeletRanges[i], r)
 			default:
-				p.others = append(p.others, r)
+				p.delegated = append(p.delegated, r)
 			}
 		}
 	}
-	if len(own[0]) == 0 && len(own[1]) == 0 {
+	if len(nodeletRanges[0]) == 0 && len(nodeletRanges[1]) == 0 {
 		return p, nil
 	}
-	if len(own[0]) != 1 || !slices.Equal(own[0], own[1]) {
+	if len(nodeletRanges[0]) != 1 || !slices.Equal(nodeletRanges[0], nodeletRanges[1]) {
 		return p, fmt.Errorf("user %s must have a single, identical range in %s and %s", subIDUser, subUID, subGID)
 	}
-	p.whole, p.others = own[0][0], nil
-	if p.whole.First < idsPerPod || p.whole.First%idsPerPod != 0 || p.whole.Length%idsPerPod != 0 {
+	p.bounds, p.delegated = nodeletRanges[0][0], nil
+	if p.bounds.First < idsPerPod || p.bounds.First%idsPerPod != 0 || p.bounds.Length%idsPerPod != 0 {
 		return p, fmt.Errorf("the range of user %s in %s must have a start and length that are nonzero multiples of %d, "+
-			"but is %s", subIDUser, subUID, idsPerPod, p.whole)
+			"but is %s", subIDUser, subUID, idsPerPod, p.bounds)
 	}
 	return p, nil
 }
@@ -67,12 +67,12 @@ func rangeOf(e user.SubID) (pod.IDRange, bool) {
 	return pod.IDRange{First: uint32(e.SubID), Length: uint32(min(e.Count, math.MaxUint32-e.SubID+1, math.MaxUint32))}, true //nolint:gosec // bounded above
 }
 
-// free returns the lowest unallocated range.
-func (p idPool) free(taken func(pod.IDRange) bool) (pod.IDRange, bool) {
-	end := uint64(p.whole.First) + uint64(p.whole.Length)
-	for first := uint64(p.whole.First); first+idsPerPod <= end; first += idsPerPod {
+// firstFree returns the lowest unallocated range.
+func (p idPool) firstFree(isAllocated func(pod.IDRange) bool) (pod.IDRange, bool) {
+	end := uint64(p.bounds.First) + uint64(p.bounds.Length)
+	for first := uint64(p.bounds.First); first+idsPerPod <= end; first += idsPerPod {
 		r := pod.IDRange{First: uint32(first), Length: idsPerPod} //nolint:gosec // below the end of a range
-		if !slices.ContainsFunc(p.others, r.Overlaps) && !taken(r) {
+		if !slices.ContainsFunc(p.delegated, r.Overlaps) && !isAllocated(r) {
 			return r, true
 		}
 	}

@@ -16,21 +16,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// disk is a store that may be full.
-type disk struct {
+// fakeMetaStore is a store that may be full.
+type fakeMetaStore struct {
 	value   []byte
 	full    bool
 	corrupt bool
 }
 
-func (d *disk) Meta(string) ([]byte, error) {
+func (d *fakeMetaStore) Meta(string) ([]byte, error) {
 	if d.corrupt {
 		return nil, errors.New("it is damaged")
 	}
 	return d.value, nil
 }
 
-func (d *disk) PutMeta(_ string, value []byte) error {
+func (d *fakeMetaStore) PutMeta(_ string, value []byte) error {
 	if d.full {
 		return errors.New("no space left on device")
 	}
@@ -43,7 +43,7 @@ func podOf(uid string) *corev1.Pod {
 }
 
 // openRanges writes the subuid and subgid files and loads the stored ranges.
-func openRanges(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
+func openRanges(t *testing.T, d *fakeMetaStore, subUID, subGID string) *UserRanges {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "subuid"), []byte(subUID), 0o600))
@@ -60,7 +60,7 @@ func allocate(t *testing.T, r *UserRanges, uid string) uint32 {
 }
 
 func TestRangesStay(t *testing.T) {
-	d := &disk{}
+	d := &fakeMetaStore{}
 	r := openRanges(t, d, "", "")
 	require.Equal(t, uint32(1<<16), allocate(t, r, "a"))
 	require.Equal(t, uint32(2<<16), allocate(t, r, "b"))
@@ -86,7 +86,7 @@ func TestRangesStay(t *testing.T) {
 }
 
 func TestInventory(t *testing.T) {
-	d := &disk{}
+	d := &fakeMetaStore{}
 	r := openRanges(t, d, "", "")
 	allocate(t, r, "gone")
 	allocate(t, r, "recorded")
@@ -123,7 +123,7 @@ func TestDelegated(t *testing.T) {
 		"unaligned length":     {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			allocated, err := openRanges(t, &disk{}, tc.subUID, tc.subGID).Range(podOf("a"))
+			allocated, err := openRanges(t, &fakeMetaStore{}, tc.subUID, tc.subGID).Range(podOf("a"))
 			if tc.fault != "" {
 				require.ErrorContains(t, err, tc.fault)
 				return
@@ -132,7 +132,7 @@ func TestDelegated(t *testing.T) {
 			require.Equal(t, tc.first, allocated.First)
 		})
 	}
-	r := openRanges(t, &disk{}, "nodelet:524288:131072\n", "nodelet:524288:131072\n")
+	r := openRanges(t, &fakeMetaStore{}, "nodelet:524288:131072\n", "nodelet:524288:131072\n")
 	allocate(t, r, "a")
 	allocate(t, r, "b")
 	_, err := r.Range(podOf("c"))
@@ -143,7 +143,7 @@ func TestDelegated(t *testing.T) {
 func TestNeverShared(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
-		d := &disk{}
+		d := &fakeMetaStore{}
 		none := filepath.Join(dir, "none")
 		r := loadUserRanges(d, none, none)
 		held := map[types.UID]pod.IDRange{}

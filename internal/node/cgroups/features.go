@@ -23,19 +23,19 @@ func ReadFeatures() Features {
 	if !cgroups.IsCgroup2UnifiedMode() {
 		return Features{}
 	}
-	return featuresBelow(mountPoint)
+	return detectFeatures(mountPoint)
 }
 
-// featuresBelow checks for the control files in child cgroups, because the root has none. A kernel may lack any of
+// detectFeatures checks for the control files in child cgroups, because the root has none. A kernel may lack any of
 // them, and writing a missing file would fail every container.
-func featuresBelow(top string) Features {
-	entries, err := os.ReadDir(top)
+func detectFeatures(mountDir string) Features {
+	entries, err := os.ReadDir(mountDir)
 	if err != nil {
 		return Features{}
 	}
 	has := func(file string) bool {
 		return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
-			_, err := os.Stat(filepath.Join(top, e.Name(), file))
+			_, err := os.Stat(filepath.Join(mountDir, e.Name(), file))
 			return e.IsDir() && err == nil
 		})
 	}

@@ -23,13 +23,13 @@ func TestFeatures(t *testing.T) {
 		"root cgroup":        {[]string{"memory.oom.group", "memory.swap.max", "init.scope/pids.max"}, Features{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			top := t.TempDir()
+			mountDir := t.TempDir()
 			for _, file := range tc.files {
-				require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(top, file)), 0o700))
-				require.NoError(t, os.WriteFile(filepath.Join(top, file), nil, 0o600))
+				require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(mountDir, file)), 0o700))
+				require.NoError(t, os.WriteFile(filepath.Join(mountDir, file), nil, 0o600))
 			}
-			require.Equal(t, tc.want, featuresBelow(top))
+			require.Equal(t, tc.want, detectFeatures(mountDir))
 		})
 	}
-	require.Equal(t, Features{}, featuresBelow(filepath.Join(t.TempDir(), "none")))
+	require.Equal(t, Features{}, detectFeatures(filepath.Join(t.TempDir(), "none")))
 }

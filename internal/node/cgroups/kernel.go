@@ -29,38 +29,39 @@ type kernel interface {
 	// set updates an existing cgroup.
 	set(n Name, d Driver, v Values) error
 	exists(n Name, d Driver) bool
-	// claim locks a cgroup until the process exits or holder is closed. It returns errClaimed if it is already locked.
-	claim(n Name, d Driver) (holder io.Closer, err error)
-	// below lists a cgroup's children.
-	below(n Name, d Driver) ([]string, error)
-	// pids lists the processes in a group and below it.
+	// lock locks a cgroup until the process exits or the result is closed. It returns errLocked if it is already
+	// locked.
+	lock(n Name, d Driver) (rootLock io.Closer, err error)
+	// children lists a cgroup's children.
+	children(n Name, d Driver) ([]string, error)
+	// pids lists the processes of a cgroup and its descendants.
 	pids(n Name, d Driver) ([]int, error)
 	// usage measures an existing cgroup.
 	usage(n Name, d Driver) (Usage, error)
 	// stats reads the counters of the group at a path.
 	stats(group string) (Stats, error)
-	// remove removes a group and all below it. There must be no processes.
+	// remove removes a cgroup and its descendants, which must have no processes.
 	remove(n Name, d Driver) error
-	// removeEmpty removes a group that has nothing below it, and reports whether it is gone.
+	// removeEmpty removes a cgroup without children or processes, and reports whether it is gone.
 	removeEmpty(n Name, d Driver) bool
 }
 
 // linux implements kernel with runc's cgroups library.
 type linux struct {
-	known Machine
+	machineInfo Machine
 	// mounts has the v2 hierarchy or all v1 hierarchies. The runtime leaves pod directories even in those without
 	// limits.
 	mounts []string
-	// groupOf returns the library's manager for a cgroup.
-	groupOf func(*cgroups.Cgroup) (cgroups.Manager, error)
+	// newManager returns the library's manager for a cgroup.
+	newManager func(*cgroups.Cgroup) (cgroups.Manager, error)
 }
 
 func newLinux() *linux {
 	l := &linux{
-		known:   Machine{V2: cgroups.IsCgroup2UnifiedMode(), HugepageSizes: HugepageSizes(), Features: ReadFeatures()},
-		groupOf: manager.New,
+		machineInfo: Machine{V2: cgroups.IsCgroup2UnifiedMode(), HugepageSizes: HugepageSizes(), Features: ReadFeatures()},
+		newManager:  manager.New,
 	}
-	if l.known.V2 {
+	if l.machineInfo.V2 {
 		l.mounts = []string{mountPoint}
 	} else {
 		l.mounts = hierarchies()
@@ -83,7 +84,7 @@ func hierarchies() []string {
 	return mounts
 }
 
-func (l *linux) machine() Machine { return l.known }
+func (l *linux) machine() Machine { return l.machineInfo }
 
 // config returns the opencontainers/cgroups configuration of a cgroup.
 func config(n Name, d Driver, r *cgroups.Resources) *cgroups.Cgroup {
@@ -102,12 +103,12 @@ func config(n Name, d Driver, r *cgroups.Resources) *cgroups.Cgroup {
 }
 
 func (l *linux) apply(n Name, d Driver, v Values) error {
-	r := v.resources(l.known)
-	m, err := l.groupOf(config(n, d, r))
+	r := v.resources(l.machineInfo)
+	m, err := l.newManager(config(n, d, r))
 	if err != nil {
 		return err
 	}
-	if d == Cgroupfs && !l.known.V2 && len(n) > 1 && strings.HasPrefix(n.last(d), podPrefix) {
+	if d == Cgroupfs && !l.machineInfo.V2 && len(n) > 1 && strings.HasPrefix(n.dirName(d), podPrefix) {
 		// For each write to a cpuset or a CPU quota, the kernel visits the cgroups of all pods. The runtime creates the
 		// cpuset, in which nothing is set here, and a new cgroup already has no quota.
 		if r.CpuQuota == -1 && r.CpuPeriod == kernelCPUPeriod && !l.exists(n, d) {
@@ -126,8 +127,8 @@ func (l *linux) apply(n Name, d Driver, v Values) error {
 }
 
 func (l *linux) set(n Name, d Driver, v Values) error {
-	r := v.resources(l.known)
-	m, err := l.groupOf(config(n, d, r))
+	r := v.resources(l.machineInfo)
+	m, err := l.newManager(config(n, d, r))
 	if err != nil {
 		return err
 	}
@@ -137,8 +138,8 @@ func (l *linux) set(n Name, d Driver, v Values) error {
 // dirs returns the existing directories of a cgroup.
 func (l *linux) dirs(n Name, d Driver) []string {
 	var found []string
-	for _, top := range l.mounts {
-		dir := filepath.Join(top, n.Path(d))
+	for _, mountDir := range l.mounts {
+		dir := filepath.Join(mountDir, n.Path(d))
 		if _, err := os.Stat(dir); err == nil {
 			found = append(found, dir)
 		}
@@ -148,13 +149,13 @@ func (l *linux) dirs(n Name, d Driver) []string {
 
 func (l *linux) exists(n Name, d Driver) bool {
 	path := n.Path(d)
-	return slices.ContainsFunc(l.mounts, func(top string) bool { return unix.Access(filepath.Join(top, path), unix.F_OK) == nil })
+	return slices.ContainsFunc(l.mounts, func(mountDir string) bool { return unix.Access(filepath.Join(mountDir, path), unix.F_OK) == nil })
 }
 
-var errClaimed = errors.New("another agent is using it; give each agent its own cgroupRoot")
+var errLocked = errors.New("another agent is using it; give each agent its own cgroupRoot")
 
-// claim uses flock on the directory, which leaves no stale lock file.
-func (l *linux) claim(n Name, d Driver) (io.Closer, error) {
+// lock uses flock on the directory, which leaves no stale lock file.
+func (l *linux) lock(n Name, d Driver) (io.Closer, error) {
 	dirs := l.dirs(n, d)
 	if len(dirs) == 0 {
 		return nil, os.ErrNotExist
@@ -165,7 +166,7 @@ func (l *linux) claim(n Name, d Driver) (io.Closer, error) {
 	}
 	err = unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = errClaimed
+		err = errLocked
 	}
 	if err != nil {
 		return nil, errors.Join(err, dir.Close())
@@ -173,7 +174,7 @@ func (l *linux) claim(n Name, d Driver) (io.Closer, error) {
 	return dir, nil
 }
 
-func (l *linux) below(n Name, d Driver) ([]string, error) {
+func (l *linux) children(n Name, d Driver) ([]string, error) {
 	all := sets.New[string]()
 	var failures []error
 	for _, dir := range l.dirs(n, d) {
@@ -205,7 +206,7 @@ func (l *linux) pids(n Name, d Driver) ([]int, error) {
 
 func (l *linux) remove(n Name, d Driver) error {
 	if d == Systemd {
-		m, err := l.groupOf(config(n, d, &cgroups.Resources{SkipDevices: true}))
+		m, err := l.newManager(config(n, d, &cgroups.Resources{SkipDevices: true}))
 		if err != nil {
 			return err
 		}
@@ -224,8 +225,8 @@ func (l *linux) remove(n Name, d Driver) error {
 
 func (l *linux) removeEmpty(n Name, d Driver) bool {
 	path, gone := n.Path(d), true
-	for _, top := range l.mounts {
-		err := unix.Rmdir(filepath.Join(top, path))
+	for _, mountDir := range l.mounts {
+		err := unix.Rmdir(filepath.Join(mountDir, path))
 		gone = gone && (err == nil || errors.Is(err, unix.ENOENT))
 	}
 	return gone

@@ -32,7 +32,7 @@ func testRoot(t *testing.T, l *linux) string {
 func read(t *testing.T, l *linux, group, v1, v2 string) string {
 	t.Helper()
 	path := filepath.Join(mountPoint, filepath.Dir(v1), group, filepath.Base(v1))
-	if l.known.V2 {
+	if l.machineInfo.V2 {
 		path = filepath.Join(mountPoint, group, v2)
 	}
 	text, err := os.ReadFile(path)
@@ -57,7 +57,7 @@ func TestKernel(t *testing.T) {
 	require.True(t, known)
 	require.Equal(t, int64(64<<20), used.LimitBytes)
 	require.Zero(t, used.Processes)
-	m.release()
+	m.unlockRoot()
 	after := newManager(o, l)
 	_, known, err = after.UsageOfAll(t.Context())
 	require.NoError(t, err)
@@ -67,7 +67,7 @@ func TestKernel(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, known)
 	require.Equal(t, group, m.Parent(p))
-	if l.known.V2 {
+	if l.machineInfo.V2 {
 		require.Equal(t, "67108864", read(t, l, group, "", "memory.max"))
 		require.Equal(t, "50000 100000", read(t, l, group, "", "cpu.max"))
 	} else {
@@ -86,7 +86,7 @@ func TestKernel(t *testing.T) {
 	p = podWithResources("11-22", requirements("500m", "", "32Mi", "128Mi"))
 	require.NoError(t, m.Set(t.Context(), p, podResources(p)))
 	require.Equal(t, "134217728", read(t, l, group, "memory/memory.limit_in_bytes", "memory.max"))
-	if !l.known.V2 {
+	if !l.machineInfo.V2 {
 		require.Equal(t, "-1", read(t, l, group, "cpu/cpu.cfs_quota_us", ""))
 		require.Equal(t, "614", read(t, l, root+"/burstable", "cpu/cpu.shares", ""))
 	}
@@ -95,8 +95,8 @@ func TestKernel(t *testing.T) {
 	stuck := exec.CommandContext(t.Context(), "sh", "-c", "trap '' TERM; while :; do sleep 60; done")
 	require.NoError(t, stuck.Start())
 	require.NoError(t, l.apply(RootName(group+"/container"), Cgroupfs, Values{}))
-	for _, top := range l.mounts {
-		if dir := filepath.Join(top, group, "container"); slices.Contains(l.dirs(RootName(group+"/container"), Cgroupfs), dir) {
+	for _, mountDir := range l.mounts {
+		if dir := filepath.Join(mountDir, group, "container"); slices.Contains(l.dirs(RootName(group+"/container"), Cgroupfs), dir) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, stuck.Process.Pid), 0o600))
 		}
 	}
@@ -110,8 +110,8 @@ func TestKernel(t *testing.T) {
 
 	// After a restart, only one of the two pods is known.
 	next := newManager(o, l)
-	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errClaimed, "the previous manager still holds the lock")
-	after.release()
+	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errLocked, "the previous manager still holds the lock")
+	after.unlockRoot()
 	require.NoError(t, next.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("33") }))
 	require.ErrorContains(t, <-gone, "killed")
 	require.False(t, l.exists(RootName(group), Cgroupfs))

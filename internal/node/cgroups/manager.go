@@ -29,7 +29,7 @@ type Options struct {
 	// Off disables pod cgroups.
 	Off bool
 	// Required makes pods wait if cgroups cannot be created. Otherwise they run in the runtime's default cgroup, and
-	// Without receives the cause.
+	// OnUnavailable receives the cause.
 	Required      bool
 	OnUnavailable func(why error)
 	// Driver returns the runtime's cgroup driver. It is retried until it succeeds.
@@ -53,18 +53,18 @@ type Manager struct {
 	qosLock  chan struct{}
 	observer atomic.Pointer[Observer]
 
-	mu      sync.Mutex // guards the fields below
-	holder  io.Closer  // lock on the root cgroup
-	driver  Driver     // empty until initialized
-	off     error      // why cgroups are unavailable
-	pods    map[types.UID]podCgroup
-	sum     requested // total requests of pods
-	applied requested // sum as last written to the QoS cgroups
+	mu              sync.Mutex // guards the fields below
+	rootLock        io.Closer  // lock on the root cgroup
+	driver          Driver     // empty until initialized
+	unavailableErr  error      // why cgroups are unavailable
+	pods            map[types.UID]podCgroup
+	totalRequests   qosRequests // total requests of pods
+	appliedRequests qosRequests // the total last written to the QoS cgroups
 }
 
 type podCgroup struct {
 	name     Name
-	requests requested
+	requests qosRequests
 }
 
 // New returns a Manager, which creates no cgroups until the first pod needs one.
@@ -75,7 +75,7 @@ func newManager(o Options, k kernel) *Manager {
 		o.OnUnavailable = func(error) {}
 	}
 	m := &Manager{o: o, root: RootName(o.Root), qosLock: make(chan struct{}, 1), pods: map[types.UID]podCgroup{}}
-	m.kernel = timed{k, &m.observer}
+	m.kernel = timedKernel{k, &m.observer}
 	return m
 }
 
@@ -89,7 +89,7 @@ func (m *Manager) Parent(p *corev1.Pod) string {
 	return PodName(m.root, p).Path(d)
 }
 
-// activeDriver returns the driver, empty while there are no groups.
+// activeDriver returns the driver, or "" until the QoS cgroups exist.
 func (m *Manager) activeDriver() Driver {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,7 +100,7 @@ func (m *Manager) activeDriver() Driver {
 func (m *Manager) Unavailable() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.off
+	return m.unavailableErr
 }
 
 // State describes the cgroup setup.
@@ -116,20 +116,20 @@ type State struct {
 func (m *Manager) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Off: m.o.Off, Why: m.off}
+	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Off: m.o.Off, Why: m.unavailableErr}
 }
 
 // Ensure creates a pod's cgroup if it is missing. Adopted pods need it too: a reboot removes cgroups, and Parent
 // requires initialization.
 func (m *Manager) Ensure(ctx context.Context, p *corev1.Pod) error {
-	d, err := m.open(ctx)
+	d, err := m.ensureInitialized(ctx)
 	if err != nil || d == "" {
 		return err
 	}
 	m.mu.Lock()
-	_, known := m.pods[p.UID]
+	_, tracked := m.pods[p.UID]
 	m.mu.Unlock()
-	if known && m.kernel.exists(PodName(m.root, p), d) {
+	if tracked && m.kernel.exists(PodName(m.root, p), d) {
 		return nil
 	}
 	return m.Set(ctx, p, pod.ResourcesOfPod(p))
@@ -137,7 +137,7 @@ func (m *Manager) Ensure(ctx context.Context, p *corev1.Pod) error {
 
 // Set creates a pod's cgroup if needed and applies the resources.
 func (m *Manager) Set(ctx context.Context, p *corev1.Pod, resources pod.Resources) error {
-	d, err := m.open(ctx)
+	d, err := m.ensureInitialized(ctx)
 	if err != nil || d == "" {
 		return err
 	}
@@ -145,19 +145,19 @@ func (m *Manager) Set(ctx context.Context, p *corev1.Pod, resources pod.Resource
 	if err := m.kernel.apply(name, d, PodValues(p, resources, m.o, m.kernel.machine())); err != nil {
 		return wrapError("cannot set up the control group %s of pod %s", err, name.Path(d), pod.KeyOf(p))
 	}
-	m.remember(p)
+	m.trackPod(p)
 	return m.updateQoS(ctx, d)
 }
 
 // Adopt adds the requests of a pod with an existing cgroup to its QoS class.
 func (m *Manager) Adopt(p *corev1.Pod) {
 	if d := m.activeDriver(); d == "" || m.kernel.exists(PodName(m.root, p), d) {
-		m.remember(p)
+		m.trackPod(p)
 	}
 }
 
-// open creates the root and QoS cgroups once. It returns no driver if cgroups are disabled or unavailable.
-func (m *Manager) open(ctx context.Context) (Driver, error) {
+// ensureInitialized creates the root and QoS cgroups once. It returns no driver if cgroups are disabled or unavailable.
+func (m *Manager) ensureInitialized(ctx context.Context) (Driver, error) {
 	if m.o.Off {
 		return "", nil
 	}
@@ -177,7 +177,7 @@ func (m *Manager) open(ctx context.Context) (Driver, error) {
 	}
 	m.pruneAdopted(d)
 	if err := m.createQoSCgroups(d); err != nil {
-		if errors.Is(err, errClaimed) {
+		if errors.Is(err, errLocked) {
 			return "", wrapError("cannot use the control group %s", err, m.root.Path(d))
 		}
 		if pod.ClassOf(err) == pod.ClassUnavailable {
@@ -189,7 +189,7 @@ func (m *Manager) open(ctx context.Context) (Driver, error) {
 		}
 		why := fmt.Errorf("cannot create the control groups of pods below %s: %w", m.root.Path(d), err)
 		m.mu.Lock()
-		m.off = why
+		m.unavailableErr = why
 		m.mu.Unlock()
 		m.o.OnUnavailable(why)
 		return "", nil
@@ -201,36 +201,36 @@ func (m *Manager) open(ctx context.Context) (Driver, error) {
 	return d, nil
 }
 
-// claim locks the root cgroup, if it exists. Two agents sharing a root would kill each other's pods as orphans.
-func (m *Manager) claim(d Driver) error {
+// lockRoot locks the root cgroup, if it exists. Two agents sharing a root would kill each other's pods as orphans.
+func (m *Manager) lockRoot(d Driver) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.holder != nil || !m.kernel.exists(m.root, d) {
+	if m.rootLock != nil || !m.kernel.exists(m.root, d) {
 		return nil
 	}
-	holder, err := m.kernel.claim(m.root, d)
-	m.holder = holder
+	rootLock, err := m.kernel.lock(m.root, d)
+	m.rootLock = rootLock
 	return err
 }
 
 func (m *Manager) createQoSCgroups(d Driver) error {
-	if err := m.claim(d); err != nil {
+	if err := m.lockRoot(d); err != nil {
 		return err
 	}
 	m.mu.Lock()
-	m.applied = m.sum
-	sum := m.sum
+	m.appliedRequests = m.totalRequests
+	sum := m.totalRequests
 	m.mu.Unlock()
-	if err := m.kernel.apply(m.root, d, sum.root(m.o.Node)); err != nil {
+	if err := m.kernel.apply(m.root, d, sum.rootValues(m.o.Node)); err != nil {
 		return err
 	}
-	if err := m.claim(d); err != nil {
+	if err := m.lockRoot(d); err != nil {
 		return err
 	}
 	if err := m.kernel.apply(m.root.Child(bestEffort), d, Values{Shares: convert.Shares(0)}); err != nil {
 		return err
 	}
-	return m.kernel.apply(m.root.Child(burstable), d, sum.burstable())
+	return m.kernel.apply(m.root.Child(burstable), d, sum.burstableValues())
 }
 
 // pruneAdopted drops adopted pods without a cgroup, which ran before a reboot or before cgroups were enabled.
@@ -240,7 +240,7 @@ func (m *Manager) pruneAdopted(d Driver) {
 	m.mu.Unlock()
 	for uid, p := range pods {
 		if !m.kernel.exists(p.name, d) {
-			m.forget(uid)
+			m.untrackPod(uid)
 		}
 	}
 }
@@ -248,7 +248,7 @@ func (m *Manager) pruneAdopted(d Driver) {
 // updateQoS writes the Burstable CPU shares, and the memory protection of the root and Burstable cgroups.
 func (m *Manager) updateQoS(ctx context.Context, d Driver) error {
 	m.mu.Lock()
-	same := m.sum == m.applied
+	same := m.totalRequests == m.appliedRequests
 	m.mu.Unlock()
 	if same {
 		return nil
@@ -258,18 +258,18 @@ func (m *Manager) updateQoS(ctx context.Context, d Driver) error {
 	}
 	defer m.unlockQoS()
 	m.mu.Lock()
-	before, sum := m.applied, m.sum
+	before, sum := m.appliedRequests, m.totalRequests
 	m.mu.Unlock()
 	if before.min != sum.min || before.low != sum.low {
-		if err := m.kernel.set(m.root, d, sum.root(m.o.Node)); err != nil {
+		if err := m.kernel.set(m.root, d, sum.rootValues(m.o.Node)); err != nil {
 			return wrapError("cannot reserve the memory of pods in the control group %s", err, m.root.Path(d))
 		}
 	}
-	if err := m.kernel.set(m.root.Child(burstable), d, sum.burstable()); err != nil {
+	if err := m.kernel.set(m.root.Child(burstable), d, sum.burstableValues()); err != nil {
 		return wrapError("cannot update the control group of burstable pods", err)
 	}
 	m.mu.Lock()
-	m.applied = sum
+	m.appliedRequests = sum
 	m.mu.Unlock()
 	return nil
 }
@@ -285,19 +285,19 @@ func (m *Manager) lockQoS(ctx context.Context) error {
 
 func (m *Manager) unlockQoS() { <-m.qosLock }
 
-// remember adds a pod's current requests to the total.
-func (m *Manager) remember(p *corev1.Pod) {
-	now := podCgroup{name: PodName(m.root, p), requests: requestedBy(p, m.o.Memory)}
+// trackPod adds a pod's current requests to the total.
+func (m *Manager) trackPod(p *corev1.Pod) {
+	updated := podCgroup{name: PodName(m.root, p), requests: qosRequestsOf(p, m.o.Memory)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.sum = m.sum.swap(m.pods[p.UID].requests, now.requests)
-	m.pods[p.UID] = now
+	m.totalRequests = m.totalRequests.replace(m.pods[p.UID].requests, updated.requests)
+	m.pods[p.UID] = updated
 }
 
-// forget subtracts a removed pod's requests from the total.
-func (m *Manager) forget(uid types.UID) {
+// untrackPod subtracts a removed pod's requests from the total.
+func (m *Manager) untrackPod(uid types.UID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.sum = m.sum.swap(m.pods[uid].requests, requested{})
+	m.totalRequests = m.totalRequests.replace(m.pods[uid].requests, qosRequests{})
 	delete(m.pods, uid)
 }

@@ -52,14 +52,14 @@ func (k *fakeKernel) exists(n Name, d Driver) bool {
 	return is
 }
 
-func (k *fakeKernel) claim(Name, Driver) (io.Closer, error) {
+func (k *fakeKernel) lock(Name, Driver) (io.Closer, error) {
 	if k.claimed {
-		return nil, errClaimed
+		return nil, errLocked
 	}
 	return io.NopCloser(nil), nil
 }
 
-func (k *fakeKernel) below(n Name, d Driver) ([]string, error) {
+func (k *fakeKernel) children(n Name, d Driver) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var dirs []string
@@ -88,7 +88,7 @@ func (k *fakeKernel) remove(n Name, d Driver) error {
 }
 
 func (k *fakeKernel) removeEmpty(n Name, d Driver) bool {
-	below, _ := k.below(n, d)
+	below, _ := k.children(n, d)
 	pids, _ := k.pids(n, d)
 	return len(below)+len(pids) == 0 && k.remove(n, d) == nil
 }

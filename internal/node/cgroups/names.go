@@ -41,9 +41,9 @@ func RootName(root string) Name {
 
 // DefaultRoot returns the root cgroup for a root directory. A non-default directory gets a hash suffix, so that two
 // agents on a host do not treat each other's pods as orphans.
-func DefaultRoot(rootDirectory, usual string) string {
+func DefaultRoot(rootDirectory, defaultDirectory string) string {
 	rootDirectory = path.Clean(rootDirectory)
-	if rootDirectory == usual {
+	if rootDirectory == defaultDirectory {
 		return "/nodelet"
 	}
 	sum := sha256.Sum256([]byte(rootDirectory))
@@ -77,25 +77,25 @@ func (n Name) unit() string {
 // escape replaces dashes, which systemd treats as hierarchy separators.
 func escape(part string) string { return strings.ReplaceAll(part, "-", "_") }
 
-// last returns the name of the group's directory.
-func (n Name) last(d Driver) string { return path.Base(n.Path(d)) }
+// dirName returns the name of the group's directory.
+func (n Name) dirName(d Driver) string { return path.Base(n.Path(d)) }
 
 // PodName returns a pod's cgroup.
 func PodName(root Name, p *corev1.Pod) Name {
-	return classNames(root)[qos.GetPodQOS(p)].Child(podPrefix + string(p.UID))
+	return qosCgroupNames(root)[qos.GetPodQOS(p)].Child(podPrefix + string(p.UID))
 }
 
 // podNames returns a pod's possible cgroups, since a UID does not identify the QoS class.
 func podNames(root Name, uid types.UID) []Name {
 	var names []Name
-	for _, class := range classNames(root) {
+	for _, class := range qosCgroupNames(root) {
 		names = append(names, class.Child(podPrefix+string(uid)))
 	}
 	return names
 }
 
-// classNames returns the cgroup of each QoS class.
-func classNames(root Name) map[corev1.PodQOSClass]Name {
+// qosCgroupNames returns the cgroup of each QoS class.
+func qosCgroupNames(root Name) map[corev1.PodQOSClass]Name {
 	return map[corev1.PodQOSClass]Name{
 		corev1.PodQOSGuaranteed: root,
 		corev1.PodQOSBurstable:  root.Child(burstable),

@@ -34,15 +34,15 @@ func TestNameRows(t *testing.T) {
 func TestIsPodRows(t *testing.T) {
 	root := RootName("/nodelet")
 	for _, uid := range []string{"123", "1-2", "pod", "this-uid-has-pod-in-it", "pod-1"} {
-		for quality, class := range classNames(root) {
+		for quality, class := range qosCgroupNames(root) {
 			name := class.Child(podPrefix + uid)
 			for _, d := range []Driver{Cgroupfs, Systemd} {
-				require.True(t, isPod(class, name.last(d), d), "%s %s %s", quality, uid, d)
+				require.True(t, isPod(class, name.dirName(d), d), "%s %s %s", quality, uid, d)
 				if quality != corev1.PodQOSGuaranteed {
-					require.False(t, isPod(root, class.last(d), d), "a QoS cgroup is not a pod cgroup")
+					require.False(t, isPod(root, class.dirName(d), d), "a QoS cgroup is not a pod cgroup")
 				}
 			}
-			require.False(t, isPod(class, name.Child("container.scope").last(Cgroupfs), Cgroupfs))
+			require.False(t, isPod(class, name.Child("container.scope").dirName(Cgroupfs), Cgroupfs))
 		}
 	}
 	for _, dir := range []string{"", "system", "kubelet", "besteffort", "init.scope", "cri-containerd-0123.scope"} {

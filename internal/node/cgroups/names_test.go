@@ -38,18 +38,18 @@ func TestSlices(t *testing.T) {
 		part := rapid.StringMatching(`[a-z0-9][a-z0-9-]{0,8}[a-z0-9]`)
 		root := Name(rapid.SliceOfN(part, 1, 3).Draw(t, "root"))
 		uid := part.Draw(t, "uid")
-		for _, class := range classNames(root) {
+		for _, class := range qosCgroupNames(root) {
 			name := class.Child(podPrefix + uid)
 			path, err := systemd.ExpandSlice(name.unit())
 			require.NoError(t, err)
 			require.Equal(t, path, name.Path(Systemd))
 			for _, d := range []Driver{Cgroupfs, Systemd} {
-				require.True(t, isPod(class, name.last(d), d))
-				require.Equal(t, name.Path(d), class.Child(podOf(class, name.last(d), d)).Path(d))
+				require.True(t, isPod(class, name.dirName(d), d))
+				require.Equal(t, name.Path(d), class.Child(nameComponent(class, name.dirName(d), d)).Path(d))
 			}
 		}
-		require.False(t, isPod(root, root.Child(burstable).last(Systemd), Systemd))
-		require.False(t, isPod(root, root.Child(burstable).last(Cgroupfs), Cgroupfs))
+		require.False(t, isPod(root, root.Child(burstable).dirName(Systemd), Systemd))
+		require.False(t, isPod(root, root.Child(burstable).dirName(Cgroupfs), Cgroupfs))
 	})
 }
 

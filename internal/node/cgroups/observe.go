@@ -11,19 +11,19 @@ type Observer func(operation string, took time.Duration)
 // Observe sets the observer of later operations.
 func (m Meter) Observe(o Observer) { m.manager.observer.Store(&o) }
 
-// timed is a kernel that reports the duration of its changes.
-type timed struct {
+// timedKernel is a kernel that reports the duration of its changes.
+type timedKernel struct {
 	kernel
 	observer *atomic.Pointer[Observer]
 }
 
-func (t timed) report(operation string, began time.Time) {
+func (t timedKernel) report(operation string, began time.Time) {
 	if observe := t.observer.Load(); observe != nil {
 		(*observe)(operation, time.Since(began))
 	}
 }
 
-func (t timed) apply(n Name, d Driver, v Values) error {
+func (t timedKernel) apply(n Name, d Driver, v Values) error {
 	operation := "create"
 	if t.observer.Load() != nil && t.exists(n, d) {
 		operation = "update"
@@ -32,17 +32,17 @@ func (t timed) apply(n Name, d Driver, v Values) error {
 	return t.kernel.apply(n, d, v)
 }
 
-func (t timed) set(n Name, d Driver, v Values) error {
+func (t timedKernel) set(n Name, d Driver, v Values) error {
 	defer t.report("update", time.Now())
 	return t.kernel.set(n, d, v)
 }
 
-func (t timed) remove(n Name, d Driver) error {
+func (t timedKernel) remove(n Name, d Driver) error {
 	defer t.report("destroy", time.Now())
 	return t.kernel.remove(n, d)
 }
 
-func (t timed) removeEmpty(n Name, d Driver) bool {
+func (t timedKernel) removeEmpty(n Name, d Driver) bool {
 	began := time.Now()
 	gone := t.kernel.removeEmpty(n, d)
 	if gone {

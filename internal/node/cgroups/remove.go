@@ -22,7 +22,7 @@ const (
 
 // Remove kills the leftover processes of a pod whose containers have exited, and removes its cgroup.
 func (m *Manager) Remove(ctx context.Context, uid types.UID) error {
-	d, err := m.existing(ctx)
+	d, err := m.driverIfRootExists(ctx)
 	if err != nil || d == "" {
 		return err
 	}
@@ -35,12 +35,12 @@ func (m *Manager) Remove(ctx context.Context, uid types.UID) error {
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	m.forget(uid)
+	m.untrackPod(uid)
 	return m.updateQoS(ctx, d)
 }
 
-// existing returns the driver, or "" if the root cgroup is missing, so that an agent without pods creates nothing.
-func (m *Manager) existing(ctx context.Context) (Driver, error) {
+// driverIfRootExists returns the driver, or "" if the root cgroup is missing, so that an agent without pods creates nothing.
+func (m *Manager) driverIfRootExists(ctx context.Context) (Driver, error) {
 	if m.o.Off || len(m.root) == 0 {
 		return "", nil
 	}
@@ -50,7 +50,7 @@ func (m *Manager) existing(ctx context.Context) (Driver, error) {
 	if !m.kernel.exists(m.root, Cgroupfs) && !m.kernel.exists(m.root, Systemd) {
 		return "", nil
 	}
-	return m.open(ctx)
+	return m.ensureInitialized(ctx)
 }
 
 func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
@@ -84,27 +84,27 @@ func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
 }
 
 // Sweep removes orphaned pod cgroups and kills their processes. No other agent shares the root.
-func (m *Manager) Sweep(ctx context.Context, known func(yield func(types.UID) bool)) error {
-	d, err := m.existing(ctx)
+func (m *Manager) Sweep(ctx context.Context, knownPods func(yield func(types.UID) bool)) error {
+	d, err := m.driverIfRootExists(ctx)
 	if err != nil || d == "" {
 		return err
 	}
 	keep := sets.New[string]()
-	for uid := range known {
+	for uid := range knownPods {
 		for _, name := range podNames(m.root, uid) {
-			keep.Insert(name.last(d))
+			keep.Insert(name.dirName(d))
 		}
 	}
 	var failures []error
-	for _, class := range classNames(m.root) {
-		dirs, err := m.kernel.below(class, d)
+	for _, class := range qosCgroupNames(m.root) {
+		dirs, err := m.kernel.children(class, d)
 		failures = append(failures, err)
 		for _, dir := range dirs {
 			if keep.Has(dir) || !isPod(class, dir, d) {
 				continue
 			}
 			klog.InfoS("Removing the control group of a pod that is gone", "cgroup", class.Path(d), "group", dir)
-			if err := m.removeOne(ctx, class.Child(podOf(class, dir, d)), d); err != nil {
+			if err := m.removeOne(ctx, class.Child(nameComponent(class, dir, d)), d); err != nil {
 				failures = append(failures, fmt.Errorf("cannot remove the control group %s of a pod that is gone: %w", dir, err))
 			}
 		}
@@ -112,18 +112,18 @@ func (m *Manager) Sweep(ctx context.Context, known func(yield func(types.UID) bo
 	return errors.Join(failures...)
 }
 
-// release unlocks the root cgroup.
-func (m *Manager) release() {
+// unlockRoot unlocks the root cgroup.
+func (m *Manager) unlockRoot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.holder != nil {
-		_ = m.holder.Close() // nothing was written to it
-		m.holder = nil
+	if m.rootLock != nil {
+		_ = m.rootLock.Close() // nothing was written to it
+		m.rootLock = nil
 	}
 }
 
-// podOf converts a directory name to the last component of a Name.
-func podOf(class Name, dir string, d Driver) string {
+// nameComponent converts a directory name to the last component of a Name.
+func nameComponent(class Name, dir string, d Driver) string {
 	if d != Systemd {
 		return dir
 	}
@@ -134,13 +134,13 @@ func podOf(class Name, dir string, d Driver) string {
 // Close removes empty cgroups and unlocks the root. The next agent recreates the cgroup of a pod that is between
 // sandboxes. Slices are left to systemd.
 func (m *Manager) Close() {
-	defer m.release()
+	defer m.unlockRoot()
 	d := m.activeDriver()
 	if d != Cgroupfs {
 		return
 	}
-	for _, class := range classNames(m.root) {
-		dirs, err := m.kernel.below(class, d)
+	for _, class := range qosCgroupNames(m.root) {
+		dirs, err := m.kernel.children(class, d)
 		if err != nil {
 			continue // the next agent cleans up
 		}

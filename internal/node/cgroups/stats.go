@@ -57,28 +57,28 @@ type Meter struct{ manager *Manager }
 // NewMeter returns the Meter of a Manager.
 func NewMeter(m *Manager) Meter { return Meter{m} }
 
-// StatsOfPod reads the counters of a pod and of the containers with these IDs. known is false when it has no group.
-func (m Meter) StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s PodStats, known bool, err error) {
+// StatsOfPod reads the counters of a pod and of the containers with these IDs. found is false if it has no cgroup.
+func (m Meter) StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s PodStats, found bool, err error) {
 	read := func(n Name, d Driver) (PodStats, error) { return podStats(m.manager.kernel, n, d, containerIDs) }
 	return measure(ctx, m.manager, PodName(m.manager.root, p), read)
 }
 
-// StatsOfAll reads the counters of all pods together. known is false while there are no groups.
-func (m Meter) StatsOfAll(ctx context.Context) (s Stats, known bool, err error) {
+// StatsOfAll reads the counters of all pods together. found is false without pod cgroups.
+func (m Meter) StatsOfAll(ctx context.Context) (s Stats, found bool, err error) {
 	return measure(ctx, m.manager, m.manager.root, func(n Name, d Driver) (Stats, error) { return m.manager.kernel.stats(n.Path(d)) })
 }
 
 func podStats(k kernel, n Name, d Driver, containerIDs []string) (PodStats, error) {
-	own, err := k.stats(n.Path(d))
+	total, err := k.stats(n.Path(d))
 	if err != nil {
 		return PodStats{}, err
 	}
-	out := PodStats{Stats: own, Containers: map[string]Stats{}}
+	out := PodStats{Stats: total, Containers: map[string]Stats{}}
 	pids, pidsErr := k.pids(n, d)
 	if len(pids) > 0 {
 		out.PID = pids[0]
 	}
-	dirs, err := k.below(n, d)
+	dirs, err := k.children(n, d)
 	for _, id := range containerIDs {
 		// The runtime names the group ID with cgroupfs, and PREFIX-ID.scope with systemd.
 		i := slices.IndexFunc(dirs, func(dir string) bool { return dir == id || strings.HasSuffix(dir, "-"+id+".scope") })
@@ -92,7 +92,9 @@ func podStats(k kernel, n Name, d Driver, containerIDs []string) (PodStats, erro
 	return out, errors.Join(pidsErr, err)
 }
 
-func (l *linux) stats(group string) (Stats, error) { return readStats(mountPoint, group, l.known.V2) }
+func (l *linux) stats(group string) (Stats, error) {
+	return readStats(mountPoint, group, l.machineInfo.V2)
+}
 
 // readStats reads the files directly, which works for both drivers and needs no call to systemd.
 func readStats(mount, group string, v2 bool) (Stats, error) {
@@ -119,7 +121,7 @@ func readStats(mount, group string, v2 bool) (Stats, error) {
 	}
 	out := convertStats(s)
 	if v2 {
-		out.SwapBytes, out.SwapLimitBytes = s.MemoryStats.SwapOnlyUsage.Usage, limit(s.MemoryStats.SwapOnlyUsage.Limit)
+		out.SwapBytes, out.SwapLimitBytes = s.MemoryStats.SwapOnlyUsage.Usage, limitOrNil(s.MemoryStats.SwapOnlyUsage.Limit)
 	}
 	return out, nil
 }
@@ -128,12 +130,12 @@ func readStats(mount, group string, v2 bool) (Stats, error) {
 func convertStats(s *cgroups.Stats) Stats {
 	memory := s.MemoryStats.Stats
 	used := s.MemoryStats.Usage.Usage
-	idle := cmp.Or(memory["total_inactive_file"], memory["inactive_file"])
+	inactiveFile := cmp.Or(memory["total_inactive_file"], memory["inactive_file"])
 	return Stats{
 		CPUNanoseconds: s.CpuStats.CpuUsage.TotalUsage, Throttling: s.CpuStats.ThrottlingData,
-		UsageBytes: used, WorkingSetBytes: used - min(used, idle), RSSBytes: cmp.Or(memory["total_rss"], memory["anon"]),
+		UsageBytes: used, WorkingSetBytes: used - min(used, inactiveFile), RSSBytes: cmp.Or(memory["total_rss"], memory["anon"]),
 		CacheBytes: cmp.Or(memory["total_cache"], memory["file"]), SwapBytes: memory["total_swap"],
-		LimitBytes:      limit(s.MemoryStats.Usage.Limit),
+		LimitBytes:      limitOrNil(s.MemoryStats.Usage.Limit),
 		PageFaults:      cmp.Or(memory["total_pgfault"], memory["pgfault"]),
 		MajorPageFaults: cmp.Or(memory["total_pgmajfault"], memory["pgmajfault"]),
 		Processes:       s.PidsStats.Current,
@@ -142,8 +144,8 @@ func convertStats(s *cgroups.Stats) Stats {
 	}
 }
 
-// limit returns nil for "max", which cgroup v1 writes as the last possible page.
-func limit(bytes uint64) *uint64 {
+// limitOrNil returns nil for "max", which cgroup v1 writes as the last possible page.
+func limitOrNil(bytes uint64) *uint64 {
 	if bytes > math.MaxInt64/2 {
 		return nil
 	}

@@ -57,17 +57,17 @@ func TestReadStats(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-// withContainers is a kernel whose groups have fixed children.
-type withContainers struct {
+// kernelWithContainers is a kernel whose groups have fixed children.
+type kernelWithContainers struct {
 	kernel
-	children  []string
-	processes map[string]uint64 // by path
+	childNames []string
+	processes  map[string]uint64 // by path
 }
 
-func (k withContainers) below(Name, Driver) ([]string, error) { return k.children, nil }
-func (withContainers) pids(Name, Driver) ([]int, error)       { return []int{7, 9}, nil }
+func (k kernelWithContainers) children(Name, Driver) ([]string, error) { return k.childNames, nil }
+func (kernelWithContainers) pids(Name, Driver) ([]int, error)          { return []int{7, 9}, nil }
 
-func (k withContainers) stats(group string) (Stats, error) {
+func (k kernelWithContainers) stats(group string) (Stats, error) {
 	n, exists := k.processes[group]
 	if !exists {
 		return Stats{}, os.ErrNotExist
@@ -76,11 +76,11 @@ func (k withContainers) stats(group string) (Stats, error) {
 }
 
 func TestContainerStatsWithBothDrivers(t *testing.T) {
-	for driver, k := range map[Driver]withContainers{
-		Cgroupfs: {children: []string{"ab", "b", "exited"}, processes: map[string]uint64{"/p": 3, "/p/ab": 1, "/p/b": 2}},
+	for driver, k := range map[Driver]kernelWithContainers{
+		Cgroupfs: {childNames: []string{"ab", "b", "exited"}, processes: map[string]uint64{"/p": 3, "/p/ab": 1, "/p/b": 2}},
 		Systemd: {
-			children:  []string{"cri-containerd-ab.scope", "cri-containerd-b.scope", "cri-containerd-exited.scope"},
-			processes: map[string]uint64{"/p.slice": 3, "/p.slice/cri-containerd-ab.scope": 1, "/p.slice/cri-containerd-b.scope": 2},
+			childNames: []string{"cri-containerd-ab.scope", "cri-containerd-b.scope", "cri-containerd-exited.scope"},
+			processes:  map[string]uint64{"/p.slice": 3, "/p.slice/cri-containerd-ab.scope": 1, "/p.slice/cri-containerd-b.scope": 2},
 		},
 	} {
 		got, err := podStats(k, Name{"p"}, driver, []string{"b", "exited", "removed"})

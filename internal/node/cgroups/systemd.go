@@ -16,8 +16,8 @@ func systemdError(n Name, d Driver, err error) error {
 	if err == nil || d != Systemd {
 		return err
 	}
-	if refused, is := errors.AsType[dbus.Error](err); is {
-		return pod.Errorf(classOfBus(refused.Name), "", "systemd rejected the request for unit %s: %w (%s)", n.unit(), refused, refused.Name)
+	if busErr, is := errors.AsType[dbus.Error](err); is {
+		return pod.Errorf(classifyDBusError(busErr.Name), "", "systemd rejected the request for unit %s: %w (%s)", n.unit(), busErr, busErr.Name)
 	}
 	if _, is := errors.AsType[*net.OpError](err); is || errors.Is(err, dbus.ErrClosed) {
 		return pod.Errorf(pod.ClassUnavailable, "", "systemd cannot be reached over the system bus: %w", err)
@@ -25,8 +25,8 @@ func systemdError(n Name, d Driver, err error) error {
 	return err
 }
 
-// classOfBus classifies a D-Bus error name.
-func classOfBus(name string) pod.Class {
+// classifyDBusError classifies a D-Bus error name.
+func classifyDBusError(name string) pod.Class {
 	_, last, _ := strings.Cut(name, "Error.")
 	switch last {
 	case "ServiceUnknown", "NameHasNoOwner", "Disconnected", "NoServer", "Spawn.ChildExited":

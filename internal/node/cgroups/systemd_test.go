@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// bus starts a fake systemd on a private bus, and moves the library's process-wide connection to it.
-func bus(t *testing.T) *testenv.Logind {
+// startFakeBus starts a fake systemd on a private bus, and moves the library's process-wide connection to it.
+func startFakeBus(t *testing.T) *testenv.Logind {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "sd") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
@@ -44,8 +44,8 @@ func bus(t *testing.T) *testenv.Logind {
 func systemdKernel(t *testing.T) *linux {
 	t.Helper()
 	l := newLinux()
-	l.groupOf = func(c *cgroups.Cgroup) (cgroups.Manager, error) {
-		if l.known.V2 {
+	l.newManager = func(c *cgroups.Cgroup) (cgroups.Manager, error) {
+		if l.machineInfo.V2 {
 			return systemd.NewUnifiedManager(c, "")
 		}
 		return systemd.NewLegacyManager(c, nil)
@@ -63,7 +63,7 @@ func methods(calls []testenv.UnitCall) []string {
 
 // Slices are created, updated and stopped over D-Bus, and existing ones are reused.
 func TestSlicesOverTheBus(t *testing.T) {
-	b, l := bus(t), systemdKernel(t)
+	b, l := startFakeBus(t), systemdKernel(t)
 	root := fmt.Sprintf("nodelettest%d", os.Getpid())
 	t.Cleanup(func() {
 		for _, dir := range l.dirs(RootName(root), Systemd) {
@@ -88,7 +88,7 @@ func TestSlicesOverTheBus(t *testing.T) {
 	require.Equal(t, []string{burst}, made["Wants"])
 	require.Equal(t, []any{false, true, true, true}, []any{made["DefaultDependencies"], made["MemoryAccounting"], made["CPUAccounting"], made["TasksAccounting"]})
 	require.Equal(t, []any{uint64(500_000), uint64(100_000), uint64(50)}, []any{set["CPUQuotaPerSecUSec"], set["CPUQuotaPeriodUSec"], set["TasksMax"]})
-	if !l.known.V2 {
+	if !l.machineInfo.V2 {
 		require.Equal(t, []any{uint64(64 << 20), uint64(256)}, []any{set["MemoryLimit"], set["CPUShares"]})
 		require.Equal(t, []any{uint64(math.MaxUint64), uint64(256)}, []any{calls[8].Properties["MemoryLimit"], calls[8].Properties["CPUShares"]})
 	}
@@ -108,7 +108,7 @@ func TestSlicesOverTheBus(t *testing.T) {
 
 // Errors from systemd are classified and readable.
 func TestSystemdErrors(t *testing.T) {
-	b, l := bus(t), systemdKernel(t)
+	b, l := startFakeBus(t), systemdKernel(t)
 	root := fmt.Sprintf("nodelettest%d", os.Getpid())
 	t.Cleanup(func() {
 		for _, dir := range l.dirs(RootName(root), Systemd) {
@@ -149,7 +149,7 @@ func TestSystemdErrors(t *testing.T) {
 
 // Pods wait for D-Bus even if cgroups are optional, because the host may be booting.
 func TestNoBus(t *testing.T) {
-	b, l := bus(t), systemdKernel(t)
+	b, l := startFakeBus(t), systemdKernel(t)
 	b.DropConnections()
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := newManager(Options{Root: "/nodelettest", Driver: fixedDriver(Systemd), OnUnavailable: func(err error) { require.NoError(t, err) }}, l)
@@ -161,20 +161,20 @@ func TestNoBus(t *testing.T) {
 
 // TestUnifiedOverTheBus checks slice properties against a cgroup v2 fixture.
 func TestUnifiedOverTheBus(t *testing.T) {
-	b := bus(t)
+	b := startFakeBus(t)
 	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })
 	dir := t.TempDir()
 	for file, text := range map[string]string{"cgroup.controllers": "cpu memory pids\n", "memory.current": "4096\n"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 	}
-	l := &linux{known: Machine{V2: true, Features: Features{High: true, Reserve: true}}}
-	l.groupOf = func(c *cgroups.Cgroup) (cgroups.Manager, error) { return systemd.NewUnifiedManager(c, dir) }
+	l := &linux{machineInfo: Machine{V2: true, Features: Features{High: true, Reserve: true}}}
+	l.newManager = func(c *cgroups.Cgroup) (cgroups.Manager, error) { return systemd.NewUnifiedManager(c, dir) }
 	p := podWithResources("1", requirements("250m", "500m", "32Mi", "64Mi"))
 	name := PodName(RootName("/nodelet"), p)
 	require.ErrorContains(t, l.apply(name, Systemd, Values{}), "invalid cgroup path", "the fixture is outside the cgroup mount")
 	require.Equal(t, []string{"StartTransientUnit nodelet-burstable-pod1.slice"}, methods(b.UnitCalls()))
-	require.NoError(t, l.set(name, Systemd, PodValues(p, podResources(p), Options{Memory: convert.MemoryPolicy{TieredReservation: true}}, l.known)))
+	require.NoError(t, l.set(name, Systemd, PodValues(p, podResources(p), Options{Memory: convert.MemoryPolicy{TieredReservation: true}}, l.machineInfo)))
 	calls := b.UnitCalls()
 	require.Equal(t, []string{"SetUnitProperties nodelet-burstable-pod1.slice"}, methods(calls))
 	require.Equal(t, map[string]any{

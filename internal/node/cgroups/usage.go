@@ -19,26 +19,26 @@ type Usage struct {
 	Processes                   int64
 }
 
-// UsageOfAll returns the total usage of all pods. known is false without pod cgroups.
-func (m *Manager) UsageOfAll(ctx context.Context) (u Usage, known bool, err error) {
+// UsageOfAll returns the total usage of all pods. found is false without pod cgroups.
+func (m *Manager) UsageOfAll(ctx context.Context) (u Usage, found bool, err error) {
 	return measure(ctx, m, m.root, m.kernel.usage)
 }
 
-// UsageOfPod measures a pod. known is false when it has no group.
-func (m *Manager) UsageOfPod(ctx context.Context, p *corev1.Pod) (u Usage, known bool, err error) {
+// UsageOfPod measures a pod. found is false if it has no cgroup.
+func (m *Manager) UsageOfPod(ctx context.Context, p *corev1.Pod) (u Usage, found bool, err error) {
 	return measure(ctx, m, PodName(m.root, p), m.kernel.usage)
 }
 
-// measure calls read for a cgroup. known is false if it does not exist.
-func measure[T any](ctx context.Context, m *Manager, n Name, read func(Name, Driver) (T, error)) (out T, known bool, err error) {
+// measure calls read for a cgroup. found is false if it does not exist.
+func measure[T any](ctx context.Context, m *Manager, n Name, read func(Name, Driver) (T, error)) (out T, found bool, err error) {
 	m.mu.Lock()
-	some := len(m.pods) > 0
+	hasPods := len(m.pods) > 0
 	m.mu.Unlock()
-	if !some {
+	if !hasPods {
 		return out, false, nil
 	}
 	// A restarted agent may not have initialized cgroups yet.
-	d, err := m.open(ctx)
+	d, err := m.ensureInitialized(ctx)
 	if err != nil || d == "" || !m.kernel.exists(n, d) {
 		return out, false, err
 	}
@@ -60,7 +60,7 @@ type usageFiles struct {
 
 func (l *linux) usage(n Name, d Driver) (Usage, error) {
 	path := n.Path(d)
-	if l.known.V2 {
+	if l.machineInfo.V2 {
 		dir := filepath.Join(mountPoint, path)
 		return usageFiles{dir, dir, "memory.current", "memory.max", "inactive_file", "pids.current"}.read()
 	}
@@ -79,7 +79,7 @@ func (f usageFiles) read() (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	idle, err := fscommon.GetValueByKey(f.memory, "memory.stat", f.inactive)
+	inactiveFile, err := fscommon.GetValueByKey(f.memory, "memory.stat", f.inactive)
 	if err != nil {
 		return Usage{}, err
 	}
@@ -87,10 +87,10 @@ func (f usageFiles) read() (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	const none = math.MaxInt64 / 2 // cgroup v1 reports no limit as MaxInt64 rounded down to a page
-	if limit > none {
+	const unlimited = math.MaxInt64 / 2 // cgroup v1 reports no limit as MaxInt64 rounded down to a page
+	if limit > unlimited {
 		limit = 0
 	}
-	working := max(0, used-int64(idle)) //nolint:gosec // at most used
+	working := max(0, used-int64(inactiveFile)) //nolint:gosec // at most used
 	return Usage{WorkingSetBytes: working, LimitBytes: limit, Processes: count}, nil
 }

@@ -75,16 +75,16 @@ func hugepages(p *corev1.Pod, sizes []string) map[string]int64 {
 	return out
 }
 
-// requested is the total requests that determine the QoS cgroups' settings.
-type requested struct {
+// qosRequests is the total requests that determine the QoS cgroups' settings.
+type qosRequests struct {
 	milliCPU int64 // requested by Burstable pods
 	// memory.min of Guaranteed pods and memory.low of Burstable pods, in bytes.
 	min, low int64
 }
 
-func requestedBy(p *corev1.Pod, policy convert.MemoryPolicy) requested {
+func qosRequestsOf(p *corev1.Pod, policy convert.MemoryPolicy) qosRequests {
 	requests := resourcehelper.PodRequests(p, resourcehelper.PodResourcesOptions{})
-	var r requested
+	var r qosRequests
 	if qos.GetPodQOS(p) == corev1.PodQOSBurstable {
 		r.milliCPU = requests.Cpu().MilliValue()
 	}
@@ -92,22 +92,22 @@ func requestedBy(p *corev1.Pod, policy convert.MemoryPolicy) requested {
 	return r
 }
 
-// swap returns the total with one pod's requests replaced.
-func (r requested) swap(before, after requested) requested {
-	return requested{
+// replace returns the total with one pod's requests replaced.
+func (r qosRequests) replace(before, after qosRequests) qosRequests {
+	return qosRequests{
 		milliCPU: r.milliCPU - before.milliCPU + after.milliCPU,
 		min:      r.min - before.min + after.min,
 		low:      r.low - before.low + after.low,
 	}
 }
 
-// burstable returns the values of the Burstable QoS cgroup.
-func (r requested) burstable() Values {
+// burstableValues returns the values of the Burstable QoS cgroup.
+func (r qosRequests) burstableValues() Values {
 	return Values{Shares: convert.Shares(r.milliCPU), LowBytes: r.low}
 }
 
-// root returns the root cgroup's values. A cgroup's memory protection is capped by its ancestors'.
-func (r requested) root(node Values) Values {
+// rootValues returns the root cgroup's values. A cgroup's memory protection is capped by its ancestors'.
+func (r qosRequests) rootValues(node Values) Values {
 	node.MinBytes, node.LowBytes = r.min+r.low, r.low
 	return node
 }
@@ -143,12 +143,12 @@ func (v Values) resources(m Machine) *cgroups.Resources {
 
 // unified returns the v2 files that the library has no field for, or nil. Defaults are written too, to undo an earlier
 // policy.
-func (v Values) unified(can Features) map[string]string {
+func (v Values) unified(supported Features) map[string]string {
 	files := map[string]string{}
-	if can.Reserve {
+	if supported.Reserve {
 		files[convert.FileMin], files[convert.FileLow] = strconv.FormatInt(v.MinBytes, 10), strconv.FormatInt(v.LowBytes, 10)
 	}
-	if can.High {
+	if supported.High {
 		files[convert.FileHigh] = "max"
 		if v.HighBytes > 0 {
 			files[convert.FileHigh] = strconv.FormatInt(v.HighBytes, 10)

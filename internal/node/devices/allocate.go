@@ -59,7 +59,8 @@ func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, c
 	return create(ledger.Merge(assignments))
 }
 
-// beginCreation keeps a pod's devices from being released by any inspection that starts before done is called.
+// beginCreation keeps Observe from releasing a pod's devices based on a pod status that was queried before done is
+// called.
 func (m *Manager) beginCreation(uid types.UID) (done func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,7 +82,7 @@ func (m *Manager) assignContainer(
 		return nil, nil, pod.Errorf(pod.ClassCancelled, "", "cannot assign devices: %w", ctx.Err())
 	}
 	m.mu.Lock()
-	requests = m.ledger.Begin(p, c)
+	requests = m.allocations.Begin(p, c)
 	m.mu.Unlock()
 	assignments = make([]ledger.Assignment, len(requests))
 	for i, r := range requests {
@@ -105,13 +106,13 @@ func (m *Manager) usesDevices(p *corev1.Pod, c *corev1.Container) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return len(m.ledger.Assignments(p.UID)) > 0
+	return len(m.allocations.Assignments(p.UID)) > 0
 }
 
 // assign returns the container's assignment. A restarted container keeps its own and needs no plug-in.
 func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignment, error) {
 	m.mu.Lock()
-	a, confirmed := m.ledger.Confirmed(r)
+	a, confirmed := m.allocations.Confirmed(r)
 	p := m.plugins[r.Resource]
 	m.mu.Unlock()
 	switch {
@@ -135,7 +136,7 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 		return a, err
 	}
 	m.mu.Lock()
-	ids, err := m.ledger.Reserve(r, preferred)
+	ids, err := m.allocations.Reserve(r, preferred)
 	m.mu.Unlock()
 	if err != nil {
 		return a, err
@@ -146,13 +147,13 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ledger.Confirm(r, edits, p.options.GetPreStartRequired())
+	return m.allocations.Confirm(r, edits, p.options.GetPreStartRequired())
 }
 
 // preferredDevices returns the plug-in's choice, if it offers one and there is anything to choose.
 func (m *Manager) preferredDevices(ctx context.Context, p *plugin, r ledger.Request) ([]string, error) {
 	m.mu.Lock()
-	mustInclude, free, err := m.ledger.Candidates(r)
+	mustInclude, free, err := m.allocations.Candidates(r)
 	m.mu.Unlock()
 	if err != nil || len(mustInclude) == r.Count || !p.options.GetGetPreferredAllocationAvailable() {
 		return nil, err

@@ -1,5 +1,5 @@
 // Package devices serves the kubelet's device plug-in and pod-resources APIs, and gives containers their devices.
-// Package ledger makes the decisions.
+// Package ledger holds the allocation state and selects the devices.
 package devices
 
 import (
@@ -21,8 +21,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// metaLedger is the key of the ledger in the state file.
-const metaLedger = "devices"
+// allocationsKey is the key of the allocation state in the state file.
+const allocationsKey = "devices"
 
 // Store is the state file. PutMeta returns when the value is on disk.
 type Store interface {
@@ -49,18 +49,18 @@ type Manager struct {
 	Dial plugins.Dialer
 
 	o          Options
-	dirty      chan struct{} // the ledger changed
+	dirty      chan struct{} // the allocation state changed
 	changes    chan struct{}
 	reconciled chan struct{} // closed by Reconcile
 	started    chan struct{} // closed once the serving field is set
 	serving    bool
 	watchers   sync.WaitGroup
 
-	mu        sync.Mutex // guards the next fields; never held during I/O
-	ledger    *ledger.Ledger
-	plugins   map[corev1.ResourceName]*plugin
-	creations map[types.UID]creations
-	stopped   bool
+	mu          sync.Mutex // guards the next fields; never held during I/O
+	allocations *ledger.Ledger
+	plugins     map[corev1.ResourceName]*plugin
+	creations   map[types.UID]creations
+	stopped     bool
 
 	saveMu sync.Mutex // serializes writes and guards saved
 	saved  []byte
@@ -74,13 +74,13 @@ type creations struct {
 
 // New loads the stored assignments.
 func New(o Options) *Manager {
-	text, err := o.Store.Meta(metaLedger)
+	text, err := o.Store.Meta(allocationsKey)
 	l, decodeErr := ledger.New(o.BootID, text, o.Cluster)
 	if err != nil || decodeErr != nil {
 		klog.ErrorS(errors.Join(err, decodeErr), "Cannot load the device assignments; recovering them from the containers")
 	}
 	return &Manager{
-		Dial: dialSocket, o: o, ledger: l, saved: text, plugins: map[corev1.ResourceName]*plugin{}, creations: map[types.UID]creations{},
+		Dial: dialSocket, o: o, allocations: l, saved: text, plugins: map[corev1.ResourceName]*plugin{}, creations: map[types.UID]creations{},
 		dirty: make(chan struct{}, 1), changes: make(chan struct{}, 1), reconciled: make(chan struct{}), started: make(chan struct{}),
 	}
 }
@@ -115,27 +115,28 @@ func (m *Manager) Changes() <-chan struct{} { return m.changes }
 func (m *Manager) Resources() map[corev1.ResourceName]pod.DeviceResource {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ledger.Resources()
+	return m.allocations.Resources()
 }
 
 // Holders returns the pods that have devices.
 func (m *Manager) Holders() []types.UID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ledger.Holders()
+	return m.allocations.Holders()
 }
 
-// save returns when the ledger is on disk. It is one value, so a release cannot be lost while a later assignment is kept.
+// save returns when the allocation state is on disk. It is written atomically, so a release cannot be lost while a
+// later assignment is kept.
 func (m *Manager) save() error {
 	m.saveMu.Lock()
 	defer m.saveMu.Unlock()
 	m.mu.Lock()
-	text, err := m.ledger.Encode()
+	text, err := m.allocations.Encode()
 	m.mu.Unlock()
 	if err != nil || bytes.Equal(text, m.saved) {
 		return err
 	}
-	if err := m.o.Store.PutMeta(metaLedger, text); err != nil {
+	if err := m.o.Store.PutMeta(allocationsKey, text); err != nil {
 		m.saved = []byte("unknown")
 		return err
 	}
@@ -143,13 +144,13 @@ func (m *Manager) save() error {
 	return nil
 }
 
-// Reconcile corrects the ledger with the runtime's initial pod list. No device is assigned before it.
+// Reconcile corrects the allocation state with the runtime's initial pod list. No device is assigned before it.
 func (m *Manager) Reconcile(pods map[types.UID]pod.Observation) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ledger.Reconcile(pods)
+	m.allocations.Reconcile(pods)
 	close(m.reconciled)
-	if len(m.ledger.Resources()) > 0 {
+	if len(m.allocations.Resources()) > 0 {
 		host.Notify(m.dirty)
 	}
 }
@@ -159,7 +160,7 @@ func (m *Manager) Retain(exists func(types.UID) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.creations, func(uid types.UID, c creations) bool { return c.running == 0 && !exists(uid) })
-	if m.ledger.Retain(exists) {
+	if m.allocations.Retain(exists) {
 		host.Notify(m.dirty)
 	}
 }
@@ -172,7 +173,7 @@ func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 	if c := m.creations[p.UID]; c.running > 0 || o.TakenAt.IsZero() || o.TakenAt.Before(c.finishedAt) {
 		return // the observation may lack a sandbox or container
 	}
-	if m.ledger.Observe(p, o, done) {
+	if m.allocations.Observe(p, o, done) {
 		host.Notify(m.dirty)
 	}
 }
@@ -181,7 +182,7 @@ func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 func (m *Manager) WithHealth(uid types.UID, status *corev1.PodStatus) *corev1.PodStatus {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	assignments := m.ledger.Assignments(uid)
+	assignments := m.allocations.Assignments(uid)
 	if len(assignments) == 0 || status == nil {
 		return status
 	}
@@ -205,7 +206,7 @@ func (m *Manager) health(a ledger.Assignment) corev1.ResourceStatus {
 	excess := len(a.IDs) - maxStatusDevices
 	for _, id := range a.IDs {
 		health := corev1.ResourceHealthStatusUnknown
-		if d, listed := m.ledger.Device(a.Resource, id); d.Healthy {
+		if d, listed := m.allocations.Device(a.Resource, id); d.Healthy {
 			health = corev1.ResourceHealthStatusHealthy
 		} else if listed {
 			health = corev1.ResourceHealthStatusUnhealthy

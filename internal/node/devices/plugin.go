@@ -56,7 +56,7 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 	old := m.plugins[p.name]
 	if m.stopped {
 		err = errors.New("the agent is stopping")
-	} else if err = m.ledger.Register(p.name); err == nil {
+	} else if err = m.allocations.Register(p.name); err == nil {
 		m.plugins[p.name] = p
 		m.watchers.Go(func() { m.watch(p) }) //nolint:contextcheck // the connection outlives the call
 	}
@@ -103,7 +103,7 @@ func (m *Manager) watch(p *plugin) {
 	current := m.plugins[p.name] == p && !m.stopped
 	if current {
 		delete(m.plugins, p.name)
-		m.ledger.Disconnect(p.name)
+		m.allocations.Disconnect(p.name)
 	}
 	m.mu.Unlock()
 	if current {
@@ -124,7 +124,7 @@ func (m *Manager) update(p *plugin, list []*pluginapi.Device) (err error) {
 	var failed []string
 	m.mu.Lock()
 	if m.plugins[p.name] == p {
-		failed, err = m.ledger.Update(p.name, devices)
+		failed, err = m.allocations.Update(p.name, devices)
 	}
 	m.mu.Unlock()
 	host.Notify(m.dirty)

@@ -13,14 +13,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// lister serves the pod-resources API. It reports no CPUs or memory, because nodelet pins neither.
-type lister struct {
+// podResourcesServer serves the pod-resources API. It reports no CPUs or memory, because nodelet pins neither.
+type podResourcesServer struct {
 	api.UnimplementedPodResourcesListerServer
 	m *Manager
 }
 
 // List implements api.PodResourcesListerServer.
-func (s lister) List(context.Context, *api.ListPodResourcesRequest) (*api.ListPodResourcesResponse, error) {
+func (s podResourcesServer) List(context.Context, *api.ListPodResourcesRequest) (*api.ListPodResourcesResponse, error) {
 	out := &api.ListPodResourcesResponse{}
 	for _, p := range s.m.o.Pods() {
 		out.PodResources = append(out.PodResources, s.resources(p))
@@ -29,7 +29,7 @@ func (s lister) List(context.Context, *api.ListPodResourcesRequest) (*api.ListPo
 }
 
 // Get implements api.PodResourcesListerServer.
-func (s lister) Get(_ context.Context, r *api.GetPodResourcesRequest) (*api.GetPodResourcesResponse, error) {
+func (s podResourcesServer) Get(_ context.Context, r *api.GetPodResourcesRequest) (*api.GetPodResourcesResponse, error) {
 	for _, p := range s.m.o.Pods() {
 		if p.Name == r.GetPodName() && p.Namespace == r.GetPodNamespace() {
 			return &api.GetPodResourcesResponse{PodResources: s.resources(p)}, nil
@@ -39,18 +39,20 @@ func (s lister) Get(_ context.Context, r *api.GetPodResourcesRequest) (*api.GetP
 }
 
 // GetAllocatableResources implements api.PodResourcesListerServer.
-func (s lister) GetAllocatableResources(context.Context, *api.AllocatableResourcesRequest) (*api.AllocatableResourcesResponse, error) {
+func (s podResourcesServer) GetAllocatableResources(
+	context.Context, *api.AllocatableResourcesRequest,
+) (*api.AllocatableResourcesResponse, error) {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	out := &api.AllocatableResourcesResponse{}
-	for _, name := range slices.Sorted(maps.Keys(s.m.ledger.Resources())) {
-		out.Devices = append(out.Devices, s.devices(name, s.m.ledger.Healthy(name))...)
+	for _, name := range slices.Sorted(maps.Keys(s.m.allocations.Resources())) {
+		out.Devices = append(out.Devices, s.devices(name, s.m.allocations.Healthy(name))...)
 	}
 	return out, nil
 }
 
 // resources omits regular init containers, whose devices pass to the containers after them.
-func (s lister) resources(p *corev1.Pod) *api.PodResources {
+func (s podResourcesServer) resources(p *corev1.Pod) *api.PodResources {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	out := &api.PodResources{Name: p.Name, Namespace: p.Namespace}
@@ -59,7 +61,7 @@ func (s lister) resources(p *corev1.Pod) *api.PodResources {
 			continue
 		}
 		container := &api.ContainerResources{Name: c.Name}
-		for _, a := range s.m.ledger.Assignments(p.UID) {
+		for _, a := range s.m.allocations.Assignments(p.UID) {
 			if a.Container == c.Name {
 				container.Devices = append(container.Devices, s.devices(a.Resource, a.IDs)...)
 			}
@@ -70,10 +72,10 @@ func (s lister) resources(p *corev1.Pod) *api.PodResources {
 }
 
 // devices returns an entry for each device, as the kubelet does. The caller holds mu.
-func (s lister) devices(name corev1.ResourceName, ids []string) (out []*api.ContainerDevices) {
+func (s podResourcesServer) devices(name corev1.ResourceName, ids []string) (out []*api.ContainerDevices) {
 	for _, id := range ids {
 		entry := &api.ContainerDevices{ResourceName: string(name), DeviceIds: []string{id}}
-		if d, _ := s.m.ledger.Device(name, id); len(d.NUMA) > 0 {
+		if d, _ := s.m.allocations.Device(name, id); len(d.NUMA) > 0 {
 			entry.Topology = &api.TopologyInfo{}
 			for _, node := range d.NUMA {
 				entry.Topology.Nodes = append(entry.Topology.Nodes, &api.NUMANode{ID: node})

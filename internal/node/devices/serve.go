@@ -59,7 +59,7 @@ func (m *Manager) serve(ctx context.Context) (stop func()) {
 		return func() {}
 	}
 	stopPlugins, err := serveIn(ctx, filepath.Join(m.o.Root, pluginsDir), registrationBurst, func(s *grpc.Server) {
-		pluginapi.RegisterRegistrationServer(s, registration{m: m})
+		pluginapi.RegisterRegistrationServer(s, registrationServer{m: m})
 	})
 	if err != nil {
 		m.o.Event(corev1.EventTypeWarning, "DevicePluginsUnavailable", "Device plug-ins cannot register until nodelet restarts: "+err.Error())
@@ -67,7 +67,7 @@ func (m *Manager) serve(ctx context.Context) (stop func()) {
 	}
 	m.serving = true
 	stopLister, err := serveIn(ctx, filepath.Join(m.o.Root, podResourcesDir), podResourcesBurst, func(s *grpc.Server) {
-		podresourcesapi.RegisterPodResourcesListerServer(s, lister{m: m})
+		podresourcesapi.RegisterPodResourcesListerServer(s, podResourcesServer{m: m})
 	})
 	if err != nil {
 		m.o.Event(corev1.EventTypeWarning, "PodResourcesUnavailable", "The pod-resources API is not served: "+err.Error())
@@ -172,14 +172,14 @@ func withAddress[T any](path string, use func(address string) (T, error)) (none 
 	return use(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
 }
 
-// registration serves plug-ins that register through kubelet.sock.
-type registration struct {
+// registrationServer serves plug-ins that register through kubelet.sock.
+type registrationServer struct {
 	pluginapi.UnimplementedRegistrationServer
 	m *Manager
 }
 
 // Register implements pluginapi.RegistrationServer.
-func (s registration) Register(ctx context.Context, r *pluginapi.RegisterRequest) (_ *pluginapi.Empty, err error) {
+func (s registrationServer) Register(ctx context.Context, r *pluginapi.RegisterRequest) (_ *pluginapi.Empty, err error) {
 	if filepath.IsLocal(r.GetEndpoint()) {
 		_, err = s.m.Connect(ctx, r.GetResourceName(), filepath.Join(s.m.o.Root, pluginsDir, r.GetEndpoint()), []string{r.GetVersion()})
 	} else {

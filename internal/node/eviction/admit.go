@@ -44,11 +44,11 @@ type Evicted struct {
 	At     pod.Timestamp
 }
 
-// NextToRestore selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited for hold,
-// the pressure that evicted it has cleared, and it would be admitted.
-func NextToRestore(waiting []Evicted, pressures []Pressure, now pod.Timestamp, hold time.Duration) (Evicted, bool) {
+// NextToRestore selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited
+// for minWait, the pressure that evicted it has cleared, and it would be admitted.
+func NextToRestore(waiting []Evicted, pressures []Pressure, now pod.Timestamp, minWait time.Duration) (Evicted, bool) {
 	eligible := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
-		if e.At.Age(now) < hold || RejectionMessage(pressures, e.Pod) != "" {
+		if e.At.Age(now) < minWait || RejectionMessage(pressures, e.Pod) != "" {
 			return true
 		}
 		return slices.ContainsFunc(pressures, func(p Pressure) bool { return e.Signal == "" || p.Condition == e.Signal.Condition() })

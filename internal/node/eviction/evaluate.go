@@ -47,41 +47,41 @@ type Result struct {
 	Pressures []Pressure
 }
 
-// Evaluate compares readings with thresholds. A condition stays active for the duration hold after a threshold was last
+// Evaluate compares readings with thresholds. A condition stays active for transitionPeriod after a threshold was last
 // met.
-func Evaluate(before History, thresholds []Threshold, readings Readings, now pod.Timestamp, hold time.Duration) Result {
-	v := Result{History: History{}}
-	why := map[corev1.NodeConditionType]string{}
+func Evaluate(before History, thresholds []Threshold, readings Readings, now pod.Timestamp, transitionPeriod time.Duration) Result {
+	result := Result{History: History{}}
+	messages := map[corev1.NodeConditionType]string{}
 	for _, t := range sorted(thresholds) {
 		old, known := before[t.id()]
 		r, measured := readings[t.Signal]
-		mark := old
+		state := old
 		if measured {
-			mark = t.mark(old, r, now)
+			state = t.nextState(old, r, now)
 		}
-		v.Changed = v.Changed || mark.On != old.On
+		result.Changed = result.Changed || state.On != old.On
 		switch {
-		case !mark.On && (!known || mark.Last.Since(now) >= hold):
-			v.Changed = v.Changed || known
-			continue // forgotten
-		case mark.On && measured && mark.Since.Since(now) >= t.Grace:
-			v.Met = append(v.Met, t)
+		case !state.On && (!known || state.Last.Since(now) >= transitionPeriod):
+			result.Changed = result.Changed || known
+			continue // the threshold needs no history entry
+		case state.On && measured && state.Since.Since(now) >= t.Grace:
+			result.Met = append(result.Met, t)
 		}
-		v.History[t.id()] = mark
-		if c := t.Signal.Condition(); why[c] == "" {
-			why[c] = mark.Text
-			if !mark.On {
-				why[c] += "; now recovered, waiting for the transition period"
+		result.History[t.id()] = state
+		if c := t.Signal.Condition(); messages[c] == "" {
+			messages[c] = state.Text
+			if !state.On {
+				messages[c] += "; now recovered, waiting for the transition period"
 			}
 		}
 	}
 	for id := range before { // detect thresholds that are no longer configured
-		if _, kept := v.History[id]; !kept {
-			v.Changed = true
+		if _, kept := result.History[id]; !kept {
+			result.Changed = true
 		}
 	}
-	v.Pressures = pressures(why)
-	return v
+	result.Pressures = pressures(messages)
+	return result
 }
 
 // MemoryCritical reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next round.
@@ -89,7 +89,7 @@ func MemoryCritical(before History, thresholds []Threshold, readings Readings) b
 	return slices.ContainsFunc(thresholds, func(t Threshold) bool {
 		r, measured := readings[t.Signal]
 		return t.Hard && measured && t.Signal.Condition() == corev1.NodeMemoryPressure && !before[t.id()].On &&
-			r.Available < t.Below.of(r.Capacity)
+			r.Available < t.Below.resolve(r.Capacity)
 	})
 }
 
@@ -105,21 +105,21 @@ func HasHeadroom(readings Readings) bool {
 }
 
 // pressures returns the conditions that have a message, in reporting order.
-func pressures(why map[corev1.NodeConditionType]string) []Pressure {
+func pressures(messages map[corev1.NodeConditionType]string) []Pressure {
 	var out []Pressure
 	for _, c := range []corev1.NodeConditionType{corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure} {
-		if text := why[c]; text != "" {
+		if text := messages[c]; text != "" {
 			out = append(out, Pressure{Condition: c, Message: text})
 		}
 	}
 	return out
 }
 
-// mark returns the threshold's state after a reading.
-func (t Threshold) mark(old ThresholdState, r Reading, now pod.Timestamp) ThresholdState {
-	goal := t.Below.of(r.Capacity)
+// nextState returns the threshold's state after a reading.
+func (t Threshold) nextState(old ThresholdState, r Reading, now pod.Timestamp) ThresholdState {
+	goal := t.Below.resolve(r.Capacity)
 	if old.On {
-		goal += t.Reclaim.of(r.Capacity)
+		goal += t.Reclaim.resolve(r.Capacity)
 	}
 	if r.Available >= goal {
 		if old.On {

@@ -25,11 +25,11 @@ func Message(t Threshold, r Reading, p Pod) string {
 	s, starved := t.Signal, t.Signal.Resource()
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s.",
-		starved, s.text(t.Below.of(r.Capacity)), s.text(r.Available))
-	if o, is := p.offends(starved); is {
+		starved, s.formatQuantity(t.Below.resolve(r.Capacity)), s.formatQuantity(r.Available))
+	if o, is := p.podOverRequest(starved); is {
 		fmt.Fprintf(&b, " Pod %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.requested, starved)
 	}
-	for _, o := range p.offenders(starved) {
+	for _, o := range p.containersOverRequest(starved) {
 		fmt.Fprintf(&b, " Container %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.requested, starved)
 	}
 	return b.String()
@@ -39,13 +39,13 @@ func Message(t Threshold, r Reading, p Pod) string {
 func Annotations(s Signal, p Pod) map[string]string {
 	starved := s.Resource()
 	var names, used []string
-	for _, o := range p.offenders(starved) {
+	for _, o := range p.containersOverRequest(starved) {
 		names, used = append(names, o.name), append(used, o.used)
 	}
 	out := map[string]string{
 		annotationStarved: starved, annotationContainers: strings.Join(names, ","), annotationContainersUsed: strings.Join(used, ","),
 	}
-	if o, is := p.offends(starved); is {
+	if o, is := p.podOverRequest(starved); is {
 		out[annotationPod], out[annotationPodUsed] = o.name, o.used
 	}
 	return out
@@ -58,19 +58,19 @@ func offenderOf(name string, used int64, requested resource.Quantity) (offender,
 	return offender{name, resource.NewQuantity(used, resource.BinarySI).String(), requested.String()}, used > requested.Value()
 }
 
-// offends reports whether a pod exceeds its pod-level memory request.
-func (p *Pod) offends(starved string) (offender, bool) {
+// podOverRequest reports whether a pod exceeds its pod-level memory request.
+func (p *Pod) podOverRequest(starved string) (offender, bool) {
 	if starved != string(corev1.ResourceMemory) || !resourcehelper.IsPodLevelResourcesSet(p.Pod) {
 		return offender{}, false
 	}
 	requested, has := p.Pod.Spec.Resources.Requests[corev1.ResourceMemory]
-	o, more := offenderOf(p.Pod.Name, p.MemoryBytes, requested)
-	return o, has && more
+	o, exceeds := offenderOf(p.Pod.Name, p.MemoryBytes, requested)
+	return o, has && exceeds
 }
 
-// offenders returns the containers that exceed their requests. Ephemeral containers cannot have requests and are
+// containersOverRequest returns the containers that exceed their requests. Ephemeral containers cannot have requests and are
 // skipped.
-func (p *Pod) offenders(starved string) []offender {
+func (p *Pod) containersOverRequest(starved string) []offender {
 	var out []offender
 	for i := range p.Containers {
 		c := &p.Containers[i]
@@ -87,7 +87,7 @@ func (p *Pod) offenders(starved string) []offender {
 		if spec == nil || kind == pod.KindEphemeral {
 			continue
 		}
-		if o, more := offenderOf(c.Name, used, spec.Resources.Requests[corev1.ResourceName(starved)]); more {
+		if o, exceeds := offenderOf(c.Name, used, spec.Resources.Requests[corev1.ResourceName(starved)]); exceeds {
 			out = append(out, o)
 		}
 	}

@@ -37,19 +37,19 @@ type Pod struct {
 	Files Usage
 }
 
-// diskUsage returns a pod's usage of a signal's file system. split means that imagefs is separate from nodefs.
-func (p *Pod) diskUsage(s Signal, split bool) Usage {
+// diskUsage returns a pod's usage of a signal's file system.
+func (p *Pod) diskUsage(s Signal, dedicatedImageFS bool) Usage {
 	var u Usage
-	images := s == ImageFS || s == ImageFSInodes
+	isImageFS := s == ImageFS || s == ImageFSInodes
 	for i := range p.Containers {
-		if images || !split {
+		if isImageFS || !dedicatedImageFS {
 			u.add(p.Containers[i].RootFS)
 		}
-		if !images || !split {
+		if !isImageFS || !dedicatedImageFS {
 			u.add(p.Containers[i].Logs)
 		}
 	}
-	if !images || !split {
+	if !isImageFS || !dedicatedImageFS {
 		u.add(p.Files)
 		for _, v := range p.Volumes {
 			u.add(v)
@@ -69,7 +69,7 @@ type rankKey struct {
 	amount   int64
 }
 
-func (p *Pod) rank(s Signal, split bool) rankKey {
+func (p *Pod) rank(s Signal, dedicatedImageFS bool) rankKey {
 	w := rankKey{priority: pod.Priority(p.Pod)}
 	switch s {
 	case Memory, AllocatableMemory:
@@ -78,27 +78,27 @@ func (p *Pod) rank(s Signal, split bool) rankKey {
 	case PIDs:
 		w.amount = p.Processes
 	case NodeFSInodes, ImageFSInodes: // inodes cannot be requested
-		w.amount = p.diskUsage(s, split).Inodes
+		w.amount = p.diskUsage(s, dedicatedImageFS).Inodes
 		w.exceeds = w.amount > 0
 	case NodeFS, ImageFS, EmptyDirLimit, PodLimit, ContainerLimit:
-		w.amount = p.diskUsage(s, split).Bytes - request(p.Pod, corev1.ResourceEphemeralStorage)
+		w.amount = p.diskUsage(s, dedicatedImageFS).Bytes - request(p.Pod, corev1.ResourceEphemeralStorage)
 		w.exceeds = w.amount > 0
 	}
 	return w
 }
 
 // Victim returns the pod to evict, which is never a critical pod.
-func Victim(s Signal, split bool, pods []Pod) (Pod, bool) {
+func Victim(s Signal, dedicatedImageFS bool, pods []Pod) (Pod, bool) {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p Pod) bool { return pod.Critical(p.Pod) })
 	if len(pods) == 0 {
 		return Pod{}, false
 	}
-	return slices.MinFunc(pods, func(a, b Pod) int { return compare(&a, &b, s, split) }), true
+	return slices.MinFunc(pods, func(a, b Pod) int { return compare(&a, &b, s, dedicatedImageFS) }), true
 }
 
 // compare sorts pods in eviction order.
-func compare(a, b *Pod, s Signal, split bool) int {
-	x, y := a.rank(s, split), b.rank(s, split)
+func compare(a, b *Pod, s Signal, dedicatedImageFS bool) int {
+	x, y := a.rank(s, dedicatedImageFS), b.rank(s, dedicatedImageFS)
 	if x.exceeds != y.exceeds {
 		if x.exceeds {
 			return -1

@@ -74,13 +74,13 @@ func (s Signal) Resource() string {
 // format formats a value for people.
 func (s Signal) format(n int64) string {
 	if r := s.Resource(); r == "inodes" || r == "pids" {
-		return s.text(n)
+		return s.formatQuantity(n)
 	}
 	return printable.Bytes(n)
 }
 
-// text formats a value as a Quantity, as in the kubelet's eviction message.
-func (s Signal) text(n int64) string {
+// formatQuantity formats a value as a Quantity, as in the kubelet's eviction message.
+func (s Signal) formatQuantity(n int64) string {
 	if r := s.Resource(); r == "inodes" || r == "pids" {
 		return resource.NewQuantity(n, resource.DecimalSI).String()
 	}
@@ -93,8 +93,8 @@ type Amount struct {
 	Percent  float64
 }
 
-// of resolves the amount for a capacity.
-func (a Amount) of(capacity int64) int64 {
+// resolve resolves the amount for a capacity.
+func (a Amount) resolve(capacity int64) int64 {
 	const all = 100
 	if a.Percent > 0 {
 		return int64(float64(capacity) * a.Percent / all)

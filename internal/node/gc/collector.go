@@ -58,8 +58,8 @@ func (c *Collector) Run(ctx context.Context) error {
 	}
 }
 
-// periodicRound is Round without the listing, unless there are containers or sandboxes to remove. The PLEG's relist keeps
-// the reports current even if events are lost.
+// periodicRound collects garbage, but lists the runtime only if the workers' reports show containers or sandboxes to
+// remove. The PLEG's relist keeps the reports current even if events are lost.
 func (c *Collector) periodicRound(ctx context.Context) error {
 	if c.Reports == nil {
 		return c.Round(ctx)

@@ -25,12 +25,12 @@ const CNIDir = "/var/lib/cni"
 
 // The layout of CNIDir: results/NETWORK-SANDBOX-INTERFACE and networks/NETWORK/ADDRESS.
 const (
-	cniResults  = "results"
-	cniNetworks = "networks"
-	cniLock     = "lock" // of a network's addresses
-	ownerSize   = 256    // enough for the sandbox ID in an address file
-	lockTries   = 100    // for the two seconds that a plugin may hold it
-	lockPause   = 20 * time.Millisecond
+	cniResults        = "results"
+	cniNetworks       = "networks"
+	cniLock           = "lock" // of a network's addresses
+	maxSandboxIDBytes = 256    // enough for the sandbox ID in an address file
+	lockTries         = 100    // for the two seconds that a plugin may hold it
+	lockPause         = 20 * time.Millisecond
 )
 
 // NetworkState is the CNI state on disk, which survives a reboot. A power failure can leave its files empty, which
@@ -69,16 +69,16 @@ func (n NetworkState) Clear() (removed, empty int, err error) {
 	if err != nil {
 		return 0, 0, fmt.Errorf("cannot list the CNI state of an earlier boot: %w", err)
 	}
-	ours := map[string]bool{}
+	runtimeNetworks := map[string]bool{}
 	for _, name := range n.Networks {
-		ours[name] = true
+		runtimeNetworks[name] = true
 	}
 	for _, f := range files {
-		ours[f.network] = ours[f.network] || n.Live[f.sandbox] || n.Dead[f.sandbox]
+		runtimeNetworks[f.network] = runtimeNetworks[f.network] || n.Live[f.sandbox] || n.Dead[f.sandbox]
 	}
 	var failed []error
 	for _, f := range files {
-		if !ours[f.network] || !n.isStale(f) {
+		if !runtimeNetworks[f.network] || !n.isStale(f) {
 			continue
 		}
 		gone, err := n.remove(f)
@@ -97,7 +97,7 @@ func (n NetworkState) Clear() (removed, empty int, err error) {
 type networkFile struct {
 	path, network string
 	sandbox       string // empty if the file is empty
-	address       bool   // an address reservation
+	isReservation bool   // an address reservation
 	damaged       bool   // a cached result that is not JSON
 	size          int64
 	modified      time.Time
@@ -159,12 +159,12 @@ func readNetworkFile(path string) (f networkFile, ok bool, err error) {
 	if _, err := netip.ParseAddr(name); err != nil {
 		return f, false, nil //nolint:nilerr // the lock file or last_reserved_ip
 	}
-	f.network, f.address = filepath.Base(dir), true
+	f.network, f.isReservation = filepath.Base(dir), true
 	file, err := os.Open(path)
 	if err != nil {
 		return f, false, err
 	}
-	text, err := io.ReadAll(io.LimitReader(file, ownerSize))
+	text, err := io.ReadAll(io.LimitReader(file, maxSandboxIDBytes))
 	owner, _, _ := strings.Cut(string(text), "\n")
 	f.sandbox = strings.TrimSpace(owner)
 	return f, true, errors.Join(err, file.Close())
@@ -173,14 +173,14 @@ func readNetworkFile(path string) (f networkFile, ok bool, err error) {
 // remove reports whether it removed a file. A reservation is rechecked under the plugin's lock, because the address may
 // have been reassigned.
 func (n NetworkState) remove(f networkFile) (bool, error) {
-	if f.address {
+	if f.isReservation {
 		unlock, err := lockNetwork(filepath.Dir(f.path))
 		if err != nil {
 			return false, err
 		}
 		defer unlock()
-		now, ok, err := readNetworkFile(f.path)
-		if err != nil || !ok || !n.isStale(now) {
+		current, ok, err := readNetworkFile(f.path)
+		if err != nil || !ok || !n.isStale(current) {
 			return false, ignoreMissing(err)
 		}
 	}

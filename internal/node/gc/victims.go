@@ -22,23 +22,23 @@ type Choice struct {
 
 // Victims selects dead containers and sandboxes. It keeps anything that may run or start, and the newest instance and
 // sandbox, which the pod status needs. Pods without a worker are skipped, because orphans must be terminated first.
-// Pods for which the optional ended returns true keep no dead instances.
-func Victims(pods map[types.UID]pod.Observation, hasWorker, ended func(types.UID) bool) Choice {
+// Pods for which the optional isCompleted returns true keep no dead instances.
+func Victims(pods map[types.UID]pod.Observation, hasWorker, isCompleted func(types.UID) bool) Choice {
 	var c Choice
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
 		if !hasWorker(uid) {
 			continue
 		}
 		keep := keepDead
-		if ended != nil && ended(uid) {
+		if isCompleted != nil && isCompleted(uid) {
 			keep = 0
 		}
-		c.pod(pods[uid], keep)
+		c.addPod(pods[uid], keep)
 	}
 	return c
 }
 
-func (c *Choice) pod(o pod.Observation, keep int) {
+func (c *Choice) addPod(o pod.Observation, keep int) {
 	dead := map[string]int{}
 	newest := map[string]bool{}
 	used := map[string]bool{} // sandboxes that have containers

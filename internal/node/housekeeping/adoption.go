@@ -11,28 +11,28 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// adoptionWait is how long callers wait for an inventory that makes no progress, so that a pod whose inspection hangs
-// blocks no other (INV-23).
+// adoptionWait is how long callers wait for an initial pod listing that makes no progress, so that a pod whose status
+// query hangs blocks no other (INV-23).
 const adoptionWait = time.Second
 
-// Adoption shares the first inventory with the pod workers and the PLEG, so that each pod is inspected once at startup.
-// It is safe for concurrent use.
+// Adoption shares the initial listing of the runtime's pods with the pod workers and the PLEG, so that each pod's
+// status is queried once at startup. It is safe for concurrent use.
 type Adoption struct {
 	// pending is nil once any call of Wait has returned. Until then no worker has acted and the PLEG has reported
-	// nothing, so the inventory is newer than every action and event (INV-13).
-	pending atomic.Pointer[sharedInventory]
-	steps   atomic.Int64 // finished runtime operations
+	// nothing, so the listing is newer than every action and event (INV-13).
+	pending        atomic.Pointer[sharedListing]
+	completedCalls atomic.Int64 // finished runtime operations
 }
 
-type sharedInventory struct {
+type sharedListing struct {
 	done chan struct{}
 	pods map[types.UID]pod.Observation
 }
 
-// NewAdoption returns an Adoption whose inventory has yet to finish.
+// NewAdoption returns an Adoption whose listing has yet to finish.
 func NewAdoption() *Adoption {
 	a := &Adoption{}
-	a.pending.Store(&sharedInventory{done: make(chan struct{})})
+	a.pending.Store(&sharedListing{done: make(chan struct{})})
 	return a
 }
 
@@ -44,15 +44,15 @@ func (a *Adoption) publish(pods map[types.UID]pod.Observation) {
 	}
 }
 
-// Wait returns the read-only statuses, or nil if the inventory fails, stalls or finished before the call. The caller must
+// Wait returns the read-only statuses, or nil if the listing fails, stalls or finished before the call. The caller must
 // inspect a pod whose TakenAt is zero.
 func (a *Adoption) Wait(ctx context.Context) map[types.UID]pod.Observation {
 	s := a.pending.Load()
 	if s == nil {
 		return nil
 	}
-	for seen := int64(-1); seen != a.steps.Load() && ctx.Err() == nil; {
-		seen = a.steps.Load()
+	for seen := int64(-1); seen != a.completedCalls.Load() && ctx.Err() == nil; {
+		seen = a.completedCalls.Load()
 		select {
 		case <-s.done:
 			return s.pods

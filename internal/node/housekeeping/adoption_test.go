@@ -20,7 +20,7 @@ func TestAdoption(t *testing.T) {
 			a.publish(pods)
 		}
 		running := NewAdoption()
-		running.steps.Add(1)
+		running.completedCalls.Add(1)
 		go publishLater(running)
 		require.Equal(t, pods, running.Wait(t.Context()), "a worker may start after the inventory")
 		require.Nil(t, running.Wait(t.Context()))

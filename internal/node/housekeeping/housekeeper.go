@@ -26,9 +26,9 @@ import (
 const (
 	// Period is the time between two rounds.
 	Period = 10 * time.Second
-	// sweepTime limits the removal of pod leftovers in one round, and separately that of claims. There may be very
+	// sweepTimeout limits the removal of pod leftovers in one round, and separately that of claims. There may be very
 	// many files; the next round continues.
-	sweepTime = 300 * time.Millisecond
+	sweepTimeout = 300 * time.Millisecond
 	// cgroupSweepPeriod is the interval of scans for orphaned cgroups. They remain only after an agent crash, and a
 	// scan reads every directory of every hierarchy.
 	cgroupSweepPeriod = time.Minute
@@ -56,25 +56,26 @@ type KnownPods interface {
 	PodUIDs() iter.Seq[types.UID]
 }
 
-// Housekeeper removes leftovers. Inventory and ReleaseNetworks have their own goroutines; the rest runs on the sync loop.
+// Housekeeper cleans up after deleted pods. ListRuntimePods and ReleaseNetworks have their own goroutines; the rest
+// runs on the sync loop.
 type Housekeeper struct {
 	Options
-	began time.Time
-	ready readiness
-	// stuck holds the last error for each orphaned pod directory that cannot be removed.
-	stuck map[types.UID]string
-	// swept is the time of the last cgroup scan.
-	swept time.Time
-	// unreleased passes the sandboxes of earlier boots from Inventory to ReleaseNetworks.
-	unreleased chan []string
+	startedAt time.Time
+	ready     readiness
+	// teardownErrors holds the last error for each orphaned pod directory that cannot be removed.
+	teardownErrors map[types.UID]string
+	// lastCgroupSweep is the time of the last cgroup scan.
+	lastCgroupSweep time.Time
+	// staleSandboxes passes the sandboxes of earlier boots from ListRuntimePods to ReleaseNetworks.
+	staleSandboxes chan []string
 }
 
 // New returns a Housekeeper.
 func New(o Options) *Housekeeper {
-	return &Housekeeper{Options: o, began: time.Now(), unreleased: make(chan []string, 1)}
+	return &Housekeeper{Options: o, startedAt: time.Now(), staleSandboxes: make(chan []string, 1)}
 }
 
-// Round runs one cleanup. Orphans can be identified only after all sources have delivered and the runtime was listed.
+// Round runs one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
 func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	h.recordReadiness(time.Now())
 	h.Logs.RetryRemovals()
@@ -87,9 +88,9 @@ func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	}
 	h.Runtime.KillOrphanedShims()
 	h.sweepCgroups(ctx, m)
-	bound, done := context.WithTimeout(ctx, sweepTime)
-	defer done()
-	h.removeLeftovers(bound, m)
+	sweepCtx, cancel := context.WithTimeout(ctx, sweepTimeout)
+	defer cancel()
+	h.removeLeftovers(sweepCtx, m)
 }
 
 // readiness is the node readiness last recorded in an event.
@@ -106,7 +107,7 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 	err := h.PLEG.Check(now)
 	switch {
 	case err != nil && h.ready != readinessNo:
-		if h.ready == readinessUnknown && now.Sub(h.began) < Period {
+		if h.ready == readinessUnknown && now.Sub(h.startedAt) < Period {
 			return // allow time for the first relist
 		}
 		h.ready = readinessNo
@@ -119,10 +120,10 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 }
 
 func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
-	if time.Since(h.swept) < cgroupSweepPeriod {
+	if time.Since(h.lastCgroupSweep) < cgroupSweepPeriod {
 		return
 	}
-	h.swept = time.Now()
+	h.lastCgroupSweep = time.Now()
 	if err := h.Cgroups.Sweep(ctx, m.PodUIDs()); err != nil {
 		h.Events.Node(corev1.EventTypeWarning, "FailedToRemoveCgroup", err.Error())
 	}
@@ -130,13 +131,13 @@ func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
 
 // removeLeftovers removes the files of unknown pods until ctx is done.
 func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
-	left, err := h.Volumes.Leftovers()
+	uids, err := h.Volumes.Leftovers()
 	if err != nil {
 		klog.V(2).InfoS("Cannot look for directories of vanished pods", "err", err)
 		return
 	}
-	stuck := map[types.UID]string{}
-	for _, uid := range left {
+	teardownErrors := map[types.UID]string{}
+	for _, uid := range uids {
 		if ctx.Err() != nil {
 			return
 		}
@@ -150,15 +151,15 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 			continue
 		}
 		if err := h.tearDown(ctx, uid); errors.Is(err, volumes.ErrPending) {
-			stuck[uid] = h.stuck[uid]
+			teardownErrors[uid] = h.teardownErrors[uid]
 		} else if err != nil && ctx.Err() == nil {
-			stuck[uid] = err.Error()
-			if h.stuck[uid] != stuck[uid] { // do not repeat an unchanged error
-				h.Events.Node(corev1.EventTypeWarning, "FailedUnMount", stuck[uid])
+			teardownErrors[uid] = err.Error()
+			if h.teardownErrors[uid] != teardownErrors[uid] { // do not repeat an unchanged error
+				h.Events.Node(corev1.EventTypeWarning, "FailedUnMount", teardownErrors[uid])
 			}
 		}
 	}
-	h.stuck = stuck
+	h.teardownErrors = teardownErrors
 }
 
 // tornDown reports whether the worker of a cluster's pod has finished with its volumes. After a crash, the record of a
@@ -176,14 +177,14 @@ func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
 	if err := h.Cgroups.Remove(ctx, uid); err != nil {
 		return err
 	}
-	now, cancel := context.WithCancel(ctx)
+	canceledCtx, cancel := context.WithCancel(ctx)
 	cancel()
-	return h.Volumes.TearDown(now, uid)
+	return h.Volumes.TearDown(canceledCtx, uid)
 }
 
 // SweepClaims erases the data of explicitly deleted claims for a short time; the next round continues.
 func (h *Housekeeper) SweepClaims(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, sweepTime)
+	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
 	if err := h.Volumes.Claims.Sweep(ctx); err != nil {
 		h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
@@ -197,9 +198,9 @@ type Processes interface {
 }
 
 // TearDown removes the volumes of a pod only after all processes that could use them have exited (INV-15).
-func TearDown(ctx context.Context, left Processes, of *volumes.Manager, uid types.UID) error {
-	if err := left.Remove(ctx, uid); err != nil {
+func TearDown(ctx context.Context, processes Processes, volumeManager *volumes.Manager, uid types.UID) error {
+	if err := processes.Remove(ctx, uid); err != nil {
 		return err
 	}
-	return of.TearDown(ctx, uid)
+	return volumeManager.TearDown(ctx, uid)
 }

@@ -26,13 +26,13 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-type removedGroups struct{ err error }
+type fakeCgroupRemover struct{ err error }
 
-func (g *removedGroups) Remove(context.Context, types.UID) error { return g.err }
+func (g *fakeCgroupRemover) Remove(context.Context, types.UID) error { return g.err }
 
 // TestTearDownAfterProcesses checks INV-15: volumes are kept while the pod has unkillable processes.
 func TestTearDownAfterProcesses(t *testing.T) {
-	groups := &removedGroups{errors.New("processes in it do not die")}
+	groups := &fakeCgroupRemover{errors.New("processes in it do not die")}
 	v := volumes.New(volumes.Options{Root: t.TempDir()})
 	require.NoError(t, os.MkdirAll(v.PodDir("a"), 0o700))
 	require.ErrorIs(t, TearDown(t.Context(), groups, v, "a"), groups.err)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// metaReleased holds the ID of the boot in which all networks of earlier boots were released.
-	metaReleased = "networksReleased"
+	// networksReleasedKey holds the ID of the boot in which all networks of earlier boots were released.
+	networksReleasedKey = "networksReleased"
 	// releaseRetryMax caps the back-off after failures.
 	releaseRetryMax = 10 * time.Minute
 )
@@ -42,20 +42,20 @@ func (h *Housekeeper) clearNetworks(status runtime.Status, listing runtime.Listi
 			sandboxes = append(sandboxes, id)
 		}
 	}
-	if boot, _ := h.Store.Meta(metaReleased); len(sandboxes) == 0 || string(boot) == h.Now().BootID {
+	if boot, _ := h.Store.Meta(networksReleasedKey); len(sandboxes) == 0 || string(boot) == h.Now().BootID {
 		return
 	}
 	select {
-	case h.unreleased <- sandboxes:
+	case h.staleSandboxes <- sandboxes:
 	default:
 	}
 }
 
-// release stops sandboxes of earlier boots, so that the runtime runs CNI DEL. It returns those that
+// stopSandboxes stops sandboxes of earlier boots, so that the runtime runs CNI DEL. It returns those that
 // failed, and the first error.
-func (h *Housekeeper) release(ctx context.Context, sandboxes []string) ([]string, error) {
+func (h *Housekeeper) stopSandboxes(ctx context.Context, sandboxes []string) ([]string, error) {
 	var all errgroup.Group
-	all.SetLimit(inventoryInspections)
+	all.SetLimit(maxConcurrentRuntimeCalls)
 	failed := make([]string, len(sandboxes))
 	for i, id := range sandboxes {
 		all.Go(func() error {
@@ -69,7 +69,7 @@ func (h *Housekeeper) release(ctx context.Context, sandboxes []string) ([]string
 	if err := all.Wait(); err != nil {
 		return slices.DeleteFunc(failed, func(id string) bool { return id == "" }), err
 	}
-	if err := h.Store.Async().PutMeta(metaReleased, []byte(h.Now().BootID)); err != nil {
+	if err := h.Store.Async().PutMeta(networksReleasedKey, []byte(h.Now().BootID)); err != nil {
 		klog.ErrorS(err, "Cannot store that the networks of earlier boots are released")
 	}
 	return nil, nil
@@ -78,17 +78,17 @@ func (h *Housekeeper) release(ctx context.Context, sandboxes []string) ([]string
 // ReleaseNetworks frees the addresses of earlier boots. Pods do not wait for it: a plugin may fail
 // forever, or depend on a pod.
 func (h *Housekeeper) ReleaseNetworks(ctx context.Context) {
-	var left []string
+	var remaining []string
 	select {
 	case <-ctx.Done():
-	case left = <-h.unreleased:
+	case remaining = <-h.staleSandboxes:
 	}
-	for attempt, wait := 1, time.Duration(0); len(left) > 0 && host.Sleep(ctx, wait); attempt++ {
+	for attempt, wait := 1, time.Duration(0); len(remaining) > 0 && host.Sleep(ctx, wait); attempt++ {
 		wait = backoff.Delay(attempt, time.Second, releaseRetryMax)
 		var err error
-		if left, err = h.release(ctx, left); err != nil && attempt > 1 && ctx.Err() == nil {
+		if remaining, err = h.stopSandboxes(ctx, remaining); err != nil && attempt > 1 && ctx.Err() == nil {
 			h.Events.Node(corev1.EventTypeWarning, "NetworkReleaseFailed",
-				fmt.Sprintf("Sandboxes from before the reboot may still hold addresses (%d left, retrying): %v", len(left), err))
+				fmt.Sprintf("Sandboxes from before the reboot may still hold addresses (%d left, retrying): %v", len(remaining), err))
 		}
 	}
 }

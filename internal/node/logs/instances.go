@@ -49,14 +49,14 @@ func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint3
 	return 0, false
 }
 
-// instanceOf returns the attempt that a log request refers to.
-func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (uint32, error) {
+// requestedAttempt returns the attempt that a log request refers to.
+func requestedAttempt(r podsync.Report, name string, previous bool, logs []uint32) (uint32, error) {
 	key := pod.KeyOf(r.Pod)
 	st := statusOf(r, name)
 	newest, ran := newestInstance(r, name, logs)
 	if !previous {
 		if !ran {
-			return 0, waitingToStart(r, name)
+			return 0, waitingToStartError(r, name)
 		}
 		return newest, nil
 	}
@@ -76,8 +76,8 @@ func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (ui
 	return slices.Max(older), nil
 }
 
-// waitingToStart is the error about a container that has not run.
-func waitingToStart(r podsync.Report, name string) error {
+// waitingToStartError is the error about a container that has not run.
+func waitingToStartError(r podsync.Report, name string) error {
 	reason := ""
 	switch w := statusOf(r, name).State.Waiting; {
 	case w != nil:

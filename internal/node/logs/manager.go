@@ -41,8 +41,8 @@ type Manager struct {
 }
 
 // New returns a Manager for the logs in dir. poll replaces inotify with polling, for tests in virtual time.
-func New(dir string, pods *cache.Cache, messages *volumes.Manager, poll bool) *Manager {
-	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, pendingRemoval: map[types.UID]types.NamespacedName{}}
+func New(dir string, pods *cache.Cache, volumeManager *volumes.Manager, poll bool) *Manager {
+	m := &Manager{dir: dir, pods: pods, volumes: volumeManager, watch: host.WatchDir, pendingRemoval: map[types.UID]types.NamespacedName{}}
 	if poll {
 		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }
 	}
@@ -97,7 +97,8 @@ func containerNames(spec *corev1.PodSpec) []string {
 // TerminationMessage returns a container's termination message file or, with FallbackToLogsOnError, its log tail.
 func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	message := m.volumes.TerminationMessage(p.UID, c.Name, c.Attempt)
-	// An instance that never ran has no log, and the runtime provides its message.
+	// LogTells is set by the FallbackToLogsOnError policy. An instance that never ran has no log, and the runtime
+	// provides its message.
 	if message != "" || !c.LogTells || c.ExitCode == 0 || c.StartedAt.IsZero() {
 		return message
 	}

@@ -36,8 +36,8 @@ type Rotator struct {
 type logState struct {
 	// cleanedUp means that cleanup has succeeded since the agent started.
 	cleanedUp bool
-	// absent means that reopening created no file. Some runtimes log elsewhere, so it is not retried.
-	absent bool
+	// noLogFile means that reopening created no file. Some runtimes log elsewhere, so it is not retried.
+	noLogFile bool
 	// failures counts consecutive rotation failures.
 	failures int
 }
@@ -99,15 +99,15 @@ func (r *Rotator) checkAll(ctx context.Context, cfg *config.Configuration) {
 
 // check rotates a log if needed. The first check also finishes any rotation that a previous agent interrupted.
 func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy, st logState) logState {
-	if st.absent && fileMissing(l.path) {
+	if st.noLogFile && fileMissing(l.path) {
 		return st
 	}
 	rotator := logfile.Rotator{
 		Policy: policy, Now: time.Now(),
 		Reopen: func(ctx context.Context) error { return r.reopen(ctx, l.container.ID) },
 	}
-	acted, err := rotator.Check(ctx, l.path)
-	if err == nil && acted {
+	rotated, err := rotator.Check(ctx, l.path)
+	if err == nil && rotated {
 		klog.V(2).InfoS("The log of a container was rotated", "pod", klog.KObj(l.pod), "container", l.container.Name, "path", l.path)
 	}
 	if err == nil && !st.cleanedUp {
@@ -116,7 +116,7 @@ func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy
 	if err != nil {
 		return r.recordFailure(ctx, l, st, err)
 	}
-	return logState{cleanedUp: true, absent: acted && fileMissing(l.path)}
+	return logState{cleanedUp: true, noLogFile: rotated && fileMissing(l.path)}
 }
 
 // recordFailure records an event for a repeated failure.

@@ -35,7 +35,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 		return nil, err
 	}
 	logs := index.Attempts()
-	attempt, err := instanceOf(r, q.Container, q.Options.Previous, logs)
+	attempt, err := requestedAttempt(r, q.Container, q.Options.Previous, logs)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (m *Manager) podOf(namespace, name, container string) (podsync.Report, erro
 		return r, agentapi.NewStatusError(http.StatusNotFound, "container %q not found in pod %q", container, name)
 	}
 	if !started {
-		return r, waitingToStart(r, container)
+		return r, waitingToStartError(r, container)
 	}
 	return r, nil
 }

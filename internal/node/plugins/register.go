@@ -26,9 +26,9 @@ const (
 	callTimeout    = 10 * time.Second
 	handlerTimeout = 2 * time.Minute
 	maxReplyBytes  = 16 << 10
-	// The delay between attempts doubles from firstRetry to lastRetry.
-	firstRetry = 100 * time.Millisecond
-	lastRetry  = 2 * time.Minute
+	// The delay between attempts doubles from initialRetryDelay to maxRetryDelay.
+	initialRetryDelay = 100 * time.Millisecond
+	maxRetryDelay     = 2 * time.Minute
 )
 
 // errNotListening is the state of a stale socket, and briefly of a new one.
@@ -46,11 +46,11 @@ func (w Watcher) serve(ctx context.Context, path string) {
 			klog.V(2).InfoS("Skipping a plug-in socket", "socket", path, "err", err)
 		case err != nil:
 			report(fmt.Errorf("cannot register the plug-in at %s: %w", path, err))
-		case time.Since(began) > lastRetry:
+		case time.Since(began) > maxRetryDelay:
 			attempt = 1
 			report(nil)
 		}
-		if !host.Sleep(ctx, backoff.Delay(attempt, firstRetry, lastRetry)) {
+		if !host.Sleep(ctx, backoff.Delay(attempt, initialRetryDelay, maxRetryDelay)) {
 			return
 		}
 	}
@@ -65,8 +65,8 @@ func (w Watcher) session(ctx context.Context, path string) error {
 	}
 	defer func() { _ = conn.Close() }() // nothing is in flight
 	client := registerapi.NewRegistrationClient(conn)
-	bound, cancel := context.WithTimeout(ctx, callTimeout)
-	info, err := client.GetInfo(bound, &registerapi.InfoRequest{})
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	info, err := client.GetInfo(callCtx, &registerapi.InfoRequest{})
 	cancel()
 	if status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), "connection refused") {
 		return errNotListening
@@ -81,8 +81,8 @@ func (w Watcher) session(ctx context.Context, path string) error {
 	} else {
 		result.Error = err.Error()
 	}
-	bound, cancel = context.WithTimeout(ctx, callTimeout)
-	_, notifyErr := client.NotifyRegistrationStatus(bound, result)
+	callCtx, cancel = context.WithTimeout(ctx, callTimeout)
+	_, notifyErr := client.NotifyRegistrationStatus(callCtx, result)
 	cancel()
 	if err != nil { // node-driver-registrar exits on a refusal without replying
 		return err

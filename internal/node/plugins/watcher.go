@@ -61,7 +61,7 @@ type socket struct {
 func (w Watcher) Run(ctx context.Context) {
 	var serving sync.WaitGroup
 	defer serving.Wait()
-	var dir directory
+	var dir dirWatcher
 	defer dir.close()
 	sockets, report := map[string]*socket{}, host.OnNewError(w.Failed)
 	for removal := false; ctx.Err() == nil; {
@@ -109,11 +109,11 @@ func (w Watcher) start(ctx context.Context, serving *sync.WaitGroup, path string
 	return &socket{file: file, stop: stop, done: done}
 }
 
-// directory watches a tree with one inotify instance.
-type directory struct{ notify *fsnotify.Watcher }
+// dirWatcher watches a tree with one inotify instance.
+type dirWatcher struct{ notify *fsnotify.Watcher }
 
 // scan watches all directories and returns the sockets in them. With an error, it still returns those that it found.
-func (d *directory) scan(root string) (map[string]fs.FileInfo, error) {
+func (d *dirWatcher) scan(root string) (map[string]fs.FileInfo, error) {
 	failure := os.MkdirAll(root, 0o750)
 	if d.notify == nil && failure == nil {
 		d.notify, failure = fsnotify.NewWatcher()
@@ -148,15 +148,15 @@ func (d *directory) scan(root string) (map[string]fs.FileInfo, error) {
 }
 
 // wait returns when the next scan is due, and reports whether a file was removed.
-func (d *directory) wait(ctx context.Context, rescan bool) (removal bool) {
+func (d *dirWatcher) wait(ctx context.Context, rescan bool) (removal bool) {
 	var retry <-chan time.Time
 	if rescan {
 		retry = time.After(rescanAfter)
 	}
 	var events <-chan fsnotify.Event
-	var lost <-chan error
+	var watchErrors <-chan error
 	if d.notify != nil {
-		events, lost = d.notify.Events, d.notify.Errors
+		events, watchErrors = d.notify.Events, d.notify.Errors
 	}
 	for {
 		select {
@@ -165,7 +165,7 @@ func (d *directory) wait(ctx context.Context, rescan bool) (removal bool) {
 				continue
 			}
 			removal = e.Has(fsnotify.Remove)
-		case err := <-lost:
+		case err := <-watchErrors:
 			klog.V(2).InfoS("Lost events of the plug-in directory; scanning it again", "err", err)
 		case <-retry:
 		case <-ctx.Done():
@@ -174,7 +174,7 @@ func (d *directory) wait(ctx context.Context, rescan bool) (removal bool) {
 	}
 }
 
-func (d *directory) close() {
+func (d *dirWatcher) close() {
 	if d.notify != nil {
 		_ = d.notify.Close() // the watcher is stopping
 	}

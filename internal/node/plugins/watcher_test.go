@@ -41,7 +41,7 @@ func (p *plugin) NotifyRegistrationStatus(
 	return &registerapi.RegistrationStatusResponse{}, nil
 }
 
-type rig struct {
+type fixture struct {
 	t        *testing.T
 	dir      string
 	calls    chan string
@@ -49,15 +49,15 @@ type rig struct {
 	refusals atomic.Int32
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "p") //nolint:usetesting // a socket's path has at most 107 bytes
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	return &rig{t: t, dir: filepath.Join(dir, RegistryDir), calls: make(chan string, 100), failures: make(chan error, 100)}
+	return &fixture{t: t, dir: filepath.Join(dir, RegistryDir), calls: make(chan string, 100), failures: make(chan error, 100)}
 }
 
-func (r *rig) watch() {
+func (r *fixture) watch() {
 	handler := func(ctx context.Context, p Plugin) (func(), error) {
 		if p.Name == "slow" {
 			<-ctx.Done()
@@ -75,7 +75,7 @@ func (r *rig) watch() {
 	r.t.Cleanup(running.Wait)
 }
 
-func (r *rig) plug(name string, info *registerapi.PluginInfo) *plugin {
+func (r *fixture) startPlugin(name string, info *registerapi.PluginInfo) *plugin {
 	path := filepath.Join(r.dir, name)
 	require.NoError(r.t, os.MkdirAll(filepath.Dir(path), 0o700))
 	_ = os.Remove(path)
@@ -107,17 +107,17 @@ func next[T any](t *testing.T, c <-chan T) T {
 }
 
 func TestRegistersExistingAndLaterSockets(t *testing.T) {
-	r := newRig(t)
-	r.plug("stale.sock", driver("stale")).kill()
-	r.plug(".hidden.sock", driver("hidden"))
-	r.plug("hung.sock", nil)
-	r.plug("slow.sock", driver("slow"))
-	a := r.plug("a.sock", driver("a"))
+	r := newFixture(t)
+	r.startPlugin("stale.sock", driver("stale")).kill()
+	r.startPlugin(".hidden.sock", driver("hidden"))
+	r.startPlugin("hung.sock", nil)
+	r.startPlugin("slow.sock", driver("slow"))
+	a := r.startPlugin("a.sock", driver("a"))
 	r.watch()
 	require.Equal(t, "+a a.sock", next(t, r.calls))
 	require.True(t, next(t, a.results).GetPluginRegistered())
 
-	r.plug("x/y/b.sock", &registerapi.PluginInfo{Type: registerapi.CSIPlugin, Name: "b", Endpoint: "unix:///driver/csi.sock"})
+	r.startPlugin("x/y/b.sock", &registerapi.PluginInfo{Type: registerapi.CSIPlugin, Name: "b", Endpoint: "unix:///driver/csi.sock"})
 	require.Equal(t, "+b csi.sock", next(t, r.calls))
 	require.NoError(t, os.RemoveAll(filepath.Join(r.dir, "x")))
 	require.Equal(t, "-b", next(t, r.calls))
@@ -125,10 +125,10 @@ func TestRegistersExistingAndLaterSockets(t *testing.T) {
 }
 
 func TestFollowsReplacedAndKilledPlugins(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.watch()
 	for _, killed := range []bool{false, true, false} {
-		p := r.plug("a.sock", driver("a"))
+		p := r.startPlugin("a.sock", driver("a"))
 		for call := ""; call != "+a a.sock"; {
 			call = next(t, r.calls)
 		}
@@ -138,27 +138,27 @@ func TestFollowsReplacedAndKilledPlugins(t *testing.T) {
 			require.Equal(t, "-a", next(t, r.calls))
 		}
 	}
-	r.plug("a.sock", driver("b"))
+	r.startPlugin("a.sock", driver("b"))
 	require.Equal(t, "-a", next(t, r.calls))
 	require.Equal(t, "+b a.sock", next(t, r.calls))
 }
 
 func TestWatchesRecreatedDirectory(t *testing.T) {
-	r := newRig(t)
-	r.plug("a.sock", driver("a"))
+	r := newFixture(t)
+	r.startPlugin("a.sock", driver("a"))
 	r.watch()
 	next(t, r.calls)
 	require.NoError(t, os.Remove(filepath.Join(r.dir, "a.sock")))
 	require.Equal(t, "-a", next(t, r.calls))
 	require.NoError(t, os.Remove(r.dir)) // the bound socket suppresses the inotify event
-	r.plug("b.sock", driver("b"))
+	r.startPlugin("b.sock", driver("b"))
 	require.Equal(t, "+b b.sock", next(t, r.calls))
 }
 
 func TestRetriesRefusalAndReportsItOnce(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.refusals.Store(2)
-	p := r.plug("a.sock", driver("a"))
+	p := r.startPlugin("a.sock", driver("a"))
 	r.watch()
 	require.Equal(t, "not now", next(t, p.results).GetError())
 	require.Equal(t, "not now", next(t, p.results).GetError())
@@ -172,8 +172,8 @@ func TestRefusesBadPlugins(t *testing.T) {
 		"the plug-in reported no name":                                        driver(""),
 		`endpoint "csi.sock" must be the absolute path`:                       {Type: registerapi.CSIPlugin, Name: "a", Endpoint: "csi.sock"},
 	} {
-		r := newRig(t)
-		p := r.plug("a.sock", info)
+		r := newFixture(t)
+		p := r.startPlugin("a.sock", info)
 		r.watch()
 		require.Contains(t, next(t, p.results).GetError(), want)
 		require.ErrorContains(t, next(t, r.failures), want)
@@ -181,11 +181,11 @@ func TestRefusesBadPlugins(t *testing.T) {
 }
 
 func TestLimitsSockets(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for i := range maxSockets + 1 {
-		r.plug(fmt.Sprintf("%d.sock", i), nil).kill()
+		r.startPlugin(fmt.Sprintf("%d.sock", i), nil).kill()
 	}
-	var d directory
+	var d dirWatcher
 	defer d.close()
 	files, err := d.scan(r.dir)
 	require.ErrorContains(t, err, "more than 128 sockets")

@@ -27,8 +27,8 @@ type ClaimPaths interface {
 	CSIStats(p *corev1.Pod) []statsapi.VolumeStats
 }
 
-// claimMeter measures the file systems of claims. It is safe for concurrent use.
-type claimMeter struct {
+// claimStatsReader measures the file systems of claims. It is safe for concurrent use.
+type claimStatsReader struct {
 	statfs func(path string, st *unix.Statfs_t) error
 	// calls keeps a file system that hangs from blocking more than one thread.
 	calls singleflight.Group
@@ -64,7 +64,7 @@ func (p *Provider) clusterVolumes(ctx context.Context, pods []corev1.Pod) map[ty
 		for _, v := range pod.Spec.Volumes {
 			if claim, mounted := claims[v.Name]; mounted {
 				volume := statsapi.VolumeStats{Name: v.Name, PVCRef: &statsapi.PVCReference{Namespace: pod.Namespace, Name: claim.Name}}
-				calls = append(calls, call{pod, volume, p.meter.start(claim.Path)})
+				calls = append(calls, call{pod, volume, p.claimStats.start(claim.Path)})
 			}
 		}
 	}
@@ -80,7 +80,7 @@ func (p *Provider) clusterVolumes(ctx context.Context, pods []corev1.Pod) map[ty
 	return out
 }
 
-func (m *claimMeter) start(path string) <-chan singleflight.Result {
+func (m *claimStatsReader) start(path string) <-chan singleflight.Result {
 	return m.calls.DoChan(path, func() (any, error) {
 		var st unix.Statfs_t
 		err := m.statfs(path, &st)

@@ -27,7 +27,7 @@ func TestBrokenClaimsDoNotHideOthers(t *testing.T) {
 		p, err := New(Options{Volumes: fakeClaims{"nfs": {Path: "/hangs"}, "gone": {Path: "/gone"}, "data": {Name: "records", Path: "/disk"}}})
 		require.NoError(t, err)
 		var blocked atomic.Int32
-		p.meter.statfs = func(path string, st *unix.Statfs_t) error {
+		p.claimStats.statfs = func(path string, st *unix.Statfs_t) error {
 			switch path {
 			case "/hangs":
 				blocked.Add(1)

@@ -38,11 +38,11 @@ func (p *Provider) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*s
 	}
 	defer p.unlock()
 	used, err := p.usage(ctx, pods)
-	return used, p.last.extra, err
+	return used, p.last.cadvisor, err
 }
 
-// nameDevices adds the paths of the devices that a container used. A device that was removed keeps its number.
-func (c Counters) nameDevices(s cgroups.Stats) {
+// addDevicePaths adds the paths of the devices that a container used. A device that was removed keeps its number.
+func (c Counters) addDevicePaths(s cgroups.Stats) {
 	for d := range s.Disks {
 		if _, known := c.Devices[d]; known {
 			continue

@@ -66,11 +66,12 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 func fileSystem(r eviction.Readings, bytes, inodes eviction.Signal, at metav1.Time) statsapi.FsStats {
 	out := statsapi.FsStats{Time: at}
 	if reading, known := r[bytes]; known {
-		out.AvailableBytes, out.CapacityBytes = size(reading.Available), size(reading.Capacity)
-		out.UsedBytes = size(reading.Capacity - reading.Available)
+		out.AvailableBytes, out.CapacityBytes = uint64Ptr(reading.Available), uint64Ptr(reading.Capacity)
+		out.UsedBytes = uint64Ptr(reading.Capacity - reading.Available)
 	}
 	if reading, known := r[inodes]; known {
-		out.InodesFree, out.Inodes, out.InodesUsed = size(reading.Available), size(reading.Capacity), size(reading.Capacity-reading.Available)
+		out.InodesFree, out.Inodes = uint64Ptr(reading.Available), uint64Ptr(reading.Capacity)
+		out.InodesUsed = uint64Ptr(reading.Capacity - reading.Available)
 	}
 	return out
 }
@@ -101,7 +102,7 @@ func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 func addDisk(out *statsapi.PodStats, disk diskUsage, nodeFS, imageFS statsapi.FsStats) {
 	at := metav1.NewTime(disk.at)
 	withUsage := func(fs statsapi.FsStats, u eviction.Usage) *statsapi.FsStats {
-		fs.Time, fs.UsedBytes, fs.InodesUsed = at, size(u.Bytes), size(u.Inodes)
+		fs.Time, fs.UsedBytes, fs.InodesUsed = at, uint64Ptr(u.Bytes), uint64Ptr(u.Inodes)
 		return &fs
 	}
 	total := disk.Files

@@ -26,7 +26,7 @@ type Machine struct {
 	Cgroups       *cgroups.Manager
 	Volumes       *volumes.Manager
 
-	images atomic.Pointer[string] // the image directory, nil until the runtime reports it
+	cachedImagesDir atomic.Pointer[string] // the image directory, nil until the runtime reports it
 }
 
 // imagesDirTimeout limits the query for the image directory.
@@ -34,7 +34,7 @@ const imagesDirTimeout = 5 * time.Second
 
 // imagesDir returns the runtime's image directory, or "" while it is unknown.
 func (g *Machine) imagesDir(ctx context.Context) string {
-	if dir := g.images.Load(); dir != nil && *dir != "" {
+	if dir := g.cachedImagesDir.Load(); dir != nil && *dir != "" {
 		return *dir
 	}
 	ctx, cancel := context.WithTimeout(ctx, imagesDirTimeout)
@@ -44,7 +44,7 @@ func (g *Machine) imagesDir(ctx context.Context) string {
 		klog.V(2).InfoS("Cannot measure the file system of the images", "err", err)
 		return ""
 	}
-	g.images.Store(&dir)
+	g.cachedImagesDir.Store(&dir)
 	return dir
 }
 
@@ -182,11 +182,11 @@ const volumesTimeout = time.Minute
 func (g *Machine) addVolumes(ctx context.Context, m *eviction.Pod) {
 	ctx, cancel := context.WithTimeout(ctx, volumesTimeout)
 	defer cancel()
-	own, err := g.Volumes.UsageExcludingVolumes(ctx, m.Pod.UID)
+	podFiles, err := g.Volumes.UsageExcludingVolumes(ctx, m.Pod.UID)
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure the directory of a pod", "pod", klog.KObj(m.Pod), "err", err)
 	}
-	m.Files, m.Volumes = eviction.Usage(own), map[string]eviction.Usage{}
+	m.Files, m.Volumes = eviction.Usage(podFiles), map[string]eviction.Usage{}
 	for i := range m.Pod.Spec.Volumes {
 		v := &m.Pod.Spec.Volumes[i]
 		if !eviction.OnDisk(v) {

@@ -58,8 +58,8 @@ type Options struct {
 // Provider collects node and pod stats. It is safe for concurrent use.
 type Provider struct {
 	Options
-	proc  procfs.FS
-	meter *claimMeter
+	proc       procfs.FS
+	claimStats *claimStatsReader
 	// sem serializes measurements and guards the fields below.
 	sem  chan struct{}
 	last measurement
@@ -68,12 +68,12 @@ type Provider struct {
 }
 
 type measurement struct {
-	at      time.Time
-	summary *statsapi.Summary
-	extra   Counters
-	err     error // why the result is partial
-	// counters are cumulative CPU times, keyed by container ID, pod UID, system container name, or "" for the node.
-	counters map[string]counter
+	at       time.Time
+	summary  *statsapi.Summary
+	cadvisor Counters
+	err      error // why the result is partial
+	// cpuSamples are cumulative CPU times, keyed by container ID, pod UID, system container name, or "" for the node.
+	cpuSamples map[string]cpuSample
 }
 
 // New returns a Provider that has measured nothing yet.
@@ -83,7 +83,7 @@ func New(o Options) (*Provider, error) {
 		return nil, fmt.Errorf("cannot measure the node: %w", err)
 	}
 	return &Provider{
-		Options: o, proc: proc, meter: &claimMeter{statfs: unix.Statfs}, sem: make(chan struct{}, 1), disks: map[types.UID]diskUsage{},
+		Options: o, proc: proc, claimStats: &claimStatsReader{statfs: unix.Statfs}, sem: make(chan struct{}, 1), disks: map[types.UID]diskUsage{},
 	}, nil
 }
 
@@ -132,8 +132,8 @@ func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summ
 }
 
 func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
-	m := measurement{at: time.Now(), summary: &statsapi.Summary{Pods: []statsapi.PodStats{}}, counters: map[string]counter{}}
-	m.extra = Counters{Pods: map[types.UID]PodCounters{}, Devices: map[cgroups.Device]string{}}
+	m := measurement{at: time.Now(), summary: &statsapi.Summary{Pods: []statsapi.PodStats{}}, cpuSamples: map[string]cpuSample{}}
+	m.cadvisor = Counters{Pods: map[types.UID]PodCounters{}, Devices: map[cgroups.Device]string{}}
 	failures := []error{p.measureNode(&m), p.measureSystem(ctx, &m)}
 	uids := make([]types.UID, len(pods))
 	for i := range pods {
@@ -161,17 +161,17 @@ func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
 	return m
 }
 
-// counter is a sample of cumulative CPU time.
-type counter struct {
+// cpuSample is a sample of cumulative CPU time.
+type cpuSample struct {
 	at          time.Time
 	nanoseconds uint64
 }
 
 // cpu returns the cumulative usage and the rate since the previous sample.
-func (p *Provider) cpu(m *measurement, id string, now counter) *statsapi.CPUStats {
-	m.counters[id] = now
+func (p *Provider) cpu(m *measurement, id string, now cpuSample) *statsapi.CPUStats {
+	m.cpuSamples[id] = now
 	out := &statsapi.CPUStats{Time: metav1.NewTime(now.at), UsageCoreNanoSeconds: &now.nanoseconds}
-	before, known := p.last.counters[id]
+	before, known := p.last.cpuSamples[id]
 	if elapsed := now.at.Sub(before.at); known && elapsed > 0 && now.nanoseconds >= before.nanoseconds {
 		out.UsageNanoCores = new(uint64(float64(now.nanoseconds-before.nanoseconds) / elapsed.Seconds()))
 	}

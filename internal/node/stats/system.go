@@ -22,7 +22,7 @@ func (p *Provider) measureSystem(ctx context.Context, m *measurement) error {
 		n := &m.summary.Node
 		pods := statsapi.ContainerStats{
 			Name: statsapi.SystemContainerPods, StartTime: n.StartTime,
-			CPU: p.cpu(m, statsapi.SystemContainerPods, counter{m.at, all.CPUNanoseconds}), Memory: cgroupMemory(all, m.at),
+			CPU: p.cpu(m, statsapi.SystemContainerPods, cpuSample{m.at, all.CPUNanoseconds}), Memory: cgroupMemory(all, m.at),
 		}
 		pods.Swap, pods.IO = swapAndPressure(all, pods.CPU, pods.Memory)
 		n.SystemContainers = append(n.SystemContainers, pods)
@@ -46,7 +46,7 @@ func (p *Provider) measureAgent(m *measurement) error {
 	n.SystemContainers = append(n.SystemContainers, statsapi.ContainerStats{
 		Name:      statsapi.SystemContainerKubelet,
 		StartTime: metav1.NewTime(n.StartTime.Add(time.Duration(stat.Starttime) * tick)), //nolint:gosec // ticks since the boot
-		CPU:       p.cpu(m, statsapi.SystemContainerKubelet, counter{m.at, uint64(stat.CPUTime() * float64(time.Second))}),
+		CPU:       p.cpu(m, statsapi.SystemContainerKubelet, cpuSample{m.at, uint64(stat.CPUTime() * float64(time.Second))}),
 		Memory: &statsapi.MemoryStats{
 			Time: at, UsageBytes: &status.VmRSS, WorkingSetBytes: &status.VmRSS, RSSBytes: &status.RssAnon,
 			PageFaults: new(uint64(stat.MinFlt + stat.MajFlt)), MajorPageFaults: new(uint64(stat.MajFlt)),

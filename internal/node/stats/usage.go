@@ -32,7 +32,7 @@ func (p *Provider) measureNode(m *measurement) error {
 	n.StartTime = metav1.Unix(int64(stat.BootTime), 0) //nolint:gosec // seconds since 1970
 	c := stat.CPUTotal
 	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal
-	n.CPU = p.cpu(m, "", counter{m.at, uint64(busy * float64(time.Second))})
+	n.CPU = p.cpu(m, "", cpuSample{m.at, uint64(busy * float64(time.Second))})
 	memory, err := p.proc.Meminfo()
 	if err != nil {
 		return fmt.Errorf("cannot measure the memory: %w", err)
@@ -46,8 +46,8 @@ func (p *Provider) measureNode(m *measurement) error {
 	if err != nil {
 		return fmt.Errorf("cannot measure the network: %w", err)
 	}
-	m.extra.Node = externalInterfaces(interfaces)
-	n.Network = networkOf(m.extra.Node, m.at)
+	m.cadvisor.Node = externalInterfaces(interfaces)
+	n.Network = networkOf(m.cadvisor.Node, m.at)
 	return nil
 }
 
@@ -68,7 +68,7 @@ func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
 	}
 }
 
-// externalInterfaces returns the interfaces in the order of their names, without loopback and the host ends of pods.
+// externalInterfaces returns the interfaces sorted by name, without loopback and the host-side veth interfaces of pods.
 func externalInterfaces(lines procfs.NetDev) (out []procfs.NetDevLine) {
 	for _, name := range slices.Sorted(maps.Keys(lines)) {
 		if name != "lo" && !strings.HasPrefix(name, "veth") {
@@ -121,13 +121,13 @@ func (p *Provider) podStats(
 		out.StartTime = *apiPod.Status.StartTime
 	}
 	var sum cgroups.Stats
-	extra := PodCounters{Containers: map[string]cgroups.Stats{}}
+	counters := PodCounters{Containers: map[string]cgroups.Stats{}}
 	for _, c := range used {
 		stats := p.containerStats(m, apiPod, c)
 		if s, known := group.Containers[c.ID]; known {
 			stats.Swap, stats.IO = swapAndPressure(s, stats.CPU, stats.Memory)
-			extra.Containers[c.Name] = s
-			m.extra.nameDevices(s)
+			counters.Containers[c.Name] = s
+			m.cadvisor.addDevicePaths(s)
 		}
 		out.Containers = append(out.Containers, stats)
 		sum.CPUNanoseconds += c.CPUNanoseconds
@@ -140,17 +140,17 @@ func (p *Provider) podStats(
 	if hasCgroup {
 		sum = group.Stats
 	}
-	out.CPU = p.cpu(m, string(apiPod.UID), counter{m.at, sum.CPUNanoseconds})
+	out.CPU = p.cpu(m, string(apiPod.UID), cpuSample{m.at, sum.CPUNanoseconds})
 	out.Memory = cgroupMemory(sum, m.at)
 	if hasCgroup {
 		out.ProcessStats = &statsapi.ProcessStats{ProcessCount: &sum.Processes}
 		out.Swap, out.IO = swapAndPressure(sum, out.CPU, out.Memory)
 	}
 	if group.PID != 0 && !apiPod.Spec.HostNetwork {
-		extra.Interfaces = p.podNetwork(group.PID)
-		out.Network = networkOf(extra.Interfaces, m.at)
+		counters.Interfaces = p.podNetwork(group.PID)
+		out.Network = networkOf(counters.Interfaces, m.at)
 	}
-	m.extra.Pods[apiPod.UID] = extra
+	m.cadvisor.Pods[apiPod.UID] = counters
 	return out
 }
 
@@ -169,26 +169,27 @@ func (p *Provider) podNetwork(pid int) []procfs.NetDevLine {
 
 func (p *Provider) containerStats(m *measurement, apiPod *corev1.Pod, c runtime.ContainerUsage) statsapi.ContainerStats {
 	at := metav1.NewTime(m.at)
-	workingSet := size(c.MemoryBytes)
+	workingSet := uint64Ptr(c.MemoryBytes)
 	out := statsapi.ContainerStats{
-		Name: c.Name, StartTime: startOf(apiPod, c.Name), CPU: p.cpu(m, c.ID, counter{c.MeasuredAt, c.CPUNanoseconds}),
+		Name: c.Name, StartTime: containerStartTime(apiPod, c.Name), CPU: p.cpu(m, c.ID, cpuSample{c.MeasuredAt, c.CPUNanoseconds}),
 		Memory: &statsapi.MemoryStats{
 			Time: at, UsageBytes: &c.UsedMemoryBytes, WorkingSetBytes: workingSet, RSSBytes: &c.RSSBytes,
 			PageFaults: &c.PageFaults, MajorPageFaults: &c.MajorPageFaults,
 		},
-		Rootfs: &statsapi.FsStats{Time: at, UsedBytes: size(c.WrittenBytes), InodesUsed: size(c.WrittenInodes)},
+		// WrittenBytes and WrittenInodes are the disk usage of the writable layer.
+		Rootfs: &statsapi.FsStats{Time: at, UsedBytes: uint64Ptr(c.WrittenBytes), InodesUsed: uint64Ptr(c.WrittenInodes)},
 	}
 	for i := range apiPod.Spec.Containers {
 		limit, limited := apiPod.Spec.Containers[i].Resources.Limits[corev1.ResourceMemory]
 		if limited && apiPod.Spec.Containers[i].Name == c.Name {
-			out.Memory.AvailableBytes = size(limit.Value() - c.MemoryBytes)
+			out.Memory.AvailableBytes = uint64Ptr(limit.Value() - c.MemoryBytes)
 		}
 	}
 	return out
 }
 
-// startOf returns when a container started, as its status says.
-func startOf(p *corev1.Pod, name string) metav1.Time {
+// containerStartTime returns a running container's start time from the pod status.
+func containerStartTime(p *corev1.Pod, name string) metav1.Time {
 	for _, st := range pod.Statuses(p) {
 		if st.Name == name && st.State.Running != nil {
 			return st.State.Running.StartedAt
@@ -197,5 +198,5 @@ func startOf(p *corev1.Pod, name string) metav1.Time {
 	return metav1.Time{}
 }
 
-// size converts to the stats API's type, clamping at zero.
-func size(n int64) *uint64 { return new(uint64(max(0, n))) }
+// uint64Ptr converts to the stats API's type, clamping at zero.
+func uint64Ptr(n int64) *uint64 { return new(uint64(max(0, n))) }

@@ -26,8 +26,8 @@ const (
 	contentTimeFmt = "2006_01_02_15_04_05.000000000"
 )
 
-// disk is the writer's file operations, confined to one directory despite symlinks.
-type disk interface {
+// volumeFS is the writer's file operations, confined to one directory despite symlinks.
+type volumeFS interface {
 	fs.ReadLinkFS
 	Mkdir(name string, perm fs.FileMode) error
 	WriteFile(name string, data []byte, perm fs.FileMode) error
@@ -39,41 +39,41 @@ type disk interface {
 	RemoveTree(ctx context.Context, name string) error
 }
 
-// rootDisk implements disk on an os.Root.
-type rootDisk struct {
+// osRootFS implements disk on an os.Root.
+type osRootFS struct {
 	fs.ReadLinkFS
 	*os.Root
 }
 
-func openDisk(dir string) (rootDisk, error) {
+func openVolumeFS(dir string) (osRootFS, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return rootDisk{}, err
+		return osRootFS{}, err
 	}
 	links, ok := root.FS().(fs.ReadLinkFS)
 	if !ok {
 		panic("a root's file system does not read links") // its documentation says it does
 	}
-	return rootDisk{links, root}, nil
+	return osRootFS{links, root}, nil
 }
 
-func (d rootDisk) Open(name string) (fs.File, error)      { return d.ReadLinkFS.Open(name) }
-func (d rootDisk) Lstat(name string) (fs.FileInfo, error) { return d.Root.Lstat(name) }
-func (d rootDisk) RemoveTree(ctx context.Context, name string) error {
+func (d osRootFS) Open(name string) (fs.File, error)      { return d.ReadLinkFS.Open(name) }
+func (d osRootFS) Lstat(name string) (fs.FileInfo, error) { return d.Root.Lstat(name) }
+func (d osRootFS) RemoveTree(ctx context.Context, name string) error {
 	return removeTree(ctx, filepath.Join(d.Name(), name))
 }
 
-// writer updates a volume atomically: readers see the whole old or new payload, with its final owners and modes
+// atomicWriter updates a volume atomically: readers see the whole old or new payload, with its final owners and modes
 // (INV-16). The next write recovers from an interruption at any step.
-type writer struct {
-	disk disk
+type atomicWriter struct {
+	disk volumeFS
 	// group is the fsGroup, or nil.
 	group *int64
 	now   func() time.Time
 }
 
 // write reports whether the visible content changed.
-func (w writer) write(ctx context.Context, want payload) (changed bool, err error) {
+func (w atomicWriter) write(ctx context.Context, want payload) (changed bool, err error) {
 	current, err := w.current()
 	if err != nil {
 		return false, err
@@ -98,7 +98,7 @@ func (w writer) write(ctx context.Context, want payload) (changed bool, err erro
 }
 
 // current returns the target of ..data, or "".
-func (w writer) current() (string, error) {
+func (w atomicWriter) current() (string, error) {
 	target, err := w.disk.ReadLink(dataLink)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -110,7 +110,7 @@ func (w writer) current() (string, error) {
 }
 
 // hasPayload reports whether a directory has exactly this payload.
-func (w writer) hasPayload(dir string, want payload) bool {
+func (w atomicWriter) hasPayload(dir string, want payload) bool {
 	found := 0
 	err := fs.WalkDir(w.disk, dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -139,13 +139,13 @@ func (w writer) hasPayload(dir string, want payload) bool {
 }
 
 // hasOwner reports whether a file has the desired owner.
-func (w writer) hasOwner(info fs.FileInfo, f file) bool {
+func (w atomicWriter) hasOwner(info fs.FileInfo, f file) bool {
 	user, group := ownerOf(info)
 	return user == f.user && (w.group == nil || group == *w.group)
 }
 
 // fileMode returns a file's mode, made readable for the fsGroup.
-func (w writer) fileMode(f file) fs.FileMode {
+func (w atomicWriter) fileMode(f file) fs.FileMode {
 	if w.group != nil {
 		return f.mode | 0o440
 	}
@@ -153,7 +153,7 @@ func (w writer) fileMode(f file) fs.FileMode {
 }
 
 // stage writes a payload to a new, unpublished directory.
-func (w writer) stage(want payload) (string, error) {
+func (w atomicWriter) stage(want payload) (string, error) {
 	dir := reservedPrefix + w.now().UTC().Format(contentTimeFmt)
 	for n := 0; ; n++ {
 		err := w.mkdir(dir)
@@ -185,7 +185,7 @@ func (w writer) stage(want payload) (string, error) {
 	return dir, nil
 }
 
-func (w writer) mkdirAll(dir, name string, created map[string]bool) error {
+func (w atomicWriter) mkdirAll(dir, name string, created map[string]bool) error {
 	if created[name] {
 		return nil
 	}
@@ -197,7 +197,7 @@ func (w writer) mkdirAll(dir, name string, created map[string]bool) error {
 }
 
 // mkdir creates a directory with its mode and group, regardless of the umask.
-func (w writer) mkdir(name string) error {
+func (w atomicWriter) mkdir(name string) error {
 	if err := w.disk.Mkdir(name, 0o700); err != nil {
 		return err
 	}
@@ -213,8 +213,8 @@ func (w writer) mkdir(name string) error {
 
 // link creates the user-visible symlinks. An existing entry that is not a symlink is the runtime's mount point, and is
 // kept.
-func (w writer) link(want payload) error {
-	for _, name := range want.visible() {
+func (w atomicWriter) link(want payload) error {
+	for _, name := range want.topLevelNames() {
 		_, err := w.disk.Lstat(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = w.disk.Symlink(filepath.Join(dataLink, name), name)
@@ -227,7 +227,7 @@ func (w writer) link(want payload) error {
 }
 
 // swapDataLink atomically points dataLink to a directory.
-func (w writer) swapDataLink(dir string) error {
+func (w atomicWriter) swapDataLink(dir string) error {
 	if err := w.disk.Remove(newDataLink); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("cannot remove the leftovers of an interrupted write: %w", err)
 	}
@@ -242,12 +242,12 @@ func (w writer) swapDataLink(dir string) error {
 
 // clean removes dangling links, old content and leftovers of interrupted writes. It keeps other entries, because
 // removing a mount point would unmount it in the container.
-func (w writer) clean(ctx context.Context, current string, want payload) error {
+func (w atomicWriter) clean(ctx context.Context, current string, want payload) error {
 	entries, err := fs.ReadDir(w.disk, ".")
 	if err != nil {
 		return fmt.Errorf("cannot list the volume: %w", err)
 	}
-	visible := want.visible()
+	visible := want.topLevelNames()
 	var errs []error
 	for _, e := range entries {
 		name := e.Name()

@@ -84,10 +84,10 @@ func TestWriterUpdates(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			d, err := openDisk(dir)
+			d, err := openVolumeFS(dir)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, d.Close()) }()
-			w := writer{disk: d, now: time.Now}
+			w := atomicWriter{disk: d, now: time.Now}
 			all := append([]payload{{}}, tt.payloads...)
 			for i, want := range tt.payloads {
 				before, _ := os.Readlink(filepath.Join(dir, dataLink))
@@ -100,7 +100,7 @@ func TestWriterUpdates(t *testing.T) {
 				require.Equal(t, stays, before == now, "programs watch the link")
 				require.Equal(t, render(want, nil), read(t, dir, all...))
 				requireNoLeftovers(t, dir, want)
-				for _, name := range want.visible() {
+				for _, name := range want.topLevelNames() {
 					target, err := os.Readlink(filepath.Join(dir, name))
 					require.NoError(t, err)
 					require.Equal(t, filepath.Join(dataLink, name), target)
@@ -113,10 +113,10 @@ func TestWriterUpdates(t *testing.T) {
 // Symlinks missing after a crash are created even if the content is current.
 func TestMissingSymlinksAreRestored(t *testing.T) {
 	dir := t.TempDir()
-	d, err := openDisk(dir)
+	d, err := openVolumeFS(dir)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, d.Close()) }()
-	w, want := writer{disk: d, now: time.Now}, payload{"foo": {data: []byte("x"), mode: 0o644}, "d/bar": {mode: 0o644}}
+	w, want := atomicWriter{disk: d, now: time.Now}, payload{"foo": {data: []byte("x"), mode: 0o644}, "d/bar": {mode: 0o644}}
 	_, err = w.write(t.Context(), want)
 	require.NoError(t, err)
 	require.NoError(t, os.Remove(filepath.Join(dir, "foo")))

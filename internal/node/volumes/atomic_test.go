@@ -21,7 +21,7 @@ var errCrash = errors.New("crash")
 
 // crashingDisk half-completes one step and fails all later ones. A reader checks the volume after each step.
 type crashingDisk struct {
-	rootDisk
+	osRootFS
 	left  int // steps until the crash; negative disables it
 	after func()
 }
@@ -46,39 +46,39 @@ func (d *crashingDisk) step(whole, half func() error) error {
 }
 
 func (d *crashingDisk) Mkdir(name string, perm fs.FileMode) error {
-	return d.step(func() error { return d.rootDisk.Mkdir(name, perm) }, nil)
+	return d.step(func() error { return d.osRootFS.Mkdir(name, perm) }, nil)
 }
 
 func (d *crashingDisk) WriteFile(name string, data []byte, perm fs.FileMode) error {
-	return d.step(func() error { return d.rootDisk.WriteFile(name, data, perm) },
-		func() error { return d.rootDisk.WriteFile(name, data[:len(data)/2], perm) })
+	return d.step(func() error { return d.osRootFS.WriteFile(name, data, perm) },
+		func() error { return d.osRootFS.WriteFile(name, data[:len(data)/2], perm) })
 }
 
 func (d *crashingDisk) Chmod(name string, mode fs.FileMode) error {
-	return d.step(func() error { return d.rootDisk.Chmod(name, mode) }, nil)
+	return d.step(func() error { return d.osRootFS.Chmod(name, mode) }, nil)
 }
 
 func (d *crashingDisk) Lchown(name string, uid, gid int) error {
-	return d.step(func() error { return d.rootDisk.Lchown(name, uid, gid) }, nil)
+	return d.step(func() error { return d.osRootFS.Lchown(name, uid, gid) }, nil)
 }
 
 func (d *crashingDisk) Symlink(target, name string) error {
-	return d.step(func() error { return d.rootDisk.Symlink(target, name) }, nil)
+	return d.step(func() error { return d.osRootFS.Symlink(target, name) }, nil)
 }
 
 func (d *crashingDisk) Rename(from, to string) error {
-	return d.step(func() error { return d.rootDisk.Rename(from, to) }, nil)
+	return d.step(func() error { return d.osRootFS.Rename(from, to) }, nil)
 }
 
 func (d *crashingDisk) Remove(name string) error {
-	return d.step(func() error { return d.rootDisk.Remove(name) }, nil)
+	return d.step(func() error { return d.osRootFS.Remove(name) }, nil)
 }
 
 func (d *crashingDisk) RemoveTree(ctx context.Context, name string) error {
-	return d.step(func() error { return d.rootDisk.RemoveTree(ctx, name) }, func() error {
-		return fs.WalkDir(d.rootDisk, name, func(path string, e fs.DirEntry, err error) error {
+	return d.step(func() error { return d.osRootFS.RemoveTree(ctx, name) }, func() error {
+		return fs.WalkDir(d.osRootFS, name, func(path string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() {
-				err = errors.Join(d.rootDisk.Remove(path), fs.SkipAll) // remove only the first file
+				err = errors.Join(d.osRootFS.Remove(path), fs.SkipAll) // remove only the first file
 			}
 			return err
 		})
@@ -90,7 +90,7 @@ func render(want payload, group *int64) string {
 	var b strings.Builder
 	for _, name := range want.names() {
 		f := want[name]
-		fmt.Fprintf(&b, "%s %q %v %d:%d\n", name, f.data, writer{group: group}.fileMode(f), f.user, firstOf(0, group))
+		fmt.Fprintf(&b, "%s %q %v %d:%d\n", name, f.data, atomicWriter{group: group}.fileMode(f), f.user, firstOf(0, group))
 	}
 	return b.String()
 }
@@ -142,7 +142,7 @@ func TestWriterIsAtomic(t *testing.T) {
 		round++
 		dir := filepath.Join(base, strconv.Itoa(round))
 		require.NoError(t, os.Mkdir(dir, 0o755))
-		plain, err := openDisk(dir)
+		plain, err := openVolumeFS(dir)
 		require.NoError(t, err)
 		defer func() { require.NoError(t, plain.Close()) }()
 		if group = nil; rapid.Bool().Draw(t, "with a group") {
@@ -157,7 +157,7 @@ func TestWriterIsAtomic(t *testing.T) {
 				after = payloads().Draw(t, "after")
 			}
 			was, want := render(before, group), render(after, group)
-			d := &crashingDisk{rootDisk: plain, left: rapid.IntRange(-1, 40).Draw(t, "crash"), after: func() {
+			d := &crashingDisk{osRootFS: plain, left: rapid.IntRange(-1, 40).Draw(t, "crash"), after: func() {
 				if now := read(t, dir, before, after); now != was {
 					require.Equal(t, want, now, "the reader sees a mix of old and new content")
 				}
@@ -165,7 +165,7 @@ func TestWriterIsAtomic(t *testing.T) {
 			if d.left < 0 {
 				d.left = -1
 			}
-			_, err := writer{disk: d, group: group, now: tick}.write(t.Context(), after)
+			_, err := atomicWriter{disk: d, group: group, now: tick}.write(t.Context(), after)
 			if err != nil {
 				require.ErrorIs(t, err, errCrash)
 				if rapid.Bool().Draw(t, "the desired payload changes after the crash") {
@@ -175,12 +175,12 @@ func TestWriterIsAtomic(t *testing.T) {
 					continue
 				}
 				d.left = -1
-				_, err = writer{disk: d, group: group, now: tick}.write(t.Context(), after)
+				_, err = atomicWriter{disk: d, group: group, now: tick}.write(t.Context(), after)
 				require.NoError(t, err)
 			}
 			require.Equal(t, want, read(t, dir, before, after))
 			requireNoLeftovers(t, dir, after)
-			changed, err := writer{disk: plain, group: group, now: tick}.write(t.Context(), after)
+			changed, err := atomicWriter{disk: plain, group: group, now: tick}.write(t.Context(), after)
 			require.NoError(t, err)
 			require.False(t, changed, "unchanged content is not rewritten")
 			before = after
@@ -200,16 +200,16 @@ func requireNoLeftovers(t require.TestingT, dir string, want payload) {
 			got = append(got, e.Name())
 		}
 	}
-	require.Equal(t, want.visible(), got)
+	require.Equal(t, want.topLevelNames(), got)
 }
 
 // The runtime's mount points are kept, because removing one would unmount it in the container.
 func TestWriterLeavesMountPoints(t *testing.T) {
 	dir := t.TempDir()
-	d, err := openDisk(dir)
+	d, err := openVolumeFS(dir)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, d.Close()) }()
-	w := writer{disk: d, now: time.Now}
+	w := atomicWriter{disk: d, now: time.Now}
 	_, err = w.write(t.Context(), payload{"a": {mode: 0o644}})
 	require.NoError(t, err)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "sub"), 0o755))

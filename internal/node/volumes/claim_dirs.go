@@ -69,7 +69,7 @@ func (s *ClaimStore) createDir(dir string) (created bool, err error) {
 	if exists(dir) {
 		info, err := os.Stat(dir) // a symbolic link may lead to an unmounted disk
 		if err == nil && !info.IsDir() {
-			err = fmt.Errorf("%s is %s", dir, nameOfMode(info.Mode()))
+			err = fmt.Errorf("%s is %s", dir, describeFileType(info.Mode()))
 		}
 		return false, err
 	}

@@ -36,9 +36,9 @@ const (
 // ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind, KeepFor and Delete belong
 // to one goroutine; the other methods are safe for concurrent use.
 type ClaimStore struct {
-	root  string
-	state atomic.Pointer[claimState]
-	kept  atomic.Pointer[map[types.NamespacedName][]apps.Key] // see KeepFor
+	root        string
+	state       atomic.Pointer[claimState]
+	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see KeepFor
 }
 
 // claimState is immutable once published.
@@ -60,7 +60,7 @@ func newClaimStore(root string) *ClaimStore {
 	s := &ClaimStore{root: root}
 	bound, _ := s.readBindings() // Bind reports the error
 	s.state.Store(&claimState{bound: bound})
-	s.kept.Store(&map[types.NamespacedName][]apps.Key{})
+	s.retainedFor.Store(&map[types.NamespacedName][]apps.Key{})
 	return s
 }
 
@@ -116,8 +116,8 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	maps.Copy(in.Bound, onDisk)
 	for _, c := range m.Claims {
 		key := pod.KeyOf(c)
-		was, found := s.Get(key)
-		in.Occupied[key] = mayHaveData(s.dir(key)) || found && was.Path == s.dir(key) && inUse(key)
+		previous, found := s.Get(key)
+		in.Occupied[key] = mayHaveData(s.dir(key)) || found && previous.Path == s.dir(key) && inUse(key)
 	}
 	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
 	for key, b := range next.declared {
@@ -138,7 +138,7 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 // KeepFor lets the pods of the given owners mount claims even if these are released. It returns the released claims that
 // gained an owner.
 func (s *ClaimStore) KeepFor(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
-	before, declared := *s.kept.Swap(&owners), s.state.Load().declared
+	before, declared := *s.retainedFor.Swap(&owners), s.state.Load().declared
 	for key, list := range owners {
 		_, isDeclared := declared[key]
 		if !isDeclared && slices.ContainsFunc(list, func(o apps.Key) bool { return !slices.Contains(before[key], o) }) {
@@ -149,10 +149,10 @@ func (s *ClaimStore) KeepFor(owners map[types.NamespacedName][]apps.Key) (change
 	return changed
 }
 
-// keptFor reports whether a claim is kept for the owner of a pod, or for a SidecarSet if the pod has sidecars.
-func (s *ClaimStore) keptFor(p *corev1.Pod, key types.NamespacedName) bool {
+// isRetainedFor reports whether a claim is kept for the owner of a pod, or for a SidecarSet if the pod has sidecars.
+func (s *ClaimStore) isRetainedFor(p *corev1.Pod, key types.NamespacedName) bool {
 	injected := func(c corev1.Container) bool { return pod.Injected(&c) }
-	return slices.ContainsFunc((*s.kept.Load())[key], func(owner apps.Key) bool {
+	return slices.ContainsFunc((*s.retainedFor.Load())[key], func(owner apps.Key) bool {
 		if owner.Kind == kruise.Kind {
 			return slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), injected)
 		}

@@ -28,15 +28,15 @@ func (cp claimPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
 	marker := cp.markerPath(p, v)
-	first := !exists(marker)
-	volume, problem := cp.locate(p, name, first)
+	firstSetUp := !exists(marker)
+	volume, problem := cp.resolveClaim(p, name, firstSetUp)
 	if problem != "" {
 		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
-	if _, err := volume.GroupID(); err != nil && first {
+	if _, err := volume.GroupID(); err != nil && firstSetUp {
 		return source{}, setUpError(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
 	}
-	from := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, keepLabel: keepsLabel(volume, readOnly)}
+	src := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, keepLabel: keepsLabel(volume, readOnly)}
 	var err error
 	switch {
 	case volume.Type == claims.TypeCSI:
@@ -48,20 +48,20 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 		if inline, exists := findVolume(&p.Spec, volume.Name); exists && inline.NFS != nil { // both would have one mount point
 			volume.Name = "pv~" + volume.Name
 		}
-		from.path, err = nfsPlugin(cp).mount(ctx, p, v.Name, volume)
+		src.path, err = nfsPlugin(cp).mount(ctx, p, v.Name, volume)
 	default:
-		from.path, err = cp.directory(ctx, p, v, volume, first)
+		src.path, err = cp.setUpDirectory(ctx, p, v, volume, firstSetUp)
 	}
 	if err != nil {
 		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal || volume.Path == "" {
-		marker = filepath.Join(marker, digest(cmp.Or(volume.Path, from.path)), digest(pod.KeyOf(p).String()))
+		marker = filepath.Join(marker, digest(cmp.Or(volume.Path, src.path)), digest(pod.KeyOf(p).String()))
 	}
 	if err := os.MkdirAll(marker, dirMode); err != nil {
 		return source{}, setUpError(v.Name, "cannot record that it is set up: %w", err)
 	}
-	return from, nil
+	return src, nil
 }
 
 // keepsLabel reports whether SELinux relabelling skips a claim. As with the kubelet, a PersistentVolume is relabelled only
@@ -76,11 +76,13 @@ func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {
 	})
 }
 
-// directory prepares a claim whose data is in a directory of the host.
-func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Volume, volume claims.Volume, first bool) (string, error) {
+// setUpDirectory prepares a claim whose data is in a directory of the host.
+func (cp claimPlugin) setUpDirectory(
+	ctx context.Context, p *corev1.Pod, v *corev1.Volume, volume claims.Volume, firstSetUp bool,
+) (string, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
 	target := cp.localPath(p, volume)
-	if !first && isBindMounted(target) {
+	if !firstSetUp && isBindMounted(target) {
 		return cp.mountLocal(ctx, p, v, volume.Path, target)
 	}
 	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
@@ -92,13 +94,14 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 		if err != nil {
 			return "", setUpError(v.Name, "cannot create its directory: %w", err)
 		}
-		// A surge pod must not take the files from the pods that serve. It gets their group instead: see WithVolumeGroups.
-		applyGroup = created || first && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
+		// A surge pod must not change the group of files that the old pods still use. WithVolumeGroups adds it to their
+		// group.
+		applyGroup = created || firstSetUp && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
 	} else if err := checkVolume(v.Name, volume); err != nil {
 		return "", err
 	}
 	if volume.Type == claims.TypeLocal {
-		applyGroup = first && !cp.usedByOthers(p, path)
+		applyGroup = firstSetUp && !cp.usedByOthers(p, path)
 	}
 	if applyGroup && !readOnly {
 		if err := (Ownership{cp.events}).Apply(ctx, p, path); err != nil {
@@ -111,9 +114,9 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 	return path, nil
 }
 
-// locate returns the volume of a claim, which is zero for its own directory, or why the pod must wait. first is false for
-// a pod that already uses the claim.
-func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume claims.Volume, problem string) {
+// resolveClaim returns the PersistentVolume of a claim, or why the pod must wait. The volume is zero for a claim backed by a
+// nodelet-managed directory. firstSetUp is false for a pod that already uses the claim.
+func (cp claimPlugin) resolveClaim(p *corev1.Pod, name string, firstSetUp bool) (volume claims.Volume, problem string) {
 	key := pod.RefKey(p, name)
 	o, stored := cp.objects.Claim(pod.RefKey(p, pod.ResolvedClaimName(p, name)))
 	if !stored { // a standalone claim, or a cluster's claim that an earlier release stored
@@ -128,18 +131,19 @@ func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume cla
 			Name: o.Spec.VolumeName, Path: o.Annotations[pod.VolumePathAnnotation], Type: kind,
 			Group: o.Annotations[claims.GroupAnnotation], Options: o.Annotations[pod.VolumeOptionsAnnotation],
 		}
-		if volume.Path != "" && !first {
+		if volume.Path != "" && !firstSetUp {
 			return volume, "" // an unsupported setting blocks only new pods
 		}
 		return volume, o.Annotations[pod.VolumeProblemAnnotation]
 	}
 	if !key.Cluster {
-		// An undeclared claim stays available to its current pods, to earlier versions that need it, and to all while the
-		// object is still stored: that of a scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
+		// A claim that is no longer in any manifest never gets new storage. It stays available to its current pods and
+		// to earlier workload revisions that need it. Any pod may use it while its object is still stored, as for a
+		// scaled-down StatefulSet or a source that has not synced yet.
 		switch c, found := cp.Claims.Get(key.NamespacedName); {
 		case c.Pending != "":
 			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
-		case c.Declared, found && (stored || !first || cp.Claims.keptFor(p, key.NamespacedName)):
+		case c.Declared, found && (stored || !firstSetUp || cp.Claims.isRetainedFor(p, key.NamespacedName)):
 			return c.Volume, ""
 		}
 	}
@@ -160,7 +164,7 @@ func checkVolume(name string, v claims.Volume) error {
 			"mount it on the node and use that directory", v.Path)
 	}
 	if v.Type == claims.TypeLocal && !info.IsDir() {
-		return setUpError(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))
+		return setUpError(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, describeFileType(info.Mode()))
 	}
 	return nil
 }

@@ -22,9 +22,9 @@ func contentDirs() []string {
 }
 
 func (c contentPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
-	kept, err := c.write(ctx, p, v)
+	keptOld, err := c.write(ctx, p, v)
 	switch {
-	case kept:
+	case keptOld:
 		return nil // Refresh reports the error
 	case pod.ClassOf(err) == pod.ClassMissing:
 		return fmt.Errorf("%w; the pod starts once it exists", err)
@@ -54,9 +54,9 @@ func (c contentPlugin) contentDir(uid types.UID, v *corev1.Volume) string {
 // write updates a volume's content. Unlike in the kubelet, ConfigMaps also use a tmpfs, because a partial write to disk
 // could not be detected after a power loss.
 //
-// kept means that the payload is unavailable and the previous content remains, so deleting an object does not affect
+// keptOld means that the payload is unavailable and the previous content remains, so deleting an object does not affect
 // running pods.
-func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (kept bool, err error) {
+func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (keptOld bool, err error) {
 	want, err := c.payload(p, v)
 	if err != nil {
 		return isPopulated(c.contentDir(p.UID, v)), err
@@ -71,11 +71,11 @@ func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev
 			return err
 		}
 	}
-	d, err := openDisk(dir)
+	d, err := openVolumeFS(dir)
 	if err != nil {
 		return setUpError(v.Name, "cannot open its directory: %w", err)
 	}
-	_, err = writer{disk: d, group: fsGroup(p), now: time.Now}.write(ctx, want)
+	_, err = atomicWriter{disk: d, group: fsGroup(p), now: time.Now}.write(ctx, want)
 	if err = errors.Join(err, d.Close()); err != nil {
 		return setUpError(v.Name, "%w", err)
 	}
@@ -120,11 +120,11 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot refresh the volumes of pod %s: %w", pod.KeyOf(p), err)
 		}
-		kept, err := c.write(ctx, p, v)
+		keptOld, err := c.write(ctx, p, v)
 		if errors.Is(err, errNotSynced) {
 			continue // the content that the previous agent wrote is still valid
 		}
-		if kept {
+		if keptOld {
 			err = fmt.Errorf("%w; the volume keeps its current content", err)
 		}
 		errs = append(errs, err)

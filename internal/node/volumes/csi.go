@@ -41,9 +41,9 @@ func (h *host) csiClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume, cl
 		name, readOnly, _ := pod.ClaimOf(p, &other)
 		return name == claim && !readOnly
 	})
-	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: !writable})
-	from.readOnly = readOnly
-	return from, err
+	src, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: !writable})
+	src.readOnly = readOnly
+	return src, err
 }
 
 func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (source, error) {
@@ -101,19 +101,19 @@ func checkMode(p *corev1.Pod, v *corev1.Volume, block bool) error {
 
 // device resolves one raw block volume of a container.
 func (m *Manager) device(ctx context.Context, p *corev1.Pod, container string, d corev1.VolumeDevice) (pod.Mount, error) {
-	var from source
+	var src source
 	if v, ok := findVolume(&p.Spec, d.Name); ok {
 		var err error
-		if from, err = m.sourceFor(ctx, p, v, container); err != nil {
+		if src, err = m.sourceFor(ctx, p, v, container); err != nil {
 			return pod.Mount{}, err
 		}
 	}
-	if !from.block {
+	if !src.block {
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot use volume %q in volumeDevices of container %q: it is not a CSI volume with volumeMode Block", d.Name, container)
 	}
-	device := pod.Mount{HostPath: from.path, ContainerPath: filepath.Join("/", d.DevicePath), DevicePermissions: "mrw"}
-	if from.readOnly {
+	device := pod.Mount{HostPath: src.path, ContainerPath: filepath.Join("/", d.DevicePath), DevicePermissions: "mrw"}
+	if src.readOnly {
 		device.DevicePermissions = "r"
 	}
 	return device, nil

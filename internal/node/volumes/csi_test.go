@@ -157,7 +157,7 @@ func TestCSIFilesWithoutRecordAreKept(t *testing.T) {
 
 func TestHungJobRunsOnceAndKeepsItsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var js jobs
+		var js backgroundJobs
 		var runs atomic.Int32
 		result := make(chan error)
 		hang := func() error {

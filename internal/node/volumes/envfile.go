@@ -52,7 +52,7 @@ func parseEnv(file *os.File, key string) (string, error) {
 	case err != nil:
 		return "", err
 	case !info.Mode().IsRegular():
-		return "", fmt.Errorf("it is %s", nameOfMode(info.Mode()))
+		return "", fmt.Errorf("it is %s", describeFileType(info.Mode()))
 	}
 	text, err := readlimit.All(file, envFileMax)
 	if err != nil {

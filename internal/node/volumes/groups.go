@@ -40,7 +40,7 @@ func (m *Manager) WithVolumeGroups(p *corev1.Pod) *corev1.Pod {
 // claimGroups returns the groups that a pod needs for a claim: that of its PersistentVolume and, for a surge pod, the
 // fsGroup that the serving pods have applied.
 func (m *Manager) claimGroups(p *corev1.Pod, claim string) (groups []int64) {
-	volume, _ := claimPlugin{m.host}.locate(p, claim, false)
+	volume, _ := claimPlugin{m.host}.resolveClaim(p, claim, false)
 	if group, err := volume.GroupID(); err == nil && group != nil { // SetUp reports the error
 		groups = append(groups, *group)
 	}

@@ -37,13 +37,13 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 		case corev1.HostPathFileOrCreate:
 			return createFile(volume, h.Path)
 		default:
-			return setUpError(volume, "host path %s must be %s, but does not exist", h.Path, nameOfType(*h.Type))
+			return setUpError(volume, "host path %s must be %s, but does not exist", h.Path, describeHostPathType(*h.Type))
 		}
 	}
 	if err != nil {
 		return setUpError(volume, "cannot stat host path %s: %w", h.Path, err)
 	}
-	if want, got := nameOfType(*h.Type), nameOfMode(info.Mode()); want != got {
+	if want, got := describeHostPathType(*h.Type), describeFileType(info.Mode()); want != got {
 		return setUpError(volume, "host path %s must be %s, but is %s", h.Path, want, got)
 	}
 	return nil
@@ -61,8 +61,8 @@ func createFile(volume, path string) error {
 	return nil
 }
 
-// nameOfType describes the required file type, in the terms of nameOfMode.
-func nameOfType(t corev1.HostPathType) string {
+// describeHostPathType describes the required file type, in the terms of describeFileType.
+func describeHostPathType(t corev1.HostPathType) string {
 	switch t {
 	case corev1.HostPathDirectory, corev1.HostPathDirectoryOrCreate:
 		return "a directory"
@@ -79,7 +79,7 @@ func nameOfType(t corev1.HostPathType) string {
 	}
 }
 
-func nameOfMode(mode fs.FileMode) string {
+func describeFileType(mode fs.FileMode) string {
 	switch {
 	case mode.IsDir():
 		return "a directory"

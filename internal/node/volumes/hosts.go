@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// hostsEnd ends the managed part of a hosts file. Lines that containers append are preserved.
-const hostsEnd = "# End of what nodelet keeps up to date. Lines below this one stay.\n"
+// hostsEndMarker ends the managed part of a hosts file. Lines that containers append are preserved.
+const hostsEndMarker = "# End of what nodelet keeps up to date. Lines below this one stay.\n"
 
 // Size limits for the file and its preserved lines, which containers control.
 const (
@@ -41,7 +41,7 @@ func (m *Manager) UpdateHosts(uid types.UID, text string) error {
 func (m *Manager) setUpHosts(uid types.UID, text string) error {
 	err := updateHosts(m.hostsFile(uid), text)
 	if errors.Is(err, fs.ErrNotExist) {
-		return replaceFile(m.hostsFile(uid), []byte(text+hostsEnd), 0o644)
+		return replaceFile(m.hostsFile(uid), []byte(text+hostsEndMarker), 0o644)
 	}
 	return err
 }
@@ -57,11 +57,11 @@ func updateHosts(file, text string) error {
 	if _, large := errors.AsType[*readlimit.TooLargeError](err); large {
 		padTo, err = 0, nil // padding could not cover the rest of the file
 	}
-	_, kept, _ := bytes.Cut(old, []byte(hostsEnd))
-	if len(kept) > maxAppendedBytes {
-		kept = nil
+	_, appended, _ := bytes.Cut(old, []byte(hostsEndMarker))
+	if len(appended) > maxAppendedBytes {
+		appended = nil
 	}
-	next := append([]byte(text+hostsEnd), kept...)
+	next := append([]byte(text+hostsEndMarker), appended...)
 	if err == nil && !bytes.Equal(old, next) {
 		err = hostos.Overwrite(f, padTo, next)
 	}

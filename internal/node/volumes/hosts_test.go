@@ -27,13 +27,13 @@ func TestUpdateHosts(t *testing.T) {
 		require.NoError(t, m.UpdateHosts(uid, text))
 		got := make([]byte, 1000)
 		n, _ := mounted.ReadAt(got, 0)
-		require.Equal(t, text+hostsEnd+"192.0.2.1 mine\n", string(got[:n]))
+		require.Equal(t, text+hostsEndMarker+"192.0.2.1 mine\n", string(got[:n]))
 	}
 	_, err = mounted.WriteString(strings.Repeat("x", maxAppendedBytes))
 	require.NoError(t, err)
 	require.NoError(t, m.UpdateHosts(uid, "a\n"))
 	info, err := mounted.Stat()
 	require.NoError(t, err)
-	require.EqualValues(t, len("a\n"+hostsEnd), info.Size())
+	require.EqualValues(t, len("a\n"+hostsEndMarker), info.Size())
 	require.Error(t, m.UpdateHosts("../x", ""))
 }

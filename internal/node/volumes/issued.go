@@ -13,8 +13,8 @@ import (
 // errNotSynced marks content that this agent has not received yet.
 var errNotSynced = errors.New("waiting for the API server")
 
-// addIssued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
-func (f *payloadBuilder) addIssued(s *corev1.VolumeProjection) error {
+// addCredentialProjection adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
+func (f *payloadBuilder) addCredentialProjection(s *corev1.VolumeProjection) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, pod.IssuedName(f.pod, s)))
 	switch {
 	case !ok && s.ServiceAccountToken != nil:

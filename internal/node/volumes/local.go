@@ -109,7 +109,7 @@ func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.V
 	if !isClaim || isUnused(p, v) || !exists(cp.PodDir(p.UID)) {
 		return nil
 	}
-	volume, _ := cp.locate(p, name, false)
+	volume, _ := cp.resolveClaim(p, name, false)
 	target := cp.localPath(p, volume)
 	if target == "" {
 		return nil

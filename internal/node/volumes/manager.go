@@ -64,14 +64,14 @@ type host struct {
 	// Claims is the storage of standalone claims.
 	Claims *ClaimStore
 
-	pods        string
-	memoryBytes int64
-	objects     Objects
-	resource    func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
-	named       func(p *corev1.Pod) *corev1.Pod
-	csi         *csi.Manager
-	events      *events.Log
-	jobs        jobs
+	pods            string
+	memoryBytes     int64
+	objects         Objects
+	resource        func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
+	withSandboxName func(p *corev1.Pod) *corev1.Pod
+	csi             *csi.Manager
+	events          *events.Log
+	jobs            backgroundJobs
 }
 
 // New returns a manager, and migrates the pod directories of earlier releases. Nothing is created before the first SetUp.
@@ -81,7 +81,7 @@ func New(o Options) *Manager {
 	}
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
-		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, named: o.Named, csi: o.CSI,
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.Named, csi: o.CSI,
 		events: cmp.Or(o.Events, events.NewLog("", "")),
 	}
 	h.migrateMarkers()
@@ -174,7 +174,7 @@ func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (err error) {
 	var volume claims.Volume
 	if name, _, isClaim := pod.ClaimOf(p, v); isClaim {
 		var problem string
-		if volume, problem = (claimPlugin{m.host}).locate(p, name, true); problem != "" {
+		if volume, problem = (claimPlugin{m.host}).resolveClaim(p, name, true); problem != "" {
 			return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 		}
 	} else if h := v.HostPath; h != nil && h.Type != nil {

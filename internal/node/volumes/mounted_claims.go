@@ -23,7 +23,7 @@ func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
 		if !isClaim || !exists(m.markerPath(p, v)) {
 			continue
 		}
-		if volume, problem := (claimPlugin{m.host}).locate(p, name, false); problem == "" && volume.Type != claims.TypeNFS {
+		if volume, problem := (claimPlugin{m.host}).resolveClaim(p, name, false); problem == "" && volume.Type != claims.TypeNFS {
 			out[v.Name] = MountedClaim{Name: name, Path: volume.Path}
 		}
 	}

@@ -28,13 +28,14 @@ func (m Mounter) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 	r := Request{Pod: p, Container: container, Attempt: attempt}
 	c, _ := pod.Find(&p.Spec, container)
 	if c != nil && slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.SubPathExpr != "" }) {
-		// The manifest's name, so that a pod keeps its data when its node joins or leaves a cluster.
+		// Expand with the pod's name in the manifest, not its mirror name, so that it keeps its data when the node
+		// joins or leaves a cluster.
 		if r.SubPaths, err = m.SubPaths(p, container, ips); err != nil {
 			return nil, err
 		}
 	}
 	if p.Spec.HostNetwork || len(ips) > 0 {
-		if r.HostsText, err = HostsText(m.named(p), ips, m.ServiceHosts, m.ClusterDomain); err != nil {
+		if r.HostsText, err = HostsText(m.withSandboxName(p), ips, m.ServiceHosts, m.ClusterDomain); err != nil {
 			return nil, err
 		}
 	}

@@ -71,7 +71,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		mounts = append(mounts, pod.Mount{HostPath: m.hostsFile(r.Pod.UID), ContainerPath: hostsPath, Propagation: corev1.MountPropagationNone})
 	}
 	if target := c.TerminationMessagePath; target != "" && !mountedPaths[filepath.Clean(target)] {
-		file, err := m.prepareMessage(r.Pod.UID, r.Container, r.Attempt)
+		file, err := m.prepareTerminationLog(r.Pod.UID, r.Container, r.Attempt)
 		if err != nil {
 			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot create the termination message file of container %q: %w",
 				r.Container, err)
@@ -94,26 +94,26 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot mount volume %q in container %q: pod %s has no such volume", vm.Name, c.Name, pod.KeyOf(p))
 	}
-	from, err := m.sourceFor(ctx, p, v, c.Name)
+	src, err := m.sourceFor(ctx, p, v, c.Name)
 	if err != nil {
 		return pod.Mount{}, err
 	}
-	if from.block {
+	if src.block {
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot mount volume %q in container %q: its volumeMode is Block, so it belongs in volumeDevices", vm.Name, c.Name)
 	}
 	mount := pod.Mount{
-		HostPath: from.path, Image: from.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || from.readOnly,
+		HostPath: src.path, Image: src.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || src.readOnly,
 		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
-		KeepLabel: from.keepLabel,
+		KeepLabel: src.keepLabel,
 	}
-	if from.path == "" {
+	if src.path == "" {
 		mount.ImageSubPath = subPath
 	} else if subPath != "" {
-		target := filepath.Join(m.PodDir(p.UID), subPathsDir, cmp.Or(from.name, v.Name), c.Name, strconv.Itoa(index))
+		target := filepath.Join(m.PodDir(p.UID), subPathsDir, cmp.Or(src.name, v.Name), c.Name, strconv.Itoa(index))
 		displayPath := subPath
-		err := m.bindSubPathOf(ctx, from, subPath, target)
-		if errors.Is(err, fs.ErrNotExist) && from.optional {
+		err := m.bindSubPathOf(ctx, src, subPath, target)
+		if errors.Is(err, fs.ErrNotExist) && src.optional {
 			err = createEmptyTarget(target)
 		}
 		if vm.SubPathExpr != "" { // a part of the path may come from a Secret
@@ -124,7 +124,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 			if pod.FromCluster(p) {
 				reason = convert.ReasonContainerConfig // as the kubelet reports it
 			}
-			if from.generated && errors.Is(err, fs.ErrNotExist) {
+			if src.generated && errors.Is(err, fs.ErrNotExist) {
 				class = pod.ClassMissing // an update of the object may add it
 			}
 			return pod.Mount{}, pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
@@ -135,9 +135,9 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	return mount, nil
 }
 
-func (h *host) bindSubPathOf(ctx context.Context, from source, subPath, target string) error {
-	bind := func() error { return bindSubPath(from.path, subPath, target, !from.generated) }
-	if from.remote {
+func (h *host) bindSubPathOf(ctx context.Context, src source, subPath, target string) error {
+	bind := func() error { return bindSubPath(src.path, subPath, target, !src.generated) }
+	if src.remote {
 		return h.jobs.run(ctx, target, bind)
 	}
 	return bind()
@@ -180,9 +180,9 @@ func (m *Manager) TerminationMessagePath(uid types.UID, container string, attemp
 	return filepath.Join(m.PodDir(uid), "containers", container, strconv.FormatUint(uint64(attempt), 10))
 }
 
-// prepareMessage creates an instance's message file if needed and removes the oldest. It truncates the previous one,
+// prepareTerminationLog creates an instance's message file if needed and removes the oldest. It truncates the previous one,
 // which has been read and may be arbitrarily large.
-func (m *Manager) prepareMessage(uid types.UID, container string, attempt uint32) (string, error) {
+func (m *Manager) prepareTerminationLog(uid types.UID, container string, attempt uint32) (string, error) {
 	file := m.TerminationMessagePath(uid, container, attempt)
 	if err := os.MkdirAll(filepath.Dir(file), dirMode); err != nil {
 		return "", err

@@ -35,8 +35,8 @@ type payload map[string]file
 // names returns the paths in order.
 func (c payload) names() []string { return slices.Sorted(maps.Keys(c)) }
 
-// visible returns the sorted, unique top-level names.
-func (c payload) visible() []string {
+// topLevelNames returns the sorted, unique top-level names.
+func (c payload) topLevelNames() []string {
 	var out []string
 	for _, name := range c.names() {
 		first, _, _ := strings.Cut(name, "/")
@@ -213,7 +213,7 @@ func (f *payloadBuilder) downward(items []corev1.DownwardAPIVolumeFile) error {
 		var err error
 		switch {
 		case item.FieldRef != nil:
-			value, err = fieldpath.ExtractFieldPathAsString(f.plugin.named(f.pod), item.FieldRef.FieldPath)
+			value, err = fieldpath.ExtractFieldPathAsString(f.plugin.withSandboxName(f.pod), item.FieldRef.FieldPath)
 		case item.ResourceFieldRef != nil:
 			value, err = f.plugin.resource(f.pod, item.ResourceFieldRef)
 		default:
@@ -239,7 +239,7 @@ func (f *payloadBuilder) projected(sources []corev1.VolumeProjection) error {
 		case s.DownwardAPI != nil:
 			err = f.downward(s.DownwardAPI.Items)
 		case pod.IssuedName(f.pod, s) != "":
-			err = f.addIssued(s)
+			err = f.addCredentialProjection(s)
 		default:
 			err = f.fail(pod.ClassInvalid, "source %d of the volume is of a kind that is not supported", i)
 		}

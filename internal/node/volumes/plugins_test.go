@@ -38,6 +38,6 @@ func TestListedPluginIsSetUpAndMounted(t *testing.T) {
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "main"})
 	require.NoError(t, err)
 	require.Equal(t, []pod.Mount{{HostPath: dir, ContainerPath: "/data", ReadOnly: true, Propagation: corev1.MountPropagationNone}}, mounts)
-	require.True(t, m.isOwn("/pod", "/pod/volumes/scratch/data"))
-	require.False(t, m.isOwn("/pod", "/pod/volumes/other/data"))
+	require.True(t, m.isManagedMount("/pod", "/pod/volumes/scratch/data"))
+	require.False(t, m.isManagedMount("/pod", "/pod/volumes/other/data"))
 }

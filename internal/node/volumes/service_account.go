@@ -23,7 +23,7 @@ const (
 func (m *Manager) MountServiceAccount(
 	ctx context.Context, p *corev1.Pod, mounts []pod.Mount, files map[string][]byte,
 ) ([]pod.Mount, error) {
-	if slices.ContainsFunc(mounts, func(own pod.Mount) bool { return filepath.Clean(own.ContainerPath) == serviceAccountPath }) {
+	if slices.ContainsFunc(mounts, func(mount pod.Mount) bool { return filepath.Clean(mount.ContainerPath) == serviceAccountPath }) {
 		return mounts, nil
 	}
 	want := payload{}

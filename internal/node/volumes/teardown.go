@@ -53,7 +53,7 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 	mounted := !gone && mayHaveMounts(dir)
 	if mounted {
 		// SubPaths go first: each keeps its volume mounted.
-		if err := m.unmountOwn(dir); err != nil {
+		if err := m.unmountManaged(dir); err != nil {
 			return err
 		}
 	}
@@ -92,21 +92,21 @@ func removeUnmounted(ctx context.Context, dir string) error {
 	return removeTree(ctx, dir)
 }
 
-// unmountOwn unmounts what this package has mounted below a pod's directory.
-func (m *Manager) unmountOwn(dir string) error {
+// unmountManaged unmounts what this package has mounted below a pod's directory.
+func (m *Manager) unmountManaged(dir string) error {
 	points, err := mountsBelow(dir)
 	errs := []error{err}
 	// Unmount in reverse order, because later mounts cover earlier ones.
 	for _, point := range slices.Backward(points) {
-		if m.isOwn(dir, point) && !coversForeign(m, dir, point, points) {
+		if m.isManagedMount(dir, point) && !containsForeignMount(m, dir, point, points) {
 			errs = append(errs, unmount(point))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// isOwn reports whether this package created a mount.
-func (m *Manager) isOwn(dir, point string) bool {
+// isManagedMount reports whether this package created a mount.
+func (m *Manager) isManagedMount(dir, point string) bool {
 	rel, err := filepath.Rel(dir, point)
 	if err != nil {
 		return false
@@ -117,10 +117,10 @@ func (m *Manager) isOwn(dir, point string) bool {
 		(len(parts) == 4 && parts[0] == subPathsDir)
 }
 
-// coversForeign reports whether something else is mounted inside a mount.
-func coversForeign(m *Manager, dir, point string, points []string) bool {
+// containsForeignMount reports whether something else is mounted inside a mount.
+func containsForeignMount(m *Manager, dir, point string, points []string) bool {
 	return slices.ContainsFunc(points, func(other string) bool {
-		return strings.HasPrefix(other, point+"/") && !m.isOwn(dir, other)
+		return strings.HasPrefix(other, point+"/") && !m.isManagedMount(dir, other)
 	})
 }
 

@@ -100,19 +100,19 @@ func (w *walker) down(name string) error {
 }
 
 func (w *walker) up() error {
-	above := len(w.stack) - 1
-	name := w.stack[above].name
-	w.stack = w.stack[:above]
+	depth := len(w.stack) - 1
+	name := w.stack[depth].name
+	w.stack = w.stack[:depth]
 	dir, id, err := openDir(w.current, "..")
 	switch {
-	case err == nil && id == w.stack[above-1].id:
+	case err == nil && id == w.stack[depth-1].id:
 		err = w.setCurrent(dir)
 	case err == nil:
 		err = errors.Join(dir.Close(), w.reopen())
 	case vanished(err):
 		err = w.reopen()
 	}
-	if err != nil || w.leave == nil || len(w.stack) < above {
+	if err != nil || w.leave == nil || len(w.stack) < depth {
 		return err
 	}
 	return w.leave(w.current, name)

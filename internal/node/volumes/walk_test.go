@@ -13,8 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// nest creates nested directories with a file in the innermost.
-func nest(t *testing.T, dir string, levels int) {
+// createNestedDirs creates nested directories with a file in the innermost.
+func createNestedDirs(t *testing.T, dir string, levels int) {
 	t.Helper()
 	at, err := openRootDir(dir)
 	require.NoError(t, err)
@@ -46,7 +46,7 @@ func TestWalkDeepTree(t *testing.T) {
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
 	dir := m.emptyDir(uid, "e")
-	nest(t, dir, levels)
+	createNestedDirs(t, dir, levels)
 	before := openFiles(t)
 	began := time.Now()
 	u, err := m.Usage(t.Context(), uid, "e")

@@ -31,7 +31,7 @@ const Combined = "(combined from similar events): "
 type Log struct {
 	component string
 	host      string
-	count     func(eventType, reason string) // see Observe
+	onEvent   func(eventType, reason string) // see Observe
 
 	mu       sync.Mutex // guards the fields below
 	order    *list.List // of *corev1.Event, oldest first
@@ -66,17 +66,17 @@ func eventKeyOf(e *corev1.Event) eventKey {
 	return id
 }
 
-// NewLog returns an empty log. component and host, the node name, are the source of its events.
+// NewLog returns an empty log. component and nodeName are the source of its events.
 func NewLog(component, nodeName string) *Log {
 	return &Log{
-		component: component, host: nodeName, count: func(_, _ string) {}, order: list.New(), byKey: map[eventKey]*list.Element{},
+		component: component, host: nodeName, onEvent: func(_, _ string) {}, order: list.New(), byKey: map[eventKey]*list.Element{},
 		similar: map[aggregateKey]int{},
 		changed: make(chan struct{}), unsaved: map[string]*corev1.Event{}, stored: map[string]bool{}, dirty: make(chan struct{}, 1),
 	}
 }
 
 // Observe registers a function that gets the type and reason of each event. Call it before the first Add.
-func (l *Log) Observe(count func(eventType, reason string)) { l.count = count }
+func (l *Log) Observe(count func(eventType, reason string)) { l.onEvent = count }
 
 // Add records an event. A repeat increments its count, and is logged when the count is a power of two.
 func (l *Log) Add(ref corev1.ObjectReference, eventType, reason, message string) {
@@ -85,7 +85,7 @@ func (l *Log) Add(ref corev1.ObjectReference, eventType, reason, message string)
 
 // AddAnnotated is Add with annotations. A repeat replaces them.
 func (l *Log) AddAnnotated(ref corev1.ObjectReference, annotations map[string]string, eventType, reason, message string) {
-	l.count(eventType, reason)
+	l.onEvent(eventType, reason)
 	e := l.add(eventKey{aggregateKey: aggregateKey{object: ref, eventType: eventType, reason: reason}, message: message}, annotations,
 		metav1.Now())
 	if e.Count&(e.Count-1) == 0 {
@@ -107,15 +107,15 @@ func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	message := id.message
-	at, known := l.byKey[id]
+	element, known := l.byKey[id]
 	if !known && l.similar[id.aggregateKey] >= maxSimilar {
 		id.message, message = "", Combined+message
-		at, known = l.byKey[id]
+		element, known = l.byKey[id]
 	}
 	var e corev1.Event
 	if known {
-		e = *eventOf(at) // copied, because readers share the old one
-		l.order.Remove(at)
+		e = *eventOf(element) // copied, because readers share the old one
+		l.order.Remove(element)
 	} else {
 		e = l.newEvent(id, now)
 		l.similar[id.aggregateKey]++
@@ -152,12 +152,12 @@ func (l *Log) push(id eventKey, e *corev1.Event) {
 
 // prune enforces maxEvents and maxAge.
 func (l *Log) prune(now time.Time) {
-	for at := l.order.Front(); at != nil; at = l.order.Front() {
-		e := eventOf(at)
+	for element := l.order.Front(); element != nil; element = l.order.Front() {
+		e := eventOf(element)
 		if l.order.Len() <= maxEvents && now.Sub(e.LastTimestamp.Time) <= maxAge {
 			return
 		}
-		l.order.Remove(at)
+		l.order.Remove(element)
 		id := eventKeyOf(e)
 		delete(l.byKey, id)
 		if l.similar[id.aggregateKey]--; l.similar[id.aggregateKey] == 0 {
@@ -190,8 +190,8 @@ func (l *Log) Since(revision uint64) (changed []corev1.Event, newest uint64, nex
 	defer l.mu.Unlock()
 	changed = []corev1.Event{}
 	now := time.Now()
-	for at := l.order.Back(); at != nil; at = at.Prev() {
-		e := eventOf(at)
+	for element := l.order.Back(); element != nil; element = element.Prev() {
+		e := eventOf(element)
 		if revisionOf(e) <= revision || now.Sub(e.LastTimestamp.Time) > maxAge {
 			break
 		}
@@ -201,8 +201,8 @@ func (l *Log) Since(revision uint64) (changed []corev1.Event, newest uint64, nex
 	return changed, l.revision, l.changed
 }
 
-func eventOf(at *list.Element) *corev1.Event {
-	return at.Value.(*corev1.Event) //nolint:errcheck,forcetypeassert // the list holds only events
+func eventOf(element *list.Element) *corev1.Event {
+	return element.Value.(*corev1.Event) //nolint:errcheck,forcetypeassert // the list holds only events
 }
 
 // revisionOf returns an event's resourceVersion, or 0 if it is invalid.

@@ -17,7 +17,7 @@ var web = &corev1.Pod{
 	Spec:       corev1.PodSpec{InitContainers: []corev1.Container{{Name: "prep"}}, Containers: []corev1.Container{{Name: "app"}}},
 }
 
-func named(name string) corev1.ObjectReference {
+func objectRef(name string) corev1.ObjectReference {
 	return Pod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}, "")
 }
 
@@ -52,7 +52,7 @@ func TestSimilarAreCombined(t *testing.T) {
 	for i := range 100 {
 		l.Add(Pod(web, ""), corev1.EventTypeWarning, "Failed", "try "+strconv.Itoa(i))
 	}
-	l.Add(named("other"), corev1.EventTypeWarning, "Failed", "try 100")
+	l.Add(objectRef("other"), corev1.EventTypeWarning, "Failed", "try 100")
 	list := l.List()
 	require.Len(t, list, maxSimilar+2)
 	require.Equal(t, "try 9", list[9].Message)
@@ -65,7 +65,7 @@ func TestBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLog("nodelet", "edge")
 		for i := range maxEvents + 10 {
-			l.Add(named(strconv.Itoa(i)), corev1.EventTypeNormal, "Step", "one")
+			l.Add(objectRef(strconv.Itoa(i)), corev1.EventTypeNormal, "Step", "one")
 		}
 		require.Len(t, l.List(), maxEvents)
 		require.Equal(t, "10", l.List()[0].InvolvedObject.Name, "the oldest go first")
@@ -83,8 +83,8 @@ func TestSince(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	list, revision, next := l.Since(0)
 	require.Empty(t, list)
-	l.Add(named("a"), corev1.EventTypeNormal, "Pulling", "x")
-	l.Add(named("b"), corev1.EventTypeNormal, "Pulling", "x")
+	l.Add(objectRef("a"), corev1.EventTypeNormal, "Pulling", "x")
+	l.Add(objectRef("b"), corev1.EventTypeNormal, "Pulling", "x")
 	<-next
 	list, revision, next = l.Since(revision)
 	require.Len(t, list, 2)
@@ -95,7 +95,7 @@ func TestSince(t *testing.T) {
 	default:
 	}
 	for range 5 {
-		l.Add(named("a"), corev1.EventTypeNormal, "Pulling", "x")
+		l.Add(objectRef("a"), corev1.EventTypeNormal, "Pulling", "x")
 	}
 	<-next
 	list, _, _ = l.Since(revision)
@@ -124,20 +124,20 @@ func TestWeek(t *testing.T) {
 		k := newFakeStore()
 		began := time.Now()
 		for day := 0; time.Since(began) < 7*24*time.Hour; day++ {
-			l, stop := running(t, k)
+			l, stop := startLog(t, k)
 			for step := range 24 * 2 {
 				k.setFull(day == 2 && step >= 20 && step < 24)
 				for pod := range 20 {
-					l.Add(named(fmt.Sprint("crash-", pod)), corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container")
-					l.Add(named(fmt.Sprint("pull-", pod)), corev1.EventTypeWarning, "Failed", fmt.Sprintf("no route to host, request %d", step))
+					l.Add(objectRef(fmt.Sprint("crash-", pod)), corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container")
+					l.Add(objectRef(fmt.Sprint("pull-", pod)), corev1.EventTypeWarning, "Failed", fmt.Sprintf("no route to host, request %d", step))
 				}
 				for job := range 100 {
-					l.Add(named(fmt.Sprintf("job-%d-%d-%d", day, step, job)), corev1.EventTypeNormal, "Started", "Container started")
+					l.Add(objectRef(fmt.Sprintf("job-%d-%d-%d", day, step, job)), corev1.EventTypeNormal, "Started", "Container started")
 				}
 				time.Sleep(30 * time.Minute)
 			}
 			require.LessOrEqual(t, len(l.List()), maxEvents)
-			bounded(t, l)
+			requireBounded(t, l)
 			stop()
 			require.LessOrEqual(t, k.len(), maxEvents, "day %d", day)
 		}
@@ -145,8 +145,8 @@ func TestWeek(t *testing.T) {
 	})
 }
 
-// bounded checks that nothing in a log grows with time.
-func bounded(t *testing.T, l *Log) {
+// requireBounded checks that nothing in a log grows with time.
+func requireBounded(t *testing.T, l *Log) {
 	t.Helper()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -30,12 +30,12 @@ type Store interface {
 }
 
 // Load restores the stored events, and must precede the first Add. Undecodable ones are dropped and named in the error.
-func (l *Log) Load(k Store) error {
-	raw, err := k.LoadEvents()
+func (l *Log) Load(store Store) error {
+	raw, err := store.LoadEvents()
 	if err != nil {
 		return fmt.Errorf("cannot load the events: %w", err)
 	}
-	var broken []error
+	var decodeErrs []error
 	loaded := make([]*corev1.Event, 0, len(raw))
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -43,7 +43,7 @@ func (l *Log) Load(k Store) error {
 		l.stored[key] = true
 		var e corev1.Event
 		if err := json.Unmarshal(text, &e); err != nil {
-			broken = append(broken, fmt.Errorf("cannot read event %s: %w", key, err))
+			decodeErrs = append(decodeErrs, fmt.Errorf("cannot read event %s: %w", key, err))
 			l.unsaved[key] = nil
 			continue
 		}
@@ -57,25 +57,25 @@ func (l *Log) Load(k Store) error {
 		l.revision = max(l.revision, revisionOf(e))
 	}
 	l.prune(time.Now())
-	return errors.Join(broken...)
+	return errors.Join(decodeErrs...)
 }
 
 // Run saves changes periodically, and a last time when ctx is done.
-func (l *Log) Run(ctx context.Context, k Store) error {
+func (l *Log) Run(ctx context.Context, store Store) error {
 	prune := time.NewTicker(prunePeriod)
 	defer prune.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			l.save(k)
+			l.save(store)
 			return nil
 		case <-prune.C:
-			l.save(k)
+			l.save(store)
 			continue
 		case <-l.dirty:
 		}
 		wait := savePeriod
-		if !l.save(k) {
+		if !l.save(store) {
 			wait = retryAfter
 		}
 		select {
@@ -86,11 +86,11 @@ func (l *Log) Run(ctx context.Context, k Store) error {
 }
 
 // save prunes the log and stores the changes. After a failure they remain pending, and it returns false.
-func (l *Log) save(k Store) bool {
+func (l *Log) save(store Store) bool {
 	l.mu.Lock()
 	l.prune(time.Now())
 	l.mu.Unlock()
-	unsaved, first := l.takeUnsaved()
+	unsaved, newKeys := l.takeUnsaved()
 	if len(unsaved) == 0 {
 		return true
 	}
@@ -109,9 +109,9 @@ func (l *Log) save(k Store) bool {
 		put[key] = text
 	}
 	slices.Sort(drop)
-	if err := k.SaveEvents(put, drop); err != nil {
+	if err := store.SaveEvents(put, drop); err != nil {
 		klog.ErrorS(err, "Cannot save the events; they are kept in memory")
-		l.returnUnsaved(unsaved, first)
+		l.requeueUnsaved(unsaved, newKeys)
 		return false
 	}
 	l.mu.Lock()
@@ -123,22 +123,22 @@ func (l *Log) save(k Store) bool {
 }
 
 // takeUnsaved removes and returns the pending changes, with the keys that were never stored.
-func (l *Log) takeUnsaved() (unsaved map[string]*corev1.Event, first []string) {
+func (l *Log) takeUnsaved() (unsaved map[string]*corev1.Event, newKeys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	unsaved = l.unsaved
 	l.unsaved = map[string]*corev1.Event{}
 	for key, e := range unsaved {
 		if e != nil && !l.stored[key] {
-			first = append(first, key)
+			newKeys = append(newKeys, key)
 			l.stored[key] = true
 		}
 	}
-	return unsaved, first
+	return unsaved, newKeys
 }
 
-// returnUnsaved restores pending changes after a failed save, except those that were superseded meanwhile.
-func (l *Log) returnUnsaved(unsaved map[string]*corev1.Event, first []string) {
+// requeueUnsaved restores pending changes after a failed save, except those that were superseded meanwhile.
+func (l *Log) requeueUnsaved(unsaved map[string]*corev1.Event, newKeys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, e := range unsaved {
@@ -146,7 +146,7 @@ func (l *Log) returnUnsaved(unsaved map[string]*corev1.Event, first []string) {
 			l.unsaved[key] = e
 		}
 	}
-	for _, key := range first {
+	for _, key := range newKeys {
 		delete(l.stored, key)
 		if e, ok := l.unsaved[key]; ok && e == nil {
 			delete(l.unsaved, key) // pruned before it was ever stored

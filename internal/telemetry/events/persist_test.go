@@ -55,8 +55,8 @@ func (m *fakeStore) len() int {
 	return len(m.events)
 }
 
-// running loads a log and runs it until stop is called.
-func running(t *testing.T, k Store) (l *Log, stop func()) {
+// startLog loads a log and runs it until stop is called.
+func startLog(t *testing.T, k Store) (l *Log, stop func()) {
 	t.Helper()
 	l = NewLog("nodelet", "edge")
 	require.NoError(t, l.Load(k))
@@ -73,19 +73,19 @@ func running(t *testing.T, k Store) (l *Log, stop func()) {
 func TestPersistence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newFakeStore()
-		l, stop := running(t, k)
-		l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
-		l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
+		l, stop := startLog(t, k)
+		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
+		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
 		for i := range maxSimilar + 5 {
-			l.Add(named("b"), corev1.EventTypeWarning, "Failed", string(rune('a'+i)))
+			l.Add(objectRef("b"), corev1.EventTypeWarning, "Failed", string(rune('a'+i)))
 		}
 		stop()
 		before := l.List()
 
-		l, stop = running(t, k)
+		l, stop = startLog(t, k)
 		require.Equal(t, before, l.List())
-		l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
-		l.Add(named("b"), corev1.EventTypeWarning, "Failed", "z")
+		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
+		l.Add(objectRef("b"), corev1.EventTypeWarning, "Failed", "z")
 		after := l.List()
 		require.Len(t, after, len(before))
 		require.Equal(t, int32(3), after[len(after)-2].Count)
@@ -99,10 +99,10 @@ func TestPersistence(t *testing.T) {
 func TestSavedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newFakeStore()
-		l, stop := running(t, k)
+		l, stop := startLog(t, k)
 		defer stop()
 		for range 30 {
-			l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
+			l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(savePeriod)
@@ -120,16 +120,16 @@ func TestSavedSoon(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newFakeStore()
-		l, stop := running(t, k)
-		l.Add(named("old"), corev1.EventTypeNormal, "Started", "x")
+		l, stop := startLog(t, k)
+		l.Add(objectRef("old"), corev1.EventTypeNormal, "Started", "x")
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 1, k.len())
 		k.setFull(true)
-		l.Add(named("brief"), corev1.EventTypeNormal, "Started", "x")
+		l.Add(objectRef("brief"), corev1.EventTypeNormal, "Started", "x")
 		time.Sleep(maxAge + prunePeriod)
 		synctest.Wait()
-		require.Equal(t, 1, waiting(l), "only the deletion of the stored event is pending")
-		l.Add(named("new"), corev1.EventTypeNormal, "Started", "x")
+		require.Equal(t, 1, unsavedCount(l), "only the deletion of the stored event is pending")
+		l.Add(objectRef("new"), corev1.EventTypeNormal, "Started", "x")
 		k.setFull(false)
 		time.Sleep(2 * retryAfter)
 		synctest.Wait()
@@ -145,8 +145,8 @@ func TestFullDisk(t *testing.T) {
 func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newFakeStore()
-		l, stop := running(t, k)
-		l.Add(named("a"), corev1.EventTypeNormal, "Started", "x")
+		l, stop := startLog(t, k)
+		l.Add(objectRef("a"), corev1.EventTypeNormal, "Started", "x")
 		stop()
 		k.events["shop/broken"] = []byte("{")
 		again := NewLog("nodelet", "edge")
@@ -157,8 +157,8 @@ func TestDamage(t *testing.T) {
 	})
 }
 
-// waiting returns the number of unsaved changes.
-func waiting(l *Log) int {
+// unsavedCount returns the number of unsaved changes.
+func unsavedCount(l *Log) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.unsaved)

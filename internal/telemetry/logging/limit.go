@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	window     = time.Minute
-	perWindow  = 3    // repeats of a line that are written per window
-	maxTracked = 1000 // distinct lines that are tracked
+	window       = time.Minute
+	maxPerWindow = 3    // repeats of a line that are written per window
+	maxTracked   = 1000 // distinct lines that are tracked
 	// minLimitedLevel is the most verbose level that is rate limited. Debug output is always complete.
 	minLimitedLevel = slog.Level(-1)
 )
 
-// limiter is a handler that writes a line at most perWindow times per window, and then one summary with the latest
+// limiter is a handler that writes a line at most maxPerWindow times per window, and then one summary with the latest
 // attributes. Lines are equal if their level, message and attributes are, ignoring numbers, durations, times and the
 // digits in errors.
 type limiter struct {
@@ -45,7 +45,7 @@ type limiterState struct {
 // lineState tracks the repeats of one line.
 type lineState struct {
 	key        string
-	until      time.Time // end of its window
+	windowEnd  time.Time // end of its window
 	written    int
 	suppressed int
 	newest     *slog.Record // last suppressed record; a pointer because most lines never repeat
@@ -134,16 +134,16 @@ func (r *limiterState) count(key string, record slog.Record, next slog.Handler) 
 	}
 	e := r.entries[key]
 	if e == nil {
-		e = r.order.PushFront(&lineState{key: key, until: now.Add(window)})
+		e = r.order.PushFront(&lineState{key: key, windowEnd: now.Add(window)})
 		r.entries[key] = e
 		evicted = r.evict()
 	}
 	r.order.MoveToFront(e)
 	k := stateOf(e)
-	if k.suppressed == 0 && !now.Before(k.until) {
-		k.until, k.written = now.Add(window), 0
+	if k.suppressed == 0 && !now.Before(k.windowEnd) {
+		k.windowEnd, k.written = now.Add(window), 0
 	}
-	if k.written < perWindow {
+	if k.written < maxPerWindow {
 		k.written++
 		return true, evicted
 	}
@@ -203,12 +203,12 @@ func (r *limiterState) takeDue(now time.Time) (due []*lineState, next time.Time)
 		k, previous := stateOf(e), e.Prev()
 		switch {
 		case k.suppressed == 0:
-		case !now.Before(k.until):
+		case !now.Before(k.windowEnd):
 			r.order.Remove(e)
 			delete(r.entries, k.key)
 			due = append(due, k)
-		case next.IsZero() || k.until.Before(next):
-			next = k.until
+		case next.IsZero() || k.windowEnd.Before(next):
+			next = k.windowEnd
 		}
 		e = previous
 	}

@@ -13,41 +13,41 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// bubble is a limiter in a synctest bubble.
-type bubble struct {
+// limiterFixture is a limiter in a synctest bubble.
+type limiterFixture struct {
 	t     *testing.T
 	l     *limiter
 	lines func() []string // written since the last call
 }
 
-// limited runs a test in a bubble over a limiter that writes into a buffer.
-func limited(t *testing.T, test func(b *bubble)) {
+// withLimiter runs a test in a bubble over a limiter that writes into a buffer.
+func withLimiter(t *testing.T, test func(b *limiterFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		out := &plain{}
+		out := &recordingWriter{}
 		l := newLimiter(t.Context(), &lineHandler{writer: out})
 		defer l.stop(t.Context())
-		test(&bubble{t: t, l: l, lines: func() []string {
+		test(&limiterFixture{t: t, l: l, lines: func() []string {
 			synctest.Wait()
 			return out.take()
 		}})
 	})
 }
 
-// plain records lines.
-type plain struct {
+// recordingWriter records lines.
+type recordingWriter struct {
 	mu    sync.Mutex // guards lines
 	lines []string
 }
 
-func (p *plain) write(_ slog.Record, _ []slog.Attr, text string) error {
+func (p *recordingWriter) write(_ slog.Record, _ []slog.Attr, text string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.lines = append(p.lines, text)
 	return nil
 }
 
-func (p *plain) take() []string {
+func (p *recordingWriter) take() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	lines := p.lines
@@ -57,7 +57,7 @@ func (p *plain) take() []string {
 
 // TestRepeats checks for three lines a minute and then a summary, regardless of volatile attributes.
 func TestRepeats(t *testing.T) {
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for i := range 60 {
 			err := fmt.Errorf("port %d is taken", i)
@@ -78,7 +78,7 @@ func TestRepeats(t *testing.T) {
 
 // TestDistinctLines checks that the level, message, error and logger distinguish lines.
 func TestDistinctLines(t *testing.T) {
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 3 {
 			handle(t, l, slog.LevelError, "x", "err", errors.New("disk full"))
@@ -94,7 +94,7 @@ func TestDistinctLines(t *testing.T) {
 
 // TestSteady checks that a constantly repeated line appears every minute.
 func TestSteady(t *testing.T) {
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		last := time.Now()
 		var longest time.Duration
@@ -115,7 +115,7 @@ func TestSteady(t *testing.T) {
 func TestDebugIsNotLimited(t *testing.T) {
 	require.NoError(t, SetVerbosity(2))
 	defer func() { require.NoError(t, SetVerbosity(0)) }()
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 10 {
 			handle(t, l, -2, "step")
@@ -127,7 +127,7 @@ func TestDebugIsNotLimited(t *testing.T) {
 
 // TestBounded checks that the number of entries is limited, and that an evicted one gets its summary.
 func TestBounded(t *testing.T) {
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 5 {
 			handle(t, l, slog.LevelInfo, "first")
@@ -144,7 +144,7 @@ func TestBounded(t *testing.T) {
 
 // TestStop checks that stop writes the pending summaries.
 func TestStop(t *testing.T) {
-	limited(t, func(b *bubble) {
+	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 5 {
 			handle(t, l, slog.LevelError, "last words")

@@ -112,7 +112,7 @@ func (h klogText) WithGroup(name string) slog.Handler { return klogText{h.sink.W
 // inherit it too.
 func Stderr() Destination {
 	d := Destination{Out: os.Stderr, JournalSocket: journalSocket}
-	d.Journal = isStream(os.Stderr, os.Getenv("JOURNAL_STREAM"))
+	d.Journal = isJournalStream(os.Stderr, os.Getenv("JOURNAL_STREAM"))
 	d.Terminal = !d.Journal && IsTerminal(os.Stderr)
 	d.Color = d.Terminal && Color(os.Getenv)
 	return d

@@ -150,9 +150,9 @@ func TestDestination(t *testing.T) {
 	defer func() { require.NoError(t, f.Close()) }()
 	var st unix.Stat_t
 	require.NoError(t, unix.Stat(path, &st))
-	require.True(t, isStream(f, itoa(st.Dev)+":"+itoa(st.Ino)))
-	require.False(t, isStream(f, itoa(st.Dev)+":"+itoa(st.Ino+1)))
-	require.False(t, isStream(f, ""))
+	require.True(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino)))
+	require.False(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino+1)))
+	require.False(t, isJournalStream(f, ""))
 	require.False(t, IsTerminal(f))
 	env := map[string]string{}
 	getenv := func(name string) string { return env[name] }

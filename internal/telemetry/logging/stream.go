@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isStream reports whether a file is the one that JOURNAL_STREAM names by device
+// isJournalStream reports whether a file is the one that JOURNAL_STREAM names by device
 // and inode.
-func isStream(f *os.File, stream string) bool {
+func isJournalStream(f *os.File, stream string) bool {
 	var st unix.Stat_t
 	if stream == "" || unix.Fstat(int(f.Fd()), &st) != nil {
 		return false

@@ -31,12 +31,12 @@ type cluster struct {
 	requestTime   *prometheus.HistogramVec
 	renewalErrors map[string]*prometheus.CounterVec
 
-	mu      sync.Mutex // guards watched
-	watched watched
+	mu        sync.Mutex // guards callbacks
+	callbacks scrapeCallbacks
 }
 
-// watched are the sources of the series that are computed at a scrape; nil until they are set.
-type watched struct {
+// scrapeCallbacks are the sources of the series that are computed at a scrape; nil until they are set.
+type scrapeCallbacks struct {
 	client, server func() time.Time
 	version        func() string
 	claims         func() []Claim
@@ -64,9 +64,9 @@ func (c *cluster) WatchCertificate(kind string, notAfter func() time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if kind == CertificateClient {
-		c.watched.client = notAfter
+		c.callbacks.client = notAfter
 	} else {
-		c.watched.server = notAfter
+		c.callbacks.server = notAfter
 	}
 }
 
@@ -79,14 +79,14 @@ func (c *cluster) CertificateRenewalFailed(kind string) {
 func (c *cluster) WatchVersion(version func() string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.watched.version = version
+	c.callbacks.version = version
 }
 
 // WatchClaims reports the usage of claims. Each claim must be listed once.
 func (c *cluster) WatchClaims(claims func() []Claim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.watched.claims = claims
+	c.callbacks.claims = claims
 }
 
 // Request counts a request to the API server. code is zero if there was no response.
@@ -116,7 +116,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 
 func (c *cluster) collect(gauge gaugeFunc) {
 	c.mu.Lock()
-	w := c.watched
+	w := c.callbacks
 	c.mu.Unlock()
 	if w.client != nil {
 		gauge(secondsLeft(w.client), "kubelet_certificate_manager_client_ttl_seconds",

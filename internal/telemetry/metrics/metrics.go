@@ -46,7 +46,7 @@ type Metrics struct {
 	operationTime   *prometheus.HistogramVec
 	relistTime      prometheus.Observer
 	relistInterval  prometheus.Observer
-	workTime        *prometheus.HistogramVec
+	podWorkerTime   *prometheus.HistogramVec
 	podStart        prometheus.Observer
 	podStartSLI     prometheus.Observer
 	pods            prometheus.Counter
@@ -109,7 +109,7 @@ func (m *Metrics) registerKubelet() {
 	m.relistInterval = m.registry.histograms("kubelet_pleg_relist_interval_seconds",
 		"Interval since the last successful PLEG relist. It is a minute while the event stream works.",
 		relistBuckets()).WithLabelValues()
-	m.workTime = m.registry.histograms("kubelet_pod_worker_duration_seconds",
+	m.podWorkerTime = m.registry.histograms("kubelet_pod_worker_duration_seconds",
 		"Duration of a batch of pod actions and the following inspection: create until the pod has run, then sync, "+
 			"and kill during termination.", prometheus.DefBuckets, "operation_type")
 	m.podStart = m.registry.histograms("kubelet_pod_start_duration_seconds",
@@ -213,7 +213,7 @@ func (m *Metrics) Relist(took, interval time.Duration) {
 
 // Work counts a batch of actions: WorkCreate, WorkSync or WorkKill.
 func (m *Metrics) Work(operation string, took time.Duration) {
-	m.workTime.WithLabelValues(operation).Observe(took.Seconds())
+	m.podWorkerTime.WithLabelValues(operation).Observe(took.Seconds())
 }
 
 // SandboxAttempted counts an attempt to create a sandbox.

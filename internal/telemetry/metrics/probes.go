@@ -22,8 +22,8 @@ type Probe struct {
 // Probes are the probe metrics. As in the kubelet, they have per-pod labels and a separate registry. A pod's series are
 // deleted with it. It is safe for concurrent use.
 type Probes struct {
-	registry registry
-	known    func(types.UID) bool
+	registry  registry
+	podExists func(types.UID) bool
 
 	mu       sync.Mutex // prevents a series from being added while its pod's are deleted
 	total    *prometheus.CounterVec
@@ -32,10 +32,10 @@ type Probes struct {
 }
 
 // NewProbes returns probe metrics. Late results for pods that are no longer known are ignored.
-func NewProbes(known func(types.UID) bool) *Probes {
+func NewProbes(podExists func(types.UID) bool) *Probes {
 	r := registry{prometheus.NewRegistry()}
 	return &Probes{
-		registry: r, known: known,
+		registry: r, podExists: podExists,
 		total: r.counters("prober_probe_total",
 			"Number of probes, by result. It is unknown if the probe could not be run.",
 			"probe_type", "result", "container", "pod", "namespace", "pod_uid"),
@@ -82,7 +82,7 @@ func renamePod(labels []*dto.LabelPair, names map[types.NamespacedName]string) [
 func (p *Probes) Observe(labels Probe, result string, timedOut bool, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.known(labels.UID) {
+	if !p.podExists(labels.UID) {
 		return
 	}
 	p.total.WithLabelValues(labels.Type, result, labels.Container, labels.Pod, labels.Namespace, string(labels.UID)).Inc()

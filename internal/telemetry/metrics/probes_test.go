@@ -19,11 +19,11 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-type known map[types.UID]bool
+type podSet map[types.UID]bool
 
-func (k known) has(uid types.UID) bool { return k[uid] }
+func (k podSet) has(uid types.UID) bool { return k[uid] }
 
-func web(uid types.UID, kind string) metrics.Probe {
+func webProbe(uid types.UID, kind string) metrics.Probe {
 	return metrics.Probe{Namespace: "shop", Pod: "web", Container: "main", UID: uid, Type: kind}
 }
 
@@ -56,12 +56,12 @@ func lines(found map[string]*dto.MetricFamily) []string {
 
 // TestProbesValues checks the kubelet's names and labels, and lints them.
 func TestProbesValues(t *testing.T) {
-	p := metrics.NewProbes(known{"u1": true}.has)
+	p := metrics.NewProbes(podSet{"u1": true}.has)
 	require.Empty(t, scrapeFamilies(t, p))
-	p.Observe(web("u1", "Liveness"), "successful", false, 20*time.Millisecond)
-	p.Observe(web("u1", "Liveness"), "successful", false, 2*time.Second)
-	p.Observe(web("u1", "Readiness"), "failed", true, time.Second)
-	p.Observe(web("u1", "Readiness"), "unknown", false, time.Second)
+	p.Observe(webProbe("u1", "Liveness"), "successful", false, 20*time.Millisecond)
+	p.Observe(webProbe("u1", "Liveness"), "successful", false, 2*time.Second)
+	p.Observe(webProbe("u1", "Readiness"), "failed", true, time.Second)
+	p.Observe(webProbe("u1", "Readiness"), "unknown", false, time.Second)
 	found := scrapeFamilies(t, p)
 	require.Len(t, found, 3)
 	late := found["nodelet_probe_timeouts_total"].GetMetric()
@@ -85,28 +85,28 @@ func TestProbesValues(t *testing.T) {
 
 // TestProbesForgotten checks that a removed pod leaves no series, even after a late result.
 func TestProbesForgotten(t *testing.T) {
-	pods := known{}
+	pods := podSet{}
 	p := metrics.NewProbes(pods.has)
 	for i := range 1000 {
 		uid := types.UID(fmt.Sprint("u", i))
 		pods[uid] = true
 		for _, kind := range []string{"Liveness", "Readiness", "Startup"} {
-			p.Observe(web(uid, kind), "failed", true, time.Second)
-			p.Observe(web(uid, kind), "successful", false, time.Second)
+			p.Observe(webProbe(uid, kind), "failed", true, time.Second)
+			p.Observe(webProbe(uid, kind), "successful", false, time.Second)
 		}
 		require.Len(t, lines(scrapeFamilies(t, p)), 6)
 		delete(pods, uid)
 		p.Forget("shop", "web", uid)
-		p.Observe(web(uid, "Liveness"), "failed", false, time.Second)
+		p.Observe(webProbe(uid, "Liveness"), "failed", false, time.Second)
 	}
 	require.Empty(t, scrapeFamilies(t, p))
 }
 
 // TestProbesApart checks that removing a pod leaves the series of others.
 func TestProbesApart(t *testing.T) {
-	pods := known{"u1": true, "u2": true}
+	pods := podSet{"u1": true, "u2": true}
 	p := metrics.NewProbes(pods.has)
-	p.Observe(web("u1", "Liveness"), "failed", false, time.Second)
+	p.Observe(webProbe("u1", "Liveness"), "failed", false, time.Second)
 	other := metrics.Probe{Namespace: "other", Pod: "web", Container: "main", UID: "u2", Type: "Liveness"}
 	p.Observe(other, "failed", false, time.Second)
 	delete(pods, "u1")
@@ -116,8 +116,8 @@ func TestProbesApart(t *testing.T) {
 }
 
 func TestRenamedPodsLeaveTheRegistryUnchanged(t *testing.T) {
-	p := metrics.NewProbes(known{"1": true}.has)
-	p.Observe(web("1", "Liveness"), "failed", true, time.Second)
+	p := metrics.NewProbes(podSet{"1": true}.has)
+	p.Observe(webProbe("1", "Liveness"), "failed", true, time.Second)
 	w := httptest.NewRecorder()
 	p.HandlerWithNames(func() map[types.NamespacedName]string {
 		return map[types.NamespacedName]string{{Namespace: "shop", Name: "web"}: "web-edge"}

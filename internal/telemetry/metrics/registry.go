@@ -107,7 +107,7 @@ func sizeLabel(bytes int64) string {
 // exitCodeLabel returns the exit_code label. Codes outside 0 to 255 share one value.
 func exitCodeLabel(code int32) string {
 	if code < 0 || code > 255 {
-		return other
+		return overflowLabel
 	}
 	return strconv.Itoa(int(code))
 }
@@ -115,8 +115,8 @@ func exitCodeLabel(code int32) string {
 // maxReasons bounds the cardinality of reason labels. The code has fewer distinct reasons.
 const maxReasons = 100
 
-// other is the label value that replaces those beyond a limit.
-const other = "other"
+// overflowLabel is the label value that replaces those beyond a limit.
+const overflowLabel = "other"
 
 // labelLimiter limits a label to the first values that it sees.
 type labelLimiter struct {
@@ -137,7 +137,7 @@ func (b *labelLimiter) label(value string) string {
 		return value
 	}
 	if len(b.seen) >= b.limit {
-		return other
+		return overflowLabel
 	}
 	b.seen[value] = true
 	return value

@@ -40,7 +40,7 @@ func (l *Ledger) Begin(p *corev1.Pod, c *corev1.Container) (out []Request) {
 			out = append(out, Request{Pod: p, Container: c.Name, Resource: name, Count: int(min(limit.Value(), math.MaxInt32))})
 		}
 	}
-	l.drop(p.UID, func(a Assignment) bool {
+	l.removeAssignments(p.UID, func(a Assignment) bool {
 		return a.Container == c.Name && !slices.ContainsFunc(out, func(r Request) bool { return r.Resource == a.Resource })
 	})
 	return out
@@ -49,7 +49,7 @@ func (l *Ledger) Begin(p *corev1.Pod, c *corev1.Container) (out []Request) {
 // Confirmed returns the assignment that satisfies a request without another call of Allocate. A response from an
 // earlier boot does not: device nodes may have changed, and the plug-in may have to prepare the device again.
 func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
-	if a := l.find(r.Pod.UID, r.Container, r.Resource); a != nil && a.Boot != "" && a.Boot == l.boot && len(a.IDs) == r.Count {
+	if a := l.find(r.Pod.UID, r.Container, r.Resource); a != nil && a.Boot != "" && a.Boot == l.bootID && len(a.IDs) == r.Count {
 		return *a, true
 	}
 	return Assignment{}, false
@@ -58,7 +58,7 @@ func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
 // Candidates returns the devices that a request must take, and the free ones from which it takes the rest. It must take
 // those that the pod already holds, or the pod would hold more than admission counted.
 func (l *Ledger) Candidates(r Request) (mustInclude, free []string, err error) {
-	if l.listed[r.Resource] == nil {
+	if l.devices[r.Resource] == nil {
 		return nil, nil, r.NoPlugin()
 	}
 	use := l.usage(r)
@@ -97,7 +97,7 @@ func (l *Ledger) usage(r Request) map[string]int {
 			case uid != r.Pod.UID:
 			case a.Container == r.Container:
 				kind = sameContainer
-			case sequential(&r.Pod.Spec, a.Container, r.Container):
+			case neverRunTogether(&r.Pod.Spec, a.Container, r.Container):
 				kind = reusable
 			}
 			for _, id := range a.IDs {
@@ -108,8 +108,8 @@ func (l *Ledger) usage(r Request) map[string]int {
 	return use
 }
 
-// sequential reports whether two containers never run together, because the earlier one is a regular init container.
-func sequential(spec *corev1.PodSpec, a, b string) bool {
+// neverRunTogether reports whether two containers never run together, because the earlier one is a regular init container.
+func neverRunTogether(spec *corev1.PodSpec, a, b string) bool {
 	if pod.KindOf(spec, a) == pod.KindUnknown { // removed from the spec, but possibly still running
 		return false
 	}
@@ -134,7 +134,7 @@ func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
 			ids = append(ids, id)
 		}
 	}
-	l.drop(r.Pod.UID, func(a Assignment) bool { return a.Container == r.Container && a.Resource == r.Resource })
+	l.removeAssignments(r.Pod.UID, func(a Assignment) bool { return a.Container == r.Container && a.Resource == r.Resource })
 	l.pods[r.Pod.UID] = append(l.pods[r.Pod.UID], Assignment{Container: r.Container, Resource: r.Resource, IDs: ids})
 	return ids, nil
 }
@@ -145,7 +145,7 @@ func (l *Ledger) Confirm(r Request, edits pod.DeviceEdits, preStart bool) (Assig
 	if a == nil {
 		return Assignment{}, r.Errorf(pod.ClassMissing, pod.ReasonNoDevices, "the pod released its devices during the allocation")
 	}
-	a.Boot, a.Edits, a.PreStart = l.boot, edits, preStart
+	a.Boot, a.Edits, a.PreStart = l.bootID, edits, preStart
 	return *a, nil
 }
 

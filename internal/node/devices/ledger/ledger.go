@@ -1,5 +1,5 @@
 // Package ledger decides which container gets which device. It is pure: package devices calls the plug-ins and stores
-// the ledger.
+// the allocation state.
 //
 // A container's devices are reserved, confirmed with the plug-in's response, and stored, in that order, before the
 // sandbox or container is created. They stay assigned until the pod has released them and nothing of it runs.
@@ -40,16 +40,16 @@ type Assignment struct {
 	PreStart bool            `json:"preStart,omitempty"`
 }
 
-// Ledger holds the devices of the node and their assignments. It is not safe for concurrent use.
+// Ledger is the device allocation state: the node's devices and their assignments. It is not safe for concurrent use.
 type Ledger struct {
-	boot string
+	bootID string
 	// capacity has an entry for each resource that ever had a plug-in.
 	capacity map[corev1.ResourceName]int64
-	// listed has the devices of the plug-ins that are ready.
-	listed map[corev1.ResourceName]map[string]Device
-	pods   map[types.UID][]Assignment
-	// released is nil after Reconcile. Until then it collects the pods whose containers in the initial pod list may be stale.
-	released map[types.UID]bool
+	// devices has the devices of the plug-ins that are ready.
+	devices map[corev1.ResourceName]map[string]Device
+	pods    map[types.UID][]Assignment
+	// releasedBeforeReconcile is nil after Reconcile. Until then it collects the pods whose containers in the initial pod list may be stale.
+	releasedBeforeReconcile map[types.UID]bool
 }
 
 type checkpoint struct {
@@ -61,8 +61,8 @@ type checkpoint struct {
 // without assignments: it must not mistake them for those that an administrator added to the Node.
 func New(boot string, text []byte, cluster bool) (*Ledger, error) {
 	l := &Ledger{
-		boot: boot, capacity: map[corev1.ResourceName]int64{}, listed: map[corev1.ResourceName]map[string]Device{},
-		pods: map[types.UID][]Assignment{}, released: map[types.UID]bool{},
+		bootID: boot, capacity: map[corev1.ResourceName]int64{}, devices: map[corev1.ResourceName]map[string]Device{},
+		pods: map[types.UID][]Assignment{}, releasedBeforeReconcile: map[types.UID]bool{},
 	}
 	if len(text) == 0 {
 		return l, nil
@@ -104,7 +104,7 @@ func (l *Ledger) Register(name corev1.ResourceName) error {
 }
 
 // Disconnect records that a plug-in is gone. Its assignments remain.
-func (l *Ledger) Disconnect(name corev1.ResourceName) { delete(l.listed, name) }
+func (l *Ledger) Disconnect(name corev1.ResourceName) { delete(l.devices, name) }
 
 // Update replaces the devices of a resource, and returns the IDs of those that became unhealthy.
 func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []string, err error) {
@@ -113,12 +113,12 @@ func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []st
 		if d.ID == "" {
 			return nil, errors.New("it lists a device without an ID")
 		}
-		if before, known := l.listed[name][d.ID]; !d.Healthy && (!known || before.Healthy) {
+		if before, known := l.devices[name][d.ID]; !d.Healthy && (!known || before.Healthy) {
 			failed = append(failed, d.ID)
 		}
 		next[d.ID] = d // a repeated ID is one device
 	}
-	l.listed[name], l.capacity[name] = next, int64(len(next))
+	l.devices[name], l.capacity[name] = next, int64(len(next))
 	return failed, nil
 }
 
@@ -126,8 +126,8 @@ func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []st
 func (l *Ledger) Resources() map[corev1.ResourceName]pod.DeviceResource {
 	out := map[corev1.ResourceName]pod.DeviceResource{}
 	for name, capacity := range l.capacity {
-		r := pod.DeviceResource{Capacity: capacity, Ready: l.listed[name] != nil}
-		for _, d := range l.listed[name] {
+		r := pod.DeviceResource{Capacity: capacity, Ready: l.devices[name] != nil}
+		for _, d := range l.devices[name] {
 			if d.Healthy {
 				r.Healthy++
 			}
@@ -139,7 +139,7 @@ func (l *Ledger) Resources() map[corev1.ResourceName]pod.DeviceResource {
 
 // Healthy returns the sorted IDs of a resource's healthy devices, assigned or not.
 func (l *Ledger) Healthy(name corev1.ResourceName) (ids []string) {
-	for id, d := range l.listed[name] {
+	for id, d := range l.devices[name] {
 		if d.Healthy {
 			ids = append(ids, id)
 		}
@@ -150,7 +150,7 @@ func (l *Ledger) Healthy(name corev1.ResourceName) (ids []string) {
 
 // Device returns a device if its plug-in is ready and lists it.
 func (l *Ledger) Device(name corev1.ResourceName, id string) (Device, bool) {
-	d, ok := l.listed[name][id]
+	d, ok := l.devices[name][id]
 	return d, ok
 }
 
@@ -170,8 +170,8 @@ func (l *Ledger) find(uid types.UID, container string, name corev1.ResourceName)
 	return nil
 }
 
-// drop removes some assignments of a pod and reports whether there were any.
-func (l *Ledger) drop(uid types.UID, match func(Assignment) bool) bool {
+// removeAssignments removes some assignments of a pod and reports whether there were any.
+func (l *Ledger) removeAssignments(uid types.UID, match func(Assignment) bool) bool {
 	before := len(l.pods[uid])
 	kept := slices.DeleteFunc(l.pods[uid], match)
 	if len(kept) == 0 {

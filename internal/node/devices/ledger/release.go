@@ -14,10 +14,10 @@ import (
 // terminated or given up its resources. The observation must include every container that was created for the pod.
 func (l *Ledger) Observe(p *corev1.Pod, o pod.Observation, done bool) bool {
 	done = done && !o.Live()
-	if done && l.released != nil {
-		l.released[p.UID] = true
+	if done && l.releasedBeforeReconcile != nil {
+		l.releasedBeforeReconcile[p.UID] = true
 	}
-	return l.drop(p.UID, func(a Assignment) bool {
+	return l.removeAssignments(p.UID, func(a Assignment) bool {
 		_, exists := o.Latest(a.Container)
 		return done || !exists && pod.KindOf(&p.Spec, a.Container) == pod.KindUnknown
 	})
@@ -25,7 +25,7 @@ func (l *Ledger) Observe(p *corev1.Pod, o pod.Observation, done bool) bool {
 
 // Retain releases the devices of pods that have neither a worker nor anything in the runtime, and reports whether it did.
 func (l *Ledger) Retain(exists func(types.UID) bool) bool {
-	if l.released != nil {
+	if l.releasedBeforeReconcile != nil {
 		return false // the runtime has not been listed yet
 	}
 	before := len(l.pods)
@@ -57,7 +57,7 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 	}
 	// Containers that may run take precedence over the state file. Exited ones only keep their devices if they can.
 	outdated := map[types.UID]bool{}
-	l.eachRecorded(pods, func(uid types.UID, a Assignment, active bool) {
+	l.forEachRuntimeAssignment(pods, func(uid types.UID, a Assignment, active bool) {
 		if !active {
 			return
 		}
@@ -76,19 +76,19 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 			add(uid, a, false)
 		}
 	}
-	l.eachRecorded(pods, func(uid types.UID, a Assignment, _ bool) {
+	l.forEachRuntimeAssignment(pods, func(uid types.UID, a Assignment, _ bool) {
 		l.capacity[a.Resource] += 0 // the resource has a plug-in, even if the pod holds nothing
 		if pods[uid].Live() {
 			add(uid, a, false)
 		}
 	})
-	l.released = nil
+	l.releasedBeforeReconcile = nil
 }
 
-// eachRecorded visits the devices on containers, newest first. A container is active if it may run or can be started.
-func (l *Ledger) eachRecorded(pods map[types.UID]pod.Observation, visit func(uid types.UID, a Assignment, active bool)) {
+// forEachRuntimeAssignment visits the devices on containers, newest first. A container is active if it may run or can be started.
+func (l *Ledger) forEachRuntimeAssignment(pods map[types.UID]pod.Observation, visit func(uid types.UID, a Assignment, active bool)) {
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
-		if l.released[uid] {
+		if l.releasedBeforeReconcile[uid] {
 			continue
 		}
 		o := pods[uid]

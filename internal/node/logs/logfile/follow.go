@@ -50,7 +50,7 @@ func Follow(ctx context.Context, out *Output, path string, tail int64, changes <
 		}
 		wait := pollTime
 		if !r.eofAt.IsZero() {
-			wait = settlePoll
+			wait = writerPollInterval
 		}
 		select {
 		case <-ctx.Done():

@@ -76,14 +76,14 @@ func (c *container) write(lines int) {
 }
 
 func raw(n int) string {
-	stamp, stream := firstLineTime().Add(time.Duration(n)*time.Second).Format(time.RFC3339Nano), Stdout
+	timestamp, stream := firstLineTime().Add(time.Duration(n)*time.Second).Format(time.RFC3339Nano), Stdout
 	if n%2 == 1 {
 		stream = Stderr
 	}
 	if n%3 == 0 {
-		return fmt.Sprintf("%s %s P line \n%s %s F %d\n", stamp, stream, stamp, stream, n)
+		return fmt.Sprintf("%s %s P line \n%s %s F %d\n", timestamp, stream, timestamp, stream, n)
 	}
-	return fmt.Sprintf("%s %s F line %d\n", stamp, stream, n)
+	return fmt.Sprintf("%s %s F line %d\n", timestamp, stream, n)
 }
 
 // lines returns the expected output for a half-open range of line numbers.

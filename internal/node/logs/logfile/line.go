@@ -17,8 +17,8 @@ const chunkBytes = 64 << 10
 
 // line is one line of a log file, or a piece of one that is too long.
 type line struct {
-	stamp  []byte // as written
-	stream []byte
+	timestamp []byte // as written
+	stream    []byte
 	// partial means that the line continues in the next CRI record or chunk.
 	partial bool
 	content []byte
@@ -27,7 +27,7 @@ type line struct {
 // parse decodes a CRI log line. A malformed one, as after a power failure, is returned verbatim without a timestamp.
 func parse(raw []byte) line {
 	raw = bytes.TrimLeft(raw, "\x00") // left by a power failure
-	stamp, rest, ok := bytes.Cut(raw, []byte{' '})
+	timestamp, rest, ok := bytes.Cut(raw, []byte{' '})
 	stream, rest, ok2 := bytes.Cut(rest, []byte{' '})
 	tags, content, ok3 := bytes.Cut(rest, []byte{' '})
 	if !ok3 {
@@ -35,21 +35,21 @@ func parse(raw []byte) line {
 		tags, content = rest, nil
 	}
 	tag, _, _ := bytes.Cut(tags, []byte{':'})
-	known := string(stream) == Stdout || string(stream) == Stderr
-	whole, part := string(tag) == "F", string(tag) == "P"
-	if !ok || !ok2 || !known || (!whole && !part) || !looksLikeTime(stamp) {
+	validStream := string(stream) == Stdout || string(stream) == Stderr
+	full, partial := string(tag) == "F", string(tag) == "P"
+	if !ok || !ok2 || !validStream || (!full && !partial) || !looksLikeTime(timestamp) {
 		return line{content: raw}
 	}
-	return line{stamp: stamp, stream: stream, partial: part, content: content}
+	return line{timestamp: timestamp, stream: stream, partial: partial, content: content}
 }
 
 // looksLikeTime avoids parsing the timestamp, which most readers do not need.
-func looksLikeTime(stamp []byte) bool {
-	return len(stamp) >= len("2006-01-02T15:04:05Z") && stamp[4] == '-' && stamp[10] == 'T'
+func looksLikeTime(timestamp []byte) bool {
+	return len(timestamp) >= len("2006-01-02T15:04:05Z") && timestamp[4] == '-' && timestamp[10] == 'T'
 }
 
 func (l *line) time() (time.Time, bool) {
-	t, err := time.Parse(time.RFC3339Nano, string(l.stamp))
+	t, err := time.Parse(time.RFC3339Nano, string(l.timestamp))
 	return t, err == nil
 }
 
@@ -103,7 +103,7 @@ func (s *splitter) emitChunk(emit func(line) error) error {
 	l := s.parse(s.pending)
 	if !s.midLine {
 		s.midLine = true
-		s.header = line{stamp: bytes.Clone(l.stamp), stream: bytes.Clone(l.stream), partial: l.partial}
+		s.header = line{timestamp: bytes.Clone(l.timestamp), stream: bytes.Clone(l.stream), partial: l.partial}
 	}
 	l.partial = true
 	err := emit(l)

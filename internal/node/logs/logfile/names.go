@@ -15,10 +15,10 @@ import (
 
 // File names are compatible with the kubelet's.
 const (
-	currentSuffix = ".log"
-	gzipSuffix    = ".gz"
-	tempSuffix    = ".tmp"
-	stampLayout   = "20060102-150405"
+	currentSuffix   = ".log"
+	gzipSuffix      = ".gz"
+	tempSuffix      = ".tmp"
+	timestampLayout = "20060102-150405"
 )
 
 // Path returns the log file of a container instance in the container's log directory.
@@ -66,12 +66,12 @@ func Remove(dir string, attempt uint32) error {
 // segment is the current or a rotated file of a log.
 type segment struct {
 	path string
-	// stamp is the rotation time and sort key. It is empty for the current file.
-	stamp string
-	gzip  bool
+	// timestamp is the rotation time and sort key. It is empty for the current file.
+	timestamp string
+	gzip      bool
 }
 
-func (s segment) current() bool { return s.stamp == "" }
+func (s segment) current() bool { return s.timestamp == "" }
 
 // segments lists a log's segments, oldest first. If one exists in both forms, the uncompressed file is listed.
 func segments(path string) ([]segment, error) {
@@ -82,15 +82,15 @@ func segments(path string) ([]segment, error) {
 	}
 	var out []segment
 	for _, name := range names {
-		if stamp, compressed, ok := parseRotated(base, name); ok {
-			out = append(out, segment{path: dir + name, stamp: stamp, gzip: compressed})
+		if timestamp, compressed, ok := parseRotated(base, name); ok {
+			out = append(out, segment{path: dir + name, timestamp: timestamp, gzip: compressed})
 		}
 	}
 	sort.Slice(out, func(i, j int) bool {
 		a, b := out[i], out[j]
-		return cmp.Or(strings.Compare(a.stamp, b.stamp), strings.Compare(a.path, b.path)) < 0
+		return cmp.Or(strings.Compare(a.timestamp, b.timestamp), strings.Compare(a.path, b.path)) < 0
 	})
-	out = slices.CompactFunc(out, func(a, b segment) bool { return a.stamp == b.stamp })
+	out = slices.CompactFunc(out, func(a, b segment) bool { return a.timestamp == b.timestamp })
 	if slices.Contains(names, base) {
 		out = append(out, segment{path: path})
 	}
@@ -98,14 +98,14 @@ func segments(path string) ([]segment, error) {
 }
 
 // parseRotated parses the name of a rotated segment.
-func parseRotated(base, name string) (stamp string, compressed, ok bool) {
+func parseRotated(base, name string) (timestamp string, compressed, ok bool) {
 	rest, ok := strings.CutPrefix(name, base+".")
 	if !ok {
 		return "", false, false
 	}
-	stamp, compressed = strings.CutSuffix(rest, gzipSuffix)
-	_, err := time.Parse(stampLayout, stamp)
-	return stamp, compressed, err == nil
+	timestamp, compressed = strings.CutSuffix(rest, gzipSuffix)
+	_, err := time.Parse(timestampLayout, timestamp)
+	return timestamp, compressed, err == nil
 }
 
 // isRotationFile reports whether name is a rotated segment or temporary file of the log base.
@@ -118,17 +118,17 @@ func isTempFile(base, name string) bool {
 	return strings.HasPrefix(name, base+".") && strings.HasSuffix(name, tempSuffix)
 }
 
-// nextStamp returns a timestamp later than all existing ones, even within one second or after a backward clock step.
-func nextStamp(rotated []segment, now time.Time) string {
-	stamp := now.UTC().Format(stampLayout)
-	if len(rotated) == 0 || rotated[len(rotated)-1].stamp < stamp {
-		return stamp
+// nextTimestamp returns a timestamp later than all existing ones, even within one second or after a backward clock step.
+func nextTimestamp(rotated []segment, now time.Time) string {
+	timestamp := now.UTC().Format(timestampLayout)
+	if len(rotated) == 0 || rotated[len(rotated)-1].timestamp < timestamp {
+		return timestamp
 	}
-	newest, err := time.Parse(stampLayout, rotated[len(rotated)-1].stamp)
+	newest, err := time.Parse(timestampLayout, rotated[len(rotated)-1].timestamp)
 	if err != nil {
-		return stamp // unreachable: parseRotated validated it
+		return timestamp // unreachable: parseRotated validated it
 	}
-	return newest.Add(time.Second).Format(stampLayout)
+	return newest.Add(time.Second).Format(timestampLayout)
 }
 
 // list returns the names in a directory; one that does not exist has none.

@@ -110,24 +110,24 @@ func (c *countingReader) ReadAt(p []byte, at int64) (int, error) {
 
 func TestLineEdgeCases(t *testing.T) {
 	long := strings.Repeat("x", 3*chunkBytes)
-	const stamp = "2026-01-02T03:04:05.5Z "
+	const timestamp = "2026-01-02T03:04:05.5Z "
 	for name, tc := range map[string]struct {
 		raw, want string
 		o         Options
 	}{
-		"no content":                      {stamp + "stdout F \n" + stamp + "stderr F\n", "\n\n", Options{}},
-		"content with spaces":             {stamp + "stdout F  a  b \n", " a  b \n", Options{}},
-		"tags of the future":              {stamp + "stdout P:x a\n" + stamp + "stdout F:y:z b\n", "ab\n", Options{}},
-		"a split line has one timestamp":  {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
+		"no content":                      {timestamp + "stdout F \n" + timestamp + "stderr F\n", "\n\n", Options{}},
+		"content with spaces":             {timestamp + "stdout F  a  b \n", " a  b \n", Options{}},
+		"tags of the future":              {timestamp + "stdout P:x a\n" + timestamp + "stdout F:y:z b\n", "ab\n", Options{}},
+		"a split line has one timestamp":  {timestamp + "stdout P a\n" + timestamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
 		"malformed line":                  {"hello\n", "hello\n", Options{}},
-		"NUL bytes after a power failure": {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
-		"unterminated last line":          {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
-		"longer than the buffer":          {stamp + "stdout F " + long + "\n" + stamp + "stdout F b\n", long + "\nb\n", Options{}},
-		"longer, of the other stream":     {stamp + "stderr F " + long + "\n" + stamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
-		"longer, in parts":                {stamp + "stdout P " + long + "\n" + stamp + "stdout F b\n", long + "b\n", Options{}},
-		"a limit in the middle of a line": {stamp + "stdout F abcdef\n", "abc", Options{LimitBytes: 3}},
-		"a limit at the end of a line":    {stamp + "stdout F ab\n" + stamp + "stdout F cd\n", "ab\n", Options{LimitBytes: 3}},
-		"inherits the previous timestamp": {stamp + "stdout F a\nhello\n", "a\nhello\n", Options{Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}},
+		"NUL bytes after a power failure": {timestamp + "stdout F a\n" + strings.Repeat("\x00", 500) + timestamp + "stdout F b\n", "a\nb\n", Options{}},
+		"unterminated last line":          {timestamp + "stdout F a\n" + timestamp + "stdout F b", "a\nb\n", Options{}},
+		"longer than the buffer":          {timestamp + "stdout F " + long + "\n" + timestamp + "stdout F b\n", long + "\nb\n", Options{}},
+		"longer, of the other stream":     {timestamp + "stderr F " + long + "\n" + timestamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
+		"longer, in parts":                {timestamp + "stdout P " + long + "\n" + timestamp + "stdout F b\n", long + "b\n", Options{}},
+		"a limit in the middle of a line": {timestamp + "stdout F abcdef\n", "abc", Options{LimitBytes: 3}},
+		"a limit at the end of a line":    {timestamp + "stdout F ab\n" + timestamp + "stdout F cd\n", "ab\n", Options{LimitBytes: 3}},
+		"inherits the previous timestamp": {timestamp + "stdout F a\nhello\n", "a\nhello\n", Options{Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newContainer(t)
@@ -140,14 +140,14 @@ func TestLineEdgeCases(t *testing.T) {
 
 // An unterminated last line counts as a line, and is not joined with the next instance's output.
 func TestUnfinishedLine(t *testing.T) {
-	const stamp = "2026-01-02T03:04:05.5Z "
+	const timestamp = "2026-01-02T03:04:05.5Z "
 	c := newContainer(t)
 	write := func(text string) {
 		_, err := c.file.WriteString(text)
 		require.NoError(t, err)
 	}
 	all := Options{}
-	write(stamp + "stdout F a\n" + stamp + "stderr F b\n" + stamp + "stdout P c\n" + stamp + "stdout P d\n")
+	write(timestamp + "stdout F a\n" + timestamp + "stderr F b\n" + timestamp + "stdout P c\n" + timestamp + "stdout P d\n")
 	for tail, want := range map[int64]string{0: "", 1: "cd", 2: "b\ncd", 3: "a\nb\ncd", 9: "a\nb\ncd"} {
 		require.Equal(t, want, c.read(tail, all), "%d lines", tail)
 	}
@@ -163,12 +163,12 @@ func TestUnfinishedLine(t *testing.T) {
 		require.Equal(t, "cd", c.read(1, all), "%v", c.files())
 		require.Equal(t, "b\ncd", c.read(2, all), "%v", c.files())
 	}
-	write(stamp + "stdout F e\n")
+	write(timestamp + "stdout F e\n")
 	require.Equal(t, "b\ncde\n", c.read(2, all), "%v", c.files())
 
-	write(stamp + "stdout P f\n")
+	write(timestamp + "stdout P f\n")
 	next := Path(filepath.Dir(c.path), 4)
-	require.NoError(t, os.WriteFile(next, []byte(stamp+"stdout F g\n"), 0o600))
+	require.NoError(t, os.WriteFile(next, []byte(timestamp+"stdout F g\n"), 0o600))
 	var b strings.Builder
 	out := NewOutput(&b, nil, Options{LimitBytes: -1})
 	for _, path := range []string{c.path, next} {

@@ -16,12 +16,12 @@ import (
 
 // Limits for following a rotation.
 const (
-	// A rotated segment is polled for writers every settlePoll, for up to settleTime. The runtime creates the new file
+	// A rotated segment is polled for writers every writerPollInterval, for up to writerWaitTimeout. The runtime creates the new file
 	// before flushing the old one, and a line may span both.
-	settlePoll = 50 * time.Millisecond
-	settleTime = 5 * time.Second
-	// lingerTime is how long the old segment is still read after that, in case the runtime is slower.
-	lingerTime = 5 * time.Second
+	writerPollInterval = 50 * time.Millisecond
+	writerWaitTimeout  = 5 * time.Second
+	// oldSegmentGracePeriod is how long the old segment is still read after that, in case the runtime is slower.
+	oldSegmentGracePeriod = 5 * time.Second
 	// openTries limits the retries for a segment that is renamed concurrently.
 	openTries = 20
 )
@@ -184,7 +184,7 @@ func (r *reader) advance(out *Output, live bool, now time.Time) (bool, error) {
 	if err != nil || !renamed {
 		return false, errors.Join(err, r.current.rewind())
 	}
-	next, err := r.next(r.current.seg.stamp)
+	next, err := r.next(r.current.seg.timestamp)
 	if err != nil || next == nil {
 		return false, err
 	}
@@ -198,13 +198,13 @@ func (r *reader) advance(out *Output, live bool, now time.Time) (bool, error) {
 	if err := r.current.copy(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
-	if writing && now.Sub(r.eofAt) < settleTime {
+	if writing && now.Sub(r.eofAt) < writerWaitTimeout {
 		return false, next.file.Close()
 	}
 	if err := r.dropOld(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
-	r.old, r.oldUntil = r.current, now.Add(lingerTime)
+	r.old, r.oldUntil = r.current, now.Add(oldSegmentGracePeriod)
 	r.current, r.eofAt = next, time.Time{}
 	return true, nil
 }
@@ -254,17 +254,17 @@ func (r *reader) locateDeleted(t *segmentReader) error {
 	}
 	first := parse(head)
 	began, known := first.time()
-	t.seg.stamp = minStamp
+	t.seg.timestamp = minTimestamp
 	for _, s := range all {
 		if at, ok := firstTime(s); known && ok && !s.current() && !at.After(began) {
-			t.seg.stamp = s.stamp
+			t.seg.timestamp = s.timestamp
 		}
 	}
 	return nil
 }
 
-// minStamp comes before every timestamp.
-const minStamp = "0"
+// minTimestamp comes before every timestamp.
+const minTimestamp = "0"
 
 // next opens the segment that comes after a timestamp, or nil when there is none yet.
 func (r *reader) next(after string) (*segmentReader, error) {
@@ -300,7 +300,7 @@ func (r *reader) next(after string) (*segmentReader, error) {
 // segmentAfter returns the first segment after a timestamp.
 func segmentAfter(all []segment, after string) (segment, bool) {
 	for _, s := range all {
-		if s.current() || s.stamp > after {
+		if s.current() || s.timestamp > after {
 			return s, true
 		}
 	}

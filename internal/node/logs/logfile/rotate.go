@@ -78,7 +78,7 @@ func (r *Rotator) rotate(ctx context.Context, path string) error {
 		return err
 	}
 	rotated := withoutCurrent(all)
-	to := path + "." + nextStamp(rotated, r.Now)
+	to := path + "." + nextTimestamp(rotated, r.Now)
 	if err := renameNoReplace(path, to); err != nil {
 		return fmt.Errorf("cannot rotate the log %s: %w", path, err)
 	}

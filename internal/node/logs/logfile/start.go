@@ -33,7 +33,7 @@ func (r *reader) seekTail(tail int64, stream string) error {
 		if r.current != nil {
 			_ = r.current.file.Close()
 		}
-		r.current, before = t, t.seg.stamp
+		r.current, before = t, t.seg.timestamp
 		t.stream = stream
 		found, err := t.seekLastLines(remaining, remaining == tail)
 		if err != nil {
@@ -105,7 +105,7 @@ func (r *reader) segmentBefore(all []segment, before string) (s segment, found b
 		return all[len(all)-1], true
 	}
 	for _, one := range all {
-		if one.current() || one.stamp >= before {
+		if one.current() || one.timestamp >= before {
 			break
 		}
 		s, found = one, true
@@ -145,7 +145,7 @@ func (r *reader) seekSince(since time.Time) error {
 		if at, ok := firstTime(s); !ok || !at.Before(since) {
 			break
 		}
-		start = all[i-1].stamp
+		start = all[i-1].timestamp
 	}
 	if start == "" {
 		return nil

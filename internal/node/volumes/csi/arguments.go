@@ -23,7 +23,7 @@ const keyPrefix = "csi.storage.k8s.io/"
 
 var errNotAttached = errors.New("waiting for the volume to be attached to this node")
 
-func attachmentUnknown(err error) error {
+func attachmentUnknownError(err error) error {
 	return fmt.Errorf("waiting for the API server, since the volume may be attached to another node by now: %w", err)
 }
 
@@ -43,7 +43,7 @@ func (o *operation) publishContext(ctx context.Context) (map[string]string, erro
 	}
 	switch {
 	case errors.Is(err, ErrOffline):
-		return nil, attachmentUnknown(err)
+		return nil, attachmentUnknownError(err)
 	case err != nil:
 		return nil, err
 	case a == nil:

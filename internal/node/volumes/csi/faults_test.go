@@ -22,7 +22,7 @@ func fails(code codes.Code) handler {
 	return func(context.Context, func() (any, error)) (any, error) { return nil, status.Error(code, "injected") }
 }
 
-func failsAfter(_ context.Context, mock func() (any, error)) (any, error) {
+func failsAfterEffect(_ context.Context, mock func() (any, error)) (any, error) {
 	_, _ = mock()
 	return nil, status.Error(codes.InvalidArgument, "injected")
 }
@@ -32,7 +32,7 @@ func hangs(ctx context.Context, _ func() (any, error)) (any, error) {
 	return nil, ctx.Err()
 }
 
-func hangsAfter(ctx context.Context, mock func() (any, error)) (any, error) {
+func hangsAfterEffect(ctx context.Context, mock func() (any, error)) (any, error) {
 	_, _ = mock()
 	return hangs(ctx, nil)
 }
@@ -42,7 +42,7 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 	for method, undo := range map[string][]string{
 		"Stage": {"Unstage"}, "Publish": {"Unpublish", "Unstage"}, "Unpublish": {"Unpublish", "Unstage"}, "Unstage": {"Unstage"},
 	} {
-		for _, h := range []handler{failsAfter, hangsAfter} {
+		for _, h := range []handler{failsAfterEffect, hangsAfterEffect} {
 			for _, next := range []func(*node){(*node).restart, (*node).reboot} {
 				run(t, service.Config{}, func(n *node) {
 					n.handle(method, h)
@@ -113,7 +113,7 @@ func TestDriverMayRefuseToUndoOnlyARefusedPublish(t *testing.T) {
 		n.remove("a")
 		n.requireCalls("Stage", "Publish", "Unpublish", "Publish", "Unpublish", "Unstage")
 
-		n.handle("Publish", failsAfter)
+		n.handle("Publish", failsAfterEffect)
 		n.requirePublishError(claimOf("a", "1"), "injected")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "the target is still mounted")
 	})
@@ -192,7 +192,7 @@ func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
 
 func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.handle("Publish", hangsAfter)
+		n.handle("Publish", hangsAfterEffect)
 		began := time.Now()
 		n.requirePublishError(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
 		n.handle("Publish", nil)
@@ -253,7 +253,7 @@ func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
 func TestFailedUnstageIsRetried(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
-		n.handle("Unstage", failsAfter)
+		n.handle("Unstage", failsAfterEffect)
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
 		time.Sleep(4 * time.Second)
 		n.requireCalls("Stage", "Publish", "Unpublish", "Unstage", "Unstage", "Unstage")

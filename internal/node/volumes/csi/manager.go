@@ -46,12 +46,12 @@ type Options struct {
 // Manager stages and publishes volumes. Each volume has one goroutine that makes all its calls, so a hung driver
 // blocks no other volume, and a caller that gives up does not interrupt a call. It is safe for concurrent use.
 type Manager struct {
-	o           Options
-	dial        plugins.Dialer
-	mountsBelow func(path string) ([]string, error)
-	added       chan struct{} // wakes Run
-	stopped     chan struct{}
-	damaged     map[string]error // unreadable records by path; constant after New
+	o                 Options
+	dial              plugins.Dialer
+	mountsBelow       func(path string) ([]string, error)
+	added             chan struct{} // wakes Run
+	stopped           chan struct{}
+	unreadableRecords map[string]error // unreadable records by path; constant after New
 
 	mu      sync.Mutex // guards the maps and the volumes; never held while waiting for a driver, the API server or a write
 	drivers map[string]driver
@@ -61,10 +61,10 @@ type Manager struct {
 type volume struct {
 	lifecycle.Volume
 
-	wake    chan struct{}
-	changed host.Broadcast // a step has ended
-	started bool
-	running lifecycle.Step
+	wake        chan struct{}
+	changed     host.Broadcast // a step has ended
+	started     bool
+	currentStep lifecycle.Step
 	// interrupt cancels the parts of the running step that are not calls to the driver.
 	interrupt context.CancelFunc
 	stats     *statsapi.FsStats
@@ -82,7 +82,7 @@ func New(o Options) *Manager {
 	m := &Manager{
 		o: o, dial: plugins.DialUnix, mountsBelow: mountsBelow,
 		added: make(chan struct{}, 1), stopped: make(chan struct{}),
-		damaged: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
+		unreadableRecords: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
 	}
 	m.load()
 	return m

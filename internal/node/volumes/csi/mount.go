@@ -44,7 +44,7 @@ func (o *operation) stage(ctx, podCtx context.Context) error {
 // mount stores the intent to stage or publish at a path, prepares the path and calls the driver. A first attempt that
 // had no effect is withdrawn, because some drivers fail to undo what they never did.
 func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) error {
-	err := o.begin()
+	err := o.recordIntent()
 	if err == nil {
 		err = prepare()
 	}
@@ -106,7 +106,7 @@ func exists(path string) bool {
 }
 
 func (o *operation) unpublish(ctx context.Context) error {
-	if err := o.begin(); err != nil {
+	if err := o.recordIntent(); err != nil {
 		return err
 	}
 	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.publication.Target.Path}
@@ -118,7 +118,7 @@ func (o *operation) unpublish(ctx context.Context) error {
 }
 
 func (o *operation) unstage(ctx context.Context) (err error) {
-	if err := o.begin(); err != nil {
+	if err := o.recordIntent(); err != nil {
 		return err
 	}
 	r := &spec.NodeUnstageVolumeRequest{VolumeId: o.volume.Handle, StagingTargetPath: o.volume.Staging.Path}

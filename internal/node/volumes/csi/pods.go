@@ -35,7 +35,7 @@ type Published struct {
 func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
 	v, u, ready, err := m.verify(r)
 	if err == nil && !ready {
-		if v, u, err = m.admit(ctx, r); err == nil {
+		if v, u, err = m.ensurePublication(ctx, r); err == nil {
 			err = m.publishAndWait(ctx, v, u)
 		}
 	}
@@ -69,15 +69,15 @@ func (m *Manager) verifyMounts(v *volume, u *lifecycle.Publication) (err error) 
 	return err
 }
 
-// admit adds or updates the publication of a request from the API server. Without the API server, an existing record is used.
-func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Publication, error) {
+// ensurePublication adds or updates the publication of a request from the API server. Without the API server, an existing record is used.
+func (m *Manager) ensurePublication(ctx context.Context, r Request) (*volume, *lifecycle.Publication, error) {
 	record, publication, err := m.o.resolve(ctx, r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, u := m.find(r)
 	switch {
 	case u != nil && errors.Is(err, ErrOffline) && v.Attachable:
-		return nil, nil, attachmentUnknown(err)
+		return nil, nil, attachmentUnknownError(err)
 	case u != nil && errors.Is(err, ErrOffline):
 		return v, u, nil
 	case err != nil:
@@ -102,7 +102,7 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Pub
 
 func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Publication) (*volume, error) {
 	for _, path := range []string{m.o.recordDir(), m.o.recordPath(&record)} {
-		if err := m.damaged[path]; err != nil {
+		if err := m.unreadableRecords[path]; err != nil {
 			return nil, err
 		}
 	}
@@ -144,7 +144,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	publications := m.publicationsOf(uid)
 	for u, v := range publications {
 		v.Release(u)
-		if v.running.Publication == u && v.running.Op != lifecycle.Unpublish {
+		if v.currentStep.Publication == u && v.currentStep.Op != lifecycle.Unpublish {
 			v.interrupt()
 		}
 		host.Notify(v.wake)
@@ -166,7 +166,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 func (m *Manager) await(ctx context.Context, v *volume, u *lifecycle.Publication, goal lifecycle.State) error {
 	for {
 		m.mu.Lock()
-		changed, pending, state, err, running := v.changed.Next(), u.Pending(), u.Target.State, u.Err, v.running.Op
+		changed, pending, state, err, running := v.changed.Next(), u.Pending(), u.Target.State, u.Err, v.currentStep.Op
 		m.mu.Unlock()
 		switch {
 		case !pending && state == goal:

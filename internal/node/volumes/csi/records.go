@@ -62,9 +62,10 @@ func (m *Manager) load() {
 }
 
 func (m *Manager) markDamaged(path string, err error) {
-	m.damaged[path] = fmt.Errorf("cannot read the CSI volume record %s: %w; unmount the volume, delete the record and restart nodelet",
+	m.unreadableRecords[path] = fmt.Errorf(
+		"cannot read the CSI volume record %s: %w; unmount the volume, delete the record and restart nodelet",
 		path, err)
-	m.o.Events.Node(corev1.EventTypeWarning, "FailedMount", m.damaged[path].Error())
+	m.o.Events.Node(corev1.EventTypeWarning, "FailedMount", m.unreadableRecords[path].Error())
 }
 
 // store writes a volume's record durably, unless it is unchanged.

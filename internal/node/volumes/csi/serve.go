@@ -51,7 +51,7 @@ func (m *Manager) serve(ctx context.Context, v *volume) {
 			o.report(err)
 		}
 		interrupt()
-		if forgotten := o.end(err); forgotten {
+		if forgotten := o.recordResult(err); forgotten {
 			return
 		}
 	}
@@ -73,11 +73,11 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 	if !o.driver.Registered {
 		v.stats = nil
 	}
-	v.running, v.interrupt = o.step, interrupt
+	v.currentStep, v.interrupt = o.step, interrupt
 	return o, wake
 }
 
-// run performs the step. needed is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
+// run performs the step. podCtx is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
 // driver could complete a cancelled call after the call that undoes it.
 func (o *operation) run(ctx, podCtx context.Context) error {
 	if !o.driver.Registered && o.step.Op != lifecycle.Forget {
@@ -100,8 +100,8 @@ func (o *operation) run(ctx, podCtx context.Context) error {
 	}
 }
 
-// begin stores the intent to call the driver.
-func (o *operation) begin() error {
+// recordIntent stores the intent to call the driver.
+func (o *operation) recordIntent() error {
 	o.m.mu.Lock()
 	needed := o.liveVolume.Begin(o.step)
 	o.m.mu.Unlock()
@@ -112,8 +112,8 @@ func (o *operation) begin() error {
 	return o.m.store(o.liveVolume)
 }
 
-// end records the result, and reports whether the volume is forgotten.
-func (o *operation) end(err error) bool {
+// recordResult records the result, and reports whether the volume is forgotten.
+func (o *operation) recordResult(err error) bool {
 	m, v := o.m, o.liveVolume
 	m.mu.Lock()
 	if !errors.Is(err, errObsolete) {

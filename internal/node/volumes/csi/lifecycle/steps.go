@@ -51,7 +51,7 @@ func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.
 	case len(v.Publications) > 0 && !driver.Registered:
 		return step, wake
 	case len(v.Publications) > 0:
-		return v.periodic(now, driver)
+		return v.nextPeriodicStep(now, driver)
 	case now.Before(v.retryAt):
 		return step, v.retryAt
 	case v.Staging.State != Absent:
@@ -64,14 +64,14 @@ func (v *Volume) needsStage(driver Capabilities) bool {
 	return driver.Stage && v.Staging.Path != "" && v.Staging.State != Done
 }
 
-func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake time.Time) {
+func (v *Volume) nextPeriodicStep(now time.Time, driver Capabilities) (step Step, wake time.Time) {
 	due := func(at time.Time) bool {
 		if now.Before(at) && (wake.IsZero() || at.Before(wake)) {
 			wake = at
 		}
 		return !now.Before(at)
 	}
-	var checked *Publication
+	var toCheck *Publication
 	for _, u := range v.Publications {
 		if !u.Ready() {
 			continue
@@ -79,12 +79,12 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 		if ptr.Deref(u.Spec.Driver.RequiresRepublish, false) && !v.needsStage(driver) && due(u.republishAt) {
 			return Step{Republish, u}, time.Time{}
 		}
-		if checked == nil || checked.Spec.ReadOnly { // only a writable mount can be expanded
-			checked = u
+		if toCheck == nil || toCheck.Spec.ReadOnly { // only a writable mount can be expanded
+			toCheck = u
 		}
 	}
-	if checked != nil && (driver.Stats || driver.Expand && !checked.Inline) && due(v.checkAt) {
-		return Step{Check, checked}, time.Time{}
+	if toCheck != nil && (driver.Stats || driver.Expand && !toCheck.Inline) && due(v.checkAt) {
+		return Step{Check, toCheck}, time.Time{}
 	}
 	return step, wake
 }
@@ -101,13 +101,13 @@ func (v *Volume) Begin(s Step) (needed bool) {
 	default:
 		needed = true
 	}
-	if m := v.changedBy(s); m != nil && needed {
+	if m := v.affectedMount(s); m != nil && needed {
 		m.State = Uncertain
 	}
 	return needed
 }
 
-func (v *Volume) changedBy(s Step) *Mount {
+func (v *Volume) affectedMount(s Step) *Mount {
 	switch s.Op {
 	case Stage, Unstage:
 		return &v.Staging
@@ -128,7 +128,7 @@ func (v *Volume) RecordFailure(s Step, final bool) {
 // Withdraw reverts Begin for a first Stage or Publish that failed permanently and left nothing at its path. As with the
 // kubelet, the driver is then not asked to undo it.
 func (v *Volume) Withdraw(s Step) {
-	v.changedBy(s).State = Absent
+	v.affectedMount(s).State = Absent
 	if s.Op == Publish && s.Publication.request == Unpublish { // the pod was deleted during the call
 		v.remove(s.Publication)
 	}

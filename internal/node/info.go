@@ -29,7 +29,7 @@ type Info struct {
 	MinOOMScoreAdj int64
 }
 
-// Read collects the facts. An empty name means the host name.
+// Read collects the node's properties. An empty name means the host name.
 func Read(name string) (Info, error) {
 	f := Info{Name: strings.ToLower(name)}
 	if f.Name == "" {

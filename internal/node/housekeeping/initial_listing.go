@@ -14,10 +14,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Limits of the inventory at startup.
+// Limits of the initial pod listing.
 const (
-	inventoryTimeout     = 15 * time.Second
-	inventoryInspections = 8
+	initialListTimeout        = 15 * time.Second
+	maxConcurrentRuntimeCalls = 8
 )
 
 // ListRuntimePods returns the runtime's pods, retrying until it responds. It returns nil if ctx is done first.
@@ -43,7 +43,7 @@ func (h *Housekeeper) ListRuntimePods(ctx context.Context) map[types.UID]pod.Obs
 // in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
 func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Observation, err error) {
 	status, err := h.Runtime.Status(ctx)
-	h.Adoption.steps.Add(1)
+	h.Adoption.completedCalls.Add(1)
 	defer func() { h.Adoption.publish(out) }()
 	if err != nil {
 		return nil, err
@@ -52,15 +52,15 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 	if err != nil {
 		return nil, err
 	}
-	h.Adoption.steps.Add(1)
+	h.Adoption.completedCalls.Add(1)
 	if len(listing.Foreign) > 0 {
 		klog.InfoS("Ignoring sandboxes that belong to other runtime clients", "count", len(listing.Foreign))
 	}
 	h.clearNetworks(status, listing)
-	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, initialListTimeout)
 	defer cancel()
 	var all errgroup.Group
-	all.SetLimit(inventoryInspections)
+	all.SetLimit(maxConcurrentRuntimeCalls)
 	var mu sync.Mutex // guards out while the inspections run
 	out = map[types.UID]pod.Observation{}
 	for uid, listed := range listing.Pods {
@@ -71,7 +71,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 				o = listed
 				o.TakenAt = time.Time{} // older than anything
 			}
-			h.Adoption.steps.Add(1)
+			h.Adoption.completedCalls.Add(1)
 			mu.Lock()
 			defer mu.Unlock()
 			out[uid] = o

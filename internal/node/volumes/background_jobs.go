@@ -13,9 +13,9 @@ const jobWaitTimeout = 20 * time.Second
 // ErrPending means that an operation on a network or CSI volume continues in the background.
 var ErrPending = errors.New("the volume's file system or driver has not answered yet")
 
-// jobs runs operations that may block in the kernel for as long as a file server is unreachable. No signal or
+// backgroundJobs runs operations that may block in the kernel for as long as a file server is unreachable. No signal or
 // context interrupts them, so they must not run on a pod worker or on the sync loop.
-type jobs struct {
+type backgroundJobs struct {
 	mu    sync.Mutex
 	byKey map[string]*job
 }
@@ -27,7 +27,7 @@ type job struct {
 
 // run starts fn and waits for the result. It reuses a job with the same key that is running or has an unreported
 // failure. It returns ErrPending if ctx is done or jobWaitTimeout passes first.
-func (js *jobs) run(ctx context.Context, key string, fn func() error) error {
+func (js *backgroundJobs) run(ctx context.Context, key string, fn func() error) error {
 	j := js.start(key, fn)
 	ctx, cancel := context.WithTimeout(ctx, jobWaitTimeout)
 	defer cancel()
@@ -42,7 +42,7 @@ func (js *jobs) run(ctx context.Context, key string, fn func() error) error {
 	return j.err
 }
 
-func (js *jobs) start(key string, fn func() error) *job {
+func (js *backgroundJobs) start(key string, fn func() error) *job {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if j := js.byKey[key]; j != nil {
@@ -62,7 +62,7 @@ func (js *jobs) start(key string, fn func() error) *job {
 	return j
 }
 
-func (js *jobs) forget(key string, j *job) {
+func (js *backgroundJobs) forget(key string, j *job) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if js.byKey[key] == j {
@@ -71,7 +71,7 @@ func (js *jobs) forget(key string, j *job) {
 }
 
 // running reports whether a job with the key has not finished.
-func (js *jobs) running(key string) bool {
+func (js *backgroundJobs) running(key string) bool {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	j := js.byKey[key]

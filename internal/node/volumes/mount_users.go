@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// maxHolders is how many processes a message names.
-const maxHolders = 3
+// maxReportedProcesses is how many processes a message names.
+const maxReportedProcesses = 3
 
 // processesUsing describes the host processes that keep a mount point busy, such as "process 4711 (tail)", or returns "".
 func processesUsing(point string) string {
@@ -25,7 +25,7 @@ func processesUsing(point string) string {
 	}
 	var found []string
 	for _, dir := range processes {
-		if len(found) == maxHolders {
+		if len(found) == maxReportedProcesses {
 			break
 		}
 		links, _ := filepath.Glob(dir + "/fd/*") // the process may have exited
