@@ -58,6 +58,6 @@ func printApplications(cmd *cobra.Command, all []manifests.Application) error {
 			printWarnings(cmd, []string{app.Problem})
 		}
 	}
-	_, err := fmt.Fprint(cmd.OutOrStdout(), aligned(rows))
+	_, err := fmt.Fprint(cmd.OutOrStdout(), formatTable(rows))
 	return err
 }

@@ -147,22 +147,22 @@ func (f *applyFlags) addRun(cmd *cobra.Command) {
 		if err := f.withPlan(cmd, f.commit); err != nil {
 			return err
 		}
-		f.warnIfUnread(cmd, nil)
+		f.warnIfAgentNotWatching(cmd, nil)
 		return nil
 	}
 }
 
-// unreadTimeout keeps a stuck agent from delaying apply.
-const unreadTimeout = time.Second
+// agentCheckTimeout keeps a stuck agent from delaying apply.
+const agentCheckTimeout = time.Second
 
-// warnIfUnread warns if a change has no effect yet, because the agent is not running or reads another manifest
+// warnIfAgentNotWatching warns if a change has no effect yet, because the agent is not running or reads another manifest
 // directory, as it does when it runs as the kubelet.
-func (f *manifestFlags) warnIfUnread(cmd *cobra.Command, _ []string) {
+func (f *manifestFlags) warnIfAgentNotWatching(cmd *cobra.Command, _ []string) {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), unreadTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), agentCheckTimeout)
 	defer cancel()
 	var list agentapi.RolloutList
 	err = newClient(l.Config.RunDirectory).get(ctx, "/rollouts?sync=false", &list)
@@ -190,7 +190,7 @@ func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) err
 	if err != nil {
 		return err
 	}
-	w := rolloutWaiter{client: newClient(l.Config.RunDirectory), out: cmd.OutOrStdout(), appliedTo: l.Config.StaticPodPath}
+	w := rolloutWaiter{client: newClient(l.Config.RunDirectory), out: cmd.OutOrStdout(), appliedDir: l.Config.StaticPodPath}
 	return errors.Join(w.wait(cmd.Context(), applied, timeout), unsupported)
 }
 

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// failingHooks returns ApplyOptions.Failing. It queries the agent at most once. Without an agent no hook counts as
+// failingHooks returns ApplyOptions.IsHookFailing. It queries the agent at most once. Without an agent no hook counts as
 // failing, because repeating one that succeeded can destroy data.
 func failingHooks(ctx context.Context, runDir, manifestDir string) func(manifests.Ref) bool {
 	rollouts := sync.OnceValue(func() []agentapi.Rollout {

@@ -22,8 +22,8 @@ import (
 // admitTimeout is how long apply waits for the agent's SidecarSets before it relies on the directory alone.
 const admitTimeout = 5 * time.Second
 
-// agentSets is the SidecarSet state that only the agent has. It is zero if no agent reads the manifest directory.
-type agentSets struct {
+// agentSidecarSets is the SidecarSet state that only the agent has. It is zero if no agent reads the manifest directory.
+type agentSidecarSets struct {
 	active []*kruise.SidecarSet
 	// external are active sets without a valid manifest in the directory: from a URL, or the last valid version of a
 	// file.
@@ -37,28 +37,28 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 	if len(inputs) == 0 {
 		return nil
 	}
-	known, err := fetchAgentSets(cmd, plan)
+	agentState, err := fetchAgentSets(cmd, plan)
 	if err != nil {
 		return err
 	}
-	before, _ := known.admit(known.active, plan.Installed)
-	_, refusals := known.admit(before, slices.Concat(plan.Inputs, plan.Kept))
+	before, _ := agentState.admit(agentState.active, plan.Installed)
+	_, rejections := agentState.admit(before, slices.Concat(plan.Inputs, plan.Kept))
 	refuse := func(set *kruise.SidecarSet, why error) {
 		err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", set.Annotations[pod.OriginAnnotation], set.Name, why))
 	}
-	for _, r := range refusals {
+	for _, r := range rejections {
 		if slices.Contains(inputs, r.Set) { // a refused set in another file must not block this one
 			refuse(r.Set, r.Errors.ToAggregate())
 		}
 	}
 	for _, set := range inputs {
-		history := known.histories[set.Name]
+		history := agentState.histories[set.Name]
 		if i := slices.IndexFunc(before, sameName(set)); i >= 0 {
 			history = history.Revise(before[i], time.Time{})
 		}
 		switch missing := history.Revise(set, time.Time{}).CheckPinned(); {
 		case missing == nil:
-		case known.histories == nil && len(history) > 0:
+		case agentState.histories == nil && len(history) > 0:
 			plan.Warnings = append(plan.Warnings,
 				fmt.Sprintf("SidecarSet %s: spec.injectionStrategy.revision cannot be checked without the agent", set.Name))
 		default:
@@ -73,7 +73,7 @@ func sameName(set *kruise.SidecarSet) func(*kruise.SidecarSet) bool {
 }
 
 // admit returns the sets that the agent would accept and reject if the manifest directory held the given objects.
-func (a agentSets) admit(active []*kruise.SidecarSet, dir []objects.Object) ([]*kruise.SidecarSet, []sidecarset.Rejection) {
+func (a agentSidecarSets) admit(active []*kruise.SidecarSet, dir []objects.Object) ([]*kruise.SidecarSet, []sidecarset.Rejection) {
 	var whitelist *corev1.ConfigMap
 	for _, c := range slices.Backward(objects.OfType[*corev1.ConfigMap](dir)) {
 		if c.Namespace == kruise.ConfigNamespace && c.Name == kruise.ConfigName {
@@ -83,10 +83,10 @@ func (a agentSets) admit(active []*kruise.SidecarSet, dir []objects.Object) ([]*
 	return sidecarset.Resolve(active, slices.Concat(objects.OfType[*kruise.SidecarSet](dir), a.external), whitelist)
 }
 
-func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, err error) {
+func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (agentState agentSidecarSets, err error) {
 	l, err := loadConfig(cmd)
 	if err != nil {
-		return known, err
+		return agentState, err
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), admitTimeout)
 	defer cancel()
@@ -95,22 +95,22 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, 
 	c := newClient(l.Config.RunDirectory)
 	reached := c.get(ctx, "/rollouts?sync=true", &list) == nil && c.get(ctx, "/sidecarsets", &states) == nil
 	if !reached || !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
-		return known, nil
+		return agentState, nil
 	}
-	known.histories = map[string]sidecarset.History{}
+	agentState.histories = map[string]sidecarset.History{}
 	for _, state := range states {
 		set := &kruise.SidecarSet{}
 		if err := json.Unmarshal(state.Object, set); err != nil {
-			return known, fmt.Errorf("cannot decode SidecarSet %s from the agent: %w", state.Name, err)
+			return agentState, fmt.Errorf("cannot decode SidecarSet %s from the agent: %w", state.Name, err)
 		}
-		known.active = append(known.active, set)
+		agentState.active = append(agentState.active, set)
 		if state.Source != objects.FileSource || !slices.ContainsFunc(objects.OfType[*kruise.SidecarSet](plan.Installed), sameName(set)) {
-			known.external = append(known.external, set)
+			agentState.external = append(agentState.external, set)
 		}
 		for _, r := range state.Revisions {
-			known.histories[set.Name] = append(known.histories[set.Name],
+			agentState.histories[set.Name] = append(agentState.histories[set.Name],
 				sidecarset.Revision{Name: r.Name, Number: r.Number, CustomVersion: r.CustomVersion, Set: set})
 		}
 	}
-	return known, nil
+	return agentState, nil
 }

@@ -72,8 +72,8 @@ func (c *client) request(ctx context.Context, method, path string, body io.Reade
 	}
 	if resp.StatusCode != http.StatusOK {
 		body, _ := readlimit.All(resp.Body, 4096)
-		refused := &responseError{path: path, code: resp.StatusCode, status: resp.Status, message: strings.TrimSpace(string(body))}
-		return nil, errors.Join(refused, resp.Body.Close())
+		respErr := &responseError{path: path, code: resp.StatusCode, status: resp.Status, message: strings.TrimSpace(string(body))}
+		return nil, errors.Join(respErr, resp.Body.Close())
 	}
 	return resp.Body, nil
 }
@@ -91,8 +91,8 @@ func (e *responseError) Error() string {
 func isNotFound(err error) bool { return hasStatus(err, http.StatusNotFound) }
 
 func hasStatus(err error, code int) bool {
-	refused, is := errors.AsType[*responseError](err)
-	return is && refused.code == code
+	respErr, is := errors.AsType[*responseError](err)
+	return is && respErr.code == code
 }
 
 // isUnavailable reports whether the agent is not running, or stopped in the middle of a response.
@@ -138,8 +138,8 @@ func (c *client) postJSON(ctx context.Context, verb, path string, content, into 
 
 // operationError formats an error response as "cannot VERB: MESSAGE", and returns any other error unchanged.
 func operationError(verb string, err error) error {
-	if refused, ok := errors.AsType[*responseError](err); ok {
-		return fmt.Errorf("cannot %s: %s", verb, refused.message)
+	if respErr, ok := errors.AsType[*responseError](err); ok {
+		return fmt.Errorf("cannot %s: %s", verb, respErr.message)
 	}
 	return err
 }
@@ -147,8 +147,8 @@ func operationError(verb string, err error) error {
 // openLog is open with only the agent's own message as the error, because that names the pod and the container.
 func (c *client) openLog(ctx context.Context, path string) (io.ReadCloser, error) {
 	body, err := c.open(ctx, path)
-	if refused, ok := errors.AsType[*responseError](err); ok {
-		return nil, errors.New(refused.message)
+	if respErr, ok := errors.AsType[*responseError](err); ok {
+		return nil, errors.New(respErr.message)
 	}
 	return body, err
 }

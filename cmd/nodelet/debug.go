@@ -85,7 +85,7 @@ The container runs once and is removed with the pod. A pod can have 20 of them.`
 			return usageError(cmd, "-t needs -i")
 		}
 		args, command := splitAtDash(cmd, args)
-		_, p, err := f.pick(cmd, args)
+		_, p, err := f.pickPod(cmd, args)
 		if err == nil {
 			err = f.run(cmd, p, command)
 		}
@@ -121,10 +121,10 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 	if err := d.agent.postJSON(ctx, "debug pod "+key.String(), path, spec, &struct{}{}); err != nil {
 		return err
 	}
-	f.note(cmd, fmt.Sprintf("added container %s to pod %s", d.name, key))
+	f.printNote(cmd, fmt.Sprintf("added container %s to pod %s", d.name, key))
 	err := f.follow(cmd, &d, session, command)
 	if err != nil && ctx.Err() != nil {
-		f.note(cmd, fmt.Sprintf("container %s stays in the pod; see nodelet status %s", d.name, key))
+		f.printNote(cmd, fmt.Sprintf("container %s stays in the pod; see nodelet status %s", d.name, key))
 	}
 	return err
 }
@@ -144,10 +144,10 @@ func (f *debugFlags) follow(cmd *cobra.Command, d *debugContainer, session strea
 		}
 		return &exitError{int(state.Terminated.ExitCode), fmt.Errorf("container %s cannot start: %w", d.name, cause)}
 	case !f.attach:
-		f.note(cmd, fmt.Sprintf("to see its output: nodelet logs %s -c %s", key, d.name))
+		f.printNote(cmd, fmt.Sprintf("to see its output: nodelet logs %s -c %s", key, d.name))
 		return nil
 	case session.Terminal != nil && state.Running != nil:
-		f.note(cmd, "if you see no prompt, press Enter")
+		f.printNote(cmd, "if you see no prompt, press Enter")
 	}
 	return d.attach(ctx, session, state.Running != nil)
 }

@@ -31,7 +31,7 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 	f.add(cmd)
 	f.addDryRun(cmd)
 	cmd.ValidArgsFunction = completeDeletable
-	cmd.PostRun = f.warnIfUnread
+	cmd.PostRun = f.warnIfAgentNotWatching
 	addSelector(cmd, &selector)
 	cmd.Flags().Lookup("name").Usage = "delete the application that was applied with --name `APP`"
 	cmd.Flags().BoolVar(&selection.IgnoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")
@@ -39,7 +39,7 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		var err error
 		if cmd.Flags().Changed("selector") {
 			args, err = podsByLabel(cmd, args, targetFlags{Options: target.Options{Namespace: f.namespace, Selector: selector}})
-			if selectsNothing(err) {
+			if isTargetNotFound(err) {
 				fmt.Fprintln(cmd.ErrOrStderr(), err) // not a failure, as with kubectl
 				return nil
 			} else if err != nil {

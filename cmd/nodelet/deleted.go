@@ -63,15 +63,15 @@ func printRetainedData(cmd *cobra.Command, deleted []objects.Object) error {
 		fmt.Fprintln(out, "kept the data of all claims; nodelet claims lists them when the agent is running")
 	}
 	for i := range list.Items {
-		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o objects.Object) bool { return declares(o, c) }) {
+		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o objects.Object) bool { return declaresClaim(o, c) }) {
 			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, printable.Line(c.Path))
 		}
 	}
 	return nil
 }
 
-// declares reports whether an object is a claim, or the StatefulSet that created it at any scale.
-func declares(o objects.Object, c *agentapi.ClaimState) bool {
+// declaresClaim reports whether an object is a claim, or the StatefulSet that created it at any scale.
+func declaresClaim(o objects.Object, c *agentapi.ClaimState) bool {
 	switch o := o.(type) {
 	case *corev1.PersistentVolumeClaim:
 		return o.Namespace == c.Namespace && o.Name == c.Name

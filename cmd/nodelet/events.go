@@ -77,7 +77,7 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) e
 		return err
 	}
 	t, err := c.resolve(ctx, q)
-	if err != nil && !selectsNothing(err) {
+	if err != nil && !isTargetNotFound(err) {
 		return err
 	}
 	list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !t.Covers(e.InvolvedObject) })
@@ -114,7 +114,7 @@ func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t targe
 		}
 		object := change.Object.InvolvedObject
 		if t.IsStaleFor(object) {
-			if t, err = c.resolve(ctx, t.Query); err != nil && !selectsNothing(err) {
+			if t, err = c.resolve(ctx, t.Query); err != nil && !isTargetNotFound(err) {
 				return err
 			}
 		}

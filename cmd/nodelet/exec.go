@@ -89,8 +89,8 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 	return args, nil
 }
 
-// note prints a line that --quiet suppresses.
-func (f *sessionFlags) note(cmd *cobra.Command, text string) {
+// printNote prints a line that --quiet suppresses.
+func (f *sessionFlags) printNote(cmd *cobra.Command, text string) {
 	if !f.quiet && text != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), text)
 	}
@@ -106,7 +106,7 @@ func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
 	}
 	if f.tty {
 		if s.Terminal = stream.TerminalOf(s.Stdin); s.Terminal == nil {
-			f.note(cmd, "Warning: -t has no effect unless -i is given and standard input is a terminal")
+			f.printNote(cmd, "Warning: -t has no effect unless -i is given and standard input is a terminal")
 		}
 	}
 	return s
@@ -140,7 +140,7 @@ For an image without a shell, use nodelet debug.`,
 		if len(command) == 0 {
 			return usageError(cmd, "no command specified: put it after --, as in nodelet exec -it POD -- sh")
 		}
-		_, p, err := f.pick(cmd, args)
+		_, p, err := f.pickPod(cmd, args)
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
@@ -148,7 +148,7 @@ For an image without a shell, use nodelet debug.`,
 		if err != nil {
 			return err
 		}
-		f.note(cmd, note)
+		f.printNote(cmd, note)
 		err = f.session(cmd).Exec(cmd.Context(), p, container, command)
 		if stream.IsMissingProgram(err) {
 			err = missingProgramError(p, container, command[0])
@@ -189,7 +189,7 @@ affect the others. The command fails at the first connection after the pod is st
 			}
 			forwarder.Ports = append(forwarder.Ports, port)
 		}
-		t, p, err := f.pick(cmd, names)
+		t, p, err := f.pickPod(cmd, names)
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
@@ -206,7 +206,7 @@ affect the others. The command fails at the first connection after the pod is st
 // explainLostPod returns an error that says why the sandbox of a pod is gone.
 func (c *client) explainLostPod(ctx context.Context, old *corev1.Pod) error {
 	switch current, err := c.pod(ctx, pod.KeyOf(old)); {
-	case selectsNothing(err), err == nil && current.DeletionTimestamp != nil:
+	case isTargetNotFound(err), err == nil && current.DeletionTimestamp != nil:
 		return fmt.Errorf("pod %s was deleted", old.Name)
 	case err != nil:
 		return err

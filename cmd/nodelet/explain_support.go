@@ -23,7 +23,7 @@ The list comes from the rules that validate manifests, so no agent is needed.`,
 		Example: `  nodelet explain-support
   nodelet explain-support pod.spec.securityContext
   nodelet explain-support secret -o yaml`,
-		Args: atMost(1),
+		Args: maxArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rows, err := apis.Explain(strings.Join(args, ""))
 			if err != nil {

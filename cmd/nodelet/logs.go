@@ -59,7 +59,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	cmd.ValidArgsFunction = f.completeWithContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		names, rest := f.split(cmd, args)
-		if err := atMost(1)(cmd, rest); err != nil {
+		if err := maxArgs(1)(cmd, rest); err != nil {
 			return err
 		}
 		q, err := f.query(cmd, names)
@@ -156,14 +156,14 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 		return noPods
 	case !f.follow:
 		return p.Print(ctx, pods)
-	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // a hot upgrade can change the slot
+	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // the serving hot-upgrade slot can change
 		return p.FollowPod(ctx, pods[0])
 	case noPods != nil:
 		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)
 	}
 	return p.FollowGroup(ctx, func(ctx context.Context) ([]*corev1.Pod, bool, error) {
 		now, err := c.resolve(ctx, t.Query)
-		if selectsNothing(err) { // it was deleted
+		if isTargetNotFound(err) { // it was deleted
 			return nil, true, nil
 		}
 		pods, _ := now.CurrentPods()

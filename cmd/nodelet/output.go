@@ -85,8 +85,8 @@ func (o *output) printDocument(w io.Writer, value any) error {
 // newTable returns a writer that aligns tab-separated cells.
 func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
 
-// aligned returns tab-separated rows as a table.
-func aligned(rows []string) string {
+// formatTable returns tab-separated rows as a table.
+func formatTable(rows []string) string {
 	var text strings.Builder
 	table := newTable(&text)
 	_, _ = io.WriteString(table, strings.Join(rows, "\n")+"\n") // a Builder cannot fail
@@ -94,13 +94,13 @@ func aligned(rows []string) string {
 	return text.String()
 }
 
-// printFitted writes a table. If a row is too wide for the terminal, its last cell moves to a line of its own. Lines that
+// printTableToWidth writes a table. If a row is too wide for the terminal, its last cell moves to a line of its own. Lines that
 // would still wrap are truncated, and a hint names the command that shows the full text.
-func printFitted(w io.Writer, rows []string, command string) error {
+func printTableToWidth(w io.Writer, rows []string, command string) error {
 	width, hint := widthOf(w), ""
 	tooWide := func(line string) bool { return width > 0 && utf8.RuneCountInString(line) > width }
 	var lines []string
-	for i, line := range strings.Split(aligned(rows), "\n")[:len(rows)] {
+	for i, line := range strings.Split(formatTable(rows), "\n")[:len(rows)] {
 		if !tooWide(line) {
 			lines = append(lines, line)
 			continue

@@ -20,7 +20,7 @@ import (
 )
 
 func restartCommand() *cobra.Command {
-	var f changeFlags
+	var f lifecycleFlags
 	var containers []string
 	cmd := &cobra.Command{
 		Use:   "restart TARGET",
@@ -71,7 +71,7 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 }
 
 // restartSidecarSet restarts the sidecars of a set and waits for the rollout.
-func restartSidecarSet(cmd *cobra.Command, f *changeFlags, q target.Query) error {
+func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
 	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout()}
 	var accepted agentapi.RestartAccepted
 	if err := w.client.post(cmd.Context(), "restart", "/sidecarsets/"+url.PathEscape(q.Name)+"/restart", &accepted); err != nil {

@@ -34,8 +34,8 @@ type watchedRollout struct {
 	// poll shows no rollback.
 	latest, confirmed diagnostics
 	readAt            time.Time
-	// reported has the containers whose crash was printed, and whether that included a log.
-	reported map[string]bool
+	// reportedCrashes has the containers whose crash was printed, and whether that included a log.
+	reportedCrashes map[string]bool
 }
 
 // diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
@@ -65,10 +65,10 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 // rollout, because many programs exit until their database is up.
 func (r *watchedRollout) newCrash() string {
 	p, hasLog := r.state.Pod, r.latest.log != ""
-	if hadLog, seen := r.reported[p.Container]; p.LastExit == "" || seen && (hadLog || !hasLog) {
+	if hadLog, seen := r.reportedCrashes[p.Container]; p.LastExit == "" || seen && (hadLog || !hasLog) {
 		return ""
 	}
-	r.reported[p.Container] = hasLog
+	r.reportedCrashes[p.Container] = hasLog
 	return r.latest.String() + "\n"
 }
 

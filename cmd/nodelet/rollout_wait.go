@@ -22,19 +22,19 @@ type rolloutWaiter struct {
 	client *client
 	out    io.Writer
 	once   bool // print the current state and return
-	// appliedTo is the directory that apply has just changed, empty for other commands.
-	appliedTo string
+	// appliedDir is the directory that apply has just changed, empty for other commands.
+	appliedDir string
 
-	rollouts []*watchedRollout
-	reached  bool   // the agent has responded
-	synced   bool   // the agent has read the manifests since the wait began
-	pending  string // why the last poll had no result
+	rollouts       []*watchedRollout
+	agentResponded bool   // the agent has responded
+	synced         bool   // the agent has read the manifests since the wait began
+	pendingReason  string // why the last poll had no result
 }
 
 // wait returns when all rollouts are complete or held, or one has failed. A timeout of 0 means no limit.
 func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
 	for _, ref := range refs {
-		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reported: map[string]bool{}})
+		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}})
 	}
 	err := waitFor(ctx, cmp.Or(timeout, math.MaxInt64), w.poll)
 	if ctx.Err() != nil {
@@ -43,8 +43,8 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	if !errors.Is(err, errTimeout) {
 		return err
 	}
-	if w.pending != "" || !w.synced {
-		return fmt.Errorf("%w after %s: %s", err, timeout, cmp.Or(w.pending, "the agent has not responded"))
+	if w.pendingReason != "" || !w.synced {
+		return fmt.Errorf("%w after %s: %s", err, timeout, cmp.Or(w.pendingReason, "the agent has not responded"))
 	}
 	err = fmt.Errorf("%w after %s; the rollout continues", err, timeout)
 	for _, r := range w.rollouts {
@@ -61,7 +61,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	if list.Pending != "" {
-		return false, w.postpone(list.Pending)
+		return false, w.reportPending(list.Pending)
 	}
 	states := map[manifests.Ref]agentapi.Rollout{}
 	for _, s := range list.Items {
@@ -73,14 +73,14 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		case found:
 			err = errors.Join(err, w.update(ctx, r, state))
 			done = done && state.Phase != apps.RolloutProgressing
-		case w.appliedTo != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
+		case w.appliedDir != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
 		case list.Partial:
-			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known yet: a source has not been read"))
+			return false, cmp.Or(err, w.reportPending(r.ref.String()+" is not known yet: a source has not been read"))
 		default:
 			return false, fmt.Errorf("%s not found", r.ref)
 		}
 	}
-	w.pending = ""
+	w.pendingReason = ""
 	return done || w.once, err
 }
 
@@ -92,25 +92,25 @@ func (w *rolloutWaiter) fetch(ctx context.Context) (list agentapi.RolloutList, e
 		return list, ctx.Err()
 	case isNotFound(err):
 		return list, errors.New("cannot wait: the running agent is older than this command; restart it")
-	case isUnavailable(err) && (w.reached || w.appliedTo != ""):
+	case isUnavailable(err) && (w.agentResponded || w.appliedDir != ""):
 		return agentapi.RolloutList{Pending: "the agent is not reachable at " + w.client.socket}, nil
 	case err != nil:
 		return list, err
-	case list.Pending == "" && w.appliedTo != "" && !sameFile(w.appliedTo, list.ManifestDir):
-		return list, fmt.Errorf("cannot wait: the agent at %s does not read %s; check --run-dir", w.client.socket, w.appliedTo)
+	case list.Pending == "" && w.appliedDir != "" && !sameFile(w.appliedDir, list.ManifestDir):
+		return list, fmt.Errorf("cannot wait: the agent at %s does not read %s; check --run-dir", w.client.socket, w.appliedDir)
 	}
-	w.reached = true
+	w.agentResponded = true
 	return list, nil
 }
 
-func (w *rolloutWaiter) postpone(why string) error {
+func (w *rolloutWaiter) reportPending(why string) error {
 	if w.once {
 		return errors.New(why)
 	}
-	if why != w.pending {
+	if why != w.pendingReason {
 		fmt.Fprintln(w.out, "Waiting:", why)
 	}
-	w.pending = why
+	w.pendingReason = why
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	switch {
 	case state.Phase == apps.RolloutFailed:
 		return r.failure("failed")
-	case w.appliedTo != "" && before.Phase != "" && before.Revision != state.Revision:
+	case w.appliedDir != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)
 	case progressLine(before) != progressLine(state):
 		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))

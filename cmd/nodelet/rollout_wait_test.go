@@ -51,7 +51,7 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 	require.NoError(t, err)
 	s.Start()
 	defer s.Close()
-	w := rolloutWaiter{client: c, out: io.Discard, appliedTo: dir}
+	w := rolloutWaiter{client: c, out: io.Discard, appliedDir: dir}
 	return w.wait(t.Context(), []manifests.Ref{manifests.NewRef("Deployment", "", "web")}, scriptTimeout)
 }
 

@@ -68,10 +68,10 @@ func runGroup(cmd *cobra.Command, args []string) error {
 }
 
 // noArgs rejects all positional arguments.
-func noArgs(cmd *cobra.Command, args []string) error { return atMost(0)(cmd, args) }
+func noArgs(cmd *cobra.Command, args []string) error { return maxArgs(0)(cmd, args) }
 
-// atMost rejects more than n positional arguments.
-func atMost(n int) cobra.PositionalArgs {
+// maxArgs rejects more than n positional arguments.
+func maxArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {
 			return unknownError(cmd, "argument", args[n])

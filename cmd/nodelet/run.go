@@ -105,7 +105,7 @@ func runAgent(cmd *cobra.Command, c config.Configuration, load func() (config.Lo
 			klog.InfoS("Wrote the state dump requested by SIGUSR1", "path", path)
 		}
 	}
-	return supervise(cmd.Context(), notifier, supervised{a.Stalled, a.NewStatusLine().Text}, func(ready func()) error {
+	return supervise(cmd.Context(), notifier, systemdStatus{a.Stalled, a.NewStatusLine().Text}, func(ready func()) error {
 		ctx, cancel := context.WithCancel(cmd.Context())
 		var serving sync.WaitGroup
 		defer serving.Wait()

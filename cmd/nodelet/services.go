@@ -24,7 +24,7 @@ func servicesCommand() *cobra.Command {
 		Example: `  nodelet services
   nodelet services redis
   nodelet services -o yaml`,
-		Args:              atMost(1),
+		Args:              maxArgs(1),
 		ValidArgsFunction: completeOne(apis.KindService),
 	}
 	addRunDir(cmd)

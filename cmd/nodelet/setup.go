@@ -231,7 +231,7 @@ const settleTimeout = 20 * time.Second
 
 // recheck repeats the checks until the transient failures caused by a restart are gone.
 func (s *setupRun) recheck(ctx context.Context, before []preflight.Result) (results []preflight.Result) {
-	// conclude reports the checks that still fail after the timeout.
+	// printSummary reports the checks that still fail after the timeout.
 	_ = waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
 		results = preflight.Run(ctx, s.host, &s.loaded.Config)
 		return !slices.ContainsFunc(results, func(r preflight.Result) bool {

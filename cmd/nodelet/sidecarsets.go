@@ -26,7 +26,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 		Example: `  nodelet sidecarsets
   nodelet sidecarsets mesh
   nodelet sidecarsets mesh -o yaml`,
-		Args:              atMost(1),
+		Args:              maxArgs(1),
 		ValidArgsFunction: completeOne(apis.KindSidecarSet),
 	}
 	addRunDir(cmd)
@@ -132,7 +132,7 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentap
 		rows = append(rows, fmt.Sprintf("%s/%s\t%s\t%s\t%s\t%s\t%s", p.Namespace, p.Name, p.State, revision, servingSlots(p.Slots),
 			age(p.Since, now), cmp.Or(printable.Line(p.Error), "-")))
 	}
-	return printFitted(w, rows, "nodelet sidecarsets "+s.Name+" -o yaml")
+	return printTableToWidth(w, rows, "nodelet sidecarsets "+s.Name+" -o yaml")
 }
 
 func paused(is bool) string {
@@ -142,7 +142,7 @@ func paused(is bool) string {
 	return ""
 }
 
-// servingSlots lists the serving slot of each hot-upgrade sidecar.
+// servingSlots lists the serving hot-upgrade slot of each sidecar.
 func servingSlots(slots map[string]string) string {
 	var out []string
 	for _, base := range slices.Sorted(maps.Keys(slots)) {

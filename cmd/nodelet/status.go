@@ -176,7 +176,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 		if before = rows; err != nil || !host.Sleep(ctx, watchPeriod) {
 			return err
 		}
-		if s, err = c.snapshot(ctx, q); err != nil && !selectsNothing(err) {
+		if s, err = c.snapshot(ctx, q); err != nil && !isTargetNotFound(err) {
 			return err
 		}
 	}
@@ -196,7 +196,7 @@ func (t *growingTable) lines(rows []string) []string {
 			}
 		}
 	}
-	return slices.Collect(strings.Lines(aligned(append([]string{strings.Join(t.widest, "\t")}, rows...))))[1:]
+	return slices.Collect(strings.Lines(formatTable(append([]string{strings.Join(t.widest, "\t")}, rows...))))[1:]
 }
 
 // changedRows returns a line for each row that differs between before and after, and for each deleted object. shown has
@@ -275,7 +275,7 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 		fmt.Fprintln(w, "no pods")
 		return nil
 	}
-	return printFitted(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
+	return printTableToWidth(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
 }
 
 func (t podTable) row(cells, wide, why string) string {

@@ -49,18 +49,18 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 }
 
 func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
-	good := rollbackImages(p)
+	lastGoodImages := rollbackImages(p)
 	table := newTable(w)
 	fmt.Fprint(table, "CONTAINER\tSTATE\tREADY\tRESTARTS\tSINCE\tIMAGE")
-	if len(good) > 0 {
+	if len(lastGoodImages) > 0 {
 		fmt.Fprint(table, "\tLAST GOOD IMAGE")
 	}
 	fmt.Fprintln(table)
 	for _, s := range pod.Statuses(p) {
 		state, since := stateOf(&s)
 		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
-		if len(good) > 0 {
-			fmt.Fprintf(table, "\t%s", good[s.Name])
+		if len(lastGoodImages) > 0 {
+			fmt.Fprintf(table, "\t%s", lastGoodImages[s.Name])
 		}
 		fmt.Fprintln(table)
 	}
@@ -82,11 +82,11 @@ func stateOf(s *corev1.ContainerStatus) (text string, since time.Time) {
 
 // rollbackImages returns each container's rollback image from the pod's annotation.
 func rollbackImages(p *corev1.Pod) map[string]string {
-	var good map[string]string
-	if json.Unmarshal([]byte(p.Annotations[pod.GoodImagesAnnotation]), &good) != nil {
+	var lastGoodImages map[string]string
+	if json.Unmarshal([]byte(p.Annotations[pod.GoodImagesAnnotation]), &lastGoodImages) != nil {
 		return nil
 	}
-	return good
+	return lastGoodImages
 }
 
 // age formats the time since t, or "-" if t is zero.

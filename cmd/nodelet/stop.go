@@ -19,15 +19,15 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// changeFlags are the flags that stop, start and restart share.
-type changeFlags struct {
+// lifecycleFlags are the flags that stop, start and restart share.
+type lifecycleFlags struct {
 	targetFlags
 
 	noWait  bool
 	timeout time.Duration
 }
 
-func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
+func (f *lifecycleFlags) add(cmd *cobra.Command, noWait string) {
 	cmd.Args, cmd.PreRun = targetArgs(0), warnIfDiskFull
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, noWait)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload")
@@ -63,7 +63,7 @@ func requestEach[Response any](
 }
 
 func stopCommand() *cobra.Command {
-	var f changeFlags
+	var f lifecycleFlags
 	var grace int64
 	cmd := &cobra.Command{
 		Use:   "stop TARGET",
@@ -91,7 +91,7 @@ For a workload, a Service or a selector, this stops the pods that exist now.`,
 }
 
 func startCommand() *cobra.Command {
-	var f changeFlags
+	var f lifecycleFlags
 	cmd := &cobra.Command{
 		Use:   "start TARGET",
 		Short: "Start stopped pods",
@@ -108,7 +108,7 @@ func startCommand() *cobra.Command {
 }
 
 // change asks the agent to stop or start the selected pods, and then waits until each has reached that state.
-func (f *changeFlags) change(
+func (f *lifecycleFlags) change(
 	cmd *cobra.Command, verb string, args []string, query url.Values, reached func(*corev1.Pod) bool, done string,
 ) error {
 	q, err := f.query(cmd, args)
@@ -146,7 +146,7 @@ func (f *changeFlags) change(
 	return nil
 }
 
-func (f *changeFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
+func (f *lifecycleFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
 	c, why := clientFor(cmd), "requested"
 	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
 		p, err := c.pod(ctx, key)

@@ -13,8 +13,8 @@ import (
 // statusPeriod is how often the systemd status line is refreshed.
 const statusPeriod = 2 * time.Second
 
-// supervised provides the state that is reported to systemd.
-type supervised struct {
+// systemdStatus provides the state that is reported to systemd.
+type systemdStatus struct {
 	// stalled returns the name of a stuck main loop, or "".
 	stalled func() (loop string, since time.Duration)
 	// line returns the status line. It may block for a few seconds.
@@ -23,7 +23,7 @@ type supervised struct {
 
 // supervise calls run, which must call ready once, and sends systemd notifications until it returns. Watchdog pings
 // continue during shutdown, for which systemd has a separate timeout.
-func supervise(ctx context.Context, n *systemd.Notifier, s supervised, run func(ready func()) error) error {
+func supervise(ctx context.Context, n *systemd.Notifier, s systemdStatus, run func(ready func()) error) error {
 	running, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -59,7 +59,7 @@ func reportStatus(ctx, running context.Context, n *systemd.Notifier, line func(c
 // runStubAgent runs a stub in place of an agent that cannot read its state file. The stub stays up and reports the reason,
 // because systemd would restart an exiting process forever.
 func runStubAgent(ctx context.Context, n *systemd.Notifier, c config.Configuration, why error) error {
-	s := supervised{
+	s := systemdStatus{
 		stalled: func() (string, time.Duration) { return "", 0 }, // it has no loop
 		line:    func(context.Context) string { return "not managing pods: " + why.Error() },
 	}

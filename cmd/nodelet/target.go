@@ -29,14 +29,14 @@ TARGET is [NAMESPACE/]POD, [NAMESPACE/]KIND/NAME or KIND NAME, such as deploy/we
 type targetFlags struct {
 	target.Options
 
-	lists bool // the argument is optional, and the command covers all namespaces without one
+	listsByDefault bool // the argument is optional, and the command covers all namespaces without one
 }
 
 // add adds the flags of a command that needs pods to act on.
 func (f *targetFlags) add(cmd *cobra.Command) {
 	addRunDir(cmd)
 	scope := "default"
-	if f.lists {
+	if f.listsByDefault {
 		scope = "all, or default for a name"
 		cmd.Flags().BoolVarP(&f.AllNamespaces, "all-namespaces", "A", false, "list all namespaces, as without -n")
 	}
@@ -51,7 +51,7 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 
 // addForList adds the flags of a command that lists all pods by default.
 func (f *targetFlags) addForList(cmd *cobra.Command) {
-	f.lists = true
+	f.listsByDefault = true
 	f.add(cmd)
 }
 
@@ -61,7 +61,7 @@ func addSelector(cmd *cobra.Command, selector *string) {
 
 // targetArgs accepts a target and up to extra further arguments.
 func targetArgs(extra int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error { return atMost(target.Len(args)+extra)(cmd, args) }
+	return func(cmd *cobra.Command, args []string) error { return maxArgs(target.Len(args)+extra)(cmd, args) }
 }
 
 // split separates the target from the arguments after it. A pod that is named like a kind takes precedence, so that
@@ -91,7 +91,7 @@ func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, er
 	switch {
 	case err != nil:
 		return q, usageError(cmd, "%v", err)
-	case f.lists || len(args) > 0:
+	case f.listsByDefault || len(args) > 0:
 	case q.Selector == nil:
 		return q, usageError(cmd, "no pod specified")
 	default:
@@ -140,7 +140,7 @@ func (c *client) resolvePods(ctx context.Context, q target.Query) (t target.Targ
 	return t, pods, err
 }
 
-func selectsNothing(err error) bool {
+func isTargetNotFound(err error) bool {
 	_, is := errors.AsType[*target.NotFoundError](err)
 	return is
 }
@@ -177,9 +177,9 @@ func (f *connectFlags) add(cmd *cobra.Command) {
 	f.targetFlags.add(cmd)
 }
 
-// pick returns the best pod of the selection. As with kubectl, it waits for a pod to start unless the user named that
+// pickPod returns the best pod of the selection. As with kubectl, it waits for a pod to start unless the user named that
 // pod.
-func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target, best *corev1.Pod, err error) {
+func (f *connectFlags) pickPod(cmd *cobra.Command, args []string) (t target.Target, best *corev1.Pod, err error) {
 	q, err := f.query(cmd, args)
 	if err != nil {
 		return t, nil, err

@@ -36,7 +36,7 @@ Memory is the working set. The node's percentages refer to its capacity.`,
   nodelet top pod -n shop --sort-by memory
   nodelet top deploy/web --containers
   nodelet top node`,
-		Args: atMost(2),
+		Args: maxArgs(2),
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&f.containers, "containers", false, "show a row for each container")
@@ -138,6 +138,6 @@ func (f *topFlags) print(w io.Writer, rows []string) error {
 	if f.noHeaders {
 		rows = rows[1:]
 	}
-	_, err := io.WriteString(w, aligned(rows))
+	_, err := io.WriteString(w, formatTable(rows))
 	return err
 }

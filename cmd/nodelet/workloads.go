@@ -64,7 +64,7 @@ func workloadRow(state *agentapi.WorkloadState) string {
 }
 
 // restartWorkload restarts the pods of a workload and waits until they are available again.
-func restartWorkload(cmd *cobra.Command, f *changeFlags, q target.Query) error {
+func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) error {
 	c, name := clientFor(cmd), q.String()
 	path := "/restart/" + q.Kind + "/" + pathOf(q.Key())
 	var accepted agentapi.RestartAccepted

@@ -105,7 +105,7 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.apply("a", deviceUser("a", imageOne))
 	awaitReason("a", "WaitingForDevicePlugin")
 	n.apply("plugin", plugin)
-	n.awaitTrace("a", first)
+	n.awaitOutputLines("a", first)
 	require.Contains(t, n.output("status"), "devices  example.com/resource: 2 of 2 allocatable\n")
 
 	// The sample registers again 10 s after kubelet.sock is recreated. The swap does not need it.
@@ -113,8 +113,8 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.apply("a", deviceUser("a", imageTwo))
 	n.apply("b", deviceUser("b", imageOne))
 	n.start()
-	n.awaitTrace("a", first, first)
-	n.awaitTrace("b", second)
+	n.awaitOutputLines("a", first, first)
+	n.awaitOutputLines("b", second)
 
 	n.apply("c", deviceUser("c", imageOne))
 	awaitReason("c", "OutOfexample.com/resource")
@@ -123,8 +123,8 @@ func TestRealDevicePlugin(t *testing.T) {
 	n.remove("b")
 	n.awaitGone("b")
 	n.apply("plugin", plugin)
-	n.awaitTrace("c", second)
-	n.awaitTrace("a", first, first)
+	n.awaitOutputLines("c", second)
+	n.awaitOutputLines("a", first, first)
 
 	conn, err := grpc.NewClient("unix:///var/lib/kubelet/pod-resources/kubelet.sock", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(t, err)

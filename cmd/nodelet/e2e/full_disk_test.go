@@ -90,7 +90,7 @@ func TestRealFullDisk(t *testing.T) {
 				}
 				n.start()
 				n.awaitReady("hog")
-				n.awaitTrace("hog", "ran")
+				n.awaitOutputLines("hog", "ran")
 				require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
 				n.eventually("the disk is full", func() bool { return reserve.DiskFull(disk) })
 
@@ -130,7 +130,7 @@ func TestRealDroppedContainer(t *testing.T) {
 			n.start()
 			p := n.awaitReady("hog")
 			pid := pidOf(t, c, containerID(&p, "main"))
-			n.awaitTrace("hog", "ran")
+			n.awaitOutputLines("hog", "ran")
 			n.stop()
 			require.NoError(t, c.Kill9(t.Context()))
 			shellOutput(t, disk, "! cat /dev/zero >foreign")
@@ -138,7 +138,7 @@ func TestRealDroppedContainer(t *testing.T) {
 			shellOutput(t, disk, "rm foreign")
 			require.DirExists(t, "/proc/"+pid)
 			n.start()
-			n.awaitTrace("hog", "ran", "ran")
+			n.awaitOutputLines("hog", "ran", "ran")
 			require.NoDirExists(t, "/proc/"+pid, "two instances must never share a claim")
 		})
 	}

@@ -64,7 +64,7 @@ func TestGoInstall(t *testing.T) {
 		n := newNode(t, filepath.Join(dir, "nodelet"), testenv.ForTest(t, testenv.Debian).Endpoint())
 		n.start()
 		n.apply("job", job)
-		n.awaitTrace("job", "prepare", "main")
+		n.awaitOutputLines("job", "prepare", "main")
 	})
 	t.Run("another module uses fakecri", func(t *testing.T) {
 		require.Contains(t, shellOutput(t, t.TempDir(), `

@@ -297,8 +297,8 @@ func (n *node) trace(file string) []string {
 	return strings.Fields(string(text))
 }
 
-// awaitTrace waits until the file has exactly these words.
-func (n *node) awaitTrace(file string, lines ...string) {
+// awaitOutputLines waits until the file has exactly these words.
+func (n *node) awaitOutputLines(file string, lines ...string) {
 	n.t.Helper()
 	n.eventually(file+" is complete", func() bool { return len(n.trace(file)) >= len(lines) })
 	require.Equal(n.t, lines, n.trace(file))

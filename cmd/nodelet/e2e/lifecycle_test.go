@@ -88,7 +88,7 @@ func TestRealLifecycle(t *testing.T) {
 		n.apply("worker", worker)
 		n.apply("job", job)
 		p := n.awaitReady("worker")
-		n.awaitTrace("worker", "prepare", "helper", "main") // INV-8: in order, each once
+		n.awaitOutputLines("worker", "prepare", "helper", "main") // INV-8: in order, each once
 		require.NotEmpty(t, p.Status.PodIP)
 		require.Equal(t, corev1.PodQOSBestEffort, p.Status.QOSClass)
 		done := n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })

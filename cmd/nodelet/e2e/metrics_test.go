@@ -55,7 +55,7 @@ func TestRealMetrics(t *testing.T) {
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		n.apply("crasher", crasher)
-		n.awaitTrace("crasher", "main", "main")
+		n.awaitOutputLines("crasher", "main", "main")
 		n.awaitReady("crasher")
 		for _, c := range []struct {
 			series string

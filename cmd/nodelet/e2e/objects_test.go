@@ -50,13 +50,13 @@ func TestRealObjects(t *testing.T) {
 		n.await("reads", "the ConfigMap is missing", missing("refers to ConfigMap default/settings, which does not exist"))
 		n.apply("settings", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: one}\n")
 		p := n.awaitReady("reads")
-		n.awaitTrace("env", "one-bob-")
+		n.awaitOutputLines("env", "one-bob-")
 
 		n.kill()
 		n.start()
 		n.awaitReady("reads")
 		require.Equal(t, "main restarted\n", n.output("restart", "reads"))
-		n.awaitTrace("env", "one-bob-", "one-bob-")
+		n.awaitOutputLines("env", "one-bob-", "one-bob-")
 		n.apply("settings", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: two}\n")
 		n.eventually("a restarted container gets the new value", func() bool {
 			n.output("restart", "reads")

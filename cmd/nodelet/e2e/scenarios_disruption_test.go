@@ -13,31 +13,31 @@ func agentRestartScenarios() []disruptedScenario {
 	return []disruptedScenario{
 		{"while initializing", func(s *scenarioT) func() {
 			s.apply(s.pod(corev1.RestartPolicyAlways, initContainer("first", exitWith("first", 0)), initContainer("prep", runUntilFile("prep", "go", 0)), regular("main", runUntilTerm("main", 0))))
-			s.awaitTrace("first", "prep")
+			s.awaitOutputLines("first", "prep")
 			return func() {
 				s.touch("go")
 				p := s.awaitReady()
-				s.awaitTrace("first", "prep", "prep-end", "main")
+				s.awaitOutputLines("first", "prep", "prep-end", "main")
 				require.EqualValues(s, 0, restarts(&p, "prep"))
 			}
 		}},
 		{"during a sidecar startup probe", func(s *scenarioT) func() {
 			s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), startup("up", 1000)), regular("main", runUntilTerm("main", 0))))
-			s.awaitTrace("side")
+			s.awaitOutputLines("side")
 			return func() {
 				s.consistently(quietPeriod, "main does not start", func() bool { return len(s.trace()) == 1 })
 				s.touch("up")
 				s.awaitReady()
-				s.awaitTrace("side", "main")
+				s.awaitOutputLines("side", "main")
 			}
 		}},
 		{"while terminating", func(s *scenarioT) func() {
 			s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0)),
 				regular("main", "trap 'echo main-term >> LOG; sleep 4; echo main-end >> LOG; exit 0' TERM; echo main >> LOG; sleep 100000 & wait")))
 			s.awaitReady()
-			s.awaitTrace("side", "main")
+			s.awaitOutputLines("side", "main")
 			s.remove()
-			s.awaitTrace("side", "main", "main-term")
+			s.awaitOutputLines("side", "main", "main-term")
 			return func() {
 				s.awaitGone()
 				require.Equal(s, []string{"side", "main", "main-term", "main-end", "side-term"}, s.trace())
@@ -80,7 +80,7 @@ func deadlineAcrossRestart(s *scenarioT) func() {
 	seconds := max(s.deadline, 10)
 	s.apply(s.pod(corev1.RestartPolicyAlways, deadline(seconds), regular("main", runUntilTerm("main", 0))))
 	before := s.awaitReady()
-	s.awaitTrace("main")
+	s.awaitOutputLines("main")
 	s.eventually("half of the deadline has passed", func() bool { return time.Since(before.Status.StartTime.Time) > time.Duration(seconds/2)*time.Second })
 	return func() {
 		resetDeadline := time.Since(before.Status.StartTime.Time) + time.Duration(seconds)*time.Second
@@ -132,10 +132,10 @@ func rebootScenarios() []disruptedScenario {
 				initContainer("then", exitWith("then", 0)), regular("main", runUntilTerm("main", 0))))
 			s.touch("up")
 			before := s.awaitReady()
-			s.awaitTrace("prep", "side", "then", "main")
+			s.awaitOutputLines("prep", "side", "then", "main")
 			return func() {
 				after := s.await("restarted", func(p *corev1.Pod) bool { return isReady(p) && containerID(p, "main") != containerID(&before, "main") })
-				s.awaitTrace("prep", "side", "then", "main", "prep", "side", "then", "main")
+				s.awaitOutputLines("prep", "side", "then", "main", "prep", "side", "then", "main")
 				require.Equal(s, before.UID, after.UID)
 				require.EqualValues(s, 1, restarts(&after, "main"))
 				require.True(s, before.Status.StartTime.Equal(after.Status.StartTime))
@@ -155,7 +155,7 @@ func rebootScenarios() []disruptedScenario {
 		{"running job", func(s *scenarioT) func() {
 			s.apply(s.pod(corev1.RestartPolicyNever, initContainer("prep", exitWith("prep", 0)), regular("main", runUntilTerm("main", 0))))
 			s.awaitReady()
-			s.awaitTrace("prep", "main")
+			s.awaitOutputLines("prep", "main")
 			return func() {
 				s.awaitPhase(corev1.PodFailed)
 				require.Equal(s, []string{"prep", "main"}, s.trace())

@@ -46,11 +46,11 @@ func postStartOrder(s *scenarioT) {
 func postStartSidecar(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), postStart("while test ! -e LOG-go; do sleep 0.1; done; echo posted >> LOG")),
 		initContainer("prep", exitWith("prep", 0)), regular("main", runUntilTerm("main", 0))))
-	s.awaitTrace("side")
+	s.awaitOutputLines("side")
 	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 1 })
 	s.touch("go")
 	s.awaitReady()
-	s.awaitTrace("side", "posted", "prep", "main")
+	s.awaitOutputLines("side", "posted", "prep", "main")
 }
 
 // postStartFails: the container is killed, and restarted according to the restart policy.
@@ -76,11 +76,11 @@ func preStopAfterFailedProbe(s *scenarioT, policy corev1.RestartPolicy, probe co
 	s.apply(s.pod(policy, regular("main", runUntilTerm("main", 1), probe, preStop("echo main-pre >> LOG; touch LOG-ok"))))
 	if policy == corev1.RestartPolicyNever {
 		s.awaitPhase(corev1.PodFailed)
-		s.awaitTrace("main", "main-pre", "main-term")
+		s.awaitOutputLines("main", "main-pre", "main-term")
 		return
 	}
 	p := s.await("ready after one restart", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
-	s.awaitTrace("main", "main-pre", "main-term", "main")
+	s.awaitOutputLines("main", "main-pre", "main-term", "main")
 	s.awaitEvent("Unhealthy ")
 	require.EqualValues(s, 1, statusOf(&p, "main").LastTerminationState.Terminated.ExitCode)
 }
@@ -125,7 +125,7 @@ func preStopFails(s *scenarioT) {
 	s.awaitLine("main", 1)
 	s.remove()
 	s.awaitGone()
-	s.awaitTrace("main", "main-pre", "main-term")
+	s.awaitOutputLines("main", "main-pre", "main-term")
 	s.awaitEvent("FailedPreStopHook ")
 }
 

@@ -31,7 +31,7 @@ func initOrder(s *scenarioT, policy corev1.RestartPolicy) {
 	}
 	s.apply(s.pod(policy, step("one"), step("two"), step("three"), regular("main", runUntilTerm("main", 0))))
 	p := s.awaitReady()
-	s.awaitTrace("one", "one-end", "two", "two-end", "three", "three-end", "main")
+	s.awaitOutputLines("one", "one-end", "two", "two-end", "three", "three-end", "main")
 	for i, name := range []string{"one", "two", "three"} {
 		require.Equal(s, name, p.Status.InitContainerStatuses[i].Name)
 		require.Equal(s, "Completed", terminatedState(&p, name).Reason)
@@ -47,7 +47,7 @@ func initFlaky(s *scenarioT, policy corev1.RestartPolicy) {
 		return
 	}
 	p := s.awaitReady()
-	s.awaitTrace("prep", "prep", "main")
+	s.awaitOutputLines("prep", "prep", "main")
 	require.EqualValues(s, 1, restarts(&p, "prep"))
 	require.EqualValues(s, 1, statusOf(&p, "prep").LastTerminationState.Terminated.ExitCode)
 	require.NotContains(s, s.seenPhases(p.UID), corev1.PodFailed)
@@ -93,7 +93,7 @@ func initAfterSidecar(s *scenarioT, policy corev1.RestartPolicy) {
 		return
 	}
 	p := s.awaitReady()
-	s.awaitTrace("side", "prep", "prep", "main")
+	s.awaitOutputLines("side", "prep", "prep", "main")
 	require.EqualValues(s, 0, restarts(&p, "side"))
 	require.EqualValues(s, 1, restarts(&p, "prep"))
 }
@@ -122,10 +122,10 @@ func startupGates(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways,
 		sidecar("one", runUntilTerm("one", 0), startup("one", 1000)), initContainer("prep", exitWith("prep", 0)),
 		sidecar("two", runUntilTerm("two", 0), startup("two", 1000)), regular("main", runUntilTerm("main", 0))))
-	s.awaitTrace("one")
+	s.awaitOutputLines("one")
 	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 1 })
 	s.touch("one")
-	s.awaitTrace("one", "prep", "two")
+	s.awaitOutputLines("one", "prep", "two")
 	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 3 })
 	p, _ := s.current()
 	require.Equal(s, corev1.PodPending, p.Status.Phase)
@@ -133,7 +133,7 @@ func startupGates(s *scenarioT) {
 	require.False(s, *statusOf(&p, "two").Started)
 	s.touch("two")
 	s.awaitReady()
-	s.awaitTrace("one", "prep", "two", "main")
+	s.awaitOutputLines("one", "prep", "two", "main")
 }
 
 // startupRegular: regular containers do not wait for each other's startup probes.
@@ -151,7 +151,7 @@ func startupRegular(s *scenarioT) {
 func deleteWhileInitializing(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0)), initContainer("prep", runUntilTerm("prep", 1)),
 		sidecar("later", runUntilTerm("later", 0)), regular("main", runUntilTerm("main", 0))))
-	s.awaitTrace("side", "prep")
+	s.awaitOutputLines("side", "prep")
 	s.await("prep runs", func(p *corev1.Pod) bool { return statusOf(p, "prep").State.Running != nil }) // a start in progress would be canceled
 	s.remove()
 	s.awaitGone()

@@ -48,13 +48,13 @@ func launchByPriority(s *scenarioT) {
 		regular("last", runUntilFile("last", "crash", 1), priority("-1")),
 		regular("main", runUntilTerm("main", 0)),
 		regular("first", runUntilTerm("first", 0), priority("10"), readiness("up"))))
-	s.awaitTrace("first")
+	s.awaitOutputLines("first")
 	p := s.await("the others wait", func(p *corev1.Pod) bool { return waitingReason(p, "main") == "LaunchPriority" })
 	require.Equal(s, "container first has a higher launch priority and is not ready yet", statusOf(&p, "main").State.Waiting.Message)
 	s.consistently(quietPeriod, "only the first runs", func() bool { return len(s.trace()) == 1 })
 	s.touch("up")
 	s.awaitReady()
-	s.awaitTrace("first", "main", "last")
+	s.awaitOutputLines("first", "main", "last")
 
 	s.removeFile("up")
 	s.await("the first is not ready", func(p *corev1.Pod) bool { return !statusOf(p, "first").Ready })
@@ -66,7 +66,7 @@ func launchByPriority(s *scenarioT) {
 func launchInOrder(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, annotation(pod.LaunchAnnotation, pod.LaunchOrdered),
 		regular("one", "sleep 0.5; "+runUntilTerm("one", 0), startup("up", 1000)), regular("two", runUntilTerm("two", 0)), regular("three", runUntilTerm("three", 0))))
-	s.awaitTrace("one")
+	s.awaitOutputLines("one")
 	s.touch("up")
 	s.awaitReady()
 	s.eventually("all run", func() bool { return len(s.trace()) == 3 })
@@ -171,11 +171,11 @@ func injectedAcrossRestart(s *scenarioT) func() {
 func launchAcrossRestart(s *scenarioT) func() {
 	s.apply(s.pod(corev1.RestartPolicyAlways,
 		regular("main", runUntilTerm("main", 0)), regular("first", runUntilTerm("first", 0), priority("10"), readiness("up"))))
-	s.awaitTrace("first")
+	s.awaitOutputLines("first")
 	return func() {
 		s.consistently(quietPeriod, "it still waits", func() bool { return len(s.trace()) == 1 })
 		s.touch("up")
 		s.awaitReady()
-		s.awaitTrace("first", "main")
+		s.awaitOutputLines("first", "main")
 	}
 }

@@ -54,7 +54,7 @@ func swapRunning(s *scenarioT, policy corev1.RestartPolicy) {
 func swapWhileInitializing(s *scenarioT, policy corev1.RestartPolicy) {
 	p := s.pod(policy, initContainer("done", exitWith("done", 0)), initContainer("prep", runUntilFile("prep", "go", 0)), regular("main", runUntilTerm("main", 0)))
 	s.apply(p)
-	s.awaitTrace("done", "prep")
+	s.awaitOutputLines("done", "prep")
 	before, _ := s.current()
 	s.apply(swapped(p, imageTwo, "done", "prep", "main"))
 	s.awaitEvent("Replacing ")
@@ -102,12 +102,12 @@ func swapTerminating(s *scenarioT, policy corev1.RestartPolicy) {
 	p := s.pod(policy, regular("main", "trap 'echo main-term >> LOG; sleep 2; echo main-end >> LOG; exit 0' TERM; echo main >> LOG; sleep 100000 & wait"))
 	s.apply(p)
 	before := s.awaitReady()
-	s.awaitTrace("main")
+	s.awaitOutputLines("main")
 	s.remove()
-	s.awaitTrace("main", "main-term")
+	s.awaitOutputLines("main", "main-term")
 	s.apply(swapped(p, imageTwo, "main"))
 	after := s.await("the next instance is ready", func(p *corev1.Pod) bool { return p.UID != before.UID && isReady(p) })
-	s.awaitTrace("main", "main-term", "main-end", "main")
+	s.awaitOutputLines("main", "main-term", "main-end", "main")
 	require.Equal(s, imageTwo, statusOf(&after, "main").Image)
 	require.EqualValues(s, 0, restarts(&after, "main"), "a new instance has no restarts")
 }
@@ -135,13 +135,13 @@ func swapSidecar(s *scenarioT, policy corev1.RestartPolicy) {
 func swapEarlySidecar(s *scenarioT) {
 	p := s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), startup("up", 1000)), regular("main", runUntilTerm("main", 0)))
 	s.apply(p)
-	s.awaitTrace("side")
+	s.awaitOutputLines("side")
 	s.apply(swapped(p, imageTwo, "side"))
-	s.awaitTrace("side", "side-term", "side")
+	s.awaitOutputLines("side", "side-term", "side")
 	s.consistently(quietPeriod, "main waits", func() bool { return s.count("main") == 0 })
 	s.touch("up")
 	after := s.awaitReady()
-	s.awaitTrace("side", "side-term", "side", "main")
+	s.awaitOutputLines("side", "side-term", "side", "main")
 	require.EqualValues(s, 1, restarts(&after, "side"))
 }
 

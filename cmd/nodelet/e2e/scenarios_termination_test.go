@@ -41,11 +41,11 @@ func terminationScenarios() []scenario {
 		{"deadline while initializing", func(s *scenarioT) {
 			prep, main := initContainer("prep", runUntilTerm("prep", 1)), regular("main", runUntilTerm("main", 0))
 			s.apply(s.pod(corev1.RestartPolicyAlways, prep, main))
-			s.awaitTrace("prep")
+			s.awaitOutputLines("prep")
 			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), prep, main))
 			p := s.awaitPhase(corev1.PodFailed)
 			require.Equal(s, "DeadlineExceeded", p.Status.Reason)
-			s.awaitTrace("prep", "prep-term")
+			s.awaitOutputLines("prep", "prep-term")
 		}},
 		{"a job fails", func(s *scenarioT) {
 			s.apply(s.pod(corev1.RestartPolicyNever, regular("good", exitWith("good", 0)), regular("bad", "sleep 0.5; "+exitWith("bad", 5))))

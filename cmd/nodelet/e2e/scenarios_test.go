@@ -263,8 +263,8 @@ func (s *scenarioT) awaitGone() {
 // trace returns the lines that the pod's containers have logged.
 func (s *scenarioT) trace() []string { return s.n.trace(s.name) }
 
-// awaitTrace waits until the trace has exactly these lines.
-func (s *scenarioT) awaitTrace(lines ...string) {
+// awaitOutputLines waits until the trace has exactly these lines.
+func (s *scenarioT) awaitOutputLines(lines ...string) {
 	s.eventually("the trace is "+strings.Join(lines, " "), func() bool { return len(s.trace()) >= len(lines) })
 	require.Equal(s, lines, s.trace())
 }

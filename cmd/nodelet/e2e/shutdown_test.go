@@ -52,7 +52,7 @@ func TestRealShutdown(t *testing.T) {
 		n.awaitReady("vital")
 		pod("web", `""`)
 		first := n.awaitReady("web")
-		n.awaitTrace("log", "vital-start", "web-start")
+		n.awaitOutputLines("log", "vital-start", "web-start")
 
 		require.NoError(t, logind.PrepareForShutdown(true))
 		n.eventually("the lock is released", func() bool { return logind.Locks() == 0 })

@@ -197,7 +197,7 @@ func TestRealColdUpgrade(t *testing.T) {
 		for _, name := range []string{"a", "b"} {
 			before[name] = n.awaitReady(name)
 		}
-		n.awaitTrace("logs", "1", "1")
+		n.awaitOutputLines("logs", "1", "1")
 
 		n.apply("logging", loggingSet("missing"))
 		n.eventually("the rollout stops", func() bool {
@@ -213,7 +213,7 @@ func TestRealColdUpgrade(t *testing.T) {
 		}
 		n.apply("logging", loggingSet("2"))
 		n.awaitSet("logging", 2)
-		n.awaitTrace("logs", "1", "1", "2", "2")
+		n.awaitOutputLines("logs", "1", "1", "2", "2")
 		for name, old := range before {
 			now := n.awaitReady(name)
 			require.Equal(t, old.UID, now.UID)
@@ -258,7 +258,7 @@ func TestRealSidecarExtensions(t *testing.T) {
 		withInit := strings.Replace(appPod("a"), "  containers:\n", "  initContainers:\n  - name: once\n    image: nodelet.local/busybox:1\n    command: [sh, -c, echo once >> /out/runs]\n    volumeMounts: [{name: out, mountPath: /out}]\n  containers:\n", 1)
 		n.apply("a", strings.ReplaceAll(withInit, "OUT", n.out))
 		before := n.awaitReady("a")
-		n.awaitTrace("runs", "once", "a")
+		n.awaitOutputLines("runs", "once", "a")
 
 		n.apply("scoped", strings.ReplaceAll(extendedSet, "VALUE", "one"))
 		n.awaitSet("scoped", 1)

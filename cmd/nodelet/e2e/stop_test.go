@@ -55,7 +55,7 @@ func TestRealStopAndDrain(t *testing.T) {
 		require.Equal(t, "pod default/web started\n", n.output("start", "web"))
 		again := n.awaitReady("web")
 		require.Equal(t, first.UID, again.UID)
-		n.awaitTrace("web", "start", "start")
+		n.awaitOutputLines("web", "start", "start")
 
 		require.Contains(t, n.output("drain"), "the node is drained")
 		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.trace("order"), "critical pods stop last")
@@ -69,8 +69,8 @@ func TestRealStopAndDrain(t *testing.T) {
 		for _, name := range []string{"web", "vital", "late"} {
 			n.awaitReady(name)
 		}
-		n.awaitTrace("web", "start", "start", "start")
-		n.awaitTrace("vital", "start", "start")
-		n.awaitTrace("late", "start")
+		n.awaitOutputLines("web", "start", "start", "start")
+		n.awaitOutputLines("vital", "start", "start")
+		n.awaitOutputLines("late", "start")
 	})
 }

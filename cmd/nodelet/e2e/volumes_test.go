@@ -65,14 +65,14 @@ func TestRealVolumes(t *testing.T) {
 		n.apply("login", "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: s3cret}\n")
 		n.apply("settings", settingsConfigMap("one", ""))
 		p := n.awaitReady("filled")
-		n.awaitTrace("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
+		n.awaitOutputLines("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
 		require.Contains(t, n.trace("groups"), "4242")
-		n.awaitTrace("disk", "32", "64")
+		n.awaitOutputLines("disk", "32", "64")
 		n.eventually("a container cannot write", func() bool {
 			text, err := os.ReadFile(filepath.Join(n.out, "denied"))
 			return err == nil && strings.Contains(string(text), "Read-only file system")
 		})
-		n.awaitTrace("a", "one")
+		n.awaitOutputLines("a", "one")
 
 		began := time.Now()
 		n.apply("settings", settingsConfigMap("two", ""))
@@ -144,7 +144,7 @@ func imageVolumes(n *node, c *testenv.Containerd) {
 			return strings.Contains(n.podEvents("imaged", "FailedCreatePodSandBox"), "spec.volumes[1].image is set, but containerd 1.6")
 		})
 	} else {
-		n.awaitTrace("imaged", "seen", "kept")
+		n.awaitOutputLines("imaged", "seen", "kept")
 		n.await("imaged", "only one container waits for its volume image", func(p *corev1.Pod) bool {
 			st := p.Status.ContainerStatuses
 			slices.SortFunc(st, func(a, b corev1.ContainerStatus) int { return strings.Compare(b.Name, a.Name) })
@@ -225,7 +225,7 @@ func TestRealMounts(t *testing.T) {
 		}
 		if c.Flavor() == testenv.Debian {
 			require.Equal(t, corev1.RecursiveReadOnlyDisabled, mode(maybe))
-			n.awaitTrace("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
+			n.awaitOutputLines("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
 			n.await("surely", "recursiveReadOnly is rejected", func(p *corev1.Pod) bool {
 				w := p.Status.ContainerStatuses
 				return len(w) > 0 && w[0].State.Waiting != nil && w[0].State.Waiting.Reason == "CreateContainerConfigError" &&
@@ -233,8 +233,8 @@ func TestRealMounts(t *testing.T) {
 			})
 		} else {
 			require.Equal(t, []corev1.RecursiveReadOnlyMode{"Enabled", "Enabled"}, []corev1.RecursiveReadOnlyMode{mode(maybe), mode(n.awaitReady("surely"))})
-			n.awaitTrace("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
-			n.awaitTrace("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
+			n.awaitOutputLines("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
+			n.awaitOutputLines("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
 		}
 		testRestartOnChange(n)
 		testClaimRetention(n)
@@ -272,16 +272,16 @@ func testRestartOnChange(n *node) {
 	apply("stays", "false")
 	n.awaitReady("follows")
 	n.awaitReady("stays")
-	n.awaitTrace("follows", "one-one")
+	n.awaitOutputLines("follows", "one-one")
 	n.apply("settings", settingsConfigMap("two", ""))
-	n.awaitTrace("follows", "one-one", "two-two")
+	n.awaitOutputLines("follows", "one-one", "two-two")
 	n.kill()
 	n.apply("settings", settingsConfigMap("three", ""))
 	n.start()
-	n.awaitTrace("follows", "one-one", "two-two", "three-three")
+	n.awaitOutputLines("follows", "one-one", "two-two", "three-three")
 	p := n.awaitReady("follows")
 	require.Equal(n.t, int32(2), restarts(&p, "main"))
-	n.awaitTrace("stays", "one-one")
+	n.awaitOutputLines("stays", "one-one")
 	n.apply("settings", settingsConfigMap("three", "  other: unused\n"))
 	n.eventually("the new key is projected", func() bool {
 		text, err := os.ReadFile(filepath.Join(n.dir, "root", "pods", string(p.UID), "volumes", "kubernetes.io~configmap", "cm", "other"))
@@ -321,19 +321,19 @@ func testClaimRetention(n *node) {
 	})
 	n.apply("data", claim)
 	n.awaitReady("keeps")
-	n.awaitTrace("keeps", "2777:0:4242", "1")
+	n.awaitOutputLines("keeps", "2777:0:4242", "1")
 	n.remove("keeps")
 	n.awaitGone("keeps")
 	require.DirExists(n.t, dir)
 	n.apply("keeps", claimPod)
 	n.awaitReady("keeps")
-	n.awaitTrace("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
+	n.awaitOutputLines("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
 	n.remove("data")
 	n.kill()
 	n.start()
 	n.awaitReady("keeps")
 	require.Equal(n.t, "main restarted\n", n.output("restart", "keeps"))
-	n.awaitTrace("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
+	n.awaitOutputLines("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
 	require.DirExists(n.t, dir)
 	n.remove("keeps")
 	n.awaitGone("keeps")

@@ -54,7 +54,7 @@ func Run(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	isAgent.Store(true) // adoption keeps startupPercent
+	isAgent.Store(true) // startupPercent stays in effect while the agent adopts its pods
 	for startup := true; ctx.Err() == nil; startup = false {
 		if waitForQuiet(ctx, allocatedBytes) >= releaseBytes || startup {
 			debug.SetGCPercent(agentPercent)

@@ -23,7 +23,7 @@ func AddFlags(set *pflag.FlagSet) Flags {
 		if len(f.Name) == 1 {
 			short = f.Name
 		}
-		added := set.VarPF(value{f, given}, f.Name, short, usage(f))
+		added := set.VarPF(flagValue{f, given}, f.Name, short, usage(f))
 		if f.Bool {
 			added.NoOptDefVal = "true"
 		}
@@ -43,14 +43,14 @@ func usage(f config.KubeletFlag) string {
 	return "ignored or rejected"
 }
 
-// value collects a flag's raw text. Package config parses it, so that all errors are reported together.
-type value struct {
+// flagValue collects a flag's raw text. Package config parses it, so that all errors are reported together.
+type flagValue struct {
 	flag  config.KubeletFlag
 	given Flags
 }
 
 // Set implements [pflag.Value].
-func (v value) Set(text string) error {
+func (v flagValue) Set(text string) error {
 	if before, repeated := v.given[v.flag.Name]; repeated && v.flag.List {
 		text = before + "," + text
 	}
@@ -59,10 +59,10 @@ func (v value) Set(text string) error {
 }
 
 // String implements [pflag.Value].
-func (v value) String() string { return v.given[v.flag.Name] }
+func (v flagValue) String() string { return v.given[v.flag.Name] }
 
 // Type implements [pflag.Value].
-func (v value) Type() string {
+func (v flagValue) Type() string {
 	if v.flag.Bool {
 		return "bool"
 	}

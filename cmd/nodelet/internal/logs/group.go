@@ -34,15 +34,15 @@ type follower struct {
 	ended   chan containerKey
 	streams sync.WaitGroup
 	active  map[containerKey]bool
-	// seen holds the ID of the newest instance whose log was requested.
-	seen map[containerKey]string
+	// lastContainerIDs holds the ID of the newest instance whose log was requested.
+	lastContainerIDs map[containerKey]string
 }
 
 // FollowGroup streams the logs of a group's pods, including later ones, until the group is final and its logs have ended.
 func (p *Printer) FollowGroup(ctx context.Context, group Group) error {
 	f := &follower{
 		Printer: p, out: &lineWriter{w: p.Stdout}, ended: make(chan containerKey),
-		active: map[containerKey]bool{}, seen: map[containerKey]string{},
+		active: map[containerKey]bool{}, lastContainerIDs: map[containerKey]string{},
 	}
 	p.Stderr = &lineWriter{w: p.Stderr}
 	ctx, cancel := context.WithCancel(ctx)
@@ -75,13 +75,13 @@ func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) e
 		query.Del("tailLines") // all lines of a later container are new
 	}
 	seen := map[containerKey]string{}
-	var unknown error
+	var containerErr error
 	for _, p := range pods {
 		names, err := f.containers(p)
-		unknown = errors.Join(unknown, err)
+		containerErr = errors.Join(containerErr, err)
 		for _, name := range names {
 			key, status := containerKey{p.UID, name}, target.StatusOf(p, name)
-			before := f.seen[key]
+			before := f.lastContainerIDs[key]
 			seen[key] = before
 			started := status.State.Running != nil || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil
 			// A container that is created has its ID before it runs.
@@ -94,14 +94,14 @@ func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) e
 				continue
 			}
 			if len(f.active) >= f.MaxRequests {
-				return f.tooMany()
+				return f.tooManyLogsError()
 			}
 			f.start(ctx, key, f.log(p, name, query), p.Name)
 		}
 	}
-	f.seen = seen
+	f.lastContainerIDs = seen
 	if first && len(seen) == 0 { // during a rollout, only some pods may have the container
-		return unknown
+		return containerErr
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ type Printer struct {
 	MaxRequests    int
 	Stdout, Stderr io.Writer
 
-	noted bool // the choice of a container was reported
+	notePrinted bool // the choice of a container was reported
 }
 
 // containers returns the names of the selected containers of a pod.
@@ -44,8 +44,8 @@ func (p *Printer) containers(pod *corev1.Pod) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if note != "" && !p.noted {
-		p.noted = true
+	if note != "" && !p.notePrinted {
+		p.notePrinted = true
 		fmt.Fprintln(p.Stderr, note)
 	}
 	return []string{name}, nil
@@ -84,7 +84,7 @@ func (p *Printer) FollowPod(ctx context.Context, pod *corev1.Pod) error {
 	case len(logs) == 1:
 		return logs[0].copy(ctx, p.Stdout)
 	case len(logs) > p.MaxRequests:
-		return p.tooMany()
+		return p.tooManyLogsError()
 	}
 	shared := &lineWriter{w: p.Stdout}
 	failed := make([]error, len(logs))
@@ -107,6 +107,6 @@ func (p *Printer) logsOf(pods []*corev1.Pod) (logs []log, failed error) {
 	return logs, failed
 }
 
-func (p *Printer) tooMany() error {
+func (p *Printer) tooManyLogsError() error {
 	return fmt.Errorf("cannot follow more than %d logs at once; raise --max-log-requests", p.MaxRequests)
 }

@@ -80,31 +80,31 @@ func lockHolder(m Machine, info fs.FileInfo, path string) (pid int, held bool) {
 
 // checkOtherAgents checks for other agents on the same runtime: a kubelet kills unknown pods, and another nodelet adopts ours. It
 // does not read their configuration files, so it knows an endpoint only from the command line.
-func checkOtherAgents(m Machine, endpoint string, holder int, sandboxes []*runtimeapi.PodSandbox) Result {
+func checkOtherAgents(m Machine, endpoint string, agentPID int, sandboxes []*runtimeapi.PodSandbox) Result {
 	const name = "other agents"
 	foreign := foreignPods(sandboxes)
 	stop := "stop it: systemctl disable --now kubelet"
 	var suspects []string
 	for _, p := range m.processes("kubelet") {
 		program, _ := os.Readlink(m.path(fmt.Sprintf("/proc/%d/exe", p.pid)))
-		switch at := flag(p.args, "--container-runtime-endpoint"); {
+		switch otherEndpoint := flagValue(p.args, "--container-runtime-endpoint"); {
 		case strings.HasPrefix(filepath.Base(program), "nodelet"): // an upgrade appends " (deleted)"
 			return warn(name, "nothing, but leave nodelet.service stopped",
 				"nodelet runs as the kubelet (pid %d), with another configuration than the one checked here", p.pid)
-		case at == "" && len(foreign) == 0:
+		case otherEndpoint == "" && len(foreign) == 0:
 			suspects = append(suspects, fmt.Sprintf("kubelet (pid %d)", p.pid))
-		case at == "" || socketPath(at) == socketPath(endpoint):
+		case otherEndpoint == "" || socketPath(otherEndpoint) == socketPath(endpoint):
 			return fail(name, stop, "a kubelet (pid %d) uses the same runtime: it will kill nodelet's pods", p.pid)
 		}
 	}
 	for _, p := range m.processes("nodelet") {
-		if p.pid == m.PID || p.pid == holder || !slices.Contains(p.args, "run") {
+		if p.pid == m.PID || p.pid == agentPID || !slices.Contains(p.args, "run") {
 			continue
 		}
-		switch at := flag(p.args, "--runtime-endpoint"); {
-		case at == "":
+		switch otherEndpoint := flagValue(p.args, "--runtime-endpoint"); {
+		case otherEndpoint == "":
 			suspects = append(suspects, fmt.Sprintf("nodelet (pid %d)", p.pid))
-		case socketPath(at) == socketPath(endpoint):
+		case socketPath(otherEndpoint) == socketPath(endpoint):
 			return fail(name, "stop one of them, or give it a runtime of its own with --runtime-endpoint",
 				"another nodelet (pid %d) uses the same runtime with another root directory: they will adopt each other's pods", p.pid)
 		}

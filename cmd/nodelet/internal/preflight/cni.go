@@ -114,7 +114,7 @@ func errorPosition(file string, text []byte, err error) string {
 // checkCNIPlugins checks that a network's plugins are installed, including loopback, which containerd adds to every pod.
 func (r *runtimeInfo) checkCNIPlugins(m Machine, network cniNetwork) Result {
 	const name = "cni plugins"
-	dirs, file := r.config.CNIBinDirs(), r.file
+	dirs, file := r.config.CNIBinDirs(), r.configFile
 	list := network.Plugins
 	if len(list) == 0 {
 		list = []cniPlugin{network.cniPlugin}

@@ -37,7 +37,7 @@ func handlerSetting(handler string, value any, path ...string) setting {
 // It edits the main file, because before containerd 2.0 an imported file replaces a plugin's whole table.
 func (r *runtimeInfo) configure(values func(version int) []setting) Change {
 	major, _, _ := parseVersion(r.version)
-	return Change{File: r.file, Restart: true, Edit: func(text string) (string, error) {
+	return Change{File: r.configFile, Restart: true, Edit: func(text string) (string, error) {
 		var c containerdConfig
 		if err := toml.Unmarshal([]byte(text), &c); err != nil {
 			return "", fmt.Errorf("invalid TOML: %w", err)
@@ -103,7 +103,7 @@ func (r *runtimeInfo) withDriverChange(driver string, result Result) Result {
 
 // enableCRI enables the CRI plugin, which Docker's containerd packages disable.
 func (r *runtimeInfo) enableCRI() Change {
-	return Change{File: r.file, Restart: true, Edit: func(text string) (string, error) {
+	return Change{File: r.configFile, Restart: true, Edit: func(text string) (string, error) {
 		var c containerdConfig
 		if err := toml.Unmarshal([]byte(text), &c); err != nil {
 			return "", fmt.Errorf("invalid TOML: %w", err)

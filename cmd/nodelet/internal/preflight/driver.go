@@ -51,13 +51,13 @@ func (r *runtimeInfo) compareDriver(m Machine, actual, configured string) Result
 	version, _ := cgroupVersion(m)
 	summary := fmt.Sprintf("%s uses %s (%s)", r.name, actual, r.driverSetting(actual))
 	switch {
-	case actual == config.CgroupDriverSystemd && !m.systemd():
+	case actual == config.CgroupDriverSystemd && !m.hasSystemd():
 		return r.withDriverChange(config.CgroupDriverFS, fail(name, r.driverFix(config.CgroupDriverFS),
 			"%s, but the init system is %s (/proc/1/comm): no container can start", summary, m.initName()))
 	case configured != "" && configured != actual:
 		return warn(name, "remove cgroupDriver from the configuration: it is only for runtimes that do not report their driver",
 			"%s, but cgroupDriver is %s: the runtime's is used", summary, configured)
-	case actual == config.CgroupDriverSystemd || !m.systemd():
+	case actual == config.CgroupDriverSystemd || !m.hasSystemd():
 		return ok(name, "%s, and the init system is %s", summary, m.initName())
 	case version == 2:
 		return r.withDriverChange(config.CgroupDriverSystemd, fail(name, r.driverFix(config.CgroupDriverSystemd),
@@ -73,7 +73,7 @@ func (r *runtimeInfo) driverSetting(actual string) string {
 	if r.name == "cri-o" {
 		return fmt.Sprintf("cgroup_manager = %q in /etc/crio/crio.conf", actual)
 	}
-	return fmt.Sprintf("SystemdCgroup = %t in %s", actual == config.CgroupDriverSystemd, r.file)
+	return fmt.Sprintf("SystemdCgroup = %t in %s", actual == config.CgroupDriverSystemd, r.configFile)
 }
 
 func (r *runtimeInfo) driverFix(want string) string {
@@ -94,7 +94,7 @@ func checkSandboxImage(ctx context.Context, m Machine, cri Runtime, r runtimeInf
 	const name = "sandbox image"
 	image := r.config.SandboxImage
 	if image == "" && r.name == "containerd" {
-		image = pinnedSandbox(m.Config(ctx, r.pid, r.file)) // since 2.0
+		image = pinnedSandbox(m.Config(ctx, r.pid, r.configFile)) // since 2.0
 	}
 	if image == "" {
 		return warn(name, "check that the pause image is present, or that the runtime can pull it: crictl images",

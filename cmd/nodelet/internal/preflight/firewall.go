@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	forwardChain  = "NODELET-FORWARD"
-	forwardUnit   = "/etc/systemd/system/nodelet-forward.service"
-	forwardByHand = "allow forwarding for the pod network in the firewall; see nodelet help services"
+	forwardChain        = "NODELET-FORWARD"
+	forwardUnit         = "/etc/systemd/system/nodelet-forward.service"
+	manualForwardingFix = "allow forwarding for the pod network in the firewall; see nodelet help services"
 )
 
 // forwardUnitText lacks only the commands. The unit starts after the services that load a whole ruleset.
@@ -41,7 +41,7 @@ func (r *runtimeInfo) checkFirewall(ctx context.Context, m Machine) []Result {
 		return nil // the running kernel belongs to another machine
 	}
 	_, network := checkCNIConfig(m, r.config.CNIConfDir())
-	return slices.Concat(forwardPolicy(ctx, m, network.bridge()), nftablesPolicy(), r.podRules(ctx))
+	return slices.Concat(checkForwardPolicy(ctx, m, network.bridge()), checkNFTablesPolicy(), r.checkPodRules(ctx))
 }
 
 // bridge returns the bridge of a network, or "" if it has none whose name is safe in a rule and a unit.
@@ -118,9 +118,9 @@ func verdictOf(rules network.Rules, chain, bridge string) verdict {
 	return undecided
 }
 
-// forwardPolicy finds an iptables FORWARD chain that drops the traffic of pods. An accept in nodelet's
+// checkForwardPolicy finds an iptables FORWARD chain that drops the traffic of pods. An accept in nodelet's
 // own nftables table cannot override it.
-func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
+func checkForwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 	const name = "firewall"
 	const problem = "the iptables FORWARD policy is DROP: other machines cannot reach node ports and host ports"
 	programs := []string{"iptables"}
@@ -133,7 +133,7 @@ func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 		rules, _ := network.List(ctx, program, "filter") // not installed, or not root
 		switch v := verdictOf(rules, "FORWARD", bridge); {
 		case v == rejected:
-			return []Result{warn(name, forwardByHand, "a rule in the FORWARD chain of %s rejects all remaining traffic", program)}
+			return []Result{warn(name, manualForwardingFix, "a rule in the FORWARD chain of %s rejects all remaining traffic", program)}
 		case slices.Contains(rules["FORWARD"], "DROP"):
 			commands, blocked = append(commands, forwardCommands(program, bridge)), blocked || v != accepted
 		}
@@ -144,29 +144,29 @@ func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 	case !blocked:
 		return []Result{ok(name, "the iptables FORWARD policy is DROP, with an exception for pods")}
 	case bridge == "":
-		return []Result{warn(name, forwardByHand, problem+", unless the network plugin allows it")}
-	case !m.systemd():
-		return []Result{fail(name, forwardByHand, problem)}
+		return []Result{warn(name, manualForwardingFix, problem+", unless the network plugin allows it")}
+	case !m.hasSystemd():
+		return []Result{fail(name, manualForwardingFix, problem)}
 	}
 	unit := fmt.Sprintf(forwardUnitText, strings.Join(commands, ""))
-	return []Result{fail(name, forwardByHand, problem).withChanges(Change{File: forwardUnit, Edit: replaceWith(unit)})}
+	return []Result{fail(name, manualForwardingFix, problem).withChanges(Change{File: forwardUnit, Edit: replaceWith(unit)})}
 }
 
-// nftablesPolicy finds native forward chains that drop by default. Their rules are the administrator's.
-func nftablesPolicy() (results []Result) {
+// checkNFTablesPolicy finds native forward chains that drop by default. Their rules are the administrator's.
+func checkNFTablesPolicy() (results []Result) {
 	chains, _ := new(nftables.Conn).ListChains() // no nftables, or not root
 	for _, c := range chains {
 		ipv4 := c.Table.Family == nftables.TableFamilyINet || c.Table.Family == nftables.TableFamilyIPv4 && c.Name != "FORWARD"
 		if ipv4 && c.Hooknum != nil && *c.Hooknum == *nftables.ChainHookForward && c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop {
-			results = append(results, warn("nftables", forwardByHand,
+			results = append(results, warn("nftables", manualForwardingFix,
 				"chain %q of table %q drops forwarded traffic, including that of pods unless a rule accepts it", c.Name, c.Table.Name))
 		}
 	}
 	return results
 }
 
-// podRules finds running pods whose NAT rules were removed.
-func (r *runtimeInfo) podRules(ctx context.Context) []Result {
+// checkPodRules finds running pods whose NAT rules were removed.
+func (r *runtimeInfo) checkPodRules(ctx context.Context) []Result {
 	lost, _ := network.LostRules(ctx, "/var/lib/cni") // no iptables, or not root
 	var pods []string
 	for _, s := range r.sandboxes {

@@ -104,8 +104,8 @@ func cgroupVersion(m Machine) (version int, hybrid bool) {
 	return version, hybrid && version == 1
 }
 
-// readOnly reports whether the cgroup file system is mounted read-only.
-func readOnly(m Machine) bool {
+// cgroupsReadOnly reports whether the cgroup file system is mounted read-only.
+func cgroupsReadOnly(m Machine) bool {
 	return slices.ContainsFunc(cgroupMounts(m), func(mount *mountinfo.Info) bool {
 		ours := mount.Mountpoint == "/sys/fs/cgroup" || strings.HasPrefix(mount.Mountpoint, "/sys/fs/cgroup/memory")
 		return ours && slices.Contains(strings.Split(mount.Options, ","), "ro")
@@ -119,9 +119,9 @@ func missingControllers(given []string) []string {
 	return slices.DeleteFunc(requiredControllers(), func(c string) bool { return slices.Contains(given, c) })
 }
 
-// undelegated returns the controllers that cannot be enabled for child cgroups. That happens in a container whose root
+// undelegatedControllers returns the controllers that cannot be enabled for child cgroups. That happens in a container whose root
 // cgroup contains processes.
-func undelegated(m Machine) []string {
+func undelegatedControllers(m Machine) []string {
 	if m.readFile("/sys/fs/cgroup/cgroup.type") == "" || m.readFile("/sys/fs/cgroup/cgroup.procs") == "" {
 		return nil
 	}
@@ -152,15 +152,15 @@ func checkCgroups(m Machine) Result {
 		return fail(name, strings.ReplaceAll(fix, "CONTROLLER", missing[0]), "version %d lacks %s, so pod limits cannot be enforced",
 			version, strings.Join(missing, ", "))
 	}
-	if readOnly(m) {
+	if cgroupsReadOnly(m) {
 		return warn(name, "mount it writable; a container that nodelet runs in needs a cgroup namespace of its own, or the host's",
 			"version %d is mounted read-only: pod cgroups and pod-level limits are unavailable", version)
 	}
 	if version == 2 {
-		if kept := undelegated(m); len(kept) > 0 {
+		if missing := undelegatedControllers(m); len(missing) > 0 {
 			return fail(name, "before starting nodelet, move the processes into a child cgroup, such as /sys/fs/cgroup/init",
 				"version 2, but the root cgroup (/sys/fs/cgroup) cannot delegate %s while it contains processes",
-				strings.Join(kept, ", "))
+				strings.Join(missing, ", "))
 		}
 		return ok(name, "version 2 with %s", strings.Join(requiredControllers(), ", "))
 	}

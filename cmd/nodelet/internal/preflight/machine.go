@@ -139,8 +139,8 @@ func (m Machine) initName() string {
 	return "unknown"
 }
 
-// systemd reports whether the machine was booted with systemd, as sd_booted does.
-func (m Machine) systemd() bool { return m.exists("/run/systemd/system") }
+// hasSystemd reports whether the machine was booted with systemd, as sd_booted does.
+func (m Machine) hasSystemd() bool { return m.exists("/run/systemd/system") }
 
 type process struct {
 	pid  int
@@ -173,8 +173,8 @@ func (m Machine) processes(name string) []process {
 	return list
 }
 
-// flag returns the value of a flag, given as --name value or --name=value.
-func flag(args []string, names ...string) string {
+// flagValue returns the value of a flag, given as --name value or --name=value.
+func flagValue(args []string, names ...string) string {
 	for i, arg := range args {
 		for _, name := range names {
 			if value, found := strings.CutPrefix(arg, name+"="); found {

@@ -51,11 +51,11 @@ const firewallPlugin = `,
     }`
 
 // newNetwork attaches a change that creates a bridge network to the result for a missing CNI configuration.
-func newNetwork(m Machine, dir string, none Result) (Result, cniNetwork) {
+func newNetwork(m Machine, dir string, result Result) (Result, cniNetwork) {
 	subnet, free := podSubnet(m)
 	if !free {
-		none.Fix = fmt.Sprintf("write one by hand: the machine has routes to all subnets that nodelet setup tries; %s", none.Fix)
-		return none, cniNetwork{}
+		result.Fix = fmt.Sprintf("write one by hand: the machine has routes to all subnets that nodelet setup tries; %s", result.Fix)
+		return result, cniNetwork{}
 	}
 	more := ""
 	if m.exists("/sys/class/net/docker0") {
@@ -64,9 +64,9 @@ func newNetwork(m Machine, dir string, none Result) (Result, cniNetwork) {
 	text := fmt.Sprintf(bridgeNetwork, subnet, more)
 	var network cniNetwork
 	if err := json.Unmarshal([]byte(text), &network); err != nil {
-		return none, cniNetwork{}
+		return result, cniNetwork{}
 	}
-	return none.withChanges(Change{File: dir + "/" + NetworkFile, Edit: replaceWith(text)}), network
+	return result.withChanges(Change{File: dir + "/" + NetworkFile, Edit: replaceWith(text)}), network
 }
 
 type route struct {

@@ -136,7 +136,7 @@ func (s *RuntimeSwitch) awaitHandler(ctx context.Context, name string) error {
 	}
 	if criinfo.Parse(response.GetInfo()).Binary(name) != s.To {
 		return fmt.Errorf("containerd did not apply the change to %s; if an imported file overrides it, set %s there by hand",
-			s.runtime.file, criinfo.BinaryOption)
+			s.runtime.configFile, criinfo.BinaryOption)
 	}
 	return nil
 }

@@ -25,14 +25,14 @@ const containerdFile = "/etc/containerd/config.toml"
 
 // runtimeInfo holds the results of the runtime checks and the information that they gathered.
 type runtimeInfo struct {
-	results   []Result
-	name      string
-	pid       int
-	version   string
-	file      string // path of the configuration file
-	config    criinfo.Config
-	status    *runtimeapi.StatusResponse
-	sandboxes []*runtimeapi.PodSandbox
+	results    []Result
+	name       string
+	pid        int
+	version    string
+	configFile string // path of the configuration file
+	config     criinfo.Config
+	status     *runtimeapi.StatusResponse
+	sandboxes  []*runtimeapi.PodSandbox
 }
 
 // add adds results, and reports whether none is a failure.
@@ -43,7 +43,7 @@ func (r *runtimeInfo) add(results ...Result) bool {
 
 // checkRuntime runs the runtime checks. It stops early if the runtime is unreachable.
 func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runtimeInfo {
-	r := runtimeInfo{file: containerdFile}
+	r := runtimeInfo{configFile: containerdFile}
 	runtime, images := socketPath(c.ContainerRuntimeEndpoint), socketPath(cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))
 	for _, path := range []string{runtime, images} {
 		pid, result := checkSocket(ctx, m, path)
@@ -56,7 +56,7 @@ func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runti
 		if path == runtime {
 			r.pid = pid
 			r.name = m.readFile(fmt.Sprintf("/proc/%d/comm", pid))
-			r.file = cmp.Or(flag(m.commandLine(pid), "--config", "-config", "-c"), containerdFile)
+			r.configFile = cmp.Or(flagValue(m.commandLine(pid), "--config", "-config", "-c"), containerdFile)
 		}
 		if images == runtime {
 			break
@@ -71,7 +71,7 @@ func checkRuntime(ctx context.Context, m Machine, c *config.Configuration) runti
 		r.add(checkCgroupDriver(ctx, m, cri, r, c.CgroupDriver), checkSandboxImage(ctx, m, cri, r))
 		r.add(r.checkNetwork(m)...)
 		r.add(r.checkFirewall(ctx, m)...)
-		r.add(r.events())
+		r.add(r.checkEventSource())
 	}
 	if err := cri.Close(); err != nil {
 		r.add(warn("runtime", "run the check again", "cannot close the connection: %v", err))
@@ -129,7 +129,7 @@ func (r *runtimeInfo) identify(ctx context.Context, now time.Time, cri Runtime) 
 	case isCRIDisabled(err):
 		return r.add(fail(name,
 			fmt.Sprintf("remove cri from disabled_plugins in %s, then: systemctl restart containerd; if it is not listed, journalctl -u "+
-				"containerd shows the cause", r.file),
+				"containerd shows the cause", r.configFile),
 			"containerd is running but has no CRI service").withChanges(r.enableCRI()))
 	case err != nil:
 		return r.add(fail(name, "check the runtime's log and restart it: journalctl -u containerd; systemctl restart containerd",
@@ -174,8 +174,8 @@ func condition(st *runtimeapi.StatusResponse, kind string) (ready bool, message 
 	return false, "the condition is missing"
 }
 
-// events infers the source of container events from the version, because checks must not subscribe; see Runtime.
-func (r *runtimeInfo) events() Result {
+// checkEventSource infers the source of container events from the version, because checks must not subscribe; see Runtime.
+func (r *runtimeInfo) checkEventSource() Result {
 	const name = "events"
 	major, minor, known := parseVersion(r.version)
 	switch {

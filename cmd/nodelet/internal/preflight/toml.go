@@ -20,16 +20,16 @@ func setTOML(text string, value any, key ...string) (string, error) {
 		return "", fmt.Errorf("invalid TOML: %w", err)
 	}
 	literal := formatTOML(value)
-	var as map[string]any
-	if err := toml.Unmarshal([]byte("x = "+literal), &as); err != nil {
+	var parsed map[string]any
+	if err := toml.Unmarshal([]byte("x = "+literal), &parsed); err != nil {
 		return "", fmt.Errorf("cannot write %v: %w", value, err)
 	}
-	if reflect.DeepEqual(lookUp(before, key), as["x"]) {
+	if reflect.DeepEqual(lookUp(before, key), parsed["x"]) {
 		return text, nil
 	}
 	changed := findTOMLKey(text, key).set(text, key, literal)
 	var after map[string]any
-	if err := toml.Unmarshal([]byte(changed), &after); err != nil || !reflect.DeepEqual(lookUp(after, key), as["x"]) {
+	if err := toml.Unmarshal([]byte(changed), &after); err != nil || !reflect.DeepEqual(lookUp(after, key), parsed["x"]) {
 		return "", fmt.Errorf("cannot set %s to %v: set it by hand", dotted(key), value)
 	}
 	return changed, nil

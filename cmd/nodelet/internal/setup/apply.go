@@ -18,13 +18,13 @@ func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) erro
 	if p.runtimeSwitch != nil {
 		return m.applySwitch(ctx, p, progress)
 	}
-	notes, err := m.readJournal()
+	journal, err := m.readJournal()
 	if err != nil {
 		return err
 	}
 	for _, f := range p.Files {
 		if !p.undo {
-			if err := m.writeJournal(notes.record(f)); err != nil {
+			if err := m.writeJournal(journal.record(f)); err != nil {
 				return err
 			}
 		}
@@ -51,12 +51,12 @@ func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) erro
 			return fmt.Errorf("cannot get the image %s: %w", image, err)
 		}
 		progress(image + ": " + source)
-		if err := m.writeJournal(notes.recordImage(image)); err != nil {
+		if err := m.writeJournal(journal.recordImage(image)); err != nil {
 			return err
 		}
 	}
 	if p.undo {
-		return m.writeJournal(notes.afterUndo(p))
+		return m.writeJournal(journal.afterUndo(p))
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error 
 		text += "routedAccess: " + config.RoutedNone + " # other machines reach pods only through node ports and host ports\n"
 	}
 	path := filepath.Join(dropInDir, dropInName)
-	existing, err := m.content(path)
+	existing, err := m.readFile(path)
 	if err == nil && existing == nil && text != "" {
 		// It comes first, because the machine is no longer new after any other step.
 		p.Files = slices.Insert(p.Files, 0, File{Path: path, After: new(dropInHeader + text), Reload: true})
@@ -41,7 +41,7 @@ func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error 
 
 // isNew reports whether the machine has never been set up, and has no pods or no network for them.
 func (m Machine) isNew(p *Plan) bool {
-	if notes, err := m.content(m.journalPath()); err != nil || notes != nil {
+	if journal, err := m.readFile(m.journalPath()); err != nil || journal != nil {
 		return false
 	}
 	pods, _ := os.ReadDir(filepath.Join(m.Root, m.Dir, "pods")) // missing before the first pod

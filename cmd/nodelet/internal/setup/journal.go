@@ -10,17 +10,17 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// journal records the changes of setup so that they can be undone.
-type journal struct {
+// undoJournal records the changes of setup so that they can be undone.
+type undoJournal struct {
 	Files  []File   `json:"files,omitempty"`
 	Images []string `json:"images,omitempty"`
 }
 
 func (m Machine) journalPath() string { return path.Join(m.Dir, "setup.json") }
 
-func (m Machine) readJournal() (journal, error) {
-	var n journal
-	text, err := m.content(m.journalPath())
+func (m Machine) readJournal() (undoJournal, error) {
+	var n undoJournal
+	text, err := m.readFile(m.journalPath())
 	if err != nil {
 		return n, fmt.Errorf("cannot read the setup journal: %w", err)
 	}
@@ -34,7 +34,7 @@ func (m Machine) readJournal() (journal, error) {
 }
 
 // writeJournal stores the journal, or removes its file if it is empty.
-func (m Machine) writeJournal(n journal) error {
+func (m Machine) writeJournal(n undoJournal) error {
 	if len(n.Files) == 0 && len(n.Images) == 0 {
 		return m.writeFile(m.journalPath(), nil)
 	}
@@ -45,14 +45,14 @@ func (m Machine) writeJournal(n journal) error {
 	return m.writeFile(m.journalPath(), new(string(text)+"\n"))
 }
 
-func (n *journal) file(path string) int {
+func (n *undoJournal) indexOf(path string) int {
 	return slices.IndexFunc(n.Files, func(f File) bool { return f.Path == path })
 }
 
 // record records a change. If setup changes a file twice, the original content is kept, unless the file was modified
 // externally in between.
-func (n *journal) record(f File) journal {
-	if i := n.file(f.Path); i < 0 {
+func (n *undoJournal) record(f File) undoJournal {
+	if i := n.indexOf(f.Path); i < 0 {
 		n.Files = append(n.Files, f)
 	} else {
 		if equalContent(f.Before, n.Files[i].After) {
@@ -65,7 +65,7 @@ func (n *journal) record(f File) journal {
 	return *n
 }
 
-func (n *journal) recordImage(name string) journal {
+func (n *undoJournal) recordImage(name string) undoJournal {
 	if !slices.Contains(n.Images, name) {
 		n.Images = append(n.Images, name)
 	}
@@ -73,8 +73,8 @@ func (n *journal) recordImage(name string) journal {
 }
 
 // afterUndo returns the entries that remain after an undo: the externally modified files.
-func (n *journal) afterUndo(p *Plan) journal {
-	return journal{Files: slices.DeleteFunc(slices.Clone(n.Files), func(f File) bool { return !slices.Contains(p.kept, f.Path) })}
+func (n *undoJournal) afterUndo(p *Plan) undoJournal {
+	return undoJournal{Files: slices.DeleteFunc(slices.Clone(n.Files), func(f File) bool { return !slices.Contains(p.skippedFiles, f.Path) })}
 }
 
 // Undo returns the plan that reverts setup. Externally modified files are skipped and listed in the plan's Notes.
@@ -86,7 +86,7 @@ func (m Machine) Undo() (Plan, error) {
 	}
 	p.Images = done.Images
 	for _, f := range slices.Backward(done.Files) {
-		current, err := m.content(f.Path)
+		current, err := m.readFile(f.Path)
 		switch {
 		case err != nil:
 			return p, fmt.Errorf("cannot undo the change to %s: %w", f.Path, err)
@@ -94,7 +94,7 @@ func (m Machine) Undo() (Plan, error) {
 			f.Before, f.After = f.After, f.Before
 			p.Files = append(p.Files, f)
 		case !equalContent(current, f.Before):
-			p.kept = append(p.kept, f.Path)
+			p.skippedFiles = append(p.skippedFiles, f.Path)
 			p.Notes = append(p.Notes, fmt.Sprintf("%s is not restored because it was modified after setup. Its original content is in %s",
 				f.Path, m.journalPath()))
 			if strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {

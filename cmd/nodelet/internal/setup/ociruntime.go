@@ -51,7 +51,7 @@ func (m Machine) applySwitch(ctx context.Context, p *Plan, progress func(string)
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	if current, errRead := m.content(original.Path); errRead == nil &&
+	if current, errRead := m.readFile(original.Path); errRead == nil &&
 		equalContent(current, original.Before) && !equalContent(current, original.After) {
 		return errors.Join(err, m.writeJournal(saved)) // the first write failed
 	}

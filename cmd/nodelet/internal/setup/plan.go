@@ -59,9 +59,9 @@ type Plan struct {
 	Notes []string
 	// undo is set if the plan reverts a setup.
 	undo bool
-	// kept are files that an undo leaves alone.
-	kept []string
-	// runtimeSwitch, if set, must pass its trial first, during which the only file holds trialConfig.
+	// skippedFiles are externally modified files, which an undo does not restore.
+	skippedFiles []string
+	// runtimeSwitch, if set, is tested first, with trialConfig written to the plan's single file.
 	runtimeSwitch RuntimeSwitch
 	trialConfig   *string
 }
@@ -83,7 +83,7 @@ func (p *Plan) Restarts() bool {
 // which then need a restart.
 func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	var p Plan
-	notes, err := m.readJournal()
+	journal, err := m.readJournal()
 	if err != nil {
 		return p, err
 	}
@@ -100,7 +100,7 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	}
 	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return equalContent(f.Before, f.After) && !f.isUnit() })
 	for _, f := range p.Files {
-		if i := notes.file(f.Path); i >= 0 && !equalContent(f.Before, notes.Files[i].After) {
+		if i := journal.indexOf(f.Path); i >= 0 && !equalContent(f.Before, journal.Files[i].After) {
 			p.Notes = append(p.Notes, f.Path+" was modified after the last setup")
 		}
 	}
@@ -111,7 +111,7 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 func (m Machine) edit(p *Plan, c preflight.Change) error {
 	i := slices.IndexFunc(p.Files, func(f File) bool { return f.Path == c.File })
 	if i < 0 {
-		current, err := m.content(c.File)
+		current, err := m.readFile(c.File)
 		if err != nil {
 			return err
 		}
@@ -131,8 +131,8 @@ func (m Machine) edit(p *Plan, c preflight.Change) error {
 	return nil
 }
 
-// content returns the content of a file, or nil if it does not exist.
-func (m Machine) content(path string) (*string, error) {
+// readFile returns the content of a file, or nil if it does not exist.
+func (m Machine) readFile(path string) (*string, error) {
 	text, err := readlimit.File(filepath.Join(m.Root, path), readlimit.System)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -158,7 +158,7 @@ func (p *Plan) String() string {
 		case f.Before == nil:
 			fmt.Fprintf(&b, "create %s\n%s", f.Path, indented(*f.After))
 		case !equalContent(f.Before, f.After):
-			fmt.Fprintf(&b, "change %s\n%s", f.Path, indented(difference(*f.Before, *f.After)))
+			fmt.Fprintf(&b, "change %s\n%s", f.Path, indented(unifiedDiff(*f.Before, *f.After)))
 		}
 		if f.isUnit() && f.After != nil {
 			fmt.Fprintf(&b, "enable and start %s\n", filepath.Base(f.Path))
@@ -188,8 +188,8 @@ func indented(text string) string {
 	return b.String()
 }
 
-// difference shows two versions of a text, as diff -U1 does.
-func difference(before, after string) string {
+// unifiedDiff shows two versions of a text, as diff -U1 does.
+func unifiedDiff(before, after string) string {
 	lines := func(text string) []string { return slices.Collect(strings.Lines(strings.TrimRight(text, "\n") + "\n")) }
 	text, err := difflib.GetUnifiedDiffString(difflib.UnifiedDiff{A: lines(before), B: lines(after), Context: 1})
 	if err != nil {

@@ -96,7 +96,7 @@ func (f Forwarder) Run(ctx context.Context, pod *corev1.Pod, svc *corev1.Service
 	for i, p := range f.Ports {
 		local, remote, err := p.resolve(pod, svc)
 		if err == nil {
-			err = f.checkFree(ctx, local)
+			err = f.checkPortFree(ctx, local)
 		}
 		if err != nil {
 			return err
@@ -169,9 +169,9 @@ func (s divertedStream) Read([]byte) (int, error) {
 	}
 }
 
-// checkFree fails if a port is in use. client-go would continue with the remaining ports and addresses, so that clients
+// checkPortFree fails if a port is in use. client-go would continue with the remaining ports and addresses, so that clients
 // of 127.0.0.1 reach the other program while ::1 is forwarded.
-func (f Forwarder) checkFree(ctx context.Context, port int32) error {
+func (f Forwarder) checkPortFree(ctx context.Context, port int32) error {
 	addresses := f.Addresses
 	if i := slices.Index(addresses, "localhost"); i >= 0 {
 		addresses = slices.Concat(addresses[:i], []string{"127.0.0.1", "::1"}, addresses[i+1:])

@@ -126,9 +126,9 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	switch err := executor.StreamWithContext(ctx, options); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case err == nil && u.report.Load() == nil: // client-go treats a closed connection as success
+	case err == nil && u.finalStatus.Load() == nil: // client-go treats a closed connection as success
 		return ErrLost
-	case err == nil && s.Terminal == nil && input.large() && !input.ended.Load(): // containerd closes the input with the output
+	case err == nil && s.Terminal == nil && input.exceedsPipeBuffer() && !input.ended.Load(): // containerd closes the input with the output
 		return errInputCutOff
 	default:
 		return err
@@ -150,7 +150,7 @@ func (t *trackedInput) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (t *trackedInput) large() bool { return t.bytes.Load() > pipeBytes }
+func (t *trackedInput) exceedsPipeBuffer() bool { return t.bytes.Load() > pipeBytes }
 
 // failIfStalled aborts a session that would hang. Before containerd reports an exit code, it waits for its write to the
 // process's input, which blocks forever if the process has exited and the pipe is full.
@@ -158,7 +158,7 @@ func failIfStalled(ctx context.Context, u *upgrader, input *trackedInput, fail c
 	select {
 	case <-ctx.Done():
 	case <-u.outputEnded:
-		if host.Sleep(ctx, statusTimeout) && input.large() && u.report.Load() == nil {
+		if host.Sleep(ctx, statusTimeout) && input.exceedsPipeBuffer() && u.finalStatus.Load() == nil {
 			fail(errUnreadInput)
 			_ = u.socket.Close() // closing the streams would wait behind the input
 		}

@@ -36,8 +36,8 @@ type upgrader struct {
 	// outputs counts the open output streams. outputEnded is closed with the last one.
 	outputs     atomic.Int32
 	outputEnded chan struct{}
-	// report is the final status of exec or attach, which the runtime sends on the error stream even after success.
-	report atomic.Pointer[string]
+	// finalStatus is the final status of exec or attach, which the runtime sends on the error stream even after success.
+	finalStatus atomic.Pointer[string]
 	// onForwardError, if set, receives the error streams of port forwarding in place of client-go.
 	onForwardError func(conn httpstream.Connection, port, message string)
 }
@@ -108,7 +108,7 @@ func (s *errorStream) Read(p []byte) (int, error) {
 	n, err := s.Stream.Read(p)
 	if n > 0 && len(s.text) < messageMax {
 		s.text += string(p[:n])
-		s.upgrader.report.Store(new(s.text))
+		s.upgrader.finalStatus.Store(new(s.text))
 	}
 	return n, err
 }

@@ -22,14 +22,14 @@ func (t *Target) Covers(o corev1.ObjectReference) bool {
 		return true
 	case o.Kind != apis.KindPod:
 		return false
-	case key == t.asPod || hasName(t.Pods, key):
+	case key == t.ambiguousPodKey || hasName(t.Pods, key):
 		return true
 	}
-	return t.IsWorkload() && inScope && !hasName(t.allPods, key) && t.couldOwn(o.Name)
+	return t.IsWorkload() && inScope && !hasName(t.allPods, key) && t.matchesPodNamePattern(o.Name)
 }
 
-// couldOwn reports whether a name has the form that the workload gives to its pods.
-func (t *Target) couldOwn(name string) bool {
+// matchesPodNamePattern reports whether a name has the form that the workload gives to its pods.
+func (t *Target) matchesPodNamePattern(name string) bool {
 	suffix := `-(\d+|surge)`
 	if t.Kind == "CronJob" {
 		suffix = `-\d+-\d+`

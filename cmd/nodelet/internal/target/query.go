@@ -43,9 +43,9 @@ type Query struct {
 	// PreferWorkload resolves KIND/NAME to the workload even if a namespace KIND has a pod NAME.
 	PreferWorkload bool
 
-	// asPod is KIND/NAME read as NAMESPACE/POD. It is zero if the argument is unambiguous.
-	asPod       types.NamespacedName
-	sidecarSets bool // see Options
+	// ambiguousPodKey is KIND/NAME read as NAMESPACE/POD. It is zero if the argument is unambiguous.
+	ambiguousPodKey types.NamespacedName
+	sidecarSets     bool // see Options
 }
 
 // Len returns how many leading arguments name the target: two for KIND NAME, and otherwise at most one.
@@ -69,7 +69,7 @@ func Parse(args []string, o Options) (q Query, err error) {
 	case Len(args) == 2:
 		namespace, name := path.Split(args[1])
 		q, err = parseName(namespace+args[0]+"/"+name, o)
-		q.asPod = types.NamespacedName{} // a separate kind cannot be a namespace
+		q.ambiguousPodKey = types.NamespacedName{} // a separate kind cannot be a namespace
 		return q, err
 	case len(args) > 0:
 		return parseName(args[0], o)
@@ -133,7 +133,7 @@ func parseName(text string, o Options) (Query, error) {
 		return q, fmt.Errorf("unknown kind %q in %q", parts[1], text)
 	case len(parts) == 2 && q.Kind != "":
 		if o.Namespace == "" || o.Namespace == parts[0] {
-			q.asPod = types.NamespacedName{Namespace: parts[0], Name: q.Name}
+			q.ambiguousPodKey = types.NamespacedName{Namespace: parts[0], Name: q.Name}
 		}
 	case len(parts) > 1:
 		if q.Namespace = parts[0]; o.Namespace != "" && o.Namespace != q.Namespace {

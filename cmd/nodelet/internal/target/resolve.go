@@ -55,11 +55,11 @@ func (q Query) Resolve(in Inventory) (Target, error) {
 		selectFrom = t.selectSidecarSet
 	}
 	err := selectFrom(in)
-	if workloadWins := err == nil && q.PreferWorkload && q.IsWorkload(); !workloadWins && hasName(in.Pods, q.asPod) {
-		return Query{Kind: apis.KindPod, Namespace: q.asPod.Namespace, Name: q.asPod.Name}.Resolve(in)
+	if workloadWins := err == nil && q.PreferWorkload && q.IsWorkload(); !workloadWins && hasName(in.Pods, q.ambiguousPodKey) {
+		return Query{Kind: apis.KindPod, Namespace: q.ambiguousPodKey.Namespace, Name: q.ambiguousPodKey.Name}.Resolve(in)
 	}
 	if err == nil {
-		t.asPod = types.NamespacedName{} // resolving the Target's query again must give the same object
+		t.ambiguousPodKey = types.NamespacedName{} // resolving the Target's query again must give the same object
 	}
 	return t, err
 }

@@ -34,7 +34,7 @@ func (t *Target) selectSidecarSet(in Inventory) error {
 }
 
 // Sidecars returns the serving containers that the target's SidecarSet injected into a pod, or its init containers if
-// there are no others. With all, it returns both, and the idle slots too.
+// there are no others. With all, it returns both, and the idle hot-upgrade slots too.
 func (t *Target) Sidecars(p *corev1.Pod, all bool) ([]string, error) {
 	sidecars, _ := sidecarset.InjectedSidecars(p, t.Name)
 	var names []string
