@@ -24,8 +24,8 @@ const ReasonHostPort = "HostPortConflict"
 // port mapping would take traffic from the first holder. On a conflict the pod waits, with an error that names the
 // holder.
 type HostPorts struct {
-	mu      sync.Mutex // guards holders
-	holders map[types.UID]claim
+	mu          sync.Mutex // guards holders
+	claimsByPod map[types.UID]claim
 }
 
 type claim struct {
@@ -34,14 +34,14 @@ type claim struct {
 }
 
 // NewHostPorts returns an empty table.
-func NewHostPorts() *HostPorts { return &HostPorts{holders: map[types.UID]claim{}} }
+func NewHostPorts() *HostPorts { return &HostPorts{claimsByPod: map[types.UID]claim{}} }
 
 // Adopt records the ports of a running pod without checking for conflicts.
 func (h *HostPorts) Adopt(p *corev1.Pod) {
 	if ports := pod.HostPorts(&p.Spec); len(ports) > 0 {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.holders[p.UID] = claim{key: pod.KeyOf(p), ports: ports}
+		h.claimsByPod[p.UID] = claim{key: pod.KeyOf(p), ports: ports}
 	}
 }
 
@@ -51,8 +51,8 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	if len(ports) == 0 {
 		return nil
 	}
-	held, err := h.reserve(p, ports)
-	if held || err != nil || p.Spec.HostNetwork {
+	alreadyReserved, err := h.reserve(p, ports)
+	if alreadyReserved || err != nil || p.Spec.HostNetwork {
 		// With the host's network the container itself binds the port.
 		return err
 	}
@@ -66,13 +66,13 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 }
 
 // reserve reserves the ports and reports whether the pod already held them.
-func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (held bool, err error) {
+func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (alreadyReserved bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, mine := h.holders[p.UID]; mine {
+	if _, mine := h.claimsByPod[p.UID]; mine {
 		return true, nil
 	}
-	for _, c := range h.holders {
+	for _, c := range h.claimsByPod {
 		for _, theirs := range c.ports {
 			for _, ours := range ports {
 				if ours.Conflicts(theirs) {
@@ -82,7 +82,7 @@ func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (held bool, err
 			}
 		}
 	}
-	h.holders[p.UID] = claim{key: pod.KeyOf(p), ports: ports}
+	h.claimsByPod[p.UID] = claim{key: pod.KeyOf(p), ports: ports}
 	return false, nil
 }
 
@@ -90,7 +90,7 @@ func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (held bool, err
 func (h *HostPorts) Release(uid types.UID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.holders, uid)
+	delete(h.claimsByPod, uid)
 }
 
 // probePort returns an error if a host process listens on the port. A port mapping would silently take its traffic.
@@ -113,11 +113,11 @@ func probePort(ctx context.Context, p pod.HostPort) error {
 	if !errors.Is(err, unix.EADDRINUSE) {
 		return nil // the runtime reports other errors
 	}
-	return fmt.Errorf("a host process listens on it%s", listener(p))
+	return fmt.Errorf("a host process listens on it%s", describeListener(p))
 }
 
-// listener describes the process bound to a TCP or UDP port, or returns "" if it is unknown.
-func listener(p pod.HostPort) string {
+// describeListener describes the process bound to a TCP or UDP port, or returns "" if it is unknown.
+func describeListener(p pod.HostPort) string {
 	inode := socketInode(p)
 	if inode == "" {
 		return ""

@@ -52,8 +52,8 @@ func parseRules(text string) Rules {
 	return rules
 }
 
-// jumps reports whether a chain has a rule that contains text and jumps to a chain that is not empty.
-func (r Rules) jumps(chain, text string) bool {
+// hasJump reports whether a chain has a rule that contains text and jumps to a chain that is not empty.
+func (r Rules) hasJump(chain, text string) bool {
 	for _, rule := range r[chain] {
 		if strings.Contains(rule, text) && len(r[rule[strings.LastIndexByte(rule, ' ')+1:]]) > 0 {
 			return true
@@ -87,10 +87,10 @@ func LostRules(ctx context.Context, cniDir string) (map[string][]string, error) 
 	}
 	const hostPorts = "CNI-HOSTPORT-DNAT"
 	for _, a := range attachments {
-		if a.hostPort && (!rules.jumps("PREROUTING", hostPorts) || !rules.jumps(hostPorts, a.sandbox)) {
+		if a.hostPort && (!rules.hasJump("PREROUTING", hostPorts) || !rules.hasJump(hostPorts, a.sandbox)) {
 			lost[a.sandbox] = append(lost[a.sandbox], "hostPort")
 		}
-		if a.masquerade && !rules.jumps("POSTROUTING", a.sandbox) {
+		if a.masquerade && !rules.hasJump("POSTROUTING", a.sandbox) {
 			lost[a.sandbox] = append(lost[a.sandbox], "masquerade")
 		}
 	}

@@ -30,6 +30,6 @@ func TestExpectedRules(t *testing.T) {
 func FuzzRules(f *testing.F) {
 	f.Add("-P FORWARD DROP\n-N X\n-A X \n-A")
 	f.Fuzz(func(t *testing.T, text string) {
-		require.True(t, parseRules(text+"\n-A X --comment id -j Y\n-A Y -j ACCEPT\n").jumps("X", "id"))
+		require.True(t, parseRules(text+"\n-A X --comment id -j Y\n-A Y -j ACCEPT\n").hasJump("X", "id"))
 	})
 }

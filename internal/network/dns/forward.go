@@ -63,8 +63,8 @@ func (f *forwarder) queryAll(ctx context.Context, query *dns.Msg) (last *dns.Msg
 	for started, finished := 0, 0; finished < len(servers); {
 		var hedge <-chan time.Time
 		if started < len(servers) {
-			server, own := servers[started], query.Copy() // packing modifies the OPT record
-			exchanges.Go(func() { responses <- response{server, f.queryServer(ctx, server, own)} })
+			server, queryCopy := servers[started], query.Copy() // packing modifies the OPT record
+			exchanges.Go(func() { responses <- response{server, f.queryServer(ctx, server, queryCopy)} })
 			started++
 			hedge = time.After(hedgeDelay)
 		}

@@ -23,10 +23,10 @@ const (
 
 // handler answers queries. It is safe for concurrent use.
 type handler struct {
-	zone      atomic.Pointer[Zone]
-	forwarder forwarder
-	forwards  chan struct{} // semaphore
-	searches  searches
+	zone             atomic.Pointer[Zone]
+	forwarder        forwarder
+	forwardSemaphore chan struct{} // semaphore
+	searches         searchTracker
 }
 
 // client is the sender of a query.
@@ -55,7 +55,7 @@ func (h *handler) handle(ctx context.Context, wire []byte, c client) {
 	q := query.Question[0]
 	r := h.zone.Load().lookup(q.Name, q.Qtype)
 	reply.Rcode, reply.Answer, reply.Ns, reply.Extra = r.rcode, r.answer, r.authority, r.extra
-	reply.Authoritative = r.forward != q.Name
+	reply.Authoritative = r.forwardName != q.Name
 	matched := h.searches.observe(c.udpPort, q.Name, reply.Authoritative && r.rcode == dns.RcodeSuccess)
 	finish := func() {
 		if matched && query.IsEdns0() == nil && reply.Rcode != dns.RcodeSuccess {
@@ -63,17 +63,17 @@ func (h *handler) handle(ctx context.Context, wire []byte, c client) {
 		}
 		c.reply(query, reply)
 	}
-	if r.forward == "" {
+	if r.forwardName == "" {
 		finish()
 		return
 	}
 	reply.Rcode = dns.RcodeServerFailure
 	select {
-	case h.forwards <- struct{}{}:
+	case h.forwardSemaphore <- struct{}{}:
 		c.pending.Go(func() {
-			defer func() { <-h.forwards }()
-			if upstream := h.forwarder.forward(ctx, query, r.forward); upstream != nil {
-				complete(reply, upstream)
+			defer func() { <-h.forwardSemaphore }()
+			if upstream := h.forwarder.forward(ctx, query, r.forwardName); upstream != nil {
+				appendUpstreamAnswer(reply, upstream)
 			}
 			finish()
 		})
@@ -98,8 +98,8 @@ func validate(query *dns.Msg, unpackErr error) int {
 	return dns.RcodeSuccess
 }
 
-// complete appends a resolver's answer to the aliases that led to it, if any.
-func complete(reply, upstream *dns.Msg) {
+// appendUpstreamAnswer appends a resolver's answer to the aliases that led to it, if any.
+func appendUpstreamAnswer(reply, upstream *dns.Msg) {
 	reply.Rcode, reply.Truncated = upstream.Rcode, upstream.Truncated
 	reply.AuthenticatedData = upstream.AuthenticatedData && len(reply.Answer) == 0
 	reply.Answer, reply.Ns = append(reply.Answer, upstream.Answer...), upstream.Ns
@@ -142,12 +142,12 @@ func shuffle(records []dns.RR) {
 	}
 }
 
-// searches recognizes clients that query all search domains at once.
+// searchTracker recognizes clients that query all search domains at once.
 //
 // The nslookup of busybox does so, from one socket and without EDNS, and fails if any of the names does not exist.
 // Once a socket has found db.shop.svc.cluster.local, errors for its other names db.* are therefore sent as empty
 // answers. That must not apply to other clients: musl ends its search at an empty answer.
-type searches struct {
+type searchTracker struct {
 	mu     sync.Mutex
 	recent [256]struct {
 		port  uint16
@@ -157,7 +157,7 @@ type searches struct {
 }
 
 // observe records a query and reports whether its socket has just found a name with the same first label.
-func (s *searches) observe(port uint16, name string, found bool) bool {
+func (s *searchTracker) observe(port uint16, name string, found bool) bool {
 	if port == 0 {
 		return false
 	}

@@ -24,7 +24,7 @@ const (
 )
 
 // Server answers queries over UDP and TCP. It does not use dns.Server, which wakes every two seconds, starts
-// a goroutine for every packet without a limit, and so loses the order of queries that searches needs.
+// a goroutine for every packet without a limit, and so loses the order of queries that searchTracker needs.
 type Server struct {
 	handler handler
 	cancel  context.CancelFunc
@@ -33,7 +33,7 @@ type Server struct {
 
 // Serve answers on the sockets until ctx ends or Close is called, and then closes them.
 func Serve(ctx context.Context, udp *net.UDPConn, tcp net.Listener, zone *Zone, resolvers *Resolvers) *Server {
-	s := &Server{handler: handler{forwarder: forwarder{resolvers: resolvers}, forwards: make(chan struct{}, maxForwards)}}
+	s := &Server{handler: handler{forwarder: forwarder{resolvers: resolvers}, forwardSemaphore: make(chan struct{}, maxForwards)}}
 	s.SetZone(zone)
 	ctx, s.cancel = context.WithCancel(ctx)
 	tcp = netutil.LimitListener(tcp, maxConnections)
@@ -59,7 +59,7 @@ func (s *Server) serveUDP(ctx context.Context, conn *net.UDPConn) {
 	for buffer := make([]byte, maxUDPSize); ctx.Err() == nil; {
 		n, from, err := conn.ReadFromUDPAddrPort(buffer)
 		if err != nil {
-			pause(ctx, err)
+			sleepAfterError(ctx, err)
 			continue
 		}
 		if from.Port() != 0 {
@@ -74,7 +74,7 @@ func (s *Server) serveTCP(ctx context.Context, listener net.Listener) {
 	for ctx.Err() == nil {
 		conn, err := listener.Accept()
 		if err != nil {
-			pause(ctx, err)
+			sleepAfterError(ctx, err)
 			continue
 		}
 		s.running.Go(func() { s.serveConnection(ctx, &dns.Conn{Conn: conn}) })
@@ -103,7 +103,7 @@ func (s *Server) serveConnection(ctx context.Context, conn *dns.Conn) {
 	}
 }
 
-func pause(ctx context.Context, err error) {
+func sleepAfterError(ctx context.Context, err error) {
 	if !errors.Is(err, net.ErrClosed) {
 		klog.V(2).InfoS("Cannot receive a DNS query", "err", err)
 	}

@@ -243,7 +243,7 @@ func handlePacket(t *testing.T, h *handler, port uint16, wire []byte) (replies [
 }
 
 func offlineHandler() *handler {
-	h := &handler{forwarder: forwarder{resolvers: fixedResolvers("")}, forwards: make(chan struct{}, 1)}
+	h := &handler{forwarder: forwarder{resolvers: fixedResolvers("")}, forwardSemaphore: make(chan struct{}, 1)}
 	h.zone.Store(testZone())
 	return h
 }

@@ -139,8 +139,8 @@ func (z *Zone) addPort(service string, p *services.Port, target string, number u
 type result struct {
 	rcode                    int
 	answer, authority, extra []dns.RR
-	// forward is the name outside the zone that completes the answer, or "".
-	forward string
+	// forwardName is the name outside the zone that completes the answer, or "".
+	forwardName string
 }
 
 // lookup answers a question of class IN.
@@ -149,19 +149,19 @@ func (z *Zone) lookup(name string, kind uint16) (r result) {
 		key := dns.CanonicalName(name)
 		records, exists := z.find(key)
 		if !exists && !dns.IsSubDomain(z.origin, key) {
-			r.forward = name
+			r.forwardName = name
 			return r
 		}
 		if len(records) == 1 && kind != dns.TypeCNAME && kind != dns.TypeANY {
 			if alias, is := records[0].(*dns.CNAME); is {
-				r.answer, name = append(r.answer, renamed(alias, name)), alias.Target
+				r.answer, name = append(r.answer, copyWithName(alias, name)), alias.Target
 				continue
 			}
 		}
 		aliases := len(r.answer)
 		for _, record := range records {
 			if kind == record.Header().Rrtype || kind == dns.TypeANY {
-				r.answer = append(r.answer, renamed(record, name))
+				r.answer = append(r.answer, copyWithName(record, name))
 			}
 		}
 		r.extra = z.targetAddresses(r.answer)
@@ -179,8 +179,8 @@ func (z *Zone) lookup(name string, kind uint16) (r result) {
 // find returns the records of a lower-case name, including those of the form 10-1-2-3.NAMESPACE.pod.
 func (z *Zone) find(name string) (records []dns.RR, exists bool) {
 	if rest, isPod := strings.CutSuffix(name, ".pod."+z.origin); isPod {
-		host, namespace, below := strings.Cut(rest, ".")
-		if !below {
+		host, namespace, hasNamespace := strings.Cut(rest, ".")
+		if !hasNamespace {
 			return nil, true // NXDOMAIN would deny the names below the namespace too (RFC 8020)
 		}
 		ip, err := netip.ParseAddr(strings.ReplaceAll(host, "-", "."))
@@ -207,8 +207,8 @@ func (z *Zone) targetAddresses(answer []dns.RR) (out []dns.RR) {
 	return out
 }
 
-// renamed copies a record under the spelling of the question, which some resolvers compare exactly.
-func renamed(r dns.RR, name string) dns.RR {
+// copyWithName copies a record under the spelling of the question, which some resolvers compare exactly.
+func copyWithName(r dns.RR, name string) dns.RR {
 	r = dns.Copy(r)
 	r.Header().Name = name
 	return r

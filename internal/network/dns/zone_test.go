@@ -120,8 +120,8 @@ func TestLookupFollowsTheSpecification(t *testing.T) {
 		kind, name, _ := strings.Cut(strings.ReplaceAll(question, "@", ".shop.svc.cluster.local."), " ")
 		r := z.lookup(name, dns.StringToType[kind])
 		got := summary(r.rcode, r.answer, r.authority, r.extra)
-		if r.forward != "" {
-			got += " -> " + r.forward
+		if r.forwardName != "" {
+			got += " -> " + r.forwardName
 		}
 		require.Equal(t, want, got, question)
 		if len(r.answer) > 0 {

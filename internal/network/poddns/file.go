@@ -24,7 +24,7 @@ func header(text string) string {
 
 // rewrite sets the content of a sandbox's resolv.conf, unless a container has edited it, as VPN clients do.
 // created is the content that the runtime wrote.
-func rewrite(path, created, text string) error {
+func rewrite(path, original, text string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
@@ -37,7 +37,7 @@ func rewrite(path, created, text string) error {
 		return err
 	}
 	current := normalize(string(old))
-	unedited := current == normalize(created) || strings.HasPrefix(string(old), header(current))
+	unedited := current == normalize(original) || strings.HasPrefix(string(old), header(current))
 	if current == normalize(text) || !unedited {
 		return nil
 	}

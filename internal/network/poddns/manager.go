@@ -58,12 +58,12 @@ func New(client *runtime.Client, services *proxy.Proxy, pods *cache.Cache, netwo
 func (m *Manager) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (string, []convert.Warning, error) {
 	s := &sandbox{bypassesHost: m.bypassesHost(ctx, r.Pod)}
 	r = m.withNameserver(ctx, r, s, nil)
-	before := m.desired(r, nil)
+	before := m.desiredResolvConf(r, nil)
 	id, err := m.client.CreateSandbox(ctx, r)
 	if err != nil {
 		return "", nil, err
 	}
-	if s.id = id; before == m.desired(r, nil) {
+	if s.id = id; before == m.desiredResolvConf(r, nil) {
 		s.applied = before
 	}
 	m.mu.Lock()
@@ -128,7 +128,7 @@ func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []stri
 	m.mu.Lock()
 	applied := s.applied
 	m.mu.Unlock()
-	if m.desired(r, ips) == applied {
+	if m.desiredResolvConf(r, ips) == applied {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
@@ -139,7 +139,7 @@ func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []stri
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	text := m.desired(r, ips) // again, so that a slow caller does not overwrite a later result
+	text := m.desiredResolvConf(r, ips) // again, so that a slow caller does not overwrite a later result
 	if path != "" && text != "" {
 		if err := rewrite(path, convert.FormatResolvConf(created), text); err != nil {
 			return fmt.Errorf("pod %s: %w", pod.KeyOf(p), err)
@@ -149,8 +149,8 @@ func (m *Manager) sync(ctx context.Context, p *corev1.Pod, id string, ips []stri
 	return nil
 }
 
-// desired returns a pod's resolv.conf, or "" if there is no nameserver: the previous ones are then the best available.
-func (m *Manager) desired(r runtime.SandboxRequest, ips []string) string {
+// desiredResolvConf returns a pod's resolv.conf, or "" if there is no nameserver: the previous ones are then the best available.
+func (m *Manager) desiredResolvConf(r runtime.SandboxRequest, ips []string) string {
 	config, _ := m.client.SandboxDNS(r, ips) // creating the sandbox reports the error
 	if len(config.GetServers()) == 0 {
 		return ""

@@ -31,15 +31,15 @@ type Access struct {
 	TrustSource bool
 }
 
-// closesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
-func (p *Proxy) closesPods() bool {
+// isolatesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
+func (p *Proxy) isolatesPods() bool {
 	c := p.Config.Load()
 	return c.RoutedAccess == config.RoutedNone && !c.JoinsCluster()
 }
 
 // tracksPods reports whether the rules depend on the addresses of all pods.
 func (p *Proxy) tracksPods() bool {
-	return p.Rules != nil && (p.DNS.Serve || p.closesPods() || len(*p.services.Load()) > 0)
+	return p.Rules != nil && (p.DNS.Serve || p.isolatesPods() || len(*p.services.Load()) > 0)
 }
 
 // access applies the routedAccess setting to the networks of the pods.
@@ -50,14 +50,14 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 			a.Local = append(a.Local, n.Masked())
 		}
 	}
-	if p.closesPods() && p.snapshot.Load().otherProxy == "" {
+	if p.isolatesPods() && p.snapshot.Load().otherProxy == "" {
 		a.ClosedPods = pods
 	}
 	return a
 }
 
-// writeLocal adds a chain that applies a verdict to the packets of local clients.
-func (a Access) writeLocal(tx *contents, chain, verdict string) {
+// writeLocalClientChain adds a chain that applies a verdict to the packets of local clients.
+func (a Access) writeLocalClientChain(tx *tableContents, chain, verdict string) {
 	if !a.TrustSource {
 		// The reverse path check excludes other machines that use the address of a pod.
 		verdict = "fib saddr . iif oif exists " + verdict
@@ -68,16 +68,16 @@ func (a Access) writeLocal(tx *contents, chain, verdict string) {
 	}
 }
 
-// writeClosedPods rejects the connections of other machines to pods, unless a node port or host port translated them.
-func (a Access) writeClosedPods(tx *contents) {
-	a.writeLocal(tx, chainPodClients, "accept")
+// writePodIsolation rejects the connections of other machines to pods, unless a node port or host port translated them.
+func (a Access) writePodIsolation(tx *tableContents) {
+	a.writeLocalClientChain(tx, chainPodClients, "accept")
 	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "ct state invalid drop"}) // rejecting could reset a connection
 	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "reject"})
 	rules := []string{"ct state established,related accept", "ct status dnat accept"}
 	for _, p := range a.ClosedPods {
 		rules = append(rules, fmt.Sprintf("ip daddr %s goto %s", p, chainPodClients))
 	}
-	tx.base("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)
+	tx.addBaseChain("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)
 }
 
 // clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that

@@ -23,7 +23,7 @@ func targetName(s *services.State, p *services.Port, t netip.AddrPort) string {
 
 // writeAffinity has the kernel remember the clients of each target, as kube-proxy does. Unknown clients
 // are placed by hash instead of at random, so that most keep their target even when the sets are lost.
-func writeAffinity(tx *contents, s *services.State, p *services.Port) {
+func writeAffinity(tx *tableContents, s *services.State, p *services.Port) {
 	seconds := corev1.DefaultClientIPServiceAffinitySeconds
 	if c := s.Spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
 		seconds = *c.ClientIP.TimeoutSeconds
@@ -33,7 +33,7 @@ func writeAffinity(tx *contents, s *services.State, p *services.Port) {
 		// The kernel limits the set to 65535 clients. An explicit size would be preallocated.
 		tx.Add(&knftables.Set{Name: name, Type: "ipv4_addr", Flags: []knftables.SetFlag{knftables.DynamicFlag, knftables.TimeoutFlag}})
 		tx.Add(&knftables.Chain{Name: name})
-		// Two rules, because a full set ends the first.
+		// These are two rules, because the kernel aborts the first one if the set is full.
 		tx.Add(&knftables.Rule{Chain: name, Rule: fmt.Sprintf("update @%s { ip saddr timeout %ds }", name, seconds)})
 		tx.Add(&knftables.Rule{Chain: name, Rule: dnat(p, t)})
 		tx.Add(&knftables.Rule{Chain: portChain(s, p), Rule: "ip saddr @" + name + " goto " + name})

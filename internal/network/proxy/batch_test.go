@@ -20,14 +20,14 @@ func TestKeepsRules(t *testing.T) {
 	}
 	p := &Proxy{}
 	p.snapshot.Store(&snapshot{})
-	require.False(t, p.keepsRules(reportWithIPs(), reportWithIPs()), "the DNS server has not started")
+	require.False(t, p.leavesRulesUnchanged(reportWithIPs(), reportWithIPs()), "the DNS server has not started")
 	p.snapshot.Store(&snapshot{dns: dnsStatus{
 		address: netip.MustParseAddr("10.96.0.10"),
 		clients: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("192.0.2.5/32")},
 	}})
-	require.True(t, p.keepsRules(reportWithIPs(), reportWithIPs("10.88.0.2")))
-	require.True(t, p.keepsRules(reportWithIPs("10.88.0.2"), reportWithIPs()))
-	require.False(t, p.keepsRules(reportWithIPs("10.88.0.2"), reportWithIPs("10.88.0.3")), "the hosts file changes")
-	require.False(t, p.keepsRules(reportWithIPs(), reportWithIPs("10.89.0.2")), "a new network")
-	require.False(t, p.keepsRules(reportWithIPs("192.0.2.5"), reportWithIPs()), "an address with its own rule")
+	require.True(t, p.leavesRulesUnchanged(reportWithIPs(), reportWithIPs("10.88.0.2")))
+	require.True(t, p.leavesRulesUnchanged(reportWithIPs("10.88.0.2"), reportWithIPs()))
+	require.False(t, p.leavesRulesUnchanged(reportWithIPs("10.88.0.2"), reportWithIPs("10.88.0.3")), "the hosts file changes")
+	require.False(t, p.leavesRulesUnchanged(reportWithIPs(), reportWithIPs("10.89.0.2")), "a new network")
+	require.False(t, p.leavesRulesUnchanged(reportWithIPs("192.0.2.5"), reportWithIPs()), "an address with its own rule")
 }

@@ -6,14 +6,15 @@ import (
 	"sigs.k8s.io/knftables"
 )
 
-// contents is a table and its objects, in the order of their creation.
-type contents []knftables.Object
+// tableContents is a table and its objects, in the order of their creation.
+type tableContents []knftables.Object
 
 // Add appends an object.
-func (c *contents) Add(o knftables.Object) { *c = append(*c, o) }
+func (c *tableContents) Add(o knftables.Object) { *c = append(*c, o) }
 
-// base appends a base chain with its rules.
-func (c *contents) base(name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
+// addBaseChain appends a base chain with its rules.
+func (c *tableContents) addBaseChain(
+	name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
 	rules ...string,
 ) {
 	c.Add(&knftables.Chain{Name: name, Type: &kind, Hook: &hook, Priority: &priority, Policy: new(knftables.AcceptPolicy)})
@@ -24,7 +25,7 @@ func (c *contents) base(name string, kind knftables.BaseChainType, hook knftable
 
 // update adds to a transaction the steps that turn an existing table into c. existing has the names of
 // its objects by type. Dynamic sets, which the kernel fills, keep their elements.
-func (c *contents) update(tx *knftables.Transaction, existing map[string][]string) {
+func (c *tableContents) update(tx *knftables.Transaction, existing map[string][]string) {
 	chains, maps, sets := map[string]bool{}, map[string]bool{}, map[string]*knftables.Set{}
 	for _, object := range *c {
 		switch o := object.(type) {

@@ -46,20 +46,20 @@ type dnsRecord struct {
 
 // dnsStatus is the result of the last sync.
 type dnsStatus struct {
-	// settled is false until the first attempt to serve, and address is valid if the last one succeeded.
-	settled bool
-	address netip.Addr
-	clients []netip.Prefix
-	// slow means that the last attempt timed out. The other fields are those from before it.
-	slow bool
+	// attempted is false until the first attempt to serve, and address is valid if the last one succeeded.
+	attempted bool
+	address   netip.Addr
+	clients   []netip.Prefix
+	// timedOut means that the last attempt timed out. The other fields are those from before it.
+	timedOut bool
 }
 
 // dnsRequests has the addresses of the pods that called AwaitDNS, which the cache may not have yet.
 type dnsRequests struct {
 	mu   sync.Mutex // guards the fields below
 	pods map[types.UID]netip.Addr
-	// served is closed after the next sync.
-	served chan struct{}
+	// synced is closed after the next sync.
+	synced chan struct{}
 }
 
 // add records a request, and returns the channel of the sync that will handle it.
@@ -67,7 +67,7 @@ func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pods[uid] = client
-	return r.served
+	return r.synced
 }
 
 // AwaitDNS waits until the rules of DNS and Services admit a pod with these addresses, which are empty before it has
@@ -87,8 +87,8 @@ func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) 
 	// Many programs read resolv.conf only once, so wait for another sync if nft timed out.
 	for last := chan struct{}(nil); ctx.Err() == nil; {
 		served, f := p.dnsRequests.add(target.UID, client), p.snapshot.Load().dns
-		pending := p.DNS.Serve && !f.settled || client.IsValid() && !contains(f.clients, client)
-		if !pending || served == last || last != nil && !f.slow {
+		pending := p.DNS.Serve && !f.attempted || client.IsValid() && !contains(f.clients, client)
+		if !pending || served == last || last != nil && !f.timedOut {
 			break
 		}
 		p.Wake()
@@ -119,12 +119,12 @@ type nameserver struct {
 	resolvers *dns.Resolvers
 	link      *dns.Link
 	server    *dns.Server
-	// failure is why the server does not listen.
-	failure error
-	// refusal is the error of the last attempt to add the route to the rules, unless one has succeeded before.
-	refusal   error
-	refusedAt time.Time
-	accepted  bool
+	// listenErr is why the server does not listen.
+	listenErr error
+	// dnsRulesErr is the error of the last attempt to add the DNS rules. It stays nil once the kernel has accepted them.
+	dnsRulesErr   error
+	rulesFailedAt time.Time
+	rulesAccepted bool
 	// problem and upstreamProblem are the last ones that were reported.
 	problem, upstreamProblem string
 }
@@ -179,8 +179,8 @@ func (n *nameserver) takeClients() (clients []netip.Addr, release func()) {
 			delete(r.pods, uid)
 		}
 	}
-	served := r.served
-	r.served = make(chan struct{})
+	served := r.synced
+	r.synced = make(chan struct{})
 	return clients, func() { close(served) }
 }
 
@@ -197,16 +197,16 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		n.clients = nil
 	}
 	n.clients = clientNetworks(n.clients, clients, p.Host.Addresses(), currentNetworks)
-	if n.failure = nil; !n.needed(clients) || p.snapshot.Load().otherProxy != "" {
+	if n.listenErr = nil; !n.needed(clients) || p.snapshot.Load().otherProxy != "" {
 		n.stop()
-		n.forget()
+		n.releaseAddress()
 		return
 	}
 	if !n.route.Address.IsValid() {
 		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Host.Addresses().Networks}
-		address, found := services.DNSAddress(p.active(), ranges, p.DNS.Agent, dns.Routed)
+		address, found := services.DNSAddress(p.activeServices(), ranges, p.DNS.Agent, dns.Routed)
 		if !found {
-			n.failure = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
+			n.listenErr = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
 			return
 		}
 		n.setAddress(address)
@@ -216,7 +216,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		n.stop()
 	}
 	if n.server == nil && p.DNS.Serve {
-		if n.link, n.failure = dns.OpenLink(n.route.Link, n.route.Address); n.failure == nil {
+		if n.link, n.listenErr = dns.OpenLink(n.route.Link, n.route.Address); n.listenErr == nil {
 			n.server, n.route.LinkIndex = dns.Serve(ctx, n.link.UDP, n.link.TCP, n.zone(states), n.resolvers), n.link.Index
 		}
 	}
@@ -232,15 +232,15 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 	rules, access := n.proxy.Rules, n.proxy.access(n.clients)
 	needsFIB := n.route.Address.IsValid() || len(access.Local) > 0
-	if n.refusal == nil || time.Since(n.refusedAt) >= retryPeriod {
+	if n.dnsRulesErr == nil || time.Since(n.rulesFailedAt) >= retryPeriod {
 		rules.SetDNS(n.route)
 		rules.SetAccess(access)
 		err := rules.Apply(ctx, states)
-		n.refusal, n.accepted = nil, n.accepted || err == nil && needsFIB
-		if err == nil || errors.Is(err, errNFTTimeout) || n.accepted || !needsFIB || len(states) == 0 {
+		n.dnsRulesErr, n.rulesAccepted = nil, n.rulesAccepted || err == nil && needsFIB
+		if err == nil || errors.Is(err, errNFTTimeout) || n.rulesAccepted || !needsFIB || len(states) == 0 {
 			return err
 		}
-		n.refusal, n.refusedAt = fmt.Errorf("cannot add the DNS rules, which need nft_fib: %w", err), time.Now()
+		n.dnsRulesErr, n.rulesFailedAt = fmt.Errorf("cannot add the DNS rules, which need nft_fib: %w", err), time.Now()
 	}
 	access.TrustSource = true
 	rules.SetDNS(DNSRoute{})
@@ -254,20 +254,20 @@ func (n *nameserver) zone(states []services.State) *dns.Zone {
 
 // publish updates the zone after the rules were applied, so that no name resolves to an address without rules.
 func (n *nameserver) publish(states []services.State, rulesErr error) dnsStatus {
-	if n.server == nil && n.failure == nil {
-		return dnsStatus{settled: n.proxy.snapshot.Load().otherProxy != "", clients: n.clients}
+	if n.server == nil && n.listenErr == nil {
+		return dnsStatus{attempted: n.proxy.snapshot.Load().otherProxy != "", clients: n.clients}
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))
 	}
-	if n.failure == nil && errors.Is(rulesErr, errNFTTimeout) {
+	if n.listenErr == nil && errors.Is(rulesErr, errNFTTimeout) {
 		f := n.proxy.snapshot.Load().dns
-		f.slow = true
+		f.timedOut = true
 		return f
 	}
-	f, problem := dnsStatus{settled: true, address: n.route.Address, clients: n.clients}, ""
-	if err := cmp.Or(n.failure, rulesErr, n.refusal); err != nil {
-		f, problem = dnsStatus{settled: true, clients: n.clients}, err.Error()
+	f, problem := dnsStatus{attempted: true, address: n.route.Address, clients: n.clients}, ""
+	if err := cmp.Or(n.listenErr, rulesErr, n.dnsRulesErr); err != nil {
+		f, problem = dnsStatus{attempted: true, clients: n.clients}, err.Error()
 	}
 	switch {
 	case problem == n.problem:
@@ -288,7 +288,7 @@ func (n *nameserver) stop() {
 	}
 }
 
-func (n *nameserver) forget() {
+func (n *nameserver) releaseAddress() {
 	if n.route.Address.IsValid() {
 		n.route = DNSRoute{}
 		n.store()
@@ -300,11 +300,11 @@ func (n *nameserver) shutdown() (route DNSRoute, changed bool) {
 	n.stop()
 	r := &n.proxy.dnsRequests
 	r.mu.Lock()
-	close(r.served) // no further sync will release waiting pods
+	close(r.synced) // no further sync will release waiting pods
 	r.mu.Unlock()
 	before := n.route
 	if n.proxy.Pods.Len() == 0 {
-		n.forget()
+		n.releaseAddress()
 	} else if n.route.Address.IsValid() {
 		n.route.Fallback = n.resolvers.Upstream().Fallback
 	}

@@ -32,7 +32,7 @@ type DNSRoute struct {
 // writeDNS marks and masquerades the queries of pods and of the machine. Unmarked ones are rejected like any
 // packet to an unused port of a Service. The kernel deletes masqueraded flows with their interface, so even a
 // client that keeps its socket moves to the fallback.
-func writeDNS(tx *contents, r DNSRoute) {
+func writeDNS(tx *tableContents, r DNSRoute) {
 	query := fmt.Sprintf("ip daddr %s meta l4proto { tcp, udp } th dport %d", r.Address, dns.Port)
 	mark := "ct mark set ct mark or " + network.RemoteMark
 	tx.Add(&knftables.Element{Set: setIPs, Key: []string{r.Address.String()}})
@@ -44,8 +44,8 @@ func writeDNS(tx *contents, r DNSRoute) {
 		tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: "fib daddr " + fallback})
 		output = append(output, query+" "+fallback)
 	}
-	Access{Local: r.Clients}.writeLocal(tx, chainDNSClients, "goto "+chainDNSPods)
-	tx.base("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
-	tx.base("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
+	Access{Local: r.Clients}.writeLocalClientChain(tx, chainDNSClients, "goto "+chainDNSPods)
+	tx.addBaseChain("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
+	tx.addBaseChain("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
 	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", isRemote, r.Address)})
 }

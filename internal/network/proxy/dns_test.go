@@ -64,14 +64,14 @@ func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 		states := services.Resolve([]services.Service{service()}, nil, nil)
 		for range 2 {
 			require.NoError(t, n.apply(t.Context(), states))
-			require.ErrorContains(t, n.refusal, "not supported")
+			require.ErrorContains(t, n.dnsRulesErr, "not supported")
 		}
 		require.Equal(t, 1, r.refusals)
 
 		r.refuse = false
 		time.Sleep(retryPeriod)
 		require.NoError(t, n.apply(t.Context(), states))
-		require.NoError(t, n.refusal)
+		require.NoError(t, n.dnsRulesErr)
 
 		r.refuse = true
 		require.Error(t, n.apply(t.Context(), states))
@@ -83,7 +83,7 @@ func TestSandboxWaitsForSlowRules(t *testing.T) {
 	for timeouts, want := range map[int]string{0: "10.96.0.10", 2: "10.96.0.10", 7: ""} {
 		synctest.Test(t, func(t *testing.T) {
 			p := &Proxy{Options: withHost(Options{Rules: &failingDNSRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()})}
-			p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
+			p.dnsRequests.pods, p.dnsRequests.synced = map[types.UID]netip.Addr{}, make(chan struct{})
 			p.snapshot.Store(&snapshot{})
 			n := &nameserver{proxy: p, route: DNSRoute{Address: addr("10.96.0.10")}, server: &dns.Server{}}
 			got := make(chan string, 1)
@@ -96,7 +96,7 @@ func TestSandboxWaitsForSlowRules(t *testing.T) {
 				release()
 			}
 			require.Equal(t, want, <-got, "after %d timeouts", timeouts)
-			require.NoError(t, n.refusal)
+			require.NoError(t, n.dnsRulesErr)
 		})
 	}
 }

@@ -68,7 +68,7 @@ func (p *Proxy) APIAddress() netip.Addr {
 
 // APIService returns the Service kubernetes. If the node does not serve it, it has the host's address and port instead.
 func (p *Proxy) APIService() *corev1.Service {
-	list := p.active()
+	list := p.activeServices()
 	if i := slices.IndexFunc(list, isAPI); i >= 0 && list[i].Spec.ClusterIP != "" {
 		return list[i].Service
 	}
@@ -79,7 +79,7 @@ func (p *Proxy) APIService() *corev1.Service {
 
 // APIEndpoints returns the Endpoints of the Service kubernetes, or nil if the node does not serve it.
 func (p *Proxy) APIEndpoints() *corev1.Endpoints {
-	if !slices.ContainsFunc(p.active(), isAPI) {
+	if !slices.ContainsFunc(p.activeServices(), isAPI) {
 		return nil
 	}
 	return &corev1.Endpoints{ObjectMeta: p.newAPIService().ObjectMeta, Subsets: []corev1.EndpointSubset{{
@@ -88,10 +88,10 @@ func (p *Proxy) APIEndpoints() *corev1.Endpoints {
 	}}}
 }
 
-// writeClosedAPI rejects the connections of other machines to the API for pods, including those that a Service translated.
-func (a Access) writeClosedAPI(tx *contents) {
-	a.writeLocal(tx, chainAPIClients, "accept")
+// writeAPIIsolation rejects the connections of other machines to the API for pods, including those that a Service translated.
+func (a Access) writeAPIIsolation(tx *tableContents) {
+	a.writeLocalClientChain(tx, chainAPIClients, "accept")
 	tx.Add(&knftables.Rule{Chain: chainAPIClients, Rule: "reject"})
-	tx.base("api-input", knftables.FilterType, knftables.InputHook, knftables.FilterPriority,
+	tx.addBaseChain("api-input", knftables.FilterType, knftables.InputHook, knftables.FilterPriority,
 		fmt.Sprintf(`tcp dport %d iifname != "lo" goto %s`, a.APIPort, chainAPIClients))
 }

@@ -66,8 +66,8 @@ type Proxy struct {
 	dnsChanged  host.Broadcast
 	// allocated mirrors the state file. It is owned by the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
-	// declared is owned by the same goroutine.
-	declared services.Declared
+	// endpointSlices is owned by the same goroutine.
+	endpointSlices services.Declared
 
 	services atomic.Pointer[[]services.Service]
 	snapshot atomic.Pointer[snapshot]
@@ -95,7 +95,7 @@ func New(o Options) *Proxy {
 	o.Config.Notify(p.wake)
 	o.Host.NotifyAddresses(p.wake)
 	o.Host.NotifyResolvConf(p.wake)
-	p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
+	p.dnsRequests.pods, p.dnsRequests.synced = map[types.UID]netip.Addr{}, make(chan struct{})
 	notes, err := store.Notes[services.Allocation](noteAllocation).Load(o.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load all Service allocations; some Services may get new addresses")
@@ -108,7 +108,7 @@ func New(o Options) *Proxy {
 
 // SetEndpoints sets the defaulted Endpoints and EndpointSlices for the next call of Set.
 func (p *Proxy) SetEndpoints(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) {
-	p.declared = services.Declare(endpoints, endpointSlices)
+	p.endpointSlices = services.Declare(endpoints, endpointSlices)
 }
 
 // Set replaces the node's Services, which must be defaulted. Pods that start afterwards see their names and addresses.
@@ -122,13 +122,13 @@ func (p *Proxy) Set(list []*corev1.Service) {
 	if len(next) > manifests {
 		next[manifests].API = true
 	}
-	p.declared.Attach(next)
-	put, left := map[string][]byte{}, p.allocated
+	p.endpointSlices.Attach(next)
+	put, previous := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
 	for i := range next {
 		key, a := pod.KeyOf(next[i].Service), next[i].Allocation()
 		p.allocated[key] = a
-		if had, known := left[key]; !known || !reflect.DeepEqual(had, a) {
+		if had, known := previous[key]; !known || !reflect.DeepEqual(had, a) {
 			text, err := json.Marshal(a)
 			if err != nil {
 				panic("cannot encode an allocation: " + err.Error()) // a bug in the type
@@ -137,7 +137,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 		}
 	}
 	var drop []string
-	for key := range left {
+	for key := range previous {
 		if _, still := p.allocated[key]; !still {
 			drop = append(drop, key.String())
 		}
@@ -154,12 +154,12 @@ func (p *Proxy) Wake() { host.Notify(p.wake) }
 
 // PodChanged handles a pod's new report, which must already be in the cache.
 func (p *Proxy) PodChanged(before, r podsync.Report) {
-	moved := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
+	phaseOrIPsChanged := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
 		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
 	if len(*p.services.Load()) == 0 {
 		switch {
-		case !moved || !p.tracksPods():
-		case p.keepsRules(before, r):
+		case !phaseOrIPsChanged || !p.tracksPods():
+		case p.leavesRulesUnchanged(before, r):
 			host.Notify(p.wakeLater)
 		default:
 			p.Wake()
@@ -167,16 +167,16 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 		return
 	}
 	if !isReady(r.Status) {
-		p.stops.settle(r.Pod.UID)
+		p.stops.clearFinished(r.Pod.UID)
 	}
-	if moved || p.reselects(before.Pod, r.Pod) ||
+	if phaseOrIPsChanged || p.affectsEndpoints(before.Pod, r.Pod) ||
 		isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()
 	}
 }
 
-// reselects reports whether an update of a pod can change the endpoints of a Service. A sync visits all pods.
-func (p *Proxy) reselects(before, after *corev1.Pod) bool {
+// affectsEndpoints reports whether an update of a pod can change the endpoints of a Service. A sync visits all pods.
+func (p *Proxy) affectsEndpoints(before, after *corev1.Pod) bool {
 	if before == after {
 		return false
 	}
@@ -186,8 +186,8 @@ func (p *Proxy) reselects(before, after *corev1.Pod) bool {
 	})
 }
 
-// keepsRules reports whether a pod's change leaves the rules and the hosts files of a node without Services as they are.
-func (p *Proxy) keepsRules(before, r podsync.Report) bool {
+// leavesRulesUnchanged reports whether a pod's change leaves the rules and the hosts files of a node without Services as they are.
+func (p *Proxy) leavesRulesUnchanged(before, r podsync.Report) bool {
 	f := p.snapshot.Load().dns
 	if before.Status == nil || r.Status == nil || !f.address.IsValid() {
 		return false
@@ -201,8 +201,8 @@ func (p *Proxy) keepsRules(before, r podsync.Report) bool {
 		slices.ContainsFunc(f.clients, func(n netip.Prefix) bool { return !n.IsSingleIP() && n.Contains(ip) })
 }
 
-// active returns the Services that this node serves itself.
-func (p *Proxy) active() []services.Service {
+// activeServices returns the Services that this node serves itself.
+func (p *Proxy) activeServices() []services.Service {
 	if p.snapshot.Load().otherProxy != "" {
 		return nil
 	}
@@ -214,12 +214,12 @@ func (p *Proxy) Env(target *corev1.Pod) []corev1.EnvVar {
 	if links := target.Spec.EnableServiceLinks; links != nil && !*links {
 		return nil
 	}
-	return services.Env(p.active(), target.Namespace)
+	return services.Env(p.activeServices(), target.Namespace)
 }
 
 // Hosts returns the Service lines of the hosts files in a namespace.
 func (p *Proxy) Hosts(namespace string) string {
-	if len(p.active()) == 0 {
+	if len(p.activeServices()) == 0 {
 		return p.names(nil).Hosts(namespace)
 	}
 	return p.names(p.States()).Hosts(namespace)
@@ -232,7 +232,7 @@ func (p *Proxy) names(states []services.State) services.Names {
 
 // States returns the Services that this node serves, with their addresses and current pods.
 func (p *Proxy) States() []services.State {
-	return services.Resolve(p.withAPIBackend(p.active()), p.pods(), p.snapshot.Load().listening)
+	return services.Resolve(p.withAPIBackend(p.activeServices()), p.pods(), p.snapshot.Load().listening)
 }
 
 // pods returns the non-terminal pods, sorted by name.

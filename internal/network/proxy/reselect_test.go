@@ -19,8 +19,8 @@ func TestReselects(t *testing.T) {
 	var p Proxy
 	p.services.Store(&[]services.Service{{Service: &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}}}})
 	web := newPod("web", "a", "")
-	require.False(t, p.reselects(web, newPod("web", "b", "")))
-	require.True(t, p.reselects(web, newPod("db", "a", "")))
-	require.True(t, p.reselects(newPod("db", "a", ""), web))
-	require.True(t, p.reselects(web, newPod("web", "a", "other")))
+	require.False(t, p.affectsEndpoints(web, newPod("web", "b", "")))
+	require.True(t, p.affectsEndpoints(web, newPod("db", "a", "")))
+	require.True(t, p.affectsEndpoints(newPod("db", "a", ""), web))
+	require.True(t, p.affectsEndpoints(web, newPod("web", "a", "other")))
 }

@@ -40,15 +40,15 @@ func (f *fallbackRoutes) update(table string, states []services.State, dns netip
 		return nil
 	}
 	f.installed = nil
-	own := netlink.Route{
+	template := netlink.Route{
 		Table: unix.RT_TABLE_DEFAULT, Protocol: routeProtocol, LinkIndex: loopbackIndex, Scope: netlink.SCOPE_LINK,
 		Priority: int(crc32.ChecksumIEEE([]byte(table)) >> 1), // distinguishes the agents of a machine
 	}
-	existing, err := netlink.RouteListFiltered(unix.AF_INET, &own, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
+	existing, err := netlink.RouteListFiltered(unix.AF_INET, &template, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	missing := maps.Clone(desired)
 	for _, r := range existing {
 		switch ip, _ := netip.AddrFromSlice(r.Dst.IP.To4()); {
-		case r.Priority != own.Priority:
+		case r.Priority != template.Priority:
 		case desired[ip]:
 			delete(missing, ip)
 		default:
@@ -56,8 +56,8 @@ func (f *fallbackRoutes) update(table string, states []services.State, dns netip
 		}
 	}
 	for ip := range missing {
-		own.Dst = netlink.NewIPNet(ip.AsSlice())
-		err = cmp.Or(err, netlink.RouteReplace(&own))
+		template.Dst = netlink.NewIPNet(ip.AsSlice())
+		err = cmp.Or(err, netlink.RouteReplace(&template))
 	}
 	if err == nil {
 		f.installed = desired

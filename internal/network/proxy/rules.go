@@ -58,7 +58,7 @@ func readNetwork(states []services.State) topology {
 	return out
 }
 
-// currentNetworks asks the kernel and not the monitor, because a pod must not wait for the event of its new bridge.
+// currentNetworks queries the kernel directly, because hostnet.Monitor may not have seen a pod's new bridge yet.
 func currentNetworks() (out []netip.Prefix) {
 	for _, p := range hostnet.ReadAddresses().Networks {
 		out = append(out, p.Masked())
@@ -78,12 +78,12 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 }
 
 // contentsOf returns the table for the Services, or nothing if they need none.
-func contentsOf(states []services.State, n topology) contents {
-	closesPods := len(n.access.ClosedPods) > 0
-	if !closesPods && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
+func contentsOf(states []services.State, n topology) tableContents {
+	isolatesPods := len(n.access.ClosedPods) > 0
+	if !isolatesPods && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
-	tx := &contents{}
+	tx := &tableContents{}
 	tx.Add(&knftables.Table{Comment: new("Services of pods, written by nodelet")})
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
@@ -99,11 +99,11 @@ func contentsOf(states []services.State, n topology) contents {
 	if n.dns.Address.IsValid() {
 		writeDNS(tx, n.dns)
 	}
-	if closesPods {
-		n.access.writeClosedPods(tx)
+	if isolatesPods {
+		n.access.writePodIsolation(tx)
 	}
 	if n.access.APIPort != 0 {
-		n.access.writeClosedAPI(tx)
+		n.access.writeAPIIsolation(tx)
 	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
@@ -115,12 +115,12 @@ func contentsOf(states []services.State, n topology) contents {
 }
 
 // writeBase adds the base chains.
-func writeBase(tx *contents, local bool, n topology) {
+func writeBase(tx *tableContents, local bool, n topology) {
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
 	if n.access.CloseClusterIPs { // untranslated packets are rejected below
-		n.access.writeLocal(tx, chainClusterIPs, "goto "+chainServices)
+		n.access.writeLocalClientChain(tx, chainClusterIPs, "goto "+chainServices)
 		incoming = []string{"ip daddr @" + setIPs + " jump " + chainClusterIPs}
 	}
 	if local {
@@ -132,25 +132,25 @@ func writeBase(tx *contents, local bool, n topology) {
 		incoming = append(incoming, toHost+" jump "+chainNodePorts)
 		outgoing = append(outgoing, toHost+" "+dispatch)
 	}
-	tx.base("nat-prerouting", knftables.NATType, knftables.PreroutingHook, knftables.DNATPriority, incoming...)
-	tx.base("nat-output", knftables.NATType, knftables.OutputHook, knftables.DNATPriority, outgoing...)
+	tx.addBaseChain("nat-prerouting", knftables.NATType, knftables.PreroutingHook, knftables.DNATPriority, incoming...)
+	tx.addBaseChain("nat-output", knftables.NATType, knftables.OutputHook, knftables.DNATPriority, outgoing...)
 	// Hairpin traffic must be masqueraded, so that the reply returns through the host.
 	masquerade := []string{"ct status dnat ip saddr . ip daddr @" + setHairpin + " masquerade"}
 	for _, p := range n.bridges {
 		masquerade = append(masquerade, fmt.Sprintf("ct status dnat ip saddr %s ip daddr %s masquerade", p, p))
 	}
-	tx.base("nat-postrouting", knftables.NATType, knftables.PostroutingHook, knftables.SNATPriority, masquerade...)
+	tx.addBaseChain("nat-postrouting", knftables.NATType, knftables.PostroutingHook, knftables.SNATPriority, masquerade...)
 	// Reject untranslated packets to a ClusterIP, so that clients fail fast.
 	reject := []string{"ip daddr @" + setIPs + " reject"}
 	if n.dns.Address.IsValid() {
 		reject = slices.Insert(reject, 0, fmt.Sprintf("oifname %q %s accept", n.dns.Link, isRemote))
 	}
-	tx.base("filter-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, reject...)
-	tx.base("filter-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, reject...)
+	tx.addBaseChain("filter-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, reject...)
+	tx.addBaseChain("filter-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, reject...)
 }
 
 // writeService adds the chains and elements of one Service.
-func writeService(tx *contents, s *services.State, hairpin map[netip.Addr]bool) {
+func writeService(tx *tableContents, s *services.State, hairpin map[netip.Addr]bool) {
 	tx.Add(&knftables.Element{Set: setIPs, Key: []string{s.Spec.ClusterIP}})
 	for i := range s.Ports {
 		p := &s.Ports[i]
@@ -183,7 +183,7 @@ func portChain(s *services.State, p *services.Port) string {
 }
 
 // writePort adds the chain that chooses among the targets of a port.
-func writePort(tx *contents, s *services.State, p *services.Port) {
+func writePort(tx *tableContents, s *services.State, p *services.Port) {
 	chain := portChain(s, p)
 	tx.Add(&knftables.Chain{Name: chain})
 	if p.Remote {

@@ -61,10 +61,10 @@ type Rules interface {
 // loop is the state of Run's goroutine.
 type loop struct {
 	*Proxy
-	// active means that rules or hosts entries may exist.
-	active     bool
-	checked    time.Time
-	nameserver *nameserver
+	// mayHaveRules means that rules or hosts entries may exist.
+	mayHaveRules  bool
+	lastHostCheck time.Time
+	nameserver    *nameserver
 	// states are those of the last sync, and nil before the first.
 	states []services.State
 	// hosts is the last content written to each pod's hosts file.
@@ -76,7 +76,7 @@ type loop struct {
 
 	lookups       sync.WaitGroup
 	lookupResults chan lookupResult
-	external      []string // names that were looked up last
+	externalNames []string // names that were looked up last
 	lookupAt      time.Time
 }
 
@@ -88,7 +88,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	l.nameserver = newNameserver(p)
 	defer l.shutdown(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
 	meta, err := p.Store.Meta(metaActive)
-	l.active = err != nil || len(meta) > 0
+	l.mayHaveRules = err != nil || len(meta) > 0
 	syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
 	p.Pods.WaitForSync(syncCtx)
 	cancel()
@@ -146,7 +146,7 @@ func (l *loop) shutdown(ctx context.Context) {
 
 // sync updates the rules, DNS and hosts files. It returns the delay until the next sync, or 0 if none is needed.
 func (l *loop) sync(ctx context.Context) time.Duration {
-	waiting, more := l.stops.takeWaiters()
+	waiting, hasRecentStops := l.stops.takeWaiters()
 	release := sync.OnceFunc(func() {
 		for _, c := range waiting {
 			close(c)
@@ -156,15 +156,15 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	clients, releaseClients := l.nameserver.takeClients()
 	defer releaseClients()
 	hasServices := len(*l.services.Load()) > 0
-	needed := hasServices || l.nameserver.needed(clients) || len(clients) > 0 && l.closesPods()
-	if !needed && !l.active {
+	needed := hasServices || l.nameserver.needed(clients) || len(clients) > 0 && l.isolatesPods()
+	if !needed && !l.mayHaveRules {
 		return 0
 	}
-	if needed && !l.active {
+	if needed && !l.mayHaveRules {
 		l.setActive(true)
 	}
-	if time.Since(l.checked) >= checkPeriod {
-		l.check()
+	if time.Since(l.lastHostCheck) >= checkPeriod {
+		l.checkHost()
 	}
 	states := l.States()
 	expires := l.markWaiting(states, time.Now())
@@ -184,15 +184,15 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 		return 0
 	}
 	l.lookUp(ctx)
-	if !hasServices && !more && served.address.IsValid() {
+	if !hasServices && !hasRecentStops && served.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
-	return l.nextSync(cmp.Or(err, l.nameserver.failure, l.nameserver.refusal) != nil, more, expires)
+	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, hasRecentStops, expires)
 }
 
 // nextSync returns the time until the earliest check, retry, lookup or expiry.
 func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Duration {
-	next := time.Until(l.checked.Add(checkPeriod))
+	next := time.Until(l.lastHostCheck.Add(checkPeriod))
 	if failed {
 		next = min(next, retryPeriod)
 	}
@@ -202,7 +202,7 @@ func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Durat
 	if expires > 0 {
 		next = min(next, expires)
 	}
-	if len(l.external) > 0 {
+	if len(l.externalNames) > 0 {
 		next = min(next, time.Until(l.lookupAt))
 	}
 	return max(next, time.Millisecond)
@@ -243,7 +243,7 @@ func (l *loop) setActive(active bool) {
 	if err := l.Store.Async().PutMeta(metaActive, value); err != nil {
 		klog.ErrorS(err, "Cannot store whether there are Services")
 	}
-	l.active = active
+	l.mayHaveRules = active
 }
 
 // updateSnapshot publishes a modified copy of the snapshot.
@@ -261,8 +261,8 @@ func (l *loop) setDNS(next dnsStatus) {
 	}
 }
 
-func (l *loop) check() {
-	l.checked = time.Now()
+func (l *loop) checkHost() {
+	l.lastHostCheck = time.Now()
 	if l.Rules == nil {
 		return
 	}
@@ -291,7 +291,7 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	if err != nil {
 		problem = err.Error()
 	} else {
-		l.stops.applied(states)
+		l.stops.recordEndpoints(states)
 	}
 	if before := l.snapshot.Load().problem; problem != before {
 		l.updateSnapshot(func(f *snapshot) { f.problem = problem })
@@ -360,11 +360,11 @@ type lookupResult struct {
 // lookUp resolves the ExternalNames in the background, if they have changed or are due.
 func (l *loop) lookUp(ctx context.Context) {
 	names := services.ExternalNames(*l.services.Load(), l.ClusterDomain)
-	if len(names) == 0 || slices.Equal(names, l.external) && time.Now().Before(l.lookupAt) {
-		l.external = names
+	if len(names) == 0 || slices.Equal(names, l.externalNames) && time.Now().Before(l.lookupAt) {
+		l.externalNames = names
 		return
 	}
-	l.external, l.lookupAt = names, time.Now().Add(lookupPeriod)
+	l.externalNames, l.lookupAt = names, time.Now().Add(lookupPeriod)
 	l.lookups.Go(func() {
 		a := lookupResult{found: map[string][]netip.Addr{}}
 		for _, name := range names {
@@ -393,7 +393,7 @@ func (l *loop) lookUp(ctx context.Context) {
 func (l *loop) applyLookups(a lookupResult) {
 	l.updateSnapshot(func(f *snapshot) {
 		resolved := map[string][]netip.Addr{}
-		for _, name := range l.external {
+		for _, name := range l.externalNames {
 			if had, known := f.resolved[name]; known {
 				resolved[name] = had
 			}

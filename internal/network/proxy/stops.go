@@ -31,7 +31,7 @@ type stopTracker struct {
 }
 
 type stop struct {
-	running     int       // stops in progress
+	inProgress  int       // stops in progress
 	ended       time.Time // when the last one finished
 	terminating bool      // a serving container is getting its stop signal
 }
@@ -54,7 +54,7 @@ func (p *Proxy) Stopping(uid types.UID, terminating bool) (done func()) {
 		case <-time.After(applyTimeout):
 		}
 	}
-	time.Sleep(time.Until(p.stops.drained(uid)))
+	time.Sleep(time.Until(p.stops.drainDeadline(uid)))
 	return func() {
 		p.stops.end(uid)
 		p.Wake()
@@ -66,10 +66,10 @@ func (p *Proxy) Stopping(uid types.UID, terminating bool) (done func()) {
 func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	one := s.pods[uid]
-	one.running++
-	one.terminating = one.terminating || terminating
-	s.pods[uid] = one
+	entry := s.pods[uid]
+	entry.inProgress++
+	entry.terminating = entry.terminating || terminating
+	s.pods[uid] = entry
 	if s.endpoints[uid] && !s.closed {
 		applied = make(chan struct{})
 		s.waiting = append(s.waiting, applied)
@@ -77,8 +77,8 @@ func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struc
 	return applied
 }
 
-// drained returns the time until which requests to a removed endpoint may be in flight.
-func (s *stopTracker) drained(uid types.UID) time.Time {
+// drainDeadline returns the time until which requests to a removed endpoint may be in flight.
+func (s *stopTracker) drainDeadline(uid types.UID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at, left := s.removedAt[uid]; left {
@@ -90,18 +90,18 @@ func (s *stopTracker) drained(uid types.UID) time.Time {
 func (s *stopTracker) end(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if one, known := s.pods[uid]; known {
-		one.running--
-		one.ended = time.Now()
-		s.pods[uid] = one
+	if entry, known := s.pods[uid]; known {
+		entry.inProgress--
+		entry.ended = time.Now()
+		s.pods[uid] = entry
 	}
 }
 
-// settle clears the finished stops of an unready pod, so that it gets traffic as soon as it is ready again.
-func (s *stopTracker) settle(uid types.UID) {
+// clearFinished clears the finished stops of an unready pod, so that it gets traffic as soon as it is ready again.
+func (s *stopTracker) clearFinished(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.pods[uid].running == 0 {
+	if s.pods[uid].inProgress == 0 {
 		delete(s.pods, uid)
 	}
 }
@@ -110,16 +110,16 @@ func (s *stopTracker) settle(uid types.UID) {
 func (s *stopTracker) state(uid types.UID) (stopping, terminating bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	one, known := s.pods[uid]
-	return known, one.terminating
+	entry, known := s.pods[uid]
+	return known, entry.terminating
 }
 
 // takeWaiters expires old entries and returns the callers that wait for the next sync. more means that entries remain.
 func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for uid, one := range s.pods {
-		if one.running == 0 && time.Since(one.ended) >= settleTime {
+	for uid, entry := range s.pods {
+		if entry.inProgress == 0 && time.Since(entry.ended) >= settleTime {
 			delete(s.pods, uid)
 		}
 	}
@@ -132,8 +132,8 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 	return waiting, len(s.pods)+len(s.removedAt) > 0
 }
 
-// applied records the endpoints of the applied rules.
-func (s *stopTracker) applied(states []services.State) {
+// recordEndpoints records the endpoints of the applied rules.
+func (s *stopTracker) recordEndpoints(states []services.State) {
 	endpoints := map[types.UID]bool{}
 	for i := range states {
 		if st := &states[i]; st.HasRules() {

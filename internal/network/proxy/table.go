@@ -23,25 +23,27 @@ import (
 // nftTimeout bounds a call of nft.
 const nftTimeout = 10 * time.Second
 
-// errNFTTimeout is not a refusal: on a slow machine, the first call after a boot waits for kernel modules.
+// errNFTTimeout does not mean that the rules were rejected: on a slow host, the first call after a boot waits for
+// kernel modules.
 var errNFTTimeout = fmt.Errorf("cannot apply the Service rules: nft did not finish within %s", nftTimeout)
 
 // Table is the nftables table of all Services. Only Watch is safe for concurrent use.
 type Table struct {
 	name string
 	nft  knftables.Interface // nil while nftables is unavailable
-	// failure is the error of the last attempt to open nftables.
-	failure error
-	tried   time.Time
+	// openErr is the error of the last attempt to open nftables.
+	openErr         error
+	lastOpenAttempt time.Time
 	// applied is the text of the last applied transaction, or "" if the table's state is unknown.
 	applied string
 	flows   udpFlows
 	routes  fallbackRoutes
 	dns     DNSRoute
 	access  Access
-	// generation is that of our last transaction, and modified that of the last one by any program.
-	generation uint32
-	modified   atomic.Uint32
+	// generation is the ruleset generation of our last transaction, and latestGeneration that of the last one by any
+	// program.
+	generation       uint32
+	latestGeneration atomic.Uint32
 }
 
 // NewTable does not touch nftables before the first Apply.
@@ -64,7 +66,7 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	tx, n := t.nft.NewTransaction(), readNetwork(states)
 	n.dns, n.access = t.dns, t.access
 	write(tx, states, n)
-	if t.applied == "" || t.modified.Load() > t.generation {
+	if t.applied == "" || t.latestGeneration.Load() > t.generation {
 		t.applied, t.flows.dirty = "", true
 	}
 	if text := tx.String(); text != t.applied {
@@ -130,28 +132,28 @@ func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
 // Watch implements Rules.
 func (t *Table) Watch(ctx context.Context, changed func()) {
 	network.Watch(ctx, t.name, func(generation uint32) {
-		t.modified.Store(generation)
+		t.latestGeneration.Store(generation)
 		changed()
 	})
 }
 
 // open initializes nft. A failure is cached for half a check period.
 func (t *Table) open() error {
-	if t.nft != nil || t.failure != nil && time.Since(t.tried) < checkPeriod/2 {
-		return t.failure
+	if t.nft != nil || t.openErr != nil && time.Since(t.lastOpenAttempt) < checkPeriod/2 {
+		return t.openErr
 	}
-	t.tried = time.Now()
-	t.nft, t.failure = knftables.New(knftables.IPv4Family, t.name)
+	t.lastOpenAttempt = time.Now()
+	t.nft, t.openErr = knftables.New(knftables.IPv4Family, t.name)
 	switch {
-	case t.failure == nil:
+	case t.openErr == nil:
 		return nil
-	case errors.Is(t.failure, exec.ErrNotFound):
-		t.failure = errors.New("cannot apply the Service rules: the program nft is missing; install the package nftables")
+	case errors.Is(t.openErr, exec.ErrNotFound):
+		t.openErr = errors.New("cannot apply the Service rules: the program nft is missing; install the package nftables")
 	default:
-		t.failure = fmt.Errorf("cannot apply the Service rules: nftables does not work on this machine: %w", t.failure)
+		t.openErr = fmt.Errorf("cannot apply the Service rules: nftables does not work on this machine: %w", t.openErr)
 	}
 	t.nft = nil
-	return t.failure
+	return t.openErr
 }
 
 // Check implements Rules.
@@ -171,16 +173,16 @@ func (t *Table) Check() (other string) {
 	if err != nil {
 		return ""
 	}
-	own := false
+	tableExists := false
 	for _, c := range chains {
 		switch {
 		case c.Table.Name == t.name:
-			own = true
+			tableExists = true
 		case c.Table.Name == "kube-proxy", c.Table.Name == "nat" && c.Name == "KUBE-SERVICES":
 			other = "kube-proxy"
 		}
 	}
-	if !own {
+	if !tableExists {
 		t.applied = ""
 	}
 	return other

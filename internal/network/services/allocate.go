@@ -98,7 +98,7 @@ func (s *Service) hasIP() bool {
 	return s.Spec.ClusterIP != "" && s.Spec.ClusterIP != corev1.ClusterIPNone
 }
 
-func (s *Service) problem(format string, args ...any) {
+func (s *Service) addProblem(format string, args ...any) {
 	s.Problems = append(s.Problems, fmt.Sprintf(format, args...))
 }
 
@@ -186,9 +186,9 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 	switch ip, err := netip.ParseAddr(desired.Spec.ClusterIP); {
 	case err != nil || !wantsIP(desired):
 	case !a.requestsIP(desired):
-		s.problem("spec.clusterIP %s is not in services.clusterIPRange %s; another address is allocated", ip, a.ClusterIPs)
+		s.addProblem("spec.clusterIP %s is not in services.clusterIPRange %s; another address is allocated", ip, a.ClusterIPs)
 	case !s.hasIP() && !a.takeIP(s, ip):
-		s.problem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", ip, a.ips[ip])
+		s.addProblem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", ip, a.ips[ip])
 	}
 	for i := range desired.Spec.Ports {
 		p := &desired.Spec.Ports[i]
@@ -196,10 +196,10 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 			continue
 		}
 		if holder, taken := a.ports[LocalPort{p.Protocol, p.NodePort}]; taken {
-			s.problem("nodePort %d belongs to Service %s; leave it out to get another one", p.NodePort, holder)
+			s.addProblem("nodePort %d belongs to Service %s; leave it out to get another one", p.NodePort, holder)
 			continue
 		}
-		s.problem("%v", CheckNodePort(p.NodePort))
+		s.addProblem("%v", CheckNodePort(p.NodePort))
 	}
 }
 
@@ -207,7 +207,7 @@ func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
 // picks the same ones.
 func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 	if wantsIP(desired) && !a.requestsIP(desired) && !s.hasIP() && !a.chooseIP(s) {
-		s.problem("no address is free in %s; set a larger services.clusterIPRange in the configuration", a.ClusterIPs)
+		s.addProblem("no address is free in %s; set a larger services.clusterIPRange in the configuration", a.ClusterIPs)
 	}
 	for i := range desired.Spec.Ports {
 		p := &desired.Spec.Ports[i]
@@ -221,7 +221,7 @@ func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 			found = a.takePort(s, i, int32(firstNodePort+(begin+n)%size)) //nolint:gosec // below 32768
 		}
 		if !found {
-			s.problem("no node port is free for port %d", p.Port)
+			s.addProblem("no node port is free for port %d", p.Port)
 		}
 	}
 }

@@ -72,28 +72,29 @@ func Declare(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.Endpoi
 
 // Attach sets the backends of the Services that have no selector.
 func (d Declared) Attach(list []Service) {
-	left := nodeTargetsMax
+	remainingTargets := nodeTargetsMax
 	for i := range list {
 		s := &list[i]
 		switch declared := d[pod.KeyOf(s.Service)]; {
 		case s.API, s.Spec.Type == corev1.ServiceTypeExternalName:
 		case len(s.Spec.Selector) > 0:
-			// Endpoints are not reported: exports contain them, and a cluster overwrites them too.
+			// Endpoints (unnamed slices) get no warning: manifests exported from a cluster contain them, and a cluster
+			// overwrites them too.
 			if len(declared) > 0 && declared[0].Name != "" {
-				s.problem("EndpointSlice %s is ignored because the Service has a spec.selector", declared[0].Name)
+				s.addProblem("EndpointSlice %s is ignored because the Service has a spec.selector", declared[0].Name)
 			}
 		case len(declared) == 0:
-			s.problem("it has no spec.selector and no endpoints; add Endpoints of the same name, or an EndpointSlice with the label %s=%s",
+			s.addProblem("it has no spec.selector and no endpoints; add Endpoints of the same name, or an EndpointSlice with the label %s=%s",
 				discoveryv1.LabelServiceName, s.Name)
 		default:
 			s.chooseBackends(declared)
 			ports := max(len(s.Spec.Ports), 1)
-			if room := min(serviceTargetsMax, left) / ports; len(s.Backends) > room {
-				s.problem("only %d of %d endpoints are used: addresses times ports are limited to %d for a Service and %d for the node",
-					room, len(s.Backends), serviceTargetsMax, nodeTargetsMax)
-				s.Backends = s.Backends[:room]
+			if maxBackends := min(serviceTargetsMax, remainingTargets) / ports; len(s.Backends) > maxBackends {
+				s.addProblem("only %d of %d endpoints are used: addresses times ports are limited to %d for a Service and %d for the node",
+					maxBackends, len(s.Backends), serviceTargetsMax, nodeTargetsMax)
+				s.Backends = s.Backends[:maxBackends]
 			}
-			left -= len(s.Backends) * ports
+			remainingTargets -= len(s.Backends) * ports
 		}
 	}
 }
@@ -117,15 +118,15 @@ func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
 		}
 	}
 	if unusable != "" {
-		s.problem("IPv6 and FQDN endpoints, such as %s, are ignored", unusable)
+		s.addProblem("IPv6 and FQDN endpoints, such as %s, are ignored", unusable)
 	}
 	if len(s.Backends) == 0 {
 		s.Backends = terminating
 	}
 }
 
-// targetBackends sets the targets of a port from the backends.
-func (s *State) targetBackends(p *Port, pods []Pod) {
+// addBackendTargets sets the targets of a port from the backends.
+func (s *State) addBackendTargets(p *Port, pods []Pod) {
 	for _, b := range s.Backends {
 		if number := b.Port(&p.ServicePort); number != 0 {
 			p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, number))
@@ -135,6 +136,6 @@ func (s *State) targetBackends(p *Port, pods []Pod) {
 	slices.SortFunc(p.Targets, netip.AddrPort.Compare)
 	p.Targets = slices.Compact(p.Targets)
 	if len(p.Targets) == 0 && s.hasIP() {
-		s.problem("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
+		s.addProblem("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
 	}
 }

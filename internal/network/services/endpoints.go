@@ -67,10 +67,10 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 				}
 			}
 			if len(p.Targets) == 0 && len(st.Endpoints) > 0 {
-				st.problem("port %d has no target: no ready pod has a port named %s", p.Port, p.TargetPort.String())
+				st.addProblem("port %d has no target: no ready pod has a port named %s", p.Port, p.TargetPort.String())
 			}
 			if len(st.Backends) > 0 {
-				st.targetBackends(&p, pods)
+				st.addBackendTargets(&p, pods)
 			}
 			p.Local = local.assign(&st, &p)
 			st.Ports = append(st.Ports, p)
@@ -164,7 +164,7 @@ func (l *localPorts) assign(s *State, p *Port) []int32 {
 func (l *localPorts) take(s *State, p *Port, number int32) bool {
 	port := LocalPort{p.Protocol, number}
 	if other, taken := l.taken[port]; taken {
-		s.problem("host port %d is used by Service %s; use another port", number, other)
+		s.addProblem("host port %d is used by Service %s; use another port", number, other)
 		return false
 	}
 	for _, e := range s.Matched {
@@ -177,12 +177,12 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 			continue
 		}
 		if !slices.ContainsFunc(s.Matched, func(m Pod) bool { return m.UID == other.UID }) {
-			s.problem("host port %d is used by pod %s; use another port", number, pod.KeyOf(other.Pod))
+			s.addProblem("host port %d is used by pod %s; use another port", number, pod.KeyOf(other.Pod))
 		}
 		return false // the host port mapping takes the traffic
 	}
 	if l.listening[port] {
-		s.problem("a host process listens on port %d; use another port", number)
+		s.addProblem("a host process listens on port %d; use another port", number)
 		return false
 	}
 	l.taken[port] = pod.KeyOf(s.Service.Service)

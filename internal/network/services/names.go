@@ -14,13 +14,13 @@ import (
 
 // Env returns the Service environment variables of a namespace.
 func Env(list []Service, namespace string) []corev1.EnvVar {
-	var own []*corev1.Service
+	var visible []*corev1.Service
 	for i := range list {
 		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.API { // a pod without a token must not assume a cluster
-			own = append(own, s.Service)
+			visible = append(visible, s.Service)
 		}
 	}
-	return envvars.FromServices(own)
+	return envvars.FromServices(visible)
 }
 
 // ClusterEnv returns the environment variables for the cluster's Services: the API server's and, with
@@ -28,17 +28,17 @@ func Env(list []Service, namespace string) []corev1.EnvVar {
 func ClusterEnv(list []*corev1.Service, p *corev1.Pod) []corev1.EnvVar {
 	const apiServer = "kubernetes"
 	links := p.Spec.EnableServiceLinks == nil || *p.Spec.EnableServiceLinks
-	var own []*corev1.Service
+	var visible []*corev1.Service
 	for _, s := range list {
 		if s.Annotations[pod.SourceAnnotation] != pod.ClusterSource {
 			continue
 		}
 		isAPIServer := s.Namespace == corev1.NamespaceDefault && s.Name == apiServer
 		if isAPIServer || links && s.Namespace == p.Namespace && s.Name != apiServer {
-			own = append(own, s)
+			visible = append(visible, s)
 		}
 	}
-	return envvars.FromServices(own)
+	return envvars.FromServices(visible)
 }
 
 // Names are the hostnames of Services and their endpoints.
