@@ -12,7 +12,7 @@ func ServeMetrics(ctx context.Context, address string, a Health, report func(err
 	mux.Handle("GET /metrics", a.Metrics())
 	mux.Handle("GET /metrics/probes", a.ProbeMetrics())
 	UsageRoutes(mux, a)
-	mux.HandleFunc("GET /healthz", live(a))
+	mux.HandleFunc("GET /healthz", livenessHandler(a))
 	return Endpoint{
 		Name: "the metrics", Setting: "metricsBindAddress", Address: address, Handler: mux,
 		MaxConnections: maxScrapers, WriteTimeout: idleTimeout,

@@ -109,8 +109,8 @@ func Handler(a Agent) http.Handler {
 	mux := http.NewServeMux()
 	KubeletRoutes(mux, a)
 	UsageRoutes(mux, a)
-	mux.HandleFunc("GET /livez", live(a))
-	mux.HandleFunc("GET /readyz", ready(a))
+	mux.HandleFunc("GET /livez", livenessHandler(a))
+	mux.HandleFunc("GET /readyz", readinessHandler(a))
 	mux.HandleFunc("GET /events", listEvents(a))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Status(r.Context())) })
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
@@ -127,8 +127,8 @@ func Handler(a Agent) http.Handler {
 // KubeletRoutes registers the kubelet-compatible endpoints: health, pods, logs, metrics and streaming. None of them
 // changes the desired state.
 func KubeletRoutes(mux *http.ServeMux, a Kubelet) {
-	mux.HandleFunc("GET /healthz", live(a))
-	mux.HandleFunc("GET /healthz/syncloop", live(a))
+	mux.HandleFunc("GET /healthz", livenessHandler(a))
+	mux.HandleFunc("GET /healthz/syncloop", livenessHandler(a))
 	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "ok") })
 	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Pods(r.Context())) })
 	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", containerLogs(a))
@@ -137,7 +137,7 @@ func KubeletRoutes(mux *http.ServeMux, a Kubelet) {
 	mux.Handle("GET /metrics/probes", a.ProbeMetrics())
 }
 
-func live(a Health) http.HandlerFunc {
+func livenessHandler(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err := a.Live(); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -147,9 +147,9 @@ func live(a Health) http.HandlerFunc {
 	}
 }
 
-// ready serves /readyz as Kubernetes components do. It lists the checks on failure or with ?verbose, and ?exclude=NAME
+// readinessHandler serves /readyz as Kubernetes components do. It lists the checks on failure or with ?verbose, and ?exclude=NAME
 // skips one.
-func ready(a Health) http.HandlerFunc {
+func readinessHandler(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		excluded := map[string]bool{}
 		for _, name := range r.URL.Query()["exclude"] {

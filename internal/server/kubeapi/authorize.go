@@ -66,9 +66,9 @@ func (h *handler) review(w *response, q request) error {
 	want := q.kind.version.WithKind(q.kind.name)
 	o, got, err := h.reviews.Decode(body, &want, nil)
 	if err != nil || *got != want {
-		return failure(http.StatusBadRequest, "the body is not a %s", want.Kind)
+		return newStatusError(http.StatusBadRequest, "the body is not a %s", want.Kind)
 	}
-	st, err := h.current(q, false)
+	st, err := h.currentState(q, false)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (h *handler) review(w *response, q request) error {
 	switch o := o.(type) {
 	case *authorizationv1.SelfSubjectAccessReview:
 		o.Status = authorizationv1.SubjectAccessReviewStatus{Allowed: true}
-		if err := st.decide(q.user, o.Spec); err != nil {
+		if err := st.reviewAccess(q.user, o.Spec); err != nil {
 			o.Status = authorizationv1.SubjectAccessReviewStatus{Reason: err.Error()}
 		}
 	case *authorizationv1.SelfSubjectRulesReview:
@@ -86,7 +86,7 @@ func (h *handler) review(w *response, q request) error {
 	return nil
 }
 
-func (s *state) decide(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
+func (s *state) reviewAccess(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
 	if a := spec.NonResourceAttributes; a != nil && a.Verb == "get" &&
 		(s.catalog.documents[a.Path] != nil || isHealthPath(a.Path) || isMetricsPath(a.Path)) {
 		return s.authorizePod(user, rbac.Request{Verb: a.Verb, Path: a.Path})
@@ -135,7 +135,7 @@ func (h *handler) refuseWrite(q request) error {
 	} else if q.Method == http.MethodDelete {
 		advice = "run `nodelet delete KIND/NAME`"
 	}
-	return failure(http.StatusMethodNotAllowed, "%v: %s", errReadOnly, advice)
+	return newStatusError(http.StatusMethodNotAllowed, "%v: %s", errReadOnly, advice)
 }
 
 func adviceFor(q request, o objects.Object) string {

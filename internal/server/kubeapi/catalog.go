@@ -29,17 +29,18 @@ func newCatalog(custom []apis.Resource, version string) *catalog {
 	for i, r := range append(builtin, custom...) {
 		if name := (schema.GroupResource{Group: r.Group, Resource: r.Plural}); !taken[name] {
 			taken[name] = true
-			c.kinds = append(c.kinds, passiveKinds(r, i >= len(builtin))...)
+			c.kinds = append(c.kinds, storedOnlyKinds(r, i >= len(builtin))...)
 		}
 	}
 	c.documents = documents(c.kinds, version)
 	return c
 }
 
-func passiveKinds(r apis.Resource, custom bool) (out []*kind) {
+func storedOnlyKinds(r apis.Resource, custom bool) (out []*kind) {
 	for _, version := range r.Versions {
 		out = append(out, group(schema.GroupVersion{Group: r.Group, Version: version}, &kind{
-			id: r.String(), name: r.Kind, resource: r.Plural, short: strings.Join(r.ShortNames, " "), clusterScoped: r.ClusterScoped, custom: custom,
+			id: r.String(), name: r.Kind, resource: r.Plural, shortNames: strings.Join(r.ShortNames, " "),
+			clusterScoped: r.ClusterScoped, custom: custom,
 		})...)
 	}
 	return out
@@ -59,13 +60,13 @@ func customResources(list []objects.Object) (out []apis.Resource) {
 	for _, r := range apis.BuiltinResources() {
 		known[r.GroupKind] = true
 	}
-	passive := objects.OfType[*apis.StoredOnlyObject](list)
-	for _, o := range passive {
+	storedOnly := objects.OfType[*apis.StoredOnlyObject](list)
+	for _, o := range storedOnly {
 		if r := o.Defines; r != nil && !known[r.GroupKind] {
 			known[r.GroupKind], out = true, append(out, *r)
 		}
 	}
-	for _, o := range passive {
+	for _, o := range storedOnly {
 		if !known[o.GroupKind()] {
 			known[o.GroupKind()], out = true, append(out, apis.GuessResource(o.GroupVersionKind()))
 		}

@@ -67,9 +67,9 @@ func (k *kind) apiResources() (out []metav1.APIResource) {
 	for _, sub := range slices.Sorted(maps.Keys(k.verbs)) {
 		r := metav1.APIResource{Name: resourcePath(k.resource, sub), Kind: k.name, Namespaced: !k.clusterScoped, Verbs: k.verbs[sub]}
 		if sub == "" {
-			r.SingularName, r.ShortNames = strings.ToLower(k.name), strings.Fields(k.short)
+			r.SingularName, r.ShortNames = strings.ToLower(k.name), strings.Fields(k.shortNames)
 		}
-		if sub == "" && k.all {
+		if sub == "" && k.inCategoryAll {
 			r.Categories = []string{"all"}
 		}
 		out = append(out, r)

@@ -26,9 +26,9 @@ const (
 
 // encoder converts objects to the representation that a client has requested.
 type encoder struct {
-	kind    *kind
-	as      string
-	include metav1.IncludeObjectPolicy // in the rows of a Table
+	kind           *kind
+	representation string
+	include        metav1.IncludeObjectPolicy // in the rows of a Table
 }
 
 // negotiate picks the first supported type of the Accept header. Clients that prefer protobuf list JSON as well.
@@ -41,7 +41,7 @@ func negotiate(q request) (encoder, error) {
 			return encoder{q.kind, as, metav1.IncludeObjectPolicy(q.URL.Query().Get("includeObject"))}, nil
 		}
 	}
-	return encoder{}, failure(http.StatusNotAcceptable, "only the following media types are accepted: %s", runtime.ContentTypeJSON)
+	return encoder{}, newStatusError(http.StatusNotAcceptable, "only the following media types are accepted: %s", runtime.ContentTypeJSON)
 }
 
 func metaType(kind string) metav1.TypeMeta {
@@ -50,7 +50,7 @@ func metaType(kind string) metav1.TypeMeta {
 
 // object returns the response to a get, or the object of a watch event.
 func (e encoder) object(o objects.Object) any {
-	if e.as == asTable {
+	if e.representation == asTable {
 		return e.table(o.GetResourceVersion(), e.row(o))
 	}
 	return e.item(o)
@@ -62,7 +62,7 @@ func (e encoder) item(o objects.Object) any {
 		p = objects.Copy(p)
 		p.APIVersion, o = e.kind.version.String(), p
 	}
-	switch e.as {
+	switch e.representation {
 	case asTable:
 		return e.row(o)
 	case asMetadata:
@@ -78,7 +78,7 @@ func metadataOf(o objects.Object) *metav1.PartialObjectMetadata {
 }
 
 func (e encoder) bookmark(m metav1.ObjectMeta) any {
-	switch e.as {
+	switch e.representation {
 	case asTable:
 		return e.table(m.ResourceVersion)
 	case asMetadata:
@@ -110,7 +110,7 @@ func (e encoder) writeList(w http.ResponseWriter, list []objects.Object, version
 	empty := metav1.List{ListMeta: metav1.ListMeta{ResourceVersion: version}}
 	empty.APIVersion, empty.Kind = e.kind.version.String(), e.kind.name+"List"
 	var envelope any = &empty
-	switch e.as {
+	switch e.representation {
 	case asTable:
 		envelope = e.table(version)
 	case asMetadata:

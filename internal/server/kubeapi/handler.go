@@ -79,7 +79,7 @@ func New(ctx context.Context, o Options) http.Handler {
 // serve returns an error only if it has written nothing.
 func (h *handler) serve(w *response, r *http.Request) error {
 	if r.Header.Get("Impersonate-User") != "" {
-		return failure(http.StatusForbidden, "nodelet does not support impersonation")
+		return newStatusError(http.StatusForbidden, "nodelet does not support impersonation")
 	}
 	q, limit := parseRequest(r), h.reads
 	if q.verb() == "watch" {
@@ -110,19 +110,19 @@ func (h *handler) admit(q request) (*catalog, error) {
 	if !mayBeCustom && (q.user.Pod == "" || isPublic(a)) {
 		return h.builtin, nil
 	}
-	st, err := h.current(q, q.URL.Path == "/apis" || !q.resource.Empty()) // discovery begins with /apis
+	st, err := h.currentState(q, q.URL.Path == "/apis" || !q.resource.Empty()) // discovery begins with /apis
 	if err != nil {
 		return nil, err
 	}
 	return st.catalog, st.authorizePod(q.user, a)
 }
 
-// current returns the current state. With sync, it includes the manifests that the user has just written. A pod writes
+// currentState returns the current state. With sync, it includes the manifests that the user has just written. A pod writes
 // none, and must not make the agent scan them.
-func (h *handler) current(q request, sync bool) (*state, error) {
+func (h *handler) currentState(q request, sync bool) (*state, error) {
 	if sync && q.user.Pod == "" {
 		if err := h.Sync(q.Context()); err != nil {
-			return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
+			return nil, newStatusError(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
 		}
 	}
 	return h.store.state(q.Context(), 0, readMaxAge)
@@ -163,7 +163,7 @@ func (h *handler) serveResource(w *response, q request) error {
 }
 
 func errNoRoute() error {
-	return failure(http.StatusNotFound, "the server could not find the requested resource")
+	return newStatusError(http.StatusNotFound, "the server could not find the requested resource")
 }
 
 // get returns the object that a request names.
@@ -221,17 +221,17 @@ func writeError(w http.ResponseWriter, err error) {
 }
 
 func statusOf(err error) metav1.Status {
-	known, ok := errors.AsType[*apierrors.StatusError](err)
+	statusErr, ok := errors.AsType[*apierrors.StatusError](err)
 	if !ok {
-		known = apierrors.NewInternalError(err)
+		statusErr = apierrors.NewInternalError(err)
 	}
-	status := known.Status()
+	status := statusErr.Status()
 	status.APIVersion, status.Kind = "v1", "Status"
 	return status
 }
 
-// failure returns an error with the usual reason for an HTTP status.
-func failure(code int, format string, args ...any) error {
+// newStatusError returns an error with the usual reason for an HTTP status.
+func newStatusError(code int, format string, args ...any) error {
 	err := apierrors.NewGenericServerResponse(code, "", corev1.Resource(""), "", "", 0, false)
 	err.ErrStatus.Message, err.ErrStatus.Details = fmt.Sprintf(format, args...), nil
 	return err

@@ -25,13 +25,13 @@ import (
 
 // kind describes a resource of the API.
 type kind struct {
-	version               schema.GroupVersion
-	name, resource, short string
+	version                    schema.GroupVersion
+	name, resource, shortNames string
 	// id is the kind of its objects in the store.
 	id                    string
 	clusterScoped, custom bool
-	// all puts the kind into `kubectl get all`.
-	all bool
+	// inCategoryAll puts the kind into `kubectl get all`.
+	inCategoryAll bool
 	// verbs are the supported verbs by subresource; "" is the resource itself.
 	verbs map[string][]string
 	// columns are the Table's columns. Those after "|" are for -o wide. cells returns all except Name and Age.
@@ -49,60 +49,69 @@ func kinds() []*kind {
 	measured := map[string][]string{"": {"get", "list"}}
 	return slices.Concat(group(corev1.SchemeGroupVersion,
 		&kind{
-			name: "Pod", short: "po", all: true, cells: typed(podCells), fields: typed(podFields),
+			name: "Pod", shortNames: "po", inCategoryAll: true, cells: typed(podCells), fields: typed(podFields),
 			columns: "Name,Ready,Status,Restarts,Age|IP,Node,Nominated Node,Readiness Gates",
 			verbs:   map[string][]string{"": {"get", "list", "watch"}, "log": {"get"}, "exec": connect, "attach": connect, "portforward": connect},
 		},
-		&kind{name: "ReplicationController", short: "rc", all: true, columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(rcCells)},
 		&kind{
-			name: "Service", short: "svc", all: true, cells: typed(serviceCells), fields: typed(serviceFields),
+			name: "ReplicationController", shortNames: "rc", inCategoryAll: true,
+			columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(rcCells),
+		},
+		&kind{
+			name: "Service", shortNames: "svc", inCategoryAll: true, cells: typed(serviceCells), fields: typed(serviceFields),
 			columns: "Name,Type,Cluster-IP,External-IP,Port(s),Age|Selector",
 		},
-		&kind{name: "ConfigMap", short: "cm", columns: "Name,Data,Age", cells: typed(configMapCells)},
+		&kind{name: "ConfigMap", shortNames: "cm", columns: "Name,Data,Age", cells: typed(configMapCells)},
 		&kind{name: "Secret", columns: "Name,Type,Data,Age", cells: typed(secretCells), fields: typed(secretFields)},
 		&kind{
-			name: "Event", short: "ev", cells: typed(eventCells), fields: typed(eventFields),
+			name: "Event", shortNames: "ev", cells: typed(eventCells), fields: typed(eventFields),
 			columns: "Last Seen,Type,Reason,Object|Subobject,Source|Message|First Seen,Count,Name",
 		},
 		&kind{
-			name: "PersistentVolumeClaim", short: "pvc", cells: typed(claimCells),
+			name: "PersistentVolumeClaim", shortNames: "pvc", cells: typed(claimCells),
 			columns: "Name,Status,Volume,Capacity,Access Modes,StorageClass,VolumeAttributesClass,Age|VolumeMode",
 		},
 		&kind{
-			name: "Node", short: "no", clusterScoped: true, cells: typed(nodeCells), fields: typed(nodeFields),
+			name: "Node", shortNames: "no", clusterScoped: true, cells: typed(nodeCells), fields: typed(nodeFields),
 			columns: "Name,Status,Roles,Age,Version|Internal-IP,External-IP,OS-Image,Kernel-Version,Container-Runtime",
 			verbs:   map[string][]string{"": {"get", "list", "watch"}, "proxy": {"get"}},
 		},
-		&kind{name: "Namespace", short: "ns", clusterScoped: true, columns: "Name,Status,Age", cells: typed(namespaceCells)},
-		&kind{name: "Endpoints", short: "ep", columns: "Name,Endpoints,Age", cells: typed(endpointsCells)},
+		&kind{name: "Namespace", shortNames: "ns", clusterScoped: true, columns: "Name,Status,Age", cells: typed(namespaceCells)},
+		&kind{name: "Endpoints", shortNames: "ep", columns: "Name,Endpoints,Age", cells: typed(endpointsCells)},
 		&kind{
-			name: "PersistentVolume", short: "pv", clusterScoped: true, cells: typed(volumeCells),
+			name: "PersistentVolume", shortNames: "pv", clusterScoped: true, cells: typed(volumeCells),
 			columns: "Name,Capacity,Status,Claim,StorageClass,Age",
 		},
 	), group(appsv1.SchemeGroupVersion,
 		&kind{
-			name: "DaemonSet", short: "ds", all: true, cells: typed(daemonSetCells),
+			name: "DaemonSet", shortNames: "ds", inCategoryAll: true, cells: typed(daemonSetCells),
 			columns: "Name,Desired,Current,Ready,Up-to-date,Available,Node Selector,Age" + template,
 		},
 		&kind{
-			name: "Deployment", short: "deploy", all: true, cells: typed(deploymentCells),
+			name: "Deployment", shortNames: "deploy", inCategoryAll: true, cells: typed(deploymentCells),
 			columns: "Name,Ready,Up-to-date,Available,Age" + template,
 		},
-		&kind{name: "ReplicaSet", short: "rs", all: true, columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(replicaSetCells)},
-		&kind{name: "StatefulSet", short: "sts", all: true, columns: "Name,Ready,Age|Containers,Images", cells: typed(statefulSetCells)},
+		&kind{
+			name: "ReplicaSet", shortNames: "rs", inCategoryAll: true,
+			columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(replicaSetCells),
+		},
+		&kind{
+			name: "StatefulSet", shortNames: "sts", inCategoryAll: true,
+			columns: "Name,Ready,Age|Containers,Images", cells: typed(statefulSetCells),
+		},
 		&kind{name: "ControllerRevision"}, // always empty
 	), group(batchv1.SchemeGroupVersion,
 		&kind{
-			name: "CronJob", short: "cj", all: true, cells: typed(cronJobCells),
+			name: "CronJob", shortNames: "cj", inCategoryAll: true, cells: typed(cronJobCells),
 			columns: "Name,Schedule,Timezone,Suspend,Active,Last Schedule,Age" + template,
 		},
-		&kind{name: "Job", all: true, columns: "Name,Status,Completions,Duration,Age" + template, cells: typed(jobCells)},
+		&kind{name: "Job", inCategoryAll: true, columns: "Name,Status,Completions,Duration,Age" + template, cells: typed(jobCells)},
 	), group(discoveryv1.SchemeGroupVersion,
 		&kind{name: "EndpointSlice", columns: "Name,AddressType,Ports,Endpoints,Age", cells: typed(sliceCells)},
 	), group(schema.GroupVersion{Group: kruise.Group, Version: "v1beta1"},
 		&kind{name: kruise.Kind, clusterScoped: true, columns: "Name,Matched,Updated,Ready,Age", cells: typed(sidecarSetCells)},
 	), group(schema.GroupVersion{Group: "scheduling.k8s.io", Version: "v1"},
-		&kind{name: "PriorityClass", short: "pc", clusterScoped: true},
+		&kind{name: "PriorityClass", shortNames: "pc", clusterScoped: true},
 	), group(metricsv1beta1.SchemeGroupVersion,
 		&kind{name: "NodeMetrics", resource: "nodes", clusterScoped: true, verbs: measured, measure: nodeMetrics},
 		&kind{name: "PodMetrics", resource: "pods", verbs: measured, measure: podMetrics},

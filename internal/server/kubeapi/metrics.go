@@ -25,7 +25,7 @@ func (h *handler) measure(q request, st *state) ([]objects.Object, error) {
 	}
 	used, err := h.Usage(q.Context(), pods)
 	if used == nil {
-		return nil, failure(http.StatusServiceUnavailable, "cannot measure usage: %v", err)
+		return nil, newStatusError(http.StatusServiceUnavailable, "cannot measure usage: %v", err)
 	}
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure all usage", "err", err)

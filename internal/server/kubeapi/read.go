@@ -47,7 +47,7 @@ func parseQuery(q request) (out query, err error) {
 	}
 	if out.ResourceVersion != "" {
 		if out.version, err = strconv.ParseUint(out.ResourceVersion, 10, 64); err != nil {
-			return out, failure(http.StatusBadRequest, "invalid resource version %q", out.ResourceVersion)
+			return out, newStatusError(http.StatusBadRequest, "invalid resource version %q", out.ResourceVersion)
 		}
 	}
 	byLabel, err := labels.Parse(out.LabelSelector)
@@ -60,7 +60,7 @@ func parseQuery(q request) (out query, err error) {
 	}
 	for _, term := range byField.Requirements() {
 		if !q.kind.fieldsOf(&metav1.PartialObjectMetadata{}).Has(term.Field) {
-			return out, failure(http.StatusBadRequest, "field label not supported: %s", term.Field)
+			return out, newStatusError(http.StatusBadRequest, "field label not supported: %s", term.Field)
 		}
 	}
 	out.matches = func(o objects.Object) bool {
@@ -75,19 +75,19 @@ func (o query) filter(list []objects.Object) []objects.Object {
 	return slices.DeleteFunc(list, func(item objects.Object) bool { return !o.matches(item) })
 }
 
-// begin parses a read request and returns the state to answer it from.
-func (h *handler) begin(q request) (query, *state, error) {
+// prepareRead parses a read request and returns the state to answer it from.
+func (h *handler) prepareRead(q request) (query, *state, error) {
 	o, err := parseQuery(q)
 	if err != nil {
 		return o, nil, err
 	}
-	st, err := h.current(q, q.kind.measure == nil && q.kind.id != "Event")
+	st, err := h.currentState(q, q.kind.measure == nil && q.kind.id != "Event")
 	return o, st, err
 }
 
 // read serves get and list. The result is always current and complete, so limit has no effect.
 func (h *handler) read(w *response, q request) error {
-	o, st, err := h.begin(q)
+	o, st, err := h.prepareRead(q)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (w watcher) sendChange(c change) {
 }
 
 func (h *handler) watch(w *response, q request) error {
-	o, st, err := h.begin(q)
+	o, st, err := h.prepareRead(q)
 	if err != nil {
 		return err
 	}

@@ -59,13 +59,13 @@ type change struct {
 // state is a snapshot with resource versions and history. It is immutable.
 type state struct {
 	Snapshot
-	taken   time.Time
+	takenAt time.Time
 	catalog *catalog
 	policy  rbac.Policy
 	objects map[key]objects.Object
-	// first and version are the oldest and the newest resource version of this store.
-	first, version uint64
-	history        []change
+	// oldestVersion and version are the oldest and the newest resource version of this store.
+	oldestVersion, version uint64
+	history                []change
 	// dropped is the version of the newest change that has left the history, by kind.
 	dropped map[string]uint64
 }
@@ -80,7 +80,7 @@ func newStore(snapshot func(context.Context) (Snapshot, error), builtin *catalog
 	// The time makes versions grow across restarts. The random part keeps two processes apart if the clock repeats.
 	first := uint64(max(time.Now().Unix(), 1))<<30 | rand.Uint64N(1<<30)
 	s := &store{snapshot: snapshot, current: make(chan *state, 1)}
-	s.current <- &state{catalog: builtin, first: first, version: first, dropped: map[string]uint64{}}
+	s.current <- &state{catalog: builtin, oldestVersion: first, version: first, dropped: map[string]uint64{}}
 	return s
 }
 
@@ -94,7 +94,7 @@ func (s *store) state(ctx context.Context, minAge, maxAge time.Duration) (*state
 	case st = <-s.current:
 		defer func() { s.current <- st }()
 	case <-ctx.Done():
-		return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", ctx.Err())
+		return nil, newStatusError(http.StatusServiceUnavailable, "cannot read the agent's state: %v", ctx.Err())
 	}
 	select {
 	case <-st.StateChanged:
@@ -103,12 +103,12 @@ func (s *store) state(ctx context.Context, minAge, maxAge time.Duration) (*state
 		maxAge = minAge
 	default:
 	}
-	if time.Since(st.taken) < maxAge {
+	if time.Since(st.takenAt) < maxAge {
 		return st, nil
 	}
 	snapshot, err := s.snapshot(ctx)
 	if err = cmp.Or(err, ctx.Err()); err != nil { // an interrupted snapshot may be incomplete
-		return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
+		return nil, newStatusError(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
 	}
 	st = st.next(snapshot)
 	return st, nil
@@ -117,11 +117,12 @@ func (s *store) state(ctx context.Context, minAge, maxAge time.Duration) (*state
 // next returns the state that follows. Unchanged objects keep their resource version.
 func (s *state) next(snapshot Snapshot) *state {
 	out := &state{
-		Snapshot: snapshot, taken: time.Now(), objects: make(map[key]objects.Object, len(snapshot.Objects)), first: s.first, version: s.version,
+		Snapshot: snapshot, takenAt: time.Now(), objects: make(map[key]objects.Object, len(snapshot.Objects)),
+		oldestVersion: s.oldestVersion, version: s.version,
 		catalog: s.catalog.update(snapshot.Objects), policy: rbac.New(snapshot.Objects),
 	}
 	out.Objects = nil // only the changed ones are retained
-	out.history, out.dropped = s.trimmed()
+	out.history, out.dropped = s.trimmedHistory()
 	record := func(k key, before, after objects.Object) {
 		out.version++
 		if after != nil {
@@ -153,7 +154,7 @@ func (s *state) next(snapshot Snapshot) *state {
 		}
 	}
 	if s.objects == nil {
-		out.first = out.version
+		out.oldestVersion = out.version
 	}
 	return out
 }
@@ -164,8 +165,8 @@ func jsonSize(before, after objects.Object) int {
 	return len(text)
 }
 
-// trimmed returns copies of history and dropped within historyBytes.
-func (s *state) trimmed() ([]change, map[string]uint64) {
+// trimmedHistory returns copies of history and dropped within historyBytes.
+func (s *state) trimmedHistory() ([]change, map[string]uint64) {
 	dropped, keep := maps.Clone(s.dropped), len(s.history)
 	for size := 0; keep > 0 && size+s.history[keep-1].size <= historyBytes; keep-- {
 		size += s.history[keep-1].size
@@ -189,7 +190,7 @@ func (s *state) list(kind string) (out []objects.Object) {
 
 // since returns the changes of a kind after a version.
 func (s *state) since(kind string, version uint64) (out []change, err error) {
-	if version < max(s.first, s.dropped[kind]) || version > s.version {
+	if version < max(s.oldestVersion, s.dropped[kind]) || version > s.version {
 		return nil, s.expired(version)
 	}
 	for _, c := range s.history {

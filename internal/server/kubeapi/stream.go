@@ -44,10 +44,10 @@ func (h *handler) stream(w *response, q request) error {
 	}
 	r := q.Clone(server.WithUser(q.Context(), q.user.Name))
 	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = path.Join("/", route, p.Namespace, p.Name, container), "", query.Encode()
-	out := &textErrors{response: w}
+	out := &errorCapturingWriter{response: w}
 	h.kubelet.ServeHTTP(out, r)
 	if out.code != 0 {
-		return failure(out.code, "%s", strings.TrimSpace(out.message.String()))
+		return newStatusError(out.code, "%s", strings.TrimSpace(out.message.String()))
 	}
 	return nil
 }
@@ -62,22 +62,22 @@ func containerOf(p *corev1.Pod, name string) (string, error) {
 	case name == "" && len(names) == 1:
 		return names[0], nil
 	case name == "":
-		return "", failure(http.StatusBadRequest, "a container name must be specified for pod %s, choose one of: %v", p.Name, names)
+		return "", newStatusError(http.StatusBadRequest, "a container name must be specified for pod %s, choose one of: %v", p.Name, names)
 	case pod.KindOf(&p.Spec, name) == pod.KindUnknown:
-		return "", failure(http.StatusBadRequest, "container %s is not valid for pod %s", name, p.Name)
+		return "", newStatusError(http.StatusBadRequest, "container %s is not valid for pod %s", name, p.Name)
 	}
 	return name, nil
 }
 
-// textErrors captures a plain-text error, because clients display only the message of a Status.
-type textErrors struct {
+// errorCapturingWriter captures a plain-text error, because clients display only the message of a Status.
+type errorCapturingWriter struct {
 	*response
 	code    int
 	message strings.Builder
 }
 
 // WriteHeader implements http.ResponseWriter.
-func (w *textErrors) WriteHeader(code int) {
+func (w *errorCapturingWriter) WriteHeader(code int) {
 	if code < http.StatusBadRequest {
 		w.response.WriteHeader(code)
 		return
@@ -86,7 +86,7 @@ func (w *textErrors) WriteHeader(code int) {
 }
 
 // Write implements http.ResponseWriter.
-func (w *textErrors) Write(b []byte) (int, error) {
+func (w *errorCapturingWriter) Write(b []byte) (int, error) {
 	if w.code != 0 {
 		return w.message.Write(b)
 	}

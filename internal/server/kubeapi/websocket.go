@@ -13,11 +13,11 @@ import (
 // serveWebSocket upgrades a watch, and calls run with a writer that sends each write as one message.
 func serveWebSocket(ctx context.Context, w *response, q request, run func(context.Context, io.Writer)) error {
 	if _, ok := w.ResponseWriter.(http.Hijacker); !ok {
-		return failure(http.StatusBadRequest, "a WebSocket needs HTTP/1.1")
+		return newStatusError(http.StatusBadRequest, "a WebSocket needs HTTP/1.1")
 	}
 	websocket.Server{
 		Handshake: func(c *websocket.Config, _ *http.Request) error {
-			c.Protocol = c.Protocol[:min(len(c.Protocol), 1)] // a browser insists on one of its offers
+			c.Protocol = c.Protocol[:min(len(c.Protocol), 1)] // a browser requires the server to select one of the offered subprotocols
 			return nil
 		},
 		Handler: func(conn *websocket.Conn) {

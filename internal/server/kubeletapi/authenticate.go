@@ -27,14 +27,14 @@ const authenticatedGroup = "system:authenticated"
 // authenticator authenticates clients by certificate or bearer token.
 type authenticator struct {
 	// clientCAs is nil if client certificates are disabled.
-	clientCAs *reloadable[*x509.CertPool]
-	tokens    bool // bearer tokens are enabled
+	clientCAs     *reloadable[*x509.CertPool]
+	tokensEnabled bool // bearer tokens are enabled
 	reviewCache[string, authenticationv1.TokenReviewStatus]
 }
 
 func newAuthenticator(o Options) *authenticator {
 	c := o.Config.Load().Authentication
-	a := &authenticator{tokens: c.Webhook.Enabled == nil || *c.Webhook.Enabled}
+	a := &authenticator{tokensEnabled: c.Webhook.Enabled == nil || *c.Webhook.Enabled}
 	if file := c.X509.ClientCAFile; file != "" {
 		a.clientCAs = newReloadable(func() (*x509.CertPool, error) { return cert.NewPool(file) }, file)
 	}
@@ -55,16 +55,16 @@ func newAuthenticator(o Options) *authenticator {
 
 // authenticate returns the user of a request. Anonymous requests are rejected.
 func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo, error) {
-	var why error
+	var authErr error
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		user, err := a.userOf(r.TLS.PeerCertificates)
 		if err == nil {
 			return user, nil
 		}
-		why = err
+		authErr = err
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if token = strings.TrimSpace(token); a.tokens && strings.EqualFold(scheme, "Bearer") && token != "" {
+	if token = strings.TrimSpace(token); a.tokensEnabled && strings.EqualFold(scheme, "Bearer") && token != "" {
 		status, err := a.get(r.Context(), token)
 		switch {
 		case err != nil:
@@ -72,12 +72,12 @@ func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo
 		case status.Authenticated:
 			return status.User, nil
 		}
-		why = errors.Join(why, errors.New("the bearer token is invalid"))
+		authErr = errors.Join(authErr, errors.New("the bearer token is invalid"))
 	}
-	if why == nil {
-		why = errors.New("a client certificate or a bearer token is needed")
+	if authErr == nil {
+		authErr = errors.New("a client certificate or a bearer token is needed")
 	}
-	return authenticationv1.UserInfo{}, agentapi.NewStatusError(http.StatusUnauthorized, "Unauthorized: %v", why)
+	return authenticationv1.UserInfo{}, agentapi.NewStatusError(http.StatusUnauthorized, "Unauthorized: %v", authErr)
 }
 
 // userOf verifies a client certificate. Its common name is the user, and its organizations are the groups.

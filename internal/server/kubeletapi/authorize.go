@@ -61,7 +61,7 @@ type authorizer struct {
 func newAuthorizer(o Options) *authorizer {
 	a := &authorizer{node: o.NodeInfo.Name}
 	c := o.Config.Load().Authorization.Webhook
-	allowed, refused := durationOr(c.CacheAuthorizedTTL, defaultAllowTTL), durationOr(c.CacheUnauthorizedTTL, defaultDenyTTL)
+	allowTTL, denyTTL := durationOr(c.CacheAuthorizedTTL, defaultAllowTTL), durationOr(c.CacheUnauthorizedTTL, defaultDenyTTL)
 	a.reviewCache = newReviewCache(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {
 		var review authorizationv1.SubjectAccessReview // decoding into the request would write to the cached user's groups
 		err := o.Cluster.Authorization.Post().Resource("subjectaccessreviews").
@@ -70,9 +70,9 @@ func newAuthorizer(o Options) *authorizer {
 			return false, 0, fmt.Errorf("cannot create a SubjectAccessReview for user %q: %w", spec.User, err)
 		}
 		if review.Status.Allowed {
-			return true, allowed, nil
+			return true, allowTTL, nil
 		}
-		return false, refused, nil
+		return false, denyTTL, nil
 	})
 	return a
 }
@@ -98,7 +98,7 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 	if verb == "" {
 		return agentapi.NewStatusError(http.StatusMethodNotAllowed, "method %s is not served", r.Method)
 	}
-	var unknown error
+	var reviewErr error
 	for _, subresource := range subresources {
 		spec := authorizationv1.SubjectAccessReviewSpec{
 			User: user.Username, UID: user.UID, Groups: user.Groups, Extra: map[string]authorizationv1.ExtraValue{},
@@ -113,10 +113,10 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 		if allowed {
 			return nil
 		}
-		unknown = errors.Join(unknown, err)
+		reviewErr = errors.Join(reviewErr, err)
 	}
-	if unknown != nil {
-		return unknown
+	if reviewErr != nil {
+		return reviewErr
 	}
 	return agentapi.NewStatusError(http.StatusForbidden,
 		"user %q cannot %s nodes/%s of node %q: grant it by a ClusterRole with verb %[2]s on nodes/%[3]s",

@@ -38,18 +38,18 @@ func (o Options) certificate() (func(*tls.ClientHelloInfo) (*tls.Certificate, er
 		return func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair.get() }, err
 	}
 	var mu sync.Mutex
-	var own *tls.Certificate
+	var current *tls.Certificate
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if ips := o.HostIPs(); own == nil || !usable(own, ips) {
+		if ips := o.HostIPs(); current == nil || !usable(current, ips) {
 			next, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.NodeInfo.Name, ips)
 			if err != nil {
 				return nil, err
 			}
-			own = &next
+			current = &next
 		}
-		return own, nil
+		return current, nil
 	}
 	_, err := get(nil)
 	return get, err

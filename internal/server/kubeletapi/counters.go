@@ -13,17 +13,17 @@ import (
 // series adds a sample to a metric. A zero time omits the timestamp.
 type series = func(at metav1.Time, value float64, labels ...string)
 
-// groupSeries are the cAdvisor metrics that come from a container's cgroup.
-type groupSeries struct {
+// cgroupSeries are the cAdvisor metrics that come from a container's cgroup.
+type cgroupSeries struct {
 	periods, throttledPeriods, throttledTime series
 	cache, swap                              series
 	reads, writes, readBytes, writtenBytes   series
 	devices                                  map[cgroups.Device]string
 }
 
-func newGroupSeries(s *samples, labels []string, devices map[cgroups.Device]string) groupSeries {
+func newCgroupSeries(s *samples, labels []string, devices map[cgroups.Device]string) cgroupSeries {
 	ofDevice := append(slices.Clip(labels), "device")
-	return groupSeries{
+	return cgroupSeries{
 		periods:          s.counter("container_cpu_cfs_periods_total", "Periods in which the CPU limit was enforced.", labels...),
 		throttledPeriods: s.counter("container_cpu_cfs_throttled_periods_total", "Periods in which the CPU limit was reached.", labels...),
 		throttledTime:    s.counter("container_cpu_cfs_throttled_seconds_total", "Time spent throttled.", labels...),
@@ -37,7 +37,7 @@ func newGroupSeries(s *samples, labels []string, devices map[cgroups.Device]stri
 	}
 }
 
-func (g groupSeries) add(at metav1.Time, s cgroups.Stats, values []string) {
+func (g cgroupSeries) add(at metav1.Time, s cgroups.Stats, values []string) {
 	if t := s.Throttling; t.Periods > 0 { // like cAdvisor, only for containers with a CPU limit
 		g.periods(at, float64(t.Periods), values...)
 		g.throttledPeriods(at, float64(t.ThrottledPeriods), values...)

@@ -101,25 +101,25 @@ func resourceMetrics(used *statsapi.Summary, failure error) samples {
 
 // cadvisorMetrics returns the cAdvisor metrics that common dashboards use.
 func cadvisorMetrics(
-	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, facts node.Info, c *config.Configuration,
+	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, nodeInfo node.Info, c *config.Configuration,
 ) samples {
 	var s samples
-	now := metav1.Time{}
-	s.gauge("machine_cpu_cores", "Number of logical CPUs.")(now, facts.Capacity.Cpu().AsApproximateFloat64())
-	s.gauge("machine_memory_bytes", "Memory of the machine.")(now, float64(facts.MemoryBytes))
+	noTimestamp := metav1.Time{}
+	s.gauge("machine_cpu_cores", "Number of logical CPUs.")(noTimestamp, nodeInfo.Capacity.Cpu().AsApproximateFloat64())
+	s.gauge("machine_memory_bytes", "Memory of the machine.")(noTimestamp, float64(nodeInfo.MemoryBytes))
 	labels := []string{"container", "id", "image", "name", "namespace", "pod"}
 	cpu := s.counter("container_cpu_usage_seconds_total", "Cumulative CPU time.", labels...)
 	working := s.gauge("container_memory_working_set_bytes", "Working set.", labels...)
 	rss := s.gauge("container_memory_rss", "Anonymous memory.", labels...)
 	memory := s.gauge("container_memory_usage_bytes", "Memory in use, including the page cache.", labels...)
-	written := s.gauge("container_fs_usage_bytes", "Size of a container's writable layer.", labels...)
+	fsUsage := s.gauge("container_fs_usage_bytes", "Size of a container's writable layer.", labels...)
 	add := func(c *statsapi.CPUStats, m *statsapi.MemoryStats, values ...string) {
 		cpu(c.Time, seconds(c), values...)
 		working(m.Time, value(m.WorkingSetBytes), values...)
 		rss(m.Time, value(m.RSSBytes), values...)
 		memory(m.Time, value(m.UsageBytes), values...)
 	}
-	network, groups, limits := newNetworkSeries(&s, labels), newGroupSeries(&s, labels, counters.Devices), newLimits(&s, c, labels)
+	network, groups, limits := newNetworkSeries(&s, labels), newCgroupSeries(&s, labels, counters.Devices), newLimitSeries(&s, c, labels)
 	if n := used.Node; n.CPU != nil && n.Memory != nil {
 		add(n.CPU, n.Memory, "", "/", "", "", "", "")
 		network.add(n.Memory.Time, counters.Node, "", "/", "", "", "", "")
@@ -134,7 +134,7 @@ func cadvisorMetrics(
 			values := []string{c.Name, id + "/" + container, image, container, namespace, name}
 			add(c.CPU, c.Memory, values...)
 			if c.Rootfs != nil {
-				written(c.Rootfs.Time, value(c.Rootfs.UsedBytes), values...)
+				fsUsage(c.Rootfs.Time, value(c.Rootfs.UsedBytes), values...)
 			}
 			if group, known := extra.Containers[c.Name]; known {
 				groups.add(c.Memory.Time, group, values)
@@ -161,20 +161,20 @@ func imageOf(p *corev1.Pod, name string) (image, id string) {
 	return "", ""
 }
 
-// limits are the container_spec metrics.
-type limits struct {
+// limitSeries are the container_spec metrics.
+type limitSeries struct {
 	memory, quota, period func(metav1.Time, float64, ...string)
 	periodMicroseconds    float64
 	unlimitedCPU          bool
 }
 
-func newLimits(s *samples, c *config.Configuration, labels []string) limits {
+func newLimitSeries(s *samples, c *config.Configuration, labels []string) limitSeries {
 	const usualPeriod = 100 * time.Millisecond
 	period := usualPeriod
 	if d := c.CPUCFSQuotaPeriod; d != nil {
 		period = cmp.Or(d.Duration, usualPeriod)
 	}
-	return limits{
+	return limitSeries{
 		memory:             s.gauge("container_spec_memory_limit_bytes", "Memory limit, 0 for none.", labels...),
 		quota:              s.gauge("container_spec_cpu_quota", "CPU limit, in microseconds of each period.", labels...),
 		period:             s.gauge("container_spec_cpu_period", "CFS period, in microseconds.", labels...),
@@ -183,7 +183,7 @@ func newLimits(s *samples, c *config.Configuration, labels []string) limits {
 	}
 }
 
-func (l limits) add(p *corev1.Pod, name string, values []string) {
+func (l limitSeries) add(p *corev1.Pod, name string, values []string) {
 	allowed := corev1.ResourceList{}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {

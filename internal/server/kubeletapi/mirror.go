@@ -17,8 +17,8 @@ import (
 // clusterAgent presents static pods under the names of their mirror pods.
 type clusterAgent struct {
 	server.Kubelet
-	node  string
-	bound func(types.NamespacedName) bool // see Options.Bound
+	node          string
+	isBoundToNode func(types.NamespacedName) bool // see Options.Bound
 }
 
 // nameOf returns the name that a pod has in the cluster.
@@ -75,7 +75,7 @@ func (a clusterAgent) resolve(ctx context.Context, namespace, name string) (stri
 		return string(cluster.UID), nil
 	case cluster != nil:
 		return name, nil
-	case a.bound(types.NamespacedName{Namespace: namespace, Name: name}):
+	case a.isBoundToNode(types.NamespacedName{Namespace: namespace, Name: name}):
 		return "", agentapi.NewStatusError(http.StatusBadRequest, "pod %q has no containers on this node", name)
 	case mirrored && local[short]:
 		return short, nil

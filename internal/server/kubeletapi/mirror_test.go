@@ -31,7 +31,7 @@ func (similarNames) Pods(context.Context) *corev1.PodList {
 func bound(key types.NamespacedName) bool { return key.Name == "late-edge" }
 
 func TestRequestsDoNotCrossBetweenLocalAndClusterPods(t *testing.T) {
-	a := clusterAgent{Kubelet: similarNames{}, node: "edge", bound: bound}
+	a := clusterAgent{Kubelet: similarNames{}, node: "edge", isBoundToNode: bound}
 	for asked, want := range map[string]string{
 		"etcd": "api-uid", "etcd-edge": "etcd", "web": "web", "db-edge": "db", "db": "", "web-edge": "", "late-edge": "",
 	} {

@@ -23,14 +23,14 @@ func sliHandler(live func() error) http.Handler {
 			failed.Add(1)
 		}
 		var s samples
-		now, good, bad := metav1.Time{}, float64(succeeded.Load()), float64(failed.Load())
+		noTimestamp, good, bad := metav1.Time{}, float64(succeeded.Load()), float64(failed.Load())
 		result := s.gauge("kubernetes_healthcheck", "Result of a health check: 1 if it passed, else 0.", "name", "type")
 		total := s.counter("kubernetes_healthchecks_total", "Runs of a health check, by result.", "name", "status", "type")
-		result(now, 1, "ping", "healthz") // passes whenever the server answers
-		total(now, good+bad, "ping", "success", "healthz")
-		result(now, healthy, "syncloop", "healthz")
-		total(now, good, "syncloop", "success", "healthz")
-		total(now, bad, "syncloop", "error", "healthz")
+		result(noTimestamp, 1, "ping", "healthz") // passes whenever the server answers
+		total(noTimestamp, good+bad, "ping", "success", "healthz")
+		result(noTimestamp, healthy, "syncloop", "healthz")
+		total(noTimestamp, good, "syncloop", "success", "healthz")
+		total(noTimestamp, bad, "syncloop", "error", "healthz")
 		return gathererFor(s).Gather()
 	}))
 }

@@ -21,7 +21,7 @@ type usage struct {
 	o      Options
 }
 
-// UsageHandler serves the container metrics with the pods' own names, and without authentication. It uses Config, Facts,
+// UsageHandler serves the container metrics with the pods' own names, and without authentication. It uses Config, NodeInfo,
 // Agent and Stats.
 func UsageHandler(o Options) http.Handler {
 	mux := http.NewServeMux()
@@ -51,12 +51,12 @@ func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
 // summary serves /stats/summary, even if the stats are partial.
 func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 	measure := u.o.Stats.Summary
-	only := r.URL.Query().Get("only_cpu_and_memory") == "true"
-	if only {
+	onlyCPUAndMemory := r.URL.Query().Get("only_cpu_and_memory") == "true"
+	if onlyCPUAndMemory {
 		measure = u.o.Stats.Usage
 	}
 	used, _, _ := u.measure(r.Context(), measure)
-	if only {
+	if onlyCPUAndMemory {
 		used.Node.Network, used.Node.IO = nil, nil
 		for i := range used.Pods {
 			p := &used.Pods[i]
@@ -72,10 +72,10 @@ func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 // measure returns the stats under the pods' API names, and the pods by UID. The caller may modify the summary's Pods
 // slice.
 func (u usage) measure(
-	ctx context.Context, by func(context.Context, []corev1.Pod) (*statsapi.Summary, error),
+	ctx context.Context, collect func(context.Context, []corev1.Pod) (*statsapi.Summary, error),
 ) (*statsapi.Summary, map[types.UID]*corev1.Pod, error) {
 	list := u.o.Agent.Pods(ctx).Items // with their local names, by which their logs are found
-	used, err := by(ctx, list)
+	used, err := collect(ctx, list)
 	if err != nil {
 		klog.V(2).InfoS("Cannot collect all stats", "err", err)
 	}

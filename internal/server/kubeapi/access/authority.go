@@ -65,14 +65,14 @@ func servingTLS(ca keyPair, hosts func() []string) *tls.Config {
 	var current atomic.Pointer[tls.Certificate]
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		names := hosts()
-		if own := current.Load(); own != nil && !slices.ContainsFunc(names, func(n string) bool { return own.Leaf.VerifyHostname(n) != nil }) {
-			return own, nil
+		if cert := current.Load(); cert != nil && !slices.ContainsFunc(names, func(n string) bool { return cert.Leaf.VerifyHostname(n) != nil }) {
+			return cert, nil
 		}
-		own, err := issueServer(ca, names)
+		cert, err := issueServer(ca, names)
 		if err == nil {
-			current.Store(&own)
+			current.Store(&cert)
 		}
-		return &own, err
+		return &cert, err
 	}
 	return &tls.Config{GetCertificate: get, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
 }

@@ -15,14 +15,14 @@ import (
 // maxPending limits the unauthenticated connections of a listener.
 const maxPending = 512
 
-// connections limits the connections of each client, so that none can lock out another. A connection is pending until
+// connectionLimiter limits the connections of each client, so that none can lock out another. A connection is pending until
 // its first authenticated request, and counts against its source address. After that it counts against its user.
-type connections struct {
+type connectionLimiter struct {
 	net.Listener
 	// limit applies to each source address and to each user.
 	limit int
 	// admits, if set, selects the source addresses that may connect.
-	admits func(netip.Addr) bool
+	allowsSource func(netip.Addr) bool
 
 	mu       sync.Mutex    // guards the fields below, and connection.user
 	pending  []*connection // oldest first
@@ -32,7 +32,7 @@ type connections struct {
 
 type connection struct {
 	net.Conn
-	owner  *connections
+	owner  *connectionLimiter
 	source netip.Addr
 	user   *User
 }
@@ -59,20 +59,20 @@ func (c *connection) Close() error {
 }
 
 // limitConnections returns the listener wrapper that serveAs requires.
-func limitConnections(limit int, admits func(netip.Addr) bool) func(net.Listener) net.Listener {
+func limitConnections(limit int, allowsSource func(netip.Addr) bool) func(net.Listener) net.Listener {
 	return func(l net.Listener) net.Listener {
-		return &connections{Listener: l, limit: limit, admits: admits, bySource: map[netip.Addr]int{}, byUser: map[User]int{}}
+		return &connectionLimiter{Listener: l, limit: limit, allowsSource: allowsSource, bySource: map[netip.Addr]int{}, byUser: map[User]int{}}
 	}
 }
 
-func (l *connections) Accept() (net.Conn, error) {
+func (l *connectionLimiter) Accept() (net.Conn, error) {
 	for {
 		raw, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		remote, _ := netip.ParseAddrPort(raw.RemoteAddr().String()) // the listener is TCP
-		if l.admits != nil && !l.admits(remote.Addr()) {
+		if l.allowsSource != nil && !l.allowsSource(remote.Addr()) {
 			_ = raw.Close()
 			continue
 		}
@@ -84,7 +84,7 @@ func (l *connections) Accept() (net.Conn, error) {
 
 // addPending makes room by closing the oldest pending connection of the busiest source. Refusing the new one instead
 // would let idle sockets lock out every user at the same address.
-func (l *connections) addPending(c *connection) {
+func (l *connectionLimiter) addPending(c *connection) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pending = append(l.pending, c)
@@ -97,7 +97,7 @@ func (l *connections) addPending(c *connection) {
 }
 
 // dropPending reports whether c was pending. The caller must hold mu.
-func (l *connections) dropPending(c *connection) bool {
+func (l *connectionLimiter) dropPending(c *connection) bool {
 	i := slices.Index(l.pending, c)
 	if i < 0 {
 		return false
@@ -110,7 +110,7 @@ func (l *connections) dropPending(c *connection) bool {
 }
 
 // assign counts a pending connection against a user. It returns false if that user has too many.
-func (l *connections) assign(c *connection, user User) bool {
+func (l *connectionLimiter) assign(c *connection, user User) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c.user == nil && l.byUser[user] < l.limit && l.dropPending(c) {

@@ -52,7 +52,7 @@ type Gate struct {
 	o Options
 
 	mu        sync.Mutex
-	life      context.Context //nolint:containedctx // listeners outlive the requests that enable them
+	baseCtx   context.Context //nolint:containedctx // listeners outlive the requests that enable them
 	stop      func()          // closes the listener and waits for it
 	listening atomic.Bool
 	address   atomic.Pointer[string]
@@ -60,7 +60,7 @@ type Gate struct {
 
 // Open returns a gate that serves until ctx is done, at once if the API was left enabled. Close it afterwards.
 func Open(ctx context.Context, o Options) *Gate {
-	g := &Gate{o: o, life: ctx, stop: func() {}}
+	g := &Gate{o: o, baseCtx: ctx, stop: func() {}}
 	g.o.Report = g.recording(o.Report)
 	if s, err := g.load(); err != nil {
 		g.o.Report(err)
@@ -116,7 +116,7 @@ func (g *Gate) Disable() error {
 	if err := storedSettings.Delete(g.o.Store); err != nil {
 		return fmt.Errorf("the listener is closed, but the credentials are not revoked: %w", err)
 	}
-	g.last.Store(nil)
+	g.lastErr.Store(nil)
 	klog.InfoS("Revoked all kubeconfig credentials of the Kubernetes API, and closed its listener")
 	return nil
 }
@@ -151,11 +151,11 @@ func (g *Gate) listen(s *settings) error {
 
 // start serves on l or, if that is nil, on the address of s as soon as it is free.
 func (g *Gate) start(s settings, l net.Listener) {
-	ctx, cancel := context.WithCancel(g.life)
+	ctx, cancel := context.WithCancel(g.baseCtx)
 	var served sync.WaitGroup
 	g.stop = func() { cancel(); served.Wait(); g.address.Store(nil) }
 	g.address.Store(new(s.Address.String()))
-	g.last.Store(nil)
+	g.lastErr.Store(nil)
 	g.listening.Store(true)
 	served.Go(func() {
 		defer g.listening.Store(false)

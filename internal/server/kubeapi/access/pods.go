@@ -35,17 +35,17 @@ type PodGate struct {
 	objects *objects.Cache
 
 	mu sync.Mutex // guards issued
-	// issued has the addresses of pods with a token, because a container can connect before its pod's status has them.
-	issued map[types.UID][]string
+	// podIPs has the addresses of pods with a token, because a container can connect before its pod's status has them.
+	podIPs map[types.UID][]string
 }
 
 // NewPodGate returns a gate that issues tokens at once, and accepts them during Serve.
-func NewPodGate(db *store.Store, pods *cache.Cache, held *objects.Cache) *PodGate {
+func NewPodGate(db *store.Store, pods *cache.Cache, objectCache *objects.Cache) *PodGate {
 	keys, err := loadPodKeys(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot store the keys of podAPIAccess; restart the pods that use the API after the agent's next start")
 	}
-	return &PodGate{keys: keys, pods: pods, objects: held, issued: map[types.UID][]string{}}
+	return &PodGate{keys: keys, pods: pods, objects: objectCache, podIPs: map[types.UID][]string{}}
 }
 
 // Issue returns the service account files for a new container of a pod with these addresses, or nil if it gets none.
@@ -56,11 +56,11 @@ func (g *PodGate) Issue(p *corev1.Pod, ips []string) map[string][]byte {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if _, known := g.issued[p.UID]; !known {
+	if _, known := g.podIPs[p.UID]; !known {
 		klog.InfoS("Issued a token for the Kubernetes API", "pod", klog.KObj(p), "user", user.Name)
 	}
-	maps.DeleteFunc(g.issued, func(uid types.UID, _ []string) bool { return !g.pods.Has(uid) })
-	g.issued[p.UID] = ips
+	maps.DeleteFunc(g.podIPs, func(uid types.UID, _ []string) bool { return !g.pods.Has(uid) })
+	g.podIPs[p.UID] = ips
 	return map[string][]byte{
 		corev1.ServiceAccountTokenKey: g.keys.token(user), corev1.ServiceAccountRootCAKey: g.keys.Authority.Certificate,
 		corev1.ServiceAccountNamespaceKey: []byte(p.Namespace),
@@ -72,7 +72,7 @@ func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []stri
 	report = g.recording(report)
 	err := server.Endpoint{
 		Name: "the Kubernetes API for pods", Setting: "podAPIAccess and port", Address: address, Network: "tcp4", // like Services
-		Handler: g.authenticate(api), Limit: limitConnections(maxPodConnections, g.admits),
+		Handler: g.authenticate(api), Limit: limitConnections(maxPodConnections, g.allowsSource),
 		TLS: servingTLS(g.keys.Authority, hosts),
 	}.Serve(ctx, report)
 	if err != nil {
@@ -80,8 +80,8 @@ func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []stri
 	}
 }
 
-// active returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
-func (g *PodGate) active(uid types.UID) *corev1.Pod {
+// activePod returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
+func (g *PodGate) activePod(uid types.UID) *corev1.Pod {
 	r, _ := g.pods.Get(uid)
 	if r.Status != nil && status.Terminal(r.Status.Phase) || r.Record.Suspension != nil && !r.Observed.Live() {
 		return nil
@@ -89,25 +89,25 @@ func (g *PodGate) active(uid types.UID) *corev1.Pod {
 	return r.Pod
 }
 
-// admits reports whether an active pod has an address. Pods on the host network have all of the host's.
-func (g *PodGate) admits(source netip.Addr) bool {
+// allowsSource reports whether an active pod has an address. Pods on the host network have all of the host's.
+func (g *PodGate) allowsSource(source netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ip, hostNetwork := source.String(), false
 	for _, r := range g.pods.Started() {
 		switch {
-		case g.active(r.Pod.UID) == nil:
+		case g.activePod(r.Pod.UID) == nil:
 		case r.Pod.Spec.HostNetwork:
 			hostNetwork = true
-		case slices.Contains(g.issued[r.Pod.UID], ip), r.Status != nil && slices.Contains(r.Status.PodIPs, corev1.PodIP{IP: ip}):
+		case slices.Contains(g.podIPs[r.Pod.UID], ip), r.Status != nil && slices.Contains(r.Status.PodIPs, corev1.PodIP{IP: ip}):
 			return true
 		}
 	}
 	if !hostNetwork {
 		return false
 	}
-	own, _ := net.InterfaceAddrs() // an error admits no address
-	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") })
+	hostAddrs, _ := net.InterfaceAddrs() // an error admits no address
+	return slices.ContainsFunc(hostAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") })
 }
 
 // Accepts reports whether a token is the one that the current keys give a pod.
@@ -119,7 +119,7 @@ func (g *PodGate) Accepts(p *corev1.Pod, token []byte) bool {
 func (g *PodGate) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		p := g.active(claimedPod(token))
+		p := g.activePod(claimedPod(token))
 		if p == nil || !strings.EqualFold(scheme, "Bearer") || !g.Accepts(p, []byte(token)) {
 			refuse(w, apierrors.NewUnauthorized("Unauthorized"))
 			return
@@ -130,7 +130,7 @@ func (g *PodGate) authenticate(next http.Handler) http.Handler {
 		defer cancel()
 		watcher.Go(func() {
 			defer cancel()
-			for changed := g.pods.Changed.Next(); g.active(p.UID) != nil; changed = g.pods.Changed.Next() {
+			for changed := g.pods.Changed.Next(); g.activePod(p.UID) != nil; changed = g.pods.Changed.Next() {
 				select {
 				case <-changed:
 				case <-ctx.Done():

@@ -70,7 +70,7 @@ func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 	g := NewPodGate(newFixture(t).store, pods, nil)
 	admitted := func() (out []string) {
 		for _, ip := range []string{"198.51.100.2", "198.51.100.3", "127.0.0.1"} {
-			if g.admits(netip.MustParseAddr(ip)) {
+			if g.allowsSource(netip.MustParseAddr(ip)) {
 				out = append(out, ip)
 			}
 		}
