@@ -78,12 +78,12 @@ func conditions(pressures []eviction.Pressure, problems []string) []corev1.NodeC
 		{Type: corev1.NodeDiskPressure, Reason: "KubeletHasNoDiskPressure", Message: "The node has enough disk space"},
 		{Type: corev1.NodePIDPressure, Reason: "KubeletHasSufficientPID", Message: "The node has enough process IDs"},
 	}
-	under := []string{"KubeletHasInsufficientMemory", "KubeletHasDiskPressure", "KubeletHasInsufficientPID"}
+	pressureReasons := []string{"KubeletHasInsufficientMemory", "KubeletHasDiskPressure", "KubeletHasInsufficientPID"}
 	for i := range out {
 		c := &out[i]
 		c.Status = corev1.ConditionFalse
 		if at := slices.IndexFunc(pressures, func(p eviction.Pressure) bool { return p.Condition == c.Type }); at >= 0 {
-			c.Status, c.Reason, c.Message = corev1.ConditionTrue, under[i], pressures[at].Message
+			c.Status, c.Reason, c.Message = corev1.ConditionTrue, pressureReasons[i], pressures[at].Message
 		}
 	}
 	ready := corev1.NodeCondition{
