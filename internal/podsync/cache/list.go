@@ -57,7 +57,7 @@ func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
 			p.Status = *r.Status
 		}
 		p.Status.Conditions = slices.Concat(p.Status.Conditions, d.Conditions)
-		p.Annotations = withGoodImages(p.Annotations, r.Record)
+		p.Annotations = withLastWorkingImages(p.Annotations, r.Record)
 		if stop := r.Deletion; stop != nil && p.DeletionTimestamp == nil {
 			// As in Kubernetes, this is the end of the grace period.
 			p.DeletionTimestamp = &metav1.Time{Time: stop.Deadline.Wall}
@@ -68,8 +68,8 @@ func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
 	return list
 }
 
-// withGoodImages adds the annotation that lists the last working image of each swapped container.
-func withGoodImages(annotations map[string]string, rec pod.Record) map[string]string {
+// withLastWorkingImages adds the annotation that lists the last working image of each container that was updated in place.
+func withLastWorkingImages(annotations map[string]string, rec pod.Record) map[string]string {
 	good := map[string]string{}
 	for name, cr := range rec.Containers {
 		if cr.Swap != nil && cr.Swap.Good != "" {

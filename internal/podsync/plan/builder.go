@@ -17,6 +17,7 @@ type builder struct {
 	postStartBlocker string
 }
 
+// addAction adds an action to Wave, the batch that runs now.
 func (b *builder) addAction(a Action) { b.plan.Wave = append(b.plan.Wave, a) }
 
 func (b *builder) addBackground(a Action) { b.plan.Background = append(b.plan.Background, a) }

@@ -30,7 +30,7 @@ func (b *builder) computePodActions() {
 
 	// Start the next init container or native sidecar.
 	if done := b.syncInitContainers(); done {
-		// Start normal containers, and swap or resize running ones in place.
+		// Start normal containers, and update or resize running ones in place.
 		b.syncNormalContainers()
 	}
 	b.syncReadinessGate()

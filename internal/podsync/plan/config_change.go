@@ -12,8 +12,8 @@ import (
 )
 
 // restartOnChange requests a restart of the opted-in containers whose ConfigMap or Secret values have changed, and
-// reports whether it did. Each instance carries the hash of its values, so changes during its creation or while the
-// agent was down are detected too. Each set of values causes one request, even if the restart fails.
+// reports whether it did. Each instance carries the hash of its values (Uses), so changes during its creation or while
+// the agent was down are detected too. Each set of values causes one request, even if the restart fails.
 func (b *builder) restartOnChange() bool {
 	if len(b.Uses) == 0 || !b.rec.Restart.Over() && !b.restartedWithStaleConfig() {
 		return false

@@ -87,8 +87,8 @@ func (b *builder) retryInterruptedStart(c *corev1.Container, inst pod.Container)
 	b.removeContainer(inst, "its start was interrupted")
 }
 
-// syncRunningContainer handles resizes, failed probes, definition changes and the postStart hook. A swap that waits for
-// its image or for another container does not block the rest.
+// syncRunningContainer handles resizes, failed probes, definition changes and the postStart hook. An in-place update
+// that waits for its image or for another container does not block the rest.
 func (b *builder) syncRunningContainer(c *corev1.Container, inst pod.Container) {
 	if b.resizeContainer(c, inst) {
 		return
@@ -102,18 +102,18 @@ func (b *builder) syncRunningContainer(c *corev1.Container, inst pod.Container) 
 		b.killUnhealthy(c, inst, c.LivenessProbe, "liveness")
 	case probed && cr.Probed.Startup == pod.Failed && c.StartupProbe != nil:
 		b.killUnhealthy(c, inst, c.StartupProbe, "startup")
-	case !inst.Matches(b.Pod, c) && !b.rec.Held && swap{b, c, inst}.advance():
+	case !inst.Matches(b.Pod, c) && !b.rec.Held && inPlaceUpdate{b, c, inst}.advance():
 	case cr.PostStart.ContainerID == inst.ID && cr.PostStart.Stage == pod.HookFailed:
 		b.stopContainer(inst, grace, fmt.Sprintf("Container %s failed its postStart hook", c.Name))
 	case stopping:
-		b.recordRevertedSwap(c, inst)
+		b.recordRevertedUpdate(c, inst)
 		message := fmt.Sprintf("Container %s is being stopped, will be restarted", c.Name)
 		if b.rec.Restart.Begun(c.Name) {
 			message = fmt.Sprintf("Container %s is restarted on request %s", c.Name, b.rec.Restart.Token)
 		}
 		b.stopContainer(inst, grace, message)
 	default:
-		b.recordSwapSuccess(c, inst)
+		b.recordUpdateSuccess(c, inst)
 		b.runPostStart(c, inst)
 	}
 }
@@ -125,7 +125,7 @@ func isStopping(cr pod.ContainerRecord, inst pod.Container) bool {
 }
 
 // killUnhealthy stops an instance that failed a liveness or startup probe. It is restarted regardless of its exit code,
-// unless the restart policy is Never. A pending swap is applied now, under any policy.
+// unless the restart policy is Never. A pending in-place update is applied now, under any policy.
 func (b *builder) killUnhealthy(c *corev1.Container, inst pod.Container, probe *corev1.Probe, kind string) {
 	grace := pod.GracePeriod(b.Pod)
 	if probe.TerminationGracePeriodSeconds != nil {
@@ -137,7 +137,7 @@ func (b *builder) killUnhealthy(c *corev1.Container, inst pod.Container, probe *
 		grace = 0
 	}
 	if specChanged && b.ensureImage(c) {
-		b.recordSwap(c, inst)
+		b.recordInPlaceUpdate(c, inst)
 	}
 	if specChanged || pod.RestartPolicy(&b.Pod.Spec, c) != corev1.RestartPolicyNever {
 		b.markForReplacement(c, inst)
@@ -192,7 +192,7 @@ func (b *builder) startContainer(c *corev1.Container) bool {
 		return b.hasLiveInstance(c.Name)
 	}
 	if last := lastExit(cr); b.rec.Held && last != nil && last.Image != c.Image {
-		return true // the record may be older than that instance
+		return true // Held marks a restored pod, whose stored spec may be older than that instance
 	}
 	if b.hasLiveInstance(c.Name) || b.restartWithPreviousImage(c) || !b.backoffExpired(c) {
 		return true
@@ -264,7 +264,7 @@ func (b *builder) killOrphans() {
 			b.stopContainer(c, grace, fmt.Sprintf("Container %s has a newer instance", c.Name))
 		default:
 			spec, _ := pod.Find(&b.Pod.Spec, c.Name)
-			if next, exists := b.Observed.Successor(c); exists && !(swap{b, spec, c}).isDesiredSuccessor(next) {
+			if next, exists := b.Observed.Successor(c); exists && !(inPlaceUpdate{b, spec, c}).isDesiredSuccessor(next) {
 				b.removeContainer(next, "")
 			}
 		}

@@ -49,7 +49,8 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 	}
 }
 
-// tryStartHook marks a hook as started. It returns false during the retry delay after the runtime was unavailable.
+// tryStartHook marks a hook as started by this agent process (Mine). After the runtime was unavailable, it returns
+// false until the retry time (Again).
 func (b *builder) tryStartHook(h *pod.HookRun) bool {
 	if h.Stage < pod.HookStarted && h.Again.Until(b.Now) > 0 {
 		b.requeueAt(h.Again)

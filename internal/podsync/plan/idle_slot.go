@@ -6,8 +6,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// An idle slot inherits the command of its sidecar. Some empty images need that command, and others cannot run it. CRI
-// does not expose the content of an image, so the slot tries the command and falls back to the image's entrypoint.
+// An idle hot-upgrade slot inherits the command of its sidecar. Some empty images need that command, and others cannot
+// run it. CRI does not expose the content of an image, so the slot tries the command and falls back to the image's
+// entrypoint.
 
 // usesImageCommand decides whether the next instance of a container falls back.
 func (b *builder) usesImageCommand(c *corev1.Container) bool {

@@ -137,8 +137,8 @@ func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 			*h = pod.HookRun{}
 		}
 	}
-	for _, known := range []*pod.Exit{cr.Exit, cr.Previous} {
-		if known != nil && (known.ContainerID == e.ContainerID || known.Attempt > e.Attempt) {
+	for _, recorded := range []*pod.Exit{cr.Exit, cr.Previous} {
+		if recorded != nil && (recorded.ContainerID == e.ContainerID || recorded.Attempt > e.Attempt) {
 			return cr
 		}
 	}

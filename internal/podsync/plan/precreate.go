@@ -10,7 +10,7 @@ import (
 
 // precreate creates the successor of a running container, and reports whether that container may be stopped. This
 // shortens the downtime, and avoids it if the successor cannot be created.
-func (b swap) precreate() bool {
+func (b inPlaceUpdate) precreate() bool {
 	c := b.c
 	if !canPrecreate(&b.Pod.Spec, c) {
 		return true
@@ -40,12 +40,12 @@ func canPrecreate(spec *corev1.PodSpec, c *corev1.Container) bool {
 }
 
 // isDesiredSuccessor reports whether a created container should replace the live one now.
-func (b swap) isDesiredSuccessor(next pod.Container) bool {
+func (b inPlaceUpdate) isDesiredSuccessor(next pod.Container) bool {
 	c, inst, kind := b.c, b.inst, pod.KindOf(&b.Pod.Spec, b.c.Name)
 	if kind != pod.KindNormal && kind != pod.KindSidecar || !canPrecreate(&b.Pod.Spec, c) {
 		return false
 	}
 	hash := pod.DefinitionHash(b.Pod, c)
 	return pod.SameHash(next.Hash, hash) && !pod.SameHash(inst.Hash, hash) && !hasStaleResources(&b.Pod.Spec, c, next) &&
-		(isStopping(b.rec.Container(c.Name), inst) || b.swapBlocker(c) == "")
+		(isStopping(b.rec.Container(c.Name), inst) || b.updateBlocker(c) == "")
 }

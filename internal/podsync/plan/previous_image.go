@@ -9,8 +9,8 @@ import (
 )
 
 // withPreviousImage returns c with the image that it last ran if the desired image cannot be pulled, and otherwise c. A
-// blocked swap thus causes no outage even if the old instance exits. There is no fallback with restart policy Never, or
-// for injected containers, whose image is managed by their SidecarSet.
+// blocked in-place update thus causes no outage even if the old instance exits. There is no fallback with restart
+// policy Never, or for injected containers, whose image is managed by their SidecarSet.
 func (b *builder) withPreviousImage(c *corev1.Container) *corev1.Container {
 	cr := b.rec.Container(c.Name)
 	last := lastExit(cr)

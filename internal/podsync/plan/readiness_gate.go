@@ -7,9 +7,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// drain closes the in-place update readiness gate before a swap, and reports whether the gate's grace period has
-// elapsed. Standby containers serve no traffic and need no draining.
-func (b swap) drain() bool {
+// drain closes the readiness gate before an in-place update, and reports whether the gate's grace period has elapsed.
+// Standby containers serve no traffic and need no draining.
+func (b inPlaceUpdate) drain() bool {
 	c := b.c
 	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OverrideFor(b.Pod, c).Urgent {
 		return true
@@ -45,8 +45,8 @@ func (b *builder) syncReadinessGate() {
 	})
 }
 
-// keepGateClosed keeps the pod unready between consecutive swaps, unless the next container cannot be created.
-func (b swap) keepGateClosed() {
+// keepGateClosed keeps the pod unready between consecutive in-place updates, unless the next container cannot be created.
+func (b inPlaceUpdate) keepGateClosed() {
 	c := b.c
 	switch f := b.rec.Container(c.Name).Failure; {
 	case b.rec.InPlace == nil:
@@ -58,7 +58,7 @@ func (b swap) keepGateClosed() {
 }
 
 // closeGate adds the container to those that hold the readiness gate closed.
-func (b swap) closeGate() {
+func (b inPlaceUpdate) closeGate() {
 	c := b.c
 	u := pod.InPlace{Since: b.Now, Containers: map[string]string{}}
 	if old := b.rec.InPlace; old != nil {
@@ -69,9 +69,9 @@ func (b swap) closeGate() {
 	b.rec.InPlace = &u
 }
 
-// releaseGateIfBlocked releases the gate if the swap that closed it is obsolete or cannot pull its image. Otherwise the
+// releaseGateIfBlocked releases the gate if the update that closed it is obsolete or cannot pull its image. Otherwise the
 // gate stays closed, because a restarted agent is only resolving the image again.
-func (b swap) releaseGateIfBlocked() {
+func (b inPlaceUpdate) releaseGateIfBlocked() {
 	c := b.c
 	if b.rec.InPlace == nil {
 		return

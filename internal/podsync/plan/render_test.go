@@ -46,7 +46,7 @@ func flattenInto(out map[string]string, path string, node any) {
 		out[path] = scalar(path, node)
 		return
 	case m["wall"] != nil:
-		out[path] = stampText(m)
+		out[path] = timestampText(m)
 		return
 	case m["id"] != nil && m["sizes"] != nil:
 		out[path] = appliedText(m)
@@ -67,7 +67,7 @@ func flattenInto(out map[string]string, path string, node any) {
 		return
 	case m["class"] != nil:
 		out[path] = fmt.Sprintf("(%v x%v %v since %s until %s)", pod.Class(m["class"].(float64)), m["count"], m["reason"],
-			stampText(m["since"]), stampText(m["until"]))
+			timestampText(m["since"]), timestampText(m["until"]))
 		return
 	}
 	for key, child := range m {
@@ -86,7 +86,7 @@ func scalar(path string, v any) string {
 	return fmt.Sprint(v)
 }
 
-func stampText(node any) string {
+func timestampText(node any) string {
 	m, _ := node.(map[string]any)
 	wall, err := time.Parse(time.RFC3339Nano, m["wall"].(string))
 	if err != nil {
@@ -105,7 +105,7 @@ func stampText(node any) string {
 func backoffText(m map[string]any) string {
 	image, _, _ := strings.Cut(m["key"].(string), " ")
 	text := fmt.Sprintf("(%v for %s after %v since %s)", time.Duration(m["delay"].(float64)), image, m["charged"],
-		stampText(m["updated"]))
+		timestampText(m["updated"]))
 	if m["announced"] != nil {
 		text += fmt.Sprintf(" announced=%v", m["announced"])
 	}
@@ -114,7 +114,7 @@ func backoffText(m map[string]any) string {
 
 func exitText(m map[string]any) string {
 	return fmt.Sprintf("(%v in %v code %v %v at %s)", m["containerID"], m["sandboxID"], m["exitCode"], m["reason"],
-		stampText(m["at"]))
+		timestampText(m["at"]))
 }
 
 func stepsText(steps []any) string {
@@ -129,7 +129,7 @@ func stepsText(steps []any) string {
 func hookText(m map[string]any) string {
 	text := fmt.Sprintf("(%v %v", m["containerID"], pod.HookStage(m["stage"].(float64)))
 	if m["until"] != nil {
-		text += " until " + stampText(m["until"])
+		text += " until " + timestampText(m["until"])
 	}
 	return text + ")"
 }

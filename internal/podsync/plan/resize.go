@@ -77,7 +77,8 @@ func (b *builder) describeResources() string {
 	return strings.Join(parts, ", ")
 }
 
-// appliedSandboxResources returns the last known resources of the active sandbox.
+// appliedSandboxResources returns the last known resources of the active sandbox: those of its last resize, or else
+// those that it was created with (Made).
 func (b *builder) appliedSandboxResources() pod.AppliedResources {
 	if applied := b.rec.Sandbox.Applied; applied != nil && applied.ID == b.sandbox.ID {
 		return *applied
@@ -136,12 +137,12 @@ func (b *builder) resizeContainer(c *corev1.Container, inst pod.Container) (stop
 		return false
 	}
 	if pod.Injected(c) && !inst.Matches(b.Pod, c) {
-		return false // the swap applies all changes at once
+		return false // the in-place update applies all changes at once
 	}
 	applied, _ := appliedResources(cr, inst)
 	if b.resizeRequiresRestart(c, inst) {
 		if !inst.Matches(b.Pod, c) {
-			return false // the pending swap restarts it anyway
+			return false // the pending in-place update restarts it anyway
 		}
 		if !b.ensureImage(c) && !isStopping(cr, inst) {
 			return false // keep it running until the image is present

@@ -15,7 +15,7 @@ const (
 	retryMax     = 10 * time.Second
 	// A resource held by another pod is polled often: the check needs no runtime call, and no event signals its
 	// release.
-	conflictMax = 2 * time.Second
+	conflictRetryMax = 2 * time.Second
 )
 
 // maxNameConflicts is how often a reserved name is tried before its attempt number is skipped. The request that
@@ -42,7 +42,7 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	case OpCreateSandbox:
 		applySandbox(rec, r, now)
 	case OpKillShim:
-		applyShim(rec, r, limits, now)
+		applyShimKill(rec, r, limits, now)
 	case OpStopSandbox, OpRemoveSandbox:
 		rec.Sandbox.StopFailure = nextSandboxStopFailure(rec.Sandbox.StopFailure, r, now)
 		if r.Err == nil && r.Action.Op == OpStopSandbox && !slices.Contains(rec.Sandbox.Stopped, r.Action.ID) {
@@ -59,8 +59,8 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	}
 }
 
-// applyShim records that a shim was killed. This counts as a failed stop until an inspection shows the exit.
-func applyShim(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
+// applyShimKill records that a shim was killed. This counts as a failed stop until an inspection shows the exit.
+func applyShimKill(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	if r.Err == nil {
 		r.Err = pod.Errorf(pod.ClassDeadline, "", "the shim was killed, but the runtime has not reported the exit yet")
 	}
@@ -210,7 +210,7 @@ func nextFailure(old *pod.Failure, r Result, reason, key string, now pod.Timesta
 	f.Message = r.Err.Error()
 	maxDelay := retryMax
 	if f.Class == pod.ClassConflict {
-		maxDelay = conflictMax
+		maxDelay = conflictRetryMax
 	}
 	f.Until = now.Add(backoff.Delay(f.Count, retryInitial, maxDelay))
 	return &f

@@ -49,7 +49,7 @@ func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Tim
 		}
 	}
 	stop.Delete = stop.Delete || req.Delete
-	stop.Disrupts = stop.Disrupts || req.Disrupts
+	stop.Disrupts = stop.Disrupts || req.Disrupts // sets the DisruptionTarget condition
 	if stop.Reason == "" {
 		stop.Reason, stop.Message = req.Reason, req.Message
 	}
@@ -75,7 +75,7 @@ func (b *builder) stopContainer(c pod.Container, grace time.Duration, message st
 		return
 	}
 	a := Action{Op: op, Container: c.Name, ID: c.ID, GraceSeconds: ceilSeconds(max(grace, minimumGracePeriod)), Message: message}
-	if !c.KnowsSignal {
+	if !c.KnowsSignal { // the runtime does not have the custom stop signal, so the agent sends it
 		a.Signal = c.Signal
 	}
 	if f := cr.StopFailure; f != nil && f.Count >= stopsBeforeKill {

@@ -9,7 +9,7 @@ import (
 )
 
 // RequestSuspend returns the record with a suspension merged in. A nil request resumes the pod. As in [RequestStop],
-// the grace period can only shrink, so the call is idempotent.
+// the grace period can only shrink, so the call is idempotent. Disrupts sets the DisruptionTarget condition.
 func RequestSuspend(rec pod.Record, p *corev1.Pod, req *pod.SuspendRequest, now pod.Timestamp) pod.Record {
 	if req == nil {
 		return resume(rec)

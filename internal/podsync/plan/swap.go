@@ -11,16 +11,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// swap plans the in-place replacement of one live container.
-type swap struct {
+// inPlaceUpdate plans the in-place replacement of one live container.
+type inPlaceUpdate struct {
 	*builder
 	c    *corev1.Container
 	inst pod.Container
 }
 
 // advance takes the next step, and reports whether the old instance is being stopped. Unless its stop has begun, it
-// keeps running until the image is pulled, the swap order allows it, and its successor exists.
-func (b swap) advance() (stopped bool) {
+// keeps running until the image is pulled, the update order allows it, and its successor exists.
+func (b inPlaceUpdate) advance() (stopped bool) {
 	c, inst := b.c, b.inst
 	stopping := isStopping(b.rec.Container(c.Name), inst)
 	next, exists := b.Observed.Successor(inst)
@@ -29,7 +29,7 @@ func (b swap) advance() (stopped bool) {
 		b.releaseGateIfBlocked()
 		return false
 	}
-	if blocker := b.swapBlocker(c); blocker != "" && !stopping {
+	if blocker := b.updateBlocker(c); blocker != "" && !stopping {
 		b.setWaiting(c.Name, pod.ReasonSwapBlocked, fmt.Sprintf("waiting for container %s to become ready with its new image", blocker))
 		return false
 	}
@@ -40,24 +40,24 @@ func (b swap) advance() (stopped bool) {
 	if !b.drain() && !stopping {
 		return false
 	}
-	b.recordSwap(c, inst)
+	b.recordInPlaceUpdate(c, inst)
 	b.markForReplacement(c, inst)
 	b.stopContainer(inst, pod.SwapGrace(b.Pod, c), fmt.Sprintf("Container %s definition changed, will be restarted", c.Name))
 	return true
 }
 
-// swapBlocker returns the container that the swap of c waits for, or "". Containers of a higher launch priority come
-// first. With the serial order, so do earlier containers of the same priority, and swaps in progress.
-func (b *builder) swapBlocker(c *corev1.Container) string {
-	if !b.isSwapOrdered(c) {
+// updateBlocker returns the container that the in-place update of c waits for, or "". Containers of a higher launch
+// priority come first. With the serial order, so do earlier containers of the same priority, and updates in progress.
+func (b *builder) updateBlocker(c *corev1.Container) string {
+	if !b.isUpdateOrdered(c) {
 		return ""
 	}
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
-	ownPriority, listedLater := b.swapPriority(c.Name), false
+	ownPriority, listedLater := b.updatePriority(c.Name), false
 	for _, name := range longRunningContainers(&b.Pod.Spec) {
 		other, _ := pod.Find(&b.Pod.Spec, name)
-		pending, inProgress := b.swapState(other)
-		switch priority := b.swapPriority(name); {
+		pending, inProgress := b.updateState(other)
+		switch priority := b.updatePriority(name); {
 		case name == c.Name:
 			listedLater = true
 		case priority > ownPriority:
@@ -72,12 +72,13 @@ func (b *builder) swapBlocker(c *corev1.Container) string {
 	return ""
 }
 
-// isSwapOrdered reports whether the swap of c may have to wait for others. The repair of a serving slot never does.
-func (b *builder) isSwapOrdered(c *corev1.Container) bool {
+// isUpdateOrdered reports whether the in-place update of c may have to wait for others. The repair of the serving
+// hot-upgrade slot never does.
+func (b *builder) isUpdateOrdered(c *corev1.Container) bool {
 	return (pod.SwapsSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
 }
 
-// minUptimeWithoutProbe is how long a container without a readiness probe must run before a lower priority is swapped.
+// minUptimeWithoutProbe is how long a container without a readiness probe must run before a lower priority is updated.
 const minUptimeWithoutProbe = 3 * time.Second
 
 // isStable is launchComplete with a minimum uptime, so that a container that crashes at startup does not count.
@@ -93,8 +94,8 @@ func (b *builder) isStable(c *corev1.Container) bool {
 	return b.launchComplete(c)
 }
 
-// swapPriority returns the launch priority of a long-running container. Native sidecars start before all others.
-func (b *builder) swapPriority(name string) int {
+// updatePriority returns the launch priority of a long-running container. Native sidecars start before all others.
+func (b *builder) updatePriority(name string) int {
 	index := slices.IndexFunc(b.Pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == name })
 	switch {
 	case !pod.HasLaunchPriorities(b.Pod):
@@ -106,19 +107,20 @@ func (b *builder) swapPriority(name string) int {
 	return priority
 }
 
-// swapState reports whether a container still has its old definition, and whether it is between the stop of its old
+// updateState reports whether a container still has its old definition, and whether it is between the stop of its old
 // instance and the readiness of the new one.
-func (b *builder) swapState(c *corev1.Container) (pending, inProgress bool) {
+func (b *builder) updateState(c *corev1.Container) (pending, inProgress bool) {
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	cr := b.rec.Container(c.Name)
 	running := inst.State == pod.StateRunning
 	pending = running && !inst.Matches(b.Pod, c)
-	unproven := !pending && cr.Swap != nil && !cr.Swap.Proven && cr.Swap.To == c.Image && !b.swapSucceeded(c, inst)
-	return pending, unproven || running && isStopping(cr, inst)
+	awaitsReadiness := !pending && cr.Swap != nil && !cr.Swap.Proven && cr.Swap.To == c.Image && !b.updateSucceeded(c, inst)
+	return pending, awaitsReadiness || running && isStopping(cr, inst)
 }
 
-// recordSwap records the start of a swap, and the last image that the container was ready with, for rollbacks.
-func (b *builder) recordSwap(c *corev1.Container, inst pod.Container) {
+// recordInPlaceUpdate records the start of an in-place update (Swap), and for rollbacks the last image that the container was
+// ready with (Good).
+func (b *builder) recordInPlaceUpdate(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
 	if cr.Swap != nil && cr.Swap.To == c.Image && cr.Replacing == inst.ID {
 		return // already recorded
@@ -134,18 +136,18 @@ func (b *builder) recordSwap(c *corev1.Container, inst pod.Container) {
 	b.rec.SetContainer(c.Name, cr)
 }
 
-// recordRevertedSwap handles a spec that was reverted after the stop for a swap began. The container restarts with its
-// old image, and other swaps wait until it is ready.
-func (b *builder) recordRevertedSwap(c *corev1.Container, inst pod.Container) {
+// recordRevertedUpdate handles a spec that was reverted after the stop for an in-place update began. The container
+// restarts with its old image, and other updates wait until it is ready.
+func (b *builder) recordRevertedUpdate(c *corev1.Container, inst pod.Container) {
 	if s := b.rec.Container(c.Name).Swap; s != nil && !s.Proven {
-		b.recordSwap(c, inst)
+		b.recordInPlaceUpdate(c, inst)
 	}
 }
 
-// recordSwapSuccess marks the swap as proven once the container is ready with the new image.
-func (b *builder) recordSwapSuccess(c *corev1.Container, inst pod.Container) {
+// recordUpdateSuccess marks the in-place update as successful (Proven) once the container is ready with the new image.
+func (b *builder) recordUpdateSuccess(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
-	if cr.Swap == nil || cr.Swap.Proven || !b.swapSucceeded(c, inst) {
+	if cr.Swap == nil || cr.Swap.Proven || !b.updateSucceeded(c, inst) {
 		return
 	}
 	s := *cr.Swap
@@ -154,7 +156,7 @@ func (b *builder) recordSwapSuccess(c *corev1.Container, inst pod.Container) {
 	b.rec.SetContainer(c.Name, cr)
 }
 
-// swapSucceeded reports whether an instance is ready with the target image of the recorded swap.
-func (b *builder) swapSucceeded(c *corev1.Container, inst pod.Container) bool {
+// updateSucceeded reports whether an instance is ready with the target image of the recorded update.
+func (b *builder) updateSucceeded(c *corev1.Container, inst pod.Container) bool {
 	return inst.State == pod.StateRunning && inst.Image == b.rec.Container(c.Name).Swap.To && b.isReady(c, inst)
 }

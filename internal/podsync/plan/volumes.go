@@ -33,7 +33,7 @@ func volumeNames(spec *corev1.PodSpec) string {
 	return strings.Join(names, ",")
 }
 
-// ensureVolumes calls setUpVolumes unless the batch already has that action.
+// ensureVolumes calls setUpVolumes unless the batch (Wave) already has that action.
 func (b *builder) ensureVolumes() bool {
 	if slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpSetUpVolumes }) {
 		return false

@@ -28,8 +28,8 @@ func apiTime(t time.Time) metav1.Time { return metav1.NewTime(t).Rfc3339Copy() }
 // conditions returns the pod's conditions in a stable order. External conditions come first, unchanged.
 func (g *generator) conditions(out corev1.PodStatus) []corev1.PodCondition {
 	containers := g.containersReadyCondition(out)
-	own := append(g.resizeConditions(), g.disruptionCondition(out)...)
-	own = append(own,
+	nodeOwned := append(g.resizeConditions(), g.disruptionCondition(out)...)
+	nodeOwned = append(nodeOwned,
 		g.readyToStartCondition(),
 		g.initializedCondition(out),
 		g.readyCondition(containers),
@@ -37,17 +37,17 @@ func (g *generator) conditions(out corev1.PodStatus) []corev1.PodCondition {
 		corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionTrue},
 	)
 	if r := g.Record.RestartAll; r != nil {
-		own = append(own, corev1.PodCondition{
+		nodeOwned = append(nodeOwned, corev1.PodCondition{
 			Type: AllContainersRestarting, Status: corev1.ConditionTrue, Reason: "RestartAllContainersStarted",
 			Message: fmt.Sprintf("the exit of container %s restarts all containers", r.Trigger),
 		})
 	}
-	own = append(own, g.inPlaceCondition()...)
-	own = append(own, g.sidecarTerminatedCondition(out)...)
-	own = append(own, g.swapCondition()...)
-	own = append(own, g.restartCondition()...)
+	nodeOwned = append(nodeOwned, g.inPlaceGateCondition()...)
+	nodeOwned = append(nodeOwned, g.sidecarTerminatedCondition(out)...)
+	nodeOwned = append(nodeOwned, g.inPlaceUpdatePendingCondition()...)
+	nodeOwned = append(nodeOwned, g.restartCondition()...)
 	list := g.externalConditions()
-	for _, c := range own {
+	for _, c := range nodeOwned {
 		c.ObservedGeneration = out.ObservedGeneration
 		if p := g.Record.PendingResize; p != nil && c.Type == corev1.PodResizePending {
 			c.ObservedGeneration = p.Generation

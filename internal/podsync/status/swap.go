@@ -20,15 +20,15 @@ const (
 	ContainersRestarted corev1.PodConditionType = "nodelet.dev/ContainersRestarted"
 )
 
-// swapCondition returns SwapPending if any swap is incomplete.
-func (g *generator) swapCondition() []corev1.PodCondition {
+// inPlaceUpdatePendingCondition returns SwapPending if any in-place update is incomplete.
+func (g *generator) inPlaceUpdatePendingCondition() []corev1.PodCondition {
 	if g.Record.Phase > pod.PhaseSyncing {
 		return nil
 	}
 	c := corev1.PodCondition{Type: SwapPending, Status: corev1.ConditionTrue}
 	var parts []string
 	for spec := range pod.Containers(&g.Pod.Spec) {
-		reason, message := g.swapPending(spec)
+		reason, message := g.pendingUpdateReason(spec)
 		if reason == "" {
 			continue
 		}
@@ -44,7 +44,7 @@ func (g *generator) swapCondition() []corev1.PodCondition {
 	return []corev1.PodCondition{c}
 }
 
-func (g *generator) swapPending(spec *corev1.Container) (reason, message string) {
+func (g *generator) pendingUpdateReason(spec *corev1.Container) (reason, message string) {
 	inst, _ := g.Observed.LatestIn(g.sandbox.ID, spec.Name)
 	if inst.State != pod.StateRunning || inst.Matches(g.Pod, spec) ||
 		pod.KindOf(&g.Pod.Spec, spec.Name) == pod.KindInit {
@@ -63,21 +63,21 @@ func (g *generator) swapPending(spec *corev1.Container) (reason, message string)
 	return reason, "container " + spec.Name + " runs " + inst.Image + " instead of " + spec.Image + ": " + detail
 }
 
-// markBlockedSidecars reports the outdated sidecars of a cluster pod as not ready while one of them cannot be swapped,
-// although they keep running. OpenKruise sends no fix or revert to a pod with a sidecar that is outdated and ready.
-// The pod must become unready too, because only that wakes its controller. Image and image ID stay those of the running
-// instance, so the update does not count as complete.
+// markBlockedSidecars reports the outdated sidecars of a cluster pod as not ready while one of them cannot be updated
+// in place, although they keep running. OpenKruise sends no fix or revert to a pod with a sidecar that is outdated and
+// ready. The pod must become unready too, because only that wakes its controller. Image and image ID stay those of the
+// running instance, so the update does not count as complete.
 func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 	if !pod.FromCluster(g.Pod) {
 		return
 	}
-	// Waiting for another swap is normal, and must not take a ready pod out of service.
+	// Waiting for another in-place update is normal, and must not take a ready pod out of service.
 	unready := g.containersReadyCondition(*out).Status != corev1.ConditionTrue
 	var outdated []string
 	blocked := false
 	for i := range g.Pod.Spec.Containers {
 		c := &g.Pod.Spec.Containers[i]
-		if reason, _ := g.swapPending(c); reason != "" && pod.Injected(c) {
+		if reason, _ := g.pendingUpdateReason(c); reason != "" && pod.Injected(c) {
 			outdated = append(outdated, c.Name)
 			blocked = blocked || plan.SwapFailed(&g.Record, c) || unready && reason == pod.ReasonSwapBlocked
 		}
@@ -90,8 +90,8 @@ func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 	}
 }
 
-// inPlaceCondition returns the condition for pod.InPlaceGate, if the pod has that gate.
-func (g *generator) inPlaceCondition() []corev1.PodCondition {
+// inPlaceGateCondition returns the condition for pod.InPlaceGate, if the pod has that gate.
+func (g *generator) inPlaceGateCondition() []corev1.PodCondition {
 	if !pod.HasInPlaceGate(g.Pod) {
 		return nil
 	}
