@@ -24,9 +24,9 @@ const maxEvents = 1024
 type Changes struct {
 	wake chan struct{}
 
-	mu      sync.Mutex
-	set     map[types.UID]Change
-	listing *Listed
+	mu             sync.Mutex
+	set            map[types.UID]Change
+	relistSnapshot *Listed
 }
 
 // Listed is the result of a relist. Each pod worker must compare it with its own status, because a worker can know of a
@@ -62,14 +62,14 @@ func (c *Changes) Take() []Change {
 func (c *Changes) TakeListed() *Listed {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := c.listing
-	c.listing = nil
+	out := c.relistSnapshot
+	c.relistSnapshot = nil
 	return out
 }
 
-func (c *Changes) putListed(l Listed) {
+func (c *Changes) putRelistSnapshot(l Listed) {
 	c.mu.Lock()
-	c.listing = &l
+	c.relistSnapshot = &l
 	c.mu.Unlock()
 	c.signal()
 }

@@ -10,12 +10,12 @@ import (
 
 // inspection is the scheduled or in-flight inspection of one pod.
 type inspection struct {
-	uid     types.UID
-	running bool
-	index   int       // in PLEG.scheduled, unless it is running
-	due     time.Time // zero while the inspection runs and no other is requested
-	listed  PodStatus // change that a relist found while the inspection ran
-	exits   pendingExits
+	uid          types.UID
+	running      bool
+	index        int       // in PLEG.scheduled, unless it is running
+	due          time.Time // zero while the inspection runs and no other is requested
+	relistStatus PodStatus // change that a relist found while the inspection ran
+	exits        pendingExits
 
 	requestedAt time.Time // of the latest request
 	attempted   bool
@@ -47,7 +47,7 @@ func (p *PLEG) startInspections(ctx context.Context, now time.Time) time.Time {
 		}
 		heap.Pop(&p.scheduled)
 		p.inspecting++
-		in.running, in.due, in.listed = true, time.Time{}, PodStatus{}
+		in.running, in.due, in.relistStatus = true, time.Time{}, PodStatus{}
 		in.attempted = true
 		p.health.startInspection(in.uid, now)
 		p.calls.Go(func() {
@@ -74,7 +74,7 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 
 	in.exits.prune(status, !in.due.IsZero(), now)
 	in.due = earliest(in.due, in.exits.nextPoll(now))
-	if at := in.listed.TakenAt; !at.IsZero() && !at.Before(status.TakenAt) && statesDiffer(status, in.listed) {
+	if at := in.relistStatus.TakenAt; !at.IsZero() && !at.Before(status.TakenAt) && statesDiffer(status, in.relistStatus) {
 		in.due = now
 	}
 	if in.due.IsZero() {

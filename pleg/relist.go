@@ -74,7 +74,7 @@ func (p *PLEG) handleRelist(listed Listing, err error) {
 			pods[uid] = PodStatus{}
 		}
 	}
-	p.changes.putListed(Listed{TakenAt: startedAt, Pods: pods})
+	p.changes.putRelistSnapshot(Listed{TakenAt: startedAt, Pods: pods})
 }
 
 // nextRelistPeriod backs off gradually once the stream is connected: an exit that was published just before the
@@ -101,8 +101,8 @@ func (p *PLEG) inspectChangedPods(pods Listing, startedAt time.Time) {
 			continue
 		}
 		// Every relist repeats the change until the inspection succeeds, and must not shorten its retry delay.
-		if in.listed = pods[uid]; in.listed.TakenAt.IsZero() {
-			in.listed.TakenAt = startedAt // the pod is gone
+		if in.relistStatus = pods[uid]; in.relistStatus.TakenAt.IsZero() {
+			in.relistStatus.TakenAt = startedAt // the pod is gone
 		}
 	}
 }
