@@ -16,10 +16,10 @@ const preStopSlack = time.Second
 
 // backgroundState tracks pulls, hooks and graceful stops, which outlive the sync that started them.
 type backgroundState struct {
-	desired []*task // queued by the last sync and not completed since
-	running []*runningTask
-	started map[string]bool // the IDs of the containers whose hook or stop has started
-	stops   map[string]int  // successful stops of containers that still run, by ID
+	desired    []*task // queued by the last sync and not completed since
+	running    []*runningTask
+	started    map[string]bool // the IDs of the containers whose hook or stop has started
+	stopCounts map[string]int  // successful stops of containers that still run, by ID
 }
 
 type runningTask struct {
@@ -46,7 +46,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 			t.cancel() // the next sync repeats it with the shorter grace period
 		}
 	}
-	maps.DeleteFunc(w.background.stops, func(id string, _ int) bool {
+	maps.DeleteFunc(w.background.stopCounts, func(id string, _ int) bool {
 		c, exists := w.cache.status.ByID(id)
 		return !exists || !c.Live()
 	})
@@ -122,7 +122,7 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 // countStop fails the stop of a container that keeps running although the runtime reports success, so that the
 // planner escalates to a kill.
 func (b *backgroundState) countStop(id string) error {
-	if b.stops[id]++; b.stops[id] <= maxRepeats {
+	if b.stopCounts[id]++; b.stopCounts[id] <= maxRepeats {
 		return nil
 	}
 	return pod.Errorf(pod.ClassDeadline, "", "container %s is still running although the container runtime reported it stopped", id)

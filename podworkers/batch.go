@@ -45,7 +45,8 @@ func (b *batchState) inFlight() bool { return b.cancel != nil }
 
 func (b *batchState) resetBackoff() { b.inspectFailures, b.notBefore = 0, Timestamp{} }
 
-// backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect.
+// backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect. It compares
+// the planned batch (Wave) with the previous one.
 func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 	switch b := &w.batch; {
 	case p.InspectFirst:
@@ -70,7 +71,7 @@ func (w *podWorker) shouldStartBatch(p plan.Plan) bool {
 // startBatch flushes the record if necessary, runs the actions and inspects the pod, all in a goroutine.
 func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 	flush := func() error { return nil }
-	if w.hasUnstoredIntent() && slices.ContainsFunc(p.Wave, isIrreversible) {
+	if w.hasUnpersistedDecisions() && slices.ContainsFunc(p.Wave, isIrreversible) {
 		flush = w.prepareFlush()
 	} else {
 		w.saveRecord()

@@ -24,15 +24,15 @@ type checkpointState struct {
 	flushes int         // in flight
 	err     error       // of the last flush
 	retryAt Timestamp
-	// adopted means that the disk may still have the record of a deleted pod with this UID, whose sandbox appeared late.
-	adopted bool
+	// mayHaveStaleRecord means that the disk may still have the record of a deleted pod with this UID, whose sandbox appeared late.
+	mayHaveStaleRecord bool
 }
 
 // saveRecord stages the record and, if necessary, flushes it asynchronously.
 func (w *podWorker) saveRecord() {
 	c := &w.checkpoint
 	switch {
-	case !w.hasUnstoredIntent() && !w.hasUnstoredProbeResults():
+	case !w.hasUnpersistedDecisions() && !w.hasUnpersistedProbeResults():
 		c.err = nil
 	case c.flushes == 0 && (c.err == nil || c.retryAt.Until(w.now) == 0):
 		flush := w.prepareFlush()
@@ -64,7 +64,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 	c := &w.checkpoint
 	c.flushes--
 	if err == nil {
-		c.record, c.pod, c.err, c.adopted = rec, p, nil, false
+		c.record, c.pod, c.err, c.mayHaveStaleRecord = rec, p, nil, false
 		return
 	}
 	if c.err == nil {
@@ -76,7 +76,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 
 // mayActWithoutFlush reports whether an irreversible action may start without a flush.
 func (w *podWorker) mayActWithoutFlush() bool {
-	return !w.hasUnstoredIntent() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
+	return !w.hasUnpersistedDecisions() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
 }
 
 // proceedsWithoutDisk reports whether actions run although the flush failed. A full disk must not block termination
@@ -91,11 +91,12 @@ func isIrreversible(a Action) bool {
 	return a.Op != plan.OpSetUpVolumes && a.Op != plan.OpRefreshVolumes && a.Op != plan.OpCreateSandbox && a.Op != plan.OpCreateContainer
 }
 
-func (w *podWorker) hasUnstoredIntent() bool {
-	return w.checkpoint.adopted || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) || intentChanged(w.checkpoint.record, w.record)
+func (w *podWorker) hasUnpersistedDecisions() bool {
+	return w.checkpoint.mayHaveStaleRecord || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) ||
+		intentChanged(w.checkpoint.record, w.record)
 }
 
-func (w *podWorker) hasUnstoredProbeResults() bool {
+func (w *podWorker) hasUnpersistedProbeResults() bool {
 	for name, c := range w.record.Containers {
 		if w.checkpoint.record.Containers[name].Probed != c.Probed {
 			return true
@@ -104,9 +105,9 @@ func (w *podWorker) hasUnstoredProbeResults() bool {
 	return false
 }
 
-// revertUnstoredKills drops each decision to stop a container that is neither on disk nor acted on. The spec may have
+// rollBackUnpersistedKillDecisions drops each decision to stop a container that is neither on disk nor acted on. The spec may have
 // changed while the disk was full, so the planner decides again.
-func (w *podWorker) revertUnstoredKills() {
+func (w *podWorker) rollBackUnpersistedKillDecisions() {
 	if w.checkpoint.flushes > 0 {
 		return // the flush would write the reverted record, and the decision would count as stored (INV-42)
 	}
@@ -152,12 +153,14 @@ func containerIntentChanged(stored, c pod.ContainerRecord) bool {
 		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)
 }
 
-// resizeBegins counts as intent because containerd 1.6 does not report a container's resources.
+// resizeBegins reports whether r has a new resize target. It must be flushed, because containerd 1.6 does not report a
+// container's resources.
 func resizeBegins(stored, r *pod.AppliedResources) bool {
 	return r != nil && r.Intent != nil && !reflect.DeepEqual(stored, r)
 }
 
-// hookAdvanced ignores completion: a restarted agent treats the hook as interrupted and does not repeat it.
+// hookAdvanced reports whether a hook reached a stage that must be flushed. Completion need not be: a restarted agent
+// treats the hook as interrupted and does not repeat it.
 func hookAdvanced(stored, h pod.HookRun) bool {
 	changed := stored.ContainerID != h.ContainerID || stored.Stage != h.Stage
 	return changed && h.Stage != pod.HookDone && h.Stage != pod.HookNone

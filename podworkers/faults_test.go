@@ -22,7 +22,7 @@ func TestRestartBackoff(t *testing.T) {
 		b.start(p)
 		time.Sleep(30 * time.Minute)
 		b.settle()
-		require.Equal(b, []int{0, 10, 20, 40, 80, 160, 300, 300, 300, 300}, gaps(b.callTimes("start"))[:10])
+		require.Equal(b, []int{0, 10, 20, 40, 80, 160, 300, 300, 300, 300}, intervals(b.callTimes("start"))[:10])
 		calls := b.totalCalls()
 		started := b.callTimes("start")
 		time.Sleep(time.Until(started[len(started)-1].Add(299 * time.Second)))
@@ -55,7 +55,7 @@ func TestBackoffSurvives(t *testing.T) {
 		b.restart()
 		b.resume(p, b.disk.record(p.UID))
 		time.Sleep(90 * time.Second)
-		require.Equal(b, []int{0, 10, 20, 40, 80}, gaps(b.callTimes("start")))
+		require.Equal(b, []int{0, 10, 20, 40, 80}, intervals(b.callTimes("start")))
 	})
 }
 
@@ -157,7 +157,7 @@ func TestRetriesAreNotSlowed(t *testing.T) {
 		b.fails["create-sandbox"] = slices.Repeat([]error{errors.New("no bridge")}, 8)
 		b.start(newPod("p"))
 		time.Sleep(5 * time.Minute)
-		require.Equal(b, []int{1, 2, 4, 8, 10, 10, 10, 10}, gaps(b.callTimes("create-sandbox")))
+		require.Equal(b, []int{1, 2, 4, 8, 10, 10, 10, 10}, intervals(b.callTimes("create-sandbox")))
 	})
 }
 

@@ -107,14 +107,14 @@ func TestPullBackoff(t *testing.T) {
 		b.start(p)
 		time.Sleep(time.Hour)
 		b.settle()
-		require.Equal(b, []int{10, 20, 40, 80, 160, 300, 300, 300, 300}, gaps(b.callTimes("pull")))
+		require.Equal(b, []int{10, 20, 40, 80, 160, 300, 300, 300, 300}, intervals(b.callTimes("pull")))
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		require.Less(b, b.callCount("inspect"), 8)
 	})
 }
 
-// gaps returns the intervals between consecutive times, in seconds.
-func gaps(at []time.Time) []int {
+// intervals returns the intervals between consecutive times, in seconds.
+func intervals(at []time.Time) []int {
 	var list []int
 	for i := 1; i < len(at); i++ {
 		list = append(list, int(at[i].Sub(at[i-1]).Round(100*time.Millisecond).Seconds()))

@@ -45,7 +45,7 @@ func (w *podWorker) hostIPsChanged() bool {
 // publishStatus defers a status until its probe results are on disk, so that readiness does not flip back after a
 // restart of the agent (INV-10). A failing disk defers nothing.
 func (w *podWorker) publishStatus() {
-	w.probes.statusDeferred = w.checkpoint.err == nil && w.hasUnstoredProbeResults()
+	w.probes.statusDeferred = w.checkpoint.err == nil && w.hasUnpersistedProbeResults()
 	if w.probes.statusDeferred {
 		return
 	}

@@ -57,16 +57,17 @@ type podActions struct {
 	containersToStart          []Action
 }
 
-// computePodActions calls the planner and keeps the pod state that it returns. If the cached status is stale, there are
-// no actions and InspectFirst is set.
+// computePodActions calls the planner and keeps the pod state that it returns. If the cached status predates the last
+// action (ActedAt), there are no actions and InspectFirst is set.
 func (w *podWorker) computePodActions() podActions {
-	w.revertUnstoredKills()
+	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
 		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.record,
 		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(),
 	})}
 	w.record = actions.Record
-	for _, a := range slices.Concat(actions.Background, actions.Wave) {
+	batch := actions.Wave // the short actions that run together now
+	for _, a := range slices.Concat(actions.Background, batch) {
 		switch a.Op {
 		case plan.OpPreStop, plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
 			actions.containersToKill = append(actions.containersToKill, a)
@@ -94,7 +95,8 @@ func (w *podWorker) computePodActions() podActions {
 	return actions
 }
 
-// configHashes hashes the ConfigMap and Secret values of each container that restarts when they change.
+// configHashes hashes the ConfigMap and Secret values of each container that restarts when they change. Config.Uses
+// computes that hash, and a container's Uses is the hash that it was created with.
 func (w *podWorker) configHashes() map[string]string {
 	names := pod.RestartsOnChange(w.pod)
 	if w.config.Uses == nil || len(names) == 0 {

@@ -72,8 +72,8 @@ type updateQueue struct {
 
 	mu      sync.Mutex // guards the fields below
 	pending pendingWork
-	// parked is the worker while it has no goroutine. Its state can then be read under mu.
-	parked *podWorker
+	// parkedWorker is the worker while it has no goroutine. Its state can then be read under mu.
+	parkedWorker *podWorker
 }
 
 func (q *updateQueue) add(u Update) {
@@ -82,7 +82,7 @@ func (q *updateQueue) add(u Update) {
 
 func (q *updateQueue) addRelisted(s PodStatus) {
 	q.mu.Lock()
-	unchanged := q.parked != nil && !q.parked.cache.isOutdatedBy(s)
+	unchanged := q.parkedWorker != nil && !q.parkedWorker.cache.isOutdatedBy(s)
 	q.mu.Unlock()
 	if !unchanged {
 		q.modify(false, func(p *pendingWork) { p.relisted = new(s) })
@@ -113,8 +113,8 @@ func (q *updateQueue) modify(needsSync bool, change func(*pendingWork)) {
 	change(&q.pending)
 	q.pending.needsSync = q.pending.needsSync || needsSync
 	q.wakeup.Notify()
-	if q.parked != nil {
-		q.parked = nil
+	if q.parkedWorker != nil {
+		q.parkedWorker = nil
 		q.start() // under the lock, so that Workers.Stop cannot miss the goroutine
 	}
 }
@@ -126,7 +126,7 @@ func (q *updateQueue) park(w *podWorker) bool {
 	if q.pending.needsSync || q.pending.relisted != nil {
 		return false
 	}
-	q.parked = w
+	q.parkedWorker = w
 	return true
 }
 
@@ -134,7 +134,7 @@ func (q *updateQueue) park(w *podWorker) bool {
 func (q *updateQueue) isTerminated() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.parked != nil && q.parked.record.Phase == pod.PhaseTerminated
+	return q.parkedWorker != nil && q.parkedWorker.record.Phase == pod.PhaseTerminated
 }
 
 func (q *updateQueue) take() pendingWork {

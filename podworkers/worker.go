@@ -47,16 +47,16 @@ func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash strin
 		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
 		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
 		goroutines: sched.NewGroup(c.Scheduler),
-		background: backgroundState{started: map[string]bool{}, stops: map[string]int{}},
+		background: backgroundState{started: map[string]bool{}, stopCounts: map[string]int{}},
 		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec),
 	}
 }
 
-// run is the pod worker loop. It returns when the worker is idle, and exits for good when the pod is deleted or running
-// is done. Actions use ctx.
-func (w *podWorker) run(running, ctx context.Context) {
+// run is the pod worker loop. It returns when the worker is idle, and exits for good when the pod is deleted or
+// workerCtx is done. Actions use ctx.
+func (w *podWorker) run(workerCtx, ctx context.Context) {
 	for {
-		if w.updates.wakeup.Wait(running, w.untilResync()); running.Err() != nil {
+		if w.updates.wakeup.Wait(workerCtx, w.untilResync()); workerCtx.Err() != nil {
 			break
 		}
 		changed := w.applyPendingWork()

@@ -22,8 +22,8 @@ type Workers struct {
 	reports  *reportQueue
 	group    *sched.Group
 
-	// Workers exit when running is done. Their actions in flight continue until actions is done.
-	running, actions           context.Context //nolint:containedctx // they outlive the calls that start workers
+	// Workers exit when workerCtx is done. Their actions in flight continue until actionCtx is done.
+	workerCtx, actionCtx       context.Context //nolint:containedctx // they outlive the calls that start workers
 	stopWorkers, cancelActions context.CancelFunc
 }
 
@@ -53,8 +53,8 @@ func Open(ctx context.Context, c Config) (*Workers, error) {
 
 func newWorkers(ctx context.Context, config func() *Config) *Workers {
 	w := &Workers{config: config, pods: map[types.UID]*podEntry{}, reports: newReportQueue(), group: sched.NewGroup(config().Scheduler)}
-	w.actions, w.cancelActions = context.WithCancel(ctx)
-	w.running, w.stopWorkers = context.WithCancel(w.actions)
+	w.actionCtx, w.cancelActions = context.WithCancel(ctx)
+	w.workerCtx, w.stopWorkers = context.WithCancel(w.actionCtx)
 	return w
 }
 
@@ -67,9 +67,9 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 	}
 	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
 	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
-	worker.updates.start = func() { w.group.Go(func() { worker.run(w.running, w.actions) }) }
-	worker.updates.parked = worker
-	worker.checkpoint.adopted = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
+	worker.updates.start = func() { w.group.Go(func() { worker.run(w.workerCtx, w.actionCtx) }) }
+	worker.updates.parkedWorker = worker
+	worker.checkpoint.mayHaveStaleRecord = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
 	var first Update
 	if !observed.TakenAt.IsZero() {
 		first.Status = &observed
