@@ -57,12 +57,12 @@ const DefaultUserAgent = "kube-probe/1.37"
 
 // Manager runs the probes of all pods. Its methods are safe for concurrent use.
 type Manager struct {
-	opts         Options
-	ctx          context.Context //nolint:containedctx // bounds the lifetime of all probes
-	cancel       context.CancelFunc
-	wg           sync.WaitGroup
-	execSlots    *semaphore.Weighted
-	networkSlots *semaphore.Weighted
+	opts       Options
+	ctx        context.Context //nolint:containedctx // bounds the lifetime of all probes
+	cancel     context.CancelFunc
+	wg         sync.WaitGroup
+	execSem    *semaphore.Weighted
+	networkSem *semaphore.Weighted
 
 	mu      sync.Mutex // guards the fields below
 	stopped bool
@@ -97,7 +97,7 @@ func New(ctx context.Context, o Options) *Manager {
 	ctx, cancel := context.WithCancel(ctx)
 	return &Manager{
 		opts: o, ctx: ctx, cancel: cancel, workers: map[types.UID]map[probeKey]*workerHandle{},
-		execSlots: semaphore.NewWeighted(maxExecProbes), networkSlots: semaphore.NewWeighted(maxNetworkProbes),
+		execSem: semaphore.NewWeighted(maxExecProbes), networkSem: semaphore.NewWeighted(maxNetworkProbes),
 	}
 }
 

@@ -39,7 +39,7 @@ type worker struct {
 	pod       *corev1.Pod
 	target    ProbeTarget
 	inbox     Inbox
-	slots     *semaphore.Weighted
+	sem       *semaphore.Weighted
 	prober    prober
 	proberErr error // set if the probe is invalid
 	timeout   time.Duration
@@ -57,11 +57,11 @@ func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
 func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker {
 	probe := t.Probe()
 	w := &worker{
-		m: m, pod: p, target: *t, inbox: inbox, slots: m.networkSlots, result: t.Known,
+		m: m, pod: p, target: *t, inbox: inbox, sem: m.networkSem, result: t.Known,
 		timeout: seconds(max(probe.TimeoutSeconds, 1)), period: seconds(max(probe.PeriodSeconds, 1)),
 	}
 	if probe.Exec != nil {
-		w.slots = m.execSlots
+		w.sem = m.execSem
 	}
 	w.prober, w.proberErr = m.newProber(t, w.timeout)
 	return w
@@ -78,11 +78,11 @@ func (w *worker) run(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
-		if w.slots.Acquire(ctx, 1) != nil {
+		if w.sem.Acquire(ctx, 1) != nil {
 			return // ctx was cancelled
 		}
 		r := w.doProbe(ctx)
-		w.slots.Release(1)
+		w.sem.Release(1)
 		if ctx.Err() != nil {
 			return // discard the result of an interrupted run
 		}
