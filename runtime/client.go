@@ -19,7 +19,7 @@ type Client struct {
 	cache     *statusCache
 	images    *imageManager
 	processes *processKiller
-	dropped   *droppedContainers
+	leaked    *leakedContainers
 
 	sandboxStarts     *semaphore.Weighted
 	hostNetworkStarts *semaphore.Weighted
@@ -34,7 +34,7 @@ type Client struct {
 // New returns a client that is not connected yet.
 func New(o Options) *Client {
 	o = o.withDefaults()
-	o.Node.MaskedPaths = throttlePaths()
+	o.Node.MaskedPaths = thermalThrottleMaskedPaths()
 	o.Node.SELinux = o.MachineSecurity().SELinux // changes only with a reboot
 	t := newTransport(o)
 	cri := services{runtimeapi.NewRuntimeServiceClient(t), runtimeapi.NewImageServiceClient(t)}
@@ -45,7 +45,7 @@ func New(o Options) *Client {
 		cache:             newStatusCache(cri),
 		images:            newImageManager(cri, newPullScheduler(t.ready, o), o),
 		processes:         &processKiller{cri: cri},
-		dropped:           &droppedContainers{transport: t, busy: semaphore.NewWeighted(1)},
+		leaked:            &leakedContainers{transport: t, cleanupSem: semaphore.NewWeighted(1)},
 		sandboxStarts:     semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 		hostNetworkStarts: semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 	}

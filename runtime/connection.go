@@ -26,7 +26,7 @@ const windowBytes = 1 << 20
 // connection holds the gRPC connections to a runtime. Once established, they reconnect by themselves.
 type connection struct {
 	runtime, images *grpc.ClientConn
-	kept            *grpc.ClientConn // for calls that must not be interrupted; see keeper.go
+	uninterruptible *grpc.ClientConn // for calls that must not be interrupted; see keeper.go
 	unaryLists      atomic.Bool      // the runtime lacks the streaming list calls
 }
 
@@ -34,7 +34,7 @@ func (c *connection) invoke(ctx context.Context, method string, request, reply a
 	switch method {
 	case runtimeapi.RuntimeService_RunPodSandbox_FullMethodName, runtimeapi.RuntimeService_CreateContainer_FullMethodName,
 		runtimeapi.RuntimeService_StartContainer_FullMethodName:
-		return c.kept.Invoke(ctx, method, request, reply, options...)
+		return c.uninterruptible.Invoke(ctx, method, request, reply, options...)
 	}
 	if strings.HasPrefix(method, "/"+runtimeapi.ImageService_ServiceDesc.ServiceName+"/") {
 		return c.images.Invoke(ctx, method, request, reply, options...)
@@ -105,15 +105,15 @@ func (t *transport) dial(ctx context.Context) (*connection, error) {
 	if dialer == nil {
 		dialer = dialSocket
 	}
-	counted := func(ctx context.Context, endpoint string) (net.Conn, error) {
+	countingDialer := func(ctx context.Context, endpoint string) (net.Conn, error) {
 		t.dials.Add(1)
 		return dialer(ctx, endpoint)
 	}
-	runtime, err := connectTo(ctx, t.runtimeEndpoint, counted, pingRuntime)
+	runtime, err := connectTo(ctx, t.runtimeEndpoint, countingDialer, pingRuntime)
 	if err != nil {
 		return nil, wrapError(err, "", "connect to the container runtime at %s", t.runtimeEndpoint)
 	}
-	c := &connection{runtime: runtime, images: runtime, kept: runtime}
+	c := &connection{runtime: runtime, images: runtime, uninterruptible: runtime}
 	if t.imageEndpoint != t.runtimeEndpoint {
 		images, err := connectTo(ctx, t.imageEndpoint, dialer, pingImageService)
 		if err != nil {
@@ -123,12 +123,12 @@ func (t *transport) dial(ctx context.Context) (*connection, error) {
 		c.images = images
 	}
 	if t.dialer == nil {
-		kept, err := connectTo(ctx, t.runtimeEndpoint, dialKept, pingRuntime)
+		uninterruptible, err := connectTo(ctx, t.runtimeEndpoint, dialUninterruptible, pingRuntime)
 		if err != nil {
 			c.close()
 			return nil, wrapError(err, "", "connect to the container runtime at %s", t.runtimeEndpoint)
 		}
-		c.kept = kept
+		c.uninterruptible = uninterruptible
 	}
 	return c, nil
 }
@@ -173,5 +173,5 @@ func dialSocket(ctx context.Context, endpoint string) (net.Conn, error) {
 
 func (c *connection) close() {
 	// Close fails only if the connection is already closed.
-	_, _, _ = c.kept.Close(), c.images.Close(), c.runtime.Close()
+	_, _, _ = c.uninterruptible.Close(), c.images.Close(), c.runtime.Close()
 }

@@ -68,7 +68,7 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 		PodSandboxId: r.Sandbox.ID, Config: config, SandboxConfig: sandbox,
 	})
 	if err != nil {
-		c.dropped.failedCreations.Add(1)
+		c.leaked.failedCreations.Add(1)
 		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
 			r.Name, key, trimRPCPrefix(err))
 	}
@@ -132,7 +132,7 @@ func targetName(spec *corev1.PodSpec, name string) string {
 
 // StartContainer starts a created container and links its log.
 func (c *Client) StartContainer(ctx context.Context, id string) error {
-	if err := c.dropped.kill(ctx, c.cache.owner(id)); err != nil {
+	if err := c.leaked.kill(ctx, c.cache.owner(id)); err != nil {
 		return wrapError(err, ReasonRunContainer, "start container %s", id)
 	}
 	_, err := c.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: id})

@@ -71,7 +71,7 @@ func inheritedResolvConf(conf hostnet.ResolvConf, r SandboxRequest, podIPs []str
 			continue
 		}
 		routable = append(routable, server)
-		if len(podIPs) == 0 || slices.ContainsFunc(podIPs, func(own string) bool { return strings.Contains(own, ":") == ip.Is6() }) {
+		if len(podIPs) == 0 || slices.ContainsFunc(podIPs, func(podIP string) bool { return strings.Contains(podIP, ":") == ip.Is6() }) {
 			sameFamily = append(sameFamily, server)
 		}
 	}

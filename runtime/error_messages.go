@@ -15,8 +15,8 @@ import (
 // Only this file parses error messages. CRI reports registry errors and name conflicts as text with code Unknown. An
 // unrecognised message is retried like any other failure, so different wording only costs precision.
 
-// noCRI is the advice for a containerd whose CRI plug-in is disabled, as some packages ship it.
-const noCRI = "containerd is running but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
+// criDisabledMessage is the advice for a containerd whose CRI plug-in is disabled, as some packages ship it.
+const criDisabledMessage = "containerd is running but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
 
 // isCRIDisabled reports whether the server lacks the CRI service. gRPC uses the same code for a missing method.
 func isCRIDisabled(err error) bool {
@@ -33,7 +33,7 @@ func explainDialError(endpoint string, err error) error {
 	path := strings.TrimPrefix(endpoint, "unix://")
 	switch {
 	case isCRIDisabled(err):
-		return errors.New(noCRI)
+		return errors.New(criDisabledMessage)
 	case messageContains(err, "no such file or directory"):
 		return fmt.Errorf("no socket at %s; start the container runtime, or correct containerRuntimeEndpoint", path)
 	case messageContains(err, "connection refused"):
@@ -112,8 +112,8 @@ func (e *registryUnreachableError) Error() string {
 
 func (e *registryUnreachableError) Unwrap() error { return e.cause }
 
-// pullProblem prefixes a registry's error with a uniform summary and advice.
-func pullProblem(class pod.Class, reason, image string, err error) error {
+// explainPullError prefixes a registry's error with a uniform summary and advice.
+func explainPullError(class pod.Class, reason, image string, err error) error {
 	registry := registryOf(image)
 	switch {
 	case reason == ReasonRegistry:

@@ -20,13 +20,13 @@ func TestCRIDisabled(t *testing.T) {
 	noMethod := status.Error(codes.Unimplemented, "unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 	require.Equal(t, pod.ClassUnavailable, classOf(noService))
 	require.Equal(t, pod.ClassInvalid, classOf(noMethod))
-	require.EqualError(t, wrapError(noService, "", "list pods"), "cannot list pods: "+noCRI)
+	require.EqualError(t, wrapError(noService, "", "list pods"), "cannot list pods: "+criDisabledMessage)
 	require.EqualError(t, wrapError(noMethod, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 }
 
 func TestUnreachable(t *testing.T) {
 	for text, err := range map[string]error{
-		noCRI: fmt.Errorf("validate: %w", status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")),
+		criDisabledMessage: fmt.Errorf("validate: %w", status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")),
 		"no socket at /x; start the container runtime, or correct containerRuntimeEndpoint": status.Error(codes.Unavailable, "dial unix /x: connect: no such file or directory"),
 		"connection refused at /x; start the container runtime":                             status.Error(codes.Unavailable, "dial unix /x: connect: connection refused"),
 		"cannot open /x: permission denied":                                                 status.Error(codes.Unavailable, "dial unix /x: connect: permission denied"),
@@ -58,7 +58,7 @@ func TestPullProblem(t *testing.T) {
 		{pod.ClassUnavailable, ReasonPull, "registry error"},
 		{pod.ClassInvalid, ReasonSignature, "registry error"},
 	} {
-		err := pullProblem(c.class, c.reason, "web:1", cause)
+		err := explainPullError(c.class, c.reason, "web:1", cause)
 		require.EqualError(t, err, c.want)
 		require.ErrorIs(t, err, cause)
 	}

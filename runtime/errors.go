@@ -40,7 +40,7 @@ type rpcError struct{ err error }
 
 func (e rpcError) Error() string {
 	if isCRIDisabled(e.err) {
-		return noCRI
+		return criDisabledMessage
 	}
 	return status.Convert(e.err).Message()
 }

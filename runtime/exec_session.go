@@ -35,9 +35,9 @@ type execSession struct {
 	// orphans are the sessions without a leader whose output the runtime still reads. The command's own may be here
 	// without having been in leaders, because a shell's command line changes when it execs its last command.
 	orphans map[int]time.Duration
-	// matched is set if the leaders have the command's arguments. chosen is set once one of them has been killed, after
-	// which new processes belong to other commands.
-	matched, chosen bool
+	// argsMatched is set if the leaders have the command's arguments. leaderKilled is set once one of them has been
+	// killed, after which new processes belong to other commands.
+	argsMatched, leaderKilled bool
 	// abortedAt is the time since boot at which the command was cancelled, or zero.
 	abortedAt time.Duration
 }
@@ -52,7 +52,7 @@ const maxKillRounds = 5
 // cgroup that started after the call and has the command's arguments. Identical probes yield several candidates, of
 // which those that exit count. If the container's processes are not visible, cleanup is left to the runtime.
 func (s *execSession) scan(ctx context.Context) {
-	if s.chosen {
+	if s.leaderKilled {
 		return
 	}
 	if s.initPID == 0 {
@@ -71,8 +71,8 @@ func (s *execSession) scan(ctx context.Context) {
 	}
 	same, other := s.candidates(all, all[at].parent)
 	switch {
-	case len(same) > 0 && !s.matched:
-		s.leaders, s.matched = same, true
+	case len(same) > 0 && !s.argsMatched:
+		s.leaders, s.argsMatched = same, true
 	case len(same) > 0:
 		maps.Copy(s.leaders, same)
 	case len(s.leaders) == 0:
@@ -161,7 +161,7 @@ func (s *execSession) killOrphans() int {
 // kill kills a command that the runtime still waits for: its orphans if it has any, or else the oldest candidate, which
 // is the first to time out. It never kills a second candidate.
 func (s *execSession) kill() {
-	if s.killOrphans() > 0 || s.chosen {
+	if s.killOrphans() > 0 || s.leaderKilled {
 		return
 	}
 	all := processes()
@@ -175,7 +175,7 @@ func (s *execSession) kill() {
 		}
 	}
 	if len(oldest) > 0 {
-		s.leaders, s.chosen = oldest, true
+		s.leaders, s.leaderKilled = oldest, true
 		s.killSessions(all, oldest)
 	}
 }

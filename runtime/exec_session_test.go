@@ -108,9 +108,9 @@ func TestAbortBeforeStart(t *testing.T) {
 // candidate.
 func TestKillPrefersOrphans(t *testing.T) {
 	p := newFakeContainer(t)
-	gateFile := filepath.Join(t.TempDir(), "door")
-	t.Setenv("DOOR", gateFile)
-	script := []string{"sh", "-c", `sleep 1001 & until [ -e "$DOOR" ]; do sleep 0.01; done; [ -z "$STAYS" ] || sleep 1002; true`}
+	gateFile := filepath.Join(t.TempDir(), "gate")
+	t.Setenv("GATE_FILE", gateFile)
+	script := []string{"sh", "-c", `sleep 1001 & until [ -e "$GATE_FILE" ]; do sleep 0.01; done; [ -z "$STAYS" ] || sleep 1002; true`}
 	s := p.session(script...)
 	pid, exited := p.start(script...)
 	t.Setenv("STAYS", "yes")

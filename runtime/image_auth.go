@@ -45,7 +45,7 @@ func (a Auth) GoString() string { return a.String() }
 // MarshalJSON implements [json.Marshaler].
 func (a Auth) MarshalJSON() ([]byte, error) { return json.Marshal(a.String()) }
 
-func (a Auth) message() *runtimeapi.AuthConfig {
+func (a Auth) toCRI() *runtimeapi.AuthConfig {
 	a.Source, a.Secret = "", SecretID{}
 	if a == (Auth{}) {
 		return nil

@@ -18,11 +18,11 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func good(source string) runtime.Auth {
+func validAuth(source string) runtime.Auth {
 	return runtime.Auth{Username: "u", Password: "right", Source: source}
 }
 
-func wrong(source string) runtime.Auth {
+func invalidAuth(source string) runtime.Auth {
 	return runtime.Auth{Username: "u", Password: "hunter2", Source: source}
 }
 
@@ -39,10 +39,10 @@ func TestPullCredentials(t *testing.T) {
 		class pod.Class
 		want  string
 	}{
-		{name: "pod credentials", pod: []runtime.Auth{good("a")}, node: []runtime.Auth{wrong("b")}, calls: 1},
-		{name: "node credentials", node: []runtime.Auth{good("b")}, calls: 1},
-		{name: "second credentials", pod: []runtime.Auth{wrong("a")}, node: []runtime.Auth{good("b")}, calls: 2},
-		{name: "partial lookup error", node: []runtime.Auth{good("b")}, err: plugin, calls: 1},
+		{name: "pod credentials", pod: []runtime.Auth{validAuth("a")}, node: []runtime.Auth{invalidAuth("b")}, calls: 1},
+		{name: "node credentials", node: []runtime.Auth{validAuth("b")}, calls: 1},
+		{name: "second credentials", pod: []runtime.Auth{invalidAuth("a")}, node: []runtime.Auth{validAuth("b")}, calls: 2},
+		{name: "partial lookup error", node: []runtime.Auth{validAuth("b")}, err: plugin, calls: 1},
 		{
 			name: "none", calls: 1, class: pod.ClassUnauthorized,
 			want: "; no credentials for registry r.example.com are configured",
@@ -52,7 +52,7 @@ func TestPullCredentials(t *testing.T) {
 			want: "; no credentials for registry r.example.com are configured; cannot ask credential provider helper: exit status 1",
 		},
 		{
-			name: "all wrong", pod: []runtime.Auth{wrong("secret shop/key")}, node: []runtime.Auth{wrong("/etc/c.json")}, calls: 2, class: pod.ClassUnauthorized,
+			name: "all wrong", pod: []runtime.Auth{invalidAuth("secret shop/key")}, node: []runtime.Auth{invalidAuth("/etc/c.json")}, calls: 2, class: pod.ClassUnauthorized,
 			want: "401 Unauthorized; registry r.example.com refused the credentials of secret shop/key, and the credentials of /etc/c.json",
 		},
 	} {
@@ -93,7 +93,7 @@ func TestPullCredentialRetries(t *testing.T) {
 		image := fakecri.Image{Ref: "r.example.com/web:1", PullError: status.Error(test.code, "so it is")}
 		withFake(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{
 			Credentials: func(context.Context, string) ([]runtime.Auth, error) {
-				return []runtime.Auth{wrong("a"), wrong("b")}, nil
+				return []runtime.Auth{invalidAuth("a"), invalidAuth("b")}, nil
 			},
 		}, func(f fake) {
 			_, err := f.pull(f.Context(), image.Ref)

@@ -69,7 +69,7 @@ func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, 
 	}
 	image, err := m.pullWithCredentials(ctx, name, r.Auths, false)
 	if err != nil {
-		return m.fallBack(ctx, name, policy, r, err)
+		return m.fallBackToLocal(ctx, name, policy, r, err)
 	}
 	return image, nil
 }
@@ -91,9 +91,11 @@ func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, 
 	return m.pullWithCredentials(ctx, name, auths, true)
 }
 
-// fallBack implements ImageRequest.FallbackLocal, for sites that must start offline. It never overrides a registry's
+// fallBackToLocal implements ImageRequest.FallbackLocal, for sites that must start offline. It never overrides a registry's
 // response: the local image would hide revoked access or a deleted tag.
-func (m *imageManager) fallBack(ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error) (Image, error) {
+func (m *imageManager) fallBackToLocal(
+	ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error,
+) (Image, error) {
 	if policy != corev1.PullAlways || !isRegistryUnavailable(failure) {
 		return Image{}, failure
 	}
@@ -167,7 +169,7 @@ func (m *imageManager) recordedPull(ctx, pullCtx context.Context, shared *shared
 	return image, err
 }
 
-// pull waits for a slot and pulls the image.
+// pull waits for the concurrency and rate limits and pulls the image.
 func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, error) {
 	key, queued := shared.key, time.Now()
 	release, err := m.pulls.acquire(ctx, shared)
@@ -180,7 +182,7 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, err
 	}
 	startedAt := time.Now()
 	pulled, err := m.cri.PullImage(ctx, &runtimeapi.PullImageRequest{
-		Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.message(),
+		Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.toCRI(),
 	})
 	took := time.Since(startedAt)
 	if err != nil {
@@ -190,7 +192,7 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, err
 			class, reason = pod.ClassUnavailable, ReasonRegistry
 		}
 		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image,
-			pullProblem(class, reason, key.image, trimRPCPrefix(err)))
+			explainPullError(class, reason, key.image, trimRPCPrefix(err)))
 	}
 	image, found, err := m.imageStatus(ctx, pulled.GetImageRef())
 	if err != nil {

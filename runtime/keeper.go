@@ -22,21 +22,21 @@ import (
 // accumulates.
 const keeperScript = "read -r _ <&3; exec sleep 60"
 
-// keptConn is a connection that a keeper holds open too.
-type keptConn struct {
+// uninterruptibleConn is a connection that a keeper holds open too.
+type uninterruptibleConn struct {
 	net.Conn
 	stopKeeper func() // kills the keeper; idempotent
 }
 
 // Close closes the connection and kills its keeper.
-func (c *keptConn) Close() error {
+func (c *uninterruptibleConn) Close() error {
 	err := c.Conn.Close()
 	c.stopKeeper()
 	return err
 }
 
-// dialKept connects to a Unix socket and starts a keeper on a best-effort basis.
-func dialKept(ctx context.Context, endpoint string) (net.Conn, error) {
+// dialUninterruptible connects to a Unix socket and starts a keeper on a best-effort basis.
+func dialUninterruptible(ctx context.Context, endpoint string) (net.Conn, error) {
 	conn, err := dialSocket(ctx, endpoint)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func dialKept(ctx context.Context, endpoint string) (net.Conn, error) {
 			"err", err)
 		return conn, nil
 	}
-	return &keptConn{Conn: conn, stopKeeper: stopKeeper}, nil
+	return &uninterruptibleConn{Conn: conn, stopKeeper: stopKeeper}, nil
 }
 
 // startKeeper starts a keeper for conn and returns a function that kills it.
@@ -56,11 +56,11 @@ func startKeeper(conn net.Conn) (stopKeeper func(), err error) {
 	if !ok {
 		return nil, fmt.Errorf("%T is not a unix socket", conn)
 	}
-	held, err := socket.File()
+	socketFile, err := socket.File()
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, held.Close()) }()
+	defer func() { err = errors.Join(err, socketFile.Close()) }()
 	// The write end lives as long as this process.
 	read, write, err := os.Pipe()
 	if err != nil {
@@ -68,7 +68,7 @@ func startKeeper(conn net.Conn) (stopKeeper func(), err error) {
 	}
 	defer func() { err = errors.Join(err, read.Close()) }()
 	keeper := exec.Command("/bin/sh", "-c", keeperScript) //nolint:noctx // it outlives every context on purpose
-	keeper.ExtraFiles = []*os.File{read, held}
+	keeper.ExtraFiles = []*os.File{read, socketFile}
 	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from terminal signals
 	if err := errors.Join(keeper.Start(), setNonblocking(socket)); err != nil {
 		return nil, errors.Join(err, write.Close())

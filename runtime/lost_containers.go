@@ -25,17 +25,17 @@ func explainLostContainers(o *PodStatus) {
 // shimExited reports whether a sandbox's shim has exited. It checks processes first, because the sandbox's state lags
 // behind its containers'. It falls back to that state if no shim is visible at all.
 func shimExited(sandboxID string, o *PodStatus) bool {
-	others := false
+	otherShimsVisible := false
 	for _, p := range processes() {
 		id, cleanup := shimCommand(p.pid)
 		if id == sandboxID && !cleanup {
 			return false
 		}
-		others = others || id != ""
+		otherShimsVisible = otherShimsVisible || id != ""
 	}
 	ready := false
 	for _, s := range o.Sandboxes {
 		ready = ready || s.ID == sandboxID && s.Ready
 	}
-	return others || !ready
+	return otherShimsVisible || !ready
 }

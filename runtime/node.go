@@ -62,8 +62,8 @@ func (c *Client) node() convert.Node {
 	return node
 }
 
-// throttlePaths returns the CPUs' thermal throttle directories. They are masked because they leak the node's activity.
-func throttlePaths() []string {
+// thermalThrottleMaskedPaths returns the CPUs' thermal throttle directories. They are masked because they leak the node's activity.
+func thermalThrottleMaskedPaths() []string {
 	paths, err := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle")
 	if err != nil {
 		return nil // the pattern is a constant and valid

@@ -159,7 +159,7 @@ func (o Options) withDefaults() Options {
 		o.Files = noObjects{}
 	}
 	if o.Access == nil {
-		o.Access = openAccess{}
+		o.Access = unrestrictedAccess{}
 	}
 	return o
 }

@@ -38,7 +38,7 @@ type pullFunc func(ctx, pullCtx context.Context, p *sharedPull) (Image, error)
 // independently of its first caller's context.
 type pullScheduler struct {
 	ready   func(context.Context) error // fails until the runtime is connected, when run starts
-	slots   *semaphore.Weighted
+	sem     *semaphore.Weighted
 	limiter *rate.Limiter
 	waiting atomic.Int64  // pulls blocked in acquire
 	wake    chan struct{} // signals that queue is not empty
@@ -52,7 +52,7 @@ type pullScheduler struct {
 func newPullScheduler(ready func(context.Context) error, o Options) *pullScheduler {
 	return &pullScheduler{
 		ready:   ready,
-		slots:   semaphore.NewWeighted(int64(o.MaxParallelPulls)),
+		sem:     semaphore.NewWeighted(int64(o.MaxParallelPulls)),
 		limiter: rate.NewLimiter(pullRate(o.PullQPS, o.PullBurst)),
 		wake:    make(chan struct{}, 1),
 		stopped: make(chan struct{}),
@@ -169,21 +169,21 @@ func (s *pullScheduler) setRate(qps float64, burst int) {
 	s.limiter.SetBurst(burst)
 }
 
-// acquire waits for a slot and for the rate limiter. release is idempotent.
+// acquire waits for the concurrency limit and for the rate limiter. release is idempotent.
 func (s *pullScheduler) acquire(ctx context.Context, p *sharedPull) (release func(), err error) {
 	if p.prePull {
 		return func() {}, nil
 	}
 	s.waiting.Add(1)
 	defer s.waiting.Add(-1)
-	if err := s.slots.Acquire(ctx, 1); err != nil {
+	if err := s.sem.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	if err := s.limiter.Wait(ctx); err != nil {
-		s.slots.Release(1)
+		s.sem.Release(1)
 		return nil, err
 	}
-	return sync.OnceFunc(func() { s.slots.Release(1) }), nil
+	return sync.OnceFunc(func() { s.sem.Release(1) }), nil
 }
 
 func pullRate(qps float64, burst int) (limit rate.Limit, tokens int) {

@@ -83,7 +83,7 @@ func (c *Client) CheckSandbox(r SandboxRequest) []convert.Warning {
 
 // StopSandbox stops a sandbox and its containers. A missing sandbox is not an error.
 func (c *Client) StopSandbox(ctx context.Context, id string) error {
-	if err := c.dropped.kill(ctx, c.cache.owner(id)); err != nil {
+	if err := c.leaked.kill(ctx, c.cache.owner(id)); err != nil {
 		return wrapError(err, ReasonKillSandbox, "stop sandbox %s", id)
 	}
 	_, err := c.cri.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: id})

@@ -24,7 +24,7 @@ func killShim(sandboxID, containerID string) error {
 		return pod.Errorf(pod.ClassDeadline, ReasonKillContainer, "cannot stop container %s: its processes were still running", containerID)
 	}
 	for _, p := range all {
-		if shimOf(p.pid) == sandboxID {
+		if shimSandboxID(p.pid) == sandboxID {
 			return wrapError(killShimProcess(p.pid, sandboxID), ReasonKillSandbox, "kill the shim of sandbox %s", sandboxID)
 		}
 	}
@@ -68,7 +68,7 @@ func (r *removedSandboxes) shims() map[int]string {
 	leaked := map[int]string{}
 	all, _ := procfs.AllProcs() // none without /proc
 	for _, p := range all {
-		if id := shimOf(p.PID); ids.Has(id) {
+		if id := shimSandboxID(p.PID); ids.Has(id) {
 			leaked[p.PID] = id
 		}
 	}
@@ -87,11 +87,11 @@ func killAll(all []process, containerID string) (found bool) {
 }
 
 func killShimProcess(pid int, sandboxID string) error {
-	return signalIf(pid, unix.SIGKILL, func() (bool, error) { return shimOf(pid) == sandboxID, nil })
+	return signalIf(pid, unix.SIGKILL, func() (bool, error) { return shimSandboxID(pid) == sandboxID, nil })
 }
 
-// shimOf returns the sandbox ID of a shim process, or "" for any other process.
-func shimOf(pid int) string {
+// shimSandboxID returns the sandbox ID of a shim process, or "" for any other process.
+func shimSandboxID(pid int) string {
 	if id, cleanup := shimCommand(pid); !cleanup {
 		return id
 	}
@@ -107,11 +107,11 @@ func shimCommand(pid int) (id string, cleanup bool) {
 		return "", false
 	}
 	groups, err := readlimit.File(fmt.Sprintf("/proc/%d/cgroup", pid), readlimit.System)
-	if err != nil || containerGroup.Match(groups) {
+	if err != nil || containerCgroupPattern.Match(groups) {
 		return "", false
 	}
 	return args[at], slices.Contains(args, "delete")
 }
 
-// containerGroup matches a container ID in /proc/PID/cgroup, with either cgroup driver.
-var containerGroup = regexp.MustCompile(`(?m)[/:-][0-9a-f]{64}(\.scope)?(/|$)`)
+// containerCgroupPattern matches a container ID in /proc/PID/cgroup, with either cgroup driver.
+var containerCgroupPattern = regexp.MustCompile(`(?m)[/:-][0-9a-f]{64}(\.scope)?(/|$)`)

@@ -48,7 +48,7 @@ func TestLeakedShims(t *testing.T) {
 	c.processes.removed.add("gone")
 	c.processes.removed.add("other")
 	c.EndLeftShims()
-	require.Equal(t, "gone", shimOf(shim.Process.Pid))
+	require.Equal(t, "gone", shimSandboxID(shim.Process.Pid))
 	c.EndLeftShims()
 	require.ErrorContains(t, shim.Wait(), "killed")
 	require.Empty(t, c.processes.removed.shims())
@@ -63,11 +63,11 @@ func TestShimIsInNoContainer(t *testing.T) {
 		"2:cpu:/\n1:memory:/k8s.io/" + id + "\n0::/\n",
 		"0::/system.slice:cri-containerd:" + id + "\n",
 	} {
-		require.True(t, containerGroup.MatchString(in), in)
+		require.True(t, containerCgroupPattern.MatchString(in), in)
 	}
 	for _, out := range []string{
 		"0::/\n", "0::/system.slice/containerd.service\n", "1:memory:/nodelet/pod1-2\n", "0::/nodelet/pod1-2/kata_" + id + "\n",
 	} {
-		require.False(t, containerGroup.MatchString(out), out)
+		require.False(t, containerCgroupPattern.MatchString(out), out)
 	}
 }

@@ -26,7 +26,8 @@ type ContainerUsage struct {
 	MemoryBytes                 int64
 	UsedMemoryBytes, RSSBytes   uint64
 	PageFaults, MajorPageFaults uint64
-	// WrittenBytes and WrittenInodes measure the writable layer. containerd samples it every ten seconds.
+	// WrittenBytes and WrittenInodes are the disk usage of the writable layer, not I/O counters. containerd samples it
+	// every ten seconds.
 	WrittenBytes, WrittenInodes int64
 }
 
@@ -48,10 +49,10 @@ func (c *Client) Usage(ctx context.Context, uids []types.UID) (map[types.UID][]C
 	group.SetLimit(8)
 	for _, uid := range uids {
 		group.Go(func() error {
-			one, err := c.usage(ctx, convert.PodSelector(string(uid)))
+			podUsage, err := c.usage(ctx, convert.PodSelector(string(uid)))
 			mu.Lock()
 			defer mu.Unlock()
-			maps.Copy(out, one)
+			maps.Copy(out, podUsage)
 			failures = append(failures, err)
 			return nil
 		})

@@ -75,7 +75,7 @@ func imageErrors(s *suite) {
 	if s.Flavor == Containerd24 {
 		anonymousErr, wrongPasswordErr = "authorization failed: no basic auth credentials", "401 Unauthorized"
 	}
-	_, err = s.pull(s.SecretImage, nil)
+	_, err = s.pull(s.SecretImage, nil) // a private image, which needs credentials
 	require.Equal(s, codes.Unknown, s.code(err), err)
 	require.Contains(s, err.Error(), anonymousErr)
 	_, err = s.pull(s.SecretImage, &runtimeapi.AuthConfig{Username: s.User, Password: "guess"})

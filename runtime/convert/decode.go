@@ -53,9 +53,9 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 		ID:          s.GetId(),
 		Attempt:     s.GetMetadata().GetAttempt(),
 		Ready:       s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY,
-		CreatedAt:   nanos(s.GetCreatedAt()),
-		Made:        s.GetAnnotations()[AnnotationSizes],
-		Users:       parseUsers(s.GetAnnotations()[AnnotationUsers]),
+		CreatedAt:   timeFromNanos(s.GetCreatedAt()),
+		Made:        s.GetAnnotations()[AnnotationSizes], // CPU and memory at creation
+		Users:       parseIDRange(s.GetAnnotations()[AnnotationUsers]),
 		MirrorName:  mirrorName,
 		Identity:    Identity(s.GetLabels(), s.GetAnnotations()),
 	}
@@ -93,7 +93,8 @@ func podIPs(addresses []string) []string {
 	return slices.Concat(v4[:min(len(v4), 1)], v6[:min(len(v6), 1)])
 }
 
-// Container decodes a listed container.
+// Container decodes a listed container. Made holds its resources at creation, Uses the hash of its ConfigMap and Secret
+// data, and LogTells whether its termination message falls back to the log.
 func Container(c *runtimeapi.Container) ContainerStatus {
 	return ContainerStatus{
 		ID:        c.GetId(),
@@ -110,7 +111,7 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],
 		LogTells:  c.GetAnnotations()[AnnotationTerminationPolicy] == string(corev1.TerminationMessageFallbackToLogsOnError),
 		Signal:    c.GetAnnotations()[AnnotationStopSignal],
-		CreatedAt: nanos(c.GetCreatedAt()),
+		CreatedAt: timeFromNanos(c.GetCreatedAt()),
 		Devices:   parseDevices(c.GetAnnotations()[AnnotationDevices]),
 	}
 }
@@ -119,8 +120,8 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 func ContainerDetails(to ContainerStatus, status *runtimeapi.ContainerStatus) ContainerStatus {
 	to.State = containerState(status.GetState())
 	to.ImageID = status.GetImageRef()
-	to.StartedAt = nanos(status.GetStartedAt())
-	to.FinishedAt = nanos(status.GetFinishedAt())
+	to.StartedAt = timeFromNanos(status.GetStartedAt())
+	to.FinishedAt = timeFromNanos(status.GetFinishedAt())
 	if !to.FinishedAt.IsZero() && to.StartedAt.After(to.FinishedAt) {
 		// containerd timestamps a start when it processes it, which can be after the exit.
 		to.StartedAt = to.FinishedAt
@@ -129,7 +130,7 @@ func ContainerDetails(to ContainerStatus, status *runtimeapi.ContainerStatus) Co
 	to.Reason = status.GetReason()
 	to.Message = status.GetMessage()
 	to.LogPath = status.GetLogPath()
-	to.KnowsSignal = status.GetStopSignal() != runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT
+	to.KnowsSignal = status.GetStopSignal() != runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT // the runtime has the custom stop signal
 	to.Resources = effectiveResources(status.GetResources().GetLinux())
 	for _, m := range status.GetMounts() {
 		if m.GetRecursiveReadOnly() {
@@ -198,8 +199,8 @@ func effectiveResources(r *runtimeapi.LinuxContainerResources) *corev1.ResourceR
 	return out
 }
 
-// nanos converts a CRI timestamp, in which zero means unset.
-func nanos(n int64) time.Time {
+// timeFromNanos converts a CRI timestamp, in which zero means unset.
+func timeFromNanos(n int64) time.Time {
 	if n <= 0 {
 		return time.Time{}
 	}

@@ -37,7 +37,7 @@ func TestIdentityRoundTrip(t *testing.T) {
 		if users.Length == 0 {
 			users = pod.IDRange{}
 		}
-		require.Equal(t, users, parseUsers(annotations[AnnotationUsers]))
+		require.Equal(t, users, parseIDRange(annotations[AnnotationUsers]))
 		require.NotContains(t, annotations, AnnotationBootID)
 		uid, ok := Owned(sandboxLabels(p))
 		require.True(t, ok)

@@ -45,7 +45,7 @@ func deviceAnnotations(edits DeviceEdits) map[string]string {
 	a := map[string]string{}
 	maps.Copy(a, edits.Annotations)
 	delete(a, AnnotationDevices)
-	setIf(a, AnnotationDevices, formatDevices(edits.IDs))
+	setIfNotEmpty(a, AnnotationDevices, formatDevices(edits.IDs))
 	return a
 }
 

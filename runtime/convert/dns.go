@@ -74,18 +74,18 @@ func clusterFirst(namespace string, hostSearches []string, node Node) *runtimeap
 		config.Searches = []string{namespace + ".svc." + domain, "svc." + domain, domain}
 	}
 	// The kubelet drops the root too: systemd-resolved lists it, and some versions of musl fail on it.
-	config.Searches = appendNew(config.Searches, slices.DeleteFunc(hostSearches, func(s string) bool { return s == "." }))
+	config.Searches = appendUnique(config.Searches, slices.DeleteFunc(hostSearches, func(s string) bool { return s == "." }))
 	return config
 }
 
 // merge applies spec.dnsConfig.
-func merge(config *runtimeapi.DNSConfig, own *corev1.PodDNSConfig) {
-	if own == nil {
+func merge(config *runtimeapi.DNSConfig, podConfig *corev1.PodDNSConfig) {
+	if podConfig == nil {
 		return
 	}
-	config.Servers = appendNew(config.Servers, own.Nameservers)
-	config.Searches = appendNew(config.Searches, own.Searches)
-	for _, o := range own.Options {
+	config.Servers = appendUnique(config.Servers, podConfig.Nameservers)
+	config.Searches = appendUnique(config.Searches, podConfig.Searches)
+	for _, o := range podConfig.Options {
 		text := o.Name
 		if o.Value != nil && *o.Value != "" {
 			text += ":" + *o.Value
@@ -109,20 +109,20 @@ func enforceDNSLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, boo
 		dropped = append(dropped, "nameservers "+strings.Join(config.Servers[maxNameservers:], " "))
 		config.Servers = config.Servers[:maxNameservers]
 	}
-	var searches, lost []string
+	var searches, omitted []string
 	length := 0
 	for _, s := range config.Searches {
 		switch {
 		case len(s) > maxSearchLength, len(searches) == maxSearches, length+len(s) > maxSearchesLength:
-			lost = append(lost, s)
+			omitted = append(omitted, s)
 		default:
 			searches = append(searches, s)
 			length += len(s) + 1 // and the space before the next one
 		}
 	}
 	config.Searches = searches
-	if len(lost) > 0 {
-		dropped = append(dropped, "searches "+strings.Join(lost, " "))
+	if len(omitted) > 0 {
+		dropped = append(dropped, "searches "+strings.Join(omitted, " "))
 	}
 	if len(dropped) == 0 {
 		return Warning{}, false
@@ -144,17 +144,17 @@ func ParseResolvConf(text string) *runtimeapi.DNSConfig {
 		}
 		switch fields[0] {
 		case "nameserver":
-			config.Servers = appendNew(config.Servers, fields[1:2])
+			config.Servers = appendUnique(config.Servers, fields[1:2])
 		case "search", "domain":
 			config.Searches = nil
 			for _, s := range fields[1:] {
 				if s != "." {
 					s = strings.TrimSuffix(s, ".")
 				}
-				config.Searches = appendNew(config.Searches, []string{s})
+				config.Searches = appendUnique(config.Searches, []string{s})
 			}
 		case "options":
-			config.Options = appendNew(config.Options, fields[1:])
+			config.Options = appendUnique(config.Options, fields[1:])
 		}
 	}
 	return config
@@ -176,7 +176,7 @@ func FormatResolvConf(config *runtimeapi.DNSConfig) string {
 	return text.String()
 }
 
-func appendNew(list, more []string) []string {
+func appendUnique(list, more []string) []string {
 	for _, s := range more {
 		if !slices.Contains(list, s) {
 			list = append(list, s)

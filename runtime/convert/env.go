@@ -127,8 +127,8 @@ func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool
 	if optional == nil || !*optional {
 		return false
 	}
-	_, withheld := objects.Secret(pod.Withheld(key))
-	return !withheld || kind != kindSecret
+	_, redacted := objects.Secret(pod.Withheld(key))
+	return !redacted || kind != kindSecret
 }
 
 // object returns the data of an object of the pod's namespace. An optional one that is

@@ -71,9 +71,9 @@ func identityLabels(p *corev1.Pod) map[string]string {
 
 func identityAnnotations(p *corev1.Pod, specHash string) map[string]string {
 	a := map[string]string{AnnotationPodGracePeriod: strconv.FormatInt(pod.GracePeriod(p), 10)}
-	setIf(a, AnnotationSpecHash, specHash)
-	setIf(a, AnnotationSource, pod.Source(p))
-	setIf(a, AnnotationOrigin, pod.Origin(p))
+	setIfNotEmpty(a, AnnotationSpecHash, specHash)
+	setIfNotEmpty(a, AnnotationSource, pod.Source(p))
+	setIfNotEmpty(a, AnnotationOrigin, pod.Origin(p))
 	return a
 }
 
@@ -105,8 +105,8 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 		annotations[annotationManifestName] = p.Name
 		annotations[annotationConfigHash] = string(p.UID)
 	}
-	setIf(annotations, AnnotationUsers, formatUsers(in.Users))
-	setIf(annotations, AnnotationBootID, in.Node.BootID)
+	setIfNotEmpty(annotations, AnnotationUsers, formatIDRange(in.Users))
+	setIfNotEmpty(annotations, AnnotationBootID, in.Node.BootID)
 	annotations[AnnotationSizes] = pod.ResourcesOfPod(p).Encode()
 	return annotations
 }
@@ -130,10 +130,10 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	a[AnnotationContainerImage] = c.Image
 	a[AnnotationSizes] = pod.ResourcesOfContainer(&in.Pod.Spec, c).Encode()
 	if in.Objects != nil {
-		setIf(a, AnnotationUses, in.UsesKey.Uses(in.Pod, c, in.Objects, ""))
+		setIfNotEmpty(a, AnnotationUses, in.UsesKey.Uses(in.Pod, c, in.Objects, ""))
 	}
-	setIf(a, AnnotationTerminationPath, c.TerminationMessagePath)
-	setIf(a, AnnotationTerminationPolicy, string(c.TerminationMessagePolicy))
+	setIfNotEmpty(a, AnnotationTerminationPath, c.TerminationMessagePath)
+	setIfNotEmpty(a, AnnotationTerminationPolicy, string(c.TerminationMessagePolicy))
 	if len(c.Ports) > 0 {
 		// API types always encode.
 		if text, err := json.Marshal(c.Ports); err == nil {
@@ -161,7 +161,7 @@ func kubeletHash(c *corev1.Container) string {
 	return strconv.FormatUint(uint64(h.Sum32()), 16)
 }
 
-func setIf(m map[string]string, key, value string) {
+func setIfNotEmpty(m map[string]string, key, value string) {
 	if value != "" {
 		m[key] = value
 	}

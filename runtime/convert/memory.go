@@ -34,8 +34,8 @@ const (
 	FileMin      = "memory.min"
 )
 
-// unified returns the cgroup v2 settings that have no CRI field, or nil.
-func unified(p *corev1.Pod, c *corev1.Container, node Node) map[string]string {
+// cgroupV2Settings returns the cgroup v2 settings that have no CRI field, or nil.
+func cgroupV2Settings(p *corev1.Pod, c *corev1.Container, node Node) map[string]string {
 	files := map[string]string{}
 	if node.Memory.OOMGroup {
 		files[FileOOMGroup] = "1"

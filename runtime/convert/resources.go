@@ -73,7 +73,7 @@ func (c CPUPolicy) Reversible() bool { return !c.Unlimited && c.Period() == peri
 func ContainerResources(p *corev1.Pod, c *corev1.Container, kind ContainerKind, node Node) *runtimeapi.LinuxContainerResources {
 	r := linuxResources(pod.ResourcesOfContainer(&p.Spec, c), node.CPU)
 	r.OomScoreAdj = OOMScoreAdj(p, c, kind, node)
-	r.Unified = unified(p, c, node)
+	r.Unified = cgroupV2Settings(p, c, node)
 	r.HugepageLimits = hugepageLimits(p, c, node.HugepageSizes)
 	return r
 }

@@ -21,9 +21,9 @@ type ImageUser struct {
 // containerSecurity returns the security context of a container: its own
 // fields win over the pod's.
 func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityContext, error) {
-	own := in.Container.SecurityContext
-	if own == nil {
-		own = &corev1.SecurityContext{}
+	sc := in.Container.SecurityContext
+	if sc == nil {
+		sc = &corev1.SecurityContext{}
 	}
 	podContext := in.Pod.Spec.SecurityContext
 	if podContext == nil {
@@ -32,26 +32,26 @@ func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityCon
 	out := &runtimeapi.LinuxContainerSecurityContext{
 		NamespaceOptions: namespaces(in.Pod, in.TargetID),
 		Privileged:       privileged(in.Container),
-		ReadonlyRootfs:   own.ReadOnlyRootFilesystem != nil && *own.ReadOnlyRootFilesystem,
-		NoNewPrivs:       noNewPrivs(own),
-		SelinuxOptions:   seLinux(cmp.Or(own.SELinuxOptions, podContext.SELinuxOptions)),
+		ReadonlyRootfs:   sc.ReadOnlyRootFilesystem != nil && *sc.ReadOnlyRootFilesystem,
+		NoNewPrivs:       noNewPrivs(sc),
+		SelinuxOptions:   seLinux(cmp.Or(sc.SELinuxOptions, podContext.SELinuxOptions)),
 		Apparmor:         appArmor(in),
 	}
 	out.SupplementalGroups, out.SupplementalGroupsPolicy = groups(podContext)
-	if err := setUser(out, in, cmp.Or(own.RunAsUser, podContext.RunAsUser), cmp.Or(own.RunAsGroup, podContext.RunAsGroup),
-		cmp.Or(own.RunAsNonRoot, podContext.RunAsNonRoot)); err != nil {
+	if err := setUser(out, in, cmp.Or(sc.RunAsUser, podContext.RunAsUser), cmp.Or(sc.RunAsGroup, podContext.RunAsGroup),
+		cmp.Or(sc.RunAsNonRoot, podContext.RunAsNonRoot)); err != nil {
 		return nil, err
 	}
 	var err error
-	if out.Capabilities, err = capabilities(in, own.Capabilities); err != nil {
+	if out.Capabilities, err = capabilities(in, sc.Capabilities); err != nil {
 		return nil, err
 	}
-	if out.Seccomp, err = seccomp(in, cmp.Or(own.SeccompProfile, podContext.SeccompProfile)); err != nil {
+	if out.Seccomp, err = seccomp(in, cmp.Or(sc.SeccompProfile, podContext.SeccompProfile)); err != nil {
 		return nil, err
 	}
-	if own.ProcMount == nil || *own.ProcMount == corev1.DefaultProcMount {
+	if sc.ProcMount == nil || *sc.ProcMount == corev1.DefaultProcMount {
 		out.MaskedPaths = append(maskedPaths(), in.Node.MaskedPaths...)
-		out.ReadonlyPaths = slices.Clone(securitycontext.ConvertToRuntimeReadonlyPaths(own.ProcMount))
+		out.ReadonlyPaths = slices.Clone(securitycontext.ConvertToRuntimeReadonlyPaths(sc.ProcMount))
 	}
 	return out, nil
 }

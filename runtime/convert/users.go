@@ -26,16 +26,16 @@ func mapping(ids IDRange) []*runtimeapi.IDMapping {
 	return []*runtimeapi.IDMapping{{HostId: ids.First, Length: ids.Length}}
 }
 
-// formatUsers encodes AnnotationUsers. Not every runtime reports the mapping in the sandbox status.
-func formatUsers(ids IDRange) string {
+// formatIDRange encodes AnnotationUsers. Not every runtime reports the mapping in the sandbox status.
+func formatIDRange(ids IDRange) string {
 	if ids.IsZero() {
 		return ""
 	}
 	return fmt.Sprintf("%d+%d", ids.First, ids.Length)
 }
 
-// parseUsers decodes AnnotationUsers. A malformed value yields zero.
-func parseUsers(text string) IDRange {
+// parseIDRange decodes AnnotationUsers. A malformed value yields zero.
+func parseIDRange(text string) IDRange {
 	first, length, _ := strings.Cut(text, "+")
 	from, err := strconv.ParseUint(first, 10, 32)
 	count, err2 := strconv.ParseUint(length, 10, 32)

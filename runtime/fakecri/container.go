@@ -109,7 +109,7 @@ func (s *Server) launchLocked(b *sandbox, c *container) error {
 	c.state, c.startedAt, c.process = runtimeapi.ContainerState_CONTAINER_RUNNING, s.nowLocked(), p
 	c.writeLimits()
 	c.files.put("/proc/1/oom_score_adj", fmt.Sprintln(c.resources.GetOomScoreAdj()))
-	s.countStartLocked(s.keyLocked(c))
+	s.countStartLocked(s.attemptKeyLocked(c))
 	s.publishLocked(b, c.id, runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT)
 	s.tasks.Go(func() {
 		defer p.log.close()
@@ -129,7 +129,7 @@ func (s *Server) launchLocked(b *sandbox, c *container) error {
 
 // markExitedLocked moves a running container to the exited state. No other code makes that transition.
 func (s *Server) markExitedLocked(c *container, code int32, reason string) {
-	key := s.keyLocked(c)
+	key := s.attemptKeyLocked(c)
 	s.journal.running[ContainerKey{UID: key.UID, Name: key.Name}]--
 	c.process.kill()
 	close(c.process.exited)
@@ -169,7 +169,7 @@ func (s *Server) ListContainers(_ context.Context, r *runtimeapi.ListContainersR
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resp := &runtimeapi.ListContainersResponse{}
-	for _, c := range s.matchingLocked(r.GetFilter()) {
+	for _, c := range s.filterContainersLocked(r.GetFilter()) {
 		listed := &runtimeapi.Container{
 			Id:           c.id,
 			PodSandboxId: c.sandboxID,
@@ -189,7 +189,7 @@ func (s *Server) ListContainers(_ context.Context, r *runtimeapi.ListContainersR
 	return resp, nil
 }
 
-func (s *Server) matchingLocked(filter *runtimeapi.ContainerFilter) []*container {
+func (s *Server) filterContainersLocked(filter *runtimeapi.ContainerFilter) []*container {
 	id, sandboxID := filter.GetId(), filter.GetPodSandboxId()
 	if c, err := s.findContainerLocked(id); err == nil {
 		id = c.id

@@ -48,12 +48,12 @@ func (s *Server) Snapshot() Snapshot {
 	}
 	for _, c := range sorted(s.containers, func(c *container) int64 { return c.createdAt }) {
 		snapshot.Containers = append(snapshot.Containers, ContainerState{
-			ID: c.id, SandboxID: c.sandboxID, UID: s.keyLocked(c).UID, Name: c.config.GetMetadata().GetName(),
+			ID: c.id, SandboxID: c.sandboxID, UID: s.attemptKeyLocked(c).UID, Name: c.config.GetMetadata().GetName(),
 			Image: c.config.GetImage().GetImage(), Attempt: c.config.GetMetadata().GetAttempt(), State: c.state,
 			ExitCode: c.exitCode, Reason: c.statusReason(), Labels: c.config.GetLabels(), Annotations: c.config.GetAnnotations(),
 		})
 	}
-	for _, i := range s.presentLocked() {
+	for _, i := range s.presentImagesLocked() {
 		snapshot.Images = append(snapshot.Images, i.ref)
 	}
 	return snapshot
@@ -104,7 +104,7 @@ func (s *Server) ExitNamed(key ContainerKey, code int32, reason string) error {
 	defer s.mu.Unlock()
 	var newest *container
 	for _, c := range sorted(s.containers, func(c *container) int64 { return c.createdAt }) {
-		if k := s.keyLocked(c); c.process != nil && k.UID == key.UID && k.Name == key.Name {
+		if k := s.attemptKeyLocked(c); c.process != nil && k.UID == key.UID && k.Name == key.Name {
 			newest = c
 		}
 	}

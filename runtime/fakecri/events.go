@@ -36,9 +36,9 @@ func (s *Server) GetContainerEvents(
 	if s.options.NoEvents || s.options.Flavor == Containerd16 {
 		return status.Error(codes.Unimplemented, "unknown method GetContainerEvents")
 	}
-	index, fault := s.begin("GetContainerEvents", nil)
+	index, fault := s.recordCallStart("GetContainerEvents", nil)
 	_, err := s.withFault(stream.Context(), fault, nil, func(context.Context, any) (any, error) { return nil, s.stream(stream) })
-	s.finish(index, nil, err)
+	s.recordCallEnd(index, nil, err)
 	return err
 }
 
@@ -98,7 +98,7 @@ func (s *Server) publishLocked(b *sandbox, id string, kind runtimeapi.ContainerE
 		CreatedAt:          s.nowLocked(),
 		PodSandboxStatus:   b.status(),
 	}
-	for _, c := range s.matchingLocked(&runtimeapi.ContainerFilter{PodSandboxId: b.id}) {
+	for _, c := range s.filterContainersLocked(&runtimeapi.ContainerFilter{PodSandboxId: b.id}) {
 		event.ContainersStatuses = append(event.ContainersStatuses, s.statusLocked(c))
 	}
 	if len(s.events.subscribers) == 0 {

@@ -105,14 +105,14 @@ func (f *Fault) matches(call Call) bool {
 // serve intercepts a unary call to record it and to apply faults and latency.
 func (s *Server) serve(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	rpc := path.Base(info.FullMethod)
-	index, fault := s.begin(rpc, req)
+	index, fault := s.recordCallStart(rpc, req)
 	resp, err := s.withFault(ctx, fault, req, func(ctx context.Context, req any) (any, error) {
 		if err := s.sleep(ctx, s.latency(rpc)); err != nil {
 			return nil, err
 		}
 		return handler(ctx, req)
 	})
-	s.finish(index, resp, err)
+	s.recordCallEnd(index, resp, err)
 	return resp, err
 }
 
@@ -137,11 +137,11 @@ func (s *Server) withFault(ctx context.Context, f *Fault, req any, handler grpc.
 		return nil, f.Err
 	case Late:
 		s.hang(ctx)
-		own := channelContext{s.closed}
-		if err := s.sleep(own, f.Delay); err != nil {
+		serverCtx := channelContext{s.closed}
+		if err := s.sleep(serverCtx, f.Delay); err != nil {
 			return nil, err
 		}
-		return handler(own, req)
+		return handler(serverCtx, req)
 	case HangBefore:
 		s.hang(ctx)
 		return nil, contextError(ctx)
@@ -192,7 +192,7 @@ func contextError(ctx context.Context) error {
 	return status.Error(codes.Unavailable, "the fake runtime is closed")
 }
 
-func knownCall(name string) bool {
+func isKnownRPC(name string) bool {
 	if name == eventCall || name == "GetContainerEvents" {
 		return true
 	}

@@ -37,7 +37,7 @@ func ParseFault(line string) (Fault, error) {
 	var f Fault
 	if f.RPC = words[0]; f.RPC == "*" {
 		f.RPC = ""
-	} else if !knownCall(f.RPC) {
+	} else if !isKnownRPC(f.RPC) {
 		return Fault{}, fmt.Errorf("invalid fault %q: CRI has no call %q", line, f.RPC)
 	}
 	code, message := codes.Unavailable, "injected fault"

@@ -34,7 +34,7 @@ func newFileSystem(mounts []*runtimeapi.Mount) *fileSystem {
 func (f *fileSystem) imageMounted(path string) bool {
 	path = filepath.Clean(path)
 	for _, m := range f.mounts {
-		if rest, below := strings.CutPrefix(path, filepath.Clean(m.GetContainerPath())); below && (rest == "" || rest[0] == '/') {
+		if rest, hasPrefix := strings.CutPrefix(path, filepath.Clean(m.GetContainerPath())); hasPrefix && (rest == "" || rest[0] == '/') {
 			return m.GetImage() != nil
 		}
 	}
@@ -52,8 +52,8 @@ func (f *fileSystem) isImage(path string) bool {
 func (f *fileSystem) hostPath(path string) (host string, readonly, found bool) {
 	path = filepath.Clean(path)
 	for _, m := range f.mounts {
-		rest, below := strings.CutPrefix(path, filepath.Clean(m.GetContainerPath()))
-		if below && m.GetHostPath() != "" && (rest == "" || rest[0] == '/') {
+		rest, hasPrefix := strings.CutPrefix(path, filepath.Clean(m.GetContainerPath()))
+		if hasPrefix && m.GetHostPath() != "" && (rest == "" || rest[0] == '/') {
 			host = filepath.Join(m.GetHostPath(), rest)
 			return host, m.GetReadonly() && (m.GetRecursiveReadOnly() || sameMount(m.GetHostPath(), host)), true
 		}

@@ -104,7 +104,7 @@ func (s *Server) resolveImageLocked(ref string) *image {
 	if i := s.images[normalizeRef(ref)]; i != nil && i.present {
 		return i
 	}
-	for _, i := range s.presentLocked() {
+	for _, i := range s.presentImagesLocked() {
 		if i.id == ref || strings.TrimPrefix(i.id, "sha256:") == ref || i.repoDigest() == normalizeRef(ref) {
 			return i
 		}
@@ -112,7 +112,7 @@ func (s *Server) resolveImageLocked(ref string) *image {
 	return nil
 }
 
-func (s *Server) presentLocked() []*image {
+func (s *Server) presentImagesLocked() []*image {
 	var present []*image
 	for _, i := range s.images {
 		if i.present {
@@ -124,22 +124,22 @@ func (s *Server) presentLocked() []*image {
 }
 
 func (s *Server) imageByIDLocked(id string) *image {
-	var names *image
-	for _, i := range s.presentLocked() {
+	var merged *image
+	for _, i := range s.presentImagesLocked() {
 		if i.id == id {
-			if names == nil {
+			if merged == nil {
 				copied := *i
-				names = &copied
+				merged = &copied
 			} else {
-				names.aliases = append(slices.Clone(names.aliases), i.aliases...)
+				merged.aliases = append(slices.Clone(merged.aliases), i.aliases...)
 			}
 		}
 	}
-	return names
+	return merged
 }
 
 func (s *Server) referencesLocked(id string) (tags, digests []string) {
-	for _, i := range s.presentLocked() {
+	for _, i := range s.presentImagesLocked() {
 		if i.id != id {
 			continue
 		}
@@ -177,7 +177,7 @@ func (s *Server) ListImages(_ context.Context, r *runtimeapi.ListImagesRequest) 
 		return resp, nil
 	}
 	seen := map[string]bool{}
-	for _, i := range s.presentLocked() {
+	for _, i := range s.presentImagesLocked() {
 		if !seen[i.id] {
 			seen[i.id] = true
 			resp.Images = append(resp.Images, s.imageMessageLocked(i))
@@ -204,7 +204,7 @@ func (s *Server) ImageStatus(_ context.Context, r *runtimeapi.ImageStatusRequest
 func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) (*runtimeapi.PullImageResponse, error) {
 	ref := r.GetImage().GetImage()
 	s.mu.Lock()
-	i := s.pullableLocked(ref)
+	i := s.registryImageLocked(ref)
 	s.mu.Unlock()
 	if i != nil {
 		if err := s.sleep(ctx, i.latency); err != nil {
@@ -214,7 +214,7 @@ func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The image may have changed during the delay.
-	i = s.pullableLocked(ref)
+	i = s.registryImageLocked(ref)
 	switch {
 	case i == nil && s.options.PullAny && ref != "":
 		i = newImage(Image{Ref: ref})
@@ -235,7 +235,7 @@ func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) 
 	return &runtimeapi.PullImageResponse{ImageRef: i.id}, nil
 }
 
-func (s *Server) pullableLocked(ref string) *image {
+func (s *Server) registryImageLocked(ref string) *image {
 	if i := s.images[normalizeRef(ref)]; i != nil {
 		return i
 	}
@@ -266,7 +266,7 @@ func (s *Server) ImageFsInfo(context.Context, *runtimeapi.ImageFsInfoRequest) (*
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var used uint64
-	for _, i := range s.presentLocked() {
+	for _, i := range s.presentImagesLocked() {
 		used += i.size
 	}
 	return &runtimeapi.ImageFsInfoResponse{ImageFilesystems: []*runtimeapi.FilesystemUsage{{

@@ -9,14 +9,14 @@ import (
 
 // input is a program's stdin. It is unbuffered, so writers block until the program reads.
 type input struct {
-	chunks      chan []byte
-	interrupted chan struct{}
-	once        sync.Once
+	chunks chan []byte
+	closed chan struct{}
+	once   sync.Once
 
 	rest []byte // unread part of the last chunk; used only by the program's goroutine
 }
 
-func newInput() *input { return &input{chunks: make(chan []byte), interrupted: make(chan struct{})} }
+func newInput() *input { return &input{chunks: make(chan []byte), closed: make(chan struct{})} }
 
 // noInput returns an input that is at EOF, like /dev/null.
 func noInput() *input {
@@ -25,7 +25,7 @@ func noInput() *input {
 	return i
 }
 
-func (i *input) close() { i.once.Do(func() { close(i.interrupted) }) }
+func (i *input) close() { i.once.Do(func() { close(i.closed) }) }
 
 // feed copies a client's stream to the input until either is closed or the program exits.
 func (i *input) feed(from io.Reader, pty *terminal, done <-chan struct{}) {
@@ -43,7 +43,7 @@ func (i *input) feed(from io.Reader, pty *terminal, done <-chan struct{}) {
 		if len(chunk) > 0 {
 			select {
 			case i.chunks <- chunk:
-			case <-i.interrupted:
+			case <-i.closed:
 				return
 			case <-done:
 				return
@@ -65,7 +65,7 @@ func (sh *shell) read() []byte {
 		select {
 		case chunk := <-sh.stdin.chunks:
 			return chunk
-		case <-sh.stdin.interrupted:
+		case <-sh.stdin.closed:
 			return nil
 		case <-sh.killed:
 			sh.exit(killedCode)

@@ -52,7 +52,7 @@ func newJournal() journal {
 	return journal{starts: map[AttemptKey]int{}, running: map[ContainerKey]int{}, maxRunning: map[ContainerKey]int{}}
 }
 
-func (s *Server) begin(rpc string, req any) (int, *Fault) {
+func (s *Server) recordCallStart(rpc string, req any) (int, *Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	call := s.describeLocked(rpc, req)
@@ -66,7 +66,7 @@ func (s *Server) begin(rpc string, req any) (int, *Fault) {
 	return j.first + len(j.calls) - 1, s.nextFaultLocked(call)
 }
 
-func (s *Server) finish(index int, resp any, err error) {
+func (s *Server) recordCallEnd(index int, resp any, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if index < s.journal.first {
@@ -120,7 +120,7 @@ func (s *Server) setContainerLocked(call *Call, c *container) {
 	call.Container, call.Attempt = c.config.GetMetadata().GetName(), c.config.GetMetadata().GetAttempt()
 }
 
-func (s *Server) keyLocked(c *container) AttemptKey {
+func (s *Server) attemptKeyLocked(c *container) AttemptKey {
 	m := c.config.GetMetadata()
 	key := AttemptKey{Name: m.GetName(), Attempt: m.GetAttempt()}
 	if b, found := s.sandboxes[c.sandboxID]; found {
@@ -131,10 +131,10 @@ func (s *Server) keyLocked(c *container) AttemptKey {
 
 func (s *Server) countStartLocked(key AttemptKey) {
 	j := &s.journal
-	whole := ContainerKey{UID: key.UID, Name: key.Name}
+	containerKey := ContainerKey{UID: key.UID, Name: key.Name}
 	j.starts[key]++
-	j.running[whole]++
-	j.maxRunning[whole] = max(j.maxRunning[whole], j.running[whole])
+	j.running[containerKey]++
+	j.maxRunning[containerKey] = max(j.maxRunning[containerKey], j.running[containerKey])
 }
 
 // Calls returns the log of calls, oldest first.

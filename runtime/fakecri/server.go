@@ -35,22 +35,22 @@ type Server struct {
 	tasks   sync.WaitGroup // container programs and accept loops
 	clients sync.WaitGroup // streaming sessions
 
-	mu         sync.Mutex // guards everything below and is never held while anything blocks
-	isClosed   bool
-	sandboxes  map[string]*sandbox
-	containers map[string]*container
-	names      map[string]string
-	images     map[string]*image
-	faults     []*Fault
-	journal    journal
-	events     eventQueue
-	ids        int
-	addresses  int
-	lastTime   int64
-	ready      readiness
-	endpoints  []*endpoint
-	streams    *streamServer // started on first use
-	memory     *endpoint     // created by the first call of Bufconn
+	mu              sync.Mutex // guards everything below and is never held while anything blocks
+	isClosed        bool
+	sandboxes       map[string]*sandbox
+	containers      map[string]*container
+	reservedNames   map[string]string
+	images          map[string]*image
+	faults          []*Fault
+	journal         journal
+	events          eventQueue
+	idCount         int
+	addressCount    int
+	lastTime        int64
+	ready           readiness
+	endpoints       []*endpoint
+	streams         *streamServer // started on first use
+	bufconnEndpoint *endpoint     // created by the first call of Bufconn
 
 	podSandboxes  podIndex[sandbox]
 	podContainers podIndex[container]
@@ -74,14 +74,14 @@ func New(o Options) *Server {
 	}
 	o.Programs, o.Latency = maps.Clone(o.Programs), maps.Clone(o.Latency)
 	s := &Server{
-		options:    o,
-		closed:     make(chan struct{}),
-		sandboxes:  map[string]*sandbox{},
-		containers: map[string]*container{},
-		names:      map[string]string{},
-		images:     map[string]*image{},
-		journal:    newJournal(),
-		ready:      readiness{runtime: true, network: true},
+		options:       o,
+		closed:        make(chan struct{}),
+		sandboxes:     map[string]*sandbox{},
+		containers:    map[string]*container{},
+		reservedNames: map[string]string{},
+		images:        map[string]*image{},
+		journal:       newJournal(),
+		ready:         readiness{runtime: true, network: true},
 
 		podSandboxes:  podIndex[sandbox]{},
 		podContainers: podIndex[container]{},
@@ -109,11 +109,11 @@ func (s *Server) Listen(path string) error {
 // Bufconn returns a dialer for grpc.WithContextDialer that connects in memory. While the server is crashed it fails.
 func (s *Server) Bufconn() func(context.Context, string) (net.Conn, error) {
 	s.mu.Lock()
-	e := s.memory
+	e := s.bufconnEndpoint
 	if e == nil {
 		e = &endpoint{}
 		e.listen = func() (net.Listener, error) { return bufconn.Listen(bufconnSize), nil }
-		s.memory = e
+		s.bufconnEndpoint = e
 	}
 	fresh := !slices.Contains(s.endpoints, e)
 	s.mu.Unlock()
@@ -250,7 +250,7 @@ func (s *Server) Wipe() {
 	clear(s.containers)
 	clear(s.podSandboxes)
 	clear(s.podContainers)
-	clear(s.names)
+	clear(s.reservedNames)
 	for _, i := range s.images {
 		i.present = false
 	}

@@ -24,11 +24,11 @@ type shell struct {
 	pty     *terminal         // nil without a TTY
 	vars    map[string]string // shell variables
 
-	trap       *string // the SIGTERM handler; nil for the default, "" to ignore the signal
-	pending    bool    // the trap is deferred until the foreground command exits
-	exiting    bool
-	code       int
-	background []time.Time // when background sleeps end
+	trap        *string // the SIGTERM handler; nil for the default, "" to ignore the signal
+	trapPending bool    // the trap is deferred until the foreground command exits
+	exiting     bool
+	code        int
+	background  []time.Time // when background sleeps end
 }
 
 const forever = 100 * 365 * 24 * time.Hour
@@ -184,18 +184,18 @@ func (sh *shell) hold(args []string) int {
 		sh.stderr("usage: hold BYTES\n")
 		return 2
 	}
-	sh.process.Uses(bytes)
+	sh.process.Uses(bytes) // sets the reported memory usage
 	return sh.untilTERM()
 }
 
 func (sh *shell) ls(args []string) int {
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "-") })
 	for _, file := range args {
-		under := sh.process.files.list(file)
-		for _, name := range under {
+		entries := sh.process.files.list(file)
+		for _, name := range entries {
 			sh.stdout(name + "\n")
 		}
-		if len(under) == 0 {
+		if len(entries) == 0 {
 			sh.stderr("ls: " + file + ": No such file or directory\n")
 			return 1
 		}
@@ -315,7 +315,7 @@ func (sh *shell) runStep(s step) int {
 }
 
 func (sh *shell) variable(name string) string {
-	if value, own := sh.vars[name]; own {
+	if value, found := sh.vars[name]; found {
 		return value
 	}
 	return sh.process.Env[name]
@@ -380,8 +380,8 @@ func (sh *shell) pause(d time.Duration, interruptible bool) int {
 	for {
 		select {
 		case <-timer.C:
-			if sh.pending {
-				sh.pending = false
+			if sh.trapPending {
+				sh.trapPending = false
 				sh.runTrap()
 			}
 			return 0
@@ -389,7 +389,7 @@ func (sh *shell) pause(d time.Duration, interruptible bool) int {
 			sh.exit(killedCode)
 			return killedCode
 		case <-sh.sigterm:
-			if code, over := sh.handleTERM(interruptible); over {
+			if code, interrupted := sh.handleTERM(interruptible); interrupted {
 				return code
 			}
 		}
@@ -397,7 +397,7 @@ func (sh *shell) pause(d time.Duration, interruptible bool) int {
 }
 
 // handleTERM handles a SIGTERM that arrives while the shell is blocked, and reports whether it interrupts the wait.
-func (sh *shell) handleTERM(interruptible bool) (code int, over bool) {
+func (sh *shell) handleTERM(interruptible bool) (code int, interrupted bool) {
 	sh.sigterm = nil
 	switch {
 	case sh.trap == nil && sh.init, sh.trap != nil && *sh.trap == "":
@@ -409,7 +409,7 @@ func (sh *shell) handleTERM(interruptible bool) (code int, over bool) {
 		sh.runTrap()
 		return terminatedCode, true
 	}
-	sh.pending = true
+	sh.trapPending = true
 	return 0, false
 }
 

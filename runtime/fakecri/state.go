@@ -57,8 +57,8 @@ func (c *container) pidMode() runtimeapi.NamespaceMode {
 
 // newIDLocked returns a deterministic ID, so that test output is reproducible.
 func (s *Server) newIDLocked(kind string) string {
-	s.ids++
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", kind, s.ids))
+	s.idCount++
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", kind, s.idCount))
 	return hex.EncodeToString(sum[:])
 }
 
@@ -69,9 +69,9 @@ func (s *Server) nowLocked() int64 {
 }
 
 func (s *Server) newAddressLocked() string {
-	s.addresses++
+	s.addressCount++
 	// Skip the network address and the gateway in each /24.
-	return fmt.Sprintf("%s.%d.%d", s.options.AddressPrefix, s.addresses/254%256, s.addresses%254+2)
+	return fmt.Sprintf("%s.%d.%d", s.options.AddressPrefix, s.addressCount/254%256, s.addressCount%254+2)
 }
 
 func sandboxName(m *runtimeapi.PodSandboxMetadata) string {
@@ -84,19 +84,19 @@ func containerName(c *runtimeapi.ContainerMetadata, p *runtimeapi.PodSandboxMeta
 
 // reserveLocked reserves a name for an ID until releaseLocked.
 func (s *Server) reserveLocked(kind, name, id string) error {
-	if holder, taken := s.names[kind+name]; taken {
+	if ownerID, taken := s.reservedNames[kind+name]; taken {
 		// containerd does not return AlreadyExists for this.
 		code := codes.FailedPrecondition
 		if s.options.Flavor == Containerd16 {
 			code = codes.Unknown
 		}
-		return status.Errorf(code, "failed to reserve %s name %q: name %q is reserved for %q", kind, name, name, holder)
+		return status.Errorf(code, "failed to reserve %s name %q: name %q is reserved for %q", kind, name, name, ownerID)
 	}
-	s.names[kind+name] = id
+	s.reservedNames[kind+name] = id
 	return nil
 }
 
-func (s *Server) releaseLocked(kind, name string) { delete(s.names, kind+name) }
+func (s *Server) releaseLocked(kind, name string) { delete(s.reservedNames, kind+name) }
 
 const (
 	sandboxKind   = "sandbox"

@@ -35,7 +35,7 @@ func (s *Server) ListContainerStats(
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	resp := &runtimeapi.ListContainerStatsResponse{}
-	for _, c := range s.matchingLocked(filter) {
+	for _, c := range s.filterContainersLocked(filter) {
 		if c.process != nil {
 			resp.Stats = append(resp.Stats, c.stats())
 		}
@@ -102,7 +102,7 @@ func (s *Server) sandboxStatsLocked(b *sandbox) *runtimeapi.PodSandboxStats {
 		},
 		Linux: &runtimeapi.LinuxPodSandboxStats{},
 	}
-	for _, c := range s.matchingLocked(&runtimeapi.ContainerFilter{PodSandboxId: b.id}) {
+	for _, c := range s.filterContainersLocked(&runtimeapi.ContainerFilter{PodSandboxId: b.id}) {
 		if c.process != nil {
 			stats.Linux.Containers = append(stats.Linux.Containers, c.stats())
 		}

@@ -16,7 +16,7 @@ import (
 
 // streamServerForLocked checks that a container is running and returns the streaming server.
 func (s *Server) streamServerForLocked(id string) (*streamServer, error) {
-	if _, err := s.runningLocked(id); err != nil {
+	if _, err := s.runningContainerLocked(id); err != nil {
 		return nil, err
 	}
 	server, err := s.streamsLocked()
@@ -66,7 +66,7 @@ func (s *Server) PortForward(_ context.Context, r *runtimeapi.PortForwardRequest
 	return server.GetPortForward(r)
 }
 
-func (s *Server) runningLocked(id string) (*container, error) {
+func (s *Server) runningContainerLocked(id string) (*container, error) {
 	c, err := s.findContainerLocked(id)
 	if err != nil {
 		return nil, err
@@ -83,7 +83,7 @@ type streamRuntime struct{ s *Server }
 func (r streamRuntime) running(id string) (*Process, *runtimeapi.ContainerConfig, error) {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
-	c, err := r.s.runningLocked(id)
+	c, err := r.s.runningContainerLocked(id)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -26,41 +26,41 @@ import (
 )
 
 const (
-	// creationTime is how long a new container may exist in containerd before CRI lists it.
-	creationTime = 5 * time.Second
-	// droppedTimeout limits each wait for a dropped container's shim.
-	droppedTimeout = 5 * time.Second
+	// maxCRIListDelay is how long a new container may exist in containerd before CRI lists it.
+	maxCRIListDelay = 5 * time.Second
+	// shimTimeout limits each wait for a leaked container's shim.
+	shimTimeout = 5 * time.Second
 )
 
-// droppedContainers cleans up nodelet's containers that exist in containerd but not in CRI. When containerd starts on
+// leakedContainers cleans up nodelet's containers that exist in containerd but not in CRI. When containerd starts on
 // a full disk, its CRI plugin drops each container whose status file it cannot rewrite. The processes and the writable
 // layer remain, and no CRI call can remove them. A failed creation can leave a container too.
-type droppedContainers struct {
+type leakedContainers struct {
 	transport       *transport
 	failedCreations atomic.Int64
 
-	// killed and removed are the epochs that need no further work.
-	killed, removed atomic.Int64
-	// busy serializes the work. StartContainer waits for kill, so a container that is still being created has no task
+	// killedEpoch and removedEpoch are the last epochs in which all leaked containers were killed and removed.
+	killedEpoch, removedEpoch atomic.Int64
+	// cleanupSem serializes the work. StartContainer waits for kill, so a container that is still being created has no task
 	// to kill.
-	busy *semaphore.Weighted
+	cleanupSem *semaphore.Weighted
 }
 
-// epoch changes whenever containers may have been dropped.
-func (d *droppedContainers) epoch() int64 { return d.transport.dials.Load() + d.failedCreations.Load() }
+// epoch changes whenever containers may have leaked.
+func (d *leakedContainers) epoch() int64 { return d.transport.dials.Load() + d.failedCreations.Load() }
 
-// kill kills all dropped containers, so that none runs beside its replacement or after its pod has stopped. It fails
+// kill kills all leaked containers, so that none runs beside its replacement or after its pod has stopped. It fails
 // if one of the given pod may have survived.
-func (d *droppedContainers) kill(ctx context.Context, uid types.UID) error {
-	var own []error
-	err := d.each(ctx, &d.killed, func(ctx context.Context, conn *grpc.ClientConn, c *containersapi.Container) bool {
+func (d *leakedContainers) kill(ctx context.Context, uid types.UID) error {
+	var podErrs []error
+	err := d.each(ctx, &d.killedEpoch, func(ctx context.Context, conn *grpc.ClientConn, c *containersapi.Container) bool {
 		err := killTask(ctx, conn, c.GetID())
 		if c.GetLabels()[convert.LabelPodUID] == string(uid) {
-			own = append(own, wrapError(err, "", "kill container %s, which the runtime failed to load", c.GetID()))
+			podErrs = append(podErrs, wrapError(err, "", "kill container %s, which the runtime failed to load", c.GetID()))
 		}
 		return err == nil
 	})
-	return cmp.Or(err, cmp.Or(own...))
+	return cmp.Or(err, cmp.Or(podErrs...))
 }
 
 // RemoveDroppedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, as after it
@@ -68,9 +68,9 @@ func (d *droppedContainers) kill(ctx context.Context, uid types.UID) error {
 // again only if that has restarted or failed to create a container.
 func (c *Client) RemoveDroppedContainers(ctx context.Context) (found []string, err error) {
 	var errs []error
-	err = c.dropped.each(ctx, &c.dropped.removed, func(ctx context.Context, conn *grpc.ClientConn, one *containersapi.Container) bool {
-		id := one.GetID()
-		if time.Since(one.GetCreatedAt().AsTime()).Abs() < creationTime {
+	err = c.leaked.each(ctx, &c.leaked.removedEpoch, func(ctx context.Context, conn *grpc.ClientConn, ctr *containersapi.Container) bool {
+		id := ctr.GetID()
+		if time.Since(ctr.GetCreatedAt().AsTime()).Abs() < maxCRIListDelay {
 			return false
 		}
 		_ = killTask(ctx, conn, id) // Delete fails if it still runs
@@ -84,36 +84,36 @@ func (c *Client) RemoveDroppedContainers(ctx context.Context) (found []string, e
 	return found, errors.Join(append(errs, err)...)
 }
 
-// each calls handle for every dropped container, unless done is the current epoch. It sets done if all calls succeed.
-func (d *droppedContainers) each(
-	ctx context.Context, done *atomic.Int64, handle func(context.Context, *grpc.ClientConn, *containersapi.Container) bool,
+// each calls handle for every leaked container, unless doneEpoch is current. It updates doneEpoch if all calls succeed.
+func (d *leakedContainers) each(
+	ctx context.Context, doneEpoch *atomic.Int64, handle func(context.Context, *grpc.ClientConn, *containersapi.Container) bool,
 ) error {
 	conn, err := d.transport.connection(ctx)
-	if err != nil || done.Load() == d.epoch() {
+	if err != nil || doneEpoch.Load() == d.epoch() {
 		return err
 	}
-	if err := d.busy.Acquire(ctx, 1); err != nil {
+	if err := d.cleanupSem.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer d.busy.Release(1)
+	defer d.cleanupSem.Release(1)
 	epoch := d.epoch()
-	if done.Load() == epoch {
+	if doneEpoch.Load() == epoch {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace), d.transport.timeout)
 	defer cancel()
-	dropped, err := d.list(ctx, conn.runtime)
+	leaked, err := d.list(ctx, conn.runtime)
 	complete := err == nil
-	for _, c := range dropped {
+	for _, c := range leaked {
 		complete = handle(ctx, conn.runtime, c) && complete
 	}
 	if complete {
-		done.Store(epoch)
+		doneEpoch.Store(epoch)
 	}
 	return err
 }
 
-func (d *droppedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*containersapi.Container, error) {
+func (d *leakedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*containersapi.Container, error) {
 	filter := fmt.Sprintf(`labels."io.cri-containerd.kind"==container,labels.%q`, convert.LabelOwned)
 	// A stream, because each container includes its OCI spec.
 	stream, err := containersapi.NewContainersClient(conn).ListStream(ctx, &containersapi.ListContainersRequest{Filters: []string{filter}})
@@ -131,11 +131,11 @@ func (d *droppedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]
 	if len(all) == 0 {
 		return nil, nil
 	}
-	known, err := runtimeapi.NewRuntimeServiceClient(d.transport).ListContainers(ctx, &runtimeapi.ListContainersRequest{})
+	criList, err := runtimeapi.NewRuntimeServiceClient(d.transport).ListContainers(ctx, &runtimeapi.ListContainersRequest{})
 	if err != nil {
 		return nil, err
 	}
-	for _, c := range known.GetContainers() {
+	for _, c := range criList.GetContainers() {
 		delete(all, c.GetId())
 	}
 	return slices.Collect(maps.Values(all)), nil
@@ -143,7 +143,7 @@ func (d *droppedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]
 
 // killTask kills the processes of a container and waits for their exit. A missing task is not an error.
 func killTask(ctx context.Context, conn *grpc.ClientConn, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, droppedTimeout)
+	ctx, cancel := context.WithTimeout(ctx, shimTimeout)
 	defer cancel()
 	tasks := tasksapi.NewTasksClient(conn)
 	_, err := tasks.Kill(ctx, &tasksapi.KillRequest{ContainerID: id, Signal: uint32(unix.SIGKILL), All: true})
