@@ -76,7 +76,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	if !ok {
 		return fmt.Errorf("Config.Runtime is a %T, not a runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
 	}
-	machine, err := node.Read("")
+	machine, err := node.ReadInfo("")
 	if err != nil {
 		return err
 	}

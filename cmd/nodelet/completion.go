@@ -41,12 +41,12 @@ func (f *targetFlags) complete(cmd *cobra.Command, args []string, prefix string)
 
 // targetIncomplete reports whether the next argument is still part of the target.
 func targetIncomplete(args []string) bool {
-	return target.Len(append(slices.Clip(args), "")) > len(args)
+	return target.ArgCount(append(slices.Clip(args), "")) > len(args)
 }
 
 // completeWithContainer completes a TARGET and then one of its containers.
 func (f *targetFlags) completeWithContainer(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if !targetIncomplete(args) && len(args) == target.Len(args) {
+	if !targetIncomplete(args) && len(args) == target.ArgCount(args) {
 		return completeContainer(cmd, args, prefix)
 	}
 	return f.complete(cmd, args, prefix)

@@ -93,7 +93,7 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 			case owned:
 				pods = append(pods, o.Key())
 				continue
-			case o.Implicit: // more likely a missing or misspelled kind
+			case o.KindOmitted: // more likely a missing or misspelled kind
 				return usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i])
 			}
 		}

@@ -80,7 +80,7 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) e
 	if err != nil && !isTargetNotFound(err) {
 		return err
 	}
-	list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !t.Covers(e.InvolvedObject) })
+	list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !t.MatchesEventObject(e.InvolvedObject) })
 	if err != nil && len(list.Items) == 0 && q.CanHavePods() { // not a failure, because events outlive their objects
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
 	}
@@ -118,7 +118,7 @@ func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t targe
 				return err
 			}
 		}
-		if !t.Covers(object) {
+		if !t.MatchesEventObject(object) {
 			continue
 		}
 		if err := f.print(w, []corev1.Event{change.Object}, false); err != nil {

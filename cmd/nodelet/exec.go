@@ -35,8 +35,8 @@ func (f *sessionFlags) add(cmd *cobra.Command, containerUsage string) {
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only the container's output")
 	f.connectFlags.add(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if before, _ := splitAtDash(cmd, args); len(before) > target.Len(before) {
-			return usageError(cmd, "unexpected argument %q: put the command last, after --", before[target.Len(before)])
+		if before, _ := splitAtDash(cmd, args); len(before) > target.ArgCount(before) {
+			return usageError(cmd, "unexpected argument %q: put the command last, after --", before[target.ArgCount(before)])
 		}
 		return nil
 	}
@@ -58,7 +58,7 @@ func checkMissingDash(cmd *cobra.Command, args []string) error {
 			return nil
 		})
 		positional := cmd.Flags().Args()
-		startsCommand := len(positional) > target.Len(positional) || seen["selector"] && len(positional) > 0
+		startsCommand := len(positional) > target.ArgCount(positional) || seen["selector"] && len(positional) > 0
 		if err != nil || !startsCommand {
 			continue
 		}

@@ -69,7 +69,7 @@ Each change is shown first. --undo restores the files that setup changed.
 			return err
 		}
 		s := setupRun{cmd: cmd, options: o, loaded: &l, host: machine, installer: setup.Machine{
-			Root: o.root, Dir: l.Config.RootDirectory, Restart: restartRuntime,
+			Root: o.root, JournalDir: l.Config.RootDirectory, Restart: restartRuntime,
 			Reload: func() error { return reloadAgent(machine, l.Config.RootDirectory) },
 			Images: sandboxImages{cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint)},
 		}}

@@ -61,13 +61,13 @@ func addSelector(cmd *cobra.Command, selector *string) {
 
 // targetArgs accepts a target and up to extra further arguments.
 func targetArgs(extra int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error { return maxArgs(target.Len(args)+extra)(cmd, args) }
+	return func(cmd *cobra.Command, args []string) error { return maxArgs(target.ArgCount(args)+extra)(cmd, args) }
 }
 
 // split separates the target from the arguments after it. A pod that is named like a kind takes precedence, so that
 // "logs job main" can mean the container main of the pod job.
 func (f *targetFlags) split(cmd *cobra.Command, args []string) (names, rest []string) {
-	n := target.Len(args)
+	n := target.ArgCount(args)
 	if n == 2 && f.podExists(cmd, args[0]) {
 		n = 1
 	}

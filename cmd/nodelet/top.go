@@ -73,7 +73,7 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 		q.Name = strings.Join(args[1:], "")
 	case q.Kind == apis.KindPod:
 		q, err = f.query(cmd, args[1:])
-	case len(args) > target.Len(args):
+	case len(args) > target.ArgCount(args):
 		err = unknownError(cmd, "argument", args[1])
 	default:
 		q, err = f.query(cmd, args)

@@ -198,7 +198,7 @@ func (a *Agent) newSyncLoop(
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
 		housekeeper: housekeeping.New(housekeeping.Options{
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
-			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, Adoption: r.Adoption,
+			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, InitialListing: r.Adoption,
 		}),
 		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, userNamespaces: r.UserNamespaces, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },

@@ -30,7 +30,7 @@ const (
 func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 	store, superseded := l.claims, needed.SupersededClaims()
 	l.hasRetainedClaims = len(superseded) > 0
-	for _, key := range store.KeepFor(superseded) { // first, so that no pod misses a claim that Bind releases
+	for _, key := range store.RetainForOwners(superseded) { // first, so that no pod misses a claim that Bind releases
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}

@@ -67,7 +67,7 @@ type components struct {
 	commonDeps
 	Client         *runtime.Client
 	PLEG           *pleg.PLEG
-	Adoption       *housekeeping.Adoption
+	Adoption       *housekeeping.InitialListing
 	Images         *images.Manager
 	Logs           *logs.Manager
 	Activity       *activity.Tracker
@@ -95,7 +95,7 @@ func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *componen
 	r := &components{
 		commonDeps: o, UserNamespaces: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
 		configHashKey: loadConfigHashKey(o.Store), tracer: newTracer(o.StartupConfig, o.NodeInfo.Name, o.Version),
-		Adoption: housekeeping.NewAdoption(),
+		Adoption: housekeeping.NewInitialListing(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
@@ -109,7 +109,7 @@ func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *componen
 	// Cgroups are opened for the first pod, by which time the client exists.
 	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
 	cgroupOpts := cgroupOptions(o.StartupConfig, o.NodeInfo, driver, o.Events)
-	cgroupOpts.Off = cgroupOpts.Off || m.noCgroups
+	cgroupOpts.Disabled = cgroupOpts.Disabled || m.noCgroups
 	r.Cgroups = cgroups.New(cgroupOpts)
 	r.Client = r.newClient(m, sources)
 	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
@@ -118,7 +118,7 @@ func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *componen
 	r.containerGC = &gc.Collector{
 		Runtime: r.Client, HasWorker: o.Pods.Has, Reports: o.Pods.Started,
 		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
-		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
+		OnError: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
 	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
@@ -155,7 +155,7 @@ func (r *components) newServices(m hostOverrides) *proxy.Proxy {
 		o.APIPort = r.StartupConfig.Port
 	}
 	if r.StartupConfig.Services.Off() {
-		o.Off = "Services are off: services.enabled is false in the configuration"
+		o.DisabledReason = "Services are off: services.enabled is false in the configuration"
 	}
 	o.ClusterIPs, _ = netip.ParsePrefix(r.StartupConfig.Services.ClusterIPRange) // it was validated
 	if !m.noNetfilter {
@@ -184,7 +184,7 @@ func newVolumes(o commonDeps) *volumes.Manager {
 	c, nodeInfo := o.StartupConfig, o.NodeInfo
 	return volumes.New(volumes.Options{
 		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: nodeInfo.Allocatable.Memory().Value(), Objects: o.Objects,
-		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.WithInContainerName,
+		CSI: o.CSI.manager, Events: o.Events, WithSandboxName: o.Names.WithInContainerName,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: nodeInfo.Allocatable})
 		},
@@ -231,7 +231,7 @@ func (r *components) Close(ctx context.Context) {
 func (r *components) RemoveDead(ctx context.Context) error {
 	c := *r.containerGC
 	c.Completed = func(uid types.UID) bool { return canRemoveDeadContainers(r.Pods, uid) }
-	return c.Round(ctx)
+	return c.Collect(ctx)
 }
 
 // canRemoveDeadContainers reports whether a pod's dead containers can be removed: their results are recorded, and none restarts.

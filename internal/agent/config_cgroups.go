@@ -19,7 +19,7 @@ func cgroupOptions(
 	cfg config.Configuration, nodeInfo node.Info, driver func(context.Context) (string, error), log *events.Log,
 ) cgroups.Options {
 	return cgroups.Options{
-		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
+		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Disabled: config.IsOff(cfg.CgroupsPerQOS),
 		Required: cfg.CgroupsPerQOS != nil,
 		OnUnavailable: func(cause error) {
 			log.Node(corev1.EventTypeWarning, "CgroupsUnavailable",
@@ -33,7 +33,7 @@ func cgroupOptions(
 		PodPidsLimit: int64(cfg.PodPidsLimit),
 		CPU:          cpuPolicy(cfg),
 		Memory:       memoryPolicy(cfg, nodeInfo),
-		Node:         allocatableCgroupLimits(cfg, nodeInfo),
+		RootLimits:   allocatableCgroupLimits(cfg, nodeInfo),
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 // readNodeInfo reads the machine's facts and applies the configured root directory and reservations.
 func readNodeInfo(cfg config.Configuration) (node.Info, error) {
-	nodeInfo, err := node.Read(cfg.NodeName)
+	nodeInfo, err := node.ReadInfo(cfg.NodeName)
 	if err != nil {
 		return nodeInfo, err
 	}

@@ -96,7 +96,7 @@ func memoryPolicy(cfg config.Configuration, nodeInfo node.Info) convert.MemoryPo
 	features := cgroups.ReadFeatures()
 	single := cfg.SingleProcessOOMKill
 	factor := 0.0
-	if f := cfg.MemoryThrottlingFactor; f != nil && features.High {
+	if f := cfg.MemoryThrottlingFactor; f != nil && features.MemoryHigh {
 		factor = *f
 	}
 	return convert.MemoryPolicy{
@@ -104,6 +104,6 @@ func memoryPolicy(cfg config.Configuration, nodeInfo node.Info) convert.MemoryPo
 		OOMGroup:         features.OOMGroup && (single == nil || !*single), LimitsSwap: features.Swap,
 		LimitedSwap: cfg.MemorySwap.SwapBehavior == config.SwapLimited,
 		SwapBytes:   nodeInfo.SwapBytes,
-		Reserves:    features.Reserve, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
+		Reserves:    features.MemoryProtection, TieredReservation: cfg.MemoryReservationPolicy == config.ReservationTiered,
 	}
 }

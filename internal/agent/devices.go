@@ -40,7 +40,7 @@ func (l *syncLoop) handleDevices() {
 		host.Notify(l.nodeChanged)
 	}
 	l.Handle(podmanager.DevicesChanged{Resources: resources})
-	for _, uid := range l.devices.Holders() { // their status shows the health of their devices
+	for _, uid := range l.devices.PodsWithDevices() { // their status shows the health of their devices
 		l.workers.Dispatch(uid, podworkers.Update{})
 	}
 }

@@ -383,9 +383,9 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		repair := s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Mode: fakecri.FailAfter, Times: -1, Err: errors.New("CNI DEL failed")})
 		s.handle(podmanager.Stop{Key: pod.KeyOf(p)})
 		require.Empty(s, s.running())
-		require.Len(s, s.a.components.Devices.Holders(), 1)
+		require.Len(s, s.a.components.Devices.PodsWithDevices(), 1)
 		repair()
 		s.advance(time.Minute)
-		require.Empty(s, s.a.components.Devices.Holders())
+		require.Empty(s, s.a.components.Devices.PodsWithDevices())
 	})
 }

@@ -46,7 +46,7 @@ func (g *fakeStats) Memory(context.Context) eviction.Readings {
 func (g *fakeStats) HasSeparateImageFS(context.Context) bool { return false }
 
 func (g *fakeStats) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
-	if g.measureHangs.Load() && (s == "" || s.OnDisk()) {
+	if g.measureHangs.Load() && (s == "" || s.IsDiskPressure()) {
 		<-ctx.Done()
 		return nil
 	}

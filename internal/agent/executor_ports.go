@@ -44,7 +44,7 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 		}
 	}
 	n.activity.TrackPod(p.UID, podsync.Stored(p, rec).Status.Phase)
-	return n.logs.CountAttempts(p, rec)
+	return n.logs.RestoreAttemptCounts(p, rec)
 }
 
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }

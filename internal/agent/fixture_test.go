@@ -63,7 +63,7 @@ func withAgent(t *testing.T, cri fakecri.Options, sources []string, test func(s 
 func (s *testAgent) start() {
 	s.Helper()
 	if s.clock == nil { // the real boot clock does not follow virtual time
-		nodeInfo, err := node.Read("")
+		nodeInfo, err := node.ReadInfo("")
 		require.NoError(s, err)
 		clock, err := node.NewClock(nodeInfo.BootID)
 		require.NoError(s, err)

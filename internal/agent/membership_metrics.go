@@ -18,7 +18,7 @@ import (
 // watchMetrics adds the series that a cluster's monitoring expects from a kubelet.
 func (m *clusterMembership) watchMetrics(ctx context.Context, usage *stats.Provider) {
 	m.client.Observe(m.Metrics.Request)
-	cgroups.NewMeter(m.statsSource.Cgroups).Observe(m.Metrics.CgroupOperation)
+	cgroups.NewStatsReader(m.statsSource.Cgroups).Observe(m.Metrics.CgroupOperation)
 	m.Metrics.WatchVersion(m.version.String)
 	m.Metrics.WatchClaims(func() []metrics.Claim { return m.measureClaims(ctx, usage) })
 }

@@ -16,7 +16,8 @@ func (m *clusterMembership) serve(ctx context.Context, a api) error {
 	}
 	m.watchMetrics(ctx, usage)
 	o := kubeletapi.Options{
-		Config: m.Current, NodeInfo: m.NodeInfo, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
+		Config: m.Current, NodeInfo: m.NodeInfo, Agent: mirroredAPI{a}, IsBoundToNode: m.source.HasPod, Cluster: m.client, Events: m.Events,
+		Stats:   usage,
 		HostIPs: m.Network.NodeIPs,
 	}
 	if !m.StartupConfig.ServerTLSBootstrap || m.StartupConfig.TLSCertFile != "" {

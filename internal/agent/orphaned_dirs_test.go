@@ -49,7 +49,7 @@ func TestManyLeftovers(t *testing.T) {
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "one-of-many"), nil, 0o600))
 		canceled, cancel := context.WithCancel(s.Context())
 		cancel()
-		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.Round(canceled, s.a.loop.manager); return nil }))
+		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.RunOnce(canceled, s.a.loop.manager); return nil }))
 		require.DirExists(s, dir)
 		s.advance(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))

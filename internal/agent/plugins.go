@@ -32,7 +32,7 @@ func newClusterCSI(o commonDeps) clusterCSI {
 	return clusterCSI{storage: storage, manager: csi.New(csi.Options{
 		Root: o.StartupConfig.RootDirectory, NodeName: o.NodeInfo.Name, BootID: o.NodeInfo.BootID, Cluster: storage, Events: o.Events,
 		ApplyFSGroup: volumes.Ownership{Events: o.Events}.Apply,
-		Accept:       func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
+		Accept:       func(d csi.DriverInfo) error { return registration.CheckDriver(d, storage.Node()) },
 		Changed:      func() { host.Notify(o.NodeChanged) },
 	})}
 }
@@ -47,7 +47,7 @@ func (r *components) watchPlugins(ctx context.Context) error {
 	}
 	var watchers sync.WaitGroup
 	watch := func(root string) {
-		w := plugins.Watcher{Dir: filepath.Join(root, plugins.RegistryDir), Handlers: handlers, Failed: func(err error) {
+		w := plugins.Watcher{Dir: filepath.Join(root, plugins.RegistryDir), Handlers: handlers, OnError: func(err error) {
 			r.Events.Node(corev1.EventTypeWarning, "PluginRegistrationFailed", err.Error())
 		}}
 		watchers.Go(func() { w.Run(ctx) })

@@ -139,7 +139,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 }
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
-	l.housekeeper.Round(ctx, l.manager)
+	l.housekeeper.RunOnce(ctx, l.manager)
 	l.devices.Retain(l.manager.HasPod)
 	l.objects.DropUnused(l.manager.Needed)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help

@@ -205,7 +205,7 @@ func workloadTable() map[string]rules {
 		"CronJob":         workloadRules(),
 		"PodTemplateSpec": supports("metadata", "spec"),
 		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
-			supportsWithDifference("a stuck rollout grows or keeps the old pods", "replicas"),
+			supportsWithDifference("adds or keeps old pods if the rollout stalled", "replicas"),
 			supportsWithDifference("starts its pods even if created paused", "paused"),
 			supportsWithDifference("rolls back if the surge was skipped", "progressDeadlineSeconds")),
 		"DeploymentStrategy": supports("type", "rollingUpdate"),
@@ -218,7 +218,7 @@ func workloadTable() map[string]rules {
 		"StatefulSetSpec": merge(history,
 			supports("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
 			supportsWithDifference("can be changed", "podManagementPolicy"),
-			supportsWithDifference("a revert replaces failing pods at once; a deleted pod avoids a stuck revision", "updateStrategy"),
+			supportsWithDifference("a revert replaces failing pods at once; a recreated pod skips a stalled revision", "updateStrategy"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
 				support: fieldIgnored, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
 				accepts: onlyRetainPolicy(),

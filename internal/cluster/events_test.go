@@ -79,9 +79,9 @@ func TestLocalEvents(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		proxy := staticPod("proxy")
 		s.put(proxy, corev1.PodRunning)
-		s.events.Add(events.Pod(proxy, ""), corev1.EventTypeNormal, "Started", "Before the cluster has a pod for it")
+		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Started", "Before the cluster has a pod for it")
 		s.settle()
-		s.events.Add(events.Pod(proxy, ""), corev1.EventTypeNormal, "Killing", "With one")
+		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Killing", "With one")
 		s.settle()
 		require.Equal(s, []string{"Started proxy-edge", "Killing proxy-edge"}, s.apiEvents())
 		var list corev1.EventList

@@ -29,8 +29,8 @@ type Info struct {
 	MinOOMScoreAdj int64
 }
 
-// Read collects the node's properties. An empty name means the host name.
-func Read(name string) (Info, error) {
+// ReadInfo collects the node's properties. An empty name means the host name.
+func ReadInfo(name string) (Info, error) {
 	f := Info{Name: strings.ToLower(name)}
 	if f.Name == "" {
 		host, err := os.Hostname()

@@ -7,7 +7,7 @@ import (
 )
 
 func TestFactsAndClock(t *testing.T) {
-	f, err := Read("Edge-7")
+	f, err := ReadInfo("Edge-7")
 	require.NoError(t, err)
 	require.Equal(t, "edge-7", f.Name)
 	require.NotEmpty(t, f.BootID)

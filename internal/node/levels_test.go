@@ -38,34 +38,34 @@ func TestMemoryLevel(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, group := write(t, t.TempDir(), map[string]string{"meminfo": c.meminfo}), write(t, t.TempDir(), c.group)
-			l, err := memoryLevel(filepath.Join(dir, "meminfo"), group, c.capacity)
+			l, err := memoryAvailability(filepath.Join(dir, "meminfo"), group, c.capacity)
 			require.NoError(t, err)
-			require.Equal(t, Level{Available: c.level, Capacity: c.capacity}, l)
+			require.Equal(t, Availability{Available: c.level, Capacity: c.capacity}, l)
 		})
 	}
-	_, err := memoryLevel("/nowhere", "/nowhere", 1000)
+	_, err := memoryAvailability("/nowhere", "/nowhere", 1000)
 	require.ErrorContains(t, err, "cannot read the memory usage")
 }
 
 // TestProcessLevel: the lower of the two limits counts.
 func TestProcessLevel(t *testing.T) {
 	dir := write(t, t.TempDir(), map[string]string{"sys/kernel/pid_max": "32768\n", "sys/kernel/threads-max": "1000\n", "loadavg": "0.1 0.2 0.3 2/250 9999\n"})
-	l, err := processLevel(dir)
+	l, err := pidAvailability(dir)
 	require.NoError(t, err)
-	require.Equal(t, Level{Available: 750, Capacity: 1000}, l)
+	require.Equal(t, Availability{Available: 750, Capacity: 1000}, l)
 	write(t, dir, map[string]string{"loadavg": "0.1\n"})
-	_, err = processLevel(dir)
+	_, err = pidAvailability(dir)
 	require.ErrorContains(t, err, "unexpected loadavg content")
 }
 
 // TestLevelsHere reads the real host.
 func TestLevelsHere(t *testing.T) {
-	f, err := Read("")
+	f, err := ReadInfo("")
 	require.NoError(t, err)
-	m, err := MemoryLevel(f.MemoryBytes)
+	m, err := MemoryAvailability(f.MemoryBytes)
 	require.NoError(t, err)
 	require.Positive(t, m.Available)
-	p, err := ProcessLevel()
+	p, err := PIDAvailability()
 	require.NoError(t, err)
 	require.Positive(t, p.Available)
 }

@@ -174,7 +174,7 @@ func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (spanCtx c
 	spanCtx, endSpan := t.traceBatch(ctx, w)
 	return spanCtx, func(results []plan.Result) {
 		t.endActions(w)
-		t.metrics.Work(operation, time.Since(start))
+		t.metrics.ObservePodWorker(operation, time.Since(start))
 		var failures []error
 		for _, r := range results {
 			t.countResult(w.Pod, r, time.Since(start))

@@ -18,7 +18,7 @@ import (
 
 // addServices adds the Services with their addresses, and the Endpoints and EndpointSlices that controllers would create.
 func (p *projection) addServices() {
-	mirrored := services.Declare(objects.OfType[*corev1.Endpoints](p.Objects), nil)
+	mirrored := services.IndexEndpointSlices(objects.OfType[*corev1.Endpoints](p.Objects), nil)
 	for i := range p.Services {
 		s := &p.Services[i]
 		o := objects.Copy(s.Service.Service)

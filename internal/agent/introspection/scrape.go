@@ -13,8 +13,9 @@ import (
 func (v *View) Scrape() metrics.State {
 	snapshot := v.Snapshot()
 	s := metrics.State{
-		Containers: map[string]int{}, Working: map[metrics.Working]int{}, Waits: map[string]int{}, Sources: map[string]metrics.Source{},
-		PullsWaiting: v.Runtime.PullsWaiting(), Pulls: map[string]metrics.Pull{}, Listed: v.PLEG.Health().Relisted,
+		Containers: map[string]int{}, WorkingPods: map[metrics.WorkingPodLabels]int{}, Waits: map[string]int{},
+		Sources:      map[string]metrics.Source{},
+		PullsWaiting: v.Runtime.PullsWaiting(), Pulls: map[string]metrics.Pull{}, LastRelist: v.PLEG.Health().Relisted,
 		Volumes: map[string]metrics.Volumes{},
 	}
 	for image, sample := range v.Images.Progress() {
@@ -45,7 +46,7 @@ func (v *View) Scrape() metrics.State {
 		for _, c := range r.Observed.Containers {
 			s.Containers[c.State.String()]++
 		}
-		s.Working[workingPodLabels(r)]++
+		s.WorkingPods[workingPodLabels(r)]++
 	}
 	return s
 }
@@ -97,8 +98,8 @@ func volumePlugin(v *corev1.Volume) string {
 }
 
 // workingPodLabels returns a pod's labels in kubelet_working_pods.
-func workingPodLabels(r *podsync.Report) metrics.Working {
-	w := metrics.Working{Lifecycle: "sync", Config: "desired", Cluster: pod.FromCluster(r.Pod)}
+func workingPodLabels(r *podsync.Report) metrics.WorkingPodLabels {
+	w := metrics.WorkingPodLabels{Lifecycle: "sync", Config: "desired", Cluster: pod.FromCluster(r.Pod)}
 	switch r.Phase {
 	case pod.PhaseSyncing:
 	case pod.PhaseTerminating:

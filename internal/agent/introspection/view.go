@@ -145,15 +145,15 @@ func (v *View) runtimeState(ctx context.Context) agentapi.RuntimeState {
 
 func (v *View) cgroupState() agentapi.CgroupState {
 	s := v.Cgroups.State()
-	if s.Off {
+	if s.Disabled {
 		return agentapi.CgroupState{Problem: "pod cgroups are disabled: cgroupsPerQOS is false"}
 	}
 	out := agentapi.CgroupState{Root: s.Root, Version: 1, Driver: string(s.Driver)}
 	if s.V2 {
 		out.Version = 2
 	}
-	if s.Why != nil {
-		out.Problem = s.Why.Error()
+	if s.UnavailableErr != nil {
+		out.Problem = s.UnavailableErr.Error()
 	}
 	return out
 }

@@ -333,7 +333,7 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 		return false, nil
 	}
 	pods, err := e.candidates(ctx)
-	pods = slices.DeleteFunc(pods, func(p *corev1.Pod) bool { return pod.Critical(p) || !eviction.Limited(p) })
+	pods = slices.DeleteFunc(pods, func(p *corev1.Pod) bool { return pod.Critical(p) || !eviction.HasStorageLimit(p) })
 	if err != nil || len(pods) == 0 {
 		return false, err
 	}

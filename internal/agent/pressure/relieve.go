@@ -20,9 +20,9 @@ import (
 func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	e.Events.Node(corev1.EventTypeWarning, "EvictionThresholdMet",
 		"Attempting to reclaim "+t.Signal.Resource())
-	full := t.Signal.OnDisk() && len(e.Disk.fullDirs()) > 0
+	full := t.Signal.IsDiskPressure() && len(e.Disk.fullDirs()) > 0
 	enough, now, err := e.reclaim(ctx, t)
-	if enough || err != nil || t.Signal.OnDisk() && e.deferEviction(ctx, full) {
+	if enough || err != nil || t.Signal.IsDiskPressure() && e.deferEviction(ctx, full) {
 		return err
 	}
 	reading := now.Readings[t.Signal]
@@ -92,7 +92,8 @@ func (e *Evictor) thresholdMet(ctx context.Context, t eviction.Threshold) (bool,
 // large logs of exited containers. It reports whether that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
-	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !separateImageFS) {
+	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images ||
+		(t.Signal.IsDiskPressure() && !separateImageFS) {
 		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
 		if err != nil {
 			klog.InfoS("Cannot remove all dead containers and unused images", "err", err)

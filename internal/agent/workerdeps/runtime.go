@@ -37,7 +37,7 @@ type Runtime struct {
 	Devices  *devices.Manager
 	Names    PodNamer
 	PLEG     *pleg.PLEG
-	Adoption *housekeeping.Adoption
+	Adoption *housekeeping.InitialListing
 	PodAPI   *access.PodGate // nil without podAPIAccess
 }
 

@@ -68,6 +68,6 @@ func (s Sink) BeginAction(p *corev1.Pod, a plan.Action) (done func()) {
 	}
 	// A sidecar may take long to stop while the servers of the pod keep serving.
 	server := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
-	stopped := s.Services.Stopping(p.UID, server && a.Op == plan.OpStopContainer)
+	stopped := s.Services.BeginContainerStop(p.UID, server && a.Op == plan.OpStopContainer)
 	return func() { stopped(); ended() }
 }

@@ -61,7 +61,7 @@ type Description struct {
 	// Status is the result of [Status]. The Controller sets the conditions' timestamps.
 	Status corev1.NodeStatus
 	// Drivers are the registered CSI drivers.
-	Drivers []csi.Registered
+	Drivers []csi.DriverInfo
 }
 
 // Controller maintains a Node and its Lease. It is safe for concurrent use; call Run once.

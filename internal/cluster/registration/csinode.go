@@ -37,7 +37,7 @@ type csiNode struct {
 
 // updateDrivers publishes the CSI drivers. The Node has nodeIDAnnotation whenever the CSINode has entries, so a node
 // without drivers sends no request. It needs no CSINode: the control plane treats a missing one as empty.
-func (c *Controller) updateDrivers(ctx context.Context, drivers []csi.Registered) error {
+func (c *Controller) updateDrivers(ctx context.Context, drivers []csi.DriverInfo) error {
 	node, s := c.Node(), &c.csiNode
 	if len(drivers) == 0 && node.Annotations[nodeIDAnnotation] == "" {
 		return nil

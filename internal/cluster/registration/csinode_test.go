@@ -70,7 +70,7 @@ func (r *csiRig) change(f func(*Description)) error {
 	return <-result
 }
 
-func (r *csiRig) register(drivers ...csi.Registered) {
+func (r *csiRig) register(drivers ...csi.DriverInfo) {
 	require.NoError(r, r.change(func(d *Description) { d.Drivers = drivers }))
 }
 
@@ -93,8 +93,8 @@ func (r *csiRig) csiNodeRequests() int {
 	return len(slices.DeleteFunc(r.api.Requests(), func(q fakeapi.Request) bool { return !strings.Contains(q.Path, "csinodes") }))
 }
 
-func disks() csi.Registered {
-	return csi.Registered{Name: "disks", NodeID: "i-1", MaxVolumes: 1 << 40, Topology: map[string]string{"disks/zone": "a", "site": "north"}}
+func disks() csi.DriverInfo {
+	return csi.DriverInfo{Name: "disks", NodeID: "i-1", MaxVolumes: 1 << 40, Topology: map[string]string{"disks/zone": "a", "site": "north"}}
 }
 
 func TestDriverIsPublishedAndRemoved(t *testing.T) {
@@ -128,8 +128,8 @@ func TestDriverIsPublishedAndRemoved(t *testing.T) {
 
 func TestRestartKeepsDriversForGracePeriod(t *testing.T) {
 	withDrivers(t, func(r *csiRig) {
-		files := csi.Registered{Name: "files", NodeID: "edge"}
-		r.register(disks(), files, csi.Registered{Name: "tapes", NodeID: "t"})
+		files := csi.DriverInfo{Name: "files", NodeID: "edge"}
+		r.register(disks(), files, csi.DriverInfo{Name: "tapes", NodeID: "t"})
 		r.restart()
 		r.register(disks(), files)
 		r.register(disks())
@@ -156,7 +156,7 @@ func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
 
 func TestTopologyCollisionAffectsOneDriver(t *testing.T) {
 	withDrivers(t, func(r *csiRig) {
-		r.register(disks(), csi.Registered{Name: "other", NodeID: "o", Topology: map[string]string{"disks/zone": "b"}})
+		r.register(disks(), csi.DriverInfo{Name: "other", NodeID: "o", Topology: map[string]string{"disks/zone": "b"}})
 		r.requireIDs(`{"disks":"i-1"}`)
 		node, _ := r.objects()
 		r.api.Update(node, func() { node.Labels["disks/zone"] = "c" })
@@ -204,13 +204,13 @@ func TestChangedEntryIsRemovedFirst(t *testing.T) {
 
 func TestCheckDriver(t *testing.T) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"kubernetes.io/rack": "7"}}}
-	with := func(key, value string) csi.Registered {
-		return csi.Registered{Name: "Disks.example.com", NodeID: "n", Topology: map[string]string{key: value}}
+	with := func(key, value string) csi.DriverInfo {
+		return csi.DriverInfo{Name: "Disks.example.com", NodeID: "n", Topology: map[string]string{key: value}}
 	}
 	require.NoError(t, CheckDriver(with("kubernetes.io/rack", "7"), node))
 	require.NoError(t, CheckDriver(with(corev1.LabelTopologyZone, "a"), node))
 	require.NoError(t, CheckDriver(with("kubernetes.io/row", "1"), nil), "an administrator may have set it")
-	for want, d := range map[string]csi.Registered{
+	for want, d := range map[string]csi.DriverInfo{
 		"must be a domain name":    {Name: "a/b", NodeID: "n"},
 		"node ID must have 1 to":   {Name: "a"},
 		"collides":                 with("kubernetes.io/rack", "8"),

@@ -29,7 +29,7 @@ const (
 
 // CheckDriver returns why the API server would refuse a CSI driver, or why its topology conflicts with a Node's labels.
 // node is nil while it is unknown.
-func CheckDriver(d csi.Registered, node *corev1.Node) error {
+func CheckDriver(d csi.DriverInfo, node *corev1.Node) error {
 	var labels map[string]string
 	if node != nil {
 		labels = node.Labels
@@ -66,7 +66,7 @@ type driverPlan struct {
 	refused map[string]string // the reason, by driver
 }
 
-func planDrivers(node *corev1.Node, drivers []csi.Registered) driverPlan {
+func planDrivers(node *corev1.Node, drivers []csi.DriverInfo) driverPlan {
 	plan := driverPlan{labels: map[string]string{}, refused: map[string]string{}}
 	labels := map[string]string{}
 	maps.Copy(labels, node.Labels)

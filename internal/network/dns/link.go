@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Peer returns the machine's address on the link. The server has a route to nothing else, so it can reply only
+// HostAddress returns the machine's address on the link. The server has a route to nothing else, so it can reply only
 // to queries that the machine sent or masqueraded.
-func Peer() netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 53, 53}) }
+func HostAddress() netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 53, 53}) }
 
 // Link is the veth pair between the machine and the server's namespace, with the server's sockets.
 type Link struct {
@@ -41,7 +41,7 @@ func OpenLink(name string, address netip.Addr) (*Link, error) {
 	l := &Link{address: address}
 	err := inNewNamespace(func(hostNS netns.NsHandle) error { return l.listen(name, hostNS) })
 	if err == nil {
-		l.Index, err = connect(name, Peer(), address)
+		l.Index, err = connect(name, HostAddress(), address)
 	}
 	if err != nil {
 		_, _ = l.UDP.Close(), l.TCP.Close() // releases the namespace and its link
@@ -83,7 +83,7 @@ func (l *Link) listen(name string, hostNS netns.NsHandle) error {
 	if err := netlink.LinkAdd(pair); err != nil {
 		return fmt.Errorf("cannot create the veth interface %s: %w", name, err)
 	}
-	_, err := connect(inside, l.address, Peer())
+	_, err := connect(inside, l.address, HostAddress())
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,8 @@ func connect(name string, local, remote netip.Addr) (index int, err error) {
 	return route.LinkIndex, nil
 }
 
-// Intact reports whether the machine still has its route to the server.
-func (l *Link) Intact() bool {
+// HasRoute reports whether the machine still has its route to the server.
+func (l *Link) HasRoute() bool {
 	routes, err := hostRoutes(l.address)
 	return err != nil || slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.LinkIndex == l.Index })
 }
@@ -136,8 +136,8 @@ func (l *Link) Remove() {
 	_ = netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: l.Index}}) // otherwise it goes with the sockets
 }
 
-// Routed reports whether the machine has a route for exactly this address, as for another agent's server.
-func Routed(address netip.Addr) bool {
+// HasHostRoute reports whether the machine has a route for exactly this address, as for another agent's server.
+func HasHostRoute(address netip.Addr) bool {
 	routes, _ := hostRoutes(address) // OpenLink reports the error
 	return len(routes) > 0
 }

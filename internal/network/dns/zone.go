@@ -41,7 +41,7 @@ func NewZone(domain string, states []services.State) *Zone {
 	z.add(&dns.TXT{Hdr: header("dns-version."+z.origin, dns.TypeTXT), Txt: []string{schemaVersion}})
 	named := map[netip.Addr]bool{}
 	for i := range states {
-		for _, e := range states[i].Published() {
+		for _, e := range states[i].DNSEndpoints() {
 			named[e.Address] = named[e.Address] || e.Hostname != ""
 		}
 	}
@@ -100,7 +100,7 @@ func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
 	} else if s.Spec.ClusterIP != corev1.ClusterIPNone {
 		return // no address could be allocated
 	}
-	for _, e := range s.Published() {
+	for _, e := range s.DNSEndpoints() {
 		host := e.Label() + "." + name
 		z.add(addressRecord(host, e.Address))
 		if e.Hostname != "" || !named[e.Address] {

@@ -19,16 +19,16 @@ const (
 
 // Access restricts the machines that route to this one. The zero value restricts nothing.
 type Access struct {
-	// Local are the addresses of the pods and other containers on this machine.
-	Local []netip.Prefix
-	// CloseClusterIPs limits ClusterIPs to Local and the machine itself.
-	CloseClusterIPs bool
-	// ClosedPods are the pod addresses that others reach only through node ports and host ports.
-	ClosedPods []netip.Prefix
+	// LocalNetworks are the addresses of the pods and other containers on this machine.
+	LocalNetworks []netip.Prefix
+	// RestrictClusterIPs limits ClusterIPs to Local and the machine itself.
+	RestrictClusterIPs bool
+	// IsolatedPodNetworks are the pod addresses that others reach only through node ports and host ports.
+	IsolatedPodNetworks []netip.Prefix
 	// APIPort, if set, is a TCP port of the host that only Local and the host itself reach.
 	APIPort int32
-	// TrustSource omits the reverse path check, for a kernel without nft_fib.
-	TrustSource bool
+	// SkipReversePathCheck omits the reverse path check, for a kernel without nft_fib.
+	SkipReversePathCheck bool
 }
 
 // isolatesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
@@ -44,26 +44,26 @@ func (p *Proxy) tracksPods() bool {
 
 // access applies the routedAccess setting to the networks of the pods.
 func (p *Proxy) access(pods []netip.Prefix) Access {
-	a := Access{Local: slices.Clone(pods), CloseClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll, APIPort: p.APIPort}
+	a := Access{LocalNetworks: slices.Clone(pods), RestrictClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll, APIPort: p.APIPort}
 	for _, n := range p.Host.Addresses().ContainerNetworks {
-		if !contains(a.Local, n.Addr()) {
-			a.Local = append(a.Local, n.Masked())
+		if !contains(a.LocalNetworks, n.Addr()) {
+			a.LocalNetworks = append(a.LocalNetworks, n.Masked())
 		}
 	}
 	if p.isolatesPods() && p.snapshot.Load().otherProxy == "" {
-		a.ClosedPods = pods
+		a.IsolatedPodNetworks = pods
 	}
 	return a
 }
 
 // writeLocalClientChain adds a chain that applies a verdict to the packets of local clients.
 func (a Access) writeLocalClientChain(tx *tableContents, chain, verdict string) {
-	if !a.TrustSource {
+	if !a.SkipReversePathCheck {
 		// The reverse path check excludes other machines that use the address of a pod.
 		verdict = "fib saddr . iif oif exists " + verdict
 	}
 	tx.Add(&knftables.Chain{Name: chain})
-	for _, p := range a.Local {
+	for _, p := range a.LocalNetworks {
 		tx.Add(&knftables.Rule{Chain: chain, Rule: fmt.Sprintf("ip saddr %s %s", p, verdict)})
 	}
 }
@@ -74,7 +74,7 @@ func (a Access) writePodIsolation(tx *tableContents) {
 	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "ct state invalid drop"}) // rejecting could reset a connection
 	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "reject"})
 	rules := []string{"ct state established,related accept", "ct status dnat accept"}
-	for _, p := range a.ClosedPods {
+	for _, p := range a.IsolatedPodNetworks {
 		rules = append(rules, fmt.Sprintf("ip daddr %s goto %s", p, chainPodClients))
 	}
 	tx.addBaseChain("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)

@@ -204,7 +204,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 	}
 	if !n.route.Address.IsValid() {
 		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Host.Addresses().Networks}
-		address, found := services.DNSAddress(p.activeServices(), ranges, p.DNS.Agent, dns.Routed)
+		address, found := services.DNSAddress(p.activeServices(), ranges, p.DNS.Agent, dns.HasHostRoute)
 		if !found {
 			n.listenErr = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
 			return
@@ -212,7 +212,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		n.setAddress(address)
 		n.store()
 	}
-	if n.server != nil && !n.link.Intact() {
+	if n.server != nil && !n.link.HasRoute() {
 		n.stop()
 	}
 	if n.server == nil && p.DNS.Serve {
@@ -231,7 +231,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 // apply sets the rules of Services and of the route. Services keep working on a kernel that refuses only the route's.
 func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 	rules, access := n.proxy.Rules, n.proxy.access(n.clients)
-	needsFIB := n.route.Address.IsValid() || len(access.Local) > 0
+	needsFIB := n.route.Address.IsValid() || len(access.LocalNetworks) > 0
 	if n.dnsRulesErr == nil || time.Since(n.rulesFailedAt) >= retryPeriod {
 		rules.SetDNS(n.route)
 		rules.SetAccess(access)
@@ -242,7 +242,7 @@ func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 		}
 		n.dnsRulesErr, n.rulesFailedAt = fmt.Errorf("cannot add the DNS rules, which need nft_fib: %w", err), time.Now()
 	}
-	access.TrustSource = true
+	access.SkipReversePathCheck = true
 	rules.SetDNS(DNSRoute{})
 	rules.SetAccess(access)
 	return rules.Apply(ctx, states)

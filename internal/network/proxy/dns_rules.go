@@ -44,7 +44,7 @@ func writeDNS(tx *tableContents, r DNSRoute) {
 		tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: "fib daddr " + fallback})
 		output = append(output, query+" "+fallback)
 	}
-	Access{Local: r.Clients}.writeLocalClientChain(tx, chainDNSClients, "goto "+chainDNSPods)
+	Access{LocalNetworks: r.Clients}.writeLocalClientChain(tx, chainDNSClients, "goto "+chainDNSPods)
 	tx.addBaseChain("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
 	tx.addBaseChain("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
 	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", isRemote, r.Address)})

@@ -112,8 +112,8 @@ func TestClusterNodeKeepsPodAddressesOpen(t *testing.T) {
 	pods := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}
 	c.RoutedAccess = config.RoutedNone
 	p.Config.Store(c)
-	require.Equal(t, pods, p.access(pods).ClosedPods)
+	require.Equal(t, pods, p.access(pods).IsolatedPodNetworks)
 	c.Kubeconfig = "/etc/kubeconfig"
 	p.Config.Store(c)
-	require.Empty(t, p.access(pods).ClosedPods)
+	require.Empty(t, p.access(pods).IsolatedPodNetworks)
 }

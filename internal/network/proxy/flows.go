@@ -50,7 +50,7 @@ func udpTargetsOf(states []services.State) udpTargets {
 				targets[t] = true
 			}
 			next[udpPort{ip, uint16(p.Port)}] = targets //nolint:gosec // it was validated
-			for _, port := range p.Local {
+			for _, port := range p.HostPorts {
 				next[udpPort{port: uint16(port)}] = targets //nolint:gosec // it was validated
 			}
 		}
@@ -103,7 +103,7 @@ func (f staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 		return !targets[target]
 	}
 	if port == (udpPort{f.dns, dns.Port}) && f.dns.IsValid() {
-		return !flow.Reverse.DstIP.Equal(dns.Peer().AsSlice()) // it leads to the fallback, or began without the rules
+		return !flow.Reverse.DstIP.Equal(dns.HostAddress().AsSlice()) // it leads to the fallback, or began without the rules
 	}
 	return f.before[port][target] // the port was removed
 }

@@ -46,7 +46,7 @@ func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
 	return append(slices.Clip(list), api)
 }
 
-func isAPI(s services.Service) bool { return s.API }
+func isAPI(s services.Service) bool { return s.IsAPIServer }
 
 // withAPIBackend points the Service kubernetes at APIAddress.
 func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {

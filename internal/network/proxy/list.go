@@ -14,7 +14,7 @@ import (
 // List returns the node's Services with their endpoints.
 func (p *Proxy) List() agentapi.ServiceList {
 	f := p.snapshot.Load()
-	out := agentapi.ServiceList{Problem: cmp.Or(p.Off, f.problem), Items: []agentapi.ServiceState{}}
+	out := agentapi.ServiceList{Problem: cmp.Or(p.DisabledReason, f.problem), Items: []agentapi.ServiceState{}}
 	if f.otherProxy != "" {
 		out.Problem = f.otherProxy + " serves the Services of this machine"
 	}
@@ -27,7 +27,7 @@ func (p *Proxy) List() agentapi.ServiceList {
 func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
 	out := agentapi.ServiceState{
 		Namespace: s.Namespace, Name: s.Name, Type: string(s.Spec.Type), ClusterIP: s.Spec.ClusterIP, Ports: []string{}, Endpoints: []string{},
-		Message: s.Why(), Problems: s.Problems,
+		Message: s.NoEndpointsReason(), Problems: s.Problems,
 	}
 	switch s.Spec.Type {
 	case corev1.ServiceTypeLoadBalancer:

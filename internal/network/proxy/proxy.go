@@ -35,8 +35,8 @@ const (
 
 // Options configures a Proxy.
 type Options struct {
-	// Off is the reason why Services are disabled, or "".
-	Off string
+	// DisabledReason is the reason why Services are disabled, or "".
+	DisabledReason string
 	// ClusterIPs is the Service CIDR.
 	ClusterIPs    netip.Prefix
 	ClusterDomain string
@@ -67,7 +67,7 @@ type Proxy struct {
 	// allocated mirrors the state file. It is owned by the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
 	// endpointSlices is owned by the same goroutine.
-	endpointSlices services.Declared
+	endpointSlices services.EndpointSliceIndex
 
 	services atomic.Pointer[[]services.Service]
 	snapshot atomic.Pointer[snapshot]
@@ -108,21 +108,21 @@ func New(o Options) *Proxy {
 
 // SetEndpoints sets the defaulted Endpoints and EndpointSlices for the next call of Set.
 func (p *Proxy) SetEndpoints(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) {
-	p.endpointSlices = services.Declare(endpoints, endpointSlices)
+	p.endpointSlices = services.IndexEndpointSlices(endpoints, endpointSlices)
 }
 
 // Set replaces the node's Services, which must be defaulted. Pods that start afterwards see their names and addresses.
 func (p *Proxy) Set(list []*corev1.Service) {
 	manifests := len(list)
-	if list = p.withAPIService(list); p.Off != "" || len(list)+len(p.allocated) == 0 {
+	if list = p.withAPIService(list); p.DisabledReason != "" || len(list)+len(p.allocated) == 0 {
 		return
 	}
 	reserved := append(slices.Clip(p.Host.Addresses().Networks), netip.PrefixFrom(p.snapshot.Load().dns.address, 32))
 	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: reserved})
 	if len(next) > manifests {
-		next[manifests].API = true
+		next[manifests].IsAPIServer = true
 	}
-	p.endpointSlices.Attach(next)
+	p.endpointSlices.AttachBackends(next)
 	put, previous := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
 	for i := range next {

@@ -91,7 +91,7 @@ func newFixture(t *testing.T) *fixture {
 func (b *fixture) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
-		Off: b.off, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
+		DisabledReason: b.off, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	})
@@ -132,10 +132,10 @@ func TestStopping(t *testing.T) {
 	b.Set(web())
 	b.waitForTargets("a")
 	began := time.Now()
-	b.Stopping("a", false)()
+	b.BeginContainerStop("a", false)()
 	require.Less(t, time.Since(began), drainTime, "there is no other pod")
 	began = time.Now()
-	done := b.Stopping("a", true)
+	done := b.BeginContainerStop("a", true)
 	require.Empty(t, b.rules.currentTargets(), "connections wait for the next endpoint")
 	require.GreaterOrEqual(t, time.Since(began), drainTime/2)
 	done()
@@ -144,12 +144,12 @@ func TestStopping(t *testing.T) {
 
 	b.report("b", corev1.ConditionTrue, nil)
 	b.waitForTargets("ab")
-	b.Stopping("stranger", true)()
+	b.BeginContainerStop("stranger", true)()
 	b.rules.mu.Lock()
 	b.rules.latency = 50 * time.Millisecond
 	b.rules.mu.Unlock()
 	began = time.Now()
-	done = b.Stopping("a", true)
+	done = b.BeginContainerStop("a", true)
 	require.Equal(t, "b", b.rules.currentTargets())
 	require.GreaterOrEqual(t, time.Since(began), 50*time.Millisecond+drainTime)
 	b.report("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
@@ -164,7 +164,7 @@ func TestStopping(t *testing.T) {
 	b.report("b", corev1.ConditionFalse, nil)
 	b.waitForTargets("a")
 	b.report("b", corev1.ConditionTrue, nil)
-	b.Stopping("a", false)()
+	b.BeginContainerStop("a", false)()
 	require.Equal(t, "b", b.rules.currentTargets())
 	b.report("a", corev1.ConditionFalse, nil)
 	b.report("a", corev1.ConditionTrue, nil)
@@ -173,7 +173,7 @@ func TestStopping(t *testing.T) {
 	b.report("b", corev1.ConditionTrue, &pod.Stop{})
 	b.waitForTargets("a")
 	began = time.Now()
-	b.Stopping("b", true)()
+	b.BeginContainerStop("b", true)()
 	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
 }
 
@@ -183,7 +183,7 @@ func TestMarkWaiting(t *testing.T) {
 	evaluate := func(pods ...services.Pod) (waits bool, expires time.Duration) {
 		states := []services.State{{Service: service(), Endpoints: pods}}
 		expires = l.markWaiting(states, now)
-		return states[0].Waiting, expires
+		return states[0].AwaitingEndpoints, expires
 	}
 	for _, step := range []struct {
 		name    string

@@ -79,7 +79,7 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 
 // contentsOf returns the table for the Services, or nothing if they need none.
 func contentsOf(states []services.State, n topology) tableContents {
-	isolatesPods := len(n.access.ClosedPods) > 0
+	isolatesPods := len(n.access.IsolatedPodNetworks) > 0
 	if !isolatesPods && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
@@ -88,12 +88,12 @@ func contentsOf(states []services.State, n topology) tableContents {
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
 	tx.Add(&knftables.Map{Name: mapServices, Type: "ipv4_addr . inet_proto . inet_service : verdict"})
-	local := anyPort(states, func(p services.Port) bool { return len(p.Local) > 0 })
+	local := anyPort(states, func(p services.Port) bool { return len(p.HostPorts) > 0 })
 	if local {
 		tx.Add(&knftables.Map{Name: mapNodePorts, Type: "inet_proto . inet_service : verdict"})
 	}
 	writeBase(tx, local, n)
-	if anyPort(states, func(p services.Port) bool { return p.Remote }) {
+	if anyPort(states, func(p services.Port) bool { return p.HasRemoteTarget }) {
 		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat " + isRemote + " masquerade"})
 	}
 	if n.dns.Address.IsValid() {
@@ -119,7 +119,7 @@ func writeBase(tx *tableContents, local bool, n topology) {
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
-	if n.access.CloseClusterIPs { // untranslated packets are rejected below
+	if n.access.RestrictClusterIPs { // untranslated packets are rejected below
 		n.access.writeLocalClientChain(tx, chainClusterIPs, "goto "+chainServices)
 		incoming = []string{"ip daddr @" + setIPs + " jump " + chainClusterIPs}
 	}
@@ -159,14 +159,14 @@ func writeService(tx *tableContents, s *services.State, hairpin map[netip.Addr]b
 		if len(p.Targets) > 0 {
 			writePort(tx, s, p)
 			verdict = "goto " + portChain(s, p)
-		} else if !s.Waiting {
+		} else if !s.AwaitingEndpoints {
 			continue
 		}
 		tx.Add(&knftables.Element{
 			Map: mapServices, Key: []string{s.Spec.ClusterIP, protocol, strconv.Itoa(int(p.Port))},
 			Value: []string{verdict},
 		})
-		for _, port := range p.Local {
+		for _, port := range p.HostPorts {
 			tx.Add(&knftables.Element{Map: mapNodePorts, Key: []string{protocol, strconv.Itoa(int(port))}, Value: []string{verdict}})
 		}
 		for _, t := range p.Targets {
@@ -186,7 +186,7 @@ func portChain(s *services.State, p *services.Port) string {
 func writePort(tx *tableContents, s *services.State, p *services.Port) {
 	chain := portChain(s, p)
 	tx.Add(&knftables.Chain{Name: chain})
-	if p.Remote {
+	if p.HasRemoteTarget {
 		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + network.RemoteMark})
 	}
 	if s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {

@@ -225,7 +225,7 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 		}
 		l.emptySince[key] = since
 		if left := endpointWait - now.Sub(since); left > 0 {
-			s.Waiting = true
+			s.AwaitingEndpoints = true
 			if expires == 0 || left < expires {
 				expires = left
 			}

@@ -40,10 +40,10 @@ func newStopTracker() *stopTracker {
 	return &stopTracker{pods: map[types.UID]stop{}, removedAt: map[types.UID]time.Time{}}
 }
 
-// Stopping must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
+// BeginContainerStop must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
 // has moved to other endpoints. A Service's last endpoint keeps its traffic unless terminating is set; new connections
 // then wait for a new endpoint. It does not block for a pod that no Service selects.
-func (p *Proxy) Stopping(uid types.UID, terminating bool) (done func()) {
+func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool) (done func()) {
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}

@@ -101,7 +101,7 @@ func TestRealTable(t *testing.T) {
 
 			// Connections wait for a pod that is expected.
 			states := services.Resolve([]services.Service{s}, nil, nil)
-			states[0].Waiting = true
+			states[0].AwaitingEndpoints = true
 			require.NoError(t, table.Apply(t.Context(), states))
 			responses := make(chan string, 3)
 			for from, address := range map[*peer]string{&l.c: "10.96.0.10:80", {ns: l.node}: "10.96.0.10:80", &l.client: "192.0.2.1:30080"} {

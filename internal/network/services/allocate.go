@@ -45,8 +45,8 @@ type Service struct {
 	Backends []Backend
 	// Problems are messages for the user.
 	Problems []string
-	// API marks the Service of the agent's own API, which has no manifest.
-	API bool
+	// IsAPIServer marks the Service of the agent's own IsAPIServer, which has no manifest.
+	IsAPIServer bool
 }
 
 // Ranges constrains the allocation of ClusterIPs.

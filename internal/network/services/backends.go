@@ -42,12 +42,12 @@ func (b Backend) Port(p *corev1.ServicePort) uint16 {
 	return 0
 }
 
-// Declared holds EndpointSlices by the Service that they belong to.
-type Declared map[types.NamespacedName][]*discoveryv1.EndpointSlice
+// EndpointSliceIndex holds EndpointSlices by the Service that they belong to.
+type EndpointSliceIndex map[types.NamespacedName][]*discoveryv1.EndpointSlice
 
-// Declare indexes valid, defaulted manifests. Endpoints are mirrored to unnamed slices.
-func Declare(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) Declared {
-	d := Declared{}
+// IndexEndpointSlices indexes valid, defaulted manifests. Endpoints are mirrored to unnamed slices.
+func IndexEndpointSlices(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) EndpointSliceIndex {
+	d := EndpointSliceIndex{}
 	for _, s := range endpointSlices {
 		key := types.NamespacedName{Namespace: s.Namespace, Name: s.Labels[discoveryv1.LabelServiceName]}
 		d[key] = append(d[key], s)
@@ -70,13 +70,13 @@ func Declare(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.Endpoi
 	return d
 }
 
-// Attach sets the backends of the Services that have no selector.
-func (d Declared) Attach(list []Service) {
+// AttachBackends sets the backends of the Services that have no selector.
+func (d EndpointSliceIndex) AttachBackends(list []Service) {
 	remainingTargets := nodeTargetsMax
 	for i := range list {
 		s := &list[i]
 		switch declared := d[pod.KeyOf(s.Service)]; {
-		case s.API, s.Spec.Type == corev1.ServiceTypeExternalName:
+		case s.IsAPIServer, s.Spec.Type == corev1.ServiceTypeExternalName:
 		case len(s.Spec.Selector) > 0:
 			// Endpoints (unnamed slices) get no warning: manifests exported from a cluster contain them, and a cluster
 			// overwrites them too.
@@ -105,7 +105,7 @@ func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
 	unusable := ""
 	for _, slice := range declared {
 		for _, e := range slice.Endpoints {
-			ip, _ := netip.ParseAddr(e.Addresses[0]) // the API gives further addresses no meaning
+			ip, _ := netip.ParseAddr(e.Addresses[0]) // the IsAPIServer gives further addresses no meaning
 			b := Backend{Address: ip, Hostname: ptr.Deref(e.Hostname, ""), Ports: slice.Ports}
 			switch {
 			case !ip.Is4() || slice.AddressType == discoveryv1.AddressTypeFQDN:
@@ -130,7 +130,8 @@ func (s *State) addBackendTargets(p *Port, pods []Pod) {
 	for _, b := range s.Backends {
 		if number := b.Port(&p.ServicePort); number != 0 {
 			p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, number))
-			p.Remote = p.Remote || !s.API && !slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
+			p.HasRemoteTarget = p.HasRemoteTarget || !s.IsAPIServer &&
+				!slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
 		}
 	}
 	slices.SortFunc(p.Targets, netip.AddrPort.Compare)

@@ -24,7 +24,7 @@ func TestBackends(t *testing.T) {
 	const down, terminating = "{addresses: [192.0.2.2], conditions: {ready: false}},", "{addresses: [192.0.2.3], conditions: {ready: false, terminating: true}},"
 	resolve := func(spec, owner, endpoints string) []State {
 		list := Allocate([]*corev1.Service{newService(t, "db", spec)}, nil, ranges)
-		Declare(nil, []*discoveryv1.EndpointSlice{slice(t, owner, endpoints)}).Attach(list)
+		IndexEndpointSlices(nil, []*discoveryv1.EndpointSlice{slice(t, owner, endpoints)}).AttachBackends(list)
 		return Resolve(list, nil, nil)
 	}
 	for _, c := range []struct{ spec, owner, endpoints, want string }{
@@ -51,7 +51,7 @@ func TestBackendLimits(t *testing.T) {
 		list = append(list, Service{Service: newService(t, name, "{ports: [{port: 1}, {port: 2}]}")})
 		declared = append(declared, slice(t, name, strings.Repeat("{addresses: [192.0.2.1]},", 501)))
 	}
-	Declare(nil, declared).Attach(list)
+	IndexEndpointSlices(nil, declared).AttachBackends(list)
 	require.Len(t, list[1].Backends, 500)
 	require.Contains(t, list[1].Problems[0], "only 500 of 501")
 	require.Empty(t, list[2].Backends)

@@ -36,18 +36,18 @@ type State struct {
 	// Matched are the pods that the selector matches, and Endpoints those that receive traffic.
 	Matched, Endpoints []Pod
 	Ports              []Port
-	// Waiting means that an endpoint is expected soon, so new connections are delayed instead of refused.
-	Waiting bool
+	// AwaitingEndpoints means that an endpoint is expected soon, so new connections are delayed instead of refused.
+	AwaitingEndpoints bool
 }
 
 // Port is a Service port with its targets.
 type Port struct {
 	corev1.ServicePort
 	Targets []netip.AddrPort
-	// Local are the host's ports that forward to the same targets.
-	Local []int32
-	// Remote means that a target is not a pod of this node, so its replies may bypass this machine.
-	Remote bool
+	// HostPorts are the host's ports that forward to the same targets.
+	HostPorts []int32
+	// HasRemoteTarget means that a target is not a pod of this node, so its replies may bypass this machine.
+	HasRemoteTarget bool
 }
 
 // Resolve computes the endpoints of Services from the non-terminal pods. A port in listening belongs to a host process,
@@ -72,7 +72,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 			if len(st.Backends) > 0 {
 				st.addBackendTargets(&p, pods)
 			}
-			p.Local = local.assign(&st, &p)
+			p.HostPorts = local.assign(&st, &p)
 			st.Ports = append(st.Ports, p)
 		}
 		out = append(out, st)
@@ -105,8 +105,8 @@ func (s *State) choosePods(pods []Pod) {
 	}
 }
 
-// Why returns the reason why a Service has no endpoints, or "".
-func (s *State) Why() string {
+// NoEndpointsReason returns the reason why a Service has no endpoints, or "".
+func (s *State) NoEndpointsReason() string {
 	switch {
 	case len(s.Endpoints) > 0 || len(s.Backends) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName:
 		return ""

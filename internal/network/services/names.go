@@ -16,14 +16,14 @@ import (
 func Env(list []Service, namespace string) []corev1.EnvVar {
 	var visible []*corev1.Service
 	for i := range list {
-		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.API { // a pod without a token must not assume a cluster
+		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.IsAPIServer { // a pod without a token must not assume a cluster
 			visible = append(visible, s.Service)
 		}
 	}
 	return envvars.FromServices(visible)
 }
 
-// ClusterEnv returns the environment variables for the cluster's Services: the API server's and, with
+// ClusterEnv returns the environment variables for the cluster's Services: the IsAPIServer server's and, with
 // enableServiceLinks, those in the pod's namespace.
 func ClusterEnv(list []*corev1.Service, p *corev1.Pod) []corev1.EnvVar {
 	const apiServer = "kubernetes"
@@ -87,9 +87,9 @@ func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Na
 	return n
 }
 
-// Published returns the endpoints that have DNS records. With publishNotReadyAddresses these include terminating
+// DNSEndpoints returns the endpoints that have DNS records. With publishNotReadyAddresses these include terminating
 // pods, which their peers must still find although they get no new traffic.
-func (s *State) Published() []Backend {
+func (s *State) DNSEndpoints() []Backend {
 	out, pods := slices.Clone(s.Backends), s.Endpoints
 	if s.Spec.PublishNotReadyAddresses {
 		pods = s.Matched
@@ -133,7 +133,7 @@ func (n *Names) addService(s *State, named map[netip.Addr]bool) {
 		n.add(s, s.Name, ip)
 		return
 	}
-	published := s.Published()
+	published := s.DNSEndpoints()
 	for _, b := range published {
 		if !named[b.Address] {
 			named[b.Address] = true

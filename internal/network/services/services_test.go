@@ -150,28 +150,28 @@ func TestEndpoints(t *testing.T) {
 				got = append(got, target.String())
 			}
 			require.Equal(t, tt.want, strings.Join(got, " "))
-			require.Equal(t, tt.why, s.Why())
+			require.Equal(t, tt.why, s.NoEndpointsReason())
 			require.Empty(t, s.Problems)
 		})
 	}
 	s := resolveOne(t, `{selector: {app: web}, ports: [{port: 80, targetPort: web}]}`, nil, a)
 	require.Equal(t, []string{"port 80 has no target: no ready pod has a port named web"}, s.Problems)
 	s = resolveOne(t, `{ports: [{port: 80}]}`, nil, a)
-	require.Equal(t, "no ready endpoint", s.Why())
+	require.Equal(t, "no ready endpoint", s.NoEndpointsReason())
 }
 
 // TestHostPortsInUse checks that a Service never takes a host port that is in use.
 func TestHostPortsInUse(t *testing.T) {
 	const spec = `{type: LoadBalancer, selector: {app: web}, allocateLoadBalancerNodePorts: false, ports: [{port: 22, targetPort: 22}]}`
 	a := newPod(t, "a", "10.1.0.1", `{}`)
-	require.Equal(t, []int32{22}, resolveOne(t, spec, nil, a).Ports[0].Local)
+	require.Equal(t, []int32{22}, resolveOne(t, spec, nil, a).Ports[0].HostPorts)
 	ssh := map[LocalPort]bool{{corev1.ProtocolTCP, 22}: true}
 	s := resolveOne(t, spec, ssh, a)
-	require.Empty(t, s.Ports[0].Local)
+	require.Empty(t, s.Ports[0].HostPorts)
 	require.Equal(t, []string{"a host process listens on port 22; use another port"}, s.Problems)
 	onHost := newPod(t, "a", "192.0.2.1", `{hostNetwork: true}`)
 	s = resolveOne(t, spec, ssh, onHost)
-	require.Empty(t, s.Ports[0].Local)
+	require.Empty(t, s.Ports[0].HostPorts)
 	require.Empty(t, s.Problems, "the pod itself listens")
 	holder := newPod(t, "h", "10.1.0.2", `{containers: [{name: a, ports: [{containerPort: 1, hostPort: 22}]}]}`)
 	holder.Labels = nil
@@ -232,10 +232,10 @@ func TestTerminatingPodsStayPublished(t *testing.T) {
 	terminating.Stopping, terminating.Terminating = true, true
 	const spec = `{clusterIP: None, selector: {app: web}, ports: [{port: 80, targetPort: 80}], publishNotReadyAddresses: `
 	s := resolveOne(t, spec+"false}", nil, running, terminating)
-	require.Len(t, s.Published(), 1)
+	require.Len(t, s.DNSEndpoints(), 1)
 	s = resolveOne(t, spec+"true}", nil, running, terminating)
 	require.Len(t, s.Endpoints, 1)
-	require.Len(t, s.Published(), 2)
-	require.EqualValues(t, 80, s.Published()[1].Port(&s.Spec.Ports[0]))
+	require.Len(t, s.DNSEndpoints(), 2)
+	require.EqualValues(t, 80, s.DNSEndpoints()[1].Port(&s.Spec.Ports[0]))
 	require.Regexp(t, `^10.1.0.1\t10-1-0-1\..*\n10.1.0.2\t10-1-0-2\.`, NamesOf([]State{s}, "", nil).Hosts("shop"))
 }

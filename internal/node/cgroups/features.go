@@ -15,7 +15,7 @@ import (
 // Features are the optional memory controls that the host supports.
 type Features struct {
 	// These stand for memory.oom.group, memory.swap.max, memory.high, and memory.min with memory.low.
-	OOMGroup, Swap, High, Reserve bool
+	OOMGroup, Swap, MemoryHigh, MemoryProtection bool
 }
 
 // ReadFeatures detects the host's features. They need cgroup v2; in hybrid mode, containers use v1.
@@ -40,8 +40,8 @@ func detectFeatures(mountDir string) Features {
 		})
 	}
 	return Features{
-		OOMGroup: has(convert.FileOOMGroup), Swap: has(convert.FileSwapMax), High: has(convert.FileHigh),
-		Reserve: has(convert.FileMin) && has(convert.FileLow),
+		OOMGroup: has(convert.FileOOMGroup), Swap: has(convert.FileSwapMax), MemoryHigh: has(convert.FileHigh),
+		MemoryProtection: has(convert.FileMin) && has(convert.FileLow),
 	}
 }
 

@@ -17,8 +17,8 @@ func TestFeatures(t *testing.T) {
 		"none":               {nil, Features{}},
 		"OOM group, swap":    {[]string{"memory.stat", "init.scope/pids.max", "system.slice/memory.oom.group", "system.slice/memory.swap.max"}, Features{OOMGroup: true, Swap: true}},
 		"no swap":            {[]string{"system.slice/memory.oom.group", "system.slice/memory.max"}, Features{OOMGroup: true}},
-		"memory.high":        {[]string{"system.slice/memory.high"}, Features{High: true}},
-		"memory.min and low": {[]string{"system.slice/memory.min", "system.slice/memory.low"}, Features{Reserve: true}},
+		"memory.high":        {[]string{"system.slice/memory.high"}, Features{MemoryHigh: true}},
+		"memory.min and low": {[]string{"system.slice/memory.min", "system.slice/memory.low"}, Features{MemoryProtection: true}},
 		"only memory.low":    {[]string{"system.slice/memory.low"}, Features{}},
 		"root cgroup":        {[]string{"memory.oom.group", "memory.swap.max", "init.scope/pids.max"}, Features{}},
 	} {

@@ -100,7 +100,7 @@ func TestKernel(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, stuck.Process.Pid), 0o600))
 		}
 	}
-	stats, known, err := NewMeter(after).StatsOfPod(t.Context(), p, nil)
+	stats, known, err := NewStatsReader(after).StatsOfPod(t.Context(), p, nil)
 	require.NoError(t, err)
 	require.True(t, known)
 	require.Equal(t, stuck.Process.Pid, stats.PID)
@@ -110,9 +110,9 @@ func TestKernel(t *testing.T) {
 
 	// After a restart, only one of the two pods is known.
 	next := newManager(o, l)
-	require.ErrorIs(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}), errLocked, "the previous manager still holds the lock")
+	require.ErrorIs(t, next.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), errLocked, "the previous manager still holds the lock")
 	after.unlockRoot()
-	require.NoError(t, next.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("33") }))
+	require.NoError(t, next.RemoveOrphans(t.Context(), func(yield func(types.UID) bool) { yield("33") }))
 	require.ErrorContains(t, <-gone, "killed")
 	require.False(t, l.exists(RootName(group), Cgroupfs))
 	require.True(t, l.exists(PodName(RootName(root), other), Cgroupfs))

@@ -26,8 +26,8 @@ type Options struct {
 	Root string
 	// KeepRoot leaves an empty root in place at Close: the administrator may have created it.
 	KeepRoot bool
-	// Off disables pod cgroups.
-	Off bool
+	// Disabled disables pod cgroups.
+	Disabled bool
 	// Required makes pods wait if cgroups cannot be created. Otherwise they run in the runtime's default cgroup, and
 	// OnUnavailable receives the cause.
 	Required      bool
@@ -40,8 +40,8 @@ type Options struct {
 	CPU convert.CPUPolicy
 	// Memory configures memory QoS.
 	Memory convert.MemoryPolicy
-	// Node limits all pods together.
-	Node Values
+	// RootLimits limits all pods together.
+	RootLimits Values
 }
 
 // Manager manages pod cgroups. It is safe for concurrent use.
@@ -105,18 +105,19 @@ func (m *Manager) Unavailable() error {
 
 // State describes the cgroup setup.
 type State struct {
-	Root   string // in the driver's format, once the driver is known
-	Driver Driver // empty until initialized
-	V2     bool
-	Off    bool  // disabled by configuration
-	Why    error // set if enabled but unavailable
+	Root           string // in the driver's format, once the driver is known
+	Driver         Driver // empty until initialized
+	V2             bool
+	Disabled       bool  // disabled by configuration
+	UnavailableErr error // set if enabled but unavailable
 }
 
 // State returns the current setup.
 func (m *Manager) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Off: m.o.Off, Why: m.unavailableErr}
+	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Disabled: m.o.Disabled,
+		UnavailableErr: m.unavailableErr}
 }
 
 // Ensure creates a pod's cgroup if it is missing. Adopted pods need it too: a reboot removes cgroups, and Parent
@@ -158,7 +159,7 @@ func (m *Manager) Adopt(p *corev1.Pod) {
 
 // ensureInitialized creates the root and QoS cgroups once. It returns no driver if cgroups are disabled or unavailable.
 func (m *Manager) ensureInitialized(ctx context.Context) (Driver, error) {
-	if m.o.Off {
+	if m.o.Disabled {
 		return "", nil
 	}
 	if d := m.activeDriver(); d != "" || m.Unavailable() != nil {
@@ -221,7 +222,7 @@ func (m *Manager) createQoSCgroups(d Driver) error {
 	m.appliedRequests = m.totalRequests
 	sum := m.totalRequests
 	m.mu.Unlock()
-	if err := m.kernel.apply(m.root, d, sum.rootValues(m.o.Node)); err != nil {
+	if err := m.kernel.apply(m.root, d, sum.rootValues(m.o.RootLimits)); err != nil {
 		return err
 	}
 	if err := m.lockRoot(d); err != nil {
@@ -261,7 +262,7 @@ func (m *Manager) updateQoS(ctx context.Context, d Driver) error {
 	before, sum := m.appliedRequests, m.totalRequests
 	m.mu.Unlock()
 	if before.min != sum.min || before.low != sum.low {
-		if err := m.kernel.set(m.root, d, sum.rootValues(m.o.Node)); err != nil {
+		if err := m.kernel.set(m.root, d, sum.rootValues(m.o.RootLimits)); err != nil {
 			return wrapError("cannot reserve the memory of pods in the control group %s", err, m.root.Path(d))
 		}
 	}

@@ -106,7 +106,7 @@ func fixedDriver(d Driver) func(context.Context) (Driver, error) {
 func TestSystemd(t *testing.T) {
 	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Systemd)}, k)
-	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}))
+	require.NoError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}))
 	require.Empty(t, k.all(), "no cgroups are created without pods")
 	a, b := podWithResources("a-1", requirements("1", "", "", "")), podWithResources("b-2", requirements("", "", "", ""))
 	require.NoError(t, m.Ensure(t.Context(), a))
@@ -119,7 +119,7 @@ func TestSystemd(t *testing.T) {
 	}, k.all())
 	require.EqualValues(t, 1024, k.groups["/nodelet.slice/nodelet-burstable.slice"].Shares)
 	next := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Systemd)}, k)
-	require.NoError(t, next.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("b-2") }))
+	require.NoError(t, next.RemoveOrphans(t.Context(), func(yield func(types.UID) bool) { yield("b-2") }))
 	require.Equal(t, []string{"/nodelet.slice", "/nodelet.slice/nodelet-besteffort.slice", "/nodelet.slice/nodelet-besteffort.slice/nodelet-besteffort-podb_2.slice", "/nodelet.slice/nodelet-burstable.slice"}, k.all())
 }
 
@@ -140,7 +140,7 @@ func TestImpossible(t *testing.T) {
 			require.NoError(t, errors.Join(first, second))
 			require.Equal(t, []string{"cannot create the control groups of pods below /nodelet: read-only file system"}, applied)
 			require.EqualError(t, m.Unavailable(), applied[0])
-			require.Equal(t, State{Root: "/nodelet", Why: m.Unavailable()}, m.State())
+			require.Equal(t, State{Root: "/nodelet", UnavailableErr: m.Unavailable()}, m.State())
 			continue
 		}
 		require.EqualError(t, first, "cannot create the control groups of pods below /nodelet, and cgroupsPerQOS is true: read-only file system")
@@ -201,10 +201,10 @@ func TestDriver(t *testing.T) {
 	require.NoError(t, m.Ensure(t.Context(), p))
 	require.Equal(t, "/nodelet/burstable/poda", m.Parent(p))
 
-	off := newManager(Options{Root: "/nodelet", Off: true}, newFakeKernel())
+	off := newManager(Options{Root: "/nodelet", Disabled: true}, newFakeKernel())
 	require.NoError(t, off.Ensure(t.Context(), p))
 	require.NoError(t, off.Remove(t.Context(), "a"))
-	require.NoError(t, off.Sweep(t.Context(), func(func(types.UID) bool) {}))
+	require.NoError(t, off.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}))
 	require.Empty(t, off.Parent(p))
 }
 
@@ -216,7 +216,7 @@ func TestAdopted(t *testing.T) {
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	m.Adopt(a)
 	m.Adopt(podWithResources("c", requirements("4", "", "", "")))
-	require.NoError(t, m.Sweep(t.Context(), func(yield func(types.UID) bool) { yield("a") }))
+	require.NoError(t, m.RemoveOrphans(t.Context(), func(yield func(types.UID) bool) { yield("a") }))
 	require.EqualValues(t, 1024, k.groups["/nodelet/burstable"].Shares, "pod c has no cgroup, so it adds no shares")
 	require.NoError(t, m.Ensure(t.Context(), b))
 	require.EqualValues(t, 1536, k.groups["/nodelet/burstable"].Shares)
@@ -263,7 +263,7 @@ func TestAdoptedMeanwhile(t *testing.T) {
 func TestReserved(t *testing.T) {
 	const mi = 1 << 20
 	k := newFakeKernel()
-	o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs), Node: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
+	o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs), RootLimits: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
 	m := newManager(o, k)
 	reserved := func(group string) [2]int64 {
 		v := k.groups[group]
@@ -332,10 +332,10 @@ func TestTwoAgents(t *testing.T) {
 	k.claimed = true
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	const why = "cannot use the control group /nodelet: another agent is using it; give each agent its own cgroupRoot"
-	require.EqualError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), why)
+	require.EqualError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), why)
 	require.EqualError(t, m.Remove(t.Context(), a.UID), why)
 	require.EqualError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "", "", ""))), why)
 	require.Equal(t, before, k.all())
 	k.claimed = false
-	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), "locking is retried")
+	require.NoError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), "locking is retried")
 }

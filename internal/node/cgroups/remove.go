@@ -41,7 +41,7 @@ func (m *Manager) Remove(ctx context.Context, uid types.UID) error {
 
 // driverIfRootExists returns the driver, or "" if the root cgroup is missing, so that an agent without pods creates nothing.
 func (m *Manager) driverIfRootExists(ctx context.Context) (Driver, error) {
-	if m.o.Off || len(m.root) == 0 {
+	if m.o.Disabled || len(m.root) == 0 {
 		return "", nil
 	}
 	if d := m.activeDriver(); d != "" {
@@ -83,8 +83,8 @@ func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
 	return err
 }
 
-// Sweep removes orphaned pod cgroups and kills their processes. No other agent shares the root.
-func (m *Manager) Sweep(ctx context.Context, knownPods func(yield func(types.UID) bool)) error {
+// RemoveOrphans removes orphaned pod cgroups and kills their processes. No other agent shares the root.
+func (m *Manager) RemoveOrphans(ctx context.Context, knownPods func(yield func(types.UID) bool)) error {
 	d, err := m.driverIfRootExists(ctx)
 	if err != nil || d == "" {
 		return err

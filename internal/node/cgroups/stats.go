@@ -51,20 +51,20 @@ type PodStats struct {
 	Containers map[string]Stats
 }
 
-// Meter reads the counters of a Manager's groups, and times its operations.
-type Meter struct{ manager *Manager }
+// StatsReader reads the counters of a Manager's groups, and times its operations.
+type StatsReader struct{ manager *Manager }
 
-// NewMeter returns the Meter of a Manager.
-func NewMeter(m *Manager) Meter { return Meter{m} }
+// NewStatsReader returns the Meter of a Manager.
+func NewStatsReader(m *Manager) StatsReader { return StatsReader{m} }
 
 // StatsOfPod reads the counters of a pod and of the containers with these IDs. found is false if it has no cgroup.
-func (m Meter) StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s PodStats, found bool, err error) {
+func (m StatsReader) StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s PodStats, found bool, err error) {
 	read := func(n Name, d Driver) (PodStats, error) { return podStats(m.manager.kernel, n, d, containerIDs) }
 	return measure(ctx, m.manager, PodName(m.manager.root, p), read)
 }
 
 // StatsOfAll reads the counters of all pods together. found is false without pod cgroups.
-func (m Meter) StatsOfAll(ctx context.Context) (s Stats, found bool, err error) {
+func (m StatsReader) StatsOfAll(ctx context.Context) (s Stats, found bool, err error) {
 	return measure(ctx, m.manager, m.manager.root, func(n Name, d Driver) (Stats, error) { return m.manager.kernel.stats(n.Path(d)) })
 }
 

@@ -99,7 +99,7 @@ func TestSlicesOverTheBus(t *testing.T) {
 	next := newManager(o, l)
 	require.NoError(t, next.Set(t.Context(), p, podResources(p)))
 	require.True(t, slices.Contains(methods(b.UnitCalls()), "SetUnitProperties "+unit), "an existing slice is updated")
-	require.NoError(t, next.Sweep(t.Context(), func(func(types.UID) bool) {}))
+	require.NoError(t, next.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}))
 	require.Equal(t, []string{"StopUnit " + unit, "ResetFailedUnit " + unit}, methods(b.UnitCalls()))
 	require.False(t, l.exists(PodName(RootName(root), p), Systemd))
 	next.Close()
@@ -168,7 +168,7 @@ func TestUnifiedOverTheBus(t *testing.T) {
 	for file, text := range map[string]string{"cgroup.controllers": "cpu memory pids\n", "memory.current": "4096\n"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600))
 	}
-	l := &linux{machineInfo: Machine{V2: true, Features: Features{High: true, Reserve: true}}}
+	l := &linux{machineInfo: Machine{V2: true, Features: Features{MemoryHigh: true, MemoryProtection: true}}}
 	l.newManager = func(c *cgroups.Cgroup) (cgroups.Manager, error) { return systemd.NewUnifiedManager(c, dir) }
 	p := podWithResources("1", requirements("250m", "500m", "32Mi", "64Mi"))
 	name := PodName(RootName("/nodelet"), p)

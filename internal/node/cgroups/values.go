@@ -145,10 +145,10 @@ func (v Values) resources(m Machine) *cgroups.Resources {
 // policy.
 func (v Values) unified(supported Features) map[string]string {
 	files := map[string]string{}
-	if supported.Reserve {
+	if supported.MemoryProtection {
 		files[convert.FileMin], files[convert.FileLow] = strconv.FormatInt(v.MinBytes, 10), strconv.FormatInt(v.LowBytes, 10)
 	}
-	if supported.High {
+	if supported.MemoryHigh {
 		files[convert.FileHigh] = "max"
 		if v.HighBytes > 0 {
 			files[convert.FileHigh] = strconv.FormatInt(v.HighBytes, 10)

@@ -82,7 +82,7 @@ func (m *Manager) assignContainer(
 		return nil, nil, pod.Errorf(pod.ClassCancelled, "", "cannot assign devices: %w", ctx.Err())
 	}
 	m.mu.Lock()
-	requests = m.allocations.Begin(p, c)
+	requests = m.allocations.BeginAllocation(p, c)
 	m.mu.Unlock()
 	assignments = make([]ledger.Assignment, len(requests))
 	for i, r := range requests {
@@ -119,7 +119,7 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	case confirmed:
 		return a, nil
 	case p == nil:
-		return a, r.NoPlugin()
+		return a, r.NoPluginError()
 	}
 	// Plug-ins rely on the kubelet allocating for one container at a time.
 	select {
@@ -215,7 +215,7 @@ func (m *Manager) preStart(ctx context.Context, r ledger.Request, a ledger.Assig
 	m.mu.Unlock()
 	switch {
 	case p == nil && a.PreStart:
-		return r.NoPlugin()
+		return r.NoPluginError()
 	case p == nil || !p.options.GetPreStartRequired():
 		return nil
 	}

@@ -118,11 +118,11 @@ func (m *Manager) Resources() map[corev1.ResourceName]pod.DeviceResource {
 	return m.allocations.Resources()
 }
 
-// Holders returns the pods that have devices.
-func (m *Manager) Holders() []types.UID {
+// PodsWithDevices returns the pods that have devices.
+func (m *Manager) PodsWithDevices() []types.UID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.allocations.Holders()
+	return m.allocations.PodsWithDevices()
 }
 
 // save returns when the allocation state is on disk. It is written atomically, so a release cannot be lost while a

@@ -270,9 +270,9 @@ func TestObservationBeforeCreationReleasesNothing(t *testing.T) {
 		return nil
 	}))
 	r.Observe(p, during, true)
-	require.Len(t, r.Holders(), 1)
+	require.Len(t, r.PodsWithDevices(), 1)
 	r.Observe(p, pod.Observation{TakenAt: time.Now()}, true)
-	require.Empty(t, r.Holders())
+	require.Empty(t, r.PodsWithDevices())
 }
 
 func TestPodResources(t *testing.T) {

@@ -9,26 +9,26 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Excess describes a storage limit that a pod has exceeded.
-type Excess struct {
+// LimitViolation describes a storage limit that a pod has exceeded.
+type LimitViolation struct {
 	Signal  Signal
 	Message string
 	// Volumes are the emptyDirs to clear before the pod is restored.
 	Volumes []string
 }
 
-// Limited reports whether a pod has an emptyDir or ephemeral storage limit.
-func Limited(p *corev1.Pod) bool {
+// HasStorageLimit reports whether a pod has an emptyDir or ephemeral storage limit.
+func HasStorageLimit(p *corev1.Pod) bool {
 	for i := range p.Spec.Volumes {
 		if hasSizeLimit(&p.Spec.Volumes[i]) {
 			return true
 		}
 	}
-	return ContainersLimited(p)
+	return HasContainerStorageLimit(p)
 }
 
-// ContainersLimited reports whether any container has an ephemeral storage limit.
-func ContainersLimited(p *corev1.Pod) bool {
+// HasContainerStorageLimit reports whether any container has an ephemeral storage limit.
+func HasContainerStorageLimit(p *corev1.Pod) bool {
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {
 			if !list[i].Resources.Limits.StorageEphemeral().IsZero() {
@@ -41,11 +41,11 @@ func ContainersLimited(p *corev1.Pod) bool {
 
 // hasSizeLimit reports whether a volume is a disk-backed emptyDir with a sizeLimit. A tmpfs enforces its own.
 func hasSizeLimit(v *corev1.Volume) bool {
-	return OnDisk(v) && v.EmptyDir.SizeLimit != nil && v.EmptyDir.SizeLimit.Sign() > 0
+	return IsDiskEmptyDir(v) && v.EmptyDir.SizeLimit != nil && v.EmptyDir.SizeLimit.Sign() > 0
 }
 
-// OnDisk reports whether a volume is an emptyDir on disk.
-func OnDisk(v *corev1.Volume) bool {
+// IsDiskEmptyDir reports whether a volume is an emptyDir on disk.
+func IsDiskEmptyDir(v *corev1.Volume) bool {
 	return v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumDefault
 }
 
@@ -55,7 +55,7 @@ func ReclaimableVolumes(p *corev1.Pod, s Signal) []string {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		memory := v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory
-		if (s.OnDisk() && OnDisk(v)) || (s.Condition() == corev1.NodeMemoryPressure && memory) {
+		if (s.IsDiskPressure() && IsDiskEmptyDir(v)) || (s.Condition() == corev1.NodeMemoryPressure && memory) {
 			names = append(names, v.Name)
 		}
 	}
@@ -63,15 +63,15 @@ func ReclaimableVolumes(p *corev1.Pod, s Signal) []string {
 }
 
 // ExceededLimit returns the emptyDir, pod or container storage limit that a pod exceeds, or nil.
-func ExceededLimit(p Pod) *Excess {
+func ExceededLimit(p Pod) *LimitViolation {
 	var onDisk []string
 	for i := range p.Pod.Spec.Volumes {
 		v := &p.Pod.Spec.Volumes[i]
-		if OnDisk(v) {
+		if IsDiskEmptyDir(v) {
 			onDisk = append(onDisk, v.Name)
 		}
 		if hasSizeLimit(v) && p.Volumes[v.Name].Bytes > v.EmptyDir.SizeLimit.Value() {
-			return &Excess{
+			return &LimitViolation{
 				Signal: EmptyDirLimit, Volumes: []string{v.Name},
 				Message: fmt.Sprintf("Usage of EmptyDir volume %q exceeds the limit %q.", v.Name, v.EmptyDir.SizeLimit.String()),
 			}
@@ -79,7 +79,7 @@ func ExceededLimit(p Pod) *Excess {
 	}
 	limits := resourcehelper.PodLimits(p.Pod, resourcehelper.PodResourcesOptions{})
 	if limit, has := limits[corev1.ResourceEphemeralStorage]; has && p.diskUsage(NodeFS, false).Bytes > limit.Value() {
-		return &Excess{
+		return &LimitViolation{
 			Signal: PodLimit, Volumes: onDisk,
 			Message: fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s.", limit.String()),
 		}
@@ -92,7 +92,7 @@ func ExceededLimit(p Pod) *Excess {
 		}
 		limit, has := spec.Resources.Limits[corev1.ResourceEphemeralStorage]
 		if has && c.RootFS.Bytes+c.Logs.Bytes > limit.Value() {
-			return &Excess{
+			return &LimitViolation{
 				Signal:  ContainerLimit,
 				Message: fmt.Sprintf("Container %s exceeded its local ephemeral storage limit %q.", c.Name, limit.String()),
 			}

@@ -152,35 +152,35 @@ func TestOver(t *testing.T) {
 		name    string
 		p       eviction.Pod
 		limited bool
-		want    *eviction.Excess
+		want    *eviction.LimitViolation
 	}{
 		{"no limits", withUsage(limited(""), 0, 0, 9*gi, 9*gi, 9*gi), false, nil},
 		{"emptyDir at its sizeLimit", withUsage(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi), true, nil},
 		{
 			"emptyDir over its sizeLimit", withUsage(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi+1), true,
-			&eviction.Excess{Signal: eviction.EmptyDirLimit, Message: `Usage of EmptyDir volume "v" exceeds the limit "1Mi".`, Volumes: []string{"v"}},
+			&eviction.LimitViolation{Signal: eviction.EmptyDirLimit, Message: `Usage of EmptyDir volume "v" exceeds the limit "1Mi".`, Volumes: []string{"v"}},
 		},
 		{"an emptyDir in memory", withUsage(withVolume(limited(""), "1Mi", corev1.StorageMediumMemory), 0, 0, 0, 0, gi), false, nil},
 		{"zero sizeLimit is unlimited", withUsage(withVolume(limited(""), "0", ""), 0, 0, 0, 0, gi), false, nil},
 		{"a container at its limit", withUsage(limited("2Mi"), 0, 0, mi, mi, 0), true, nil},
 		{
 			"pod over the sum of container limits", withUsage(withVolume(limited("1Mi"), "", ""), 0, 0, mi, 0, 1), true,
-			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", Volumes: []string{"v"}},
+			&eviction.LimitViolation{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", Volumes: []string{"v"}},
 		},
 		{
 			"a hosts file that a container wrote",
 			eviction.Pod{Pod: limited("1Mi"), Files: eviction.Usage{Bytes: mi + 1}},
 			true,
-			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."},
+			&eviction.LimitViolation{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."},
 		},
 		{
 			"one container over its own limit, within the sum", withUsage(limited("1Mi", "1Gi"), 0, 0, mi, 1, 0), true,
-			&eviction.Excess{Signal: eviction.ContainerLimit, Message: `Container c exceeded its local ephemeral storage limit "1Mi".`},
+			&eviction.LimitViolation{Signal: eviction.ContainerLimit, Message: `Container c exceeded its local ephemeral storage limit "1Mi".`},
 		},
 		{"second container has no limit", withUsage(limited("1Gi", ""), 0, 0, mi, 1, 0), true, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			require.Equal(t, c.limited, eviction.Limited(c.p.Pod))
+			require.Equal(t, c.limited, eviction.HasStorageLimit(c.p.Pod))
 			require.Equal(t, c.want, eviction.ExceededLimit(c.p))
 		})
 	}

@@ -51,8 +51,8 @@ func (s Signal) Condition() corev1.NodeConditionType {
 	return ""
 }
 
-// OnDisk reports whether s is a disk pressure signal.
-func (s Signal) OnDisk() bool { return s.Condition() == corev1.NodeDiskPressure }
+// IsDiskPressure reports whether s is a disk pressure signal.
+func (s Signal) IsDiskPressure() bool { return s.Condition() == corev1.NodeDiskPressure }
 
 // IsPodLimit reports whether s is a pod limit rather than a node signal.
 func (s Signal) IsPodLimit() bool { return s == EmptyDirLimit || s == PodLimit || s == ContainerLimit }

@@ -38,8 +38,8 @@ type Collector struct {
 	// PodLogsDir holds the logs, LinksDir the links to them; empty for none.
 	PodLogsDir string
 	LinksDir   string
-	// Failed receives the error of a failed round.
-	Failed func(error)
+	// OnError receives the error of a failed round.
+	OnError func(error)
 }
 
 // Run collects periodically until ctx is done.
@@ -52,30 +52,30 @@ func (c *Collector) Run(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		if err := c.periodicRound(ctx); err != nil && ctx.Err() == nil && pod.ClassOf(err) != pod.ClassUnavailable {
-			c.Failed(err)
+		if err := c.collectIfNeeded(ctx); err != nil && ctx.Err() == nil && pod.ClassOf(err) != pod.ClassUnavailable {
+			c.OnError(err)
 		}
 	}
 }
 
-// periodicRound collects garbage, but lists the runtime only if the workers' reports show containers or sandboxes to
+// collectIfNeeded collects garbage, but lists the runtime only if the workers' reports show containers or sandboxes to
 // remove. The PLEG's relist keeps the reports current even if events are lost.
-func (c *Collector) periodicRound(ctx context.Context) error {
+func (c *Collector) collectIfNeeded(ctx context.Context) error {
 	if c.Reports == nil {
-		return c.Round(ctx)
+		return c.Collect(ctx)
 	}
 	pods := map[types.UID]pod.Observation{}
 	for _, r := range c.Reports() {
 		pods[r.Pod.UID] = r.Observed
 	}
 	if victims := Victims(pods, c.HasWorker, c.Completed); len(victims.Containers)+len(victims.Sandboxes) > 0 {
-		return c.Round(ctx)
+		return c.Collect(ctx)
 	}
 	return errors.Join(c.removeLogs(pods, nil), removeDeadLinks(c.LinksDir, c.PodLogsDir))
 }
 
-// Round runs one collection, and continues after failures.
-func (c *Collector) Round(ctx context.Context) error {
+// Collect runs one collection, and continues after failures.
+func (c *Collector) Collect(ctx context.Context) error {
 	pods, err := c.Runtime.ListPods(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot list pods: %w", err)

@@ -26,7 +26,7 @@ func all(types.UID) bool { return true }
 func TestVictims(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pod    pod.Observation
-		expect Choice
+		expect Garbage
 	}{
 		"the last exited container of each name is kept": {
 			pod: pod.Observation{
@@ -36,7 +36,7 @@ func TestVictims(t *testing.T) {
 					ctr("a2", "a", "s", 2, pod.StateRunning), ctr("b0", "b", "s", 0, pod.StateExited),
 				},
 			},
-			expect: Choice{Containers: []string{"a0"}},
+			expect: Garbage{Containers: []string{"a0"}},
 		},
 		"possibly running containers are kept": {
 			pod: pod.Observation{
@@ -51,21 +51,21 @@ func TestVictims(t *testing.T) {
 				Sandboxes:  []pod.Sandbox{newSandbox("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateCreated), ctr("a1", "a", "s", 1, pod.StateRunning)},
 			},
-			expect: Choice{Containers: []string{"a0"}},
+			expect: Garbage{Containers: []string{"a0"}},
 		},
 		"an empty old sandbox is removed, the newest is kept": {
 			pod: pod.Observation{
 				Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, false), newSandbox("s2", 2, false)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited)},
 			},
-			expect: Choice{Sandboxes: []string{"s1"}},
+			expect: Garbage{Sandboxes: []string{"s1"}},
 		},
 		"a sandbox is removed with its last container": {
 			pod: pod.Observation{
 				Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("a1", "a", "s1", 1, pod.StateExited)},
 			},
-			expect: Choice{Containers: []string{"a0"}, Sandboxes: []string{"s0"}},
+			expect: Garbage{Containers: []string{"a0"}, Sandboxes: []string{"s0"}},
 		},
 		"a sandbox that is ready is not garbage": {
 			pod: pod.Observation{Sandboxes: []pod.Sandbox{newSandbox("s0", 0, true), newSandbox("s1", 1, true)}},
@@ -91,7 +91,7 @@ func TestVictims(t *testing.T) {
 					ctr("a3", "a", "s", 3, pod.StateExited), ctr("a1", "a", "s", 1, pod.StateExited),
 				},
 			},
-			expect: Choice{Containers: []string{"a0", "a1", "a2"}},
+			expect: Garbage{Containers: []string{"a0", "a1", "a2"}},
 		},
 		"the limit is per container name": {
 			pod: pod.Observation{
@@ -101,7 +101,7 @@ func TestVictims(t *testing.T) {
 					ctr("b0", "b", "s", 0, pod.StateExited), ctr("b1", "b", "s", 1, pod.StateExited),
 				},
 			},
-			expect: Choice{Containers: []string{"a0", "b0"}},
+			expect: Garbage{Containers: []string{"a0", "b0"}},
 		},
 		"the newest container is created but not started": {
 			pod: pod.Observation{
@@ -122,7 +122,7 @@ func TestVictims(t *testing.T) {
 		},
 		"sandboxes with the same attempt": {
 			pod:    pod.Observation{Sandboxes: []pod.Sandbox{newSandbox("s0", 1, false), newSandbox("s1", 1, false)}},
-			expect: Choice{Sandboxes: []string{"s0"}},
+			expect: Garbage{Sandboxes: []string{"s0"}},
 		},
 		"the sandbox of a retained container is kept": {
 			pod: pod.Observation{
@@ -151,7 +151,7 @@ func TestVictimsOfEnded(t *testing.T) {
 	o.Sort()
 	pods := map[types.UID]pod.Observation{"u1": o, "u2": o}
 	ended := func(uid types.UID) bool { return uid == "u1" }
-	require.Equal(t, Choice{Containers: []string{"a0", "b0"}, Sandboxes: []string{"s0"}}, Victims(pods, all, ended))
+	require.Equal(t, Garbage{Containers: []string{"a0", "b0"}, Sandboxes: []string{"s0"}}, Victims(pods, all, ended))
 }
 
 type fakeRuntime struct {
@@ -189,7 +189,7 @@ func TestRoundGoesOnAfterFailure(t *testing.T) {
 	require.NoError(t, os.Symlink(filepath.Join(logs, "1.log"), filepath.Join(links, "dead.log")))
 	require.NoError(t, os.Symlink("/nowhere/1.log", filepath.Join(links, "foreign.log")))
 	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs, LinksDir: links}
-	require.ErrorContains(t, c.Round(t.Context()), "cannot remove a0")
+	require.ErrorContains(t, c.Collect(t.Context()), "cannot remove a0")
 	require.Equal(t, []string{"a0", "s0"}, rt.removed)
 	left, err := os.ReadDir(links)
 	require.NoError(t, err)

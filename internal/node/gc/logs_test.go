@@ -43,12 +43,12 @@ func TestLogsGoWithTheirContainers(t *testing.T) {
 	}
 	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": o}, fail: "a1"}
 	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs}
-	require.ErrorContains(t, c.Round(t.Context()), "cannot remove a1")
+	require.ErrorContains(t, c.Collect(t.Context()), "cannot remove a1")
 	require.NoFileExists(t, filepath.Join(logs, "shop_web_u/a/0.log"), "its container was already removed")
 	require.FileExists(t, filepath.Join(logs, "shop_web_u/a/1.log"), "the container is still there")
 
 	rt.fail = ""
-	require.NoError(t, c.Round(t.Context()))
+	require.NoError(t, c.Collect(t.Context()))
 	left, err := filepath.Glob(filepath.Join(logs, "*/*/*"))
 	require.NoError(t, err)
 	for i := range left {
@@ -82,7 +82,7 @@ func TestLogsAreCollectedUnderEveryNameOfAPod(t *testing.T) {
 	}
 	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": {Sandboxes: []pod.Sandbox{newSandbox("s", 0, true)}}}}
 	c := Collector{Runtime: rt, HasWorker: all, PodLogsDir: logs}
-	require.NoError(t, c.Round(t.Context()))
+	require.NoError(t, c.Collect(t.Context()))
 	left, err := filepath.Glob(filepath.Join(logs, "*/*/*"))
 	require.NoError(t, err)
 	require.Equal(t, files[2:], left)

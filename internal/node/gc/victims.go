@@ -14,8 +14,8 @@ import (
 // keepDead is the number of dead instances kept per container.
 const keepDead = 1
 
-// Choice lists the IDs to remove, in order.
-type Choice struct {
+// Garbage lists the IDs to remove, in order.
+type Garbage struct {
 	Containers []string
 	Sandboxes  []string
 }
@@ -23,8 +23,8 @@ type Choice struct {
 // Victims selects dead containers and sandboxes. It keeps anything that may run or start, and the newest instance and
 // sandbox, which the pod status needs. Pods without a worker are skipped, because orphans must be terminated first.
 // Pods for which the optional isCompleted returns true keep no dead instances.
-func Victims(pods map[types.UID]pod.Observation, hasWorker, isCompleted func(types.UID) bool) Choice {
-	var c Choice
+func Victims(pods map[types.UID]pod.Observation, hasWorker, isCompleted func(types.UID) bool) Garbage {
+	var c Garbage
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
 		if !hasWorker(uid) {
 			continue
@@ -38,7 +38,7 @@ func Victims(pods map[types.UID]pod.Observation, hasWorker, isCompleted func(typ
 	return c
 }
 
-func (c *Choice) addPod(o pod.Observation, keep int) {
+func (c *Garbage) addPod(o pod.Observation, keep int) {
 	dead := map[string]int{}
 	newest := map[string]bool{}
 	used := map[string]bool{} // sandboxes that have containers

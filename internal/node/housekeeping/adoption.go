@@ -11,13 +11,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// adoptionWait is how long callers wait for an initial pod listing that makes no progress, so that a pod whose status
+// listingStallTimeout is how long callers wait for an initial pod listing that makes no progress, so that a pod whose status
 // query hangs blocks no other (INV-23).
-const adoptionWait = time.Second
+const listingStallTimeout = time.Second
 
-// Adoption shares the initial listing of the runtime's pods with the pod workers and the PLEG, so that each pod's
+// InitialListing shares the initial listing of the runtime's pods with the pod workers and the PLEG, so that each pod's
 // status is queried once at startup. It is safe for concurrent use.
-type Adoption struct {
+type InitialListing struct {
 	// pending is nil once any call of Wait has returned. Until then no worker has acted and the PLEG has reported
 	// nothing, so the listing is newer than every action and event (INV-13).
 	pending        atomic.Pointer[sharedListing]
@@ -29,15 +29,15 @@ type sharedListing struct {
 	pods map[types.UID]pod.Observation
 }
 
-// NewAdoption returns an Adoption whose listing has yet to finish.
-func NewAdoption() *Adoption {
-	a := &Adoption{}
+// NewInitialListing returns an Adoption whose listing has yet to finish.
+func NewInitialListing() *InitialListing {
+	a := &InitialListing{}
 	a.pending.Store(&sharedListing{done: make(chan struct{})})
 	return a
 }
 
 // publish releases the callers of Wait. Only the first call has an effect.
-func (a *Adoption) publish(pods map[types.UID]pod.Observation) {
+func (a *InitialListing) publish(pods map[types.UID]pod.Observation) {
 	if s := a.pending.Swap(nil); s != nil {
 		s.pods = maps.Clone(pods) // the pod manager owns the original
 		close(s.done)
@@ -46,7 +46,7 @@ func (a *Adoption) publish(pods map[types.UID]pod.Observation) {
 
 // Wait returns the read-only statuses, or nil if the listing fails, stalls or finished before the call. The caller must
 // inspect a pod whose TakenAt is zero.
-func (a *Adoption) Wait(ctx context.Context) map[types.UID]pod.Observation {
+func (a *InitialListing) Wait(ctx context.Context) map[types.UID]pod.Observation {
 	s := a.pending.Load()
 	if s == nil {
 		return nil
@@ -56,7 +56,7 @@ func (a *Adoption) Wait(ctx context.Context) map[types.UID]pod.Observation {
 		select {
 		case <-s.done:
 			return s.pods
-		case <-time.After(adoptionWait):
+		case <-time.After(listingStallTimeout):
 		case <-ctx.Done():
 		}
 	}

@@ -15,20 +15,20 @@ import (
 func TestAdoption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pods := map[types.UID]pod.Observation{"a": {TakenAt: time.Now()}}
-		publishLater := func(a *Adoption) {
-			time.Sleep(adoptionWait / 2)
+		publishLater := func(a *InitialListing) {
+			time.Sleep(listingStallTimeout / 2)
 			a.publish(pods)
 		}
-		running := NewAdoption()
+		running := NewInitialListing()
 		running.completedCalls.Add(1)
 		go publishLater(running)
 		require.Equal(t, pods, running.Wait(t.Context()), "a worker may start after the inventory")
 		require.Nil(t, running.Wait(t.Context()))
 
-		stalled := NewAdoption()
+		stalled := NewInitialListing()
 		require.Nil(t, stalled.Wait(t.Context()))
 		go publishLater(stalled)
-		defer time.Sleep(adoptionWait)
+		defer time.Sleep(listingStallTimeout)
 		require.Nil(t, stalled.Wait(t.Context()))
 	})
 }

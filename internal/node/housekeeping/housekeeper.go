@@ -36,18 +36,18 @@ const (
 
 // Options are the dependencies of a Housekeeper.
 type Options struct {
-	Endpoint string // of the runtime
-	LogsDir  string // of all pods
-	Runtime  *runtime.Client
-	PLEG     *pleg.PLEG
-	Adoption *Adoption
-	Store    *store.Store
-	Pods     *cache.Cache
-	Events   *events.Log
-	Logs     *logs.Manager
-	Cgroups  *cgroups.Manager
-	Volumes  *volumes.Manager
-	Now      func() pod.Timestamp
+	Endpoint       string // of the runtime
+	LogsDir        string // of all pods
+	Runtime        *runtime.Client
+	PLEG           *pleg.PLEG
+	InitialListing *InitialListing
+	Store          *store.Store
+	Pods           *cache.Cache
+	Events         *events.Log
+	Logs           *logs.Manager
+	Cgroups        *cgroups.Manager
+	Volumes        *volumes.Manager
+	Now            func() pod.Timestamp
 }
 
 // KnownPods are the pods whose files and cgroups must stay.
@@ -75,8 +75,8 @@ func New(o Options) *Housekeeper {
 	return &Housekeeper{Options: o, startedAt: time.Now(), staleSandboxes: make(chan []string, 1)}
 }
 
-// Round runs one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
-func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
+// RunOnce runs one cleanup. Orphans can be identified only after all sources have synced and the runtime was listed.
+func (h *Housekeeper) RunOnce(ctx context.Context, m KnownPods) {
 	h.recordReadiness(time.Now())
 	h.Logs.RetryRemovals()
 	if err := h.Store.RemoveDamaged(time.Now()); err != nil {
@@ -124,14 +124,14 @@ func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
 		return
 	}
 	h.lastCgroupSweep = time.Now()
-	if err := h.Cgroups.Sweep(ctx, m.PodUIDs()); err != nil {
+	if err := h.Cgroups.RemoveOrphans(ctx, m.PodUIDs()); err != nil {
 		h.Events.Node(corev1.EventTypeWarning, "FailedToRemoveCgroup", err.Error())
 	}
 }
 
 // removeLeftovers removes the files of unknown pods until ctx is done.
 func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
-	uids, err := h.Volumes.Leftovers()
+	uids, err := h.Volumes.ListPodUIDs()
 	if err != nil {
 		klog.V(2).InfoS("Cannot look for directories of vanished pods", "err", err)
 		return
@@ -171,7 +171,7 @@ func (h *Housekeeper) tornDown(uid types.UID) bool {
 
 // tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later round gets the result.
 func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
-	if !h.Volumes.MayHang(uid) {
+	if !h.Volumes.TearDownMayBlock(uid) {
 		return TearDown(ctx, h.Cgroups, h.Volumes, uid)
 	}
 	if err := h.Cgroups.Remove(ctx, uid); err != nil {

@@ -58,7 +58,7 @@ func TestSweepDoesNotWaitForCSI(t *testing.T) {
 				{"pod": "ended", "target": {}}, {"pod": "running", "target": {}}]}`), 0o600))
 		drivers := csi.New(csi.Options{Root: root, Events: log}) // until it runs, every call hangs
 		h := New(Options{
-			LogsDir: t.TempDir(), Pods: cache.New(), Events: log, Cgroups: cgroups.New(cgroups.Options{Off: true}),
+			LogsDir: t.TempDir(), Pods: cache.New(), Events: log, Cgroups: cgroups.New(cgroups.Options{Disabled: true}),
 			Volumes: volumes.New(volumes.Options{Root: root, CSI: drivers}),
 		})
 		for uid, tornDown := range map[types.UID]bool{"ended": true, "running": false} {

@@ -43,8 +43,8 @@ func (h *Housekeeper) ListRuntimePods(ctx context.Context) map[types.UID]pod.Obs
 // in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
 func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Observation, err error) {
 	status, err := h.Runtime.Status(ctx)
-	h.Adoption.completedCalls.Add(1)
-	defer func() { h.Adoption.publish(out) }()
+	h.InitialListing.completedCalls.Add(1)
+	defer func() { h.InitialListing.publish(out) }()
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 	if err != nil {
 		return nil, err
 	}
-	h.Adoption.completedCalls.Add(1)
+	h.InitialListing.completedCalls.Add(1)
 	if len(listing.Foreign) > 0 {
 		klog.InfoS("Ignoring sandboxes that belong to other runtime clients", "count", len(listing.Foreign))
 	}
@@ -71,7 +71,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 				o = listed
 				o.TakenAt = time.Time{} // older than anything
 			}
-			h.Adoption.completedCalls.Add(1)
+			h.InitialListing.completedCalls.Add(1)
 			mu.Lock()
 			defer mu.Unlock()
 			out[uid] = o

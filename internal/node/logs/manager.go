@@ -60,9 +60,9 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
 }
 
-// CountAttempts raises the attempt counters above those of existing logs, so that no log is reused after both the state
+// RestoreAttemptCounts raises the attempt counters above those of existing logs, so that no log is reused after both the state
 // file and the runtime's records were lost or rolled back.
-func (m *Manager) CountAttempts(p *corev1.Pod, rec pod.Record) pod.Record {
+func (m *Manager) RestoreAttemptCounts(p *corev1.Pod, rec pod.Record) pod.Record {
 	rec = rec.Clone()
 	logs, err := m.find(p)
 	if err != nil {

@@ -36,7 +36,7 @@ var errNotListening = errors.New("no process accepts connections")
 
 // serve keeps the plug-in of one socket registered until ctx is done.
 func (w Watcher) serve(ctx context.Context, path string) {
-	report := host.OnNewError(w.Failed)
+	report := host.OnNewError(w.OnError)
 	for attempt := 1; ; attempt++ {
 		began := time.Now()
 		switch err := w.session(ctx, path); {

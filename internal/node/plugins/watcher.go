@@ -46,8 +46,8 @@ type Watcher struct {
 	Dir string
 	// Handlers are keyed by plug-in type, such as CSIPlugin.
 	Handlers map[string]Handler
-	// Failed receives each new failure, from any goroutine.
-	Failed func(error)
+	// OnError receives each new failure, from any goroutine.
+	OnError func(error)
 }
 
 // socket is a socket file and the goroutine that serves it.
@@ -63,7 +63,7 @@ func (w Watcher) Run(ctx context.Context) {
 	defer serving.Wait()
 	var dir dirWatcher
 	defer dir.close()
-	sockets, report := map[string]*socket{}, host.OnNewError(w.Failed)
+	sockets, report := map[string]*socket{}, host.OnNewError(w.OnError)
 	for removal := false; ctx.Err() == nil; {
 		files, err := dir.scan(w.Dir)
 		report(err)

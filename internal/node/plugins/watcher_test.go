@@ -69,7 +69,7 @@ func (r *fixture) watch() {
 		r.calls <- "+" + p.Name + " " + filepath.Base(p.Endpoint)
 		return func() { r.calls <- "-" + p.Name }, nil
 	}
-	w := Watcher{Dir: r.dir, Handlers: map[string]Handler{registerapi.CSIPlugin: handler}, Failed: func(err error) { r.failures <- err }}
+	w := Watcher{Dir: r.dir, Handlers: map[string]Handler{registerapi.CSIPlugin: handler}, OnError: func(err error) { r.failures <- err }}
 	var running sync.WaitGroup
 	running.Go(func() { w.Run(r.t.Context()) })
 	r.t.Cleanup(running.Wait)

@@ -40,7 +40,7 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 	p.measureDisks(ctx, pods)
 	out := *used
 	at := metav1.Now()
-	readings := p.Gauge.Readings(ctx)
+	readings := p.UsageSource.Readings(ctx)
 	nodeFS := fileSystem(readings, eviction.NodeFS, eviction.NodeFSInodes, at)
 	imageFS := fileSystem(readings, eviction.ImageFS, eviction.ImageFSInodes, at)
 	out.Node.Fs, out.Node.Runtime = &nodeFS, &statsapi.RuntimeStats{ImageFs: &imageFS, ContainerFs: &imageFS}
@@ -93,7 +93,7 @@ func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 	slices.SortStableFunc(due, func(a, b *corev1.Pod) int { return p.disks[a.UID].at.Compare(p.disks[b.UID].at) })
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	for _, m := range p.Gauge.Measure(ctx, due, eviction.NodeFS) {
+	for _, m := range p.UsageSource.Measure(ctx, due, eviction.NodeFS) {
 		p.disks[m.Pod.UID] = diskUsage{time.Now(), m}
 	}
 }

@@ -51,7 +51,7 @@ func (g *Machine) imagesDir(ctx context.Context) string {
 // readingSet accumulates readings and omits failed measurements.
 type readingSet eviction.Readings
 
-func (out readingSet) add(s eviction.Signal, l node.Level, err error) {
+func (out readingSet) add(s eviction.Signal, l node.Availability, err error) {
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure the node", "signal", s, "err", err)
 		return
@@ -62,10 +62,11 @@ func (out readingSet) add(s eviction.Signal, l node.Level, err error) {
 // Memory returns the available memory of the node and, if they have a limit, of all pods together.
 func (g *Machine) Memory(ctx context.Context) eviction.Readings {
 	out := readingSet{}
-	memory, err := node.MemoryLevel(g.MemoryBytes)
+	memory, err := node.MemoryAvailability(g.MemoryBytes)
 	out.add(eviction.Memory, memory, err)
 	if all, known, err := g.Cgroups.UsageOfAll(ctx); err != nil || (known && all.LimitBytes > 0) {
-		out.add(eviction.AllocatableMemory, node.Level{Available: max(0, all.LimitBytes-all.WorkingSetBytes), Capacity: all.LimitBytes}, err)
+		out.add(eviction.AllocatableMemory, node.Availability{Available: max(0, all.LimitBytes-all.WorkingSetBytes), Capacity: all.LimitBytes},
+			err)
 	}
 	return eviction.Readings(out)
 }
@@ -73,7 +74,7 @@ func (g *Machine) Memory(ctx context.Context) eviction.Readings {
 // Readings measures all eviction signals.
 func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 	out := readingSet(g.Memory(ctx))
-	processes, err := node.ProcessLevel()
+	processes, err := node.PIDAvailability()
 	out.add(eviction.PIDs, processes, err)
 	disk := func(dir string, bytes, inodes eviction.Signal) {
 		if dir == "" {
@@ -81,10 +82,10 @@ func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 		}
 		fs, err := host.FileSystemOf(dir)
 		if err != nil || fs.Total > 0 {
-			out.add(bytes, node.Level{Available: int64(fs.Free), Capacity: int64(fs.Total)}, err) //nolint:gosec // a disk's size fits
+			out.add(bytes, node.Availability{Available: int64(fs.Free), Capacity: int64(fs.Total)}, err) //nolint:gosec // a disk's size fits
 		}
 		if err == nil && fs.Inodes > 0 { // some file systems do not count them
-			out.add(inodes, node.Level{Available: int64(fs.InodesFree), Capacity: int64(fs.Inodes)}, nil) //nolint:gosec // so does this
+			out.add(inodes, node.Availability{Available: int64(fs.InodesFree), Capacity: int64(fs.Inodes)}, nil) //nolint:gosec // so does this
 		}
 	}
 	disk(g.Root, eviction.NodeFS, eviction.NodeFSInodes)
@@ -109,7 +110,7 @@ func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 		all = g.containers(ctx, pods)
 	}
 	var logDirs map[types.UID][]string
-	onDisk := s == "" || s.OnDisk()
+	onDisk := s == "" || s.IsDiskPressure()
 	if onDisk {
 		var err error
 		if logDirs, err = logfile.ListPodDirs(g.LogsDir); err != nil {
@@ -123,7 +124,7 @@ func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 		}
 		m := eviction.Pod{Pod: p}
 		used := all[p.UID]
-		if s == "" && eviction.ContainersLimited(p) {
+		if s == "" && eviction.HasContainerStorageLimit(p) {
 			used = g.containers(ctx, []*corev1.Pod{p})[p.UID] // cheaper than querying all pods
 		}
 		for _, c := range used {
@@ -189,7 +190,7 @@ func (g *Machine) addVolumes(ctx context.Context, m *eviction.Pod) {
 	m.Files, m.Volumes = eviction.Usage(podFiles), map[string]eviction.Usage{}
 	for i := range m.Pod.Spec.Volumes {
 		v := &m.Pod.Spec.Volumes[i]
-		if !eviction.OnDisk(v) {
+		if !eviction.IsDiskEmptyDir(v) {
 			continue
 		}
 		u, err := g.Volumes.Usage(ctx, m.Pod.UID, v.Name)

@@ -39,8 +39,8 @@ type Cgroups interface {
 	StatsOfAll(ctx context.Context) (s cgroups.Stats, known bool, err error)
 }
 
-// Gauge measures disks and processes, as [Machine] does.
-type Gauge interface {
+// UsageSource measures disks and processes, as [Machine] does.
+type UsageSource interface {
 	Readings(ctx context.Context) eviction.Readings
 	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
 }
@@ -48,11 +48,11 @@ type Gauge interface {
 // Options are the required dependencies of a Provider.
 type Options struct {
 	// Node is the name of the node.
-	Node    string
-	Runtime Runtime
-	Cgroups Cgroups
-	Gauge   Gauge
-	Volumes ClaimPaths
+	Node        string
+	Runtime     Runtime
+	Cgroups     Cgroups
+	UsageSource UsageSource
+	Volumes     ClaimPaths
 }
 
 // Provider collects node and pod stats. It is safe for concurrent use.
@@ -89,7 +89,7 @@ func New(o Options) (*Provider, error) {
 
 // NewProvider is [New] for the real machine.
 func (m *Machine) NewProvider(node string) (*Provider, error) {
-	return New(Options{Node: node, Runtime: m.Runtime, Cgroups: cgroups.NewMeter(m.Cgroups), Gauge: m, Volumes: m.Volumes})
+	return New(Options{Node: node, Runtime: m.Runtime, Cgroups: cgroups.NewStatsReader(m.Cgroups), UsageSource: m, Volumes: m.Volumes})
 }
 
 // Usage returns CPU, memory, network and writable layer usage, at most a few seconds old. The result is read-only, is

@@ -23,9 +23,9 @@ import (
 )
 
 var (
-	_ stats.Runtime = (*runtime.Client)(nil)
-	_ stats.Cgroups = cgroups.Meter{}
-	_ stats.Gauge   = (*stats.Machine)(nil)
+	_ stats.Runtime     = (*runtime.Client)(nil)
+	_ stats.Cgroups     = cgroups.StatsReader{}
+	_ stats.UsageSource = (*stats.Machine)(nil)
 )
 
 // fakeNode has a running pod that uses half a CPU, and a terminated pod.
@@ -112,7 +112,7 @@ func withFakeClock(t *testing.T, f func(t *testing.T, m *fakeNode, p *stats.Prov
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeNode{began: time.Now().Add(-time.Minute)}
-		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, Gauge: m, Volumes: m})
+		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, UsageSource: m, Volumes: m})
 		require.NoError(t, err)
 		f(t, m, p)
 	})

@@ -33,12 +33,12 @@ const (
 	bindingsBytesMax = 16 << 20
 )
 
-// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind, KeepFor and Delete belong
+// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind, RetainForOwners and Delete belong
 // to one goroutine; the other methods are safe for concurrent use.
 type ClaimStore struct {
 	root        string
 	state       atomic.Pointer[claimState]
-	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see KeepFor
+	retainedFor atomic.Pointer[map[types.NamespacedName][]apps.Key] // see RetainForOwners
 }
 
 // claimState is immutable once published.
@@ -135,9 +135,9 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	return next.changedSince(before)
 }
 
-// KeepFor lets the pods of the given owners mount claims even if these are released. It returns the released claims that
+// RetainForOwners lets the pods of the given owners mount claims even if these are released. It returns the released claims that
 // gained an owner.
-func (s *ClaimStore) KeepFor(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
+func (s *ClaimStore) RetainForOwners(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
 	before, declared := *s.retainedFor.Swap(&owners), s.state.Load().declared
 	for key, list := range owners {
 		_, isDeclared := declared[key]

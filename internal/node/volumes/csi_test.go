@@ -82,7 +82,7 @@ func withCSIClaim(t *testing.T, mode corev1.PersistentVolumeMode) (*Manager, *co
 	go func() { _ = server.Serve(listener) }()
 	m.csi = csi.New(csi.Options{
 		Root: filepath.Dir(m.pods), Cluster: d, Events: m.events, ApplyFSGroup: Ownership{m.events}.Apply,
-		Accept: func(csi.Registered) error { return nil }, Changed: func() {},
+		Accept: func(csi.DriverInfo) error { return nil }, Changed: func() {},
 	})
 	done := make(chan error)
 	go func() { done <- m.csi.Run(t.Context()) }()

@@ -42,8 +42,8 @@ type Options struct {
 	Objects Objects
 	// Resource returns the value of a resource of a container, for the downward API.
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
-	// Named returns a pod under the name of its sandbox, for the downward API and the hosts file. It may be nil.
-	Named func(p *corev1.Pod) *corev1.Pod
+	// WithSandboxName returns a pod under the name of its sandbox, for the downward API and the hosts file. It may be nil.
+	WithSandboxName func(p *corev1.Pod) *corev1.Pod
 	// CSI publishes CSI volumes. It is nil on a standalone node.
 	CSI *csi.Manager
 	// Events receives warnings that do not block a pod. Nil discards them.
@@ -76,12 +76,12 @@ type host struct {
 
 // New returns a manager, and migrates the pod directories of earlier releases. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
-	if o.Named == nil {
-		o.Named = func(p *corev1.Pod) *corev1.Pod { return p }
+	if o.WithSandboxName == nil {
+		o.WithSandboxName = func(p *corev1.Pod) *corev1.Pod { return p }
 	}
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
-		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.Named, csi: o.CSI,
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, withSandboxName: o.WithSandboxName, csi: o.CSI,
 		events: cmp.Or(o.Events, events.NewLog("", "")),
 	}
 	h.migrateMarkers()
@@ -91,8 +91,8 @@ func New(o Options) *Manager {
 // PodDir returns the directory of a pod.
 func (h *host) PodDir(uid types.UID) string { return filepath.Join(h.pods, string(uid)) }
 
-// Leftovers returns the UIDs of all pods that have a directory or a CSI volume.
-func (m *Manager) Leftovers() ([]types.UID, error) {
+// ListPodUIDs returns the UIDs of all pods that have a directory or a CSI volume.
+func (m *Manager) ListPodUIDs() ([]types.UID, error) {
 	entries, err := os.ReadDir(m.pods)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot list the directories of pods: %w", err)

@@ -22,13 +22,13 @@ import (
 const ReasonFailedUnmount = "FailedUnMount"
 
 // TearDown unmounts what SetUp and Mounts mounted, unpublishes CSI volumes and removes the directory of a pod. It deletes
-// nothing while something else is mounted below, and it never descends into a mount (INV-15). For a pod that MayHang
+// nothing while something else is mounted below, and it never descends into a mount (INV-15). For a pod that TearDownMayBlock
 // it can return ErrPending; the work then continues, and a later call returns its result.
 func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	if err := checkUID(uid); err != nil {
 		return err
 	}
-	if m.MayHang(uid) {
+	if m.TearDownMayBlock(uid) {
 		err = m.jobs.run(ctx, m.PodDir(uid), func() error { return m.tearDown(context.Background(), uid) })
 	} else {
 		err = m.tearDown(ctx, uid)
@@ -39,8 +39,8 @@ func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	return nil
 }
 
-// MayHang reports whether the teardown of a pod depends on a CSI driver, a file server or another disk.
-func (h *host) MayHang(uid types.UID) bool {
+// TearDownMayBlock reports whether the teardown of a pod depends on a CSI driver, a file server or another disk.
+func (h *host) TearDownMayBlock(uid types.UID) bool {
 	dir := filepath.Join(h.PodDir(uid), volumesDir)
 	return h.jobs.running(h.PodDir(uid)) || slices.Contains(h.csiPods(), uid) ||
 		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir)) || exists(filepath.Join(dir, localDir))

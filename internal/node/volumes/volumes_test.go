@@ -94,12 +94,12 @@ func TestEmptyDir(t *testing.T) {
 	require.Equal(t, fs.ModeDir|0o700, modeOf(t, dir))
 	require.FileExists(t, filepath.Join(dir, "x"))
 
-	left, err := m.Leftovers()
+	left, err := m.ListPodUIDs()
 	require.NoError(t, err)
 	require.Equal(t, []types.UID{uid}, left)
 	require.NoError(t, m.TearDown(t.Context(), uid))
 	require.NoError(t, m.TearDown(t.Context(), uid), "idempotent")
-	left, err = m.Leftovers()
+	left, err = m.ListPodUIDs()
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
@@ -129,7 +129,7 @@ func TestEmptyDirOwner(t *testing.T) {
 }
 
 func TestLeftoversBeforeTheFirstPod(t *testing.T) {
-	left, err := New(Options{Root: filepath.Join(t.TempDir(), "none")}).Leftovers()
+	left, err := New(Options{Root: filepath.Join(t.TempDir(), "none")}).ListPodUIDs()
 	require.NoError(t, err)
 	require.Empty(t, left)
 }

@@ -158,7 +158,7 @@ func (*agent) ProbeMetrics() http.Handler { return staticHandler("a_probe 1\n") 
 func options(a server.Agent, client *kubeclient.Client, c config.Configuration) Options {
 	return Options{
 		Config: config.NewCurrent(c), NodeInfo: node.Info{Name: "edge"}, HostIPs: func() []string { return []string{"127.0.0.1"} }, Agent: a, Cluster: client,
-		Events: events.NewLog("nodelet", "edge"), Stats: fakeStats{}, Bound: bound,
+		Events: events.NewLog("nodelet", "edge"), Stats: fakeStats{}, IsBoundToNode: bound,
 	}
 }
 

@@ -47,8 +47,8 @@ type Options struct {
 	HostIPs func() []string
 	Agent   server.Kubelet
 	Stats   Stats
-	// Bound reports whether the cluster has bound a pod to the node, even if the agent has not admitted it yet.
-	Bound func(types.NamespacedName) bool
+	// IsBoundToNode reports whether the cluster has bound a pod to the node, even if the agent has not admitted it yet.
+	IsBoundToNode func(types.NamespacedName) bool
 	// Cluster authenticates and authorizes clients.
 	Cluster *kubeclient.Client
 	Events  *events.Log
@@ -87,7 +87,7 @@ func Run(ctx context.Context, o Options) error {
 // newHandler returns the routes behind authentication and authorization.
 func newHandler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	agent := clusterAgent{o.Agent, o.NodeInfo.Name, o.Bound}
+	agent := clusterAgent{o.Agent, o.NodeInfo.Name, o.IsBoundToNode}
 	server.KubeletRoutes(mux, agent)
 	mux.HandleFunc("GET /runningpods/{$}", func(w http.ResponseWriter, r *http.Request) {
 		list := agent.Pods(r.Context())

@@ -24,8 +24,8 @@ const (
 	maxSimilar = 10
 )
 
-// Combined is the message prefix of an aggregated event.
-const Combined = "(combined from similar events): "
+// AggregatedPrefix is the message prefix of an aggregated event.
+const AggregatedPrefix = "(combined from similar events): "
 
 // Log is a bounded log of events. It is safe for concurrent use.
 type Log struct {
@@ -60,7 +60,7 @@ type eventKey struct {
 
 func eventKeyOf(e *corev1.Event) eventKey {
 	id := eventKey{aggregateKey: aggregateKey{object: e.InvolvedObject, eventType: e.Type, reason: e.Reason}, message: e.Message}
-	if len(e.Message) >= len(Combined) && e.Message[:len(Combined)] == Combined {
+	if len(e.Message) >= len(AggregatedPrefix) && e.Message[:len(AggregatedPrefix)] == AggregatedPrefix {
 		id.message = ""
 	}
 	return id
@@ -100,7 +100,7 @@ func (l *Log) Node(eventType, reason, message string) {
 
 // Pod records an event of a pod or, unless its name is empty, of one of its containers.
 func (l *Log) Pod(p *corev1.Pod, container, eventType, reason, message string) {
-	l.Add(Pod(p, Container(&p.Spec, container)), eventType, reason, message)
+	l.Add(PodReference(p, ContainerFieldPath(&p.Spec, container)), eventType, reason, message)
 }
 
 func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *corev1.Event {
@@ -109,7 +109,7 @@ func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *
 	message := id.message
 	element, known := l.byKey[id]
 	if !known && l.similar[id.aggregateKey] >= maxSimilar {
-		id.message, message = "", Combined+message
+		id.message, message = "", AggregatedPrefix+message
 		element, known = l.byKey[id]
 	}
 	var e corev1.Event

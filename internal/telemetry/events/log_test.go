@@ -18,15 +18,15 @@ var web = &corev1.Pod{
 }
 
 func objectRef(name string) corev1.ObjectReference {
-	return Pod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}, "")
+	return PodReference(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}, "")
 }
 
 func TestRepeatsAreCounted(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	for range 3 {
-		l.Add(Pod(web, Container(&web.Spec, "app")), corev1.EventTypeWarning, "BackOff", "again")
+		l.Add(PodReference(web, ContainerFieldPath(&web.Spec, "app")), corev1.EventTypeWarning, "BackOff", "again")
 	}
-	l.Add(Pod(web, Container(&web.Spec, "prep")), corev1.EventTypeNormal, "Started", "Container started")
+	l.Add(PodReference(web, ContainerFieldPath(&web.Spec, "prep")), corev1.EventTypeNormal, "Started", "Container started")
 	list := l.List()
 	require.Len(t, list, 2)
 	require.Equal(t, int32(3), list[0].Count)
@@ -39,7 +39,7 @@ func TestRepeatsAreCounted(t *testing.T) {
 func TestAnnotations(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	for _, used := range []string{"1Gi", "2Gi"} {
-		l.AddAnnotated(Pod(web, ""), map[string]string{"offending_containers_usage": used}, corev1.EventTypeWarning, "Evicted", "low")
+		l.AddAnnotated(PodReference(web, ""), map[string]string{"offending_containers_usage": used}, corev1.EventTypeWarning, "Evicted", "low")
 	}
 	list := l.List()
 	require.Len(t, list, 1)
@@ -50,13 +50,13 @@ func TestAnnotations(t *testing.T) {
 func TestSimilarAreCombined(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	for i := range 100 {
-		l.Add(Pod(web, ""), corev1.EventTypeWarning, "Failed", "try "+strconv.Itoa(i))
+		l.Add(PodReference(web, ""), corev1.EventTypeWarning, "Failed", "try "+strconv.Itoa(i))
 	}
 	l.Add(objectRef("other"), corev1.EventTypeWarning, "Failed", "try 100")
 	list := l.List()
 	require.Len(t, list, maxSimilar+2)
 	require.Equal(t, "try 9", list[9].Message)
-	require.Equal(t, Combined+"try 99", list[10].Message)
+	require.Equal(t, AggregatedPrefix+"try 99", list[10].Message)
 	require.Equal(t, int32(90), list[10].Count)
 	require.Equal(t, "try 100", list[11].Message)
 }
@@ -71,7 +71,7 @@ func TestBounds(t *testing.T) {
 		require.Equal(t, "10", l.List()[0].InvolvedObject.Name, "the oldest go first")
 		time.Sleep(maxAge + time.Minute)
 		require.Empty(t, l.List(), "events expire after an hour")
-		l.Add(Pod(web, ""), corev1.EventTypeNormal, "Step", "late")
+		l.Add(PodReference(web, ""), corev1.EventTypeNormal, "Step", "late")
 		require.Len(t, l.List(), 1)
 		require.Len(t, l.byKey, 1, "nor kept")
 		require.Len(t, l.similar, 1)
@@ -112,7 +112,7 @@ func TestContainerField(t *testing.T) {
 	for name, want := range map[string]string{
 		"": "", "app": "spec.containers{app}", "prep": "spec.initContainers{prep}", "debug": "spec.ephemeralContainers{debug}",
 	} {
-		require.Equal(t, want, Container(spec, name))
+		require.Equal(t, want, ContainerFieldPath(spec, name))
 		require.Equal(t, name, containerOf(want))
 	}
 }

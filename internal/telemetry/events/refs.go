@@ -7,13 +7,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Pod refers to a pod, or to one of its containers when field is not empty.
-func Pod(p *corev1.Pod, field string) corev1.ObjectReference {
+// PodReference refers to a pod, or to one of its containers when field is not empty.
+func PodReference(p *corev1.Pod, field string) corev1.ObjectReference {
 	return corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID, FieldPath: field}
 }
 
-// Container returns the field path of a container, as events name it.
-func Container(spec *corev1.PodSpec, name string) string {
+// ContainerFieldPath returns the field path of a container, as events name it.
+func ContainerFieldPath(spec *corev1.PodSpec, name string) string {
 	if name == "" {
 		return ""
 	}

@@ -66,8 +66,8 @@ func TestClusterPodsAreNotStatic(t *testing.T) {
 	m.Watch(func() metrics.State {
 		return metrics.State{
 			Desired: 7, Active: 5, Cluster: &metrics.ClusterPods{Desired: 4, Active: 3},
-			Working: map[metrics.Working]int{{Lifecycle: "sync", Config: "desired", Cluster: true}: 3},
-			Volumes: map[string]metrics.Volumes{"kubernetes.io/secret": {Desired: 2, Actual: 1}},
+			WorkingPods: map[metrics.WorkingPodLabels]int{{Lifecycle: "sync", Config: "desired", Cluster: true}: 3},
+			Volumes:     map[string]metrics.Volumes{"kubernetes.io/secret": {Desired: 2, Actual: 1}},
 		}
 	})
 	requireLines(t, m, `kubelet_desired_pods{static=""} 4`, `kubelet_desired_pods{static="true"} 3`,

@@ -211,8 +211,8 @@ func (m *Metrics) Relist(took, interval time.Duration) {
 	}
 }
 
-// Work counts a batch of actions: WorkCreate, WorkSync or WorkKill.
-func (m *Metrics) Work(operation string, took time.Duration) {
+// ObservePodWorker counts a batch of actions: WorkCreate, WorkSync or WorkKill.
+func (m *Metrics) ObservePodWorker(operation string, took time.Duration) {
 	m.podWorkerTime.WithLabelValues(operation).Observe(took.Seconds())
 }
 

@@ -24,9 +24,9 @@ func populated() *metrics.Metrics {
 	m.Watch(func() metrics.State {
 		return metrics.State{
 			Desired: 3, Active: 2, RunningPods: 1, Containers: map[string]int{"running": 2, "exited": 1},
-			Working: map[metrics.Working]int{{Lifecycle: "sync", Config: "desired"}: 2, {Lifecycle: "terminating", Config: "orphan"}: 1},
-			Waits:   map[string]int{"CrashLoopBackOff": 2}, Sources: map[string]metrics.Source{"file": {Pods: 3, Problems: 1}},
-			PullsWaiting: 4, Pulls: map[string]metrics.Pull{"registry.example.com/web:1": {DoneBytes: 5, TotalBytes: 10}}, Listed: time.Unix(1700000000, 500_000_000),
+			WorkingPods: map[metrics.WorkingPodLabels]int{{Lifecycle: "sync", Config: "desired"}: 2, {Lifecycle: "terminating", Config: "orphan"}: 1},
+			Waits:       map[string]int{"CrashLoopBackOff": 2}, Sources: map[string]metrics.Source{"file": {Pods: 3, Problems: 1}},
+			PullsWaiting: 4, Pulls: map[string]metrics.Pull{"registry.example.com/web:1": {DoneBytes: 5, TotalBytes: 10}}, LastRelist: time.Unix(1700000000, 500_000_000),
 		}
 	})
 	m.Operation("RunPodSandbox", time.Second, false)
@@ -34,7 +34,7 @@ func populated() *metrics.Metrics {
 	m.Operation("Connect", time.Second, true)
 	m.Relist(20*time.Millisecond, 0)
 	m.Relist(20*time.Millisecond, time.Minute)
-	m.Work(metrics.WorkCreate, time.Second)
+	m.ObservePodWorker(metrics.WorkCreate, time.Second)
 	m.SandboxAttempted(false)
 	m.SandboxAttempted(true)
 	m.ContainerAttempted(metrics.TypeContainer, "")

@@ -19,8 +19,8 @@ type State struct {
 	// Containers are the instances in the runtime, by state: running, exited,
 	// created or unknown.
 	Containers map[string]int
-	// Working are the pods that have a worker.
-	Working map[Working]int
+	// WorkingPods are the pods that have a worker.
+	WorkingPods map[WorkingPodLabels]int
 	// Waits counts waiting pods and containers by reason.
 	Waits   map[string]int
 	Sources map[string]Source
@@ -28,12 +28,12 @@ type State struct {
 	PullsWaiting int
 	// Pulls are the running pulls of known size, by image.
 	Pulls map[string]Pull
-	// Listed is the start of the last successful relist, or zero.
-	Listed time.Time
+	// LastRelist is the start of the last successful relist, or zero.
+	LastRelist time.Time
 }
 
-// Working holds the labels of kubelet_working_pods.
-type Working struct {
+// WorkingPodLabels holds the labels of kubelet_working_pods.
+type WorkingPodLabels struct {
 	// Lifecycle is sync, terminating or terminated.
 	Lifecycle string
 	// Config is desired, or orphan for a pod that is in no source.
@@ -71,7 +71,7 @@ func collectPods(gauge gaugeFunc, s State) {
 		gauge(float64(active), "kubelet_active_pods", "Pods that count towards maxPods, which excludes finished pods.", labels)
 		for _, lifecycle := range []string{"sync", "terminating", "terminated"} {
 			for _, config := range []string{"desired", "orphan"} {
-				n := s.Working[Working{lifecycle, config, static == ""}]
+				n := s.WorkingPods[WorkingPodLabels{lifecycle, config, static == ""}]
 				gauge(float64(n), "kubelet_working_pods",
 					"Pods that have a worker, by lifecycle state and by whether they are still desired.",
 					prometheus.Labels{"lifecycle": lifecycle, "config": config, "static": static})
@@ -95,8 +95,8 @@ func (c *stateCollector) collect(gauge gaugeFunc) {
 				prometheus.Labels{"plugin_name": plugin, "state": state})
 		}
 	}
-	if !s.Listed.IsZero() { // these are unknown before the first relist, so 0 would be wrong
-		gauge(float64(s.Listed.UnixNano())/1e9, "kubelet_pleg_last_seen_seconds",
+	if !s.LastRelist.IsZero() { // these are unknown before the first relist, so 0 would be wrong
+		gauge(float64(s.LastRelist.UnixNano())/1e9, "kubelet_pleg_last_seen_seconds",
 			"Unix time at which the last successful PLEG relist started.", nil)
 		gauge(float64(s.RunningPods), "kubelet_running_pods", "Pods that have a ready sandbox.", nil)
 		for _, state := range []string{"running", "exited", "created", "unknown"} {

@@ -36,7 +36,7 @@ type directClient struct {
 }
 
 func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*directClient, error) {
-	facts, err := node.Read("")
+	facts, err := node.ReadInfo("")
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func (n *csiNode) agentStarts() {
 	n.later(n.w.between(0, 10*time.Second), func() {
 		n.registered = true
 		for _, handle := range sortedKeys(n.volumes) {
-			n.volumes[handle].Retry()
+			n.volumes[handle].ResetBackoff()
 			n.reconcile(n.volumes[handle])
 		}
 	})
@@ -106,7 +106,7 @@ func (n *csiNode) sweep() {
 			for _, u := range slices.Clone(v.Publications) {
 				a := n.w.agent
 				if n.tornDown(u.Pod) || a.runtimeListed && !a.manager.HasPod(u.Pod) && len(n.w.node.sandboxesOf(u.Pod)) == 0 {
-					v.Release(u)
+					v.RequestUnpublish(u)
 				}
 			}
 			n.reconcile(v)
@@ -149,7 +149,7 @@ func (n *csiNode) publicationOf(uid types.UID) (*csiVolume, *lifecycle.Publicati
 func (n *csiNode) tearDown(s *callScope, uid types.UID, done func(error)) {
 	v, u := n.publicationOf(uid)
 	if u != nil {
-		v.Release(u)
+		v.RequestUnpublish(u)
 	}
 	n.await(s, v, u, lifecycle.Absent, func(err error) {
 		if err == nil && n.driver.needsCleanup[string(uid)] != "" {
@@ -173,7 +173,7 @@ func (n *csiNode) setUp(s *callScope, uid types.UID, done func(error)) {
 		}
 	}
 	v.Verify(u, n.driver.mounted)
-	v.Request(u)
+	v.RequestPublish(u)
 	n.await(s, v, u, lifecycle.Done, done)
 }
 

@@ -82,7 +82,7 @@ func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
 	accepted, changes := n.objects.Update(*set, true, func() objects.Needed { return needed })
 	*set, changed = accepted, changes.Objects
 	set.Problems = slices.DeleteFunc(slices.Clone(set.Problems), func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
-	kept := n.volumes.Claims.KeepFor(needed.SupersededClaims())
+	kept := n.volumes.Claims.RetainForOwners(needed.SupersededClaims())
 	for _, key := range append(kept, n.volumes.Claims.Bind(n.objects.Storage(), &corev1.Node{}, needed.ClaimInUse)...) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}

@@ -44,6 +44,6 @@ func (m Machine) isNew(p *Plan) bool {
 	if journal, err := m.readFile(m.journalPath()); err != nil || journal != nil {
 		return false
 	}
-	pods, _ := os.ReadDir(filepath.Join(m.Root, m.Dir, "pods")) // missing before the first pod
+	pods, _ := os.ReadDir(filepath.Join(m.Root, m.JournalDir, "pods")) // missing before the first pod
 	return len(pods) == 0 || slices.ContainsFunc(p.Files, func(f File) bool { return filepath.Base(f.Path) == preflight.NetworkFile })
 }

@@ -16,7 +16,7 @@ type undoJournal struct {
 	Images []string `json:"images,omitempty"`
 }
 
-func (m Machine) journalPath() string { return path.Join(m.Dir, "setup.json") }
+func (m Machine) journalPath() string { return path.Join(m.JournalDir, "setup.json") }
 
 func (m Machine) readJournal() (undoJournal, error) {
 	var n undoJournal

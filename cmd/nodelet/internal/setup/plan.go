@@ -19,8 +19,8 @@ import (
 type Machine struct {
 	// Root is the prefix of all paths, normally empty.
 	Root string
-	// Dir is the directory of the undo journal, without the Root prefix.
-	Dir string
+	// JournalDir is the directory of the undo journal, without the Root prefix.
+	JournalDir string
 	// Restart restarts the container runtime, and the agent if it runs.
 	Restart func(ctx context.Context) error
 	// Reload makes the agent, if it runs, reload its configuration.

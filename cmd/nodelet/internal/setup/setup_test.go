@@ -26,7 +26,7 @@ type machine struct {
 func newMachine(t *testing.T, root string) *machine {
 	t.Helper()
 	m := &machine{t: t}
-	m.Machine = setup.Machine{Root: root, Dir: "/var/lib/nodelet", Images: m, Restart: func(context.Context) error {
+	m.Machine = setup.Machine{Root: root, JournalDir: "/var/lib/nodelet", Images: m, Restart: func(context.Context) error {
 		m.calls = append(m.calls, "restart")
 		return m.failure
 	}}

@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 )
 
-// Covers reports whether the object of an event is the target or one of its pods. Events outlive their objects, so
+// MatchesEventObject reports whether the object of an event is the target or one of its pods. Events outlive their objects, so
 // neither has to exist. A pod name without a namespace matches in all namespaces.
-func (t *Target) Covers(o corev1.ObjectReference) bool {
+func (t *Target) MatchesEventObject(o corev1.ObjectReference) bool {
 	key := types.NamespacedName{Namespace: o.Namespace, Name: o.Name}
 	inScope := o.Namespace == t.Key().Namespace || t.Namespace == "" && (t.Kind == "" || t.IsPod())
 	switch {

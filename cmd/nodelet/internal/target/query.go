@@ -38,8 +38,8 @@ type Query struct {
 	Namespace string
 	// Selector is nil unless one was given.
 	Selector labels.Selector
-	// Implicit means that the argument named no kind.
-	Implicit bool
+	// KindOmitted means that the argument named no kind.
+	KindOmitted bool
 	// PreferWorkload resolves KIND/NAME to the workload even if a namespace KIND has a pod NAME.
 	PreferWorkload bool
 
@@ -48,8 +48,8 @@ type Query struct {
 	sidecarSets     bool // see Options
 }
 
-// Len returns how many leading arguments name the target: two for KIND NAME, and otherwise at most one.
-func Len(args []string) int {
+// ArgCount returns how many leading arguments name the target: two for KIND NAME, and otherwise at most one.
+func ArgCount(args []string) int {
 	if len(args) > 1 && (Options{}).KindFor(args[0]) != "" {
 		return 2
 	}
@@ -66,7 +66,7 @@ func Parse(args []string, o Options) (q Query, err error) {
 		return q, nameConflict(args, "--all-namespaces")
 	case len(args) > 0 && o.Selector != "":
 		return q, nameConflict(args, "--selector")
-	case Len(args) == 2:
+	case ArgCount(args) == 2:
 		namespace, name := path.Split(args[1])
 		q, err = parseName(namespace+args[0]+"/"+name, o)
 		q.ambiguousPodKey = types.NamespacedName{} // a separate kind cannot be a namespace
@@ -86,10 +86,10 @@ func Parse(args []string, o Options) (q Query, err error) {
 
 // nameConflict returns the error for a target that is combined with a flag for lists.
 func nameConflict(args []string, flag string) error {
-	if Len(args) == 1 && (Options{}).KindFor(args[0]) != "" {
+	if ArgCount(args) == 1 && (Options{}).KindFor(args[0]) != "" {
 		return fmt.Errorf("the kind %q and %s cannot be combined: omit the kind", args[0], flag)
 	}
-	return fmt.Errorf("the name %q and %s cannot be combined", args[Len(args)-1], flag)
+	return fmt.Errorf("the name %q and %s cannot be combined", args[ArgCount(args)-1], flag)
 }
 
 // ParseObjects reads several arguments of Parse, or kubectl's "KIND[,KIND...] NAME...".
@@ -141,7 +141,7 @@ func parseName(text string, o Options) (Query, error) {
 		}
 	}
 	if q.Kind == "" {
-		q.Kind, q.Implicit = apis.KindPod, true
+		q.Kind, q.KindOmitted = apis.KindPod, true
 	}
 	return q, nil
 }

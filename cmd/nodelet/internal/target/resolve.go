@@ -105,7 +105,7 @@ func (t *Target) selectPod(pods []corev1.Pod) error {
 		return nil
 	}
 	asKind := Query{Kind: Options{}.KindFor(t.Name), sidecarSets: t.sidecarSets}
-	if !t.Implicit || asKind.Kind == "" || !asKind.CanHavePods() || sameNameHint(pods, t.Name) != "" {
+	if !t.KindOmitted || asKind.Kind == "" || !asKind.CanHavePods() || sameNameHint(pods, t.Name) != "" {
 		return err
 	}
 	list := cmp.Or(map[string]string{apis.KindService: "services", apis.KindSidecarSet: "sidecarsets"}[asKind.Kind], "status")

@@ -131,7 +131,7 @@ func TestCoversEventsOfDeletedPods(t *testing.T) {
 		got, _ := resolve(t, arg, Options{})
 		for name, want := range byPod {
 			namespace, name, _ := strings.Cut(name, "/")
-			require.Equal(t, want, got.Covers(corev1.ObjectReference{Kind: "Pod", Namespace: namespace, Name: name}), "%s %s", arg, name)
+			require.Equal(t, want, got.MatchesEventObject(corev1.ObjectReference{Kind: "Pod", Namespace: namespace, Name: name}), "%s %s", arg, name)
 		}
 	}
 }

@@ -26,14 +26,14 @@ func (r Request) Errorf(class pod.Class, reason, format string, args ...any) err
 		append([]any{r.Resource, r.Container, pod.KeyOf(r.Pod)}, args...)...)
 }
 
-// NoPlugin returns the failure of a request whose plug-in is not ready.
-func (r Request) NoPlugin() error {
+// NoPluginError returns the failure of a request whose plug-in is not ready.
+func (r Request) NoPluginError() error {
 	return r.Errorf(pod.ClassMissing, pod.ReasonNoDevicePlugin, "waiting for its device plug-in to register")
 }
 
-// Begin returns the requests of a container that is about to be created, and releases the resources that it no longer
+// BeginAllocation returns the requests of a container that is about to be created, and releases the resources that it no longer
 // requests. A cluster pod's resource that never had a plug-in is only counted, and needs no device.
-func (l *Ledger) Begin(p *corev1.Pod, c *corev1.Container) (out []Request) {
+func (l *Ledger) BeginAllocation(p *corev1.Pod, c *corev1.Container) (out []Request) {
 	for _, name := range slices.Sorted(maps.Keys(c.Resources.Limits)) {
 		_, known := l.capacity[name]
 		if limit := c.Resources.Limits[name]; pod.ExtendedResource(name) && limit.Sign() > 0 && (known || !pod.FromCluster(p)) {
@@ -59,7 +59,7 @@ func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
 // those that the pod already holds, or the pod would hold more than admission counted.
 func (l *Ledger) Candidates(r Request) (mustInclude, free []string, err error) {
 	if l.devices[r.Resource] == nil {
-		return nil, nil, r.NoPlugin()
+		return nil, nil, r.NoPluginError()
 	}
 	use := l.usage(r)
 	healthy := l.Healthy(r.Resource)

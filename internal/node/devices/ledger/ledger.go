@@ -157,8 +157,8 @@ func (l *Ledger) Device(name corev1.ResourceName, id string) (Device, bool) {
 // Assignments returns a pod's assignments. The caller must not modify the result.
 func (l *Ledger) Assignments(uid types.UID) []Assignment { return l.pods[uid] }
 
-// Holders returns the pods that have assignments.
-func (l *Ledger) Holders() []types.UID { return slices.Sorted(maps.Keys(l.pods)) }
+// PodsWithDevices returns the pods that have assignments.
+func (l *Ledger) PodsWithDevices() []types.UID { return slices.Sorted(maps.Keys(l.pods)) }
 
 // find returns the assignment of a container, or nil.
 func (l *Ledger) find(uid types.UID, container string, name corev1.ResourceName) *Assignment {

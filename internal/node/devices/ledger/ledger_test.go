@@ -43,7 +43,7 @@ func ledgerOf(t *testing.T, ids ...string) *Ledger {
 
 func reserve(l *Ledger, p *corev1.Pod, container string, preferred ...string) ([]string, error) {
 	c, _ := pod.Find(&p.Spec, container)
-	return l.Reserve(l.Begin(p, c)[0], preferred)
+	return l.Reserve(l.BeginAllocation(p, c)[0], preferred)
 }
 
 func TestSidecarInjectedBeforeInitContainerDoesNotShareItsDevice(t *testing.T) {
@@ -80,7 +80,7 @@ func TestClusterPodNeedsDevicesOnlyForResourcesOfPlugins(t *testing.T) {
 		l, err := New("next", state, cluster)
 		require.NoError(t, err)
 		l.Reconcile(inventory)
-		return len(l.Begin(p, &p.Spec.Containers[0]))
+		return len(l.BeginAllocation(p, &p.Spec.Containers[0]))
 	}
 	state, err := ledgerOf(t, "x").Encode()
 	require.NoError(t, err)

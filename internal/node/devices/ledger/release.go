@@ -68,7 +68,7 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 		}
 		add(uid, a, true)
 	})
-	for _, uid := range before.Holders() {
+	for _, uid := range before.PodsWithDevices() {
 		for _, a := range before.pods[uid] {
 			if outdated[uid] { // another container of the pod may have these devices now, which Reserve checks
 				a.Boot = ""

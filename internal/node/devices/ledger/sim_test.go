@@ -124,7 +124,7 @@ func (w *simNode) create(p *simPod, c *simContainer) {
 	switch c.stage {
 	case idle:
 		var ok bool
-		c.request, c.stage = w.ledger.Begin(p.Pod, c.spec)[0], begun
+		c.request, c.stage = w.ledger.BeginAllocation(p.Pod, c.spec)[0], begun
 		if c.assignments, ok = w.ledger.Confirmed(c.request); ok {
 			c.stage = confirmed
 		}

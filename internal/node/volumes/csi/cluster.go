@@ -44,8 +44,8 @@ const (
 	ExpansionInfeasible // the driver refused the size
 )
 
-// Registered is a driver that answered NodeGetInfo.
-type Registered struct {
+// DriverInfo is a driver that answered NodeGetInfo.
+type DriverInfo struct {
 	Name, NodeID string
 	MaxVolumes   int64 // zero means no limit
 	Topology     map[string]string

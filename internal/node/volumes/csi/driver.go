@@ -22,7 +22,7 @@ import (
 type driver struct {
 	lifecycle.Capabilities
 
-	info     Registered
+	info     DriverInfo
 	endpoint string
 }
 
@@ -31,7 +31,7 @@ func (m *Manager) Register(ctx context.Context, name, endpoint string, versions 
 	if !slices.ContainsFunc(versions, isVersion1) {
 		return fmt.Errorf("CSI driver %s supports versions %q; nodelet needs 1.x", name, versions)
 	}
-	d := driver{info: Registered{Name: name}, endpoint: endpoint}
+	d := driver{info: DriverInfo{Name: name}, endpoint: endpoint}
 	info, err := call(ctx, m, d, "NodeGetInfo", spec.NodeClient.NodeGetInfo, &spec.NodeGetInfoRequest{})
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (m *Manager) Register(ctx context.Context, name, endpoint string, versions 
 	m.drivers[name] = d
 	for _, v := range m.volumes {
 		if v.Driver == name {
-			v.Retry()
+			v.ResetBackoff()
 			host.Notify(v.wake)
 		}
 	}
@@ -70,10 +70,10 @@ func (m *Manager) Register(ctx context.Context, name, endpoint string, versions 
 }
 
 // Drivers returns the registered drivers, sorted by name.
-func (m *Manager) Drivers() []Registered {
+func (m *Manager) Drivers() []DriverInfo {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var all []Registered
+	var all []DriverInfo
 	for _, name := range slices.Sorted(maps.Keys(m.drivers)) {
 		all = append(all, m.drivers[name].info)
 	}

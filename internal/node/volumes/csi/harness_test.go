@@ -99,7 +99,7 @@ func run(t *testing.T, config service.Config, test func(n *node)) {
 
 func (n *node) start() {
 	n.Manager = New(Options{
-		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(Registered) error { return nil }, Changed: func() {},
+		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(DriverInfo) error { return nil }, Changed: func() {},
 		NodeName: "edge",
 		ApplyFSGroup: func(_ context.Context, p *corev1.Pod, _ string) error {
 			n.withLock(func() { n.groups = append(n.groups, *p.Spec.SecurityContext.FSGroup) })

@@ -36,7 +36,7 @@ type Options struct {
 	Cluster  Cluster
 	Events   *events.Log
 	// Accept can refuse a driver that has answered NodeGetInfo.
-	Accept func(Registered) error
+	Accept func(DriverInfo) error
 	// Changed is called when Drivers or InUse may have changed. It must not block or call the Manager.
 	Changed func()
 	// ApplyFSGroup applies a pod's fsGroup to the files below dir.

@@ -89,7 +89,7 @@ func (o *operation) publish(ctx, podCtx context.Context) error {
 		return fmt.Errorf("CSI driver %s reported success, but %s does not exist; the driver must mount %s at the same path "+
 			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
 	}
-	if !o.volume.Block && o.publication.ChangesGroup(o.driver.Capabilities) {
+	if !o.volume.Block && o.publication.NeedsFSGroupChange(o.driver.Capabilities) {
 		if err := o.m.o.ApplyFSGroup(podCtx, o.pod(), path); err != nil {
 			return err
 		}

@@ -127,7 +127,7 @@ func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Pu
 	defer cancel()
 	for {
 		m.mu.Lock()
-		v.Request(u)
+		v.RequestPublish(u)
 		m.mu.Unlock()
 		host.Notify(v.wake)
 		err := m.await(ctx, v, u, lifecycle.Done)
@@ -143,7 +143,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 	m.mu.Lock()
 	publications := m.publicationsOf(uid)
 	for u, v := range publications {
-		v.Release(u)
+		v.RequestUnpublish(u)
 		if v.currentStep.Publication == u && v.currentStep.Op != lifecycle.Unpublish {
 			v.interrupt()
 		}

@@ -21,10 +21,10 @@ import (
 
 func TestRegistration(t *testing.T) {
 	run(t, service.Config{AttachLimit: 3, EnableTopology: true}, func(n *node) {
-		want := []Registered{{driverName, driverName, 3, map[string]string{service.TopologyKey: service.TopologyValue}}}
+		want := []DriverInfo{{driverName, driverName, 3, map[string]string{service.TopologyKey: service.TopologyValue}}}
 		require.Equal(n.t, want, n.Drivers())
 		require.ErrorContains(n.t, n.Register(n.t.Context(), "old", "/old.sock", []string{"0.3.0"}), "nodelet needs 1.x")
-		n.o.Accept = func(Registered) error { return errors.New("topology conflict") }
+		n.o.Accept = func(DriverInfo) error { return errors.New("topology conflict") }
 		require.ErrorContains(n.t, n.Register(n.t.Context(), "other", "/other.sock", []string{"1.0.0"}), "topology conflict")
 		n.Deregister(driverName, "/replaced.sock")
 		require.Equal(n.t, want, n.Drivers())

@@ -124,8 +124,8 @@
 
 - name: relist/not-published
   file: pleg/relist.go
-  old: 'p.changes.putListed(Listed{TakenAt: startedAt, Pods: pods})'
-  new: 'if false { p.changes.putListed(Listed{TakenAt: startedAt, Pods: pods}) }'
+  old: 'p.changes.putRelistSnapshot(Listed{TakenAt: startedAt, Pods: pods})'
+  new: 'if false { p.changes.putRelistSnapshot(Listed{TakenAt: startedAt, Pods: pods}) }'
   history: TestDirected
 
 - name: relist/not-dispatched
@@ -196,8 +196,8 @@
 
 - name: worker/readiness-published-early
   file: podworkers/status.go
-  old: 'w.hasUnstoredProbeResults()'
-  new: 'false && w.hasUnstoredProbeResults()'
+  old: 'w.hasUnpersistedProbeResults()'
+  new: 'false && w.hasUnpersistedProbeResults()'
   history: TestDirected
 
 - name: worker/stop-keeps-longer-grace

@@ -9,8 +9,8 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// ChangesGroup reports whether the node applies the pod's fsGroup to the files of a published volume.
-func (u *Publication) ChangesGroup(driver Capabilities) bool {
+// NeedsFSGroupChange reports whether the node applies the pod's fsGroup to the files of a published volume.
+func (u *Publication) NeedsFSGroupChange(driver Capabilities) bool {
 	s := &u.Spec
 	if s.FSGroup == nil || s.ReadOnly || driver.MountGroup {
 		return false

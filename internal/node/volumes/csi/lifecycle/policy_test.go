@@ -28,7 +28,7 @@ func TestFSGroupPolicy(t *testing.T) {
 		if u.Spec.CSI.FSType = c.fsType; c.policy != "" {
 			u.Spec.Driver.FSGroupPolicy = &c.policy
 		}
-		require.Equal(t, c.want, u.ChangesGroup(Capabilities{}), "%+v", c)
+		require.Equal(t, c.want, u.NeedsFSGroupChange(Capabilities{}), "%+v", c)
 	}
 }
 

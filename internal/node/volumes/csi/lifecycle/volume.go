@@ -134,19 +134,19 @@ func (v *Volume) Add(u *Publication) error {
 		}
 	}
 	v.Publications = append(v.Publications, u)
-	v.Retry()
+	v.ResetBackoff()
 	return nil
 }
 
-// Request queues one publish attempt.
-func (v *Volume) Request(u *Publication) {
+// RequestPublish queues one publish attempt.
+func (v *Volume) RequestPublish(u *Publication) {
 	if !u.Ready() {
 		v.enqueue(u, Publish)
 	}
 }
 
-// Release queues one unpublish attempt. A publication for which the driver was never called is removed at once.
-func (v *Volume) Release(u *Publication) {
+// RequestUnpublish queues one unpublish attempt. A publication for which the driver was never called is removed at once.
+func (v *Volume) RequestUnpublish(u *Publication) {
 	if u.Target.State == Absent {
 		v.remove(u)
 		return
@@ -154,8 +154,8 @@ func (v *Volume) Release(u *Publication) {
 	v.enqueue(u, Unpublish)
 }
 
-// Retry ends the back-off of a volume that no pod uses.
-func (v *Volume) Retry() { v.failures, v.retryAt = 0, time.Time{} }
+// ResetBackoff ends the back-off of a volume that no pod uses.
+func (v *Volume) ResetBackoff() { v.failures, v.retryAt = 0, time.Time{} }
 
 func (v *Volume) enqueue(u *Publication, op Op) {
 	if u.request != op {
