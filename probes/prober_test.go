@@ -333,9 +333,9 @@ func TestBadProbes(t *testing.T) {
 	m := New(t.Context(), Options{})
 	for want, one := range map[string]*pod.ProbeTarget{
 		"the probe has no handler":                                   target(corev1.ProbeHandler{}),
-		"the pod has no address":                                     target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(1)}}, func(t *pod.ProbeTarget) { t.IP = "" }),
+		"the pod has no IP address":                                  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt(1)}}, func(t *pod.ProbeTarget) { t.IP = "" }),
 		`container main has no port named "web"`:                     target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("web")}}),
-		"70000 is not a port":                                        target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 70000}}),
+		"invalid port 70000":                                         target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 70000}}),
 		"cannot build the HTTP request: parse \"http://a%20b:80/x\"": target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Host: "a b", Path: "/x", Port: intstr.FromInt(80)}}),
 	} {
 		_, err := m.newProber(one, oneSecond)
