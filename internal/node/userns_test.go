@@ -113,14 +113,14 @@ func TestDelegated(t *testing.T) {
 		first          uint32
 		fault          string
 	}{
-		"nobody has any":       {first: 1 << 16},
-		"users have some":      {subUID: "alice:100000:65536\nbob:165536:65536\n", subGID: "alice:100000:65536\n", first: 4 << 16},
-		"groups have some":     {subGID: "alice:65536:1\n", first: 2 << 16},
-		"ours":                 {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
-		"two nodelet ranges":   {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
-		"UID and GID mismatch": {subUID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
-		"unaligned start":      {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", fault: "nonzero multiples of 65536, but is 100000-165535"},
-		"unaligned length":     {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
+		"no subordinate IDs":      {first: 1 << 16},
+		"subordinate UIDs in use": {subUID: "alice:100000:65536\nbob:165536:65536\n", subGID: "alice:100000:65536\n", first: 4 << 16},
+		"subordinate GIDs in use": {subGID: "alice:65536:1\n", first: 2 << 16},
+		"ours":                    {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
+		"two nodelet ranges":      {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
+		"UID and GID mismatch":    {subUID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
+		"unaligned start":         {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", fault: "nonzero multiples of 65536, but is 100000-165535"},
+		"unaligned length":        {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			allocated, err := openRanges(t, &fakeMetaStore{}, tc.subUID, tc.subGID).Range(podOf("a"))

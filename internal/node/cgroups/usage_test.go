@@ -18,17 +18,17 @@ func TestUsageFiles(t *testing.T) {
 		text  map[string]string
 		limit int64
 	}{
-		"first": {
+		"cgroup v1": {
 			usageFiles{usage: "memory.usage_in_bytes", limit: "memory.limit_in_bytes", inactive: "total_inactive_file", count: "pids.current"},
 			map[string]string{"memory.usage_in_bytes": "900\n", "memory.limit_in_bytes": "9223372036854771712\n", "memory.stat": "inactive_file 7\ntotal_inactive_file 300\n"},
 			0,
 		},
-		"second": {
+		"cgroup v2": {
 			usageFiles{usage: "memory.current", limit: "memory.max", inactive: "inactive_file", count: "pids.current"},
 			map[string]string{"memory.current": "900\n", "memory.max": "5000\n", "memory.stat": "file 400\ninactive_file 300\nactive_file 100\n"},
 			5000,
 		},
-		"second, without a limit": {
+		"cgroup v2 without a limit": {
 			usageFiles{usage: "memory.current", limit: "memory.max", inactive: "inactive_file", count: "pids.current"},
 			map[string]string{"memory.current": "900\n", "memory.max": "max\n", "memory.stat": "inactive_file 300\n"},
 			0,

@@ -174,11 +174,11 @@ func TestRecordedTree(t *testing.T) {
 		features Features
 		want     map[string]string
 	}{
-		"all of it": {v, Features{MemoryHigh: true, MemoryProtection: true}, map[string]string{
+		"all features": {v, Features{MemoryHigh: true, MemoryProtection: true}, map[string]string{
 			"memory.max": "67108864", "memory.min": "8192", "memory.low": "4096", "memory.high": "12288", "pids.max": "9",
 		}},
-		"taken back":    {Values{}, Features{MemoryHigh: true, MemoryProtection: true}, map[string]string{"memory.max": "max", "memory.min": "0", "memory.low": "0", "memory.high": "max"}},
-		"an old kernel": {v, Features{}, map[string]string{"memory.max": "67108864", "pids.max": "9"}},
+		"limits removed": {Values{}, Features{MemoryHigh: true, MemoryProtection: true}, map[string]string{"memory.max": "max", "memory.min": "0", "memory.low": "0", "memory.high": "max"}},
+		"an old kernel":  {v, Features{}, map[string]string{"memory.max": "67108864", "pids.max": "9"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -74,9 +74,9 @@ func TestWalkMoved(t *testing.T) {
 		want  []string
 	}{
 		{"nothing", nil, []string{"a", "b", "c", "d", "side", "x", "z"}},
-		{"the directory itself", [][2]string{{"a/b/c", "z/c"}}, []string{"a", "b", "c", "d", "side", "x", "z", "c", "d"}},
-		{"the one above", [][2]string{{"a/b", "z/b"}}, []string{"a", "b", "c", "d", "side", "x", "z", "b", "c", "d", "side"}},
-		{"two above", [][2]string{{"a/b", "z/b"}, {"a", "z/a"}}, []string{"a", "b", "c", "d", "side", "z", "a", "x", "b", "c", "d", "side"}},
+		{"current directory moves", [][2]string{{"a/b/c", "z/c"}}, []string{"a", "b", "c", "d", "side", "x", "z", "c", "d"}},
+		{"parent moves", [][2]string{{"a/b", "z/b"}}, []string{"a", "b", "c", "d", "side", "x", "z", "b", "c", "d", "side"}},
+		{"parent and grandparent move", [][2]string{{"a/b", "z/b"}, {"a", "z/a"}}, []string{"a", "b", "c", "d", "side", "z", "a", "x", "b", "c", "d", "side"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			base := t.TempDir()

@@ -18,8 +18,8 @@ func write(t *testing.T, dir string, files map[string]string) string {
 	return dir
 }
 
-// TestMemoryLevel covers both cgroup versions and MemAvailable.
-func TestMemoryLevel(t *testing.T) {
+// TestMemoryAvailability covers both cgroup versions and MemAvailable.
+func TestMemoryAvailability(t *testing.T) {
 	const kibibyte = 1024
 	const meminfo = "MemTotal:   1000 kB\nMemFree:   300 kB\nInactive(file):  100 kB\nHugePages_Total:  0\n"
 	cgroupV1Files := map[string]string{
@@ -30,8 +30,8 @@ func TestMemoryLevel(t *testing.T) {
 		group           map[string]string
 		capacity, level int64
 	}{
-		"the first version":      {meminfo, cgroupV1Files, 1000_000, 500_000},
-		"the second version":     {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
+		"cgroup v1":              {meminfo, cgroupV1Files, 1000_000, 500_000},
+		"cgroup v2":              {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
 		"MemAvailable is lower":  {meminfo + "MemAvailable: 150 kB\n", nil, 1000 * kibibyte, 150 * kibibyte},
 		"MemAvailable is higher": {meminfo + "MemAvailable: 900 kB\n", nil, 1000 * kibibyte, 400 * kibibyte},
 		"usage exceeds capacity": {meminfo, cgroupV1Files, 100, 0},
@@ -47,8 +47,8 @@ func TestMemoryLevel(t *testing.T) {
 	require.ErrorContains(t, err, "cannot read the memory usage")
 }
 
-// TestProcessLevel: the lower of the two limits counts.
-func TestProcessLevel(t *testing.T) {
+// TestPIDAvailability: the lower of the two limits counts.
+func TestPIDAvailability(t *testing.T) {
 	dir := write(t, t.TempDir(), map[string]string{"sys/kernel/pid_max": "32768\n", "sys/kernel/threads-max": "1000\n", "loadavg": "0.1 0.2 0.3 2/250 9999\n"})
 	l, err := pidAvailability(dir)
 	require.NoError(t, err)
@@ -58,8 +58,8 @@ func TestProcessLevel(t *testing.T) {
 	require.ErrorContains(t, err, "unexpected loadavg content")
 }
 
-// TestLevelsHere reads the real host.
-func TestLevelsHere(t *testing.T) {
+// TestAvailabilityOnHost reads the real host.
+func TestAvailabilityOnHost(t *testing.T) {
 	f, err := ReadInfo("")
 	require.NoError(t, err)
 	m, err := MemoryAvailability(f.MemoryBytes)
