@@ -96,14 +96,19 @@ func startFakeCRI(ts *testscript.TestScript, neg bool, args []string) {
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	ts.Check(cri.Listen(filepath.Join(ts.Getenv("SHORT"), "cri.sock")))
 	ts.Defer(cri.Close)
-	ts.Value(fakeCRIKey{}).(*atomic.Pointer[fakecri.Server]).Store(cri)
+	fakeCRIOf(ts).Store(cri)
 }
 
 // fakeCRIKey is the key of a script's fake runtime.
 type fakeCRIKey struct{}
 
+func fakeCRIOf(ts *testscript.TestScript) *atomic.Pointer[fakecri.Server] {
+	server, _ := ts.Value(fakeCRIKey{}).(*atomic.Pointer[fakecri.Server]) // set for every script
+	return server
+}
+
 func stopFakeCRI(ts *testscript.TestScript, _ bool, _ []string) {
-	ts.Value(fakeCRIKey{}).(*atomic.Pointer[fakecri.Server]).Load().Close()
+	fakeCRIOf(ts).Load().Close()
 }
 
 // await reruns a program until its output matches.

@@ -73,8 +73,10 @@ func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetVie
 		d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
 	}
 	d.Status.ObservedGeneration = set.Generation
-	return SidecarSetView{Set: set, Status: d.Status, Progress: d.Progress, Pods: d.PodStatuses,
-		Revisions: slices.Clone(s.histories[set.Name])}
+	return SidecarSetView{
+		Set: set, Status: d.Status, Progress: d.Progress, Pods: d.PodStatuses,
+		Revisions: slices.Clone(s.histories[set.Name]),
+	}
 }
 
 // injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice

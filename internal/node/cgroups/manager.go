@@ -116,8 +116,10 @@ type State struct {
 func (m *Manager) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Disabled: m.o.Disabled,
-		UnavailableErr: m.unavailableErr}
+	return State{
+		Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Disabled: m.o.Disabled,
+		UnavailableErr: m.unavailableErr,
+	}
 }
 
 // Ensure creates a pod's cgroup if it is missing. Adopted pods need it too: a reboot removes cgroups, and Parent

@@ -69,7 +69,7 @@ func (k *kind) apiResources() (out []metav1.APIResource) {
 		if sub == "" {
 			r.SingularName, r.ShortNames = strings.ToLower(k.name), strings.Fields(k.shortNames)
 		}
-		if sub == "" && k.inCategoryAll {
+		if sub == "" && k.inAll {
 			r.Categories = []string{"all"}
 		}
 		out = append(out, r)

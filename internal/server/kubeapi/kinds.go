@@ -30,8 +30,8 @@ type kind struct {
 	// id is the kind of its objects in the store.
 	id                    string
 	clusterScoped, custom bool
-	// inCategoryAll puts the kind into `kubectl get all`.
-	inCategoryAll bool
+	// inAll puts the kind into `kubectl get all`.
+	inAll bool
 	// verbs are the supported verbs by subresource; "" is the resource itself.
 	verbs map[string][]string
 	// columns are the Table's columns. Those after "|" are for -o wide. cells returns all except Name and Age.
@@ -45,20 +45,18 @@ type kind struct {
 
 func kinds() []*kind {
 	const template = "|Containers,Images,Selector"
+	const replicaColumns = "Name,Desired,Current,Ready,Age" + template
 	connect, review := []string{"create", "get"}, map[string][]string{"": {"create"}}
 	measured := map[string][]string{"": {"get", "list"}}
 	return slices.Concat(group(corev1.SchemeGroupVersion,
 		&kind{
-			name: "Pod", shortNames: "po", inCategoryAll: true, cells: typed(podCells), fields: typed(podFields),
+			name: "Pod", shortNames: "po", inAll: true, cells: typed(podCells), fields: typed(podFields),
 			columns: "Name,Ready,Status,Restarts,Age|IP,Node,Nominated Node,Readiness Gates",
 			verbs:   map[string][]string{"": {"get", "list", "watch"}, "log": {"get"}, "exec": connect, "attach": connect, "portforward": connect},
 		},
+		&kind{name: "ReplicationController", shortNames: "rc", inAll: true, columns: replicaColumns, cells: typed(rcCells)},
 		&kind{
-			name: "ReplicationController", shortNames: "rc", inCategoryAll: true,
-			columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(rcCells),
-		},
-		&kind{
-			name: "Service", shortNames: "svc", inCategoryAll: true, cells: typed(serviceCells), fields: typed(serviceFields),
+			name: "Service", shortNames: "svc", inAll: true, cells: typed(serviceCells), fields: typed(serviceFields),
 			columns: "Name,Type,Cluster-IP,External-IP,Port(s),Age|Selector",
 		},
 		&kind{name: "ConfigMap", shortNames: "cm", columns: "Name,Data,Age", cells: typed(configMapCells)},
@@ -84,28 +82,22 @@ func kinds() []*kind {
 		},
 	), group(appsv1.SchemeGroupVersion,
 		&kind{
-			name: "DaemonSet", shortNames: "ds", inCategoryAll: true, cells: typed(daemonSetCells),
+			name: "DaemonSet", shortNames: "ds", inAll: true, cells: typed(daemonSetCells),
 			columns: "Name,Desired,Current,Ready,Up-to-date,Available,Node Selector,Age" + template,
 		},
 		&kind{
-			name: "Deployment", shortNames: "deploy", inCategoryAll: true, cells: typed(deploymentCells),
+			name: "Deployment", shortNames: "deploy", inAll: true, cells: typed(deploymentCells),
 			columns: "Name,Ready,Up-to-date,Available,Age" + template,
 		},
-		&kind{
-			name: "ReplicaSet", shortNames: "rs", inCategoryAll: true,
-			columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(replicaSetCells),
-		},
-		&kind{
-			name: "StatefulSet", shortNames: "sts", inCategoryAll: true,
-			columns: "Name,Ready,Age|Containers,Images", cells: typed(statefulSetCells),
-		},
+		&kind{name: "ReplicaSet", shortNames: "rs", inAll: true, columns: replicaColumns, cells: typed(replicaSetCells)},
+		&kind{name: "StatefulSet", shortNames: "sts", inAll: true, columns: "Name,Ready,Age|Containers,Images", cells: typed(statefulSetCells)},
 		&kind{name: "ControllerRevision"}, // always empty
 	), group(batchv1.SchemeGroupVersion,
 		&kind{
-			name: "CronJob", shortNames: "cj", inCategoryAll: true, cells: typed(cronJobCells),
+			name: "CronJob", shortNames: "cj", inAll: true, cells: typed(cronJobCells),
 			columns: "Name,Schedule,Timezone,Suspend,Active,Last Schedule,Age" + template,
 		},
-		&kind{name: "Job", inCategoryAll: true, columns: "Name,Status,Completions,Duration,Age" + template, cells: typed(jobCells)},
+		&kind{name: "Job", inAll: true, columns: "Name,Status,Completions,Duration,Age" + template, cells: typed(jobCells)},
 	), group(discoveryv1.SchemeGroupVersion,
 		&kind{name: "EndpointSlice", columns: "Name,AddressType,Ports,Endpoints,Age", cells: typed(sliceCells)},
 	), group(schema.GroupVersion{Group: kruise.Group, Version: "v1beta1"},
