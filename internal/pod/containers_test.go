@@ -27,8 +27,8 @@ const (
 	notIn      = corev1.ContainerRestartRuleOnExitCodesOpNotIn
 )
 
-// TestRestartsAfter checks ShouldRestart for combinations of policy, rules and exit code.
-func TestRestartsAfter(t *testing.T) {
+// TestShouldRestart checks ShouldRestart for combinations of policy, rules and exit code.
+func TestShouldRestart(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		pod         corev1.RestartPolicy
@@ -101,7 +101,7 @@ func TestMatchRule(t *testing.T) {
 	}
 }
 
-func everyKind() *corev1.PodSpec {
+func specWithAllKinds() *corev1.PodSpec {
 	return &corev1.PodSpec{
 		RestartPolicy:       corev1.RestartPolicyNever,
 		InitContainers:      []corev1.Container{{Name: "seed"}, {Name: "proxy", RestartPolicy: policy("Always")}, {Name: "retry", RestartPolicy: policy("OnFailure")}},
@@ -111,7 +111,7 @@ func everyKind() *corev1.PodSpec {
 }
 
 func TestFind(t *testing.T) {
-	spec := everyKind()
+	spec := specWithAllKinds()
 	for name, kind := range map[string]pod.Kind{
 		"seed": pod.KindInit, "proxy": pod.KindSidecar, "retry": pod.KindInit, "web": pod.KindNormal, "debug": pod.KindEphemeral,
 	} {
@@ -128,7 +128,7 @@ func TestFind(t *testing.T) {
 }
 
 func TestRestartPolicy(t *testing.T) {
-	spec := everyKind()
+	spec := specWithAllKinds()
 	require.Equal(t, corev1.RestartPolicyNever, pod.RestartPolicy(spec, &spec.InitContainers[0]))
 	require.Equal(t, corev1.RestartPolicyOnFailure, pod.RestartPolicy(spec, &spec.InitContainers[2]))
 	require.Equal(t, corev1.RestartPolicyAlways, pod.RestartPolicy(spec, &spec.Containers[0]))
@@ -161,5 +161,5 @@ func TestHostPorts(t *testing.T) {
 		{IP: "fd00::1", Protocol: corev1.ProtocolTCP, Port: 53},
 		{IP: "010.0.0.1", Protocol: corev1.ProtocolTCP, Port: 53},
 	}, pod.HostPorts(spec))
-	require.Empty(t, pod.HostPorts(everyKind()))
+	require.Empty(t, pod.HostPorts(specWithAllKinds()))
 }

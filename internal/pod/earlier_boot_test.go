@@ -10,7 +10,7 @@ import (
 
 // A container that was running at a reboot counts as lost, whatever the runtime reports afterwards. Earlier exits are
 // preserved.
-func TestEndEarlierBoots(t *testing.T) {
+func TestRebootStopsContainers(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes: []pod.Sandbox{{ID: "old", Ready: true, EarlierBoot: true}, {ID: "new", Ready: true}},
 		Containers: []pod.Container{

@@ -86,7 +86,7 @@ func TestInjectedHash(t *testing.T) {
 }
 
 // Only the name and the image are hashed.
-func TestContainerHashCovers(t *testing.T) {
+func TestContainerHashIgnoresOtherFields(t *testing.T) {
 	plain := corev1.Container{Name: "web", Image: "nginx:1.27"}
 	full := plain
 	full.Command, full.Args, full.WorkingDir = []string{"a"}, []string{"b"}, "/w"

@@ -48,8 +48,8 @@ func WithName(p *corev1.Pod, name string) *corev1.Pod {
 	return &named
 }
 
-// WithInnerName is WithName for the hostname and the downward API. A workload's pod keeps its own name there, because
-// applications derive their ordinal and their data paths from it.
+// WithInnerName is WithName for the name that containers see in their hostname and the downward API. A workload's pod
+// keeps its own name there, because applications derive their ordinal and their data paths from it.
 func WithInnerName(p *corev1.Pod, name string) *corev1.Pod {
 	if FromWorkload(p) {
 		return p

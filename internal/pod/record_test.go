@@ -44,10 +44,10 @@ func TestRecordClone(t *testing.T) {
 	require.EqualValues(t, 2, c.Container("web").Attempts)
 }
 
-// TestRecordText pins the stored fields and their JSON names, because the state files of all earlier releases must stay
+// TestRecordJSON pins the stored fields and their JSON names, because the state files of all earlier releases must stay
 // readable.
-func TestRecordText(t *testing.T) {
-	at := stamp("a", 0, time.Second)
+func TestRecordJSON(t *testing.T) {
+	at := timestamp("a", 0, time.Second)
 	fail := &pod.Failure{Class: pod.ClassNotFound, Reason: "ErrImagePull", Message: "no", Key: "pull web:1", Count: 2, Since: at, Until: at}
 	exit := &pod.Exit{ContainerID: "c", SandboxID: "s", Attempt: 1, ExitCode: 3, Reason: "Error", Message: "m", StartedAt: noon(), FinishedAt: noon(), At: at, Image: "i", ImageID: "d"}
 	r := pod.Record{

@@ -7,8 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// User annotations that control restarts and swaps. A swap is an in-place update: it recreates a container in the
-// existing sandbox.
+// User annotations that control in-place restarts and updates. Both recreate a container in the existing sandbox.
+// Annotation keys call an in-place update a swap.
 const (
 	// RestartAnnotation requests an in-place restart, as "TOKEN CONTAINER[,CONTAINER…]" or "TOKEN *". Each new token
 	// causes one restart.
@@ -69,7 +69,8 @@ type Restart struct {
 	// Annotated is the last token seen in RestartAnnotation. A different one is a new request.
 	Annotated string `json:"annotated,omitempty"`
 	// Token is the token of the latest request, if any.
-	Token string        `json:"token,omitempty"`
+	Token string `json:"token,omitempty"`
+	// Asked is the time of the request.
 	Asked Timestamp     `json:"asked,omitzero"`
 	Steps []RestartStep `json:"steps,omitempty"`
 }
@@ -136,7 +137,8 @@ func (r *Restart) String() string {
 
 // Swap is the state of a container's latest in-place image update.
 type Swap struct {
-	// Good and GoodID are the last image, if any, with which the container was ready before the swap, and its digest.
+	// Good and GoodID are the rollback target: the last image, if any, with which the container was ready before the
+	// update, and its digest.
 	Good   string `json:"good,omitempty"`
 	GoodID string `json:"goodID,omitempty"`
 	// To is the new image. Proven means that the container has been ready with it.

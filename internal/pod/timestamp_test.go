@@ -13,13 +13,13 @@ import (
 
 func noon() time.Time { return time.Date(2031, 5, 4, 12, 0, 0, 0, time.UTC) }
 
-func stamp(boot string, wall, up time.Duration) pod.Timestamp {
-	return pod.Timestamp{Wall: noon().Add(wall), Boot: up, BootID: boot}
+func timestamp(boot string, wall, uptime time.Duration) pod.Timestamp {
+	return pod.Timestamp{Wall: noon().Add(wall), Boot: uptime, BootID: boot}
 }
 
 // Durations use the boot clock within one boot and the wall clock across boots, and are never negative (INV-14).
-func TestStampDistance(t *testing.T) {
-	now := stamp("a", 0, time.Hour)
+func TestTimestampSinceAndUntil(t *testing.T) {
+	now := timestamp("a", 0, time.Hour)
 	for _, c := range []struct {
 		name         string
 		then         pod.Timestamp
@@ -28,10 +28,10 @@ func TestStampDistance(t *testing.T) {
 		{"now", now, 0, 0},
 		{"earlier in this boot", now.Add(-time.Minute), time.Minute, 0},
 		{"later in this boot", now.Add(time.Minute), 0, time.Minute},
-		{"the wall clock was stepped back", stamp("a", 2*time.Hour, 59*time.Minute), time.Minute, 0},
-		{"the wall clock was stepped forward", stamp("a", -2*time.Hour, 59*time.Minute), time.Minute, 0},
-		{"before a reboot", stamp("b", -10*time.Minute, 400*time.Hour), 10 * time.Minute, 0},
-		{"a deadline from before the reboot", stamp("b", 10*time.Minute, 400*time.Hour), 0, 10 * time.Minute},
+		{"the wall clock was stepped back", timestamp("a", 2*time.Hour, 59*time.Minute), time.Minute, 0},
+		{"the wall clock was stepped forward", timestamp("a", -2*time.Hour, 59*time.Minute), time.Minute, 0},
+		{"before a reboot", timestamp("b", -10*time.Minute, 400*time.Hour), 10 * time.Minute, 0},
+		{"a deadline from before the reboot", timestamp("b", 10*time.Minute, 400*time.Hour), 0, 10 * time.Minute},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.Equal(t, c.since, c.then.Since(now))
@@ -41,11 +41,11 @@ func TestStampDistance(t *testing.T) {
 	}
 }
 
-func TestStampAddMovesBothClocks(t *testing.T) {
-	require.Equal(t, stamp("a", time.Second, time.Hour+time.Second), stamp("a", 0, time.Hour).Add(time.Second))
+func TestTimestampAddMovesBothClocks(t *testing.T) {
+	require.Equal(t, timestamp("a", time.Second, time.Hour+time.Second), timestamp("a", 0, time.Hour).Add(time.Second))
 }
 
-func TestStampIsZero(t *testing.T) {
+func TestTimestampIsZero(t *testing.T) {
 	require.True(t, pod.Timestamp{}.IsZero())
 	require.False(t, pod.Timestamp{Wall: noon()}.IsZero())
 	require.False(t, pod.Timestamp{Boot: 1}.IsZero())
@@ -53,7 +53,7 @@ func TestStampIsZero(t *testing.T) {
 }
 
 func TestEarliest(t *testing.T) {
-	never, soon, late := pod.Timestamp{}, stamp("a", 0, time.Second), stamp("a", 0, time.Minute)
+	never, soon, late := pod.Timestamp{}, timestamp("a", 0, time.Second), timestamp("a", 0, time.Minute)
 	require.Equal(t, soon, pod.Earliest(soon, late))
 	require.Equal(t, soon, pod.Earliest(late, soon))
 	require.Equal(t, soon, pod.Earliest(soon, never))
@@ -63,24 +63,24 @@ func TestEarliest(t *testing.T) {
 
 // Rebasing changes only the timestamps of an earlier boot.
 func TestRebase(t *testing.T) {
-	now := stamp("b", 10*time.Minute, time.Minute)
-	past, ahead := stamp("a", 0, time.Hour), stamp("a", 15*time.Minute, 2*time.Hour)
-	require.Equal(t, stamp("b", 0, -9*time.Minute), past.Rebase(now))
+	now := timestamp("b", 10*time.Minute, time.Minute)
+	past, future := timestamp("a", 0, time.Hour), timestamp("a", 15*time.Minute, 2*time.Hour)
+	require.Equal(t, timestamp("b", 0, -9*time.Minute), past.Rebase(now))
 	require.Equal(t, 10*time.Minute, past.Rebase(now).Since(now))
-	require.Equal(t, stamp("b", 15*time.Minute, time.Minute), ahead.Rebase(now), "a past event is never after now")
+	require.Equal(t, timestamp("b", 15*time.Minute, time.Minute), future.Rebase(now), "a past event is never after now")
 
-	require.Equal(t, now.Add(5*time.Minute), ahead.RebaseAhead(now, time.Hour))
-	require.Equal(t, now.Add(time.Second), ahead.RebaseAhead(now, time.Second), "the delay is capped")
+	require.Equal(t, now.Add(5*time.Minute), future.RebaseAhead(now, time.Hour))
+	require.Equal(t, now.Add(time.Second), future.RebaseAhead(now, time.Second), "the delay is capped")
 	require.Equal(t, now, past.RebaseAhead(now, time.Hour), "an expired deadline becomes now")
 
-	for _, s := range []pod.Timestamp{{}, stamp("b", 0, time.Hour), stamp("b", 0, 0)} {
+	for _, s := range []pod.Timestamp{{}, timestamp("b", 0, time.Hour), timestamp("b", 0, 0)} {
 		require.Equal(t, s, s.Rebase(now))
 		require.Equal(t, s, s.RebaseAhead(now, time.Second))
 	}
 }
 
-// TestRecordNext checks the next attempt number.
-func TestRecordNext(t *testing.T) {
+// TestNextAttempt checks the next attempt number.
+func TestNextAttempt(t *testing.T) {
 	for _, c := range []struct {
 		rec  pod.ContainerRecord
 		next uint32
@@ -95,16 +95,16 @@ func TestRecordNext(t *testing.T) {
 }
 
 func TestFromWallTime(t *testing.T) {
-	now := stamp("a", 0, time.Hour)
+	now := timestamp("a", 0, time.Hour)
 	require.Equal(t, now.Add(-time.Minute), pod.FromWallTime(noon().Add(-time.Minute), now))
 	require.Equal(t, now, pod.FromWallTime(noon(), now))
 	require.Equal(t, now, pod.FromWallTime(noon().Add(time.Minute), now), "a future time becomes now")
 	require.Equal(t, now, pod.FromWallTime(time.Time{}, now), "the zero time becomes now")
 }
 
-func TestStampSurvivesJSON(t *testing.T) {
+func TestTimestampSurvivesJSON(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := stamp(rapid.String().Draw(t, "boot"), time.Duration(rapid.Int64Range(-1e15, 1e15).Draw(t, "wall")),
+		s := timestamp(rapid.String().Draw(t, "boot"), time.Duration(rapid.Int64Range(-1e15, 1e15).Draw(t, "wall")),
 			time.Duration(rapid.Int64().Draw(t, "up")))
 		text, err := json.Marshal(s)
 		require.NoError(t, err)
@@ -116,9 +116,9 @@ func TestStampSurvivesJSON(t *testing.T) {
 }
 
 // Since and Until are never both positive, for any clock readings.
-func TestStampOrder(t *testing.T) {
+func TestTimestampOrder(t *testing.T) {
 	draw := func(t *rapid.T, label string) pod.Timestamp {
-		return stamp(rapid.SampledFrom([]string{"a", "b"}).Draw(t, label), time.Duration(rapid.Int64Range(-1e12, 1e12).Draw(t, label)),
+		return timestamp(rapid.SampledFrom([]string{"a", "b"}).Draw(t, label), time.Duration(rapid.Int64Range(-1e12, 1e12).Draw(t, label)),
 			time.Duration(rapid.Int64Range(0, 1e12).Draw(t, label)))
 	}
 	rapid.Check(t, func(t *rapid.T) {
