@@ -8,7 +8,7 @@ type Sources struct {
 	Missing []string
 	// Refused describes the rejected SidecarSets and changes to immutable objects, by source.
 	Refused map[string][]string
-	// Listed means that the initial listing of the runtime is done.
+	// Listed means that the initial relist is done.
 	Listed bool
 }
 

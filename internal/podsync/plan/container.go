@@ -250,7 +250,7 @@ func (b *builder) ensureImage(c *corev1.Container) bool {
 }
 
 // killOrphans stops containers that are not in the spec, and instances other than the newest of their name in the
-// active sandbox (INV-1, INV-17). It also removes obsolete successors.
+// active sandbox (INV-1, INV-17). It also removes precreated replacements that are obsolete.
 func (b *builder) killOrphans() {
 	grace := seconds(pod.GracePeriod(b.Pod))
 	for _, c := range b.Observed.Containers {

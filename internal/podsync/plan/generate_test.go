@@ -32,7 +32,7 @@ func drawPod(t *rapid.T) *corev1.Pod {
 		c := drawContainer(t, fmt.Sprintf("main%d", i))
 		drawProbes(t, &c)
 		if oneIn(t, 4, "priority") {
-			c.Env = append(c.Env, corev1.EnvVar{Name: pod.LaunchEnv, Value: rapid.SampledFrom([]string{"-1", "1", "2", "high"}).Draw(t, "of")})
+			c.Env = append(c.Env, corev1.EnvVar{Name: pod.LaunchEnv, Value: rapid.SampledFrom([]string{"-1", "1", "2", "high"}).Draw(t, "priority value")})
 		}
 		for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.InjectedEnv} {
 			if oneIn(t, 5, name) {
@@ -79,9 +79,9 @@ func drawContainer(t *rapid.T, name string) corev1.Container {
 }
 
 func drawProbes(t *rapid.T, c *corev1.Container) {
-	for _, where := range []**corev1.Probe{&c.StartupProbe, &c.LivenessProbe} {
+	for _, probe := range []**corev1.Probe{&c.StartupProbe, &c.LivenessProbe} {
 		if oneIn(t, 4, "probe") {
-			*where = &corev1.Probe{}
+			*probe = &corev1.Probe{}
 		}
 	}
 }
@@ -91,7 +91,7 @@ func drawEdit(t *rapid.T, old *corev1.Pod) *corev1.Pod {
 	p := old.DeepCopy()
 	switch rapid.IntRange(0, 4).Draw(t, "edit") {
 	case 0:
-		c := rapid.SampledFrom(append(pointers(p.Spec.InitContainers), pointers(p.Spec.Containers)...)).Draw(t, "of")
+		c := rapid.SampledFrom(append(pointers(p.Spec.InitContainers), pointers(p.Spec.Containers)...)).Draw(t, "container")
 		c.Image = fmt.Sprintf("%s:%d", c.Name, rapid.IntRange(1, 3).Draw(t, "tag"))
 	case 1:
 		if n := len(p.Spec.EphemeralContainers); n < 2 {
@@ -145,15 +145,15 @@ func pointers(list []corev1.Container) []*corev1.Container {
 }
 
 // drawFaults draws failures for the actions of the last plan.
-func (w *world) drawFaults(t *rapid.T) map[string]fault {
+func (w *fixture) drawFaults(t *rapid.T) map[string]fault {
 	faults := map[string]fault{}
-	for _, a := range append(append([]string{}, names(w.last.Background)...), names(w.last.Wave)...) {
+	for _, a := range append(append([]string{}, actionKeys(w.lastPlan.Background)...), actionKeys(w.lastPlan.Wave)...) {
 		if !oneIn(t, 3, "fault") {
 			continue
 		}
 		f := fault{class: pod.Class(rapid.IntRange(1, int(pod.ClassMissing)).Draw(t, "class"))} //nolint:gosec // a small number
-		f.takesEffect = oneIn(t, 3, "landed")
-		if oneIn(t, 4, "lies") {
+		f.takesEffect = oneIn(t, 3, "takes effect")
+		if oneIn(t, 4, "succeeds without effect") {
 			f = fault{noEffect: true}
 		}
 		faults[a] = f
@@ -162,15 +162,15 @@ func (w *world) drawFaults(t *rapid.T) map[string]fault {
 }
 
 // injectExternalChange makes an external change to the runtime.
-func (w *world) injectExternalChange(t *rapid.T) {
-	if oneIn(t, 6, "lands") {
-		w.addStray(t)
+func (w *fixture) injectExternalChange(t *rapid.T) {
+	if oneIn(t, 6, "delayed call completes") {
+		w.addUnrequested(t)
 		return
 	}
 	if len(w.runtime.Containers) > 0 && oneIn(t, 2, "container") {
-		i := rapid.IntRange(0, len(w.runtime.Containers)-1).Draw(t, "which")
+		i := rapid.IntRange(0, len(w.runtime.Containers)-1).Draw(t, "container index")
 		c := &w.runtime.Containers[i]
-		switch rapid.IntRange(0, 5).Draw(t, "what") {
+		switch rapid.IntRange(0, 5).Draw(t, "container change") {
 		case 0:
 			w.runtime.Containers = append(w.runtime.Containers[:i:i], w.runtime.Containers[i+1:]...)
 		case 1:
@@ -186,9 +186,9 @@ func (w *world) injectExternalChange(t *rapid.T) {
 		return
 	}
 	if len(w.runtime.Sandboxes) > 0 {
-		i := rapid.IntRange(0, len(w.runtime.Sandboxes)-1).Draw(t, "which")
+		i := rapid.IntRange(0, len(w.runtime.Sandboxes)-1).Draw(t, "sandbox index")
 		s := &w.runtime.Sandboxes[i]
-		switch rapid.IntRange(0, 5).Draw(t, "what") {
+		switch rapid.IntRange(0, 5).Draw(t, "sandbox change") {
 		case 0:
 			s.Ready = false
 		case 1:
@@ -202,9 +202,9 @@ func (w *world) injectExternalChange(t *rapid.T) {
 	}
 }
 
-// addStray adds an unrequested sandbox or container: the result of a previous agent's in-flight call, or a container
+// addUnrequested adds an unrequested sandbox or container: the result of a previous agent's in-flight call, or a container
 // that was removed from the spec.
-func (w *world) addStray(t *rapid.T) {
+func (w *fixture) addUnrequested(t *rapid.T) {
 	attempt := uint32(rapid.IntRange(0, 5).Draw(t, "attempt")) //nolint:gosec // a small number
 	if len(w.runtime.Sandboxes) == 0 || oneIn(t, 3, "sandbox") {
 		if s := w.sandbox(attempt); !slices.ContainsFunc(w.runtime.Sandboxes, func(o pod.Sandbox) bool { return o.ID == s.ID }) {
@@ -213,7 +213,7 @@ func (w *world) addStray(t *rapid.T) {
 		}
 		return
 	}
-	in := rapid.SampledFrom(w.runtime.Sandboxes).Draw(t, "in")
+	in := rapid.SampledFrom(w.runtime.Sandboxes).Draw(t, "parent sandbox")
 	name := rapid.SampledFrom([]string{"init0", "init1", "main0", "main1", "debug0", "mesh", "seed", "gone"}).Draw(t, "name")
 	c := w.container(name, fmt.Sprintf("%s-%d", name, attempt), in.ID, attempt)
 	if slices.ContainsFunc(w.runtime.Containers, func(o pod.Container) bool { return o.ID == c.ID }) {

@@ -6,9 +6,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// An idle hot-upgrade slot inherits the command of its sidecar. Some empty images need that command, and others cannot
-// run it. CRI does not expose the content of an image, so the slot tries the command and falls back to the image's
-// entrypoint.
+// A hot-upgrade sidecar has two containers, called slots. The idle slot runs a placeholder image (hotUpgradeEmptyImage)
+// and inherits the sidecar's command. Some placeholder images need that command, and others cannot run it. CRI does not
+// expose the content of an image, so the slot tries the command and falls back to the image's entrypoint.
 
 // usesImageCommand decides whether the next instance of a container falls back.
 func (b *builder) usesImageCommand(c *corev1.Container) bool {

@@ -72,7 +72,7 @@ const (
 	OpStopContainer
 )
 
-// String returns the name used in logs and transcripts.
+// String returns the name used in logs and test data.
 func (o Op) String() string {
 	names := [...]string{
 		"none", "set-up-volumes", "create-sandbox", "create-container", "start-container",
@@ -185,6 +185,7 @@ type Plan struct {
 	Record pod.Record
 	// WakeAt is the time of the next sync if no event arrives. Zero means never.
 	WakeAt pod.Timestamp
+	// Why holds the waiting reasons of the pod and its containers.
 	Why    []pod.Wait
 	Events []Event
 }
@@ -197,7 +198,7 @@ type Result struct {
 	Image string
 }
 
-// String returns one line per action, waiting reason and event, for transcripts and the state dump.
+// String returns one line per action, waiting reason and event, for tests and the state dump.
 func (p Plan) String() string {
 	if p.InspectFirst {
 		return "inspect first\n"

@@ -16,22 +16,22 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// TestComputeHolds runs random histories of one pod, with faults, and checks every plan against the invariants. Finally
+// TestComputeInvariants applies random events and faults to one pod, and checks every plan against the invariants. Finally
 // it deletes the pod, which must leave nothing behind.
-func TestComputeHolds(t *testing.T) { rapid.Check(t, history) }
+func TestComputeInvariants(t *testing.T) { rapid.Check(t, runRandomScenario) }
 
-// FuzzCompute lets the fuzzer choose the histories. Its seeds are long enough for complete histories.
+// FuzzCompute lets the fuzzer choose the events. Its seeds are long enough for complete scenarios.
 func FuzzCompute(f *testing.F) {
 	for seed := range byte(20) {
 		bytes := make([]byte, 16<<10)
 		_, _ = rand.NewChaCha8([32]byte{seed}).Read(bytes) // it never fails
 		f.Add(bytes)
 	}
-	f.Fuzz(rapid.MakeFuzz(history))
+	f.Fuzz(rapid.MakeFuzz(runRandomScenario))
 }
 
-func history(t *rapid.T) {
-	w := newWorld(drawPod(t))
+func runRandomScenario(t *rapid.T) {
+	w := newFixture(drawPod(t))
 	for range rapid.IntRange(5, 60).Draw(t, "steps") {
 		w.step(t)
 		if w.rec.Phase == pod.PhaseFinished {
@@ -47,19 +47,19 @@ func history(t *rapid.T) {
 			return
 		}
 		w.execute(t, nil)
-		w.now, w.mono = w.now.Add(5*time.Second), w.mono.Add(5*time.Second)
+		w.now, w.monotonicNow = w.now.Add(5*time.Second), w.monotonicNow.Add(5*time.Second)
 	}
-	t.Fatalf("the pod does not terminate:\n%v", w.last)
+	t.Fatalf("the pod does not terminate:\n%v", w.lastPlan)
 }
 
 // step applies one random event and computes the next plan.
-func (w *world) step(t *rapid.T) {
+func (w *fixture) step(t *rapid.T) {
 	switch rapid.IntRange(0, 16).Draw(t, "step") {
 	case 0:
 		w.injectExternalChange(t)
 	case 1:
 		d := time.Duration(rapid.IntRange(0, 400).Draw(t, "seconds")) * time.Second
-		w.now, w.mono = w.now.Add(d), w.mono.Add(d)
+		w.now, w.monotonicNow = w.now.Add(d), w.monotonicNow.Add(d)
 	case 2:
 		w.now.Wall = w.now.Wall.Add(time.Duration(rapid.IntRange(-7200, 7200).Draw(t, "jump")) * time.Second)
 	case 3:
@@ -88,16 +88,16 @@ func (w *world) step(t *rapid.T) {
 	w.checkedPlan(t)
 }
 
-func (w *world) drawProbeResult(t *rapid.T) {
+func (w *fixture) drawProbeResult(t *rapid.T) {
 	if len(w.runtime.Containers) == 0 {
 		return
 	}
 	c := rapid.SampledFrom(w.runtime.Containers).Draw(t, "probed")
-	draw := func() pod.ProbeResult { return pod.ProbeResult(rapid.IntRange(0, 2).Draw(t, "verdict")) } //nolint:gosec // a small number
+	draw := func() pod.ProbeResult { return pod.ProbeResult(rapid.IntRange(0, 2).Draw(t, "probe result")) } //nolint:gosec // a small number
 	w.rec = plan.ApplyProbeResults(w.rec, w.snapshot(), pod.ProbeResults{ContainerID: c.ID, Startup: draw(), Liveness: draw(), Readiness: draw()})
 }
 
-func names(actions []plan.Action) []string {
+func actionKeys(actions []plan.Action) []string {
 	var out []string
 	for _, a := range actions {
 		out = append(out, strings.TrimSpace(a.Op.String()+" "+a.Container))
@@ -106,23 +106,23 @@ func names(actions []plan.Action) []string {
 }
 
 // checkedPlan computes a plan, checks it, and keeps its record.
-func (w *world) checkedPlan(t *rapid.T) {
-	w.mono = w.mono.Add(time.Millisecond)
+func (w *fixture) checkedPlan(t *rapid.T) {
+	w.monotonicNow = w.monotonicNow.Add(time.Millisecond)
 	in := plan.Input{
 		Pod: w.pod, Observed: w.snapshot(), Record: w.rec,
-		ActedAt: w.actedAt, Now: w.now, Limits: plan.DefaultLimits(),
+		ActedAt: w.lastActionAt, Now: w.now, Limits: plan.DefaultLimits(),
 	}
-	before := text(t, in)
+	before := inputJSON(t, in)
 	p := plan.Compute(in)
 	require.Equal(t, p, plan.Compute(in), "equal input gives an equal plan")
-	require.Equal(t, before, text(t, in), "the input is not changed")
+	require.Equal(t, before, inputJSON(t, in), "the input is not changed")
 
-	again := in
-	again.Record = p.Record
-	same := plan.Compute(again)
-	require.Empty(t, same.Events, "replanning records no new event")
-	require.Equal(t, p.Wave, same.Wave, "replanning yields the same batch")
-	require.Equal(t, p.Background, same.Background, "replanning yields the same background actions")
+	nextInput := in
+	nextInput.Record = p.Record
+	replanned := plan.Compute(nextInput)
+	require.Empty(t, replanned.Events, "replanning records no new event")
+	require.Equal(t, p.Wave, replanned.Wave, "replanning yields the same batch")
+	require.Equal(t, p.Background, replanned.Background, "replanning yields the same background actions")
 
 	checkBatch(t, in, p)
 	checkLaunch(t, in, p)
@@ -132,10 +132,10 @@ func (w *world) checkedPlan(t *rapid.T) {
 	if !p.WakeAt.IsZero() {
 		require.Positive(t, p.WakeAt.Until(w.now), "a wake-up time in the past would cause a busy loop")
 	}
-	w.last, w.rec = p, p.Record
+	w.lastPlan, w.rec = p, p.Record
 }
 
-func text(t *rapid.T, in plan.Input) string {
+func inputJSON(t *rapid.T, in plan.Input) string {
 	out, err := json.Marshal(in)
 	require.NoError(t, err)
 	return string(out)

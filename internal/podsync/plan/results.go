@@ -145,7 +145,7 @@ func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Contain
 	if startRefused(r.Err) {
 		cr.StartFailed = r.Action.ID
 	} else if cr.StartFailed == r.Action.ID {
-		cr.StartFailed = "" // the instance outlived that refusal
+		cr.StartFailed = "" // a later start of this instance was not rejected
 	}
 	return cr
 }

@@ -11,7 +11,7 @@ import (
 
 // A conflict with another pod is retried at least every two seconds, because no event signals the release. Other
 // failures back off further.
-func TestWaitAfterFailures(t *testing.T) {
+func TestRetryBackoff(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Unix(1000, 0), Boot: time.Hour, BootID: "b"}
 	for class, longest := range map[pod.Class]time.Duration{
 		pod.ClassConflict:    2 * time.Second,

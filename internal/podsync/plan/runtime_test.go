@@ -16,15 +16,15 @@ import (
 
 // change modifies the fake runtime, one sandbox or container per line:
 //
-//	s1 [notready|ready] [ip=none] [hostnetwork] [age=5m] [made=?]
-//	web-2 running|created|exited|unknown [in=s1] [code=1] [reason=Error] [ended=5s] [image=web:1] [hash=…]
-//	      [made={"cpuLimit":500}|made=?] [says=cpu=100m/1,memory=-/64Mi|says=nothing]
+//	s1 [notready|ready] [ip=none] [hostnetwork] [age=5m] [initial-resources=?]
+//	web-2 running|created|exited|unknown [in=s1] [code=1] [reason=Error] [exited-ago=5s] [image=web:1] [hash=…]
+//	      [initial-resources={"cpuLimit":500}|?] [resources=cpu=100m/1,memory=-/64Mi|nothing]
 //	web-2 gone
 //
-// made= sets the resources at creation (? for unknown), and says= those that the runtime reports.
+// initial-resources are those at creation (? for unknown), and resources those that the runtime reports.
 // The number in an ID is the attempt. A container is in the newest sandbox and
 // has the desired pod's image by default.
-func (w *world) change(t *testing.T, text string) {
+func (w *fixture) change(t *testing.T, text string) {
 	t.Helper()
 	for line := range strings.Lines(text) {
 		f := strings.Fields(line)
@@ -39,7 +39,7 @@ func (w *world) change(t *testing.T, text string) {
 	}
 }
 
-func (w *world) changeSandbox(t *testing.T, id string, attempt uint32, words []string) {
+func (w *fixture) changeSandbox(t *testing.T, id string, attempt uint32, words []string) {
 	t.Helper()
 	i := slices.IndexFunc(w.runtime.Sandboxes, func(s pod.Sandbox) bool { return s.ID == id })
 	if i < 0 {
@@ -62,7 +62,7 @@ func (w *world) changeSandbox(t *testing.T, id string, attempt uint32, words []s
 			}
 		case "hostnetwork":
 			s.HostNetwork, s.IPs = true, nil
-		case "made":
+		case "initial-resources":
 			s.Made = strings.TrimPrefix(value, "?")
 		case "age":
 			s.CreatedAt = w.now.Wall.Add(-duration(t, value))
@@ -72,7 +72,7 @@ func (w *world) changeSandbox(t *testing.T, id string, attempt uint32, words []s
 	}
 }
 
-func (w *world) sandbox(attempt uint32) pod.Sandbox {
+func (w *fixture) sandbox(attempt uint32) pod.Sandbox {
 	s := pod.Sandbox{
 		ID: fmt.Sprintf("s%d", attempt), Attempt: attempt, Ready: true, CreatedAt: w.now.Wall,
 		HostNetwork: w.pod.Spec.HostNetwork, Made: pod.ResourcesOfPod(w.pod).Encode(),
@@ -83,7 +83,7 @@ func (w *world) sandbox(attempt uint32) pod.Sandbox {
 	return s
 }
 
-func (w *world) changeContainer(t *testing.T, id string, words []string) {
+func (w *fixture) changeContainer(t *testing.T, id string, words []string) {
 	t.Helper()
 	i := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == id })
 	if i < 0 {
@@ -115,15 +115,15 @@ func (w *world) changeContainer(t *testing.T, id string, words []string) {
 			w.exitContainer(c, int32(n))
 		case "reason":
 			c.Reason = value
-		case "ended":
+		case "exited-ago":
 			c.FinishedAt = w.now.Wall.Add(-duration(t, value))
 		case "in":
 			c.SandboxID = value
 		case "hash":
 			c.Hash = value
-		case "made":
+		case "initial-resources":
 			c.Made = strings.TrimPrefix(value, "?")
-		case "says":
+		case "resources":
 			c.Resources = parseResources(t, value)
 		case "image":
 			c.Image = value
@@ -134,7 +134,7 @@ func (w *world) changeContainer(t *testing.T, id string, words []string) {
 	}
 }
 
-func (w *world) container(name, id, sandbox string, attempt uint32) pod.Container {
+func (w *fixture) container(name, id, sandbox string, attempt uint32) pod.Container {
 	c := pod.Container{ID: id, Name: name, SandboxID: sandbox, Attempt: attempt, CreatedAt: w.now.Wall}
 	if spec, _ := pod.Find(&w.pod.Spec, name); spec != nil {
 		c.Image, c.Hash = spec.Image, pod.ContainerHash(spec)
@@ -143,19 +143,19 @@ func (w *world) container(name, id, sandbox string, attempt uint32) pod.Containe
 	return c
 }
 
-func (w *world) exitContainer(c *pod.Container, code int32) {
+func (w *fixture) exitContainer(c *pod.Container, code int32) {
 	c.State, c.ExitCode, c.FinishedAt, c.Reason = pod.StateExited, code, w.now.Wall, "Completed"
 	if code != 0 {
 		c.Reason = "Error"
 	}
 }
 
-// fault is a failure that a transcript injects into an action:
+// fault is a failure that a test file injects into an action:
 //
-//	create-container web: exists [reason] [landed]
+//	create-container web: exists [reason] [takes-effect]
 //	pull-image web: pending
 //
-// With "landed" the action takes effect despite the error. With "idle" it reports
+// With "takes-effect" the action takes effect despite the error. With "no-effect" it reports
 // success and has no effect.
 type fault struct {
 	class       pod.Class
@@ -169,16 +169,16 @@ func parseFaults(t *testing.T, text string) map[string]fault {
 	t.Helper()
 	faults := map[string]fault{}
 	for line := range strings.Lines(text) {
-		what, how, ok := strings.Cut(strings.TrimSpace(line), ": ")
+		action, options, ok := strings.Cut(strings.TrimSpace(line), ": ")
 		require.True(t, ok, "a fault is written %q, not %q", "action container: class", line)
 		var f fault
-		for word := range strings.FieldsSeq(how) {
+		for word := range strings.FieldsSeq(options) {
 			switch {
 			case word == "pending":
 				f.pending = true
-			case word == "landed":
+			case word == "takes-effect":
 				f.takesEffect = true
-			case word == "idle":
+			case word == "no-effect":
 				f.noEffect = true
 			case classNamed(word) != pod.ClassNone:
 				f.class = classNamed(word)
@@ -186,7 +186,7 @@ func parseFaults(t *testing.T, text string) map[string]fault {
 				f.reason = word
 			}
 		}
-		faults[what] = f
+		faults[action] = f
 	}
 	return faults
 }
@@ -201,16 +201,16 @@ func classNamed(word string) pod.Class {
 }
 
 // executePlan parses the faults and executes the last plan.
-func (w *world) executePlan(t *testing.T, text string) {
+func (w *fixture) executePlan(t *testing.T, text string) {
 	t.Helper()
 	w.execute(t, parseFaults(t, text))
 }
 
 // execute runs the actions of the last plan against the fake runtime, with the given faults.
-func (w *world) execute(t rapid.TB, faults map[string]fault) {
+func (w *fixture) execute(t rapid.TB, faults map[string]fault) {
 	t.Helper()
 	var results []plan.Result
-	for _, a := range append(slices.Clone(w.last.Background), w.last.Wave...) {
+	for _, a := range append(slices.Clone(w.lastPlan.Background), w.lastPlan.Wave...) {
 		f := faults[strings.TrimSpace(a.Op.String()+" "+a.Container)]
 		if f.pending {
 			continue
@@ -220,7 +220,7 @@ func (w *world) execute(t rapid.TB, faults map[string]fault) {
 			r.Err = pod.Errorf(f.class, f.reason, "cannot %v: %v", a.Op, f.class)
 		}
 		if f.takesEffect || (r.Err == nil && !f.noEffect) {
-			w.effect(t, a)
+			w.applyAction(t, a)
 		}
 		if a.Op == plan.OpPullImage && r.Err == nil {
 			r.Image = "resolved/" + a.Image
@@ -228,12 +228,12 @@ func (w *world) execute(t rapid.TB, faults map[string]fault) {
 		results = append(results, r)
 	}
 	w.rec = plan.ApplyResults(w.rec, results, plan.DefaultLimits(), w.now)
-	w.mono = w.mono.Add(1)
-	w.actedAt = w.mono
+	w.monotonicNow = w.monotonicNow.Add(1)
+	w.lastActionAt = w.monotonicNow
 }
 
-// effect applies a successful action to the fake runtime.
-func (w *world) effect(t rapid.TB, a plan.Action) {
+// applyAction applies a successful action to the fake runtime.
+func (w *fixture) applyAction(t rapid.TB, a plan.Action) {
 	t.Helper()
 	at := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == a.ID })
 	switch a.Op {
@@ -251,7 +251,7 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 		w.runtime.Containers[at].State = pod.StateRunning
 		w.runtime.Containers[at].StartedAt = w.now.Wall
 	case plan.OpStopContainer:
-		w.exitContainer(&w.runtime.Containers[at], w.stopCode)
+		w.exitContainer(&w.runtime.Containers[at], w.stopExitCode)
 	case plan.OpKillContainer:
 		w.exitContainer(&w.runtime.Containers[at], 137)
 	case plan.OpKillShim:
@@ -272,7 +272,7 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 }
 
 // killShim stops a sandbox and its containers. id is that of the sandbox or one of the containers.
-func (w *world) killShim(id string) {
+func (w *fixture) killShim(id string) {
 	if c, is := w.runtime.ByID(id); is {
 		id = c.SandboxID
 	}

@@ -12,9 +12,9 @@ import (
 
 // status computes the status as the worker does, and prints the table row, the pod, the conditions with their times,
 // and each container.
-func (w *world) status() string {
+func (w *fixture) status() string {
 	st := status.Compute(status.Input{
-		Pod: w.pod, Observed: w.snapshot(), Record: w.rec, Waits: w.last.Why, Now: w.now,
+		Pod: w.pod, Observed: w.snapshot(), Record: w.rec, Waits: w.lastPlan.Why, Now: w.now,
 	})
 	w.rec.Status = &st
 	p := w.pod.DeepCopy()

@@ -9,7 +9,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created.
+// setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created. VolumesOf
+// names the volumes that were set up. VolumesWanted and VolumesFresh are the desired and written content generations.
 func (b *builder) setUpVolumes() bool {
 	names := volumeNames(&b.Pod.Spec)
 	if b.rec.VolumesReady && b.rec.VolumesOf == names {

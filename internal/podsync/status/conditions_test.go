@@ -197,7 +197,7 @@ func TestConditions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
+			in := newInput(t)
 			c.change(&in)
 			st := status.Compute(in)
 			require.Equal(t, c.want, conditionLines(st))
@@ -220,7 +220,7 @@ func TestTransitionTimes(t *testing.T) {
 		}
 		return out
 	}
-	in := inputOf(t)
+	in := newInput(t)
 	in.Now = at(10)
 	st := status.Compute(in)
 	require.Equal(t, map[corev1.PodConditionType]string{

@@ -41,7 +41,7 @@ func (g *generator) containerStatus(c *corev1.Container) corev1.ContainerStatus 
 	if found {
 		g.setRuntimeFields(&s, inst)
 	} else {
-		inst.ReadOnlyTrees = nil // they belong to an older instance
+		inst.ReadOnlyTrees = nil // these recursively read-only mounts belong to an older instance
 	}
 	s.VolumeMounts = volumeMounts(c, inst)
 	switch {

@@ -24,18 +24,18 @@ func at(seconds int) pod.Timestamp {
 
 func statusTime(seconds int) metav1.Time { return metav1.NewTime(clock(seconds).Truncate(time.Second)) }
 
-func podOf(t *testing.T, spec string) *corev1.Pod {
+func parsePod(t *testing.T, spec string) *corev1.Pod {
 	t.Helper()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "shop", UID: "uid-1", Generation: 7}}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &p.Spec))
 	return p
 }
 
-// inputOf returns a pod with one container of each kind, in a ready sandbox. No container has been created yet.
-func inputOf(t *testing.T) status.Input {
+// newInput returns a pod with one container of each kind, in a ready sandbox. No container has been created yet.
+func newInput(t *testing.T) status.Input {
 	t.Helper()
 	return status.Input{
-		Pod: podOf(t, `
+		Pod: parsePod(t, `
 restartPolicy: Always
 initContainers: [{name: seed, image: "seed:1"}, {name: proxy, image: "proxy:1", restartPolicy: Always}]
 containers: [{name: web, image: "web:1"}]
@@ -58,7 +58,7 @@ func terminatedWith(id string, code int32) *corev1.ContainerStateTerminated {
 	return &corev1.ContainerStateTerminated{ExitCode: code, Reason: "Error", Message: "why", StartedAt: statusTime(1), FinishedAt: statusTime(2), ContainerID: "containerd://" + id}
 }
 
-func waits(reason string) corev1.ContainerState {
+func waitingState(reason string) corev1.ContainerState {
 	return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
 }
 
@@ -71,19 +71,19 @@ func TestContainerStatus(t *testing.T) {
 	}{
 		"not created, waiting for init containers": {
 			"web", func(*status.Input) {},
-			corev1.ContainerStatus{Image: "web:1", State: waits("PodInitializing")},
+			corev1.ContainerStatus{Image: "web:1", State: waitingState("PodInitializing")},
 		},
 		"not created, initialized": {
 			"web", func(in *status.Input) { in.Record.Initialized = done },
-			corev1.ContainerStatus{Image: "web:1", State: waits("ContainerCreating")},
+			corev1.ContainerStatus{Image: "web:1", State: waitingState("ContainerCreating")},
 		},
 		"not created, no init containers": {
 			"web", func(in *status.Input) { in.Pod.Spec.InitContainers = nil },
-			corev1.ContainerStatus{Image: "web:1", State: waits("ContainerCreating")},
+			corev1.ContainerStatus{Image: "web:1", State: waitingState("ContainerCreating")},
 		},
 		"an ephemeral container does not wait for init containers": {
 			"debug", func(*status.Input) {},
-			corev1.ContainerStatus{Image: "debug:1", State: waits("ContainerCreating")},
+			corev1.ContainerStatus{Image: "debug:1", State: waitingState("ContainerCreating")},
 		},
 		"running for the first time": {
 			"web", func(in *status.Input) {
@@ -116,7 +116,7 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-1", // the restart counts once it has started
-				State:                waits("ContainerCreating"),
+				State:                waitingState("ContainerCreating"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
@@ -145,7 +145,7 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-1", RestartCount: 1,
-				State:                waits("ContainerCreating"),
+				State:                waitingState("ContainerCreating"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
@@ -290,7 +290,7 @@ func TestContainerStatus(t *testing.T) {
 		},
 		"a sidecar without a record is waiting": {
 			"proxy", func(in *status.Input) { in.Record.Initialized = done },
-			corev1.ContainerStatus{Image: "proxy:1", State: waits("ContainerCreating")},
+			corev1.ContainerStatus{Image: "proxy:1", State: waitingState("ContainerCreating")},
 		},
 		"an init container of an older sandbox runs again, with the exit as the last state": {
 			"seed", func(in *status.Input) {
@@ -298,7 +298,7 @@ func TestContainerStatus(t *testing.T) {
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
-				Image: "seed:1", State: waits("PodInitializing"),
+				Image: "seed:1", State: waitingState("PodInitializing"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
@@ -308,7 +308,7 @@ func TestContainerStatus(t *testing.T) {
 				in.Record.Containers["proxy"] = pod.ContainerRecord{Attempts: 1, Exit: exit("proxy-0", 0)}
 			},
 			corev1.ContainerStatus{
-				Image: "proxy:1", State: waits("PodInitializing"),
+				Image: "proxy:1", State: waitingState("PodInitializing"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("proxy-0", 0)},
 			},
 		},
@@ -328,7 +328,7 @@ func TestContainerStatus(t *testing.T) {
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, Previous: exit("web-0", 42)}
 			},
 			corev1.ContainerStatus{
-				Image: "web:1", State: waits("RestartingAllContainers"),
+				Image: "web:1", State: waitingState("RestartingAllContainers"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 42)},
 			},
 		},
@@ -338,7 +338,7 @@ func TestContainerStatus(t *testing.T) {
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Previous: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
-				Image: "seed:1", State: waits("ContainerCreating"),
+				Image: "seed:1", State: waitingState("ContainerCreating"),
 				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
@@ -364,7 +364,7 @@ func TestContainerStatus(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
+			in := newInput(t)
 			c.change(&in)
 			st := status.Compute(in)
 			var got corev1.ContainerStatus

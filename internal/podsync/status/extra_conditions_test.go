@@ -23,7 +23,7 @@ func conditionOf(st corev1.PodStatus, kind corev1.PodConditionType) string {
 
 // A termination by the node is reported together with the terminal phase.
 func TestDisruption(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	in.Record.Stop = &pod.Stop{Disrupts: true, Reason: "Evicted", Message: "The node was low on memory"}
 	in.Record.Phase = pod.PhaseTerminating
 	require.Empty(t, conditionOf(status.Compute(in), corev1.DisruptionTarget))
@@ -36,7 +36,7 @@ func TestDisruption(t *testing.T) {
 }
 
 // While a container runs an outdated image, a condition explains the delay.
-func TestSwapPending(t *testing.T) {
+func TestInPlaceUpdatePendingCondition(t *testing.T) {
 	for name, c := range map[string]struct {
 		waits []pod.Wait
 		want  string
@@ -47,7 +47,7 @@ func TestSwapPending(t *testing.T) {
 		"another container is waiting": {[]pod.Wait{{Container: "proxy", Reason: "ErrImagePull"}}, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
+			in := newInput(t)
 			web := running("web-0", "web", 0)
 			web.Image, web.Hash = "web:1", pod.ContainerHash(&corev1.Container{Name: "web", Image: "web:1"})
 			in.Observed.Containers = []pod.Container{web}
@@ -96,8 +96,8 @@ func TestBlockedSidecars(t *testing.T) {
 		"local pod":                        {[]step{pullFails, func(in *status.Input) { in.Pod.Annotations = nil }}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
-			in.Pod = podOf(t, `
+			in := newInput(t)
+			in.Pod = parsePod(t, `
 containers:
 - {name: mesh, image: "mesh:2", env: [{name: IS_INJECTED, value: "true"}]}
 - {name: log, image: "log:2", env: [{name: IS_INJECTED, value: "true"}]}
@@ -128,7 +128,7 @@ containers:
 
 // The agent manages the in-place update gate itself, and ignores external values for it.
 func TestInPlaceGate(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	foreign := []corev1.PodCondition{{Type: pod.InPlaceGate, Status: corev1.ConditionFalse, Reason: "Foreign"}}
 	in.Record.Status = &corev1.PodStatus{Conditions: foreign}
 	require.Equal(t, "False Foreign: ", conditionOf(status.Compute(in), pod.InPlaceGate), "a pod without the gate")
@@ -161,7 +161,7 @@ func TestRestartCondition(t *testing.T) {
 		"True Restarted: request 7: a restarted":            steps(pod.RestartDone),
 		"False Failed: request 7: a failed, b skipped":      steps(pod.RestartFailed, pod.RestartSkipped),
 	} {
-		in := inputOf(t)
+		in := newInput(t)
 		in.Record.Restart = r
 		require.Equal(t, want, conditionOf(status.Compute(in), status.ContainersRestarted))
 	}
@@ -169,7 +169,7 @@ func TestRestartCondition(t *testing.T) {
 
 // A container is neither started nor ready until its postStart hook has finished.
 func TestPostStartDelaysReadiness(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	in.Pod.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 1}}}
 	in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 	for stage, want := range map[pod.HookStage]bool{pod.HookPending: false, pod.HookStarted: false, pod.HookDone: true, pod.HookFailed: false} {

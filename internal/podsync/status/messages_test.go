@@ -53,14 +53,14 @@ func TestTerminationMessagesShareLimit(t *testing.T) {
 			total := 0
 			for _, list := range [][]corev1.ContainerStatus{st.InitContainerStatuses, st.ContainerStatuses, st.EphemeralContainerStatuses} {
 				for _, s := range list {
-					end, last := s.State.Terminated, s.LastTerminationState.Terminated
-					require.NotNil(t, end, s.Name)
+					terminated, last := s.State.Terminated, s.LastTerminationState.Terminated
+					require.NotNil(t, terminated, s.Name)
 					require.NotNil(t, last, s.Name)
-					require.Len(t, end.Message, tt.want, s.Name)
+					require.Len(t, terminated.Message, tt.want, s.Name)
 					require.Len(t, last.Message, tt.wantLast, s.Name)
-					require.True(t, strings.HasSuffix(tt.message, end.Message), "the tail of a message is kept")
+					require.True(t, strings.HasSuffix(tt.message, terminated.Message), "the tail of a message is kept")
 					require.True(t, strings.HasSuffix(tt.before, last.Message))
-					total += len(end.Message) + len(last.Message)
+					total += len(terminated.Message) + len(last.Message)
 				}
 			}
 			require.LessOrEqual(t, total, pod.PodMessageBytes)

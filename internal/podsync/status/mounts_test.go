@@ -12,8 +12,8 @@ import (
 
 // IfPossible is reported as the mode that the container actually has.
 func TestVolumeMounts(t *testing.T) {
-	in := inputOf(t)
-	in.Pod.Spec.Containers = podOf(t, `
+	in := newInput(t)
+	in.Pod.Spec.Containers = parsePod(t, `
 containers:
 - name: web
   image: "web:1"

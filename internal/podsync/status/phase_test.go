@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// parse reads containers and their statuses from a list such as
+// parseContainers reads containers and their statuses from a list such as
 //
 //	init:x0, side:r, main/Never:x1
 //
@@ -21,21 +21,21 @@ import (
 // started), q (running, and started is unset), again (running after an exit
 // with 0), w (waiting), xN (exited with N), bN (waiting after an exit with N), e (an
 // empty state) or - (no status).
-func parse(t *testing.T, policy corev1.RestartPolicy, text string) (spec *corev1.PodSpec, inits, mains []corev1.ContainerStatus) {
+func parseContainers(t *testing.T, policy corev1.RestartPolicy, text string) (spec *corev1.PodSpec, inits, mains []corev1.ContainerStatus) {
 	t.Helper()
 	spec = &corev1.PodSpec{RestartPolicy: policy}
 	for i, word := range strings.Split(text, ", ") {
 		head, state, ok := strings.Cut(word, ":")
 		require.True(t, ok, word)
-		kind, own, _ := strings.Cut(head, "/")
+		kind, containerPolicy, _ := strings.Cut(head, "/")
 		c := corev1.Container{Name: fmt.Sprintf("%s%d", kind, i)}
 		if kind == "side" {
-			own = "Always" + own
+			containerPolicy = "Always" + containerPolicy
 		}
-		if p := corev1.ContainerRestartPolicy(strings.TrimSuffix(own, "*")); p != "" {
+		if p := corev1.ContainerRestartPolicy(strings.TrimSuffix(containerPolicy, "*")); p != "" {
 			c.RestartPolicy = &p
 		}
-		if strings.HasSuffix(own, "*") {
+		if strings.HasSuffix(containerPolicy, "*") {
 			c.RestartPolicyRules = []corev1.ContainerRestartRule{{
 				Action:    corev1.ContainerRestartRuleActionRestartAllContainers,
 				ExitCodes: &corev1.ContainerRestartRuleOnExitCodes{Operator: corev1.ContainerRestartRuleOnExitCodesOpIn, Values: []int32{42}},
@@ -60,7 +60,7 @@ func parse(t *testing.T, policy corev1.RestartPolicy, text string) (spec *corev1
 func parseState(t *testing.T, name, state string) (s corev1.ContainerStatus, found bool) {
 	t.Helper()
 	s.Name = name
-	end := func() *corev1.ContainerStateTerminated {
+	terminated := func() *corev1.ContainerStateTerminated {
 		n, err := strconv.ParseInt(state[1:], 10, 32)
 		require.NoError(t, err)
 		return &corev1.ContainerStateTerminated{ExitCode: int32(n)}
@@ -78,10 +78,10 @@ func parseState(t *testing.T, name, state string) (s corev1.ContainerStatus, fou
 	case 'w':
 		s.State.Waiting = &corev1.ContainerStateWaiting{}
 	case 'x':
-		s.State.Terminated = end()
+		s.State.Terminated = terminated()
 	case 'b':
 		s.State.Waiting = &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}
-		s.LastTerminationState.Terminated = end()
+		s.LastTerminationState.Terminated = terminated()
 	case 'e':
 	default:
 		return s, false
@@ -262,7 +262,7 @@ func TestPhase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, c := range group.cases {
-				spec, inits, mains := parse(t, group.policy, c.text)
+				spec, inits, mains := parseContainers(t, group.policy, c.text)
 				require.Equal(t, c.want, status.Phase(spec, inits, mains, group.initialized), c.text)
 			}
 		})
@@ -271,7 +271,7 @@ func TestPhase(t *testing.T) {
 
 // TestPhaseOfRestartingInit: an init container that restarts does not fail the pod.
 func TestPhaseOfRestartingInit(t *testing.T) {
-	spec, inits, mains := parse(t, "Never", "init:x1, main:w")
+	spec, inits, mains := parseContainers(t, "Never", "init:x1, main:w")
 	inits[0].State.Terminated.Reason = "RestartingAllContainers"
 	require.Equal(t, corev1.PodPending, status.Phase(spec, inits, mains, false))
 }

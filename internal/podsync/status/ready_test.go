@@ -30,7 +30,7 @@ func TestReadiness(t *testing.T) {
 		"readiness passed before startup":        {true, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
+			in := newInput(t)
 			in.Pod.Spec.InitContainers = nil
 			web := &in.Pod.Spec.Containers[0]
 			if c.startup {
@@ -55,8 +55,8 @@ func TestReadiness(t *testing.T) {
 }
 
 // An init container counts as started while it runs.
-func TestPlainInitRuns(t *testing.T) {
-	in := inputOf(t)
+func TestRunningInitContainerIsStarted(t *testing.T) {
+	in := newInput(t)
 	in.Observed.Containers = []pod.Container{running("seed-0", "seed", 0)}
 	s := status.Compute(in).InitContainerStatuses[0]
 	require.True(t, *s.Started)
@@ -65,7 +65,7 @@ func TestPlainInitRuns(t *testing.T) {
 
 // TestPodLevelStatus checks the fields that belong to no container.
 func TestPodLevelStatus(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	in.Pod.Spec.Containers = append(in.Pod.Spec.Containers, corev1.Container{Name: "api"})
 	in.Pod.Spec.EphemeralContainers = append(in.Pod.Spec.EphemeralContainers, corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "ask"}})
 	in.HostIPs = []string{"192.0.2.1", "2001:db8::1"}
@@ -99,7 +99,7 @@ func TestPodLevelStatus(t *testing.T) {
 
 // The resources and the user come from the runtime.
 func TestResourcesAndUser(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	c := running("web-0", "web", 0)
 	c.Resources = &corev1.ResourceRequirements{Limits: corev1.ResourceList{"cpu": resource.MustParse("1")}}
 	c.User = &corev1.ContainerUser{Linux: &corev1.LinuxContainerUser{UID: 5}}
@@ -178,7 +178,7 @@ func TestPublishedPhase(t *testing.T) {
 		}, corev1.PodPending, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := inputOf(t)
+			in := newInput(t)
 			c.change(&in)
 			st := status.Compute(in)
 			require.Equal(t, c.phase, st.Phase)
@@ -191,7 +191,7 @@ func TestPublishedPhase(t *testing.T) {
 // TestInitializedBelongsToItsSandbox: in a new sandbox with init
 // containers a running pod is pending again.
 func TestInitializedBelongsToItsSandbox(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	in.Record.Initialized = pod.Initialization{SandboxID: "s0"}
 	in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0), running("web-0", "web", 0)}
 	require.Equal(t, corev1.PodRunning, status.Compute(in).Phase)
@@ -205,7 +205,7 @@ func TestInitializedBelongsToItsSandbox(t *testing.T) {
 
 // The pod is pending in a third sandbox too, although the exits of its init containers are recorded.
 func TestPhaseAcrossSandboxes(t *testing.T) {
-	in := inputOf(t)
+	in := newInput(t)
 	in.Observed.Sandboxes[0].ID = "s2"
 	in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 2, Exit: exit("seed-1", 0), Previous: exit("seed-0", 0)}
 	in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 2, Exit: exit("web-1", 255), Previous: exit("web-0", 255)}

@@ -120,7 +120,8 @@ func (g *generator) setPodResources(s *corev1.PodStatus) {
 	}
 }
 
-// appliedResources returns the last known resources of an instance.
+// appliedResources returns the last known resources of an instance: those of its last resize, or else those that it was
+// created with (Made).
 func appliedResources(cr pod.ContainerRecord, inst pod.Container) (actual pod.Resources, known bool) {
 	actual, known = pod.DecodeResources(inst.Made)
 	if g := cr.Applied; g != nil && g.ID == inst.ID {

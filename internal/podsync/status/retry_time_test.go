@@ -16,7 +16,7 @@ func TestWaitingMessageHasRetryTime(t *testing.T) {
 		{"CrashLoopBackOff", "why; restarts at 2032-02-03T10:01:40Z", "restarts in 25s; web: why"},
 		{"ImagePullBackOff", "why; next try at 2032-02-03T10:01:40Z", "next try in 25s; web: why"},
 	} {
-		in := inputOf(t)
+		in := newInput(t)
 		in.Pod.Spec.InitContainers = nil
 		in.Waits = []pod.Wait{{Container: "web", Reason: c.reason, Message: "why", Until: at(100)}}
 		st := status.Compute(in)

@@ -22,7 +22,7 @@ func TestRow(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		text   string // see parse
+		text   string // see parseContainers
 		phase  corev1.PodPhase
 		change func(p *corev1.Pod)
 		want   status.Row
@@ -189,10 +189,10 @@ func TestRow(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &corev1.Pod{}
-			spec, inits, mains := parse(t, corev1.RestartPolicyAlways, c.text)
+			spec, inits, mains := parseContainers(t, corev1.RestartPolicyAlways, c.text)
 			p.Spec, p.Status.InitContainerStatuses, p.Status.ContainerStatuses = *spec, inits, mains
 			p.Status.Phase = c.phase
-			for i := range p.Spec.Containers { // parse numbers all containers
+			for i := range p.Spec.Containers { // parseContainers numbers all containers
 				p.Spec.Containers[i].Name = "main" + string(rune('0'+i))
 				if i < len(mains) {
 					mains[i].Name = p.Spec.Containers[i].Name

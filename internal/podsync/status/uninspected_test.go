@@ -13,7 +13,7 @@ import (
 // storedPod returns a pod that was running and ready when its status was stored.
 func storedPod(t *testing.T) (*corev1.Pod, pod.Record) {
 	t.Helper()
-	in := inputOf(t)
+	in := newInput(t)
 	in.Pod.Spec.EphemeralContainers = nil
 	in.Record.Initialized = pod.Initialization{SandboxID: "s0", BootID: "boot"}
 	in.Record.Containers = map[string]pod.ContainerRecord{"seed": {Attempts: 1, Exit: exit("seed-0", 0)}, "proxy": {Attempts: 1}, "web": {Attempts: 3, Exit: exit("web-1", 1)}}

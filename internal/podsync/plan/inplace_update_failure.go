@@ -6,8 +6,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// SwapFailed reports whether the last attempt to prepare the next instance of a container failed: its pull, its volumes
-// or its creation. Unlike the waits of a plan, the result does not change during a retry.
+// SwapFailed reports whether an in-place update failed to prepare the new container: its pull, its volumes or its
+// creation. Unlike a waiting reason, the result does not change during a retry.
 func SwapFailed(rec *pod.Record, c *corev1.Container) bool {
 	cr := rec.Container(c.Name)
 	if cr.Pulled.Image != c.Image || cr.Pulled.Attempt != cr.Next() {

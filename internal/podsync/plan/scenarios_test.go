@@ -6,16 +6,16 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestTranscripts checks Compute against the scenarios in testdata. "pod" starts a scenario; see world.command for the
-// other directives. Run it with -rewrite to update the expected output, and review the diff.
-func TestTranscripts(t *testing.T) {
+// TestComputeScenarios checks Compute against the datadriven test files in testdata. "pod" starts a scenario; see
+// fixture.command for the other directives. Run it with -rewrite to update the expected output, and review the diff.
+func TestComputeScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Helper()
-		var w *world
+		var w *fixture
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			if d.Cmd == "pod" {
-				w = newWorld(parsePod(t, d.Input))
+				w = newFixture(parsePod(t, d.Input))
 				return ""
 			}
 			return w.command(t, d)

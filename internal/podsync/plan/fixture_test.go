@@ -18,29 +18,29 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// world is a pod, a fake runtime and a clock, driven by a transcript. Like the worker, it carries the record from plan
-// to plan, executes the actions and applies their results.
-type world struct {
-	pod          *corev1.Pod
-	runtime      pod.Observation
-	rec          pod.Record
-	now          pod.Timestamp
-	mono         time.Time // orders observations, as a monotonic clock does
-	actedAt      time.Time
-	last         plan.Plan
-	shown        map[string]string // the durable record as printed last
-	stopCode     int32             // exit code of stopped containers
-	configHashes map[string]string
-	adopting     bool // the next plan is the first after a "runtime" directive
+// fixture is a pod, a fake runtime and a clock, driven by a datadriven test file. Like the pod worker, it carries the
+// stored record from plan to plan, executes the actions and applies their results.
+type fixture struct {
+	pod                *corev1.Pod
+	runtime            pod.Observation
+	rec                pod.Record
+	now                pod.Timestamp
+	monotonicNow       time.Time // orders observations, as a monotonic clock does
+	lastActionAt       time.Time
+	lastPlan           plan.Plan
+	lastPrinted        map[string]string // the durable record as printed last
+	stopExitCode       int32             // exit code of stopped containers
+	configHashes       map[string]string
+	hideSandboxChanges bool // the next plan is the first after a "runtime" directive
 }
 
 func start() time.Time { return time.Date(2030, 1, 2, 12, 0, 0, 0, time.UTC) }
 
-func newWorld(p *corev1.Pod) *world {
-	return &world{
-		pod: p, mono: start(),
-		now:      pod.Timestamp{Wall: start(), Boot: time.Hour, BootID: "boot1"},
-		stopCode: 143,
+func newFixture(p *corev1.Pod) *fixture {
+	return &fixture{
+		pod: p, monotonicNow: start(),
+		now:          pod.Timestamp{Wall: start(), Boot: time.Hour, BootID: "boot1"},
+		stopExitCode: 143,
 	}
 }
 
@@ -67,8 +67,8 @@ func parsePod(t *testing.T, spec string) *corev1.Pod {
 	return p
 }
 
-// command runs one directive of a transcript.
-func (w *world) command(t *testing.T, d *datadriven.TestData) string {
+// command runs one directive of a test file.
+func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 	t.Helper()
 	switch d.Cmd {
 	case "edit": // the desired pod changes in place; its annotations stay
@@ -88,8 +88,8 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		for _, v := range w.pod.Spec.Volumes {
 			volumes = append(volumes, v.Name)
 		}
-		w.rec.VolumesOf = strings.Join(volumes, ",")
-		w.adopting = !d.HasArg("full")
+		w.rec.VolumesOf = strings.Join(volumes, ",") // the names of the volumes that are set up
+		w.hideSandboxChanges = !d.HasArg("full")
 		w.change(t, d.Input)
 	case "change": // modifies the runtime state
 		w.change(t, d.Input)
@@ -97,7 +97,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		require.NoError(t, yaml.UnmarshalStrict([]byte(d.Input), &w.rec))
 	case "now":
 		w.advance(t, d)
-	case "step": // steps the wall clock, but not the boot clock
+	case "step-clock": // steps the wall clock, but not the boot clock
 		w.now.Wall = w.now.Wall.Add(duration(t, d.CmdArgs[0].Key))
 	case "restart-agent":
 		w.restartAgent(t)
@@ -105,11 +105,11 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.rec = pod.Record{}
 	case "reboot":
 		w.reboot(t)
-	case "verdict":
+	case "probe-result":
 		w.setProbeResult(d)
 	case "stop":
 		w.rec = plan.RequestStop(w.rec, w.pod, stopRequest(t, d), w.now)
-	case "pause":
+	case "suspend":
 		req := pod.SuspendRequest{Message: "for a while", Disrupts: d.HasArg("disrupts")}
 		d.ScanArgs(t, "reason", &req.Reason)
 		if d.HasArg("grace") {
@@ -128,19 +128,19 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.pod = w.pod.DeepCopy()
 		w.pod.Annotations = map[string]string{}
 		require.NoError(t, yaml.UnmarshalStrict([]byte(d.Input), &w.pod.Annotations))
-	case "objects": // a referenced object has changed
+	case "objects-changed": // a referenced object has changed
 		w.rec = plan.RetryNow(w.rec, w.now)
-	case "uses": // sets the current configuration hashes
+	case "config-hashes": // sets the current ConfigMap and Secret hashes (Input.Uses)
 		w.configHashes = map[string]string{}
 		for _, a := range d.CmdArgs {
 			w.configHashes[a.Key] = a.Vals[0]
 		}
 	case "stop-code":
-		d.ScanArgs(t, "code", &w.stopCode)
+		d.ScanArgs(t, "code", &w.stopExitCode)
 	case "observe": // plan without printing, and keep the record
 		w.plan(false, false)
 	case "plan":
-		return w.plan(d.HasArg("stale"), d.HasArg("unseen"))
+		return w.plan(d.HasArg("stale"), d.HasArg("no-observation"))
 	case "act": // execute the last plan, then plan again
 		w.executePlan(t, d.Input)
 		return w.plan(false, false)
@@ -163,28 +163,28 @@ func duration(t *testing.T, s string) time.Duration {
 	return v
 }
 
-func (w *world) advance(t *testing.T, d *datadriven.TestData) {
+func (w *fixture) advance(t *testing.T, d *datadriven.TestData) {
 	t.Helper()
 	v := duration(t, d.CmdArgs[0].Key)
-	w.now, w.mono = w.now.Add(v), w.mono.Add(v)
+	w.now, w.monotonicNow = w.now.Add(v), w.monotonicNow.Add(v)
 }
 
 // restartAgent drops the fields that are not stored.
-func (w *world) restartAgent(t rapid.TB) {
+func (w *fixture) restartAgent(t rapid.TB) {
 	t.Helper()
 	text, err := json.Marshal(w.rec)
 	require.NoError(t, err)
 	w.rec = pod.Record{}
 	require.NoError(t, json.Unmarshal(text, &w.rec))
-	w.actedAt = time.Time{}
+	w.lastActionAt = time.Time{}
 }
 
 // reboot stops all containers and sandboxes. The node is back a minute later.
-func (w *world) reboot(t rapid.TB) {
+func (w *fixture) reboot(t rapid.TB) {
 	t.Helper()
 	w.restartAgent(t)
 	w.now = pod.Timestamp{Wall: w.now.Wall.Add(time.Minute), Boot: 20 * time.Second, BootID: w.now.BootID + "+"}
-	w.mono = w.mono.Add(time.Minute)
+	w.monotonicNow = w.monotonicNow.Add(time.Minute)
 	for i := range w.runtime.Sandboxes {
 		w.runtime.Sandboxes[i].Ready, w.runtime.Sandboxes[i].EarlierBoot = false, true
 	}
@@ -195,7 +195,7 @@ func (w *world) reboot(t rapid.TB) {
 	}
 }
 
-func (w *world) setProbeResult(d *datadriven.TestData) {
+func (w *fixture) setProbeResult(d *datadriven.TestData) {
 	name := d.CmdArgs[0].Key
 	inst, _ := w.snapshot().Latest(name)
 	v := pod.ProbeResults{ContainerID: inst.ID}
@@ -215,7 +215,7 @@ func (w *world) setProbeResult(d *datadriven.TestData) {
 	w.rec = plan.ApplyProbeResults(w.rec, w.snapshot(), v)
 }
 
-func (w *world) probes() string {
+func (w *fixture) probes() string {
 	var b strings.Builder
 	for _, t := range plan.Probes(plan.ProbeInput{
 		Pod: w.pod, Observed: w.snapshot(), Record: w.rec, HostIPs: []string{"192.0.2.7"}, Now: w.now,
@@ -240,44 +240,44 @@ func stopRequest(t *testing.T, d *datadriven.TestData) pod.StopRequest {
 	return req
 }
 
-// plan computes and prints, and keeps the record.
-func (w *world) plan(stale, unseen bool) string {
-	w.mono = w.mono.Add(time.Millisecond)
-	seen := w.snapshot()
+// plan computes the next plan, keeps its record, and returns it as text.
+func (w *fixture) plan(stale, noObservation bool) string {
+	w.monotonicNow = w.monotonicNow.Add(time.Millisecond)
+	observed := w.snapshot()
 	if stale {
-		seen.TakenAt = w.actedAt.Add(-time.Millisecond)
+		observed.TakenAt = w.lastActionAt.Add(-time.Millisecond)
 	}
-	if unseen {
-		seen = pod.Observation{}
+	if noObservation {
+		observed = pod.Observation{}
 	}
 	before := w.rec.Phase
-	w.last = plan.Compute(plan.Input{
-		Pod: w.pod, Observed: seen, Record: w.rec,
-		ActedAt: w.actedAt, Now: w.now, Limits: plan.DefaultLimits(), Uses: w.configHashes,
+	w.lastPlan = plan.Compute(plan.Input{
+		Pod: w.pod, Observed: observed, Record: w.rec,
+		ActedAt: w.lastActionAt, Now: w.now, Limits: plan.DefaultLimits(), Uses: w.configHashes,
 	})
-	w.rec = w.last.Record
+	w.rec = w.lastPlan.Record
 	return w.render(before)
 }
 
-func (w *world) snapshot() pod.Observation {
-	o := pod.Observation{TakenAt: w.mono}
+func (w *fixture) snapshot() pod.Observation {
+	o := pod.Observation{TakenAt: w.monotonicNow}
 	o.Sandboxes = append(o.Sandboxes, w.runtime.Sandboxes...)
 	o.Containers = append(o.Containers, w.runtime.Containers...)
 	o.Sort()
 	return o
 }
 
-// run plans and acts until no action is left, for a bounded number of rounds.
-func (w *world) run(t *testing.T, faults string) string {
+// run plans and executes until no foreground (Wave) or background action is left, for a bounded number of rounds.
+func (w *fixture) run(t *testing.T, faults string) string {
 	t.Helper()
 	out := w.plan(false, false)
 	for range 30 {
-		if len(w.last.Wave)+len(w.last.Background) == 0 {
+		if len(w.lastPlan.Wave)+len(w.lastPlan.Background) == 0 {
 			return out
 		}
 		w.executePlan(t, faults)
-		before, now := w.last.String(), w.plan(false, false)
-		if before == w.last.String() && !strings.Contains(now, "record ") {
+		before, now := w.lastPlan.String(), w.plan(false, false)
+		if before == w.lastPlan.String() && !strings.Contains(now, "record ") {
 			return out // only pending actions remain
 		}
 		out += "--\n" + now
@@ -286,27 +286,27 @@ func (w *world) run(t *testing.T, faults string) string {
 }
 
 // render prints the plan and the changes to the stored record.
-func (w *world) render(before pod.Phase) string {
+func (w *fixture) render(before pod.Phase) string {
 	var b strings.Builder
-	b.WriteString(w.last.String())
-	if w.last.InspectFirst {
+	b.WriteString(w.lastPlan.String())
+	if w.lastPlan.InspectFirst {
 		return b.String()
 	}
-	if at := w.last.WakeAt; !at.IsZero() {
+	if at := w.lastPlan.WakeAt; !at.IsZero() {
 		fmt.Fprintf(&b, "wake in %v\n", at.Until(w.now))
 	}
 	if w.rec.Phase != before {
 		fmt.Fprintf(&b, "phase %v\n", w.rec.Phase)
 	}
 	now := flatten(w.rec)
-	for _, line := range changes(w.shown, now) {
+	for _, line := range changes(w.lastPrinted, now) {
 		part, _, _ := strings.Cut(line, " ")
-		if w.adopting && (part == "sandbox" || part == "initialized" || strings.HasPrefix(part, "started=")) {
+		if w.hideSandboxChanges && (part == "sandbox" || part == "initialized" || strings.HasPrefix(part, "started=")) {
 			continue
 		}
 		fmt.Fprintf(&b, "record %s\n", line)
 	}
-	w.shown, w.adopting = now, false
+	w.lastPrinted, w.hideSandboxChanges = now, false
 	if b.Len() == 0 {
 		return "nothing\n"
 	}

@@ -37,7 +37,7 @@ func parseResources(t *testing.T, text string) *corev1.ResourceRequirements {
 }
 
 // applyResize updates the resources that the fake runtime reports.
-func (w *world) applyResize(t rapid.TB, a plan.Action) {
+func (w *fixture) applyResize(t rapid.TB, a plan.Action) {
 	t.Helper()
 	i := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == a.ID })
 	require.GreaterOrEqual(t, i, 0, "%v targets an unknown container", a)
