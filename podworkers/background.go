@@ -86,7 +86,7 @@ func (w *podWorker) startTask(ctx context.Context, queued *task) {
 	})
 }
 
-// applyTaskResult records how a task ended. Only a later sync can start it again.
+// applyTaskResult records the result of a task. Only a later sync can start it again.
 func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err error) {
 	b := &w.background
 	b.running = slices.DeleteFunc(b.running, func(r *runningTask) bool { return r == t })

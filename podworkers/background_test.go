@@ -165,7 +165,7 @@ func TestShutdownDuringHook(t *testing.T) {
 		// Only the stored record survives the restart.
 		rec := b.disk.record(p.UID)
 		main := rec.Containers["main"]
-		main.PreStop.Mine = false
+		main.PreStop.Mine = false // the hook now belongs to a previous agent process
 		rec = rec.Clone()
 		rec.SetContainer("main", main)
 		b.restart()

@@ -16,8 +16,9 @@ import (
 // flushRetryPeriod is the delay after a failed flush.
 const flushRetryPeriod = 5 * time.Second
 
-// checkpointState tracks what is on disk. The record is staged after every sync, but to spare flash storage it is
-// flushed only for probe results and intent: decisions that a restarted agent could not recover from the runtime.
+// checkpointState tracks what is on disk. The record is buffered in the store (staged) after every sync. To spare flash
+// storage, it is flushed only for probe results and intent: decisions that a restarted agent could not recover from the
+// runtime.
 type checkpointState struct {
 	record  Record
 	pod     *corev1.Pod // nil before the first flush

@@ -13,7 +13,7 @@ import (
 )
 
 // Decisions that cannot be recovered from the runtime are flushed before the worker acts on them.
-func TestIntentIsWrittenFirst(t *testing.T) {
+func TestDecisionIsFlushedBeforeAction(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)
@@ -44,7 +44,7 @@ func TestIntentIsWrittenFirst(t *testing.T) {
 }
 
 // Recoverable state is staged, but starting a pod neither triggers nor waits for a flush.
-func TestStartWaitsForNoDisk(t *testing.T) {
+func TestStartDoesNotWaitForFlush(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.disk.set(false, time.Minute)
 		p := newPod("p")
@@ -89,7 +89,7 @@ func TestCheckpointBeforeStart(t *testing.T) {
 }
 
 // With two flushes in flight, each blocks only its own action.
-func TestIntentsInOrder(t *testing.T) {
+func TestConcurrentFlushes(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)
@@ -109,7 +109,7 @@ func TestIntentsInOrder(t *testing.T) {
 
 // A container is not restarted while its exit cannot be stored. The flush is retried every few seconds until there is
 // space.
-func TestFullDiskHoldsRestarts(t *testing.T) {
+func TestFullDiskBlocksRestarts(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)
@@ -232,7 +232,7 @@ func TestStopStoresThePendingUpdate(t *testing.T) {
 }
 
 // INV-42: a flush writes the latest staged record, so a sync during the flush must not revert the decision.
-func TestSyncDuringAFlushKeepsTheIntent(t *testing.T) {
+func TestSyncDuringFlushKeepsDecision(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)

@@ -39,7 +39,7 @@ func TestRestartBackoff(t *testing.T) {
 }
 
 // Neither an agent restart nor an update changes a pending back-off (INV-14).
-func TestBackoffSurvives(t *testing.T) {
+func TestBackoffSurvivesAgentRestart(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.crashes["main"] = 1
 		p := newPod("p")
@@ -62,7 +62,7 @@ func TestBackoffSurvives(t *testing.T) {
 // Workers do not spin during a runtime outage, and recover quickly.
 func TestRuntimeUnavailable(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
-		p, q := newPod("runs"), newPod("begins")
+		p, q := newPod("running"), newPod("new")
 		queue := b.start(p)
 		b.settle()
 		b.locked(func() { b.down = true })
@@ -83,7 +83,7 @@ func TestRuntimeUnavailable(t *testing.T) {
 }
 
 // A status from the PLEG resets the inspection back-off after an outage.
-func TestObservationEndsTheWait(t *testing.T) {
+func TestPLEGStatusResetsBackoff(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.down = true
 		p := newPod("p")

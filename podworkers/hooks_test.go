@@ -136,7 +136,7 @@ func TestHookFallback(t *testing.T) {
 }
 
 // Every kind of hook stops when its context is canceled.
-func TestHookCutOff(t *testing.T) {
+func TestHookCancellation(t *testing.T) {
 	hang := make(chan struct{})
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		select {

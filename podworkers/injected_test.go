@@ -46,7 +46,7 @@ func TestInjected(t *testing.T) {
 
 		require.Empty(b, after(with("certificates", injected("mesh", "info"))))
 		debug := with("certificates", injected("mesh", "debug"))
-		require.Equal(b, []string{"look-up mesh:1", "create mesh", "stop mesh 30s", "start mesh"}, after(debug))
+		require.Equal(b, []string{"resolve-image mesh:1", "create mesh", "stop mesh 30s", "start mesh"}, after(debug))
 		require.Equal(b, setUps+1, b.volumes.setUps)
 
 		b.exitDelay["mesh"] = 5 * time.Second

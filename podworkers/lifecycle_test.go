@@ -85,7 +85,7 @@ func TestOneWorkerPerUID(t *testing.T) {
 		require.PanicsWithValue(b, "a second worker for one UID", func() { b.start(p) })
 		require.Same(b, queue, b.workers.Queue(p.UID))
 		require.Equal(b, 1, b.workers.Len())
-		require.False(b, b.workers.Dispatch("somebody", podworkers.Update{}))
+		require.False(b, b.workers.Dispatch("unknown", podworkers.Update{}))
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
@@ -281,7 +281,7 @@ func TestFirstSync(t *testing.T) {
 		want     []string
 		finished bool
 	}{
-		{name: "new", want: []string{"create-sandbox p", "look-up main:1", "create main", "start main"}},
+		{name: "new", want: []string{"create-sandbox p", "resolve-image main:1", "create main", "start main"}},
 		{name: "running already: adopted", running: true},
 		{
 			name: "termination resumes with its stored deadline", running: true, record: pod.Record{Phase: pod.PhaseTerminating, Stop: stop(true)},
@@ -321,7 +321,7 @@ func TestFirstSync(t *testing.T) {
 }
 
 // Each failure is recorded with the kubelet's event reason.
-func TestEventsOfFailures(t *testing.T) {
+func TestFailureEvents(t *testing.T) {
 	for _, c := range []struct {
 		fails string
 		err   error

@@ -171,7 +171,7 @@ func TestProbeResultsPublishedAfterFlush(t *testing.T) {
 	})
 }
 
-func TestProbesFollowTheNodeDuringASlowAction(t *testing.T) {
+func TestProbesUseNewNodeIPDuringSlowAction(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		var ip atomic.Pointer[string]
 		ip.Store(new("192.0.2.1"))

@@ -71,7 +71,7 @@ func TestImageChangesBackDuringPull(t *testing.T) {
 }
 
 // The old container keeps running until the new image is pulled, even if that never succeeds.
-func TestSwap(t *testing.T) {
+func TestInPlaceUpdateWaitsForPull(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)
@@ -124,7 +124,7 @@ func intervals(at []time.Time) []int {
 
 // A container that exits while its new image cannot be pulled restarts with the old image, and is updated once the pull
 // succeeds.
-func TestRunsOnWithoutNewImage(t *testing.T) {
+func TestRestartWithPreviousImage(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)

@@ -22,12 +22,12 @@ func TestRetryDelays(t *testing.T) {
 		{"the network is not ready", "create-sandbox", pod.Errorf(pod.ClassNetwork, "", "no network"), time.Second},
 		{"the sandbox cannot be created", "create-sandbox", errors.New("no"), time.Second},
 		{"a host port is taken", "create-sandbox", pod.Errorf(pod.ClassConflict, "HostPortConflict", "taken"), time.Second},
-		{"the runtime is unavailable", "create-sandbox", pod.Errorf(pod.ClassUnavailable, "", "away"), time.Second},
-		{"a call times out", "create-sandbox", pod.Errorf(pod.ClassDeadline, "", "late"), time.Second},
+		{"the runtime is unavailable", "create-sandbox", pod.Errorf(pod.ClassUnavailable, "", "unavailable"), time.Second},
+		{"a call times out", "create-sandbox", pod.Errorf(pod.ClassDeadline, "", "timed out"), time.Second},
 		{"a container cannot be created", "create", errors.New("no"), time.Second},
 		{"a container cannot be started", "start", errors.New("no"), time.Second},
 		{"a pull fails", "pull", errors.New("no"), 10 * time.Second},
-		{"a call is canceled", "create", pod.Errorf(pod.ClassCancelled, "", "given up"), 0},
+		{"a call is canceled", "create", pod.Errorf(pod.ClassCancelled, "", "canceled"), 0},
 		{"the name is in use", "create", pod.Errorf(pod.ClassExists, "", "reserved"), time.Second},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestRetryDelays(t *testing.T) {
 }
 
 // activeDeadlineSeconds terminates a pod without any update (INV-28).
-func TestDeadlineWakes(t *testing.T) {
+func TestActiveDeadlineTriggersSync(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		p.Spec.ActiveDeadlineSeconds = new(int64(90))

@@ -218,7 +218,7 @@ func (m *testRuntime) RemoveContainer(ctx context.Context, id string) error {
 }
 
 func (m *testRuntime) PullImage(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
-	name, op, startedAt := r.Container.Image, "look-up", time.Now()
+	name, op, startedAt := r.Container.Image, "resolve-image", time.Now()
 	ref, err := m.client.ImageRef(ctx, name)
 	if err != nil {
 		return runtime.Image{}, err

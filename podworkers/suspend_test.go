@@ -12,7 +12,7 @@ import (
 )
 
 // A suspended pod is stopped but not removed, and starts again when it is resumed.
-func TestPause(t *testing.T) {
+func TestSuspendAndResume(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)

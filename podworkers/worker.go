@@ -62,7 +62,8 @@ func (w *podWorker) run(workerCtx, ctx context.Context) {
 		changed := w.applyPendingWork()
 		switch {
 		case w.batch.inFlight():
-			// The runtime's status is in flux, so the next sync waits. What only waited for the disk can proceed.
+			// The runtime status is changing, so the next sync waits. Work that was only waiting for a flush can
+			// proceed.
 			w.publishDeferredStatus()
 			w.startBackground(ctx)
 		case changed || w.untilResync() <= 0:

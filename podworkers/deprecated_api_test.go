@@ -43,7 +43,7 @@ func (deprecatedRuntime) Set(_ *corev1.Pod, targets []pod.ProbeTarget, queue *po
 	}
 }
 
-func TestReleasedAPIRunsAPod(t *testing.T) {
+func TestDeprecatedAPIRunsAPod(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		m, background := deprecatedRuntime{b.testRuntime}, 0
 		deps := &podworkers.Deps{
