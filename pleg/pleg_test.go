@@ -18,7 +18,7 @@ type changes = map[types.UID][]string
 func noStream(m *testRuntime, _ *pleg.Options) { m.noStream = true }
 
 // The first relist inspects and reports every existing pod.
-func TestFirstListing(t *testing.T) {
+func TestFirstRelist(t *testing.T) {
 	withPLEG(t, func(m *testRuntime, _ *pleg.Options) {
 		m.set("a", "sandbox=running", "web=running")
 		m.set("b", "sandbox2=exited")
@@ -259,7 +259,7 @@ func TestFailedInspection(t *testing.T) {
 }
 
 // A change that is reverted before an inspection succeeds is not reported.
-func TestChangeUndone(t *testing.T) {
+func TestRevertedChange(t *testing.T) {
 	withPLEG(t, noStream, func(g fixture) {
 		g.set("a", "sandbox=running")
 		g.settle()
@@ -274,7 +274,7 @@ func TestChangeUndone(t *testing.T) {
 }
 
 // A failed relist is retried every second and keeps the known statuses.
-func TestFailedListing(t *testing.T) {
+func TestFailedRelist(t *testing.T) {
 	withPLEG(t, nil, func(g fixture) {
 		g.set("a", "sandbox=running")
 		g.settle()
@@ -293,7 +293,7 @@ func TestFailedListing(t *testing.T) {
 }
 
 // A removed pod is reported once with an empty status, whether an event or a relist detects it.
-func TestGonePod(t *testing.T) {
+func TestRemovedPod(t *testing.T) {
 	withPLEG(t, nil, func(g fixture) {
 		g.set("a", "sandbox=running", "web=running")
 		g.set("b", "sandbox2=exited")
@@ -396,7 +396,7 @@ func TestExitDuringInspection(t *testing.T) {
 }
 
 // A slow relist does not overwrite the result of a newer inspection.
-func TestListingIsOlder(t *testing.T) {
+func TestStaleRelist(t *testing.T) {
 	withPLEG(t, noStream, func(g fixture) {
 		g.set("a", "sandbox=running", "web=running")
 		g.settle()

@@ -10,7 +10,7 @@ import (
 )
 
 // Each relist publishes the status of every pod, except that a pod with a pending inspection has the zero status.
-func TestListed(t *testing.T) {
+func TestRelistSnapshot(t *testing.T) {
 	withPLEG(t, noStream, func(g fixture) {
 		g.set("a", "sandbox=running", "web=running")
 		g.set("b", "sandbox2=running")
