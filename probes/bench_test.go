@@ -67,7 +67,7 @@ func BenchmarkProbes(b *testing.B) {
 		}
 		pace.Stop()
 		all.Wait()
-		bare := cpu() - began
+		baseline := cpu() - began
 
 		m := probes.New(ctx, probes.Options{Execer: execer})
 		execer.n.Store(0)
@@ -87,9 +87,9 @@ func BenchmarkProbes(b *testing.B) {
 		}
 		managed := cpu() - began
 		m.Stop()
-		b.ReportMetric(float64(bare.Microseconds())/(kinds*pods), "bare-cpu-us/probe")
+		b.ReportMetric(float64(baseline.Microseconds())/(kinds*pods), "bare-cpu-us/probe")
 		b.ReportMetric(float64(managed.Microseconds())/float64(execer.n.Load()), "managed-cpu-us/probe")
-		b.ReportMetric(managed.Seconds()/float64(execer.n.Load())/(bare.Seconds()/(kinds*pods)), "managed/bare")
+		b.ReportMetric(managed.Seconds()/float64(execer.n.Load())/(baseline.Seconds()/(kinds*pods)), "managed/bare")
 	}
 }
 
@@ -102,11 +102,11 @@ func fakePods(b *testing.B, n int) (client *runtime.Client, ids []string) {
 	require.NoError(b, server.Listen(socket))
 	client = runtime.New(runtime.Options{RuntimeEndpoint: socket, Node: convert.Node{PodLogsDir: b.TempDir()}})
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- client.Run(ctx) }()
+	done := make(chan error, 1)
+	go func() { done <- client.Run(ctx) }()
 	b.Cleanup(func() {
 		cancel()
-		require.NoError(b, <-ended)
+		require.NoError(b, <-done)
 	})
 	require.NoError(b, client.Connect(ctx))
 	for i := range n {

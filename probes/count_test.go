@@ -52,7 +52,7 @@ func TestCountAgainstHistory(t *testing.T) {
 		probe := &corev1.Probe{
 			SuccessThreshold: rapid.Int32Range(1, 4).Draw(t, "success"), FailureThreshold: rapid.Int32Range(1, 4).Draw(t, "failure"),
 		}
-		current := rapid.SampledFrom([]pod.ProbeResult{pod.NoResult, pod.Passed, pod.Failed}).Draw(t, "held")
+		current := rapid.SampledFrom([]pod.ProbeResult{pod.NoResult, pod.Passed, pod.Failed}).Draw(t, "initial result")
 		var counter Counter
 		var history []bool
 		for range rapid.IntRange(0, 30).Draw(t, "length") {

@@ -106,7 +106,7 @@ func (s *fixture) ExecSync(ctx context.Context, id string, command []string, tim
 	defer cancel()
 	code, err = handler(timeoutCtx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = pod.Errorf(pod.ClassDeadline, "", "late")
+		err = pod.Errorf(pod.ClassDeadline, "", "timed out")
 	}
 	return "output\n", code, err
 }
@@ -261,7 +261,7 @@ func TestAgentRestart(t *testing.T) {
 }
 
 // A hung command fails at its timeout. Runs never overlap, and missed periods are skipped.
-func TestStuck(t *testing.T) {
+func TestHungExecTimesOut(t *testing.T) {
 	withManager(t, func(s *fixture) {
 		s.setHandler("readiness", func(ctx context.Context) (int, error) { <-ctx.Done(); return 0, ctx.Err() })
 		one := target("c1", pod.Readiness, func(p *corev1.Probe) { p.TimeoutSeconds, p.PeriodSeconds, p.FailureThreshold = 5, 2, 2 })
@@ -282,7 +282,7 @@ func TestOutage(t *testing.T) {
 		s.Set(s.pod, []pod.ProbeTarget{target("c1", pod.Readiness), target("c1", pod.Liveness)}, s)
 		synctest.Wait()
 		require.Equal(s, []string{"0s c1 none/none/passed", "0s c1 none/passed/none"}, sorted(s.take(&s.published)))
-		unavailable := func(context.Context) (int, error) { return 0, pod.Errorf(pod.ClassUnavailable, "", "away") }
+		unavailable := func(context.Context) (int, error) { return 0, pod.Errorf(pod.ClassUnavailable, "", "unavailable") }
 		s.setHandler("readiness", unavailable)
 		s.setHandler("liveness", unavailable)
 		before := len(s.times("c1 readiness"))
@@ -366,7 +366,7 @@ func TestStop(t *testing.T) {
 }
 
 // Concurrency is limited, and waiting for a slot is not a failure.
-func TestLimit(t *testing.T) {
+func TestConcurrencyLimit(t *testing.T) {
 	withManager(t, func(s *fixture) {
 		s.setHandler("readiness", func(context.Context) (int, error) { time.Sleep(100 * time.Millisecond); return 0, nil })
 		var targets []pod.ProbeTarget

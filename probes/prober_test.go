@@ -248,7 +248,7 @@ func TestGRPC(t *testing.T) {
 	healthv1.RegisterHealthServer(server, checks)
 	go func() { _ = server.Serve(listener) }()
 	defer server.Stop()
-	checks.SetServingStatus("sick", healthv1.HealthCheckResponse_NOT_SERVING)
+	checks.SetServingStatus("unhealthy", healthv1.HealthCheckResponse_NOT_SERVING)
 	probe := func(port int32, service *string) *pod.ProbeTarget {
 		return target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: port, Service: service}})
 	}
@@ -259,27 +259,27 @@ func TestGRPC(t *testing.T) {
 	}{
 		"no service name":    {nil, Success, "service healthy"},
 		"empty service name": {new(""), Success, "service healthy"},
-		"not serving":        {new("sick"), Failure, `responded with "NOT_SERVING"`},
-		"unknown":            {new("nobody"), Failure, "unknown service"},
+		"not serving":        {new("unhealthy"), Failure, `responded with "NOT_SERVING"`},
+		"unknown":            {new("missing"), Failure, "unknown service"},
 	} {
 		r, message := probeOnce(t, probe(port, c.service), 10*oneSecond)
 		require.Equal(t, c.want, r, "%s: %s", name, message)
 		require.Contains(t, message, c.message, name)
 	}
 
-	bare, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	noHealthListener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	without := grpc.NewServer()
-	go func() { _ = without.Serve(bare) }()
-	defer without.Stop()
-	r, message := probeOnce(t, probe(int32(bare.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond) //nolint:gosec // a port
+	noHealthServer := grpc.NewServer()
+	go func() { _ = noHealthServer.Serve(noHealthListener) }()
+	defer noHealthServer.Stop()
+	r, message := probeOnce(t, probe(int32(noHealthListener.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond) //nolint:gosec // a port
 	require.Equal(t, Failure, r)
 	require.Contains(t, message, "does not implement")
 
-	silent, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	unresponsive, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer func() { require.NoError(t, silent.Close()) }()
-	r, message = probeOnce(t, probe(int32(silent.Addr().(*net.TCPAddr).Port), nil), oneSecond) //nolint:gosec // a port
+	defer func() { require.NoError(t, unresponsive.Close()) }()
+	r, message = probeOnce(t, probe(int32(unresponsive.Addr().(*net.TCPAddr).Port), nil), oneSecond) //nolint:gosec // a port
 	require.Equal(t, Timeout, r)
 	require.Contains(t, message, "did not complete within 1s")
 	server.Stop()
@@ -304,10 +304,10 @@ func TestExec(t *testing.T) {
 	}{
 		"zero exit":           {want: Success},
 		"non-zero exit":       {code: 3, want: Failure, message: "the output"},
-		"timeout":             {err: pod.Errorf(pod.ClassDeadline, "", "late"), want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
+		"timeout":             {err: pod.Errorf(pod.ClassDeadline, "", "timed out"), want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
 		"plain deadline":      {err: context.DeadlineExceeded, want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
 		"no such command":     {err: errors.New("not found"), want: None, failed: true},
-		"runtime unavailable": {err: pod.Errorf(pod.ClassUnavailable, "", "away"), want: None, failed: true},
+		"runtime unavailable": {err: pod.Errorf(pod.ClassUnavailable, "", "unavailable"), want: None, failed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := New(t.Context(), Options{Execer: execFunc(func(_ context.Context, id string, command []string, timeout time.Duration) (string, int, error) {
