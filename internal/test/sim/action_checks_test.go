@@ -64,7 +64,7 @@ func (t *oracle) checkCreateSandbox(k *worker, _ plan.Action) {
 	p := t.pod(k.uid)
 	for _, c := range t.w.node.containers {
 		switch {
-		case !c.alive, c.foreign:
+		case !c.alive, c.external:
 		case c.uid == k.uid:
 			t.w.violate("INV-17", "a new sandbox for %s while %s runs", k.uid, c.ID)
 		case c.key == p.key && pod.FromCluster(t.pod(c.uid).pod) == pod.FromCluster(p.pod) && !p.stopLost:
@@ -82,7 +82,7 @@ func (t *oracle) checkCreateSandbox(k *worker, _ plan.Action) {
 func (t *oracle) checkStopSandbox(k *worker, a plan.Action) {
 	p := t.pod(k.uid)
 	for _, c := range t.w.node.containers {
-		if _, planned := k.input.Observed.ByID(c.ID); c.uid == p.uid && c.alive && c.SandboxID == a.ID && planned {
+		if _, observed := k.input.Observed.ByID(c.ID); c.uid == p.uid && c.alive && c.SandboxID == a.ID && observed {
 			t.w.violate("INV-15", "%s: %v while %s runs in it", k.uid, a, c.ID)
 		}
 	}
@@ -98,7 +98,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 	}
 	runs := p.runsOf(a.Container)
 	for _, r := range runs {
-		if _, planned := k.input.Observed.ByID(r.c.ID); r.c.foreign && (!planned || t.newerExists(k, r.c)) {
+		if _, observed := k.input.Observed.ByID(r.c.ID); r.c.external && (!observed || t.newerExists(k, r.c)) {
 			continue // the agent detects it by a name conflict or at the next inspection
 		}
 		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only an in-place update creates its container early
@@ -120,7 +120,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 // checkNoOtherInstance checks that no other instance of a starting container is running (INV-1).
 func (t *oracle) checkNoOtherInstance(k *worker, p *podOracle, a plan.Action) {
 	for _, r := range p.runsOf(a.Container) {
-		if _, seen := k.input.Observed.ByID(r.c.ID); !r.exited && r.c.ID != a.ID && (seen || !r.c.foreign) {
+		if _, seen := k.input.Observed.ByID(r.c.ID); !r.exited && r.c.ID != a.ID && (seen || !r.c.external) {
 			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
 		}
 	}
@@ -128,7 +128,7 @@ func (t *oracle) checkNoOtherInstance(k *worker, p *podOracle, a plan.Action) {
 
 // checkRestartPolicy checks that a container that completed under its restart policy runs again only if it was replaced (INV-7).
 func (t *oracle) checkRestartPolicy(k *worker, p *podOracle, spec *corev1.Container, kind pod.Kind, a plan.Action, r *run) {
-	if p.hasForeign || r.restartAllRound != p.restartAllRound || r.replaced.known(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
+	if p.hasExternalContainers || r.restartAllRound != p.restartAllRound || r.replaced.known(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
 		return
 	}
 	known := t.exitKnown(r)
@@ -148,7 +148,7 @@ func (t *oracle) checkRestartPolicy(k *worker, p *podOracle, spec *corev1.Contai
 // first created or started in its sandbox (INV-8).
 func (t *oracle) checkStartOrder(k *worker, p *podOracle, name, sandbox string) {
 	kind := pod.KindOf(&k.input.Pod.Spec, name)
-	if p.hasForeign { // the agent infers from a running container that its predecessors have completed
+	if p.hasExternalContainers { // the agent infers from a running container that its predecessors have completed
 		return
 	}
 	if kind == pod.KindEphemeral || kind == pod.KindUnknown {
@@ -241,7 +241,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		return
 	}
 	same := w.key == key && w.delay > 0 && last.exitedAt-w.updated <= 10*time.Minute-time.Second
-	if t.w.clockStepped(last.exitedAt, max(last.exitSeenAt, last.exitedAt)) || last.exitSeenAt == 0 || (w.boot != t.w.boots || last.boot != t.w.boots) && len(t.w.clockSteps) > 0 || p.hasForeign {
+	if t.w.clockStepped(last.exitedAt, max(last.exitSeenAt, last.exitedAt)) || last.exitSeenAt == 0 || (w.boot != t.w.boots || last.boot != t.w.boots) && len(t.w.clockSteps) > 0 || p.hasExternalContainers {
 		// The time since the exit is unknown, so the agent may reset the back-off.
 		*w = backoffModel{boot: t.w.boots, lastCounted: last, uncertain: true}
 		return
@@ -310,8 +310,8 @@ func (t *oracle) checkSidecarStopOrder(k *worker, a plan.Action, c *container) {
 		return -1
 	}
 	for _, other := range t.runningContainers(k.uid) {
-		view, planned := k.input.Observed.ByID(other.ID)
-		if !planned || view.State == pod.StateCreated || other == c || other.Kind == pod.KindEphemeral {
+		view, observed := k.input.Observed.ByID(other.ID)
+		if !observed || view.State == pod.StateCreated || other == c || other.Kind == pod.KindEphemeral {
 			continue
 		}
 		if other.Kind != pod.KindSidecar || rank(other.Name) > rank(c.Name) {
@@ -332,7 +332,7 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		}
 	}
 	switch {
-	case spec == nil, c.foreign:
+	case spec == nil, c.external:
 	case k.rec().Suspension != nil:
 		t.checkInterruption(k, a, c, k.rec().Suspension.Deadline)
 	case !k.rec().Sandbox.Until.IsZero():

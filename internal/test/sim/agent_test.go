@@ -29,10 +29,10 @@ const (
 	relistPeriod = 30 * time.Second
 )
 
-// agent is one process of nodelet. The pod manager, executor, workers and PLEG are the shipped ones; the events of
-// the world stand in for the sync loop's select statement.
+// agent is one process of nodelet. The pod manager, executor, workers and PLEG are production code. Simulator events
+// replace the sync loop's select statement.
 type agent struct {
-	w          *world
+	w          *simulation
 	scheduler  *scheduler
 	manager    *podmanager.Manager
 	executor   *executor.Executor
@@ -45,7 +45,7 @@ type agent struct {
 	runtimeListed  bool
 	pulls          prePulls
 	probes         map[probeKey]*probeWorker
-	collections    int // rounds of the garbage collector
+	gcRuns         int // rounds of the garbage collector
 
 	// The latest outputs, for the checks.
 	workers      map[types.UID]*worker
@@ -64,7 +64,7 @@ func sortedByKey[V any](m map[types.NamespacedName]V) []types.NamespacedName {
 
 func compareUIDs(a, b types.UID) int { return cmp.Compare(a, b) }
 
-var guard = sync.OnceValue(func() *admission.Guard {
+var admissionGuard = sync.OnceValue(func() *admission.Guard {
 	g, err := admission.NewGuard()
 	if err != nil {
 		panic(err)
@@ -73,7 +73,7 @@ var guard = sync.OnceValue(func() *admission.Guard {
 })
 
 // startAgent starts the next agent process.
-func (w *world) startAgent() {
+func (w *simulation) startAgent() {
 	if w.agent != nil {
 		return
 	}
@@ -88,7 +88,7 @@ func (w *world) startAgent() {
 	w.storage.agentStarts()
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.agentGeneration)
-	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, Guard: guard()}
+	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, Guard: admissionGuard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
 		allocatable[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
@@ -110,7 +110,7 @@ func (w *world) startAgent() {
 }
 
 // killAgent simulates SIGKILL.
-func (w *world) killAgent() {
+func (w *simulation) killAgent() {
 	if w.agent == nil {
 		return
 	}
@@ -250,14 +250,14 @@ func (a *agent) collectGarbage() {
 		return
 	}
 	pods := a.w.node.list(a.w.monotonic())
-	var ended func(types.UID) bool
-	if a.collections++; a.collections%2 == 0 { // disk pressure: terminated pods lose all their containers
-		ended = func(uid types.UID) bool {
+	var terminated func(types.UID) bool
+	if a.gcRuns++; a.gcRuns%2 == 0 { // disk pressure: terminated pods lose all their containers
+		terminated = func(uid types.UID) bool {
 			st := a.workers[uid].rec().Status
 			return st != nil && (st.Phase == corev1.PodSucceeded || st.Phase == corev1.PodFailed)
 		}
 	}
-	victims := gc.Victims(pods, func(uid types.UID) bool { return a.workers[uid] != nil }, ended)
+	victims := gc.Victims(pods, func(uid types.UID) bool { return a.workers[uid] != nil }, terminated)
 	for _, id := range victims.Containers {
 		a.w.node.removeContainer(&callScope{}, "", id, func(error) {})
 	}

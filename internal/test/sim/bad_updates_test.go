@@ -56,14 +56,14 @@ func (u *workloads) agentStarts() {
 	}
 }
 
-// checkSpread counts the good pods that bad versions have replaced.
-func (u *workloads) checkSpread(c *container) {
+// checkBadVersionLimit checks that bad versions replace no more good pods than maxUnavailable allows.
+func (u *workloads) checkBadVersionLimit(c *container) {
 	bad := neverReady(c.spec.Image)
 	if c.key.Name == "web-surge" {
 		u.goodSurge = !bad
 	}
 	before, wasGood := u.runsBadVersion[c.key.Name]
-	if !wasGood || c.foreign || before == bad {
+	if !wasGood || c.external || before == bad {
 		return
 	}
 	u.runsBadVersion[c.key.Name] = bad

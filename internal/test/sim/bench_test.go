@@ -8,7 +8,7 @@ import (
 func BenchmarkSimulator(b *testing.B) {
 	steps, seed := 0, firstSeed
 	for b.Loop() {
-		text, w := runHistory(uint64(seed), nil)
+		text, w := simulate(uint64(seed), nil)
 		if text != "" {
 			b.Fatalf("seed %d fails: %s", seed, text)
 		}

@@ -99,7 +99,7 @@ func (c *call) arrived(r request) {
 		w.logf("  fault on %s: %v", c.op, fault)
 		w.oracle.recordFault(c.uid, callTimeout)
 	}
-	if fault == faultBefore {
+	if fault == faultNoEffect {
 		c.dropped = true
 		class := pick(w, []pod.Class{pod.ClassUnknown, pod.ClassUnavailable, pod.ClassDeadline})
 		w.after(w.between(0, 3*time.Second), func() { c.respond(callError(class, c.op)) })
@@ -116,9 +116,9 @@ func (c *call) arrived(r request) {
 	}
 	latency := r.latency
 	switch fault {
-	case faultLost:
+	case faultResponseLost:
 		c.loseResponse = true
-	case faultLate:
+	case faultDelayedEffect:
 		w.after(w.between(0, 5*time.Second), func() {
 			c.respond(callError(pick(w, []pod.Class{pod.ClassDeadline, pod.ClassUnavailable}), c.op))
 		})

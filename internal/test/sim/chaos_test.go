@@ -14,11 +14,11 @@ import (
 type fault uint8
 
 const (
-	faultNone   fault = iota
-	faultBefore       // fails without effect
-	faultLost         // takes effect, but returns an error
-	faultLate         // returns an error, and takes effect later
-	faultHang         // hangs until the caller times out
+	faultNone          fault = iota
+	faultNoEffect            // fails without effect
+	faultResponseLost        // takes effect, but returns an error
+	faultDelayedEffect       // returns an error, and takes effect later
+	faultHang                // hangs until the caller times out
 )
 
 func (f fault) String() string {
@@ -27,7 +27,7 @@ func (f fault) String() string {
 
 // chaos injects random faults while it is on.
 type chaos struct {
-	w            *world
+	w            *simulation
 	on           bool
 	callRate     float64       // faults per call
 	eventRate    float64       // lost events
@@ -39,7 +39,7 @@ func (c *chaos) fault() fault {
 	if !c.on || !c.w.chance(c.callRate) {
 		return faultNone
 	}
-	return pick(c.w, []fault{faultBefore, faultBefore, faultLost, faultLost, faultLate, faultLate, faultHang})
+	return pick(c.w, []fault{faultNoEffect, faultNoEffect, faultResponseLost, faultResponseLost, faultDelayedEffect, faultDelayedEffect, faultHang})
 }
 
 func (c *chaos) startFails() bool  { return c.on && c.w.chance(c.startRate) }
@@ -53,7 +53,7 @@ func (c *chaos) eventDelay() time.Duration {
 	return c.w.between(0, 20*time.Millisecond)
 }
 
-// start chooses the history's fault rates and begins to inject faults.
+// start chooses the fault rates of this simulation run and begins to inject faults.
 func (c *chaos) start() {
 	w := c.w
 	c.on = true
@@ -85,9 +85,9 @@ func (c *chaos) stop() {
 		x.unhealthyUntil, x.highMemoryUntil = 0, 0
 	}
 	w.startAgent()
-	w.user.heal()
-	w.rollouts.heal()
-	w.workloads.heal()
+	w.user.fixManifests()
+	w.rollouts.fixManifests()
+	w.workloads.fixManifests()
 	w.oracle.recordNodeFault(5 * time.Minute)
 }
 
@@ -100,13 +100,13 @@ func (c *chaos) injectRandom() {
 	}
 	disruptions := []disruption{
 		{4, c.killRandomContainer},
-		{2, c.loseSandbox},
+		{2, c.killSandbox},
 		{2, c.makeUnkillable},
 		{2, c.prune},
 		{4, c.crash},
 		{2, c.reboot},
 		{4, c.stepClock},
-		{2, c.createForeign},
+		{2, c.createExternal},
 		{2, c.outage},
 		{1, c.fillDisk},
 		{6, c.edit},
@@ -146,8 +146,8 @@ func (c *chaos) killRandomContainer() {
 	c.w.node.exit(x, 137, reason)
 }
 
-// loseSandbox kills a sandbox's pause process. Its containers may survive.
-func (c *chaos) loseSandbox() {
+// killSandbox kills a sandbox's pause process. Its containers may survive.
+func (c *chaos) killSandbox() {
 	m := c.w.node
 	if len(m.sandboxes) == 0 {
 		return
@@ -175,17 +175,17 @@ func (c *chaos) makeUnkillable() {
 	c.w.logf("%s cannot be killed until %v", x.ID, x.unkillableUntil)
 }
 
-// createForeign simulates another runtime client that creates a duplicate sandbox or container.
-func (c *chaos) createForeign() {
+// createExternal simulates another runtime client that creates a duplicate sandbox or container.
+func (c *chaos) createExternal() {
 	w, m := c.w, c.w.node
 	if len(m.sandboxes) == 0 || m.down {
 		return
 	}
 	sb := pick(w, m.sandboxes)
 	if w.chance(0.4) {
-		m.createForeignSandbox(sb)
+		m.createExternalSandbox(sb)
 	} else if p := w.oracle.pod(sb.UID).pod; sb.Ready && p != nil && len(p.Spec.Containers) > 0 {
-		m.startForeignContainer(sb, &p.Spec.Containers[w.rng.IntN(len(p.Spec.Containers))], p)
+		m.startExternalContainer(sb, &p.Spec.Containers[w.rng.IntN(len(p.Spec.Containers))], p)
 	}
 }
 
@@ -208,12 +208,12 @@ func (c *chaos) crashLosingState(p float64) {
 	w.oracle.recordNodeFault(2 * time.Minute)
 	if w.chance(p) {
 		w.logf("the state file is lost")
-		w.disk.lose()
+		w.disk.deleteStateFile()
 		w.rollouts.stateLost()
 		w.workloads.stateLost()
 		w.oracle.stateLost()
 	}
-	// Hashes of another version match every spec, so histories that expect updates leave this out.
+	// Hashes of another version match every spec, so simulations that expect updates skip the agent upgrade.
 	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
 		c.upgrade()
 	}
@@ -248,8 +248,8 @@ func (c *chaos) reboot() {
 
 func (c *chaos) stepClock() {
 	w := c.w
-	most := pick(w, []time.Duration{30 * time.Second, 10 * time.Minute, 3 * time.Hour})
-	by := w.between(0, 2*most) - most
+	maxStep := pick(w, []time.Duration{30 * time.Second, 10 * time.Minute, 3 * time.Hour})
+	by := w.between(0, 2*maxStep) - maxStep
 	w.clockOffset += by
 	w.clockSteps = append(w.clockSteps, w.now)
 	w.logf("the wall clock steps by %v", by)
@@ -264,9 +264,9 @@ func (c *chaos) outage() {
 	w.logf("the runtime becomes unavailable")
 	w.node.down = true
 	w.node.failCalls()
-	lasts := w.between(100*time.Millisecond, time.Minute)
-	w.oracle.recordNodeFault(lasts + time.Minute)
-	w.after(lasts, func() {
+	duration := w.between(100*time.Millisecond, time.Minute)
+	w.oracle.recordNodeFault(duration + time.Minute)
+	w.after(duration, func() {
 		w.logf("the runtime is available again")
 		w.node.down = false
 		for _, x := range w.node.containers {

@@ -24,12 +24,12 @@ func (t *oracle) check() {
 	type containerKey struct{ uid, name string }
 	runs := map[containerKey]*container{}
 	for _, c := range t.w.node.containers {
-		if !c.alive || c.foreign {
+		if !c.alive || c.external {
 			continue
 		}
 		k := containerKey{string(c.uid), c.Name}
-		// A hung start may complete after the agent took a foreign container for the newest instance.
-		if other := runs[k]; other != nil && !t.pods[c.uid].hasForeign {
+		// A hung start may complete after the agent took another client's container for the newest instance.
+		if other := runs[k]; other != nil && !t.pods[c.uid].hasExternalContainers {
 			t.w.violate("INV-1", "%s and %s, both %s of %s, run at the same time", other.ID, c.ID, c.Name, c.uid)
 		}
 		runs[k] = c
@@ -151,8 +151,8 @@ func (t *oracle) checkCompletion(p *podOracle, rec pod.Record) {
 		t.checkActiveDeadline(p)
 		return
 	}
-	if p.hasForeign {
-		return // exits of foreign containers count as well
+	if p.hasExternalContainers {
+		return // exits of containers that another runtime client created count as well
 	}
 	for i := range p.pod.Spec.InitContainers {
 		c := &p.pod.Spec.InitContainers[i]
@@ -171,7 +171,7 @@ func (t *oracle) checkCompletion(p *podOracle, rec pod.Record) {
 		case p.startRejected[c.Name]:
 		case len(runs) == 0:
 			t.w.violate("completion", "%s terminates although %s never ran", p.uid, c.Name)
-		case runs[len(runs)-1].superseded && !p.hasForeign:
+		case runs[len(runs)-1].superseded && !p.hasExternalContainers:
 			t.w.violate("completion", "%s terminates although %s was stopped to be replaced", p.uid, c.Name)
 		case !runs[len(runs)-1].exited:
 			t.w.violate("completion", "%s terminates although %s is running", p.uid, c.Name)
@@ -263,7 +263,7 @@ func (t *oracle) checkPodStatus(k *worker, st *corev1.PodStatus) {
 	}
 	if status.Terminal(st.Phase) {
 		for _, c := range t.runningContainers(k.uid) {
-			if c.foreign {
+			if c.external {
 				continue
 			}
 			t.w.violate("INV-2", "%s is %s while %s runs", k.uid, st.Phase, c.ID)
@@ -287,23 +287,23 @@ func (t *oracle) checkContainerStatus(k *worker, p *podOracle, st *corev1.PodSta
 	p.restartCounts[s.Name] = s.RestartCount
 	runs := p.runsOf(s.Name)
 	t.checkReadiness(k, p, s)
-	for _, end := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
-		if end == nil || end.ContainerID == "" {
+	for _, terminated := range []*corev1.ContainerStateTerminated{s.State.Terminated, s.LastTerminationState.Terminated} {
+		if terminated == nil || terminated.ContainerID == "" {
 			continue
 		}
 		for _, r := range runs {
-			if r.c.statusID() != end.ContainerID {
+			if r.c.statusID() != terminated.ContainerID {
 				continue
 			}
-			if !r.exited && end.Reason != "ContainerStatusUnknown" {
+			if !r.exited && terminated.Reason != "ContainerStatusUnknown" {
 				t.w.violate("INV-12", "%s of %s is reported as terminated while it runs", r.c.ID, p.uid)
 			}
-			if r.exited && end.ExitCode == 0 && r.c.ExitCode != 0 {
+			if r.exited && terminated.ExitCode == 0 && r.c.ExitCode != 0 {
 				t.w.violate("INV-12", "%s of %s exited with code %d but is reported as succeeded", r.c.ID, p.uid, r.c.ExitCode)
 			}
 		}
 	}
-	if p.hasForeign || st.Phase != corev1.PodSucceeded || pod.KindOf(&p.pod.Spec, s.Name) != pod.KindNormal {
+	if p.hasExternalContainers || st.Phase != corev1.PodSucceeded || pod.KindOf(&p.pod.Spec, s.Name) != pod.KindNormal {
 		return
 	}
 	for _, r := range runs {

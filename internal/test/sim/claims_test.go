@@ -20,16 +20,16 @@ import (
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 )
 
-// TestClaims runs histories in which the manifests of claims, volumes and their pods are edited, moved and removed
-// between crashes, reboots and losses of the state file. The volume manager is the real one, on real files. Until a claim
-// is deleted by command, its data stays and every pod of the claim gets that data (INV-31). See TestSimulator.
+// TestClaims edits, moves and removes the manifests of PersistentVolumeClaims, volumes and their pods between crashes,
+// reboots and losses of the state file. It uses the production volume manager on real files. Until the user deletes a
+// claim with the CLI, its data is kept and every pod of the claim gets that data (INV-31). See TestSimulator.
 func TestClaims(t *testing.T) {
-	playHistories(t, defaultSeeds/3, withClaims(t))
+	runSeeds(t, defaultSeeds/3, withClaims(t))
 }
 
-func withClaims(t *testing.T) func(*world, uint64) {
+func withClaims(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
-	return func(w *world, seed uint64) {
+	return func(w *simulation, seed uint64) {
 		w.storage = &storage{w: w, rng: rand.New(rand.NewPCG(seed, 0x31)), root: t.TempDir(), absent: map[string]bool{}, data: map[string]string{}}
 	}
 }
@@ -39,9 +39,9 @@ var (
 	volumeNames = []string{"disk-a", "disk-b"}
 )
 
-// storage models the author of the manifests and the data that pods have written.
+// storage models a user who edits the manifests, and the data that pods have written.
 type storage struct {
-	w       *world
+	w       *simulation
 	rng     *rand.Rand
 	root    string
 	manager *volumes.Manager
@@ -65,7 +65,7 @@ func (s *storage) agentStarts() {
 	}
 }
 
-// start edits until the last fault, and then restores all manifests.
+// start schedules random edits until fault injection stops, and then restores all manifests.
 func (s *storage) start() {
 	if s == nil {
 		return
@@ -117,7 +117,7 @@ func (s *storage) deleteByCommand(name string) {
 	}
 	s.w.logf("claim %s is deleted", name)
 	for _, x := range s.w.node.containers {
-		if x.alive && !x.foreign && x.key.Name == "uses-"+name {
+		if x.alive && !x.external && x.key.Name == "uses-"+name {
 			s.w.violate("INV-31", "claim %s is deleted while %s uses it", name, x.ID)
 		}
 	}
@@ -134,8 +134,8 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 		return nil
 	}
 	meta := func(name string) (metav1.ObjectMeta, bool) {
-		marks := map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: s.file}
-		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.removed && !s.absent[name]
+		annotations := map[string]string{pod.SourceAnnotation: objects.FileSource, pod.OriginAnnotation: s.file}
+		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: annotations}, !s.removed && !s.absent[name]
 	}
 	for _, name := range volumeNames {
 		if m, exists := meta(name); exists {
@@ -215,7 +215,7 @@ func (s *storage) finish() {
 	}
 	for _, name := range claimNames {
 		k := s.w.agent.activeWorker(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
-		if k == nil || s.setUp(context.Background(), k.pod()) != nil { // a foreign container may run without volume setup
+		if k == nil || s.setUp(context.Background(), k.pod()) != nil { // a container from another runtime client may run without volume setup
 			s.w.violate("INV-31", "claim %s cannot be used although its manifests are back", name)
 		}
 		s.w.checkPodConverged(k)

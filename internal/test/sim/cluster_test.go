@@ -21,10 +21,10 @@ const clusterSeeds = defaultSeeds / 2
 
 // TestCluster runs the pods of an unreliable API server beside local pods of the same names. See TestSimulator.
 func TestCluster(t *testing.T) {
-	playHistories(t, clusterSeeds, withCluster)
+	runSeeds(t, clusterSeeds, withCluster)
 }
 
-func withCluster(w *world, _ uint64) {
+func withCluster(w *simulation, _ uint64) {
 	w.cluster = &cluster{w: w, pods: map[string]*apiPod{}, byUID: map[types.UID]*apiPod{}}
 }
 
@@ -34,7 +34,7 @@ var clusterNames = []string{"alpha", "beta"}
 
 // cluster models an API server, its controllers, and the source and reporter of package cluster.
 type cluster struct {
-	w           *world
+	w           *simulation
 	pods        map[string]*apiPod
 	byUID       map[types.UID]*apiPod // includes removed pods
 	unavailable bool
@@ -51,11 +51,11 @@ type apiPod struct {
 	deletionConfirmed bool
 }
 
-func (c *cluster) play() {
+func (c *cluster) runScenario() {
 	w := c.w
 	w.startAgent()
 	steps := []func(){
-		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killRandomContainer, w.chaos.loseSandbox,
+		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killRandomContainer, w.chaos.killSandbox,
 		c.evict, c.evict, func() { c.setUnavailable(!c.unavailable) },
 	}
 	for _, step := range []func(string){c.replace, c.replace, c.replace, c.delete, c.delete, c.toggleGate, c.setImage, c.toggleLocal} {
@@ -63,7 +63,7 @@ func (c *cluster) play() {
 	}
 	c.replace(clusterNames[0])
 	c.toggleLocal(clusterNames[0])
-	for range episodes {
+	for range rounds {
 		w.interleave(5+w.rng.IntN(12), steps...)
 		c.setUnavailable(false)
 		c.converge()
@@ -78,7 +78,7 @@ func (c *cluster) play() {
 
 func (c *cluster) converge() {
 	c.w.converge(func() string {
-		c.w.restoreNext()
+		c.w.resumeNextEvicted()
 		return c.mismatch()
 	})
 }

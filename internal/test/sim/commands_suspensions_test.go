@@ -13,7 +13,7 @@ import (
 
 // suspensions stops, evicts, drains and shuts down the pods of TestCommands, and tracks which of them should run.
 type suspensions struct {
-	w *world
+	w *simulation
 
 	stopped, evicted, emptied map[string]bool // by pod name
 	drained, shuttingDown     bool
@@ -23,7 +23,7 @@ type suspensions struct {
 	podsStoppedReported bool
 }
 
-func newSuspensions(w *world) *suspensions {
+func newSuspensions(w *simulation) *suspensions {
 	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, emptied: map[string]bool{}, confirmedStopped: map[string]bool{}}
 }
 
@@ -54,13 +54,13 @@ func (s *suspensions) isEvicted(name string) bool {
 	return evicted
 }
 
-// runEpisode mixes commands with faults, and then lifts all suspensions. The pods must keep their UIDs.
-func (s *suspensions) runEpisode() {
+// runRound mixes commands with faults, and then resumes all pods. They must keep their UIDs.
+func (s *suspensions) runRound() {
 	w, c := s.w, s.w.chaos
 	before := c.runningContainers()
 	stop := func() { s.toggleStop(pick(w, permanentPods)) }
-	steps := []func(){c.crashKeepingState, c.outage, c.killRandomContainer, c.loseSandbox, c.fillDisk, s.reboot}
-	for _, command := range []func(){stop, stop, s.toggleDrain, s.toggleShutdown, s.evict, s.evict, s.emptyVolumes, s.restore} {
+	steps := []func(){c.crashKeepingState, c.outage, c.killRandomContainer, c.killSandbox, c.fillDisk, s.reboot}
+	for _, command := range []func(){stop, stop, s.toggleDrain, s.toggleShutdown, s.evict, s.evict, s.emptyVolumes, s.resumeEvicted} {
 		steps = append(steps, func() {
 			if w.agent != nil {
 				command()
@@ -98,7 +98,7 @@ func (s *suspensions) resumeAll() {
 		s.toggleShutdown()
 	}
 	s.w.converge(func() string {
-		if s.restore(); len(s.evicted) > 0 {
+		if s.resumeEvicted(); len(s.evicted) > 0 {
 			return fmt.Sprintf("%v are not restored", sortedKeys(s.evicted))
 		}
 		if s.w.runningLocal("web-0", "mesh") == nil || s.w.runningLocal("web-1", "mesh") == nil {
@@ -182,8 +182,8 @@ func (s *suspensions) evict() {
 	}
 }
 
-func (s *suspensions) restore() {
-	name := s.w.restoreNext()
+func (s *suspensions) resumeEvicted() {
+	name := s.w.resumeNextEvicted()
 	delete(s.evicted, name)
 	delete(s.emptied, name)
 }

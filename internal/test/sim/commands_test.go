@@ -28,24 +28,26 @@ const commandSeeds = defaultSeeds / 5
 // TestCommands sends the events of the agent's API, evictor, shutdown handler and plug-ins, and checks their effect on
 // the running containers. See TestSimulator.
 func TestCommands(t *testing.T) {
-	playHistories(t, commandSeeds, withCommands)
+	runSeeds(t, commandSeeds, withCommands)
 }
 
-func withCommands(w *world, _ uint64) { w.commands = &commands{w: w, suspensions: newSuspensions(w)} }
+func withCommands(w *simulation, _ uint64) {
+	w.commands = &commands{w: w, suspensions: newSuspensions(w)}
+}
 
 // permanentPods are the pods that TestCommands declares throughout.
 var permanentPods = []string{"critical", "plain", "web-0", "web-1"}
 
-// commands is the operator of TestCommands.
+// commands models the administrator who issues the commands of TestCommands.
 type commands struct {
-	w           *world
+	w           *simulation
 	suspensions *suspensions
 	devices     podmanager.DevicesChanged
 
 	jobDeclared, claimBound, claimMounted, removed bool
 }
 
-func (c *commands) play() {
+func (c *commands) runScenario() {
 	w := c.w
 	critical := plainPod("critical")
 	critical.Spec.PriorityClassName = "system-node-critical"
@@ -54,7 +56,7 @@ func (c *commands) play() {
 	w.startAgent()
 	w.converge(c.suspensions.mismatch)
 	steps := []func(){
-		c.suspensions.runEpisode, c.suspensions.runEpisode, c.suspensions.orderedShutdown,
+		c.suspensions.runRound, c.suspensions.runRound, c.suspensions.orderedShutdown,
 		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetJob, c.registerDevice, c.bindClaim,
 	}
 	for _, i := range w.rng.Perm(len(steps)) {
@@ -71,7 +73,7 @@ func (c *commands) agentStarts() {
 	}
 	for _, in := range c.w.disk.all() {
 		if s := in.Record.Suspension; s != nil && s.Reason == podmanager.ReasonEvicted {
-			c.suspensions.evicted[in.Pod.Name] = true // a Restore is durable only with the pod's record, and the evictor repeats it
+			c.suspensions.evicted[in.Pod.Name] = true // a resume is persisted only with the pod's record, and the eviction manager repeats it
 		}
 	}
 	if c.suspensions.shuttingDown {

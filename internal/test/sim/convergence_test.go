@@ -24,7 +24,7 @@ const (
 )
 
 // checkConverged checks that every pod has reached its desired state, despite lost events (INV-22).
-func (w *world) checkConverged() {
+func (w *simulation) checkConverged() {
 	for _, key := range sortedByKey(w.user.desired) {
 		if w.agent.injectionFailed(key) {
 			continue
@@ -54,7 +54,7 @@ func (w *world) checkConverged() {
 	w.logs.checkConverged()
 }
 
-func (w *world) checkPodConverged(k *worker) {
+func (w *simulation) checkPodConverged(k *worker) {
 	if d := k.pod().Spec.ActiveDeadlineSeconds; d != nil && !w.oracle.pod(k.uid).adopted && w.now-w.oracle.pod(k.uid).firstSyncAt > time.Duration(*d)*time.Second+10*time.Minute &&
 		len(w.clockSteps) == 0 && k.rec().Phase < pod.PhaseTerminated {
 		w.violate("INV-28", "%s outlived its deadline", k.uid)
@@ -79,7 +79,7 @@ func (w *world) checkPodConverged(k *worker) {
 }
 
 // checkPodRunning checks that an active pod has one ready sandbox and runs its containers.
-func (w *world) checkPodRunning(k *worker) {
+func (w *simulation) checkPodRunning(k *worker) {
 	ready := 0
 	var sb *sandbox
 	for _, s := range w.node.sandboxes {
@@ -111,7 +111,7 @@ func (w *world) checkPodRunning(k *worker) {
 		if cr.Exit != nil && (!superseded || cr.Exit.ContainerID != runs[len(runs)-1].c.ID) && !pod.ShouldRestart(&k.pod().Spec, c, cr.Exit.ExitCode) {
 			continue // lost or never started, and not restartable
 		}
-		if !w.oracle.pod(k.uid).hasForeign {
+		if !w.oracle.pod(k.uid).hasExternalContainers {
 			w.checkContainerRunning(k, c, sb)
 		}
 	}
@@ -122,7 +122,7 @@ func (w *world) checkPodRunning(k *worker) {
 
 // stillInitializing reports whether the pod's scripts prevent initialization, as when an init container runs forever or
 // always fails.
-func (w *world) stillInitializing(k *worker, sb *sandbox) bool {
+func (w *simulation) stillInitializing(k *worker, sb *sandbox) bool {
 	for i := range k.pod().Spec.InitContainers {
 		h := pod.HookOf(&k.pod().Spec.InitContainers[i], pod.PostStart)
 		if h != nil && parseRunScript(h.Exec.Command[0]).code != 0 {
@@ -144,7 +144,7 @@ func (w *world) stillInitializing(k *worker, sb *sandbox) bool {
 	return w.keepsRestarting(k)
 }
 
-func (w *world) keepsRestarting(k *worker) bool {
+func (w *simulation) keepsRestarting(k *worker) bool {
 	p := w.oracle.pod(k.uid)
 	for i := range k.pod().Spec.InitContainers {
 		c := &k.pod().Spec.InitContainers[i]
@@ -165,7 +165,7 @@ func (w *world) keepsRestarting(k *worker) bool {
 }
 
 // checkContainerRunning checks that a container runs the desired image, or exited recently and has a restart scheduled.
-func (w *world) checkContainerRunning(k *worker, c *corev1.Container, sb *sandbox) {
+func (w *simulation) checkContainerRunning(k *worker, c *corev1.Container, sb *sandbox) {
 	runs := w.oracle.pod(k.uid).runsOf(c.Name)
 	if w.rollouts.isBrokenSidecar(c) {
 		return
@@ -181,7 +181,7 @@ func (w *world) checkContainerRunning(k *worker, c *corev1.Container, sb *sandbo
 	case last.exited && k.lastPlan.WakeAt.IsZero() && k.busy == 0 && w.now-last.exitedAt > time.Minute:
 		w.violate("INV-22", "%s of %s is down and nothing will wake its worker:\n%v", c.Name, k.uid, k.lastPlan)
 	case last.exited:
-	case w.now-last.startedAt > time.Minute && w.now > last.c.unhealthyUntil+time.Minute && !last.c.foreign && !w.ready(k, c.Name) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:
+	case w.now-last.startedAt > time.Minute && w.now > last.c.unhealthyUntil+time.Minute && !last.c.external && !w.ready(k, c.Name) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:
 		w.violate("INV-22", "%s of %s is healthy but does not become ready: %+v", c.Name, k.uid, k.rec().Containers[c.Name].Probed)
 	case sb != nil && last.c.SandboxID != sb.ID:
 		w.violate("INV-17", "%s of %s runs in an old sandbox", c.Name, k.uid)
@@ -196,7 +196,7 @@ func (w *world) checkContainerRunning(k *worker, c *corev1.Container, sb *sandbo
 }
 
 // checkIdle checks that a fresh status of a converged pod yields an empty plan.
-func (w *world) checkIdle(k *worker) {
+func (w *simulation) checkIdle(k *worker) {
 	o := w.node.snapshot(k.uid)
 	for _, c := range o.Containers {
 		if k.rec().Phase == pod.PhaseSyncing && c.State != pod.StateRunning {
@@ -211,7 +211,7 @@ func (w *world) checkIdle(k *worker) {
 }
 
 // checkNoOrphans checks that no duplicate or orphaned container remains.
-func (w *world) checkNoOrphans() {
+func (w *simulation) checkNoOrphans() {
 	for _, c := range w.node.containers {
 		for _, other := range w.node.containers {
 			if c != other && c.alive && other.alive && c.uid == other.uid && c.Name == other.Name {
@@ -228,7 +228,7 @@ func (w *world) checkNoOrphans() {
 }
 
 // checkNoLeaks checks that no worker, container, sandbox or record remains after all pods were deleted.
-func (w *world) checkNoLeaks() {
+func (w *simulation) checkNoLeaks() {
 	for _, uid := range sortedKeys(w.agent.workers) {
 		k := w.agent.workers[uid]
 		w.violate("INV-22", "%s is deleted but remains in phase %v:\n%v", uid, k.rec().Phase, k.lastPlan)

@@ -20,8 +20,8 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 	t.Parallel()
 	missing, clusterPodRan := managerEvents(t), false
 	require.Contains(t, missing, "Tick")
-	play := func(number uint64, with func(*world, uint64)) {
-		failure, w := runHistory(number, with)
+	runScenario := func(number uint64, with func(*simulation, uint64)) {
+		failure, w := simulate(number, with)
 		require.Empty(t, failure)
 		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sentEvents[event] })
 		for _, p := range w.oracle.pods {
@@ -29,9 +29,9 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 		}
 	}
 	for i := uint64(0); i < min(commandSeeds, clusterSeeds) && (len(missing) > 0 || !clusterPodRan); i++ {
-		play(firstSeed+i, withCommands)
-		play(firstSeed+i, withCluster)
-		play(firstSeed+i, withUpdates(t))
+		runScenario(firstSeed+i, withCommands)
+		runScenario(firstSeed+i, withCluster)
+		runScenario(firstSeed+i, withUpdates(t))
 	}
 	require.Empty(t, missing, "no default seed sends these events")
 	require.True(t, clusterPodRan, "no default seed runs a cluster pod")

@@ -13,7 +13,7 @@ import (
 // csiDriver models a CSI driver whose calls can fail, take effect late or hang. As the CSI specification requires, it
 // rejects concurrent calls for one volume. A staging path is the volume's handle, and a target path is the pod's UID.
 type csiDriver struct {
-	w              *world
+	w              *simulation
 	stages, mounts bool
 	boot           int
 	// needsCleanup maps the paths that must be unstaged or unpublished to their volumes. Unlike activeMounts, it survives a reboot.
@@ -24,12 +24,12 @@ type csiDriver struct {
 // errFinal is an error after which the call has had no effect and will have none.
 var errFinal = errors.New("the driver refuses")
 
-func newCSIDriver(w *world) *csiDriver {
+func newCSIDriver(w *simulation) *csiDriver {
 	return &csiDriver{w: w, stages: w.chance(0.8), mounts: w.chance(0.7), needsCleanup: map[string]string{}}
 }
 
-// noticeReboot drops the mounts. The volumes may have been detached by force meanwhile.
-func (d *csiDriver) noticeReboot() {
+// handleReboot drops the mounts. The volumes may have been detached by force meanwhile.
+func (d *csiDriver) handleReboot() {
 	if d.boot != d.w.boots {
 		d.boot, d.activeMounts, d.busy, d.attached = d.w.boots, map[string]bool{}, map[string]bool{}, map[string]bool{}
 	}
@@ -54,14 +54,14 @@ func (d *csiDriver) call(op lifecycle.Op, handle, path string, respond func(erro
 		respond(failure)
 		return
 	}
-	if f == faultBefore {
+	if f == faultNoEffect {
 		respond(errFinal)
 		return
 	}
 	d.busy[handle] = true
 	latency := w.between(0, 2*time.Second)
 	switch f {
-	case faultLate:
+	case faultDelayedEffect:
 		latency = w.between(0, time.Minute)
 		respond(failure)
 	case faultHang:
@@ -93,7 +93,7 @@ func (d *csiDriver) apply(op lifecycle.Op, handle, path string) {
 				w.violate("INV-34", "volume %s is unstaged while it is published at %s", handle, other)
 			}
 		}
-		uses := func(c *container) bool { return c.uid == types.UID(path) && c.alive && !c.foreign }
+		uses := func(c *container) bool { return c.uid == types.UID(path) && c.alive && !c.external }
 		if slices.ContainsFunc(w.node.containers, uses) {
 			w.violate("INV-15", "volume %s is unpublished while a container of %s runs", handle, path)
 		}

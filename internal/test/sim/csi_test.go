@@ -13,13 +13,13 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
-// TestCSI runs histories in which every pod uses one of two shared CSI volumes. The model carries out what package
-// lifecycle decides, as package csi does, and checks INV-33, INV-34 and INV-35. See TestSimulator.
+// TestCSI simulates pods that each use one of two shared CSI volumes. Like package csi, the model executes the
+// operations that package lifecycle selects. It checks INV-33, INV-34 and INV-35. See TestSimulator.
 func TestCSI(t *testing.T) {
-	playHistories(t, defaultSeeds/3, withCSI)
+	runSeeds(t, defaultSeeds/3, withCSI)
 }
 
-func withCSI(w *world, _ uint64) {
+func withCSI(w *simulation, _ uint64) {
 	w.csi = &csiNode{w: w, records: map[string][]byte{}, driver: newCSIDriver(w), republishes: w.chance(0.3)}
 }
 
@@ -30,7 +30,7 @@ const (
 
 // csiNode is the agent's side of CSI.
 type csiNode struct {
-	w           *world
+	w           *simulation
 	driver      *csiDriver
 	republishes bool
 	records     map[string][]byte // on disk, by handle
@@ -61,7 +61,7 @@ func (n *csiNode) agentStarts() {
 	if n == nil {
 		return
 	}
-	n.driver.noticeReboot()
+	n.driver.handleReboot()
 	n.volumes, n.registered = map[string]*csiVolume{}, false
 	for _, handle := range sortedKeys(n.records) {
 		n.volumes[handle] = &csiVolume{Volume: n.stored(handle)}
@@ -224,7 +224,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 	}
 	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent ||
 		s.Op == lifecycle.Publish && s.Publication.Target.State == lifecycle.Absent
-	end := func(err error) {
+	finish := func(err error) {
 		if first && errors.Is(err, errFinal) {
 			v.Withdraw(s)
 		}
@@ -237,20 +237,20 @@ func (n *csiNode) reconcile(v *csiVolume) {
 		})
 	}
 	n.afterCrashPoint(func() {
-		switch undoes := s.Op == lifecycle.Unpublish || s.Publication == nil; {
+		switch isTeardown := s.Op == lifecycle.Unpublish || s.Publication == nil; {
 		case !driver.Registered && s.Op != lifecycle.Forget:
-			end(errors.New("the driver is not registered"))
-		case !undoes && !n.driver.attached[v.Handle]:
-			end(errors.New("the volume is not attached"))
+			finish(errors.New("the driver is not registered"))
+		case !isTeardown && !n.driver.attached[v.Handle]:
+			finish(errors.New("the volume is not attached"))
 		case !v.Begin(s):
 			next()
 		case s.Op == lifecycle.Forget:
 			delete(n.records, v.Handle)
 			delete(n.volumes, v.Handle)
 		case n.store(v) != nil:
-			end(errors.New("the record cannot be written"))
+			finish(errors.New("the record cannot be written"))
 		default:
-			n.afterCrashPoint(func() { n.call(v, s, end) })
+			n.afterCrashPoint(func() { n.call(v, s, finish) })
 		}
 	})
 }
@@ -266,15 +266,15 @@ func (n *csiNode) afterCrashPoint(f func()) {
 	})
 }
 
-func (n *csiNode) call(v *csiVolume, s lifecycle.Step, end func(error)) {
-	path, answered, gen := v.Staging.Path, false, n.w.agentGeneration
+func (n *csiNode) call(v *csiVolume, s lifecycle.Step, finish func(error)) {
+	path, responded, gen := v.Staging.Path, false, n.w.agentGeneration
 	if s.Op != lifecycle.Stage && s.Publication != nil {
 		path = s.Publication.Target.Path
 	}
 	respond := func(err error) {
-		if !answered && gen == n.w.agentGeneration {
-			answered = true
-			end(err)
+		if !responded && gen == n.w.agentGeneration {
+			responded = true
+			finish(err)
 		}
 	}
 	n.later(csiCallTimeout, func() { respond(errors.New("timeout")) })

@@ -18,49 +18,49 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// TestDirected runs scripted histories for cases that random ones rarely reach, or in which a later fault hides the
-// damage. The usual checks apply, and the seed only varies latencies.
+// TestDirected runs scripted scenarios for cases that random simulations rarely reach, or in which a later fault hides
+// the damage. The usual checks apply, and the seed only varies latencies.
 func TestDirected(t *testing.T) {
-	scripts := map[string]func(*directed){
-		"ExitEvent":          (*directed).exitEvent,
-		"LostExitEvent":      (*directed).lostExitEvent,
-		"UnlistedContainer":  (*directed).unlistedContainer,
-		"UnlistedPod":        (*directed).unlistedPod,
-		"MissedOrphan":       (*directed).missedOrphan,
-		"CrashLoop":          (*directed).crashLoop,
-		"ImageSwap":          (*directed).imageUpdate,
-		"FullDisk":           (*directed).fullDisk,
-		"StopDuringStart":    (*directed).stopDuringStart,
-		"LateStatus":         (*directed).lateStatus,
-		"FailedInspection":   (*directed).failedInspection,
-		"GraceChanges":       (*directed).graceChanges,
-		"DuplicateContainer": (*directed).duplicateContainer,
-		"SidecarOrder":       (*directed).sidecarOrder,
-		"SidecarSetState":    (*directed).sidecarSetState,
-		"Readiness":          (*directed).readiness,
-		"Reboot":             (*directed).reboot,
-		"FullNode":           (*directed).fullNode,
-		"SlowBatch":          (*directed).slowBatch,
-		"Shutdown":           (*directed).shutdown,
+	scripts := map[string]func(*scriptedScenario){
+		"ExitEvent":          (*scriptedScenario).exitEvent,
+		"LostExitEvent":      (*scriptedScenario).lostExitEvent,
+		"UnlistedContainer":  (*scriptedScenario).unlistedContainer,
+		"UnlistedPod":        (*scriptedScenario).unlistedPod,
+		"MissedOrphan":       (*scriptedScenario).missedOrphan,
+		"CrashLoop":          (*scriptedScenario).crashLoop,
+		"ImageUpdate":        (*scriptedScenario).imageUpdate,
+		"FullDisk":           (*scriptedScenario).fullDisk,
+		"StopDuringStart":    (*scriptedScenario).stopDuringStart,
+		"LateStatus":         (*scriptedScenario).lateStatus,
+		"FailedInspection":   (*scriptedScenario).failedInspection,
+		"GraceChanges":       (*scriptedScenario).graceChanges,
+		"DuplicateContainer": (*scriptedScenario).duplicateContainer,
+		"SidecarOrder":       (*scriptedScenario).sidecarOrder,
+		"SidecarSetState":    (*scriptedScenario).sidecarSetState,
+		"Readiness":          (*scriptedScenario).readiness,
+		"Reboot":             (*scriptedScenario).reboot,
+		"FullNode":           (*scriptedScenario).fullNode,
+		"SlowBatch":          (*scriptedScenario).slowBatch,
+		"Shutdown":           (*scriptedScenario).shutdown,
 	}
 	for _, name := range sortedKeys(scripts) {
 		t.Run(name, func(t *testing.T) {
 			for i := range cmp.Or(*seedCount, 3) {
-				runDirected(t, cmp.Or(*seedFirst, firstSeed)+uint64(i), scripts[name])
+				runScripted(t, cmp.Or(*seedFirst, firstSeed)+uint64(i), scripts[name])
 			}
 		})
 	}
 }
 
-// directed is a world with one pod and no random faults.
-type directed struct {
-	*world
+// scriptedScenario is a simulation with one pod and no random faults.
+type scriptedScenario struct {
+	*simulation
 	manifest *corev1.Pod
 }
 
-func runDirected(t *testing.T, number uint64, script func(*directed)) {
+func runScripted(t *testing.T, number uint64, script func(*scriptedScenario)) {
 	t.Helper()
-	d := &directed{newWorld(number), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
+	d := &scriptedScenario{newSimulation(number), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
 	for _, name := range []string{"first", "second", "third"} {
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
 	}
@@ -72,7 +72,7 @@ func runDirected(t *testing.T, number uint64, script func(*directed)) {
 		switch r := recover().(type) {
 		case nil:
 		case violation:
-			t.Errorf("seed %d fails:\n%s\n%s", number, r.text, d.transcript())
+			t.Errorf("seed %d fails:\n%s\n%s", number, r.text, d.logTail())
 		default:
 			panic(r)
 		}
@@ -82,10 +82,10 @@ func runDirected(t *testing.T, number uint64, script func(*directed)) {
 	script(d)
 }
 
-func (d *directed) sleep(duration time.Duration) { d.run(d.now + duration) }
+func (d *scriptedScenario) sleep(duration time.Duration) { d.run(d.now + duration) }
 
-// await runs the world until cond holds, and reports a violation if that takes longer than timeout.
-func (d *directed) await(invariant, expected string, timeout time.Duration, cond func() bool) {
+// await runs the simulation until cond holds, and reports a violation if that takes longer than timeout.
+func (d *scriptedScenario) await(invariant, expected string, timeout time.Duration, cond func() bool) {
 	for deadline := d.now + timeout; !cond(); d.run(d.events[0].at) {
 		if d.events[0].at > deadline {
 			d.violate(invariant, "expected within %v: %s", timeout, expected)
@@ -93,10 +93,10 @@ func (d *directed) await(invariant, expected string, timeout time.Duration, cond
 	}
 }
 
-func (d *directed) apply()          { d.user.apply(d.manifest.DeepCopy()) }
-func (d *directed) worker() *worker { return d.agent.activeWorker(pod.KeyOf(d.manifest)) }
+func (d *scriptedScenario) apply()          { d.user.apply(d.manifest.DeepCopy()) }
+func (d *scriptedScenario) worker() *worker { return d.agent.activeWorker(pod.KeyOf(d.manifest)) }
 
-func (d *directed) awaitRunning(name string) *container {
+func (d *scriptedScenario) awaitRunning(name string) *container {
 	i := -1
 	d.await("INV-22", name+" runs", 15*time.Second, func() bool {
 		i = slices.IndexFunc(d.node.containers, func(c *container) bool { return c.Name == name && c.alive })
@@ -106,14 +106,14 @@ func (d *directed) awaitRunning(name string) *container {
 }
 
 // start applies the manifest, and waits until a container runs and the agent is idle.
-func (d *directed) start(name string) *container {
+func (d *scriptedScenario) start(name string) *container {
 	d.apply()
 	c := d.awaitRunning(name)
 	d.sleep(5 * time.Second)
 	return c
 }
 
-func (d *directed) awaitExitObserved(c *container, timeout time.Duration) {
+func (d *scriptedScenario) awaitExitObserved(c *container, timeout time.Duration) {
 	d.await("INV-22", "the worker observes the exit of "+c.ID, timeout, func() bool {
 		observed, exists := d.worker().input.Observed.ByID(c.ID)
 		return !exists || observed.State == pod.StateExited
@@ -121,19 +121,19 @@ func (d *directed) awaitExitObserved(c *container, timeout time.Duration) {
 }
 
 // relist forces a relist, so that the next one is almost a whole period away.
-func (d *directed) relist() {
+func (d *scriptedScenario) relist() {
 	d.agent.pleg.Relist()
 	d.sleep(time.Second)
 }
 
 // dropEvents loses all further events, although the stream stays connected.
-func (d *directed) dropEvents() {
+func (d *scriptedScenario) dropEvents() {
 	d.agent.onEvent = nil
 	d.relist()
 }
 
 // An event reaches the worker without a relist.
-func (d *directed) exitEvent() {
+func (d *scriptedScenario) exitEvent() {
 	c := d.start("first")
 	d.relist()
 	d.node.exit(c, 1, "")
@@ -141,7 +141,7 @@ func (d *directed) exitEvent() {
 }
 
 // A relist replaces a lost event, for the worker and for the pod manager.
-func (d *directed) lostExitEvent() {
+func (d *scriptedScenario) lostExitEvent() {
 	c := d.start("first")
 	d.dropEvents()
 	clear(d.sentEvents)
@@ -151,7 +151,7 @@ func (d *directed) lostExitEvent() {
 }
 
 // A container starts and disappears between two relists, so the PLEG sees no change.
-func (d *directed) unlistedContainer() {
+func (d *scriptedScenario) unlistedContainer() {
 	d.start("first")
 	d.dropEvents()
 	d.manifest.Spec.EphemeralContainers = []corev1.EphemeralContainer{
@@ -164,15 +164,15 @@ func (d *directed) unlistedContainer() {
 }
 
 // A whole pod starts and disappears between two relists.
-func (d *directed) unlistedPod() {
+func (d *scriptedScenario) unlistedPod() {
 	d.dropEvents()
 	c := d.start("first")
 	d.node.removeSandbox(&callScope{}, c.uid, c.SandboxID, func(error) {})
 	d.awaitExitObserved(c, relistPeriod)
 }
 
-// The only change of an orphan is discarded, as when it arrives while the pod's worker exits.
-func (d *directed) missedOrphan() {
+// The only PLEG event for an orphaned pod is discarded, as when it arrives while the pod's worker exits.
+func (d *scriptedScenario) missedOrphan() {
 	d.manifest.UID = "orphan"
 	d.node.createSandbox(&callScope{}, d.manifest, "", 0, func(error) {})
 	d.await("INV-22", "the PLEG reports the orphan", relistPeriod, func() bool { return len(d.agent.pleg.Changes().Take()) > 0 })
@@ -180,7 +180,7 @@ func (d *directed) missedOrphan() {
 }
 
 // The second restart follows a back-off of 10 seconds, and must not wait for the periodic resync.
-func (d *directed) crashLoop() {
+func (d *scriptedScenario) crashLoop() {
 	c := d.start("first")
 	for range 2 {
 		d.node.exit(c, 1, "")
@@ -190,24 +190,24 @@ func (d *directed) crashLoop() {
 }
 
 // An idle pod's spec and record are on disk, before and after an in-place update.
-func (d *directed) imageUpdate() {
+func (d *scriptedScenario) imageUpdate() {
 	for _, image := range []string{"good-a", "good-b"} {
 		d.manifest.Spec.Containers[0].Image = image
 		d.apply()
 		d.sleep(time.Minute)
 		k := d.worker()
-		kept := d.disk.durable[string(k.uid)]
-		if kept.specs == nil || kept.decode().Pod.Spec.Containers[0].Image != image {
+		stored := d.disk.durable[string(k.uid)]
+		if stored.specs == nil || stored.decode().Pod.Spec.Containers[0].Image != image {
 			d.violate("INV-42", "the spec of %s with image %s is not on disk", k.uid, image)
 		}
-		if !bytes.Equal(kept.record, encode(k.rec())) {
+		if !bytes.Equal(stored.record, encode(k.rec())) {
 			d.violate("INV-42", "the record of %s is not on disk", k.uid)
 		}
 	}
 }
 
 // The disk fills up during an in-place update. The new container waits until the old one's exit is stored.
-func (d *directed) fullDisk() {
+func (d *scriptedScenario) fullDisk() {
 	c := d.start("first")
 	d.manifest.Spec.Containers[0].Image = "good-b"
 	d.apply()
@@ -219,7 +219,7 @@ func (d *directed) fullDisk() {
 }
 
 // A stop request cancels the remaining starts of a batch.
-func (d *directed) stopDuringStart() {
+func (d *scriptedScenario) stopDuringStart() {
 	for i := range 20 { // pulls finish at random times, so a few containers may not share a batch
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: "extra" + strconv.Itoa(i), Image: "good-a"})
 	}
@@ -232,7 +232,7 @@ func (d *directed) stopDuringStart() {
 }
 
 // A status from the PLEG arrives after a newer one.
-func (d *directed) lateStatus() {
+func (d *scriptedScenario) lateStatus() {
 	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyNever
 	c := d.start("first")
 	late := d.node.snapshot(c.uid)
@@ -246,7 +246,7 @@ func (d *directed) lateStatus() {
 }
 
 // The runtime becomes unavailable between a batch and its inspection.
-func (d *directed) failedInspection() {
+func (d *scriptedScenario) failedInspection() {
 	d.manifest.Spec.Containers = d.manifest.Spec.Containers[:1]
 	d.apply()
 	c := d.awaitRunning("first")
@@ -259,7 +259,7 @@ func (d *directed) failedInspection() {
 }
 
 // A longer grace period is ignored, and a shorter one applies to the stop in flight.
-func (d *directed) graceChanges() {
+func (d *scriptedScenario) graceChanges() {
 	d.manifest.Spec.Containers[0].Args = []string{"forever!"}
 	c := d.start("first")
 	for _, grace := range []int64{100, 200, 1} {
@@ -272,17 +272,17 @@ func (d *directed) graceChanges() {
 }
 
 // Another client of the runtime starts a second instance of a container.
-func (d *directed) duplicateContainer() {
+func (d *scriptedScenario) duplicateContainer() {
 	d.manifest.Spec.Containers[0].Args = []string{"forever"}
 	c := d.start("first")
-	for !d.oracle.pod(c.uid).hasForeign { // the random attempt number may be taken
-		d.node.startForeignContainer(d.node.sandbox(c.SandboxID), c.spec, d.worker().pod())
+	for !d.oracle.pod(c.uid).hasExternalContainers { // the random attempt number may be taken
+		d.node.startExternalContainer(d.node.sandbox(c.SandboxID), c.spec, d.worker().pod())
 	}
 	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.oracle.runningContainers(c.uid)) == len(d.manifest.Spec.Containers) })
 }
 
 // A sidecar is in back-off when the last init container completes. It must still start first and stop last.
-func (d *directed) sidecarOrder() {
+func (d *scriptedScenario) sidecarOrder() {
 	d.manifest.Spec.InitContainers = []corev1.Container{
 		{Name: "sidecar", Image: "good-a", Args: []string{"3s:1", "1s:1", "forever"}, RestartPolicy: new(corev1.ContainerRestartPolicyAlways)},
 		{Name: "init", Image: "good-a", Args: []string{"8s:0"}},
@@ -297,8 +297,8 @@ func (d *directed) sidecarOrder() {
 
 // An injected pod starts only when its spec is on disk. A SidecarSet update stores its revision and the hot-upgrade
 // slot's version.
-func (d *directed) sidecarSetState() {
-	r := newRollouts(d.world, firstSeed)
+func (d *scriptedScenario) sidecarSetState() {
+	r := newRollouts(d.simulation, firstSeed)
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: []desiredSidecar{
 		{Container: corev1.Container{Name: "mesh", Image: "good-1", Args: []string{"forever"}, ReadinessProbe: r.probe()}, hot: true},
 	}}
@@ -325,7 +325,7 @@ func (d *directed) sidecarSetState() {
 }
 
 // Readiness is published once it is on disk.
-func (d *directed) readiness() {
+func (d *scriptedScenario) readiness() {
 	d.manifest.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check"}}},
 	}
@@ -334,7 +334,7 @@ func (d *directed) readiness() {
 }
 
 // A stored pod gets a new sandbox after a reboot.
-func (d *directed) reboot() {
+func (d *scriptedScenario) reboot() {
 	d.start("first")
 	d.chaos.reboot()
 	d.sleep(time.Minute)
@@ -342,7 +342,7 @@ func (d *directed) reboot() {
 }
 
 // A terminating pod holds its requests until its containers have exited.
-func (d *directed) fullNode() {
+func (d *scriptedScenario) fullNode() {
 	first := &d.manifest.Spec.Containers[0]
 	first.Args = []string{"forever~60s"}
 	first.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600")} // of 1000
@@ -356,8 +356,8 @@ func (d *directed) fullNode() {
 	}
 }
 
-// The start time is staged before the first batch, which may hang until the agent is killed.
-func (d *directed) slowBatch() {
+// The start time is passed to the store before the first batch of actions, which may hang until the agent is killed.
+func (d *scriptedScenario) slowBatch() {
 	d.apply()
 	d.await("INV-22", "a batch starts", time.Minute, func() bool { return d.worker() != nil && d.worker().busy > 0 })
 	if k := d.worker(); !bytes.Equal(d.disk.pods[string(k.uid)].record, encode(k.rec())) {
@@ -366,7 +366,7 @@ func (d *directed) slowBatch() {
 }
 
 // A graceful shutdown interrupts a postStart hook, and records that the next agent must restart the container.
-func (d *directed) shutdown() {
+func (d *scriptedScenario) shutdown() {
 	d.manifest.Spec.Containers = d.manifest.Spec.Containers[:1]
 	d.manifest.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{
 		PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"forever"}}},

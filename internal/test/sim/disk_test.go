@@ -26,12 +26,12 @@ const (
 // disk models the state file. Pods are stored as JSON, so unserialized fields are lost with the agent. A crash also
 // loses uncommitted writes.
 type disk struct {
-	w               *world
+	w               *simulation
 	full            bool
 	failing         bool                         // the last commit failed
 	pods            map[string]storedPod         // including uncommitted writes
 	durable         map[string]storedPod         // committed writes only
-	notes           map[string]map[string][]byte // controller state by kind and key; committed at once
+	entries         map[string]map[string][]byte // controller state by kind and key; committed at once
 	sidecarSets     []*kruise.SidecarSet
 	commitHooks     []commitHook // run by the next commit
 	commitScheduled bool
@@ -158,22 +158,22 @@ func (d *disk) crash() {
 	d.commitHooks, d.commitScheduled, d.syncs = nil, false, 0
 }
 
-// lose deletes the state file.
-func (d *disk) lose() {
-	d.pods, d.durable, d.notes, d.sidecarSets = map[string]storedPod{}, map[string]storedPod{}, map[string]map[string][]byte{}, nil
+// deleteStateFile deletes the state file.
+func (d *disk) deleteStateFile() {
+	d.pods, d.durable, d.entries, d.sidecarSets = map[string]storedPod{}, map[string]storedPod{}, map[string]map[string][]byte{}, nil
 }
 
-// SaveNotes implements executor.NoteStore.
+// SaveNotes implements executor.NoteStore. It persists and deletes controller state entries.
 func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) error {
 	if d.full {
 		return errDiskFull
 	}
-	if d.notes[kind] == nil {
-		d.notes[kind] = map[string][]byte{}
+	if d.entries[kind] == nil {
+		d.entries[kind] = map[string][]byte{}
 	}
-	maps.Copy(d.notes[kind], put)
+	maps.Copy(d.entries[kind], put)
 	for _, key := range drop {
-		delete(d.notes[kind], key)
+		delete(d.entries[kind], key)
 	}
 	if kind == executor.NoteRevision {
 		d.w.rollouts.maybeKillAgent()
@@ -182,10 +182,10 @@ func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) erro
 }
 
 func (d *disk) LoadNotes(kind string) (map[string][]byte, error) {
-	return maps.Clone(d.notes[kind]), nil
+	return maps.Clone(d.entries[kind]), nil
 }
 
-func (d *disk) Meta(key string) ([]byte, error) { return d.notes["meta"][key], nil }
+func (d *disk) Meta(key string) ([]byte, error) { return d.entries["meta"][key], nil }
 
 func (d *disk) PutMeta(key string, value []byte) error {
 	return d.SaveNotes("meta", map[string][]byte{key: value}, nil)

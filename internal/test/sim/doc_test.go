@@ -1,13 +1,13 @@
-// Package sim runs the shipped pod manager, executor, pod workers and PLEG against a model of the node. Their goroutines
-// are coroutines on a virtual clock, and every choice is drawn from a seed, so a failed history can be replayed.
+// Package sim runs the production pod manager, executor, pod workers and PLEG against a model of the node. Their goroutines
+// are coroutines on a virtual clock, and every choice is drawn from a seed, so a failed run can be replayed.
 //
 // The model injects faults: runtime calls fail, hang or take effect late; events are lost; containers exit or ignore
 // signals; the disk fills up; the state file is lost; the agent is killed; the host reboots; the wall clock steps.
 //
-// The oracle records what really ran. Checks compare it with internal/INVARIANTS.md throughout a history. After the
+// The oracle records what really ran. Checks compare it with internal/INVARIANTS.md throughout a run. After the
 // last fault every pod must converge within a bound, and after the last deletion nothing may remain.
 //
-// A history is the simulation of one seed. Each test runs one kind:
+// A run is the simulation of one seed. Each test simulates one scenario:
 //
 //   - TestSimulator: random pods that are edited, resized and deleted, and log rotation.
 //   - TestInjections, TestRollouts: injected containers, and SidecarSet rollouts.

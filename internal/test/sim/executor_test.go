@@ -14,24 +14,24 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// executorPorts implements the dependencies of the shipped executor, and passes what it does to the checks.
-type executorPorts struct {
+// executorDeps implements the dependencies of the production executor, and passes its calls to the invariant checks.
+type executorDeps struct {
 	a *agent
-	w *world
+	w *simulation
 }
 
 func newExecutor(a *agent) *executor.Executor {
-	p := executorPorts{a, a.w}
+	p := executorDeps{a, a.w}
 	return &executor.Executor{
 		Manager: countingManager{a.manager, a.w, &podmanager.Status{}}, Workers: a.podWorkers, Now: a.w.timestamp, Clock: a.w.monotonic,
 		PodStore: podStore(p), Notes: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
 	}
 }
 
-// countingManager records which kinds of events a history sends, and checks the manager's caches after each.
+// countingManager records which kinds of events a simulation run sends, and checks the manager's caches after each.
 type countingManager struct {
 	*podmanager.Manager
-	w         *world
+	w         *simulation
 	published *podmanager.Status
 }
 
@@ -52,11 +52,11 @@ func (m countingManager) Handle(now pod.Timestamp, e podmanager.Event) []podmana
 	return effects
 }
 
-type podStore executorPorts
+type podStore executorDeps
 
 func (s podStore) Put(in pod.Instance) error {
 	if u := s.w.updates; u != nil {
-		u.checks.assigned(in.Pod)
+		u.checks.checkFailedVersionNotAssigned(in.Pod)
 	}
 	s.a.lastAddedPod = in.UID()
 	s.w.disk.put(in)
@@ -65,7 +65,7 @@ func (s podStore) Put(in pod.Instance) error {
 
 func (s podStore) PutSpecs(in pod.Instance) error {
 	if u := s.w.updates; u != nil {
-		u.checks.assigned(in.Pod)
+		u.checks.checkFailedVersionNotAssigned(in.Pod)
 		u.checks.recordStopDecision(in.UID(), in.Pod)
 	}
 	s.w.disk.updateSpecs(in)
@@ -78,19 +78,19 @@ func (s podStore) Delete(uid types.UID) error {
 	return nil
 }
 
-func (p executorPorts) PullImages(needed map[string]pod.ImageNeed) { p.a.prepull(needed) }
+func (p executorDeps) PullImages(needed map[string]pod.ImageNeed) { p.a.prepull(needed) }
 
-func (p executorPorts) PutPending(pending *corev1.Pod, why pod.Wait) {
+func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 	p.a.pending[pod.KeyOf(pending)] = why.Reason
 	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)
 	if u := p.w.updates; u != nil {
-		u.checks.checkSuccessorFits(pending, why)
+		u.checks.checkReplacementPodFits(pending, why)
 	}
 }
 
-func (p executorPorts) Describe(uid types.UID, d pod.Description) { p.a.descriptions[uid] = d }
+func (p executorDeps) Describe(uid types.UID, d pod.Description) { p.a.descriptions[uid] = d }
 
-func (p executorPorts) Publish(s podmanager.Status) {
+func (p executorDeps) Publish(s podmanager.Status) {
 	p.a.sidecarSets = s.SidecarSets
 	p.w.workloads.onStatus(s.Workloads)
 	if u := p.w.updates; u != nil {
@@ -98,40 +98,40 @@ func (p executorPorts) Publish(s podmanager.Status) {
 	}
 }
 
-func (p executorPorts) RecordEvent(e podmanager.RecordEvent) {
+func (p executorDeps) RecordEvent(e podmanager.RecordEvent) {
 	p.w.logf("%s: %s: %s", cmp.Or(string(e.Object.UID), e.Object.Name), e.Reason, e.Message)
 	if u := p.w.updates; u != nil && e.Reason == "SurgeSkipped" {
 		u.app.surgeSkipped = true
 	}
 }
 
-func (p executorPorts) RecordProblem(problem objects.Problem) {
+func (p executorDeps) RecordProblem(problem objects.Problem) {
 	p.w.violate("INV-6", "a manifest is refused: %s", problem.Message)
 }
 
-func (p executorPorts) PodsStopped(podmanager.NodeDown) {
+func (p executorDeps) PodsStopped(podmanager.NodeDown) {
 	p.w.commands.suspensions.podsStoppedReported = true
 }
 
-func (p executorPorts) PutRejected(rejected *corev1.Pod, _ pod.Wait) {
+func (p executorDeps) PutRejected(rejected *corev1.Pod, _ pod.Wait) {
 	p.w.cluster.report(rejected, &corev1.PodStatus{Phase: corev1.PodFailed})
 }
 
-func (p executorPorts) Waiting(waiting *corev1.Pod, _ pod.Wait) {
+func (p executorDeps) Waiting(waiting *corev1.Pod, _ pod.Wait) {
 	p.w.cluster.report(waiting, &corev1.PodStatus{Phase: corev1.PodPending})
 }
 
-func (p executorPorts) Deleted(deleted *corev1.Pod) { p.w.cluster.confirmDeletion(deleted) }
+func (p executorDeps) Deleted(deleted *corev1.Pod) { p.w.cluster.confirmDeletion(deleted) }
 
 // No check reads the remaining outputs.
 
-func (executorPorts) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
-func (executorPorts) ClaimPorts(*corev1.Pod)                           {}
-func (executorPorts) SetSuspended(string)                              {}
-func (executorPorts) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
-func (executorPorts) DropPending(pod.ObjectKey)                        {}
-func (executorPorts) Forget(types.UID)                                 {}
-func (executorPorts) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
-func (executorPorts) CountRejection(string)                            {}
-func (executorPorts) CountResize(_, _ *corev1.Pod)                     {}
-func (executorPorts) DeleteMetrics(types.NamespacedName, types.UID)    {}
+func (executorDeps) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
+func (executorDeps) ClaimPorts(*corev1.Pod)                           {}
+func (executorDeps) SetSuspended(string)                              {}
+func (executorDeps) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
+func (executorDeps) DropPending(pod.ObjectKey)                        {}
+func (executorDeps) Forget(types.UID)                                 {}
+func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
+func (executorDeps) CountRejection(string)                            {}
+func (executorDeps) CountResize(_, _ *corev1.Pod)                     {}
+func (executorDeps) DeleteMetrics(types.NamespacedName, types.UID)    {}

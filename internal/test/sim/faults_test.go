@@ -15,22 +15,22 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-var plantFaults = flag.Bool("sim.faults", false, "rebuild the simulator with each fault of testdata/faults.yaml, and require a violation")
+var runMutations = flag.Bool("sim.faults", false, "rebuild the simulator with each fault of testdata/faults.yaml, and require a violation")
 
-// plantedFault is a deliberate bug in shipped code. See testdata/faults.yaml.
-type plantedFault struct {
-	Name    string `json:"name"`
-	File    string `json:"file"`
-	Old     string `json:"old"`
-	New     string `json:"new"`
-	History string `json:"history"`
+// mutation is a deliberate bug in production code, for mutation testing. See testdata/faults.yaml.
+type mutation struct {
+	Name string `json:"name"`
+	File string `json:"file"`
+	Old  string `json:"old"`
+	New  string `json:"new"`
+	Test string `json:"test"`
 }
 
 // TestPlantedFaults checks that each fault still applies and, with -sim.faults, that the simulator detects it.
 func TestPlantedFaults(t *testing.T) {
 	table, err := os.ReadFile("testdata/faults.yaml")
 	require.NoError(t, err)
-	var faults []plantedFault
+	var faults []mutation
 	require.NoError(t, yaml.UnmarshalStrict(table, &faults))
 	require.NotEmpty(t, faults)
 	for _, f := range faults {
@@ -40,13 +40,13 @@ func TestPlantedFaults(t *testing.T) {
 			source, err := os.ReadFile(path)
 			require.NoError(t, err)
 			require.Equal(t, 1, strings.Count(string(source), f.Old), "%s must contain %q once; update testdata/faults.yaml", f.File, f.Old)
-			if !*plantFaults {
+			if !*runMutations {
 				return
 			}
-			require.Empty(t, firstViolation(t, os.Args[0], f.History), "%s fails without the fault", f.History)
+			require.Empty(t, firstViolation(t, os.Args[0], f.Test), "%s fails without the fault", f.Test)
 			faulty := buildWithOverlay(t, path, strings.Replace(string(source), f.Old, f.New, 1))
-			found := firstViolation(t, faulty, f.History)
-			require.NotEmpty(t, found, "the fault survives %s", f.History)
+			found := firstViolation(t, faulty, f.Test)
+			require.NotEmpty(t, found, "%s does not detect the fault", f.Test)
 			t.Log(found)
 		})
 	}
@@ -64,13 +64,13 @@ func buildWithOverlay(t *testing.T, path, source string) string {
 	return binary
 }
 
-// firstViolation runs a history with its default seeds, and returns the first invariant violation, or "" if it passes.
-// Any other failure, such as a panic, fails the test.
-func firstViolation(t *testing.T, binary, history string) string {
+// firstViolation runs a test with its default seeds, and returns the first invariant violation, or "" if it passes. Any
+// other failure, such as a panic, fails t.
+func firstViolation(t *testing.T, binary, test string) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=10m", "-test.run=^"+history+"$")
+	cmd := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout=10m", "-test.run=^"+test+"$")
 	cmd.Env, cmd.Stderr = append(os.Environ(), "TMPDIR="+t.TempDir()), t.Output() // a killed run leaves files behind
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -83,6 +83,6 @@ func firstViolation(t *testing.T, binary, history string) string {
 			return strings.TrimSpace(lines.Text())
 		}
 	}
-	require.NoError(t, cmd.Wait(), "%s fails, but violates no invariant", history)
+	require.NoError(t, cmd.Wait(), "%s fails, but violates no invariant", test)
 	return ""
 }

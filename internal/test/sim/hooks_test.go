@@ -66,22 +66,22 @@ func (t *oracle) checkHookDeadline(id string, within time.Duration) {
 		if losses != t.stateLosses {
 			return // the deadline was lost with the state file
 		}
-		if c := t.w.node.container(id); c != nil && c.run != nil && c.alive && c.run.hookRuns(pod.PreStop) {
+		if c := t.w.node.container(id); c != nil && c.run != nil && c.alive && c.run.hookRunning(pod.PreStop) {
 			t.w.violate("INV-26", "the preStop hook of %s of %s outlives the grace period", c.ID, c.uid)
 		}
 	})
 }
 
-func (r *run) hookRuns(kind pod.HookKind) bool {
+func (r *run) hookRunning(kind pod.HookKind) bool {
 	return r.hooks[kind] != nil && !r.hooks[kind].replied && !r.hooks[kind].aborted
 }
 
 // checkPreStopRan checks that the preStop hook precedes the stop signal, if the grace period leaves time for it.
 func (t *oracle) checkPreStopRan(k *worker, a plan.Action, c *container) {
-	if c.foreign || pod.HookOf(c.spec, pod.PreStop) == nil {
+	if c.external || pod.HookOf(c.spec, pod.PreStop) == nil {
 		return
 	}
-	if c.run.hookRuns(pod.PreStop) {
+	if c.run.hookRunning(pod.PreStop) {
 		t.w.violate("hooks", "%s: %v while its preStop hook runs", k.uid, a)
 	}
 	known := k.rec().Containers[a.Container].PreStop.ContainerID == c.ID
@@ -99,7 +99,7 @@ func (t *oracle) checkPostStartOrder(k *worker, a plan.Action) {
 		return
 	}
 	for _, other := range t.runningContainers(k.uid) {
-		if other.run.hookRuns(pod.PostStart) && order[other.Name] < order[a.Container] && pod.KindOf(&k.input.Pod.Spec, a.Container) == pod.KindNormal {
+		if other.run.hookRunning(pod.PostStart) && order[other.Name] < order[a.Container] && pod.KindOf(&k.input.Pod.Spec, a.Container) == pod.KindNormal {
 			t.w.violate("hooks", "%s: %v while the postStart hook of %s runs", k.uid, a, other.Name)
 		}
 	}

@@ -13,10 +13,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// injector adds, changes and removes injected containers of running pods at random times, bypassing the pod manager. Its
-// state survives all faults. It has its own random source, so that it does not affect other histories.
+// injector adds, changes and removes injected containers of running pods at random times, bypassing the pod manager.
+// Its state survives all faults. It has its own random source, so that it does not affect other simulations.
 type injector struct {
-	w          *world
+	w          *simulation
 	rng        *rand.Rand
 	desired    map[types.NamespacedName][]corev1.Container
 	generation map[types.NamespacedName]int // incremented on each change
@@ -28,12 +28,12 @@ type injector struct {
 
 // TestInjections adds, changes and removes injected containers in running pods. See TestSimulator.
 func TestInjections(t *testing.T) {
-	playHistories(t, defaultSeeds/2, withInjections)
+	runSeeds(t, defaultSeeds/2, withInjections)
 }
 
-func newInjector(w *world, seed uint64) *injector {
+func newInjector(w *simulation, seed uint64) *injector {
 	return &injector{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x5e75)), //nolint:gosec // a history has to be repeatable
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x5e75)), //nolint:gosec // a simulation must be reproducible
 		desired: map[types.NamespacedName][]corev1.Container{}, generation: map[types.NamespacedName]int{}, applied: map[types.UID][]corev1.Container{}, appliedGeneration: map[types.UID]int{},
 	}
 }
@@ -136,8 +136,8 @@ func (t *oracle) checkInjectedStopOrder(k *worker, c *container, what string) {
 	}
 	for _, other := range t.runningContainers(k.uid) {
 		spec, kind := pod.Find(&k.input.Pod.Spec, other.Name)
-		view, planned := k.input.Observed.ByID(other.ID)
-		if planned && view.State != pod.StateCreated && kind == pod.KindNormal && !pod.Injected(spec) {
+		view, observed := k.input.Observed.ByID(other.ID)
+		if observed && view.State != pod.StateCreated && kind == pod.KindNormal && !pod.Injected(spec) {
 			t.w.violate("INV-9", "%s: %s while %s (%s) runs", k.uid, what, other.ID, other.Name)
 		}
 	}

@@ -41,17 +41,17 @@ func (m *nodeModel) killShim(s *callScope, uid types.UID, id string, reply func(
 	m.issue(s, request{
 		op: "kill shim of " + id, uid: uid, timeout: callTimeout,
 		effect: func(_ *call, finish func(error)) {
-			in := id
+			sandboxID := id
 			if c := m.container(id); c != nil {
 				if c.alive {
 					m.kill(c)
 					finish(callError(pod.ClassDeadline, "kill shim"))
 					return
 				}
-				in = c.SandboxID
+				sandboxID = c.SandboxID
 			}
-			if sb := m.sandbox(in); sb != nil {
-				m.killSandboxContainers(in, func() { m.markNotReady(sb) })
+			if sb := m.sandbox(sandboxID); sb != nil {
+				m.killSandboxContainers(sandboxID, func() { m.markNotReady(sb) })
 			}
 			finish(nil)
 		},
@@ -277,28 +277,28 @@ func (m *nodeModel) reboot(loseRecords bool) {
 	}
 }
 
-// createForeignSandbox creates a duplicate ready sandbox, as another runtime client might.
-func (m *nodeModel) createForeignSandbox(like *sandbox) {
-	one := &sandbox{name: like.name + "'", Sandbox: like.Sandbox}
-	one.ID, one.Ready, one.EarlierBoot, one.CreatedAt, one.IPs = m.id("s"), true, false, m.w.wall(), nil
-	if m.reservedNames[one.name] != "" {
+// createExternalSandbox creates a duplicate ready sandbox, as another runtime client might.
+func (m *nodeModel) createExternalSandbox(original *sandbox) {
+	duplicate := &sandbox{name: original.name + "'", Sandbox: original.Sandbox}
+	duplicate.ID, duplicate.Ready, duplicate.EarlierBoot, duplicate.CreatedAt, duplicate.IPs = m.id("s"), true, false, m.w.wall(), nil
+	if m.reservedNames[duplicate.name] != "" {
 		return
 	}
 	if m.w.chance(0.5) {
-		one.Attempt++
+		duplicate.Attempt++
 	}
-	if !one.HostNetwork {
-		one.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
+	if !duplicate.HostNetwork {
+		duplicate.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
 	}
-	m.reservedNames[one.name] = one.ID
-	m.sandboxes = append(m.sandboxes, one)
-	m.w.logf("another client creates sandbox %s (attempt %d) of %s", one.ID, one.Attempt, one.UID)
-	m.w.oracle.recordFault(one.UID, 0)
-	m.notifyChange(one.UID)
+	m.reservedNames[duplicate.name] = duplicate.ID
+	m.sandboxes = append(m.sandboxes, duplicate)
+	m.w.logf("another client creates sandbox %s (attempt %d) of %s", duplicate.ID, duplicate.Attempt, duplicate.UID)
+	m.w.oracle.recordFault(duplicate.UID, 0)
+	m.notifyChange(duplicate.UID)
 }
 
-// startForeignContainer starts a duplicate container with a random attempt number, unless that number is taken.
-func (m *nodeModel) startForeignContainer(sb *sandbox, spec *corev1.Container, p *corev1.Pod) {
+// startExternalContainer starts a duplicate container with a random attempt number, unless that number is taken.
+func (m *nodeModel) startExternalContainer(sb *sandbox, spec *corev1.Container, p *corev1.Pod) {
 	if len(spec.Args) == 0 {
 		return // the pod was reconstructed from runtime labels
 	}
@@ -307,15 +307,15 @@ func (m *nodeModel) startForeignContainer(sb *sandbox, spec *corev1.Container, p
 	if m.reservedNames[name] != "" {
 		return
 	}
-	one := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), foreign: true, Container: pod.Container{
+	duplicate := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), external: true, Container: pod.Container{
 		ID: m.id("c"), SandboxID: sb.ID, Name: spec.Name, Kind: pod.KindNormal, Attempt: attempt, State: pod.StateCreated,
 		Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 	}}
-	one.initResources()
-	m.reservedNames[name] = one.ID
-	m.containers = append(m.containers, one)
-	m.w.logf("another client creates %s, attempt %d of %s of %s", one.ID, attempt, spec.Name, sb.UID)
+	duplicate.initResources()
+	m.reservedNames[name] = duplicate.ID
+	m.containers = append(m.containers, duplicate)
+	m.w.logf("another client creates %s, attempt %d of %s of %s", duplicate.ID, attempt, spec.Name, sb.UID)
 	m.w.oracle.recordFault(sb.UID, 0)
-	m.w.oracle.onForeignContainer(one)
-	m.startProcess(one)
+	m.w.oracle.onExternalContainer(duplicate)
+	m.startProcess(duplicate)
 }

@@ -13,13 +13,13 @@ import (
 
 // nodeModel models the container runtime and its processes. Slices are in creation order, so iteration is deterministic.
 type nodeModel struct {
-	w             *world
+	w             *simulation
 	sandboxes     []*sandbox
 	containers    []*container
 	reservedNames map[string]string // holder of each reserved name
 	starts        map[string]int    // runs so far, by UID and container name
-	presentImages map[string]bool   // images
-	everPulled    map[string]bool   // images that were present once
+	presentImages map[string]bool
+	everPulled    map[string]bool // images that were present once
 	ids           int
 	resizes       int // number of resize requests
 	down          bool
@@ -37,7 +37,7 @@ type sandbox struct {
 type container struct {
 	pod.Container
 	uid    types.UID
-	name   string // reserved
+	name   string // the reserved CRI name
 	spec   *corev1.Container
 	script runScript
 	alive  bool
@@ -49,8 +49,8 @@ type container struct {
 	// Probes fail before both of these times.
 	healthyAt, unhealthyUntil simTime
 	activeProbes              map[pod.ProbeKind]*probeWorker // probes that are in flight
-	// foreign is set if another runtime client created the container.
-	foreign bool
+	// external is set if another runtime client created the container.
+	external bool
 	// The applied resources, the sequence number of the last resize, and the time until which memory usage is too high
 	// to lower the limit.
 	applied         pod.Resources
@@ -101,19 +101,19 @@ func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, 
 		arrive:  func() (func(), error) { return m.reserve(name) },
 		latency: m.w.between(50*time.Millisecond, 2*time.Second),
 		effect: func(_ *call, finish func(error)) {
-			one := &sandbox{name: name, Sandbox: pod.Sandbox{
+			created := &sandbox{name: name, Sandbox: pod.Sandbox{
 				ID: m.id("s"), Attempt: attempt, Ready: true, Made: pod.ResourcesOfPod(p).Encode(), HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
 				Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: specHash, GraceSeconds: pod.GracePeriod(p), Source: "file"},
 			}}
 			if pod.FromCluster(p) {
-				one.Source = pod.ClusterSource
+				created.Source = pod.ClusterSource
 			}
-			if !one.HostNetwork {
-				one.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
+			if !created.HostNetwork {
+				created.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
 			}
-			m.reservedNames[name] = one.ID
-			m.sandboxes = append(m.sandboxes, one)
-			m.w.logf("  sandbox %s of %s is ready", one.ID, p.UID)
+			m.reservedNames[name] = created.ID
+			m.sandboxes = append(m.sandboxes, created)
+			m.w.logf("  sandbox %s of %s is ready", created.ID, p.UID)
 			m.w.oracle.dirty = true
 			m.notifyChange(p.UID)
 			finish(nil)
@@ -122,13 +122,13 @@ func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, 
 	})
 }
 
-func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, in string, attempt uint32, reply func(error)) {
+func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Container, kind pod.Kind, sandboxID string, attempt uint32, reply func(error)) {
 	name := fmt.Sprintf("%s_%s_%d", p.UID, spec.Name, attempt)
 	key := pod.KeyOf(p)
 	m.issue(s, request{
-		op: fmt.Sprintf("create container %s in %s", name, in), uid: p.UID, timeout: callTimeout,
+		op: fmt.Sprintf("create container %s in %s", name, sandboxID), uid: p.UID, timeout: callTimeout,
 		arrive: func() (func(), error) {
-			if sb := m.sandbox(in); sb == nil || !sb.Ready {
+			if sb := m.sandbox(sandboxID); sb == nil || !sb.Ready {
 				return nil, callError(pod.ClassUnknown, "create container "+name+": its sandbox is not running")
 			}
 			if !m.presentImages[spec.Image] {
@@ -138,23 +138,23 @@ func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Co
 		},
 		latency: m.w.between(10*time.Millisecond, 300*time.Millisecond),
 		effect: func(c *call, finish func(error)) {
-			if sb := m.sandbox(in); sb == nil || !sb.Ready {
+			if sb := m.sandbox(sandboxID); sb == nil || !sb.Ready {
 				c.release()
 				finish(callError(pod.ClassUnknown, "create container "+name+": its sandbox has stopped"))
 				return
 			}
-			one := &container{uid: p.UID, name: name, spec: spec, key: key, Container: pod.Container{
-				ID: m.id("c"), SandboxID: in, Name: spec.Name, Kind: kind, Attempt: attempt, State: pod.StateCreated,
+			created := &container{uid: p.UID, name: name, spec: spec, key: key, Container: pod.Container{
+				ID: m.id("c"), SandboxID: sandboxID, Name: spec.Name, Kind: kind, Attempt: attempt, State: pod.StateCreated,
 				Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 			}}
 			if h := pod.HookOf(spec, pod.PreStop); h != nil {
-				one.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
+				created.PreStop, _ = pod.EncodeHandler(h) // an exec handler always encodes
 			}
-			one.initResources()
-			one.slot = m.w.rollouts.slot(p, spec)
-			m.reservedNames[name] = one.ID
-			m.containers = append(m.containers, one)
-			m.w.oracle.onCreate(one)
+			created.initResources()
+			created.slot = m.w.rollouts.slot(p, spec)
+			m.reservedNames[name] = created.ID
+			m.containers = append(m.containers, created)
+			m.w.oracle.onCreate(created)
 			finish(nil)
 		},
 		reply: reply,

@@ -15,7 +15,7 @@ import (
 // oracle is the test oracle. It records what really happened, independently of the agent's state.
 type oracle struct {
 	stateLosses int // times that the state file was lost
-	w           *world
+	w           *simulation
 	pods        map[types.UID]*podOracle
 	order       []types.UID
 	dirty       bool // the runtime state changed since the last check
@@ -30,20 +30,20 @@ type podOracle struct {
 	runs     []*run
 	attempts map[string]map[uint32]*agentKnowledge // instances created, by name and attempt
 
-	firstSyncAt        simTime // when its first worker started
-	adopted            bool    // its record was lost
-	stopLost           bool    // a crash lost its uncommitted termination
-	hasForeign         bool    // another runtime client created containers in it
-	grace              int64   // grace period of the worker's stop request
-	stop               *stopRequest
-	restartAllRound    int // restarts of all containers so far
-	restartAllTriggers map[string]int
-	storedStop         *stopRequest    // the stop request on disk
-	storedRound        int             // restarts of all containers recorded on disk
-	terminalPhase      corev1.PodPhase // a terminal phase that was published
-	restartCounts      map[string]int32
-	record             pod.Record // the record on disk
-	backoffs           map[string]*backoffModel
+	firstSyncAt           simTime // when its first worker started
+	adopted               bool    // its record was lost
+	stopLost              bool    // a crash lost its uncommitted termination
+	hasExternalContainers bool    // another runtime client created containers in it
+	grace                 int64   // grace period of the worker's stop request
+	stop                  *stopRequest
+	restartAllRound       int // restarts of all containers so far
+	restartAllTriggers    map[string]int
+	storedStop            *stopRequest    // the stop request on disk
+	storedRound           int             // restarts of all containers recorded on disk
+	terminalPhase         corev1.PodPhase // a terminal phase that was published
+	restartCounts         map[string]int32
+	record                pod.Record // the record on disk
+	backoffs              map[string]*backoffModel
 	// startFailed holds the containers of which an instance failed to start.
 	startFailed map[string]bool
 	// startRejected holds those for which the runtime returned the start error.
@@ -67,7 +67,7 @@ type agentKnowledge struct {
 	ran  bool // the attempt has logs, so its number must not be reused
 }
 
-func (k agentKnowledge) known(w *world) bool {
+func (k agentKnowledge) known(w *simulation) bool {
 	return k.disk || (k.gen == w.agentGeneration && k.gen > 0)
 }
 
@@ -112,7 +112,7 @@ type backoffModel struct {
 	mayBeLonger bool   // the agent's back-off may be longer
 }
 
-func newOracle(w *world) *oracle { return &oracle{w: w, pods: map[types.UID]*podOracle{}} }
+func newOracle(w *simulation) *oracle { return &oracle{w: w, pods: map[types.UID]*podOracle{}} }
 
 func (t *oracle) pod(uid types.UID) *podOracle {
 	p := t.pods[uid]
@@ -138,18 +138,18 @@ func (t *oracle) onWorkerStart(k *worker) {
 }
 
 // recordFault records that a fault can affect a pod for the given duration. An empty UID means all pods.
-func (t *oracle) recordFault(uid types.UID, lasts time.Duration) {
+func (t *oracle) recordFault(uid types.UID, duration time.Duration) {
 	if uid == "" {
-		t.recordNodeFault(lasts)
+		t.recordNodeFault(duration)
 		return
 	}
 	p := t.pod(uid)
-	p.faultsUntil = max(p.faultsUntil, t.w.now+lasts)
+	p.faultsUntil = max(p.faultsUntil, t.w.now+duration)
 }
 
-func (t *oracle) recordNodeFault(lasts time.Duration) {
+func (t *oracle) recordNodeFault(duration time.Duration) {
 	for _, uid := range t.order {
-		t.recordFault(uid, lasts)
+		t.recordFault(uid, duration)
 	}
 }
 
@@ -158,8 +158,8 @@ func (t *oracle) onCommit(uid types.UID, rec pod.Record) {
 	p := t.pod(uid)
 	p.record = rec
 	if rec.Stop != nil && p.stop != nil {
-		kept := *p.stop
-		p.storedStop = &kept
+		stop := *p.stop
+		p.storedStop = &stop
 	}
 	if r := rec.RestartAll; r != nil {
 		p.storedRound = max(p.storedRound, p.restartAllTriggers[r.TriggerID]+1)
@@ -202,10 +202,10 @@ func (t *oracle) onCreate(c *container) {
 	t.dirty = true
 }
 
-// onForeignContainer records a container that another runtime client created. Ordering checks then exempt the pod.
-func (t *oracle) onForeignContainer(c *container) {
+// onExternalContainer records a container that another runtime client created. Ordering checks then exempt the pod.
+func (t *oracle) onExternalContainer(c *container) {
 	p := t.pod(c.uid)
-	p.hasForeign = true
+	p.hasExternalContainers = true
 	if p.attempts[c.Name] == nil {
 		p.attempts[c.Name] = map[uint32]*agentKnowledge{}
 	}
@@ -288,8 +288,8 @@ func (t *oracle) agentDied() {
 			p.terminalPhase = "" // the phase was published before it was stored
 		}
 		if p.storedStop != nil {
-			kept := *p.storedStop
-			p.stop = &kept
+			stop := *p.storedStop
+			p.stop = &stop
 		}
 		p.grace, p.restartAllRound = 0, p.storedRound
 		maps.DeleteFunc(p.restartAllTriggers, func(_ string, round int) bool { return round >= p.storedRound })
@@ -356,11 +356,11 @@ func (t *oracle) checkFinished(k *worker) {
 	p.stop, p.storedStop, p.terminalPhase = nil, nil, "" // containers from delayed calls are now orphans
 }
 
-// runsOf returns a container's runs, oldest first, except for exited foreign containers.
+// runsOf returns a container's runs, oldest first, except for exited ones of other runtime clients.
 func (p *podOracle) runsOf(name string) []*run {
 	var list []*run
 	for _, r := range p.runs {
-		if r.c.Name == name && (!r.c.foreign || !r.exited) {
+		if r.c.Name == name && (!r.c.external || !r.exited) {
 			list = append(list, r)
 		}
 	}
@@ -381,7 +381,7 @@ func (t *oracle) runningContainers(uid types.UID) []*container {
 }
 
 // formatObservation formats an observation on one line.
-func formatObservation(w *world, o pod.Observation) string {
+func formatObservation(w *simulation, o pod.Observation) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "(%v ago)", w.monotonic().Sub(o.TakenAt))
 	for _, s := range o.Sandboxes {

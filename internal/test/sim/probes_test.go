@@ -40,14 +40,14 @@ func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox
 		if a.probes[key] != nil {
 			continue
 		}
-		one := &probeWorker{a: a, inbox: inbox, key: key, target: t, result: t.Known}
-		a.probes[key] = one
-		a.w.oracle.checkProbeStart(one)
-		a.w.after(one.initialDelay(), one.runOnce)
+		prober := &probeWorker{a: a, inbox: inbox, key: key, target: t, result: t.Known}
+		a.probes[key] = prober
+		a.w.oracle.checkProbeStart(prober)
+		a.w.after(prober.initialDelay(), prober.runOnce)
 	}
-	for key, one := range a.probes {
+	for key, prober := range a.probes {
 		if key.uid == p.UID && !desired[key] {
-			one.stopped = true
+			prober.stopped = true
 			delete(a.probes, key)
 		}
 	}
@@ -113,8 +113,8 @@ func (p *probeWorker) recordResult(r probes.Result) {
 func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 	w, id, kind, probe := m.w, p.key.containerID, p.key.kind, p.target.Probe()
 	c := m.container(id)
-	command := probe.Exec != nil
-	if c == nil || (command && (m.down || !c.alive)) {
+	isExec := probe.Exec != nil
+	if c == nil || (isExec && (m.down || !c.alive)) {
 		w.after(w.between(0, 5*time.Millisecond), func() { respond(probes.None) })
 		return
 	}
@@ -135,7 +135,7 @@ func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 			delete(c.activeProbes, kind)
 		}
 		switch {
-		case command && (m.down || !c.alive):
+		case isExec && (m.down || !c.alive):
 			respond(probes.None) // the exec was interrupted
 		case hangs, !c.alive, w.now < c.healthyAt, w.now < c.unhealthyUntil:
 			respond(probes.Failure)
@@ -200,7 +200,7 @@ func (t *oracle) checkThreshold(p *probeWorker) {
 // restarts (INV-10).
 func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStatus) {
 	spec, kind := pod.Find(&p.pod.Spec, s.Name)
-	if p.hasForeign || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
+	if p.hasExternalContainers || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
 		return
 	}
 	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IdleSlot(next) != pod.IdleSlot(spec) {
@@ -214,8 +214,8 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 			t.w.violate("INV-10", "%s of %s is reported as ready=%t before that result is on disk", r.c.ID, p.uid, s.Ready)
 		}
 		h := k.rec().Containers[s.Name].PostStart
-		hooked := pod.HookOf(spec, pod.PostStart) == nil || h.ContainerID != r.c.ID || h.Stage == pod.HookDone
-		started := hooked && (spec.StartupProbe == nil || r.probeResults.Startup == pod.Passed)
+		postStartDone := pod.HookOf(spec, pod.PostStart) == nil || h.ContainerID != r.c.ID || h.Stage == pod.HookDone
+		started := postStartDone && (spec.StartupProbe == nil || r.probeResults.Startup == pod.Passed)
 		ready := started && (spec.ReadinessProbe == nil || r.probeResults.Readiness == pod.Passed)
 		if pod.HookOf(spec, pod.PostStart) != nil {
 			// The status may have been generated before the hook returned.
@@ -228,7 +228,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 }
 
 // ready reports whether a container is reported as ready.
-func (w *world) ready(k *worker, name string) bool {
+func (w *simulation) ready(k *worker, name string) bool {
 	for _, list := range [][]corev1.ContainerStatus{k.rec().Status.InitContainerStatuses, k.rec().Status.ContainerStatuses} {
 		for i := range list {
 			if list[i].Name == name {

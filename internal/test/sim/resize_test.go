@@ -151,8 +151,8 @@ func (t *oracle) checkResize(k *worker, a plan.Action) {
 func restartsToResize(c *container, spec *corev1.Container, rec pod.ContainerRecord) bool {
 	want := pod.ResourcesOf(&spec.Resources)
 	known := []pod.Resources{c.applied}
-	if made, ok := pod.DecodeResources(c.Made); ok {
-		known = append(known, made)
+	if initial, ok := pod.DecodeResources(c.Made); ok {
+		known = append(known, initial)
 	}
 	if g := rec.Applied; g != nil && g.ID == c.ID {
 		known = append(known, g.Resources)
@@ -169,8 +169,8 @@ func restartsToResize(c *container, spec *corev1.Container, rec pod.ContainerRec
 
 // checkResources checks that a running container has its desired resources (INV-19). Adopted pods are exempt: their resizes were
 // lost with the record, so the agent cannot detect a revert to the initial resources.
-func (w *world) checkResources(k *worker, c *corev1.Container, running *container) {
-	if w.oracle.pod(k.uid).adopted || running.foreign || w.now < running.highMemoryUntil+time.Minute {
+func (w *simulation) checkResources(k *worker, c *corev1.Container, running *container) {
+	if w.oracle.pod(k.uid).adopted || running.external || w.now < running.highMemoryUntil+time.Minute {
 		return
 	}
 	if want := pod.ResourcesOf(&c.Resources); running.applied != want {

@@ -20,12 +20,13 @@ const maxStatusAge = 90 * time.Second
 // maxUpdatesPerMinute limits the SidecarSet updates of one pod per minute.
 const maxUpdatesPerMinute = 60
 
-// rolloutPod tracks the effects of SidecarSets on one pod.
+// rolloutPod tracks the effects of SidecarSets on one pod. A hot-upgrade sidecar has two containers, called slots: one
+// serves traffic, and the other is empty, which means that it runs a placeholder image.
 type rolloutPod struct {
 	uid types.UID
 	// specs is the stored pod, including injected containers.
-	specs *corev1.Pod
-	user  *corev1.Pod
+	specs     *corev1.Pod
+	submitted *corev1.Pod
 	// Every stored spec of a hot-upgrade slot and, by container, the image of each slot version and the highest
 	// version.
 	storedSlots   map[slotSpec]bool
@@ -33,8 +34,8 @@ type rolloutPod struct {
 	maxVersion    map[string]int64
 	// disruptedBy holds the SidecarSets whose rollout made the pod unavailable.
 	disruptedBy map[string]bool
-	// proven are the sets whose current version has worked in the pod.
-	proven map[string]bool
+	// wasAvailable holds the SidecarSets whose current version has been available in the pod.
+	wasAvailable map[string]bool
 	// mayLackServingSlot holds the containers that may have no serving slot, because the new slot took over but was rolled back
 	// before the agent saw it ready.
 	mayLackServingSlot map[string]bool
@@ -100,22 +101,22 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	if p == nil {
 		p = &rolloutPod{
 			uid: in.Pod.UID, storedSlots: map[slotSpec]bool{}, versionImages: map[string]map[int64]string{}, maxVersion: map[string]int64{}, disruptedBy: map[string]bool{}, mayLackServingSlot: map[string]bool{}, racedStartup: map[string]bool{},
-			proven: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).adopted,
+			wasAvailable: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).adopted,
 		}
 		r.pods[in.Pod.UID] = p
 	}
-	before, user := p.specs, p.user
+	before, user := p.specs, p.submitted
 	r.checkRollback(p, in.Sidecars)
-	p.specs, p.user = in.Pod, in.User
+	p.specs, p.submitted = in.Pod, in.User
 	slots := slotPairs(in.Pod)
-	for base := range p.versionImages {
-		if slots[base] == nil { // the container was removed, so its name may be reused
-			delete(p.versionImages, base)
-			delete(p.maxVersion, base)
+	for sidecar := range p.versionImages {
+		if slots[sidecar] == nil { // the container was removed, so its name may be reused
+			delete(p.versionImages, sidecar)
+			delete(p.maxVersion, sidecar)
 		}
 	}
-	for base, pair := range slots {
-		r.checkSlotPair(p, base, pair)
+	for sidecar, pair := range slots {
+		r.checkSlotPair(p, sidecar, pair)
 		for _, f := range pair {
 			p.storedSlots[f] = true
 		}
@@ -124,16 +125,16 @@ func (r *rollouts) onCommit(in pod.Instance) {
 		return
 	}
 	old := slotPairs(before)
-	for _, base := range sortedKeys(slots) {
-		if pair, exists := old[base]; exists {
-			r.checkSlotTransition(p, base, pair, slots[base], old)
+	for _, sidecar := range sortedKeys(slots) {
+		if pair, exists := old[sidecar]; exists {
+			r.checkSlotTransition(p, sidecar, pair, slots[sidecar], old)
 		}
 	}
 	r.checkOthersUnchanged(p, before, user)
 	for _, s := range r.sets {
 		r.checkStrategy(p, r.delivered[s.name], before)
 		if r.versionOf(before, s) != r.versionOf(p.specs, s) {
-			delete(p.proven, s.name)
+			delete(p.wasAvailable, s.name)
 		}
 	}
 }
@@ -143,16 +144,16 @@ func slotPairs(p *corev1.Pod) map[string][]slotSpec {
 	out := map[string][]slotSpec{}
 	for i := range p.Spec.Containers {
 		if f, ok := slotSpecOf(p, &p.Spec.Containers[i]); ok {
-			out[f.base] = append(out[f.base], f)
+			out[f.sidecar] = append(out[f.sidecar], f)
 		}
 	}
 	return out
 }
 
 // checkSlotPair checks that a container's two slots are consistent.
-func (r *rollouts) checkSlotPair(p *rolloutPod, base string, pair []slotSpec) {
+func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec) {
 	if len(pair) != 2 {
-		r.w.violate("SidecarSets", "%s: %s has %d slots", p.uid, base, len(pair))
+		r.w.violate("SidecarSets", "%s: %s has %d slots", p.uid, sidecar, len(pair))
 	}
 	a, b := pair[0], pair[1]
 	if b.version > a.version {
@@ -162,47 +163,47 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, base string, pair []slotSpec) {
 	working := p.specs.Annotations[sidecarset.AnnotationWorking]
 	switch {
 	case a.empty:
-		r.w.violate("SidecarSets", "%s: both slots of %s have the empty image", p.uid, base)
+		r.w.violate("SidecarSets", "%s: both slots of %s have the empty image", p.uid, sidecar)
 	case b.empty && (b.version != 0 || a.altVersion != 0), a.version == 0, !b.empty && (b.version == 0 || a.version == b.version || a.altVersion != b.version || b.altVersion != a.version):
-		r.w.violate("SidecarSets", "%s: the slots of %s have inconsistent versions: %+v", p.uid, base, pair)
-	case !strings.Contains(working, `"`+base+`":"`+a.name+`"`):
-		r.w.violate("SidecarSets", "%s: %s is the working slot of %s, but the annotation is %s", p.uid, a.name, base, working)
+		r.w.violate("SidecarSets", "%s: the slots of %s have inconsistent versions: %+v", p.uid, sidecar, pair)
+	case !strings.Contains(working, `"`+sidecar+`":"`+a.name+`"`):
+		r.w.violate("SidecarSets", "%s: %s is the working slot of %s, but the annotation is %s", p.uid, a.name, sidecar, working)
 	case slices.Contains(standby, a.name) && slices.Contains(standby, b.name), b.empty && !slices.Contains(standby, b.name):
-		r.w.violate("SidecarSets", "%s: %s has the wrong standby slots: %v", p.uid, base, standby)
+		r.w.violate("SidecarSets", "%s: %s has the wrong standby slots: %v", p.uid, sidecar, standby)
 	}
 	for _, f := range pair {
 		if f.empty || p.recordLost {
 			continue
 		}
-		if p.versionImages[base] == nil {
-			p.versionImages[base] = map[int64]string{}
+		if p.versionImages[sidecar] == nil {
+			p.versionImages[sidecar] = map[int64]string{}
 		}
-		of, given := p.versionImages[base][f.version]
-		if given && of != f.image || !given && f.version <= p.maxVersion[base] {
-			r.w.violate("SidecarSets", "%s: version %d of %s was already assigned to %s", p.uid, f.version, base, of)
+		image, assigned := p.versionImages[sidecar][f.version]
+		if assigned && image != f.image || !assigned && f.version <= p.maxVersion[sidecar] {
+			r.w.violate("SidecarSets", "%s: version %d of %s was already assigned to %s", p.uid, f.version, sidecar, image)
 		}
-		p.versionImages[base][f.version] = f.image
-		p.maxVersion[base] = max(p.maxVersion[base], f.version)
+		p.versionImages[sidecar][f.version] = f.image
+		p.maxVersion[sidecar] = max(p.maxVersion[sidecar], f.version)
 	}
 }
 
 // checkSlotTransition checks a hot upgrade step as it is stored: only one slot changes, and the old slot is emptied only when the
 // new one is ready.
-func (r *rollouts) checkSlotTransition(p *rolloutPod, base string, old, now []slotSpec, all map[string][]slotSpec) {
+func (r *rollouts) checkSlotTransition(p *rolloutPod, sidecar string, old, now []slotSpec, all map[string][]slotSpec) {
 	if old[0].hash != now[0].hash && old[1].hash != now[1].hash {
-		r.w.violate("SidecarSets", "%s: both slots of %s change at once", p.uid, base)
+		r.w.violate("SidecarSets", "%s: both slots of %s change at once", p.uid, sidecar)
 	}
 	for i := range now {
 		upgrading := old[i].empty && !now[i].empty
 		rolledBack := !old[i].empty && now[i].empty && old[i].version > old[1-i].version
 		if upgrading || rolledBack {
-			p.racedStartup[base] = !r.observedRunning(p.uid, old[1-i]) || rolledBack && p.racedStartup[base]
+			p.racedStartup[sidecar] = !r.observedRunning(p.uid, old[1-i]) || rolledBack && p.racedStartup[sidecar]
 		}
 		if old[i].empty || old[1-i].empty || !now[i].empty || old[i].version > old[1-i].version {
 			continue
 		}
 		// The old slot is emptied, so the new slots of all the SidecarSet's containers must be ready.
-		set := r.setOf(base)
+		set := r.setOf(sidecar)
 		for _, other := range sortedKeys(all) {
 			if r.setOf(other) != set || all[other][0].empty || all[other][1].empty {
 				continue
@@ -233,8 +234,8 @@ func (r *rollouts) checkSlotReady(p *rolloutPod, f slotSpec, set *desiredSet, wh
 	}
 	c := r.latestContainer(p.uid, f.name)
 	// It may have taken over earlier, with the same spec but another slot version.
-	again := c != nil && c.slot != nil && c.slot.serving && pod.SameHash(c.Hash, f.hash)
-	if c == nil || c.slot == nil || c.slot.version != f.version && !again || !c.slot.everReady || !c.slot.ready && r.w.now-c.slot.readyUntil > maxStatusAge {
+	alreadyServing := c != nil && c.slot != nil && c.slot.serving && pod.SameHash(c.Hash, f.hash)
+	if c == nil || c.slot == nil || c.slot.version != f.version && !alreadyServing || !c.slot.everReady || !c.slot.ready && r.w.now-c.slot.readyUntil > maxStatusAge {
 		r.w.violate("SidecarSets", "%s: %s, and %s of the newer version is not ready: %+v", p.uid, what, f.name, c)
 	}
 	if want := set.annotations[kruise.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.readySince < mustDuration(want+"s")-time.Second {
@@ -272,20 +273,20 @@ func (r *rollouts) setOf(name string) *desiredSet {
 // except for a deliberate restart.
 func (r *rollouts) checkOthersUnchanged(p *rolloutPod, before, user *corev1.Pod) {
 	visitContainers(&p.specs.Spec, func(c *corev1.Container, _ *string) {
-		was, _ := pod.Find(&before.Spec, c.Name)
-		if was == nil || pod.ContainerHash(was) == pod.ContainerHash(c) || pod.SpecHash(user) != pod.SpecHash(p.user) {
+		previous, _ := pod.Find(&before.Spec, c.Name)
+		if previous == nil || pod.ContainerHash(previous) == pod.ContainerHash(c) || pod.SpecHash(user) != pod.SpecHash(p.submitted) {
 			return
 		}
 		if r.setOf(c.Name) == nil {
 			own, _ := pod.Find(&user.Spec, c.Name)
-			if now, _ := pod.Find(&p.user.Spec, c.Name); own.Image == now.Image {
+			if now, _ := pod.Find(&p.submitted.Spec, c.Name); own.Image == now.Image {
 				r.w.violate("SidecarSets", "%s: application container %s changed without a manifest edit", p.uid, c.Name)
 			}
 			return
 		}
-		again, _ := pod.Env(c, sidecarset.EnvForceRestart)
-		had, _ := pod.Env(was, sidecarset.EnvForceRestart)
-		if was.Image == c.Image && slices.Equal(was.Args, c.Args) && again == had {
+		restartToken, _ := pod.Env(c, sidecarset.EnvForceRestart)
+		oldRestartToken, _ := pod.Env(previous, sidecarset.EnvForceRestart)
+		if previous.Image == c.Image && slices.Equal(previous.Args, c.Args) && restartToken == oldRestartToken {
 			r.w.violate("SidecarSets", "%s: the hash of %s changed although its image and args did not", p.uid, c.Name)
 		}
 	})
@@ -310,10 +311,10 @@ func (r *rollouts) check() {
 			if !c.slot.empty {
 				continue
 			}
-			if other := empty[c.slot.base]; other != nil && !p.untracked() {
+			if other := empty[c.slot.sidecar]; other != nil && !p.untracked() {
 				r.w.violate("SidecarSets", "%s and %s of %s both run the empty image", other.ID, c.ID, uid)
 			}
-			empty[c.slot.base] = c
+			empty[c.slot.sidecar] = c
 		}
 		r.updateAvailability(p)
 	}
@@ -336,23 +337,23 @@ func (r *rollouts) checkUpdateRate(uid types.UID) {
 // checkSlotStop checks a slot that is stopped for an in-place update: a serving slot may stop only after the other one has
 // taken over.
 func (r *rollouts) checkSlotStop(k *worker, a plan.Action, c *container) {
-	if r == nil || c.slot == nil || c.slot.empty || c.run.stopping || r.pods[k.uid].untracked() || r.w.oracle.pod(k.uid).hasForeign {
+	if r == nil || c.slot == nil || c.slot.empty || c.run.stopping || r.pods[k.uid].untracked() || r.w.oracle.pod(k.uid).hasExternalContainers {
 		return
 	}
 	other := r.latestContainer(k.uid, otherSlot(c.Name))
 	if c.slot.serving {
 		newer := other != nil && other.slot != nil && !other.slot.empty && other.slot.version < c.slot.version
 		known := c.slot.ready && r.w.now-c.slot.readySince > maxStatusAge && r.w.oracle.pod(k.uid).faultsUntil < r.w.now-maxStatusAge
-		if r.pods[k.uid].racedStartup[c.slot.base] {
+		if r.pods[k.uid].racedStartup[c.slot.sidecar] {
 			return
 		}
 		// A slot that took over after its version was superseded is stopped, and the other slot is restarted.
-		former := c.slot.version < r.pods[k.uid].maxVersion[c.slot.base]
-		if !newer || known && !former {
+		superseded := c.slot.version < r.pods[k.uid].maxVersion[c.slot.sidecar]
+		if !newer || known && !superseded {
 			r.w.violate("SidecarSets", "%s: %v while the slot is serving", k.uid, a)
 		}
 		if !known {
-			r.pods[k.uid].mayLackServingSlot[c.slot.base] = true // it took over before the agent could observe that
+			r.pods[k.uid].mayLackServingSlot[c.slot.sidecar] = true // it took over before the agent could observe that
 		}
 	}
 	// A slot that restarts with the same image is exempt: it was idle, because it started beside a newer one.
@@ -369,8 +370,8 @@ func (r *rollouts) checkSlotStop(k *worker, a plan.Action, c *container) {
 }
 
 func otherSlot(name string) string {
-	if base, first := strings.CutSuffix(name, "-1"); first {
-		return base + "-2"
+	if sidecar, first := strings.CutSuffix(name, "-1"); first {
+		return sidecar + "-2"
 	}
 	return strings.TrimSuffix(name, "-2") + "-1"
 }

@@ -29,7 +29,7 @@ func (r *rollouts) updateAvailability(p *rolloutPod) {
 		p.since = r.w.now
 	}
 	p.available = up
-	r.recordProven(p)
+	r.recordAvailableVersions(p)
 	for name := range p.disruptedBy {
 		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.updateFinished(p, p.specs, r.setByName(name)) {
 			delete(p.disruptedBy, name)
@@ -41,7 +41,8 @@ func (r *rollouts) setByName(name string) *desiredSet {
 	return r.sets[slices.IndexFunc(r.sets, func(s *desiredSet) bool { return s.name == name })]
 }
 
-// available reports whether a pod is active and all its containers are ready. An empty hot-upgrade slot only has to run.
+// available reports whether a pod is active and all its containers are ready. A hot-upgrade sidecar has two containers,
+// called slots. The empty slot, which has the placeholder image, only has to run.
 func (r *rollouts) available(p *rolloutPod) bool {
 	t := r.w.oracle.pod(p.uid)
 	if t.stop != nil || t.suspended || t.terminalPhase != "" {
@@ -75,7 +76,7 @@ func (r *rollouts) sandboxReady(c *container) bool {
 // updateFinished reports whether a SidecarSet's containers match specs, with no hot upgrade in progress.
 func (r *rollouts) updateFinished(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool {
 	for _, pair := range slotPairs(specs) {
-		if r.setOf(pair[0].base) == s && !pair[0].empty && !pair[1].empty {
+		if r.setOf(pair[0].sidecar) == s && !pair[0].empty && !pair[1].empty {
 			return false
 		}
 	}
@@ -131,17 +132,17 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 	if s == nil || !s.matches(p.specs) {
 		return
 	}
-	was, had := s.appliedTo(before)
-	if is, has := s.appliedTo(p.specs); !is || was || !has || abortsUpgrade(slotPairs(before), slotPairs(p.specs)) {
+	wasNewest, wasInjected := s.appliedTo(before)
+	if isNewest, isInjected := s.appliedTo(p.specs); !isNewest || wasNewest || !isInjected || abortsUpgrade(slotPairs(before), slotPairs(p.specs)) {
 		return
 	}
-	if s.strategy.Paused && had {
+	if s.strategy.Paused && wasInjected {
 		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s is paused", p.uid, s.name)
 	}
 	if s.strategy.Type == kruise.NotUpdate {
 		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s has strategy NotUpdate", p.uid, s.name)
 	}
-	r.checkUnproven(p, s)
+	r.checkBadVersionLimit(p, s)
 	if !p.available || r.w.now-p.since < maxStatusAge || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge || p.disruptedBy[s.name] {
 		return // an unavailable pod uses no budget
 	}
@@ -178,8 +179,8 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 // abortsUpgrade reports whether a step aborts a hot upgrade. After a revert, the remaining slot may have the newest
 // version.
 func abortsUpgrade(before, now map[string][]slotSpec) bool {
-	for base, old := range before {
-		for i, f := range now[base] {
+	for sidecar, old := range before {
+		for i, f := range now[sidecar] {
 			if f.empty && old[i].version > old[1-i].version {
 				return true
 			}
@@ -189,13 +190,13 @@ func abortsUpgrade(before, now map[string][]slotSpec) bool {
 }
 
 // checkRollback checks that a pod is not rolled back from a version with which it has long been ready.
-func (r *rollouts) checkRollback(p *rolloutPod, has pod.Sidecars) {
+func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
 	before := p.rolledBack
 	p.rolledBack = map[string]string{}
-	for _, name := range sortedKeys(has) {
-		p.rolledBack[name] = has[name].Refused
+	for _, name := range sortedKeys(injections) {
+		p.rolledBack[name] = injections[name].Refused
 		s := r.setByName(name)
-		if has[name].Refused == "" || has[name].Refused == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+		if injections[name].Refused == "" || injections[name].Refused == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 			continue
 		}
 		known := maxStatusAge
@@ -203,7 +204,7 @@ func (r *rollouts) checkRollback(p *rolloutPod, has pod.Sidecars) {
 			known += mustDuration(text + "s")
 		}
 		if p.available && r.w.now-p.since > known && r.updateFinished(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
-			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, has[name].Refused)
+			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, injections[name].Refused)
 		}
 	}
 }
@@ -235,7 +236,7 @@ func (r *rollouts) checkConverged() {
 			continue
 		}
 		p, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
-		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasForeign || p.untracked() || r.initializing(k) {
+		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasExternalContainers || p.untracked() || r.initializing(k) {
 			continue
 		}
 		for _, s := range r.sets {
@@ -267,7 +268,7 @@ func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 	newest, injected := s.appliedTo(p.specs)
 	// Some pods cannot be updated in place.
 	blocked := r.w.agent.hasUpdateError(s.name, pod.KeyOf(k.pod()))
-	expectUpdate := r.healed && s.matches(p.specs) && !blocked && !r.budgetExhausted(p, s)
+	expectUpdate := r.manifestsFixed && s.matches(p.specs) && !blocked && !r.budgetExhausted(p, s)
 	if !injected {
 		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject {
 			r.w.violate("SidecarSets", "%s matches SidecarSet %s but was not injected", k.uid, s.name)
@@ -285,8 +286,8 @@ func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 }
 
 // checkServing checks that one slot is serving and the other is empty.
-func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, base string) {
-	pair, exists := slotPairs(p.specs)[base]
+func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar string) {
+	pair, exists := slotPairs(p.specs)[sidecar]
 	if !exists {
 		return
 	}
@@ -294,15 +295,15 @@ func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, base st
 		return // the upgrade is stuck until the next version, which the caller checks
 	}
 	if pair[0].empty == pair[1].empty {
-		r.w.violate("SidecarSets", "%s: a hot upgrade of %s does not complete: %+v", k.uid, base, pair)
+		r.w.violate("SidecarSets", "%s: a hot upgrade of %s does not complete: %+v", k.uid, sidecar, pair)
 	}
 	f := pair[0]
 	if f.empty {
 		f = pair[1]
 	}
 	c := r.latestContainer(k.uid, f.name)
-	if !p.mayLackServingSlot[base] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
-		r.w.violate("SidecarSets", "%s: no slot of %s is serving: %s started with versions %d/%d", k.uid, base, c.ID, c.slot.version, c.slot.altVersion)
+	if !p.mayLackServingSlot[sidecar] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
+		r.w.violate("SidecarSets", "%s: no slot of %s is serving: %s started with versions %d/%d", k.uid, sidecar, c.ID, c.slot.version, c.slot.altVersion)
 	}
 }
 

@@ -10,15 +10,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// never is later than the end of any history.
+// never is later than the end of any simulation run.
 const never = 1000 * time.Hour
 
 // takeoverTimeout is how long a hot-upgrade slot waits for the other slot to release the listener.
 const takeoverTimeout = 10 * time.Second
 
-// slotProcess models the process in a hot upgrade slot. The two slots share one listener.
+// slotProcess models the process in a slot: one of the two containers of a hot-upgrade sidecar. They share one
+// listener.
 type slotProcess struct {
-	base string
+	sidecar string
 	// The values of SIDECARSET_VERSION and SIDECARSET_VERSION_ALT.
 	version, altVersion int64
 	empty               bool
@@ -39,25 +40,25 @@ func (r *rollouts) slot(p *corev1.Pod, c *corev1.Container) *slotProcess {
 	if !ok {
 		return nil
 	}
-	if one := r.pods[p.UID]; !one.untracked() && !one.storedSlots[f] {
+	if tracked := r.pods[p.UID]; !tracked.untracked() && !tracked.storedSlots[f] {
 		r.w.violate("SidecarSets", "%s: %s is created from %+v, which was never stored", p.UID, c.Name, f)
 	}
-	return &slotProcess{base: f.base, version: f.version, altVersion: f.altVersion, empty: f.empty}
+	return &slotProcess{sidecar: f.sidecar, version: f.version, altVersion: f.altVersion, empty: f.empty}
 }
 
 // slotSpec is the part of a pod spec that describes one slot.
 type slotSpec struct {
-	name, base, image   string
-	version, altVersion int64
-	empty               bool
-	hash                string
+	name, sidecar, image string
+	version, altVersion  int64
+	empty                bool
+	hash                 string
 }
 
 func slotSpecOf(p *corev1.Pod, c *corev1.Container) (slotSpec, bool) {
 	own, isSlot := annotationEnv(p, c, "SIDECARSET_VERSION")
 	other, _ := annotationEnv(p, c, "SIDECARSET_VERSION_ALT")
 	return slotSpec{
-		name: c.Name, base: strings.TrimSuffix(strings.TrimSuffix(c.Name, "-1"), "-2"), image: c.Image, version: own, altVersion: other,
+		name: c.Name, sidecar: strings.TrimSuffix(strings.TrimSuffix(c.Name, "-1"), "-2"), image: c.Image, version: own, altVersion: other,
 		empty: c.Image == emptyImage, hash: pod.ContainerHash(c),
 	}, isSlot
 }
@@ -110,7 +111,7 @@ func (r *rollouts) onStart(c *container) {
 // waits for it to be released, and exits at the deadline.
 func (r *rollouts) takeOver(c *container, until simTime) {
 	for _, other := range r.w.oracle.runningContainers(c.uid) {
-		if other == c || other.slot == nil || other.slot.base != c.slot.base || !other.slot.serving {
+		if other == c || other.slot == nil || other.slot.sidecar != c.slot.sidecar || !other.slot.serving {
 			continue
 		}
 		if c.slot.altVersion > 0 {
@@ -133,7 +134,7 @@ func (r *rollouts) takeOver(c *container, until simTime) {
 	c.slot.serving, c.healthyAt = true, r.w.now
 	if p := r.pods[c.uid]; p != nil {
 		// If a stopping slot takes over, no slot serves after its grace period.
-		p.mayLackServingSlot[c.slot.base] = c.run.stopping && c.slot.altVersion > 0
+		p.mayLackServingSlot[c.slot.sidecar] = c.run.stopping && c.slot.altVersion > 0
 	}
 	r.w.logf("  %s (%s of %s) serves", c.ID, c.Name, c.uid)
 }
@@ -166,9 +167,9 @@ func (t *oracle) isReady(c *container) bool {
 		return false
 	}
 	if h := pod.HookOf(c.spec, pod.PostStart); h != nil {
-		call, kept := c.run.hooks[pod.PostStart], t.pod(c.uid).record.Containers[c.Name].PostStart
+		call, stored := c.run.hooks[pod.PostStart], t.pod(c.uid).record.Containers[c.Name].PostStart
 		// A hook that was about to start when the agent died counts as done.
-		interrupted := call == nil && kept.ContainerID == c.ID && (kept.Stage == pod.HookStarted || kept.Stage == pod.HookDone)
+		interrupted := call == nil && stored.ContainerID == c.ID && (stored.Stage == pod.HookStarted || stored.Stage == pod.HookDone)
 		if !interrupted && (call == nil || !call.replied || parseRunScript(h.Exec.Command[0]).code != 0) {
 			return false
 		}

@@ -22,17 +22,17 @@ import (
 const emptyImage = "empty"
 
 // rollouts models a user who edits SidecarSets at random times. The manifests survive all faults. It has its own random
-// source, so that it does not affect histories without SidecarSets.
+// source, so that it does not affect simulations without SidecarSets.
 type rollouts struct {
-	w      *world
+	w      *simulation
 	rng    *rand.Rand
 	sets   []*desiredSet
 	labels map[types.NamespacedName]map[string]string
 
 	// The real state of the pods, and the last delivered manifests.
-	pods      map[types.UID]*rolloutPod
-	delivered map[string]*desiredSet
-	healed    bool // every SidecarSet now has a working version and an unrestricted rollout
+	pods           map[types.UID]*rolloutPod
+	delivered      map[string]*desiredSet
+	manifestsFixed bool // every SidecarSet now has a working version and an unrestricted rollout
 }
 
 // desiredSet is the desired state of a SidecarSet.
@@ -54,12 +54,12 @@ type desiredSidecar struct {
 // TestRollouts injects and updates SidecarSets in running pods, with random edits, broken images, kills and reboots. It
 // checks the slot invariants and the rollout budget after every event. See TestSimulator.
 func TestRollouts(t *testing.T) {
-	playHistories(t, defaultSeeds, withRollouts)
+	runSeeds(t, defaultSeeds, withRollouts)
 }
 
-func newRollouts(w *world, seed uint64) *rollouts {
+func newRollouts(w *simulation, seed uint64) *rollouts {
 	r := &rollouts{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a history has to be repeatable
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
@@ -269,22 +269,22 @@ func (r *rollouts) makeLongRunning(p *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// heal gives all SidecarSets working images, so that they can converge. In most histories it also resets their
-// strategies, so that every pod is updated.
-func (r *rollouts) heal() {
+// fixManifests gives all SidecarSets working images, so that they can converge. In most runs it also resets their strategies,
+// so that every pod is updated.
+func (r *rollouts) fixManifests() {
 	if r == nil {
 		return
 	}
-	r.healed = r.chance(0.75)
+	r.manifestsFixed = r.chance(0.75)
 	for _, s := range r.sets {
 		for i := range s.containers {
-			if c := &s.containers[i]; r.healed {
+			if c := &s.containers[i]; r.manifestsFixed {
 				c.Image = "good-9"
 			} else if !strings.HasPrefix(c.Image, "good") {
 				c.Image = "good-8"
 			}
 		}
-		if r.healed {
+		if r.manifestsFixed {
 			s.removed, s.strategy = s.removed && r.chance(0.5), kruise.UpdateStrategy{}
 			if r.chance(0.5) {
 				s.strategy.MaxUnavailable = new(intstr.FromString("100%"))

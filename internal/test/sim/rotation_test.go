@@ -22,10 +22,10 @@ const (
 	logMaxBytes     = 2000
 )
 
-// logs models how the runtime writes container logs. The files are real, because the shipped rotator works on them. It
-// has its own random source, so that it does not affect the rest of a history.
+// logs models how the runtime writes container logs. The files are real, because the production rotator works on them.
+// It has its own random source, so that it does not affect the rest of the simulation.
 type logs struct {
-	w           *world
+	w           *simulation
 	rng         *rand.Rand
 	dir         string
 	maxFiles    int // the policy's MaxFiles
@@ -51,9 +51,9 @@ type containerLog struct {
 // remaining effects of a crash.
 type killed struct{}
 
-// startLogs enables logs in one of five histories.
-func (w *world) startLogs(seed uint64) {
-	rng := rand.New(rand.NewPCG(seed, 0x1065)) //nolint:gosec // a history has to be repeatable
+// startLogs enables logs in one of five simulation runs.
+func (w *simulation) startLogs(seed uint64) {
+	rng := rand.New(rand.NewPCG(seed, 0x1065)) //nolint:gosec // a simulation must be reproducible
 	if rng.IntN(5) != 0 {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// modelRuntime adapts the node model to the runtime, volume and hook interfaces of the shipped workers and PLEG. Each
+// modelRuntime adapts the node model to the runtime, volume and hook interfaces of the production workers and PLEG. Each
 // method checks the invariants of its operation and then blocks on the model.
 type modelRuntime struct {
 	*scheduler
@@ -211,7 +211,7 @@ func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
 	return cmp.Or(r.w.storage.tearDown(ctx, uid), r.w.updates.tearDown(ctx, uid))
 }
 
-// volumeCall takes time, may fail, and calls the CSI driver if the history has one.
+// volumeCall takes time, may fail, and calls the CSI driver if the simulation has one.
 func (r modelRuntime) volumeCall(ctx context.Context, uid types.UID, csi func(*callScope, types.UID, func(error))) error {
 	return r.await(ctx, func(s *callScope, reply func(error)) {
 		r.a.after(r.w.between(0, 20*time.Millisecond), func() {

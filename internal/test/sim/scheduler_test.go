@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// scheduler implements sched.Scheduler for one agent process. Its goroutines are coroutines that the world's event
+// scheduler implements sched.Scheduler for one agent process. Its goroutines are coroutines that the simulator's event
 // loop resumes, so only one runs at a time and the seed decides their order.
 type scheduler struct {
-	w       *world
+	w       *simulation
 	tasks   []*task
 	idle    []*task // reused, because growing a new stack dominates a short task
 	current *task

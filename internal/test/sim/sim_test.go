@@ -19,32 +19,32 @@ const (
 )
 
 var (
-	seedCount       = flag.Int("sim.n", 0, "number of histories; 0 means the default number")
-	seedFirst       = flag.Uint64("sim.seed", 0, "seed of the first history; 0 means the fixed default (for random ones: -sim.seed=$RANDOM$RANDOM)")
-	transcriptLines = flag.Int("sim.lines", 45, "how many lines of its history a failure prints")
+	seedCount = flag.Int("sim.n", 0, "number of simulation runs; 0 means the default number")
+	seedFirst = flag.Uint64("sim.seed", 0, "seed of the first run; 0 means the fixed default (for random ones: -sim.seed=$RANDOM$RANDOM)")
+	logLines  = flag.Int("sim.lines", 45, "how many log lines a failed run prints")
 )
 
 func TestMain(m *testing.M) {
-	klog.SetLogger(klog.Logger{}) // the shipped code logs every injected fault
+	klog.SetLogger(klog.Logger{}) // the production code logs every injected fault
 	m.Run()
 }
 
-// TestSimulator runs random histories. A failure prints the command that replays it.
+// TestSimulator runs random simulations. A failure prints the command that replays it.
 func TestSimulator(t *testing.T) {
-	playHistories(t, defaultSeeds, nil)
+	runSeeds(t, defaultSeeds, nil)
 }
 
-// playHistories runs the seeds that the flags select, by default the first count.
-func playHistories(t *testing.T, count int, with func(w *world, seed uint64)) {
+// runSeeds runs the seeds that the flags select, by default the first count.
+func runSeeds(t *testing.T, count int, with func(w *simulation, seed uint64)) {
 	t.Helper()
 	n, first := cmp.Or(*seedCount, count), cmp.Or(*seedFirst, firstSeed)
-	const lanes = 4
+	const shards = 4
 	test := t.Name()
-	t.Run("histories", func(t *testing.T) {
-		for lane := range lanes {
-			t.Run(strconv.Itoa(lane), func(t *testing.T) {
+	t.Run("seeds", func(t *testing.T) {
+		for shard := range shards {
+			t.Run(strconv.Itoa(shard), func(t *testing.T) {
 				t.Parallel()
-				for i := lane; i < n; i += lanes {
+				for i := shard; i < n; i += shards {
 					runSeed(t, test, first+uint64(i), with)
 				}
 			})
@@ -52,18 +52,17 @@ func playHistories(t *testing.T, count int, with func(w *world, seed uint64)) {
 	})
 }
 
-func runSeed(t *testing.T, test string, seed uint64, with func(w *world, seed uint64)) {
+func runSeed(t *testing.T, test string, seed uint64, with func(w *simulation, seed uint64)) {
 	t.Helper()
-	if text, w := runHistory(seed, with); text != "" {
+	if text, w := simulate(seed, with); text != "" {
 		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -v\n%s\n%s",
-			seed, test, seed, text, w.transcript())
+			seed, test, seed, text, w.logTail())
 	}
 }
 
-// runHistory runs the simulation for one seed, and returns its failure or "". If set, with adds optional models to the
-// world.
-func runHistory(seed uint64, with func(w *world, seed uint64)) (failure string, w *world) {
-	w = newWorld(seed)
+// simulate runs the simulation for one seed, and returns its failure or "". If set, with adds optional models.
+func simulate(seed uint64, with func(w *simulation, seed uint64)) (failure string, w *simulation) {
+	w = newSimulation(seed)
 	if with != nil {
 		with(w, seed)
 	}
@@ -91,24 +90,24 @@ func runHistory(seed uint64, with func(w *world, seed uint64)) (failure string, 
 	}()
 	switch {
 	case w.updates != nil:
-		w.updates.play()
+		w.updates.runScenario()
 	case w.commands != nil:
-		w.commands.play()
+		w.commands.runScenario()
 	case w.cluster != nil:
-		w.cluster.play()
+		w.cluster.runScenario()
 	default:
-		w.play()
+		w.runScenario()
 	}
 	return "", w
 }
 
-func withInjections(w *world, seed uint64) { w.injector = newInjector(w, seed) }
+func withInjections(w *simulation, seed uint64) { w.injector = newInjector(w, seed) }
 
-func withRollouts(w *world, seed uint64) { w.rollouts = newRollouts(w, seed) }
+func withRollouts(w *simulation, seed uint64) { w.rollouts = newRollouts(w, seed) }
 
-// play runs the default history: pods under fault injection, a fault-free period in which they must converge, and the
+// runScenario runs the default scenario: pods under fault injection, a fault-free period in which they must converge, and the
 // deletion of all pods.
-func (w *world) play() {
+func (w *simulation) runScenario() {
 	w.startAgent()
 	for range 1 + w.rng.IntN(2) {
 		w.chaos.add()
@@ -130,7 +129,7 @@ func (w *world) play() {
 }
 
 // removeAll removes the user's pods, and checks that the node ends up empty.
-func (w *world) removeAll() {
+func (w *simulation) removeAll() {
 	for _, key := range sortedByKey(w.user.desired) {
 		w.user.remove(key, nil)
 	}

@@ -25,11 +25,11 @@ func (u *user) toggleStop(p *corev1.Pod) {
 }
 
 // onSuspendRequest records a suspend or resume request, and schedules a check that a suspended pod has stopped.
-func (t *oracle) onSuspendRequest(k *worker, paused bool) {
+func (t *oracle) onSuspendRequest(k *worker, suspended bool) {
 	p := t.pod(k.uid)
 	p.suspendRequests++
-	p.suspended = paused
-	if !paused {
+	p.suspended = suspended
+	if !suspended {
 		p.resumed = t.w.now
 		for _, w := range p.backoffs { // a resume clears the back-off, also of a container that was created before it
 			*w = backoffModel{lastCounted: w.lastCounted, boot: t.w.boots, uncertain: w.uncertain, mayBeLonger: true}
@@ -43,7 +43,7 @@ func (t *oracle) onSuspendRequest(k *worker, paused bool) {
 			return
 		}
 		for _, c := range t.runningContainers(k.uid) {
-			if !c.foreign {
+			if !c.external {
 				t.w.violate("suspension", "%s was suspended %v ago, but %s still runs", k.uid, grace+suspendBound, c.ID)
 			}
 		}

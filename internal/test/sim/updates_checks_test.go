@@ -19,8 +19,8 @@ type updateChecks struct {
 	// toStop holds the serving containers that the agent has decided to stop, and stopping those that it has signalled.
 	toStop   map[*container]stopDecision
 	stopping map[*container]bool
-	// successors holds the pod for which a serving pod of the same name was stopped, until it is admitted.
-	successors map[string]*corev1.Pod
+	// replacements holds the replacement for each serving pod that was stopped, by name, until it is admitted.
+	replacements map[string]*corev1.Pod
 	// failed lists, for each image that the agent has seen in a crash loop, the pods that had it by then.
 	failed map[string][]string
 	// Containers that started before this time must not be stopped.
@@ -39,11 +39,11 @@ type stopDecision struct {
 func newUpdateChecks(u *updates) *updateChecks {
 	return &updateChecks{
 		updates: u, toStop: map[*container]stopDecision{}, stopping: map[*container]bool{},
-		successors: map[string]*corev1.Pod{}, failed: map[string][]string{},
+		replacements: map[string]*corev1.Pod{}, failed: map[string][]string{},
 	}
 }
 
-func (s *testWorkload) budget() int {
+func (s *testWorkload) effectiveMaxUnavailable() int {
 	if s.surgeSkipped {
 		return max(1, s.maxUnavailable)
 	}
@@ -54,7 +54,7 @@ func (k *updateChecks) serves(c *container) bool {
 	return c.alive && !neverServes(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
 }
 
-// pods returns the sorted names of a service's pods that have a matching container.
+// pods returns the sorted names of a workload's pods that have a matching container.
 func (k *updateChecks) pods(s *testWorkload, match func(*container) bool) (names []string) {
 	for _, c := range k.w.node.containers {
 		if k.workloadOf(c.key.Name) == s && match(c) {
@@ -81,10 +81,10 @@ func (k *updateChecks) milliCPUExcept(name string) (sum int64) {
 	return sum
 }
 
-// checkSuccessorFits checks that the successor of a stopped pod fits on the node.
-func (k *updateChecks) checkSuccessorFits(p *corev1.Pod, why pod.Wait) {
-	if next := k.successors[p.Name]; next != nil && why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&p.Spec) {
-		k.w.violate("INV-38", "%s was stopped for a successor that does not fit: %s", next.Name, why.Message)
+// checkReplacementPodFits checks that the replacement for a stopped pod fits on the node.
+func (k *updateChecks) checkReplacementPodFits(p *corev1.Pod, why pod.Wait) {
+	if next := k.replacements[p.Name]; next != nil && why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&p.Spec) {
+		k.w.violate("INV-38", "%s was stopped for a replacement that does not fit: %s", next.Name, why.Message)
 	}
 }
 
@@ -97,10 +97,10 @@ func (k *updateChecks) recordStopDecision(uid types.UID, next *corev1.Pod) (disr
 			continue
 		}
 		ready := k.reportedReady()
-		proven := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBadVersions
-		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.backupRestored && !k.removed {
+		wasAvailable := k.w.now-c.healthyAt > availableAfter || s != nil && s.onlyBadVersions
+		if s != nil && wasAvailable && k.serves(c) && slices.Contains(ready, c) && !k.node.backupRestored && !k.removed {
 			if _, known := k.toStop[c]; !known {
-				k.toStop[c] = stopDecision{at: k.w.now, minServing: s.observedReplicas - s.budget(), ready: ready}
+				k.toStop[c] = stopDecision{at: k.w.now, minServing: s.observedReplicas - s.effectiveMaxUnavailable(), ready: ready}
 			}
 			disrupts = true
 		}
@@ -121,19 +121,19 @@ func (k *updateChecks) reportedReady() (ready []*container) {
 	return ready
 }
 
-// checkSuccessorCanStart checks that the successor of a serving pod can start.
-func (k *updateChecks) checkSuccessorCanStart(key types.NamespacedName) {
+// checkReplacementPodCanStart checks that the replacement for a serving pod can start.
+func (k *updateChecks) checkReplacementPodCanStart(key types.NamespacedName) {
 	next := k.w.agent.manager.Find(key).Desired
-	k.successors[key.Name] = next
+	k.replacements[key.Name] = next
 	switch c := &next.Spec.Containers[0]; {
 	case !k.w.node.presentImages[c.Image]:
-		k.w.violate("INV-38", "%s is stopped for a successor that lacks image %s", key.Name, c.Image)
+		k.w.violate("INV-38", "%s is stopped for a replacement that lacks image %s", key.Name, c.Image)
 	case c.EnvFrom[0].ConfigMapRef.Name == "missing" || next.Spec.Volumes[0].PersistentVolumeClaim.ClaimName == "missing":
-		k.w.violate("INV-38", "%s is stopped for a successor that lacks its ConfigMap or claim", key.Name)
+		k.w.violate("INV-38", "%s is stopped for a replacement that lacks its ConfigMap or claim", key.Name)
 	}
 }
 
-// onStop checks that a stop by the agent does not take availability below the budget.
+// onStop checks that a stop by the agent does not exceed maxUnavailable.
 func (k *updateChecks) onStop(c *container) {
 	if c.run.startedAt < k.protectedBefore {
 		k.w.violate("INV-21", "%s of %s is stopped although it runs the declared version", c.ID, c.key.Name)
@@ -151,9 +151,9 @@ func (k *updateChecks) onStop(c *container) {
 		}
 	}
 	if s.stateful && c.key.Name == "db-1" && s.minReplicas == 1 {
-		return // it cannot stand in for db-0
+		return // db-1 is scaled down, and cannot replace db-0
 	}
-	if minServing := min(d.minServing, s.observedReplicas-s.budget()); len(left) < minServing {
+	if minServing := min(d.minServing, s.observedReplicas-s.effectiveMaxUnavailable()); len(left) < minServing {
 		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, minServing)
 	}
 }
@@ -165,7 +165,7 @@ func (k *updateChecks) workerOf(c *container) *worker {
 	return k.w.agent.workers[c.uid]
 }
 
-// onStart runs the program of a container, and checks that a StatefulSet's pod is the only writer of its original claim.
+// onStart schedules the failure of a bad image, and checks that a StatefulSet's pod is the only writer of its original claim.
 func (k *updateChecks) onStart(c *container) {
 	w, s := k.w, k.workloadOf(c.key.Name)
 	w.failIfBroken(c)
@@ -204,8 +204,8 @@ func (k *updateChecks) recordCrashLoops(a *agent) {
 	}
 }
 
-// assigned checks that a failed version reaches no further pod.
-func (k *updateChecks) assigned(p *corev1.Pod) {
+// checkFailedVersionNotAssigned checks that a failed version reaches no further pod.
+func (k *updateChecks) checkFailedVersionNotAssigned(p *corev1.Pod) {
 	if len(p.Spec.Containers) == 0 || k.node.backupRestored {
 		return
 	}
@@ -245,17 +245,17 @@ func (k *updateChecks) checkAvailability() {
 		if !s.startable {
 			minServing = s.minReplicas
 		} else if k.neighborMilliCPU > 0 {
-			minServing = s.minReplicas - s.budget() // the neighbor may have taken the failed pod's CPU
+			minServing = s.minReplicas - s.effectiveMaxUnavailable() // the competing pod may have taken the failed pod's CPU
 		}
 		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.backupRestored {
-			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, minServing, s.name)
+			k.w.violate("INV-39", "long after the last fault, pods %v are serving, want at least %d of %s", names, minServing, s.name)
 		}
 	}
 }
 
 func (k *updateChecks) checkReverted(s *testWorkload) {
 	if names := k.pods(s, k.serves); len(names) < s.minReplicas {
-		k.w.violate("INV-32", "%v after the revert %v serve, and %d of %s must", revertBound, names, s.minReplicas, s.name)
+		k.w.violate("INV-32", "%v after the revert, pods %v are serving, want at least %d of %s", revertBound, names, s.minReplicas, s.name)
 	}
 }
 
@@ -273,7 +273,7 @@ func (k *updateChecks) checkAllServing() {
 		}
 	}
 	clear(k.stopping)
-	clear(k.successors)
+	clear(k.replacements)
 }
 
 // checkUndisturbed checks that a fault stops no container of an idle node.

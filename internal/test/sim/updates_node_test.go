@@ -22,12 +22,12 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-const evictionHold = 5 * time.Minute
+const evictionResumeDelay = 5 * time.Minute
 
-// updateNode adds to the agent what updates depend on: the shipped object store and volume manager on real files, and
-// models of eviction and image collection.
+// updateNode adds the dependencies of updates to the agent: the production object store and volume manager on real
+// files, and models of eviction and image garbage collection.
 type updateNode struct {
-	w           *world
+	w           *simulation
 	root        string
 	file        *store.Store // holds only the objects, which no fault reverts
 	objectCache *objects.Cache
@@ -36,11 +36,11 @@ type updateNode struct {
 
 	backupPods      map[string]storedPod
 	backupWorkloads map[string][]byte
-	// backupRestored is set if an old state file was restored in this episode, so the agent may lack the history of revisions.
+	// backupRestored is set if an old state file was restored in this round, so the agent may lack the history of revisions.
 	backupRestored bool
 }
 
-func newUpdateNode(w *world, root string) *updateNode {
+func newUpdateNode(w *simulation, root string) *updateNode {
 	file, err := store.Open(filepath.Join(root, "state.db"))
 	if err != nil {
 		panic(err)
@@ -69,7 +69,7 @@ func (n *updateNode) housekeep(a *agent) {
 			return
 		}
 		n.objects.DropUnused(a.manager.Needed)
-		if key, _, _, found := a.manager.NextEvictedToResume(n.w.timestamp(), evictionHold); found {
+		if key, _, _, found := a.manager.NextEvictedToResume(n.w.timestamp(), evictionResumeDelay); found {
 			a.handle(podmanager.ResumeEvicted{Key: key})
 		}
 		n.housekeep(a)
@@ -103,8 +103,8 @@ func (u *updates) tearDown(ctx context.Context, uid types.UID) error {
 	return u.node.volumes.TearDown(ctx, uid)
 }
 
-// collectImages removes and returns the images that neither the agent nor a running container needs.
-func (n *updateNode) collectImages() (removed []string) {
+// garbageCollectImages removes and returns the images that neither the agent nor a running container needs.
+func (n *updateNode) garbageCollectImages() (removed []string) {
 	a, m := n.w.agent, n.w.node
 	if a == nil || m.down {
 		return nil
@@ -121,7 +121,7 @@ func (n *updateNode) collectImages() (removed []string) {
 	return removed
 }
 
-func (n *updateNode) loseRegistry() {
+func (n *updateNode) startRegistryOutage() {
 	n.w.node.registryDownUntil = n.w.now + n.w.between(0, 3*time.Minute)
 	n.w.logf("the registry is unreachable until %v", n.w.node.registryDownUntil)
 }
@@ -157,7 +157,7 @@ func (n *updateNode) evictFailing(s *testWorkload) {
 
 func (n *updateNode) backUp() {
 	n.w.logf("the state file is backed up")
-	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.notes[executor.NoteWorkload])
+	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.entries[executor.NoteWorkload])
 }
 
 // backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
@@ -174,7 +174,7 @@ func (n *updateNode) restoreBackup() {
 	w.chaos.crashLosingState(0)
 	w.logf("an old state file is restored")
 	n.backupRestored = true
-	d.pods, d.durable, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	d.pods, d.durable, d.entries[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
 	w.oracle.stateLost()
 	for _, uid := range sortedKeys(d.durable) {
 		w.oracle.onCommit(types.UID(uid), d.durable[uid].decode().Record)

@@ -19,28 +19,29 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestUpdates updates a Deployment and a StatefulSet on a small node. Each episode starts with all pods serving, mixes
-// edits with faults, waits with the last edit still declared, and then reverts or fixes it. See TestSimulator.
+// TestUpdates updates a Deployment and a StatefulSet on a small node. Each round starts with all pods serving, mixes
+// edits with faults, waits with the last edit still applied, and then reverts or fixes it. See TestSimulator.
 func TestUpdates(t *testing.T) {
-	playHistories(t, defaultSeeds/2, withUpdates(t))
+	runSeeds(t, defaultSeeds/2, withUpdates(t))
 }
 
-func withUpdates(t *testing.T) func(*world, uint64) {
+func withUpdates(t *testing.T) func(*simulation, uint64) {
 	t.Helper()
-	return func(w *world, _ uint64) { w.updates = newUpdates(w, t.TempDir()) }
+	return func(w *simulation, _ uint64) { w.updates = newUpdates(w, t.TempDir()) }
 }
 
 const (
-	episodes = 4
-	// recoveryBound covers a call that hangs, and then the longest back-off or the hold time of an eviction.
+	rounds = 4
+	// recoveryBound covers a call that hangs, and then the longest back-off or the delay before an evicted pod resumes.
 	recoveryBound = 12 * time.Minute
 	// revertBound covers stopping and starting pods, but no long back-off.
 	revertBound = 45 * time.Second
-	// The node has room for the largest good versions of all pods, but not for a neighbor too.
+	// The node has room for the largest good versions of all pods, but not also for "neighbor", a pod that competes for
+	// CPU.
 	nodeMilliCPU, baseMilliCPU, maxMilliCPU, maxReplicas = 4000, 300, 600, 4
 )
 
-// version holds the fields of a pod template that the author edits.
+// version holds the fields of a pod template that the user edits.
 type version struct {
 	image, label string
 	milliCPU     int64
@@ -48,7 +49,8 @@ type version struct {
 	config, claim string
 }
 
-// neverServes reports whether the program of an image never serves. A "late" one is ready, but exits before it is proven.
+// neverServes reports whether an image never becomes available. A "late" image becomes ready, but crashes within
+// minReadySeconds.
 func neverServes(image string) bool { return neverReady(image) || strings.HasPrefix(image, "late") }
 
 // testWorkload is a workload of TestUpdates.
@@ -60,19 +62,19 @@ type testWorkload struct {
 
 	replicas int
 	declared version
-	// base is the version that served when the episode began. onlyBadVersions is set if no usable one was declared since.
+	// base is the version that served when the round began. onlyBadVersions is set if no usable one was declared since.
 	base            version
 	onlyBadVersions bool
-	// startable is set if this episode declared a version whose pods can start.
+	// startable is set if this round declared a version whose pods can start.
 	startable bool
-	// minReplicas is the lowest number of replicas in this episode, and observedReplicas the number that the agent read last.
+	// minReplicas is the lowest number of replicas in this round, and observedReplicas the number that the agent read last.
 	minReplicas, observedReplicas int
 	surgeSkipped                  bool
 }
 
-// updates is the author of the manifests of TestUpdates.
+// updates models the user who edits the manifests of TestUpdates.
 type updates struct {
-	w                *world
+	w                *simulation
 	node             *updateNode
 	checks           *updateChecks
 	app, db          *testWorkload
@@ -81,7 +83,7 @@ type updates struct {
 	removed          bool
 }
 
-func newUpdates(w *world, root string) *updates {
+func newUpdates(w *simulation, root string) *updates {
 	u := &updates{w: w, node: newUpdateNode(w, root)}
 	u.app, u.db, u.checks = u.newWorkload("app"), u.newWorkload("db"), newUpdateChecks(u)
 	u.db.stateful, u.db.writes, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
@@ -109,14 +111,14 @@ func (u *updates) workloadOf(podName string) *testWorkload {
 	return nil
 }
 
-func (u *updates) play() {
+func (u *updates) runScenario() {
 	w := u.w
 	defer u.node.close()
 	w.node.presentImages["good-cron"], w.node.presentImages["good-idle"] = true, true
 	w.startAgent()
 	w.run(3 * time.Minute)
-	for range episodes {
-		u.runEpisode()
+	for range rounds {
+		u.runRound()
 	}
 	u.removed = true
 	w.user.notifyAgent()
@@ -124,7 +126,7 @@ func (u *updates) play() {
 	w.checkNoLeaks()
 }
 
-func (u *updates) runEpisode() {
+func (u *updates) runRound() {
 	w := u.w
 	u.checks.checkAllServing()
 	u.node.backupRestored = false
@@ -155,7 +157,7 @@ func (u *updates) editUnderFaults() {
 	}
 	faults := []func(){
 		c.outage, c.outage, c.reboot, c.killRandomContainer, c.failProbes, c.crashKeepingState,
-		u.node.evictSomePod, u.node.loseRegistry, u.collectImages, u.changeNeighbor, u.changeNeighbor,
+		u.node.evictSomePod, u.node.startRegistryOutage, u.garbageCollectImages, u.changeNeighbor, u.changeNeighbor,
 	}
 	if w.chance(0.2) {
 		faults = append(faults, u.node.restoreBackup, u.node.backUp)
@@ -246,16 +248,16 @@ func (u *updates) changeNeighbor() {
 	u.w.user.notifyAgent()
 }
 
-func (u *updates) collectImages() {
-	for _, image := range u.node.collectImages() {
+func (u *updates) garbageCollectImages() {
+	for _, image := range u.node.garbageCollectImages() {
 		u.checks.checkImageUnneeded(image)
 	}
 }
 
-// repair reverts the edits of the episode, or declares a new good version.
+// repair reverts the edits of the round, or declares a new good version.
 func (u *updates) repair() {
 	w := u.w
-	u.collectImages()
+	u.garbageCollectImages()
 	u.neighborMilliCPU = 0
 	for _, s := range u.allWorkloads() {
 		if w.chance(0.4) {

@@ -17,7 +17,7 @@ import (
 
 // user models the author of pod manifests. The manifests survive all faults.
 type user struct {
-	w            *world
+	w            *simulation
 	desired      map[types.NamespacedName]*manifest
 	gracePeriods map[types.NamespacedName]int64 // grace period overrides of deletions
 	count        int
@@ -97,7 +97,7 @@ func (u *user) edit(key types.NamespacedName) {
 		})
 	default:
 		c := &p.Spec.Containers[0]
-		c.Args = u.program()
+		c.Args = u.randomScript()
 	}
 	u.apply(p)
 }
@@ -113,8 +113,8 @@ func (u *user) requestRestart(p *corev1.Pod) {
 	p.Annotations[pod.RestartAnnotation] = fmt.Sprintf("t%d %s", u.tokens, pick(u.w, names))
 }
 
-// heal replaces images that cannot be pulled, and resumes stopped pods.
-func (u *user) heal() {
+// fixManifests replaces images that cannot be pulled, and resumes stopped pods.
+func (u *user) fixManifests() {
 	for _, key := range sortedByKey(u.desired) {
 		p := u.desired[key].pod.DeepCopy()
 		changed := pod.Stopped(p)
@@ -146,7 +146,7 @@ func (u *user) image() string {
 	return pick(u.w, []string{"good-a", "good-b", "good-c", "slow-d", "slow-e", "flaky-f", "bad-g"})
 }
 
-func (u *user) program() []string {
+func (u *user) randomScript() []string {
 	return pick(u.w, [][]string{
 		{"forever"},
 		{"forever"},
@@ -219,7 +219,7 @@ func (u *user) initContainer(i int, neverRestarts bool) corev1.Container {
 
 func (u *user) normalContainer(i int) corev1.Container {
 	w := u.w
-	c := corev1.Container{Name: fmt.Sprintf("main%d", i), Image: u.image(), Args: u.program()}
+	c := corev1.Container{Name: fmt.Sprintf("main%d", i), Image: u.image(), Args: u.randomScript()}
 	u.probes(&c)
 	u.hooks(&c)
 	if !w.chance(0.3) {

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// worker tracks a shipped pod worker's inputs and calls for the checks.
+// worker tracks a production pod worker's inputs and calls for the checks.
 type worker struct {
 	a      *agent
 	uid    types.UID
@@ -46,12 +46,12 @@ func (k *worker) beginWork() (done func()) {
 	return func() { k.busy-- }
 }
 
-// observedWorkers wraps the shipped workers. It passes their inputs and outputs to the checks, and applies the changes
+// observedWorkers wraps the production workers. It passes their inputs and outputs to the checks, and applies the changes
 // that bypass the pod manager: injected containers and shorter grace periods.
 type observedWorkers struct {
 	*podworkers.Workers
 	a *agent
-	w *world
+	w *simulation
 }
 
 func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
@@ -75,7 +75,7 @@ func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Re
 		o.w.oracle.recordLost(o.w.oracle.pod(p.UID))
 	}
 	if u := o.w.updates; u != nil {
-		delete(u.checks.successors, p.Name)
+		delete(u.checks.replacements, p.Name)
 	}
 	o.w.oracle.onWorkerStart(k)
 	o.a.scheduler.signals = nil
@@ -107,7 +107,7 @@ func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 
 func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
 	if u := o.w.updates; u != nil && u.checks.recordStopDecision(k.uid, nil) && req.Reason == "Replaced" {
-		u.checks.checkSuccessorCanStart(pod.KeyOf(k.pod()))
+		u.checks.checkReplacementPodCanStart(pod.KeyOf(k.pod()))
 	}
 	if req.Delete && !k.deleting {
 		k.deleting, k.deletedAt = true, o.w.now

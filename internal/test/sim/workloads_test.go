@@ -27,16 +27,16 @@ import (
 const availableAfter = 90 * time.Second
 
 // workloads models a user who edits a Deployment, a Job and a CronJob at random times. It has its own random source, so
-// that it does not affect other histories.
+// that it does not affect other simulations.
 type workloads struct {
-	w   *world
+	w   *simulation
 	rng *rand.Rand
 
-	web      *appsv1.Deployment
-	fillJob  *batchv1.Job
-	nightly  *batchv1.CronJob
-	removed  bool
-	jobImage string // the Job's last delivered image
+	web       *appsv1.Deployment
+	oneOffJob *batchv1.Job
+	nightly   *batchv1.CronJob
+	removed   bool
+	jobImage  string // the Job's last delivered image
 
 	// down holds the names of the Deployment's pods that an update stopped and that have not restarted.
 	down map[string]bool
@@ -56,14 +56,14 @@ type workloads struct {
 // TestWorkloads rolls out a Deployment and runs Jobs, with random edits, kills and reboots. An update never exceeds
 // maxUnavailable, and a completed Job never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
-	playHistories(t, defaultSeeds/2, withWorkloads)
+	runSeeds(t, defaultSeeds/2, withWorkloads)
 }
 
-func withWorkloads(w *world, seed uint64) { w.workloads = newWorkloads(w, seed) }
+func withWorkloads(w *simulation, seed uint64) { w.workloads = newWorkloads(w, seed) }
 
-func newWorkloads(w *world, seed uint64) *workloads {
+func newWorkloads(w *simulation, seed uint64) *workloads {
 	u := &workloads{
-		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a history has to be repeatable
+		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a simulation must be reproducible
 		down: map[string]bool{}, runsBadVersion: map[string]bool{}, complete: map[string]bool{},
 	}
 	unavailable := intstr.FromInt32(u.rng.Int32N(3))
@@ -76,11 +76,11 @@ func newWorkloads(w *world, seed uint64) *workloads {
 	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
 	}
-	u.fillJob = &batchv1.Job{ObjectMeta: fileMeta("fill")}
+	u.oneOffJob = &batchv1.Job{ObjectMeta: fileMeta("fill")}
 	u.nightly = &batchv1.CronJob{ObjectMeta: fileMeta("nightly"), Spec: batchv1.CronJobSpec{
 		Schedule: "*/7 * * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, JobTemplate: batchv1.JobTemplateSpec{Spec: u.job("nightly")},
 	}}
-	u.fillJob.Spec = u.job("fill-0")
+	u.oneOffJob.Spec = u.job("fill-0")
 	return u
 }
 
@@ -113,7 +113,7 @@ func (u *workloads) start() {
 
 func (u *workloads) edit() {
 	u.edits++
-	u.web, u.fillJob = u.web.DeepCopy(), u.fillJob.DeepCopy()
+	u.web, u.oneOffJob = u.web.DeepCopy(), u.oneOffJob.DeepCopy()
 	c := &u.web.Spec.Template.Spec.Containers[0]
 	switch u.rng.IntN(11) {
 	case 8, 9, 10:
@@ -125,7 +125,7 @@ func (u *workloads) edit() {
 	case 4:
 		u.web.Spec.Replicas = new(u.rng.Int32N(6))
 	case 5:
-		u.fillJob.Spec = u.job(fmt.Sprintf("fill-%d", u.edits))
+		u.oneOffJob.Spec = u.job(fmt.Sprintf("fill-%d", u.edits))
 	case 6:
 		u.web.Spec.Paused = !u.web.Spec.Paused
 	default:
@@ -136,12 +136,12 @@ func (u *workloads) edit() {
 
 func (u *workloads) apply() {
 	c := &u.web.Spec.Template.Spec.Containers[0]
-	u.w.logf("Deployment web is applied: %d of %s %v paused=%t; Job %s", *u.web.Spec.Replicas, c.Image, c.Args, u.web.Spec.Paused, imageOf(&u.fillJob.Spec.Template.Spec))
+	u.w.logf("Deployment web is applied: %d of %s %v paused=%t; Job %s", *u.web.Spec.Replicas, c.Image, c.Args, u.web.Spec.Paused, imageOf(&u.oneOffJob.Spec.Template.Spec))
 	u.w.user.notifyAgent()
 }
 
-// heal unpauses the Deployment and gives it a working image, so that it can converge.
-func (u *workloads) heal() {
+// fixManifests unpauses the Deployment and gives it a working image, so that it can converge.
+func (u *workloads) fixManifests() {
 	if u == nil {
 		return
 	}
@@ -149,7 +149,7 @@ func (u *workloads) heal() {
 	u.web.Spec.Paused, u.web.Spec.Template.Spec.Containers[0].Image = false, "good-9"
 	u.apply()
 	// A fault that outlasts the edit, such as a call that an outage cut off, can make this rollout miss its deadline.
-	// The rollback is then correct, and the author applies another version.
+	// The rollback is then correct, and the user applies another version.
 	hasActiveFault := func(uid types.UID) bool {
 		p := u.w.oracle.pod(uid)
 		return strings.HasPrefix(p.key.Name, "web-") && p.faultsUntil > u.w.now
@@ -178,9 +178,9 @@ func (u *workloads) deliver() []apps.Object {
 	if u == nil || u.removed {
 		return nil
 	}
-	u.jobImage = imageOf(&u.fillJob.Spec.Template.Spec)
+	u.jobImage = imageOf(&u.oneOffJob.Spec.Template.Spec)
 	return []apps.Object{
-		apis.DefaultWorkload[apps.Object](u.nightly), apis.DefaultWorkload[apps.Object](u.web), apis.DefaultWorkload[apps.Object](u.fillJob),
+		apis.DefaultWorkload[apps.Object](u.nightly), apis.DefaultWorkload[apps.Object](u.web), apis.DefaultWorkload[apps.Object](u.oneOffJob),
 	}
 }
 
@@ -195,7 +195,7 @@ func (u *workloads) onStatus(list []workload.Progress) {
 			u.recordGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
-		state := string(u.w.disk.notes[executor.NoteWorkload][v.Key.String()]) // on a full disk, that of an earlier run
+		state := string(u.w.disk.entries[executor.NoteWorkload][v.Key.String()]) // on a full disk, that of an earlier run
 		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.jobImage))
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && stored {
 			u.complete[u.jobImage] = true
@@ -217,17 +217,17 @@ func (u *workloads) onStart(c *container) {
 	if u == nil {
 		return
 	}
-	if u.complete[c.spec.Image] && !c.foreign {
+	if u.complete[c.spec.Image] && !c.external {
 		u.w.violate("INV-3", "pod %s runs although the Job with image %s has completed", c.uid, c.spec.Image)
 	}
 	delete(u.down, c.key.Name)
 	u.w.failIfBroken(c)
-	u.checkSpread(c)
+	u.checkBadVersionLimit(c)
 }
 
 // onStop checks that stopping a container for an update does not exceed maxUnavailable.
 func (u *workloads) onStop(c *container) {
-	if u == nil || !c.alive || c.foreign || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
+	if u == nil || !c.alive || c.external || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
 		return
 	}
 	if sb := u.w.node.sandbox(c.SandboxID); sb == nil || !sb.Ready || c.run.probeResults.Readiness != pod.Passed {
@@ -278,10 +278,10 @@ func (u *workloads) checkConverged() {
 	if running != int(*u.web.Spec.Replicas) {
 		u.w.violate("INV-22", "the Deployment has %d pods, want %d", running, *u.web.Spec.Replicas)
 	}
-	if state := string(u.w.disk.notes[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
+	if state := string(u.w.disk.entries[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not finished: %s", state)
 	}
-	if state := string(u.w.disk.notes[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
+	if state := string(u.w.disk.entries[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)
 	}
 }

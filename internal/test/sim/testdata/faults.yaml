@@ -1,261 +1,261 @@
-# Deliberate bugs in shipped code, which test the simulator. `make sim-faults` replaces old with new in an overlay of
-# the file, and requires the history to report an invariant violation with its default seeds. The old text must occur
-# exactly once. If a fault survives, add a check or a directed history rather than a seed.
+# Deliberate bugs in production code, which test the simulator. `make sim-faults` replaces old with new in an overlay of
+# the file, and requires the test to report an invariant violation with its default seeds. The old text must occur
+# exactly once. If a fault survives, add a check or a TestDirected case rather than a seed.
 
 - name: sync/batch-skips-flush
   file: podworkers/batch.go
   old: 'slices.ContainsFunc(p.Wave, isIrreversible)'
   new: 'false && slices.ContainsFunc(p.Wave, isIrreversible)'
-  history: TestDirected
+  test: TestDirected
 
 - name: sync/batch-ignores-flush-error
   file: podworkers/batch.go
   old: 'proceedsWithoutDisk(s.record)'
   new: 'true || proceedsWithoutDisk(s.record)'
-  history: TestDirected
+  test: TestDirected
 
 - name: sync/may-always-act
   file: podworkers/checkpoint.go
   old: 'mayActWithoutFlush() bool {'
   new: 'mayActWithoutFlush() bool { return true'
-  history: TestDirected
+  test: TestDirected
 
 - name: sync/background-skips-flush
   file: podworkers/background.go
   old: 'w.mayActWithoutFlush()'
   new: 'true || w.mayActWithoutFlush()'
-  history: TestDirected
+  test: TestDirected
 
 - name: sync/store-not-synced
   file: podworkers/checkpoint.go
   old: 'w.config.Store.Sync(p.UID)'
   new: 'error(nil)'
-  history: TestDirected
+  test: TestDirected
 
 - name: sync/spec-is-no-intent
   file: podworkers/checkpoint.go
   old: 'pod.NeedsCheckpoint(w.pod)'
   new: 'false && pod.NeedsCheckpoint(w.pod)'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record
   file: podworkers/checkpoint.go
   old: 'stageRecord() {'
   new: 'stageRecord() { return'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record-before-flush
   file: podworkers/checkpoint.go
   old: "w.stageRecord()\n\tw.checkpoint.flushes++"
   new: 'w.checkpoint.flushes++'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record-without-intent
   file: podworkers/checkpoint.go
   old: "w.stageRecord()\n}"
   new: '}'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record-when-idle
   file: podworkers/syncpod.go
   old: 'w.saveRecord()'
   new: 'if false { w.saveRecord() }'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record-before-batch
   file: podworkers/batch.go
   old: 'w.saveRecord()'
   new: 'if false { w.saveRecord() }'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/record-on-exit
   file: podworkers/worker.go
   old: 'w.stageRecord()'
   new: 'if false { w.stageRecord() }'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/new-pod
   file: internal/agent/executor/executor.go
   old: 'x.PodStore.Put(e.Instance)'
   new: 'error(nil)'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/specs
   file: internal/agent/executor/executor.go
   old: 'x.PodStore.PutSpecs(e.Instance)'
   new: 'error(nil)'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/deletion
   file: internal/agent/executor/executor.go
   old: 'x.PodStore.Delete(e.UID)'
   new: 'error(nil)'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/workloads
   file: internal/agent/executor/state.go
   old: 'x.Notes.SaveNotes(NoteWorkload, e.Put, e.Drop)'
   new: 'error(nil)'
-  history: TestWorkloads
+  test: TestWorkloads
 
 - name: save/sidecarsets
   file: internal/agent/executor/state.go
   old: 'x.Notes.SaveNotes(NoteRevision, e.Put, e.Drop)'
   new: 'error(nil)'
-  history: TestDirected
+  test: TestDirected
 
 - name: save/slot-version
   file: internal/agent/executor/state.go
   old: 'e.SlotVersion > 0'
   new: 'false && e.SlotVersion > 0'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/result-ignored
   file: pleg/relist.go
   old: 'pods := make(Listing, len(listed))'
   new: 'return; pods := make(Listing, len(listed))'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/changes-not-inspected
   file: pleg/relist.go
   old: 'p.inspectChangedPods(pods, startedAt)'
   new: 'if false { p.inspectChangedPods(pods, startedAt) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/not-published
   file: pleg/relist.go
   old: 'p.changes.putRelistSnapshot(Listed{TakenAt: startedAt, Pods: pods})'
   new: 'if false { p.changes.putRelistSnapshot(Listed{TakenAt: startedAt, Pods: pods}) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/not-dispatched
   file: podworkers/workers.go
   old: 'relist == nil'
   new: 'true || relist == nil'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/missing-pod-ignored
   file: podworkers/workers.go
   old: 'w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}})'
   new: 'if false { w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}}) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/worker-ignores-it
   file: podworkers/worker.go
   old: 'work.relisted != nil'
   new: 'false && work.relisted != nil'
-  history: TestDirected
+  test: TestDirected
 
 - name: relist/orphans-ignored
   file: internal/agent/executor/executor.go
   old: '!x.Manager.HasPod(c.UID)'
   new: 'false && !x.Manager.HasPod(c.UID)'
-  history: TestDirected
+  test: TestDirected
 
 - name: order/parallel-starts
   file: podworkers/task.go
   old: 's.sequential = append(s.sequential, s.newTask(a, f))'
   new: 's.inParallel(a, f)'
-  history: TestDirected
+  test: TestDirected
 
 - name: order/reversed-starts
   file: podworkers/batch.go
   old: 'for _, t := range s.sequential {'
   new: 'for _, t := range slices.Backward(s.sequential) {'
-  history: TestDirected
+  test: TestDirected
 
 - name: order/sidecars-not-awaited
   file: internal/podsync/plan/init_containers.go
   old: '!b.allSidecarsStarted()'
   new: 'false && !b.allSidecarsStarted()'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/stop-does-not-cancel-batch
   file: podworkers/worker.go
   old: '(old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds)'
   new: 'false && (old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds)'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/status-valid-after-batch
   file: podworkers/batch.go
   old: 'w.cache.invalidateBefore(actedAt)'
   new: 'if false { w.cache.invalidateBefore(actedAt) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/older-status-accepted
   file: podworkers/status_cache.go
   old: '!s.TakenAt.After(c.status.TakenAt)'
   new: 'false && !s.TakenAt.After(c.status.TakenAt)'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/no-resync-timer
   file: podworkers/syncpod.go
   old: 'w.scheduleResync(p.WakeAt)'
   new: 'if false { w.scheduleResync(p.WakeAt) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/readiness-published-early
   file: podworkers/status.go
   old: 'w.hasUnpersistedProbeResults()'
   new: 'false && w.hasUnpersistedProbeResults()'
-  history: TestDirected
+  test: TestDirected
 
 - name: worker/stop-keeps-longer-grace
   file: podworkers/background.go
   old: 't.deadline.Until(w.now) >'
   new: 'false && t.deadline.Until(w.now) >'
-  history: TestDirected
+  test: TestDirected
 
 - name: pleg/events-ignored
   file: pleg/pleg.go
   old: 'p.handleEvent(event)'
   new: 'if false { p.handleEvent(event) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: executor/finished-not-reported
   file: internal/agent/executor/executor.go
   old: 'x.Handle(podmanager.WorkerFinished{UID: uid})'
   new: 'if false { x.Handle(podmanager.WorkerFinished{UID: uid}) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: executor/release-dropped
   file: internal/agent/executor/executor.go
   old: 'x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})'
   new: 'if false { x.dispatch(e.UID, podworkers.Update{AllowSandbox: true}) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/stale-status-accepted
   file: internal/podsync/plan/compute.go
   old: 'in.Observed.TakenAt.Before(in.ActedAt)'
   new: 'false && in.Observed.TakenAt.Before(in.ActedAt)'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/exit-not-recorded
   file: internal/podsync/plan/observe.go
   old: 'cr.Exit = &e'
   new: 'if false { cr.Exit = &e }'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/attempts-not-recorded
   file: internal/podsync/plan/observe.go
   old: 'cr.Attempts = max(cr.Attempts, newest.Attempt+1)'
   new: 'if false { cr.Attempts = max(cr.Attempts, newest.Attempt+1) }'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/grace-grows
   file: internal/podsync/plan/stop.go
   old: 'grace < old.GraceSeconds'
   new: 'true'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/sidecars-stop-early
   file: internal/podsync/plan/terminate.go
   old: '!b.mayStop(c)'
   new: 'false && !b.mayStop(c)'
-  history: TestDirected
+  test: TestDirected
 
 - name: planner/duplicates-keep-running
   file: internal/podsync/plan/compute.go
   old: 'b.killOrphans()'
   new: 'if false { b.killOrphans() }'
-  history: TestDirected
+  test: TestDirected

@@ -26,7 +26,7 @@ func plainPod(name string) *corev1.Pod {
 }
 
 // interleave takes random steps while runtime calls fail and events are lost.
-func (w *world) interleave(count int, steps ...func()) {
+func (w *simulation) interleave(count int, steps ...func()) {
 	c := w.chaos
 	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0, 0.03, 0.1}), pick(w, []float64{0, 0.5, 1})
 	for range count {
@@ -39,7 +39,7 @@ func (w *world) interleave(count int, steps ...func()) {
 func (c *chaos) crashKeepingState() { c.crashLosingState(0) }
 
 // converge runs until the node is healthy and mismatch has returned "" for stablePeriod.
-func (w *world) converge(mismatch func() string) {
+func (w *simulation) converge(mismatch func() string) {
 	deadline := w.now + recoveryBound
 	for since := w.now; w.now-since < stablePeriod; {
 		w.run(w.now + time.Second)
@@ -54,7 +54,7 @@ func (w *world) converge(mismatch func() string) {
 }
 
 // runningLocal returns a running container of a local pod, or nil.
-func (w *world) runningLocal(podName, name string) *container {
+func (w *simulation) runningLocal(podName, name string) *container {
 	i := slices.IndexFunc(w.node.containers, func(c *container) bool {
 		return c.alive && c.key.Name == podName && c.Name == name && !pod.FromCluster(w.oracle.pod(c.uid).pod)
 	})
@@ -65,18 +65,18 @@ func (w *world) runningLocal(podName, name string) *container {
 }
 
 // send passes an event to the running agent.
-func (w *world) send(e podmanager.Event) {
+func (w *simulation) send(e podmanager.Event) {
 	w.logf("command %T %s", e, encode(e))
 	w.agent.handle(e)
 }
 
 // persistSuspension persists a stop or eviction, which must precede its event, and reports whether that succeeded.
-func (w *world) persistSuspension(reason string, key types.NamespacedName, record []byte) bool {
+func (w *simulation) persistSuspension(reason string, key types.NamespacedName, record []byte) bool {
 	return w.disk.SaveNotes(reason, map[string][]byte{key.String(): record}, nil) == nil
 }
 
-// evictAny evicts a pod as package pressure does, and returns it or nil.
-func (w *world) evictAny() *corev1.Pod {
+// evictAny evicts a random pod as the eviction manager does, and returns it or nil.
+func (w *simulation) evictAny() *corev1.Pod {
 	if w.agent == nil || len(w.agent.manager.Evictable()) == 0 {
 		return nil
 	}
@@ -91,8 +91,8 @@ func (w *world) evictAny() *corev1.Pod {
 
 const diskSignal eviction.Signal = "nodefs.available"
 
-// restoreNext resumes an evicted pod as package pressure does, and returns its name or "".
-func (w *world) restoreNext() string {
+// resumeNextEvicted resumes an evicted pod as the eviction manager does, and returns its name or "".
+func (w *simulation) resumeNextEvicted() string {
 	key, _, _, found := w.agent.manager.NextEvictedToResume(w.timestamp(), time.Second)
 	if !found || w.disk.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
 		return ""

@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// provenAfter is how long a pod must be available before an agent has certainly recorded that. It includes the
+// availabilityRecordedAfter is how long a pod must be available before an agent has certainly recorded that. It includes the
 // longest min-ready-seconds of a set.
-const provenAfter = maxStatusAge + 20*time.Second
+const availabilityRecordedAfter = maxStatusAge + 20*time.Second
 
 // versionOf identifies the version of a SidecarSet's containers in a pod.
 func (r *rollouts) versionOf(p *corev1.Pod, s *desiredSet) string {
@@ -25,15 +25,15 @@ func (r *rollouts) versionOf(p *corev1.Pod, s *desiredSet) string {
 	return version
 }
 
-// recordProven records the sets whose current version has worked in a pod.
-func (r *rollouts) recordProven(p *rolloutPod) {
-	if !p.available || r.w.now-max(p.since, r.w.oracle.pod(p.uid).faultsUntil) < provenAfter {
+// recordAvailableVersions records the SidecarSets whose current version has been available in a pod.
+func (r *rollouts) recordAvailableVersions(p *rolloutPod) {
+	if !p.available || r.w.now-max(p.since, r.w.oracle.pod(p.uid).faultsUntil) < availabilityRecordedAfter {
 		return
 	}
 	for _, s := range r.sets {
-		if known := r.delivered[s.name]; !p.proven[s.name] && known != nil && known.matches(p.specs) &&
-			r.w.now-r.lastStart(p, s) >= provenAfter && r.updateFinished(p, p.specs, s) {
-			p.proven[s.name] = true
+		if known := r.delivered[s.name]; !p.wasAvailable[s.name] && known != nil && known.matches(p.specs) &&
+			r.w.now-r.lastStart(p, s) >= availabilityRecordedAfter && r.updateFinished(p, p.specs, s) {
+			p.wasAvailable[s.name] = true
 		}
 	}
 }
@@ -43,10 +43,10 @@ func (s *desiredSet) neverAvailable() bool {
 	return slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return neverReady(c.Image) && c.ReadinessProbe != nil })
 }
 
-// checkUnproven checks INV-32 when a pod is updated to a SidecarSet's newest version. Unlike checkStrategy, it also
+// checkBadVersionLimit checks INV-32 when a pod is updated to a SidecarSet's newest version. Unlike checkStrategy, it also
 // applies to pods that are currently unready, such as after a reboot.
-func (r *rollouts) checkUnproven(p *rolloutPod, s *desiredSet) {
-	if !p.proven[s.name] || !s.neverAvailable() {
+func (r *rollouts) checkBadVersionLimit(p *rolloutPod, s *desiredSet) {
+	if !p.wasAvailable[s.name] || !s.neverAvailable() {
 		return
 	}
 	matched, replaced := 0, 0

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// simTime is monotonic virtual time since the start of the history.
+// simTime is monotonic virtual time since the start of the simulation.
 type simTime = time.Duration
 
 // epoch is the node's initial wall clock time.
@@ -23,8 +23,8 @@ var epoch = time.Date(2031, 5, 4, 3, 2, 1, 0, time.UTC)
 // maxWakesPerSecond limits the agent's timer wake-ups per second. More indicate a busy loop.
 const maxWakesPerSecond = 500
 
-// world is the state of one simulation run.
-type world struct {
+// simulation is the state of one simulation run.
+type simulation struct {
 	rng *rand.Rand
 
 	now             simTime
@@ -46,7 +46,7 @@ type world struct {
 	user            *user
 	oracle          *oracle
 	chaos           *chaos
-	logs            *logs      // nil in most histories
+	logs            *logs      // nil in most runs
 	injector        *injector  // likewise
 	rollouts        *rollouts  // likewise
 	workloads       *workloads // likewise
@@ -57,18 +57,18 @@ type world struct {
 	cluster         *cluster   // likewise
 
 	sentEvents map[string]bool // the kinds of events that the pod manager received
-	lines      []string        // the tail of the transcript
-	hash       uint32          // of the whole transcript
+	lines      []string        // the tail of the log
+	hash       uint32          // of the whole log
 }
 
 // violation is the panic value for a violated invariant.
 type violation struct{ text string }
 
-func newWorld(seed uint64) *world {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a history has to be repeatable
+func newSimulation(seed uint64) *simulation {
+	w := &simulation{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sentEvents: map[string]bool{}} //nolint:gosec // a simulation must be reproducible
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
 	w.disk = &disk{w: w}
-	w.disk.lose()
+	w.disk.deleteStateFile()
 	w.user = &user{w: w, desired: map[types.NamespacedName]*manifest{}}
 	w.oracle = newOracle(w)
 	w.chaos = &chaos{w: w}
@@ -76,15 +76,15 @@ func newWorld(seed uint64) *world {
 }
 
 // at schedules f for time t.
-func (w *world) at(t simTime, f func()) {
+func (w *simulation) at(t simTime, f func()) {
 	w.seq++
 	heap.Push(&w.events, event{at: max(t, w.now), seq: w.seq, run: f})
 }
 
-func (w *world) after(d time.Duration, f func()) { w.at(w.now+d, f) }
+func (w *simulation) after(d time.Duration, f func()) { w.at(w.now+d, f) }
 
 // run processes events up to the given time, and checks the invariants after each.
-func (w *world) run(until simTime) {
+func (w *simulation) run(until simTime) {
 	for len(w.events) > 0 && w.events[0].at <= until {
 		e := heap.Pop(&w.events).(event)
 		w.now = e.at
@@ -97,7 +97,7 @@ func (w *world) run(until simTime) {
 }
 
 // countWakeup counts a timer wake-up of the agent.
-func (w *world) countWakeup() {
+func (w *simulation) countWakeup() {
 	if w.now-w.wakeWindowStart > time.Second {
 		w.wakeWindowStart, w.wakes = w.now, 0
 	}
@@ -107,52 +107,52 @@ func (w *world) countWakeup() {
 }
 
 // timestamp returns the current time on the agent's clocks.
-func (w *world) timestamp() pod.Timestamp {
+func (w *simulation) timestamp() pod.Timestamp {
 	return pod.Timestamp{Wall: w.wall(), Boot: w.now - w.booted, BootID: fmt.Sprintf("boot-%d", w.boots)}
 }
 
-func (w *world) wall() time.Time { return epoch.Add(w.now + w.clockOffset) }
+func (w *simulation) wall() time.Time { return epoch.Add(w.now + w.clockOffset) }
 
 // clockStepped reports whether the wall clock stepped in an interval.
-func (w *world) clockStepped(from, to simTime) bool {
+func (w *simulation) clockStepped(from, to simTime) bool {
 	return slices.ContainsFunc(w.clockSteps, func(at simTime) bool { return from <= at && at <= to })
 }
 
 // monotonic returns the monotonic time, which observations use.
-func (w *world) monotonic() time.Time { return epoch.Add(w.now) }
+func (w *simulation) monotonic() time.Time { return epoch.Add(w.now) }
 
-func (w *world) logf(format string, args ...any) {
+func (w *simulation) logf(format string, args ...any) {
 	line := fmt.Sprintf("%12.3fs ", w.now.Seconds()) + fmt.Sprintf(format, args...)
 	w.lines, w.hash = append(w.lines, line), crc32.Update(w.hash, crc32.IEEETable, []byte(line))
-	if keep := *transcriptLines; len(w.lines) > 4*keep {
+	if keep := *logLines; len(w.lines) > 4*keep {
 		w.lines = append(w.lines[:0], w.lines[len(w.lines)-keep:]...)
 	}
 }
 
-func (w *world) transcript() string {
+func (w *simulation) logTail() string {
 	lines := w.lines
-	if keep := *transcriptLines; len(lines) > keep {
+	if keep := *logLines; len(lines) > keep {
 		lines = lines[len(lines)-keep:]
 	}
 	return strings.Join(lines, "\n")
 }
 
-func (w *world) violate(invariant, format string, args ...any) {
+func (w *simulation) violate(invariant, format string, args ...any) {
 	panic(violation{invariant + ": " + fmt.Sprintf(format, args...)})
 }
 
 // chance is true with probability p.
-func (w *world) chance(p float64) bool { return w.rng.Float64() < p }
+func (w *simulation) chance(p float64) bool { return w.rng.Float64() < p }
 
 // between returns a random duration in whole microseconds.
-func (w *world) between(low, high time.Duration) time.Duration {
+func (w *simulation) between(low, high time.Duration) time.Duration {
 	if high <= low {
 		return low
 	}
 	return (low + time.Duration(w.rng.Int64N(int64(high-low)))).Truncate(time.Microsecond)
 }
 
-func pick[T any](w *world, list []T) T { return list[w.rng.IntN(len(list))] }
+func pick[T any](w *simulation, list []T) T { return list[w.rng.IntN(len(list))] }
 
 type event struct {
 	at  simTime

@@ -24,11 +24,11 @@ type runScript struct {
 // signal: "!" ignores it, "~3s" exits after 3s, and "~3s=7" does so with code 7.
 func parseRunScript(text string) runScript {
 	s := runScript{stopCode: 143, stopDelay: 20 * time.Millisecond}
-	head, dies, ok := strings.Cut(text, "~")
+	head, stopDelay, ok := strings.Cut(text, "~")
 	if ok {
-		dies, code, given := strings.Cut(dies, "=")
-		s.stopDelay = mustDuration(dies)
-		if given {
+		stopDelay, code, hasCode := strings.Cut(stopDelay, "=")
+		s.stopDelay = mustDuration(stopDelay)
+		if hasCode {
 			s.stopCode = mustCode(code)
 		}
 	}
@@ -61,13 +61,13 @@ func mustCode(text string) int32 {
 // runScriptFor returns what the n-th run of a container does.
 func runScriptFor(c *corev1.Container, n int) runScript {
 	if len(c.Args) == 0 {
-		return parseRunScript("forever") // the entrypoint of the empty image
+		return parseRunScript("forever") // the entrypoint of a hot upgrade's placeholder image
 	}
 	return parseRunScript(c.Args[min(n, len(c.Args)-1)])
 }
 
-// failIfBroken keeps a container of a "sick" or "crash" image unready, and crashes the latter.
-func (w *world) failIfBroken(c *container) {
+// failIfBroken keeps a container unready if its image name starts with "sick" or "crash". The latter also crashes.
+func (w *simulation) failIfBroken(c *container) {
 	if neverReady(c.Image) {
 		c.healthyAt = never
 	}
@@ -77,7 +77,7 @@ func (w *world) failIfBroken(c *container) {
 }
 
 // exitAfter crashes a container after d, unless it exits earlier.
-func (w *world) exitAfter(c *container, d time.Duration) {
+func (w *simulation) exitAfter(c *container, d time.Duration) {
 	generation := c.generation
 	w.after(d, func() {
 		if c.generation == generation {

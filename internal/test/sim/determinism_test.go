@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Replaying a failure requires that a seed always produces the same history.
-func TestHistoryRepeats(t *testing.T) {
+// Replaying a failure requires that a seed always produces the same simulation run.
+func TestSimulationIsDeterministic(t *testing.T) {
 	t.Parallel()
-	for name, with := range map[string]func(*world, uint64){
+	for name, with := range map[string]func(*simulation, uint64){
 		"pods": nil, "injections": withInjections, "rollouts": withRollouts, "workloads": withWorkloads, "updates": withUpdates(t),
 		"claims": withClaims(t), "csi": withCSI, "commands": withCommands, "cluster": withCluster,
 	} {
@@ -17,8 +17,8 @@ func TestHistoryRepeats(t *testing.T) {
 			t.Parallel()
 			for i := range uint64(max(1, *seedCount)) {
 				s := max(firstSeed, *seedFirst) + i
-				_, first := runHistory(s, with)
-				_, second := runHistory(s, with)
+				_, first := simulate(s, with)
+				_, second := simulate(s, with)
 				require.Equal(t, first.lines, second.lines, "seed %d", s)
 				require.Equal(t, first.hash, second.hash, "seed %d differs earlier; raise -sim.lines to see where", s)
 				require.Equal(t, first.steps, second.steps, "seed %d", s)
