@@ -124,7 +124,7 @@ func (a address) rank(current []string) []int64 {
 	}
 	return []int64{
 		a.metric, penalty(a.noCarrier), penalty(a.bridge), penalty(!a.routeSource),
-		penalty(a.auxiliary), penalty(a.prefix.IsSingleIP()), // virtual IPs are one or the other
+		penalty(a.auxiliary), penalty(a.prefix.IsSingleIP()), // a virtual IP is a secondary or a single-host address
 		penalty(!slices.Contains(current, a.prefix.Addr().String())),
 	}
 }

@@ -130,7 +130,7 @@ func (m *Monitor) refreshAddresses() {
 	before := m.Addresses()
 	assigned, err := listAddresses()
 	if err != nil && before.NodeIPs != nil {
-		klog.V(2).InfoS("Cannot list the host's addresses", "err", err) // a change during the listing causes another one
+		klog.V(2).InfoS("Cannot list the host's addresses", "err", err) // a concurrent change triggers another refresh
 		return
 	}
 	next := summarize(assigned, before)

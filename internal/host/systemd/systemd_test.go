@@ -16,22 +16,22 @@ import (
 	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
-// manager is the receiving end of a notify socket.
-type manager struct {
+// fakeServiceManager is the receiving end of a notify socket.
+type fakeServiceManager struct {
 	t    *testing.T
 	conn *net.UnixConn
 }
 
-func listen(t *testing.T, name string) *manager {
+func listen(t *testing.T, name string) *fakeServiceManager {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: name, Net: "unixgram"})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, conn.Close()) })
 	t.Setenv("NOTIFY_SOCKET", name)
-	return &manager{t: t, conn: conn}
+	return &fakeServiceManager{t: t, conn: conn}
 }
 
-func (m *manager) next() string {
+func (m *fakeServiceManager) next() string {
 	m.t.Helper()
 	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(30*time.Second)))
 	buf := make([]byte, 4096)
