@@ -26,9 +26,9 @@ func TestMemoryAvailability(t *testing.T) {
 		"memory.usage_in_bytes": "700000\n", "memory.stat": "cache 500\ninactive_file 1\ntotal_inactive_file 200000\ntotal_active_file 9\n",
 	}
 	for name, c := range map[string]struct {
-		meminfo         string
-		group           map[string]string
-		capacity, level int64
+		meminfo                 string
+		group                   map[string]string
+		capacity, wantAvailable int64
 	}{
 		"cgroup v1":              {meminfo, cgroupV1Files, 1000_000, 500_000},
 		"cgroup v2":              {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
@@ -40,7 +40,7 @@ func TestMemoryAvailability(t *testing.T) {
 			dir, group := write(t, t.TempDir(), map[string]string{"meminfo": c.meminfo}), write(t, t.TempDir(), c.group)
 			l, err := memoryAvailability(filepath.Join(dir, "meminfo"), group, c.capacity)
 			require.NoError(t, err)
-			require.Equal(t, Availability{Available: c.level, Capacity: c.capacity}, l)
+			require.Equal(t, Availability{Available: c.wantAvailable, Capacity: c.capacity}, l)
 		})
 	}
 	_, err := memoryAvailability("/nowhere", "/nowhere", 1000)

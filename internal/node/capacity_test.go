@@ -13,13 +13,13 @@ import (
 )
 
 func TestAllocatable(t *testing.T) {
-	of := func(cpu, memory, huge string) corev1.ResourceList {
+	resourceList := func(cpu, memory, huge string) corev1.ResourceList {
 		return corev1.ResourceList{"cpu": resource.MustParse(cpu), "memory": resource.MustParse(memory), "hugepages-2Mi": resource.MustParse(huge)}
 	}
-	got := Allocatable(of("4", "8Gi", "1Gi"), corev1.ResourceList{"cpu": resource.MustParse("500m")}, corev1.ResourceList{"memory": resource.MustParse("2Gi"), "pid": resource.MustParse("10")})
+	got := Allocatable(resourceList("4", "8Gi", "1Gi"), corev1.ResourceList{"cpu": resource.MustParse("500m")}, corev1.ResourceList{"memory": resource.MustParse("2Gi"), "pid": resource.MustParse("10")})
 	require.Len(t, got, 3)
 	require.Equal(t, "3500m 5Gi 1Gi", got.Cpu().String()+" "+got.Memory().String()+" "+new(got["hugepages-2Mi"]).String())
-	got = Allocatable(of("1", "1Gi", "0"), corev1.ResourceList{"cpu": resource.MustParse("2")})
+	got = Allocatable(resourceList("1", "1Gi", "0"), corev1.ResourceList{"cpu": resource.MustParse("2")})
 	require.True(t, got.Cpu().IsZero(), "allocatable is never negative")
 }
 

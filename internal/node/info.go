@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Info are the node properties that are constant while the agent runs.
+// Info holds the node properties that are constant while the agent runs.
 type Info struct {
 	Name   string // of the node, in lower case
 	BootID string

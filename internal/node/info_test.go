@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFactsAndClock(t *testing.T) {
+func TestInfoAndClock(t *testing.T) {
 	f, err := ReadInfo("Edge-7")
 	require.NoError(t, err)
 	require.Equal(t, "edge-7", f.Name)

@@ -59,7 +59,7 @@ func allocate(t *testing.T, r *UserRanges, uid string) uint32 {
 	return allocated.First
 }
 
-func TestRangesStay(t *testing.T) {
+func TestRangesPersistUntilReleased(t *testing.T) {
 	d := &fakeMetaStore{}
 	r := openRanges(t, d, "", "")
 	require.Equal(t, uint32(1<<16), allocate(t, r, "a"))
@@ -85,7 +85,7 @@ func TestRangesStay(t *testing.T) {
 	require.Nil(t, d.value, "nothing is left behind")
 }
 
-func TestInventory(t *testing.T) {
+func TestReconcileRanges(t *testing.T) {
 	d := &fakeMetaStore{}
 	r := openRanges(t, d, "", "")
 	allocate(t, r, "gone")
@@ -107,25 +107,25 @@ func TestInventory(t *testing.T) {
 	require.Equal(t, uint32(2<<16), allocate(t, r, "new"), "ranges are recovered from the runtime")
 }
 
-func TestDelegated(t *testing.T) {
+func TestSubordinateIDFiles(t *testing.T) {
 	for name, tc := range map[string]struct {
 		subUID, subGID string
 		first          uint32
-		fault          string
+		wantErr        string
 	}{
 		"no subordinate IDs":      {first: 1 << 16},
 		"subordinate UIDs in use": {subUID: "alice:100000:65536\nbob:165536:65536\n", subGID: "alice:100000:65536\n", first: 4 << 16},
 		"subordinate GIDs in use": {subGID: "alice:65536:1\n", first: 2 << 16},
-		"ours":                    {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
-		"two nodelet ranges":      {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
-		"UID and GID mismatch":    {subUID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
-		"unaligned start":         {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", fault: "nonzero multiples of 65536, but is 100000-165535"},
-		"unaligned length":        {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
+		"range for nodelet":       {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
+		"two nodelet ranges":      {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", wantErr: "user nodelet must have a single, identical range in "},
+		"UID and GID mismatch":    {subUID: "nodelet:65536:65536\n", wantErr: "user nodelet must have a single, identical range in "},
+		"unaligned start":         {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", wantErr: "nonzero multiples of 65536, but is 100000-165535"},
+		"unaligned length":        {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", wantErr: "nonzero multiples of 65536, but is 65536-66535"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			allocated, err := openRanges(t, &fakeMetaStore{}, tc.subUID, tc.subGID).Range(podOf("a"))
-			if tc.fault != "" {
-				require.ErrorContains(t, err, tc.fault)
+			if tc.wantErr != "" {
+				require.ErrorContains(t, err, tc.wantErr)
 				return
 			}
 			require.NoError(t, err)
@@ -139,8 +139,8 @@ func TestDelegated(t *testing.T) {
 	require.EqualError(t, err, "cannot map the users of pod n/c: all IDs in 524288-655359 are allocated to other pods or host users")
 }
 
-// TestNeverShared checks that ranges never overlap across pod churn and agent restarts.
-func TestNeverShared(t *testing.T) {
+// TestRangesNeverOverlap checks that ranges never overlap across pod churn and agent restarts.
+func TestRangesNeverOverlap(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		d := &fakeMetaStore{}
@@ -150,7 +150,7 @@ func TestNeverShared(t *testing.T) {
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			uid := strconv.Itoa(rapid.IntRange(0, 8).Draw(t, "pod"))
 			d.full = rapid.IntRange(0, 5).Draw(t, "disk") == 0
-			switch rapid.IntRange(0, 3).Draw(t, "what") {
+			switch rapid.IntRange(0, 3).Draw(t, "operation") {
 			case 0:
 				r.Release(types.UID(uid))
 				delete(held, types.UID(uid))
@@ -162,8 +162,8 @@ func TestNeverShared(t *testing.T) {
 					require.True(t, d.full)
 					continue
 				}
-				for other, theirs := range held {
-					require.Equal(t, types.UID(uid) == other, allocated.Overlaps(theirs), "%s and %s", uid, other)
+				for other, otherRange := range held {
+					require.Equal(t, types.UID(uid) == other, allocated.Overlaps(otherRange), "%s and %s", uid, other)
 				}
 				held[types.UID(uid)] = allocated
 			}

@@ -25,7 +25,7 @@ type fakeKernel struct {
 	fails     func(path string) error
 	removeErr error // returned by remove
 
-	claimed bool // another agent holds the lock
+	locked bool // another agent holds the lock
 }
 
 func newFakeKernel() *fakeKernel {
@@ -53,7 +53,7 @@ func (k *fakeKernel) exists(n Name, d Driver) bool {
 }
 
 func (k *fakeKernel) lock(Name, Driver) (io.Closer, error) {
-	if k.claimed {
+	if k.locked {
 		return nil, errLocked
 	}
 	return io.NopCloser(nil), nil
@@ -88,9 +88,9 @@ func (k *fakeKernel) remove(n Name, d Driver) error {
 }
 
 func (k *fakeKernel) removeEmpty(n Name, d Driver) bool {
-	below, _ := k.children(n, d)
+	children, _ := k.children(n, d)
 	pids, _ := k.pids(n, d)
-	return len(below)+len(pids) == 0 && k.remove(n, d) == nil
+	return len(children)+len(pids) == 0 && k.remove(n, d) == nil
 }
 
 func (k *fakeKernel) all() []string {
@@ -124,28 +124,28 @@ func TestSystemd(t *testing.T) {
 }
 
 // Unavailable cgroups are reported once, or block pods if they are required.
-func TestImpossible(t *testing.T) {
+func TestCgroupsUnavailable(t *testing.T) {
 	for _, required := range []bool{false, true} {
 		k := newFakeKernel()
 		k.fails = func(string) error { return errors.New("read-only file system") }
-		var applied []string
+		var reported []string
 		m := newManager(Options{
 			Root: "/nodelet", Driver: fixedDriver(Cgroupfs), Required: required,
-			OnUnavailable: func(err error) { applied = append(applied, err.Error()) },
+			OnUnavailable: func(err error) { reported = append(reported, err.Error()) },
 		}, k)
 		p := podWithResources("a", requirements("1", "", "", ""))
 		first, second := m.Ensure(t.Context(), p), m.Ensure(t.Context(), p)
 		require.Empty(t, m.Parent(p))
 		if !required {
 			require.NoError(t, errors.Join(first, second))
-			require.Equal(t, []string{"cannot create the control groups of pods below /nodelet: read-only file system"}, applied)
-			require.EqualError(t, m.Unavailable(), applied[0])
+			require.Equal(t, []string{"cannot create the control groups of pods below /nodelet: read-only file system"}, reported)
+			require.EqualError(t, m.Unavailable(), reported[0])
 			require.Equal(t, State{Root: "/nodelet", UnavailableErr: m.Unavailable()}, m.State())
 			continue
 		}
 		require.EqualError(t, first, "cannot create the control groups of pods below /nodelet, and cgroupsPerQOS is true: read-only file system")
 		require.Error(t, second)
-		require.Empty(t, applied)
+		require.Empty(t, reported)
 		require.Equal(t, State{Root: "/nodelet"}, m.State())
 		k.fails = func(string) error { return nil }
 		require.NoError(t, m.Ensure(t.Context(), p), "setup is retried")
@@ -153,7 +153,7 @@ func TestImpossible(t *testing.T) {
 }
 
 // A failure affects only its own pod, whether or not cgroups are required.
-func TestOnePod(t *testing.T) {
+func TestFailureAffectsOnlyItsPod(t *testing.T) {
 	k := newFakeKernel()
 	k.fails = func(path string) error {
 		if strings.HasSuffix(path, "poda") {
@@ -192,7 +192,7 @@ func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
 // Setup waits until the runtime reports its cgroup driver.
 func TestDriver(t *testing.T) {
 	k := newFakeKernel()
-	driverErr := errors.New("cannot ask")
+	driverErr := errors.New("runtime unavailable")
 	m := newManager(Options{Root: "/nodelet", Driver: func(context.Context) (Driver, error) { return Cgroupfs, driverErr }}, k)
 	p := podWithResources("a", requirements("1", "", "", ""))
 	require.ErrorIs(t, m.Ensure(t.Context(), p), driverErr)
@@ -224,7 +224,7 @@ func TestAdopted(t *testing.T) {
 }
 
 // The first sandbox after an agent restart or a reboot gets its pod's cgroup.
-func TestAdoptedFirst(t *testing.T) {
+func TestEnsureAfterAdopt(t *testing.T) {
 	for _, rebooted := range []bool{false, true} {
 		k := newFakeKernel()
 		o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}
@@ -244,7 +244,7 @@ func TestAdoptedFirst(t *testing.T) {
 }
 
 // A pod may be adopted while another worker initializes cgroups.
-func TestAdoptedMeanwhile(t *testing.T) {
+func TestAdoptDuringInitialization(t *testing.T) {
 	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	a, b := podWithResources("a", requirements("1", "", "", "")), podWithResources("b", requirements("1", "", "", ""))
@@ -260,7 +260,7 @@ func TestAdoptedMeanwhile(t *testing.T) {
 }
 
 // The parent cgroups track their pods' memory protection, if the policy is enabled.
-func TestReserved(t *testing.T) {
+func TestMemoryProtection(t *testing.T) {
 	const mi = 1 << 20
 	k := newFakeKernel()
 	o := Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs), RootLimits: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
@@ -299,7 +299,7 @@ func TestReserved(t *testing.T) {
 }
 
 // Burstable shares equal the total requests after any sequence of updates.
-func TestWeight(t *testing.T) {
+func TestBurstableShares(t *testing.T) {
 	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
 	requireShares := func(shares int64) {
@@ -329,13 +329,13 @@ func TestTwoAgents(t *testing.T) {
 	a := podWithResources("a", requirements("1", "", "", ""))
 	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k).Ensure(t.Context(), a))
 	before := k.all()
-	k.claimed = true
+	k.locked = true
 	m := newManager(Options{Root: "/nodelet", Driver: fixedDriver(Cgroupfs)}, k)
-	const why = "cannot use the control group /nodelet: another agent is using it; give each agent its own cgroupRoot"
-	require.EqualError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), why)
-	require.EqualError(t, m.Remove(t.Context(), a.UID), why)
-	require.EqualError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "", "", ""))), why)
+	const wantErr = "cannot use the control group /nodelet: another agent is using it; give each agent its own cgroupRoot"
+	require.EqualError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), wantErr)
+	require.EqualError(t, m.Remove(t.Context(), a.UID), wantErr)
+	require.EqualError(t, m.Ensure(t.Context(), podWithResources("b", requirements("1", "", "", ""))), wantErr)
 	require.Equal(t, before, k.all())
-	k.claimed = false
+	k.locked = false
 	require.NoError(t, m.RemoveOrphans(t.Context(), func(func(types.UID) bool) {}), "locking is retried")
 }

@@ -54,7 +54,7 @@ type PodStats struct {
 // StatsReader reads the counters of a Manager's groups, and times its operations.
 type StatsReader struct{ manager *Manager }
 
-// NewStatsReader returns the Meter of a Manager.
+// NewStatsReader returns a StatsReader for a Manager's cgroups.
 func NewStatsReader(m *Manager) StatsReader { return StatsReader{m} }
 
 // StatsOfPod reads the counters of a pod and of the containers with these IDs. found is false if it has no cgroup.
@@ -144,7 +144,7 @@ func convertStats(s *cgroups.Stats) Stats {
 	}
 }
 
-// limitOrNil returns nil for "max", which cgroup v1 writes as the last possible page.
+// limitOrNil returns nil for "max", which cgroup v1 reports as MaxInt64 rounded down to a page.
 func limitOrNil(bytes uint64) *uint64 {
 	if bytes > math.MaxInt64/2 {
 		return nil

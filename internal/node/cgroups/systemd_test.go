@@ -31,10 +31,10 @@ func startFakeBus(t *testing.T) *testenv.Logind {
 		require.NoError(t, b.Close())
 		require.NoError(t, os.RemoveAll(dir))
 	})
-	nothing, err := systemd.NewUnifiedManager(&cgroups.Cgroup{Name: "nothing.slice", Resources: &cgroups.Resources{}}, t.TempDir())
+	placeholder, err := systemd.NewUnifiedManager(&cgroups.Cgroup{Name: "nothing.slice", Resources: &cgroups.Resources{}}, t.TempDir())
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
-		require.NoError(t, nothing.Destroy())
+		require.NoError(t, placeholder.Destroy())
 		return len(b.UnitCalls()) > 0
 	}, 30*time.Second, time.Millisecond)
 	return b
@@ -74,19 +74,19 @@ func TestSlicesOverTheBus(t *testing.T) {
 	m := newManager(o, l)
 	p := podWithResources("1-2", requirements("250m", "500m", "32Mi", "64Mi"))
 	require.NoError(t, m.Ensure(t.Context(), p))
-	all, burst, unit := root+".slice", root+"-burstable.slice", root+"-burstable-pod1_2.slice"
-	best := root + "-besteffort.slice"
+	rootSlice, burstableSlice, unit := root+".slice", root+"-burstable.slice", root+"-burstable-pod1_2.slice"
+	bestEffortSlice := root + "-besteffort.slice"
 	calls := b.UnitCalls()
 	require.Equal(t, []string{
-		"StartTransientUnit " + all, "SetUnitProperties " + all,
-		"StartTransientUnit " + best, "SetUnitProperties " + best,
-		"StartTransientUnit " + burst, "SetUnitProperties " + burst,
+		"StartTransientUnit " + rootSlice, "SetUnitProperties " + rootSlice,
+		"StartTransientUnit " + bestEffortSlice, "SetUnitProperties " + bestEffortSlice,
+		"StartTransientUnit " + burstableSlice, "SetUnitProperties " + burstableSlice,
 		"StartTransientUnit " + unit, "SetUnitProperties " + unit,
-		"SetUnitProperties " + burst,
+		"SetUnitProperties " + burstableSlice,
 	}, methods(calls))
-	made, set := calls[6].Properties, calls[7].Properties
-	require.Equal(t, []string{burst}, made["Wants"])
-	require.Equal(t, []any{false, true, true, true}, []any{made["DefaultDependencies"], made["MemoryAccounting"], made["CPUAccounting"], made["TasksAccounting"]})
+	created, set := calls[6].Properties, calls[7].Properties
+	require.Equal(t, []string{burstableSlice}, created["Wants"])
+	require.Equal(t, []any{false, true, true, true}, []any{created["DefaultDependencies"], created["MemoryAccounting"], created["CPUAccounting"], created["TasksAccounting"]})
 	require.Equal(t, []any{uint64(500_000), uint64(100_000), uint64(50)}, []any{set["CPUQuotaPerSecUSec"], set["CPUQuotaPeriodUSec"], set["TasksMax"]})
 	if !l.machineInfo.V2 {
 		require.Equal(t, []any{uint64(64 << 20), uint64(256)}, []any{set["MemoryLimit"], set["CPUShares"]})
@@ -127,9 +127,9 @@ func TestSystemdErrors(t *testing.T) {
 		"org.freedesktop.DBus.Error.ServiceUnknown":   pod.ClassUnavailable,
 		"org.freedesktop.systemd1.LoadFailed":         pod.ClassUnknown,
 	} {
-		b.RefuseUnits(name, "it is so")
+		b.RefuseUnits(name, "injected error")
 		err := m.Ensure(t.Context(), p)
-		require.ErrorContains(t, err, "it is so ("+name+")")
+		require.ErrorContains(t, err, "injected error ("+name+")")
 		require.Equal(t, class, pod.ClassOf(err), name)
 	}
 	b.RefuseUnits("", "")

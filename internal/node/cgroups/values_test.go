@@ -139,7 +139,7 @@ func TestHugepageSize(t *testing.T) {
 }
 
 // Memory protection follows the QoS class, and memory.high needs pod-level resources.
-func TestMemoryOfPods(t *testing.T) {
+func TestPodMemoryQoS(t *testing.T) {
 	tiered := convert.MemoryPolicy{TieredReservation: true, ThrottlingFactor: 0.5}
 	withPodLimits := func(p *corev1.Pod) *corev1.Pod {
 		p.Spec.Resources = new(requirements("", "", "64Mi", "128Mi"))
@@ -164,8 +164,8 @@ func TestMemoryOfPods(t *testing.T) {
 	}
 }
 
-// TestRecordedTree checks the files written on cgroup v2.
-func TestRecordedTree(t *testing.T) {
+// TestCgroupV2Files checks the files written on cgroup v2.
+func TestCgroupV2Files(t *testing.T) {
 	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })
 	v := Values{Shares: 1024, MemoryBytes: 64 << 20, Pids: 9, MinBytes: 8192, LowBytes: 4096, HighBytes: 12288}

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func TestHoldTimeAcrossReboot(t *testing.T) {
+func TestRestoreDelayAcrossReboot(t *testing.T) {
 	evicted := pod.Timestamp{BootID: "first", Boot: time.Hour, Wall: time.Unix(1e9, 0)}
 	for name, c := range map[string]struct {
 		boot         string

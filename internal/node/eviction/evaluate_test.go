@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	mi   = 1 << 20
-	gi   = 1 << 30
-	hold = 5 * time.Minute
+	mi               = 1 << 20
+	gi               = 1 << 30
+	transitionPeriod = 5 * time.Minute
 )
 
 // at returns the timestamp at an uptime of d.
@@ -22,9 +22,11 @@ func at(d time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: d, BootID: "boot"}
 }
 
-func bytes(n int64) eviction.Amount        { return eviction.Amount{Quantity: n} }
-func percent(p float64) eviction.Amount    { return eviction.Amount{Percent: p} }
-func reading(n, of int64) eviction.Reading { return eviction.Reading{Available: n, Capacity: of} }
+func bytes(n int64) eviction.Amount     { return eviction.Amount{Quantity: n} }
+func percent(p float64) eviction.Amount { return eviction.Amount{Percent: p} }
+func reading(n, capacity int64) eviction.Reading {
+	return eviction.Reading{Available: n, Capacity: capacity}
+}
 
 // evaluator evaluates successive readings.
 type evaluator struct {
@@ -33,7 +35,7 @@ type evaluator struct {
 }
 
 func (w *evaluator) observe(d time.Duration, r eviction.Readings) eviction.Result {
-	w.last = eviction.Evaluate(w.last.History, w.thresholds, r, at(d), hold)
+	w.last = eviction.Evaluate(w.last.History, w.thresholds, r, at(d), transitionPeriod)
 	return w.last
 }
 
@@ -57,8 +59,8 @@ func signals(v eviction.Result) []eviction.Signal {
 	return out
 }
 
-// TestHard checks that a hard threshold applies at once, and that its condition lasts for the transition period.
-func TestHard(t *testing.T) {
+// TestHardThreshold checks that a hard threshold applies at once, and that its condition lasts for the transition period.
+func TestHardThreshold(t *testing.T) {
 	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}}}
 	v := w.memory(0, 100*mi)
 	require.Empty(t, v.Met, "a reading equal to the threshold does not meet it")
@@ -77,8 +79,8 @@ func TestHard(t *testing.T) {
 	require.Empty(t, v.Met)
 	require.True(t, v.Changed)
 	require.Equal(t, "memory.available is 1.0 MiB of 10.0 GiB, below the threshold of 100.0 MiB; now recovered, waiting for the transition period", v.Pressures[0].Message)
-	require.NotEmpty(t, w.memory(30*time.Second+hold-1, gi).Pressures)
-	v = w.memory(30*time.Second+hold, gi)
+	require.NotEmpty(t, w.memory(30*time.Second+transitionPeriod-1, gi).Pressures)
+	v = w.memory(30*time.Second+transitionPeriod, gi)
 	require.Empty(t, v.Pressures)
 	require.True(t, v.Changed)
 	require.Empty(t, v.History)
@@ -96,7 +98,7 @@ func TestFlapping(t *testing.T) {
 }
 
 // A soft threshold sets the condition at once, but evicts only after its whole grace period.
-func TestSoft(t *testing.T) {
+func TestSoftThreshold(t *testing.T) {
 	w := &evaluator{thresholds: []eviction.Threshold{
 		{Signal: eviction.Memory, Hard: true, Below: bytes(mi)},
 		{Signal: eviction.Memory, Below: bytes(gi), Grace: time.Minute},
@@ -154,19 +156,19 @@ func TestUnmeasured(t *testing.T) {
 }
 
 // The stored history survives an agent restart, and a reboot by using the wall clock.
-func TestRemembered(t *testing.T) {
+func TestStateSurvivesReboot(t *testing.T) {
 	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)
 	w.memory(time.Minute, gi)
-	booted := pod.Timestamp{Wall: at(time.Minute + hold - time.Second).Wall, Boot: time.Second, BootID: "next"}
-	v := eviction.Evaluate(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: reading(gi, 10*gi)}, booted, hold)
+	booted := pod.Timestamp{Wall: at(time.Minute + transitionPeriod - time.Second).Wall, Boot: time.Second, BootID: "next"}
+	v := eviction.Evaluate(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: reading(gi, 10*gi)}, booted, transitionPeriod)
 	require.NotEmpty(t, v.Pressures)
-	v = eviction.Evaluate(v.History, w.thresholds, nil, booted.Add(time.Second), hold)
+	v = eviction.Evaluate(v.History, w.thresholds, nil, booted.Add(time.Second), transitionPeriod)
 	require.Empty(t, v.Pressures)
 }
 
-// TestForgotten checks that removing a threshold clears its condition.
-func TestForgotten(t *testing.T) {
+// TestRemovedThreshold checks that removing a threshold clears its condition.
+func TestRemovedThreshold(t *testing.T) {
 	w := &evaluator{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)
 	w.thresholds = nil
@@ -176,7 +178,7 @@ func TestForgotten(t *testing.T) {
 }
 
 // Only a newly met hard memory threshold starts an early round.
-func TestSudden(t *testing.T) {
+func TestMemoryCritical(t *testing.T) {
 	hard := []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}, {Signal: eviction.NodeFS, Hard: true, Below: bytes(100 * mi)}}
 	all := eviction.WithAllocatable(hard)
 	soft := []eviction.Threshold{{Signal: eviction.Memory, Below: bytes(100 * mi)}}
@@ -205,7 +207,7 @@ func TestSudden(t *testing.T) {
 	}
 }
 
-func TestPlenty(t *testing.T) {
+func TestHasHeadroom(t *testing.T) {
 	require.True(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: reading(gi, 3*gi)}))
 	require.False(t, eviction.HasHeadroom(eviction.Readings{eviction.Memory: reading(gi, 3*gi), eviction.AllocatableMemory: reading(gi, 4*gi)}))
 }

@@ -38,10 +38,10 @@ func withUsage(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) evi
 }
 
 // order returns the pod names in eviction order.
-func order(s eviction.Signal, split bool, pods []eviction.Pod) []string {
+func order(s eviction.Signal, dedicatedImageFS bool, pods []eviction.Pod) []string {
 	var names []string
 	for {
-		v, found := eviction.Victim(s, split, pods)
+		v, found := eviction.Victim(s, dedicatedImageFS, pods)
 		if !found {
 			return names
 		}
@@ -59,11 +59,11 @@ func order(s eviction.Signal, split bool, pods []eviction.Pod) []string {
 func TestVictims(t *testing.T) {
 	critical := withUsage(newPod("critical", pod.CriticalPriority, "", ""), 99*gi, 999, 99*gi, 99*gi, 99*gi)
 	for _, c := range []struct {
-		name  string
-		s     eviction.Signal
-		split bool
-		pods  []eviction.Pod
-		want  []string
+		name             string
+		s                eviction.Signal
+		dedicatedImageFS bool
+		pods             []eviction.Pod
+		want             []string
 	}{
 		{"memory: exceeds request, then priority, then excess usage", eviction.Memory, false, []eviction.Pod{
 			withUsage(newPod("within-low", 0, "2Gi", ""), gi, 0, 0, 0, 0),
@@ -98,7 +98,7 @@ func TestVictims(t *testing.T) {
 		{"no candidates", eviction.Memory, false, nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			require.Equal(t, c.want, order(c.s, c.split, append(c.pods, critical)))
+			require.Equal(t, c.want, order(c.s, c.dedicatedImageFS, append(c.pods, critical)))
 		})
 	}
 }
@@ -118,16 +118,16 @@ func TestVictimProperty(t *testing.T) {
 			pods = append(pods, withUsage(p, rnd.Int64N(2*gi), rnd.Int64N(9), rnd.Int64N(2*gi), rnd.Int64N(2*gi), rnd.Int64N(2*gi)))
 		}
 		for _, s := range eviction.Signals() {
-			split := rnd.IntN(2) == 0
-			first := order(s, split, pods)
+			dedicatedImageFS := rnd.IntN(2) == 0
+			first := order(s, dedicatedImageFS, pods)
 			require.Len(t, first, ordinary, "seed %d", seed)
 			rnd.Shuffle(len(pods), func(i, j int) { pods[i], pods[j] = pods[j], pods[i] })
-			require.Equal(t, first, order(s, split, pods), "seed %d", seed)
+			require.Equal(t, first, order(s, dedicatedImageFS, pods), "seed %d", seed)
 		}
 	}
 }
 
-func TestOver(t *testing.T) {
+func TestExceededLimit(t *testing.T) {
 	limited := func(limits ...string) *corev1.Pod {
 		p := newPod("a", 0, "", "")
 		p.Spec.Containers = nil
@@ -186,7 +186,7 @@ func TestOver(t *testing.T) {
 	}
 }
 
-func TestHolds(t *testing.T) {
+func TestReclaimableVolumes(t *testing.T) {
 	p := newPod("a", 0, "", "")
 	p.Spec.Volumes = []corev1.Volume{
 		{Name: "d", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
@@ -201,15 +201,15 @@ func TestHolds(t *testing.T) {
 	}
 }
 
-func TestRefuses(t *testing.T) {
-	under := func(list ...corev1.NodeConditionType) []eviction.Pressure {
+func TestRejectionMessage(t *testing.T) {
+	pressuresOf := func(list ...corev1.NodeConditionType) []eviction.Pressure {
 		var out []eviction.Pressure
 		for _, c := range list {
 			out = append(out, eviction.Pressure{Condition: c})
 		}
 		return out
 	}
-	memory, disk := under(corev1.NodeMemoryPressure), under(corev1.NodeDiskPressure)
+	memory, disk := pressuresOf(corev1.NodeMemoryPressure), pressuresOf(corev1.NodeDiskPressure)
 	bestEffort, burstable := newPod("a", 0, "", ""), newPod("b", 0, "1Mi", "")
 	critical := newPod("c", pod.CriticalPriority, "", "")
 	tolerant := newPod("d", 0, "", "")
@@ -222,17 +222,17 @@ func TestRefuses(t *testing.T) {
 	require.Equal(t, "The node had condition: [DiskPressure].", eviction.RejectionMessage(disk, burstable))
 	require.NotEmpty(t, eviction.RejectionMessage(disk, tolerant))
 	require.Empty(t, eviction.RejectionMessage(disk, critical))
-	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.RejectionMessage(under(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
+	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.RejectionMessage(pressuresOf(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
 }
 
 // Pods are restored one at a time, and only when eligible.
-func TestNext(t *testing.T) {
-	wait := func(name string, priority int32, memory string, s eviction.Signal, since time.Duration) eviction.Evicted {
+func TestNextToRestore(t *testing.T) {
+	evicted := func(name string, priority int32, memory string, s eviction.Signal, since time.Duration) eviction.Evicted {
 		return eviction.Evicted{Pod: newPod(name, priority, memory, ""), Signal: s, At: at(since)}
 	}
 	now := at(time.Hour)
 	next := func(pressures []eviction.Pressure, waiting ...eviction.Evicted) string {
-		e, found := eviction.NextToRestore(waiting, pressures, now, hold)
+		e, found := eviction.NextToRestore(waiting, pressures, now, transitionPeriod)
 		if !found {
 			return ""
 		}
@@ -241,13 +241,13 @@ func TestNext(t *testing.T) {
 	memory := []eviction.Pressure{{Condition: corev1.NodeMemoryPressure}}
 	disk := []eviction.Pressure{{Condition: corev1.NodeDiskPressure}}
 	require.Empty(t, next(nil))
-	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, 0), wait("b", 5, "", eviction.PIDs, time.Minute)))
-	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, time.Minute), wait("b", 0, "", eviction.Memory, 0)))
-	require.Empty(t, next(nil, wait("a", 0, "", eviction.Memory, time.Hour-hold+1)), "the hold time has not elapsed")
-	require.Empty(t, next(memory, wait("a", 0, "1Mi", eviction.Memory, 0)), "the pressure persists")
-	require.Equal(t, "a", next(memory, wait("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "a pod limit is independent of node pressure")
-	require.Empty(t, next(memory, wait("a", 0, "", eviction.EmptyDirLimit, 0)), "admission would reject the pod")
-	require.Empty(t, next(disk, wait("a", 0, "1Mi", eviction.Memory, 0)))
-	require.Empty(t, next(memory, wait("a", 0, "1Mi", "", 0)), "an unknown signal waits for all conditions")
-	require.Equal(t, "a", next(nil, wait("a", 0, "1Mi", "", 0)))
+	require.Equal(t, "b", next(nil, evicted("a", 0, "", eviction.Memory, 0), evicted("b", 5, "", eviction.PIDs, time.Minute)))
+	require.Equal(t, "b", next(nil, evicted("a", 0, "", eviction.Memory, time.Minute), evicted("b", 0, "", eviction.Memory, 0)))
+	require.Empty(t, next(nil, evicted("a", 0, "", eviction.Memory, time.Hour-transitionPeriod+1)), "the minimum wait has not elapsed")
+	require.Empty(t, next(memory, evicted("a", 0, "1Mi", eviction.Memory, 0)), "the pressure persists")
+	require.Equal(t, "a", next(memory, evicted("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "a pod limit is independent of node pressure")
+	require.Empty(t, next(memory, evicted("a", 0, "", eviction.EmptyDirLimit, 0)), "admission would reject the pod")
+	require.Empty(t, next(disk, evicted("a", 0, "1Mi", eviction.Memory, 0)))
+	require.Empty(t, next(memory, evicted("a", 0, "1Mi", "", 0)), "an unknown signal waits for all conditions")
+	require.Equal(t, "a", next(nil, evicted("a", 0, "1Mi", "", 0)))
 }

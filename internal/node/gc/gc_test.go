@@ -141,7 +141,7 @@ func TestVictims(t *testing.T) {
 }
 
 // Under disk pressure, all dead instances of a completed pod are removed, and no others.
-func TestVictimsOfEnded(t *testing.T) {
+func TestVictimsOfCompletedPod(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes: []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, false)},
 		Containers: []pod.Container{
@@ -150,8 +150,8 @@ func TestVictimsOfEnded(t *testing.T) {
 	}
 	o.Sort()
 	pods := map[types.UID]pod.Observation{"u1": o, "u2": o}
-	ended := func(uid types.UID) bool { return uid == "u1" }
-	require.Equal(t, Garbage{Containers: []string{"a0", "b0"}, Sandboxes: []string{"s0"}}, Victims(pods, all, ended))
+	completed := func(uid types.UID) bool { return uid == "u1" }
+	require.Equal(t, Garbage{Containers: []string{"a0", "b0"}, Sandboxes: []string{"s0"}}, Victims(pods, all, completed))
 }
 
 type fakeRuntime struct {
@@ -176,7 +176,7 @@ func (f *fakeRuntime) RemoveSandbox(ctx context.Context, id string) error {
 	return f.RemoveContainer(ctx, id)
 }
 
-func TestRoundGoesOnAfterFailure(t *testing.T) {
+func TestCollectContinuesAfterFailure(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes:  []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, true)},
 		Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("a1", "a", "s1", 1, pod.StateExited)},

@@ -23,7 +23,7 @@ func TestLogVictims(t *testing.T) {
 	}
 }
 
-func TestLogsGoWithTheirContainers(t *testing.T) {
+func TestLogsAreRemovedWithTheirContainers(t *testing.T) {
 	s := newSandbox("s", 0, true)
 	s.Key = types.NamespacedName{Namespace: "shop", Name: "web"}
 	o := pod.Observation{Sandboxes: []pod.Sandbox{s}, Containers: []pod.Container{

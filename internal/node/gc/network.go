@@ -40,7 +40,7 @@ type NetworkState struct {
 	Dir string
 	// AddressDirs hold the reservations of networks with a dataDir.
 	AddressDirs []string
-	// Live are the sandboxes of any owner that may have a network. Dead are those of an earlier boot.
+	// Live are the sandboxes, including other CRI clients', that may have a network. Dead are those of an earlier boot.
 	Live, Dead map[string]bool
 	// Networks are the runtime's networks. Others are cleaned only if they contain a known sandbox.
 	Networks []string

@@ -28,9 +28,9 @@ func TestNetworkState(t *testing.T) {
 		"results/cni-loopback-dead-lo":       {recent, "{\x00", true}, // the clock was behind when the power failed
 		"results/bridge-dead-eth1":           {old, "{}", false},
 		"results/bridge-live-eth0":           {old, "{}", false}, // the clock was set since
-		"results/bridge-theirs-eth0":         {old, "{}", false},
+		"results/bridge-foreign-eth0":        {old, "{}", false},
 		"results/bridge-unknown-eth0":        {old, "{}", true},
-		"results/bridge-making-eth0":         {recent, "", false},
+		"results/bridge-creating-eth0":       {recent, "", false},
 		"results/podman-other-eth0":          {old, "{}", false},
 		"results/something":                  {old, "", false},
 		"networks/bridge/10.88.0.2":          {old, "dead\r\neth0", false},
@@ -45,7 +45,7 @@ func TestNetworkState(t *testing.T) {
 	}
 	n := NetworkStateOf(map[types.UID]pod.Observation{
 		"a": {Sandboxes: []pod.Sandbox{{ID: "live", Ready: true}, {ID: "dead", EarlierBoot: true}}},
-	}, []string{"theirs"}, nil, now)
+	}, []string{"foreign"}, nil, now)
 	require.Equal(t, CNIDir, n.Dir)
 	n.Dir = t.TempDir()
 	for name, f := range files {

@@ -32,7 +32,7 @@ func (g *fakeCgroupRemover) Remove(context.Context, types.UID) error { return g.
 
 // TestTearDownAfterProcesses checks INV-15: volumes are kept while the pod has unkillable processes.
 func TestTearDownAfterProcesses(t *testing.T) {
-	groups := &fakeCgroupRemover{errors.New("processes in it do not die")}
+	groups := &fakeCgroupRemover{errors.New("processes are still running")}
 	v := volumes.New(volumes.Options{Root: t.TempDir()})
 	require.NoError(t, os.MkdirAll(v.PodDir("a"), 0o700))
 	require.ErrorIs(t, TearDown(t.Context(), groups, v, "a"), groups.err)

@@ -39,8 +39,8 @@ func (h *Housekeeper) ListRuntimePods(ctx context.Context) map[types.UID]pod.Obs
 	}
 }
 
-// inspectAll lists all pods and inspects them for exit codes and addresses. A pod that cannot be inspected
-// in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
+// inspectAll performs the initial relist: it lists all pods and queries their statuses for exit codes and addresses. A
+// pod whose query times out is returned as stale, so that it blocks no other (INV-23); its worker queries it again.
 func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Observation, err error) {
 	status, err := h.Runtime.Status(ctx)
 	h.InitialListing.completedCalls.Add(1)
@@ -69,7 +69,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 			if err != nil {
 				klog.InfoS("Cannot inspect a pod for the inventory", "podUID", uid, "err", err)
 				o = listed
-				o.TakenAt = time.Time{} // older than anything
+				o.TakenAt = time.Time{} // marks the status as stale
 			}
 			h.InitialListing.completedCalls.Add(1)
 			mu.Lock()

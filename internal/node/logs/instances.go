@@ -31,8 +31,8 @@ func statusOf(r podsync.Report, name string) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// newestInstance returns the latest attempt that ran, according to the runtime and the pod's record. It falls back to
-// logs, the attempts that have a log file.
+// newestInstance returns the attempt number of the latest container instance that ran, according to the runtime and the
+// persisted pod state. It falls back to logs, the attempts that have a log file.
 func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint32, ran bool) {
 	cr := r.Record.Container(name)
 	inst, seen := r.Observed.Latest(name)
@@ -40,7 +40,7 @@ func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint3
 	case seen && (cr.Exit == nil || inst.Attempt > cr.Exit.Attempt) && (inst.State == pod.StateRunning || inst.State == pod.StateExited):
 		return inst.Attempt, true
 	case !seen && cr.Running != "" && cr.Attempts > 0:
-		return cr.Attempts - 1, true // not inspected yet
+		return cr.Attempts - 1, true // the runtime's status has not been queried yet
 	case cr.Exit != nil:
 		return cr.Exit.Attempt, true
 	case len(logs) > 0:
@@ -99,7 +99,7 @@ func instanceExited(r podsync.Report, name string, attempt uint32) bool {
 	}
 	inst, seen := r.Observed.Latest(name)
 	if !seen {
-		return cr.Running == "" // otherwise it was not inspected yet
+		return cr.Running == "" // a recorded running container may not have been queried yet
 	}
 	return inst.Attempt > attempt || (inst.Attempt == attempt && inst.State == pod.StateExited)
 }

@@ -30,7 +30,7 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 			for n, dir := range logs[name] {
 				active := func(c pod.Container) bool { return c.Name == name && c.Attempt == n && c.State != pod.StateExited }
 				if n >= r.Record.Container(name).Attempts || slices.ContainsFunc(r.Observed.Containers, active) {
-					continue // it is newer than the inspection, or has not exited
+					continue // it is newer than the cached pod status, or has not exited
 				}
 				if size, _, _ := logfile.Usage(dir, n); size > keepLogBytes {
 					klog.InfoS("Removing a log to reclaim disk space", "pod", klog.KObj(r.Pod), "container", name, "attempt", n, "bytes", size)

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type plugin struct {
 	registerapi.UnimplementedRegistrationServer
-	info    *registerapi.PluginInfo // nil never answers
+	info    *registerapi.PluginInfo // if nil, GetInfo hangs
 	results chan *registerapi.RegistrationStatus
 	kill    func() // leaves the socket behind
 }

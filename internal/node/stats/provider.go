@@ -33,7 +33,7 @@ type Runtime interface {
 	Usage(ctx context.Context, uids []types.UID) (map[types.UID][]runtime.ContainerUsage, error)
 }
 
-// Cgroups reads the counters of pods. cgroups.Meter implements it.
+// Cgroups reads the counters of pods. cgroups.StatsReader implements it.
 type Cgroups interface {
 	StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s cgroups.PodStats, known bool, err error)
 	StatsOfAll(ctx context.Context) (s cgroups.Stats, known bool, err error)

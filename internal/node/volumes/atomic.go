@@ -39,7 +39,7 @@ type volumeFS interface {
 	RemoveTree(ctx context.Context, name string) error
 }
 
-// osRootFS implements disk on an os.Root.
+// osRootFS implements volumeFS on an os.Root.
 type osRootFS struct {
 	fs.ReadLinkFS
 	*os.Root

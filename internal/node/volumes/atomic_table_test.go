@@ -13,7 +13,7 @@ import (
 // TestPayloadPathValidation covers the kubelet's path validation cases.
 func TestPayloadPathValidation(t *testing.T) {
 	long := strings.Repeat("a", nameMax)
-	for path, fails := range map[string]string{
+	for path, wantErr := range map[string]string{
 		"i/am/well/behaved.txt":                  "",
 		"one.txt":                                "",
 		".hidden":                                "",
@@ -38,11 +38,11 @@ func TestPayloadPathValidation(t *testing.T) {
 		"dir//file":                                "cannot have a file at",
 	} {
 		err := payload{path: {}}.check()
-		if fails == "" {
+		if wantErr == "" {
 			require.NoError(t, err, path)
 			continue
 		}
-		require.ErrorContains(t, err, fails, path)
+		require.ErrorContains(t, err, wantErr, path)
 	}
 }
 
@@ -57,7 +57,7 @@ func TestWriterUpdates(t *testing.T) {
 		payloads []payload
 		same     bool // the last update changes nothing
 	}{
-		{name: "nothing", payloads: []payload{{}}},
+		{name: "empty payload", payloads: []payload{{}}},
 		{name: "files", payloads: []payload{{"foo": f("foo"), "bar": f("bar")}}},
 		{name: "modes", payloads: []payload{{"foo": mode("foo", 0o777), "bar": mode("bar", 0o400), "none": mode("", 0)}}},
 		{name: "hidden files", payloads: []payload{{".foo": f("foo"), ".bar": mode("bar", 0o600)}}},
@@ -93,11 +93,11 @@ func TestWriterUpdates(t *testing.T) {
 				before, _ := os.Readlink(filepath.Join(dir, dataLink))
 				changed, err := w.write(t.Context(), want)
 				require.NoError(t, err)
-				stays := tt.same && i == len(tt.payloads)-1
-				require.Equal(t, !stays, changed)
+				unchanged := tt.same && i == len(tt.payloads)-1
+				require.Equal(t, !unchanged, changed)
 				now, err := os.Readlink(filepath.Join(dir, dataLink))
 				require.NoError(t, err)
-				require.Equal(t, stays, before == now, "programs watch the link")
+				require.Equal(t, unchanged, before == now, "..data changes only with the content, because applications watch it")
 				require.Equal(t, render(want, nil), read(t, dir, all...))
 				requireNoLeftovers(t, dir, want)
 				for _, name := range want.topLevelNames() {

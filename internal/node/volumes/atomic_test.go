@@ -22,26 +22,26 @@ var errCrash = errors.New("crash")
 // crashingDisk half-completes one step and fails all later ones. A reader checks the volume after each step.
 type crashingDisk struct {
 	osRootFS
-	left  int // steps until the crash; negative disables it
-	after func()
+	stepsUntilCrash int // steps until the crash; negative disables it
+	afterStep       func()
 }
 
 func (d *crashingDisk) step(whole, half func() error) error {
-	if d.left == 0 {
+	if d.stepsUntilCrash == 0 {
 		if half != nil {
 			_ = half()
 		}
-		d.after()
-		d.left = -2
+		d.afterStep()
+		d.stepsUntilCrash = -2
 	}
-	if d.left == -2 {
+	if d.stepsUntilCrash == -2 {
 		return errCrash
 	}
-	if d.left > 0 {
-		d.left--
+	if d.stepsUntilCrash > 0 {
+		d.stepsUntilCrash--
 	}
 	err := whole()
-	d.after()
+	d.afterStep()
 	return err
 }
 
@@ -157,13 +157,13 @@ func TestWriterIsAtomic(t *testing.T) {
 				after = payloads().Draw(t, "after")
 			}
 			was, want := render(before, group), render(after, group)
-			d := &crashingDisk{osRootFS: plain, left: rapid.IntRange(-1, 40).Draw(t, "crash"), after: func() {
+			d := &crashingDisk{osRootFS: plain, stepsUntilCrash: rapid.IntRange(-1, 40).Draw(t, "crash"), afterStep: func() {
 				if now := read(t, dir, before, after); now != was {
 					require.Equal(t, want, now, "the reader sees a mix of old and new content")
 				}
 			}}
-			if d.left < 0 {
-				d.left = -1
+			if d.stepsUntilCrash < 0 {
+				d.stepsUntilCrash = -1
 			}
 			_, err := atomicWriter{disk: d, group: group, now: tick}.write(t.Context(), after)
 			if err != nil {
@@ -174,7 +174,7 @@ func TestWriterIsAtomic(t *testing.T) {
 					}
 					continue
 				}
-				d.left = -1
+				d.stepsUntilCrash = -1
 				_, err = atomicWriter{disk: d, group: group, now: tick}.write(t.Context(), after)
 				require.NoError(t, err)
 			}

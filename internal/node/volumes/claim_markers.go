@@ -36,7 +36,7 @@ func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
 
 // migrateMarkers moves the markers of all pods out of legacyMarkersDir.
 func (h *host) migrateMarkers() {
-	pods, _ := os.ReadDir(h.pods) // Leftovers reports the error
+	pods, _ := os.ReadDir(h.pods) // ListPodUIDs reports the error
 	for _, entry := range pods {
 		dir := filepath.Join(h.pods, entry.Name())
 		err := os.Rename(filepath.Join(dir, legacyMarkersDir), filepath.Join(dir, markersDir))

@@ -47,7 +47,7 @@ type claimState struct {
 	bound    map[types.NamespacedName]claims.Volume
 }
 
-// Claim is a claim that is declared, has storage, or both.
+// Claim is a PersistentVolumeClaim that is declared in a manifest, has storage, or both.
 type Claim struct {
 	claims.Binding
 	Key      types.NamespacedName
@@ -135,8 +135,8 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	return next.changedSince(before)
 }
 
-// RetainForOwners lets the pods of the given owners mount claims even if these are released. It returns the released claims that
-// gained an owner.
+// RetainForOwners lets the pods of the given workloads keep mounting claims that were removed from the manifests. It
+// returns the removed claims that gained an owner.
 func (s *ClaimStore) RetainForOwners(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
 	before, declared := *s.retainedFor.Swap(&owners), s.state.Load().declared
 	for key, list := range owners {

@@ -28,56 +28,56 @@ func localAt(path string) corev1.PersistentVolumeSource {
 	return corev1.PersistentVolumeSource{Local: &corev1.LocalVolumeSource{Path: path}}
 }
 
-// declare binds storage while no pod runs, and returns the claim n/data.
-func declare(s *ClaimStore, m claims.Manifests) Claim {
+// bindClaims binds storage while no pod runs, and returns the claim n/data.
+func bindClaims(s *ClaimStore, m claims.Manifests) Claim {
 	s.Bind(m, &corev1.Node{}, func(types.NamespacedName) bool { return false })
 	c, _ := s.Get(dataKey)
 	return c
 }
 
-func TestEmptyDirectoryYieldsToVolumeOnlyWhenUnused(t *testing.T) {
+func TestEmptyClaimBindsToVolumeOnlyWhenUnused(t *testing.T) {
 	s := newClaimStore(t.TempDir())
-	declare(s, dataClaim())
+	bindClaims(s, dataClaim())
 	s.Bind(dataClaim(localAt("/disk")), &corev1.Node{}, func(types.NamespacedName) bool { return true })
 	c, _ := s.Get(dataKey)
 	require.Equal(t, s.dir(dataKey), c.Path, "a worker may be creating the directory")
 	require.NoError(t, os.MkdirAll(c.Path, 0o700))
-	require.Equal(t, "/disk", declare(s, dataClaim(localAt("/disk"))).Path)
+	require.Equal(t, "/disk", bindClaims(s, dataClaim(localAt("/disk"))).Path)
 }
 
-func TestDamagedBindingsNeverGiveAnEmptyDirectory(t *testing.T) {
+func TestCorruptBindingsFileLeavesClaimPending(t *testing.T) {
 	root := t.TempDir()
 	file := filepath.Join(root, bindingsFile)
-	declare(newClaimStore(root), dataClaim(localAt("/disk")))
+	bindClaims(newClaimStore(root), dataClaim(localAt("/disk")))
 	good, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.JSONEq(t, `{"n/data": {"name": "disk", "path": "/disk", "type": "Local"}}`, string(good), "later releases read this format")
 
 	require.NoError(t, os.Truncate(file, 10))
 	s := newClaimStore(root)
-	require.Contains(t, declare(s, dataClaim()).Pending, "cannot read "+file)
+	require.Contains(t, bindClaims(s, dataClaim()).Pending, "cannot read "+file)
 	require.Len(t, s.Unresolved(), 1)
 	require.NoError(t, os.WriteFile(file, good, 0o600))
-	require.Equal(t, "/disk", declare(s, dataClaim()).Path)
+	require.Equal(t, "/disk", bindClaims(s, dataClaim()).Path)
 
 	require.NoError(t, os.Remove(file))
-	declare(s, dataClaim())
-	require.Equal(t, "/disk", declare(newClaimStore(root), dataClaim()).Path, "a running agent rewrites the file")
+	bindClaims(s, dataClaim())
+	require.Equal(t, "/disk", bindClaims(newClaimStore(root), dataClaim()).Path, "a running agent rewrites the file")
 }
 
 func TestUnrecordedBindingIsNotUsed(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "claims")
 	require.NoError(t, os.Symlink("unmounted/claims", root))
-	require.Contains(t, declare(newClaimStore(root), dataClaim(localAt("/disk"))).Pending, "cannot write")
+	require.Contains(t, bindClaims(newClaimStore(root), dataClaim(localAt("/disk"))).Pending, "cannot write")
 }
 
-func TestDeleteSparesOtherData(t *testing.T) {
+func TestDeleteKeepsOtherClaimsData(t *testing.T) {
 	s := newClaimStore(t.TempDir())
 	old, link := types.NamespacedName{Namespace: "n", Name: "old"}, types.NamespacedName{Namespace: "n", Name: "link"}
 	inside := filepath.Join(s.dir(old), "db")
 	require.NoError(t, os.MkdirAll(inside, 0o700))
 	require.NoError(t, os.Symlink(t.TempDir(), s.dir(link)))
-	onVolume := declare(s, dataClaim(localAt(inside)))
+	onVolume := bindClaims(s, dataClaim(localAt(inside)))
 
 	require.ErrorContains(t, s.Delete(Claim{Key: old}), "holds the data of claim n/data")
 	require.ErrorContains(t, s.Delete(Claim{Key: link}), "is a symbolic link")
@@ -94,7 +94,7 @@ func TestDeleteSparesOtherData(t *testing.T) {
 
 func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 	for _, from := range []string{"file", pod.ClusterSource} {
-		on := func(t *testing.T, s corev1.PersistentVolumeSource) (*Manager, *corev1.Pod) {
+		setUp := func(t *testing.T, s corev1.PersistentVolumeSource) (*Manager, *corev1.Pod) {
 			t.Helper()
 			objects, declared := newFakeObjects(), dataClaim(s)
 			m := contentManager(t, objects)
@@ -102,7 +102,7 @@ func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 				declared.Claims[0].Annotations = map[string]string{pod.VolumePathAnnotation: v.Path, pod.VolumeTypeAnnotation: v.Type}
 				objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/data": declared.Claims[0]}
 			} else {
-				declare(m.Claims, declared)
+				bindClaims(m.Claims, declared)
 			}
 			p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
 			p.Annotations, p.Spec.SecurityContext = map[string]string{pod.SourceAnnotation: from}, &corev1.PodSecurityContext{FSGroup: new(int64(77))}
@@ -117,7 +117,7 @@ func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 		}
 		t.Run(from+" local", func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "db")
-			m, p := on(t, localAt(path))
+			m, p := setUp(t, localAt(path))
 			err := m.SetUp(t.Context(), p)
 			require.ErrorContains(t, err, "is the disk mounted?")
 			require.Equal(t, ReasonFailedMount, pod.ReasonOf(err, ""))
@@ -139,10 +139,10 @@ func TestPersistentVolumesMountAsWithKubelet(t *testing.T) {
 		})
 		t.Run(from+" hostPath", func(t *testing.T) {
 			h := &corev1.HostPathVolumeSource{Path: filepath.Join(t.TempDir(), "db"), Type: new(corev1.HostPathDirectory)}
-			m, p := on(t, corev1.PersistentVolumeSource{HostPath: h})
+			m, p := setUp(t, corev1.PersistentVolumeSource{HostPath: h})
 			require.ErrorContains(t, m.SetUp(t.Context(), p), "must be a directory, but does not exist")
 			h.Type = new(corev1.HostPathDirectoryOrCreate)
-			m, p = on(t, corev1.PersistentVolumeSource{HostPath: h})
+			m, p = setUp(t, corev1.PersistentVolumeSource{HostPath: h})
 			require.NoError(t, m.SetUp(t.Context(), p))
 			require.EqualValues(t, os.Getegid(), groupOf(t, h.Path), "fsGroup does not apply")
 		})

@@ -94,8 +94,8 @@ func (cp claimPlugin) setUpDirectory(
 		if err != nil {
 			return "", setUpError(v.Name, "cannot create its directory: %w", err)
 		}
-		// A surge pod must not change the group of files that the old pods still use. WithVolumeGroups adds it to their
-		// group.
+		// A rolling update's surge pod must not change the group of files that the old pods still use. WithVolumeGroups
+		// adds it to their group.
 		applyGroup = created || firstSetUp && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
 	} else if err := checkVolume(v.Name, volume); err != nil {
 		return "", err

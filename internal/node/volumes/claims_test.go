@@ -29,7 +29,7 @@ func TestClaims(t *testing.T) {
 	require.ErrorContains(t, err, `cannot set up volume "v": PersistentVolumeClaim n/data not found; the pod starts once it exists`)
 	require.NoDirExists(t, m.Claims.dir(key))
 
-	declare(m.Claims, dataClaim())
+	bindClaims(m.Claims, dataClaim())
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.Equal(t, fs.ModeDir|0o777, modeOf(t, m.Claims.dir(key)))
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
@@ -44,7 +44,7 @@ func TestClaims(t *testing.T) {
 
 	file := filepath.Join(m.Claims.dir(key), "file")
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o600))
-	declare(m.Claims, claims.Manifests{})
+	bindClaims(m.Claims, claims.Manifests{})
 	require.NoError(t, m.SetUp(t.Context(), p), "its current pod keeps the claim")
 	require.NoError(t, m.TearDown(t.Context(), uid))
 	require.FileExists(t, file, "the data outlives the pod")
@@ -60,7 +60,7 @@ func TestClaims(t *testing.T) {
 	require.NoError(t, unix.Unmount(filepath.Join(m.Claims.dir(key), "mnt"), 0))
 	require.NoError(t, m.Claims.Delete(left[0]))
 	require.NoDirExists(t, m.Claims.dir(key))
-	declare(m.Claims, dataClaim())
+	bindClaims(m.Claims, dataClaim())
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.NoFileExists(t, file, "a claim of the same name starts empty")
 	require.NoError(t, m.Claims.Sweep(t.Context()))
@@ -73,7 +73,7 @@ func TestClaims(t *testing.T) {
 // fsGroup is applied once per pod, so later mode changes survive an agent restart.
 func TestFSGroupAppliesOncePerPod(t *testing.T) {
 	m := contentManager(t, newFakeObjects())
-	declare(m.Claims, dataClaim())
+	bindClaims(m.Claims, dataClaim())
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(77))}
 	require.NoError(t, m.SetUp(t.Context(), p))

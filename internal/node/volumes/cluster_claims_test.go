@@ -68,7 +68,7 @@ func TestVolumeGroupIsSupplemental(t *testing.T) {
 
 	local := dataClaim(localAt(t.TempDir()))
 	local.Volumes[0].Annotations = map[string]string{claims.GroupAnnotation: "77"}
-	declare(m.Claims, local)
+	bindClaims(m.Claims, local)
 	p.Annotations = nil
 	require.Equal(t, []int64{1234, 5, 77}, m.WithVolumeGroups(p).Spec.SecurityContext.SupplementalGroups)
 }

@@ -71,7 +71,7 @@ func TestPayload(t *testing.T) {
 		name, volume string
 		want         string // as render writes it
 		class        pod.Class
-		fails        string // part of the error
+		wantErr      string // part of the error
 	}{
 		{name: "all keys of a ConfigMap", volume: `configMap: {name: settings, defaultMode: 0640}`, want: `
 a "1" -rw-r----- 0:0
@@ -84,10 +84,10 @@ x/y/z "1" -r-------- 9:0`},
 		{name: "secret", volume: `secret: {secretName: login, defaultMode: 0444}`, want: `
 password "x" -r--r--r-- 0:0
 user "bob" -r--r--r-- 0:0`},
-		{name: "missing object", volume: `configMap: {name: gone}`, class: pod.ClassMissing, fails: "ConfigMap n/gone not found"},
-		{name: "missing secret", volume: `secret: {secretName: gone}`, class: pod.ClassMissing, fails: "Secret n/gone not found"},
+		{name: "missing object", volume: `configMap: {name: gone}`, class: pod.ClassMissing, wantErr: "ConfigMap n/gone not found"},
+		{name: "missing secret", volume: `secret: {secretName: gone}`, class: pod.ClassMissing, wantErr: "Secret n/gone not found"},
 		{name: "missing object that is optional", volume: `configMap: {name: gone, optional: true, items: [{key: a, path: b}]}`},
-		{name: "missing key", volume: `secret: {secretName: login, items: [{key: token, path: t}]}`, class: pod.ClassMissing, fails: "key token of Secret n/login not found"},
+		{name: "missing key", volume: `secret: {secretName: login, items: [{key: token, path: t}]}`, class: pod.ClassMissing, wantErr: "key token of Secret n/login not found"},
 		{name: "missing key that is optional", volume: `secret: {secretName: login, optional: true, items: [{key: token, path: t}, {key: user, path: u}]}`, want: `u "bob" -rw-r--r-- 0:0`},
 		{name: "downward", volume: `
 downwardAPI:
@@ -101,7 +101,7 @@ cpu "value of limits.cpu" -rw------- 0:0
 labels "app=\"web\"\ntier=\"1\"" -rw-r--r-- 0:0
 name "p" -rw------- 0:0
 one "hello" -rw------- 0:0`},
-		{name: "downward API with an unknown container", volume: `downwardAPI: {items: [{path: x, resourceFieldRef: {containerName: d, resource: limits.cpu}}]}`, class: pod.ClassInvalid, fails: "cannot fill file x: no such container"},
+		{name: "downward API with an unknown container", volume: `downwardAPI: {items: [{path: x, resourceFieldRef: {containerName: d, resource: limits.cpu}}]}`, class: pod.ClassInvalid, wantErr: "cannot fill file x: no such container"},
 		{name: "projected", volume: `
 projected:
   defaultMode: 0440
@@ -114,11 +114,11 @@ a "bob" -r--r----- 0:0
 b.conf "two" -r--r----- 0:0
 bin "\x00\x01" -r--r----- 0:0
 name "p" -r--r----- 0:0`},
-		{name: "token not issued yet", volume: `projected: {sources: [{serviceAccountToken: {path: t}}]}`, class: pod.ClassMissing, fails: "the token of service account"},
-		{name: "projected of an unknown kind", volume: `projected: {sources: [{}]}`, class: pod.ClassInvalid, fails: "source 0"},
-		{name: "a file and a directory", volume: `projected: {sources: [{configMap: {name: settings}}, {secret: {name: login, items: [{key: user, path: a/b}]}}]}`, class: pod.ClassInvalid, fails: `both a file at "a" and one at "a/b"`},
-		{name: "path outside the volume", volume: `secret: {secretName: login, items: [{key: user, path: ../x}]}`, class: pod.ClassInvalid, fails: `cannot have a file at "../x"`},
-		{name: "file name too long", volume: `secret: {secretName: login, items: [{key: user, path: ` + strings.Repeat("x", 256) + `}]}`, class: pod.ClassInvalid, fails: "the name is too long"},
+		{name: "token not issued yet", volume: `projected: {sources: [{serviceAccountToken: {path: t}}]}`, class: pod.ClassMissing, wantErr: "the token of service account"},
+		{name: "projected of an unknown kind", volume: `projected: {sources: [{}]}`, class: pod.ClassInvalid, wantErr: "source 0"},
+		{name: "a file and a directory", volume: `projected: {sources: [{configMap: {name: settings}}, {secret: {name: login, items: [{key: user, path: a/b}]}}]}`, class: pod.ClassInvalid, wantErr: `both a file at "a" and one at "a/b"`},
+		{name: "path outside the volume", volume: `secret: {secretName: login, items: [{key: user, path: ../x}]}`, class: pod.ClassInvalid, wantErr: `cannot have a file at "../x"`},
+		{name: "file name too long", volume: `secret: {secretName: login, items: [{key: user, path: ` + strings.Repeat("x", 256) + `}]}`, class: pod.ClassInvalid, wantErr: "the name is too long"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -128,9 +128,9 @@ name "p" -r--r----- 0:0`},
 			p.Annotations = map[string]string{"note": "hello"}
 			got, err := contentPlugin{m.host}.payload(p, &v)
 			require.Equal(t, tt.class, pod.ClassOf(err))
-			if tt.fails != "" {
+			if tt.wantErr != "" {
 				require.ErrorContains(t, err, `cannot set up volume "v": `)
-				require.ErrorContains(t, err, tt.fails)
+				require.ErrorContains(t, err, tt.wantErr)
 				return
 			}
 			require.Equal(t, strings.TrimSpace(tt.want), strings.TrimSpace(render(got, nil)))
@@ -244,7 +244,7 @@ func TestOptionalSubPaths(t *testing.T) {
 			m := contentManager(t, objects)
 			objects.configMaps["n/there"] = &corev1.ConfigMap{}
 			p := testPod([]corev1.Volume{{Name: "v", VolumeSource: source}}, corev1.VolumeMount{Name: "v", MountPath: "/v", SubPath: "k"})
-			isEmpty := func() {
+			requireEmptyMount := func() {
 				t.Helper()
 				require.NoError(t, m.SetUp(t.Context(), p))
 				mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
@@ -255,7 +255,7 @@ func TestOptionalSubPaths(t *testing.T) {
 				require.Empty(t, entries)
 				require.Equal(t, os.ModeDir|0o755, modeOf(t, mounts[0].HostPath))
 			}
-			isEmpty()
+			requireEmptyMount()
 
 			full := &corev1.ConfigMap{Data: map[string]string{"k": "v"}}
 			objects.configMaps["n/late"], objects.configMaps["n/there"] = full, full
@@ -271,7 +271,7 @@ func TestOptionalSubPaths(t *testing.T) {
 			delete(objects.secrets, "n/late")
 			objects.configMaps["n/there"] = &corev1.ConfigMap{}
 			require.NoError(t, m.Refresh(t.Context(), p))
-			isEmpty()
+			requireEmptyMount()
 		})
 	}
 }

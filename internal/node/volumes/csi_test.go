@@ -25,7 +25,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// bindDriver publishes a directory with a bind mount, and is its own API server.
+// bindDriver is a CSI driver that publishes a directory with a bind mount. It also fakes the API server.
 type bindDriver struct {
 	spec.UnimplementedNodeServer
 	csi.Cluster
@@ -94,7 +94,7 @@ func withCSIClaim(t *testing.T, mode corev1.PersistentVolumeMode) (*Manager, *co
 	return m, p, d
 }
 
-// TestCSIDataSurvivesTearDown: INV-15.
+// TearDown never deletes a CSI volume's data, even if the driver leaves it mounted (INV-15).
 func TestCSIDataSurvivesTearDown(t *testing.T) {
 	m, p, d := withCSIClaim(t, corev1.PersistentVolumeFilesystem)
 	p.Spec.Volumes = append(p.Spec.Volumes, emptyDirVolume("scratch"))

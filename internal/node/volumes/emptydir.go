@@ -72,8 +72,8 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 	return mountTmpfs(v.Name, dir, 0, accessOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
 }
 
-// grow gives the tmpfs of a workload's pod the size that a new pod would get. A smaller size replaces the pod, because
-// the content may not fit.
+// grow enlarges the tmpfs of a workload-owned pod in place after its limits were raised. Lowering them recreates the
+// pod, because the content may not fit.
 func (e emptyDirPlugin) grow(p *corev1.Pod, v *corev1.Volume) error {
 	if !pod.InMemory(v) || !pod.FromWorkload(p) {
 		return nil

@@ -26,7 +26,7 @@ func TestEnvFileSyntax(t *testing.T) {
 		"double quotes in the value":        {`V='{"a": "b"}'` + "\n", `{"a": "b"}`, ""},
 		"backslashes in the value":          {`V='C:\new\t'` + "\n", `C:\new\t`, ""},
 		"variables are not expanded":        {"HOME='/root'\nV='$HOME ${HOME} $(HOME) `id`'\n", "$HOME ${HOME} $(HOME) `id`", ""},
-		"other alphabets":                   {"V='жук 甲虫 🪲'\n", "жук 甲虫 🪲", ""},
+		"non-ASCII value":                   {"V='жук 甲虫 🪲'\n", "жук 甲虫 🪲", ""},
 		"several lines":                     {"V='one\n  two\n\nthree \n'\nX='4'\n", "one\n  two\n\nthree \n", ""},
 		"assignment in a multiline value":   {"V='a:\nX='\nX='1'\n", "a:\nX=", ""},
 		"a certificate":                     {"V='-----BEGIN X-----\nAb+/=\n-----END X-----'\n", "-----BEGIN X-----\nAb+/=\n-----END X-----", ""},
@@ -39,7 +39,7 @@ func TestEnvFileSyntax(t *testing.T) {
 		"no quotes":                         {"V=1\n", "", "line 1"},
 		"double quotes":                     {"V=\"1\"\n", "", "line 1"},
 		"two quoted parts":                  {"V='a''b'\n", "", "line 1"},
-		"more after the quotes":             {"V='a'b\n", "", "line 1"},
+		"text after the quotes":             {"V='a'b\n", "", "line 1"},
 		"unterminated quote":                {"V='a\nX=1\n", "", "quote"},
 		"later syntax errors are ignored":   {"V='1'\nnonsense\n", "1", ""},
 	} {

@@ -34,7 +34,7 @@ func TestEnvValue(t *testing.T) {
 		volume, path, key string
 		want              string
 		found             bool
-		fails             string
+		wantErr           string
 	}{
 		{"e", "env", "A", "one", true, ""},
 		{"e", "link", "A", "one", true, ""},
@@ -52,8 +52,8 @@ func TestEnvValue(t *testing.T) {
 	}
 	for _, tt := range tests {
 		got, found, err := m.EnvValue(p, &corev1.FileKeySelector{VolumeName: tt.volume, Path: tt.path, Key: tt.key})
-		if tt.fails != "" {
-			require.ErrorContainsf(t, err, tt.fails, "%s %s", tt.path, tt.key)
+		if tt.wantErr != "" {
+			require.ErrorContainsf(t, err, tt.wantErr, "%s %s", tt.path, tt.key)
 			continue
 		}
 		require.NoErrorf(t, err, "%s %s", tt.path, tt.key)
@@ -92,14 +92,14 @@ func TestUsage(t *testing.T) {
 	require.GreaterOrEqual(t, after.Bytes-before.Bytes, int64(len(data)))
 	require.Less(t, after.Bytes-before.Bytes, int64(len(data)+len(data)/2), "hard links count once; symlink targets and nested mounts are excluded")
 	require.Equal(t, int64(3), after.Inodes-before.Inodes, "a directory, a file with two names, and a link")
-	ended, cancel := context.WithCancel(t.Context())
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	some, err := m.Usage(ended, uid, "e")
+	partial, err := m.Usage(canceled, uid, "e")
 	require.ErrorIs(t, err, context.Canceled)
-	require.Equal(t, int64(1), some.Inodes, "the partial count is returned")
-	own, err := m.UsageExcludingVolumes(t.Context(), uid)
+	require.Equal(t, int64(1), partial.Inodes, "the partial count is returned")
+	podFiles, err := m.UsageExcludingVolumes(t.Context(), uid)
 	require.NoError(t, err)
-	require.Less(t, own.Bytes, int64(1<<20), "volumes are excluded")
+	require.Less(t, podFiles.Bytes, int64(1<<20), "volumes are excluded")
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c", HostsText: "x"})
 	require.NoError(t, err)
 	require.Len(t, mounts, 2)
@@ -109,14 +109,14 @@ func TestUsage(t *testing.T) {
 		_, err = f.Write(data)
 		require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
 	}
-	own, err = m.UsageExcludingVolumes(t.Context(), uid)
+	podFiles, err = m.UsageExcludingVolumes(t.Context(), uid)
 	require.NoError(t, err)
-	require.GreaterOrEqual(t, own.Bytes, int64(2*len(data)))
+	require.GreaterOrEqual(t, podFiles.Bytes, int64(2*len(data)))
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", Attempt: 1, HostsText: "x"})
 	require.NoError(t, err)
-	own, err = m.UsageExcludingVolumes(t.Context(), uid)
+	podFiles, err = m.UsageExcludingVolumes(t.Context(), uid)
 	require.NoError(t, err)
-	require.Less(t, own.Bytes, int64(1<<20), "the previous message is truncated")
+	require.Less(t, podFiles.Bytes, int64(1<<20), "the previous message is truncated")
 	_, err = m.Usage(t.Context(), uid, "gone")
 	require.ErrorContains(t, err, `cannot measure volume "gone"`)
 }

@@ -37,8 +37,8 @@ func (m *Manager) WithVolumeGroups(p *corev1.Pod) *corev1.Pod {
 	return out
 }
 
-// claimGroups returns the groups that a pod needs for a claim: that of its PersistentVolume and, for a surge pod, the
-// fsGroup that the serving pods have applied.
+// claimGroups returns the groups that a pod needs for a claim: that of its PersistentVolume and, for a rolling update's
+// surge pod, the fsGroup that the old pods have applied.
 func (m *Manager) claimGroups(p *corev1.Pod, claim string) (groups []int64) {
 	volume, _ := claimPlugin{m.host}.resolveClaim(p, claim, false)
 	if group, err := volume.GroupID(); err == nil && group != nil { // SetUp reports the error

@@ -45,8 +45,8 @@ func firstMount(t *testing.T, m *Manager, p *corev1.Pod) pod.Mount {
 	return mounts[0]
 }
 
-// onlyVolume checks what a backup tool finds in the pod's directory.
-func onlyVolume(t *testing.T, m *Manager) string {
+// requireSingleVolumeDir checks what a backup tool finds in the pod's directory.
+func requireSingleVolumeDir(t *testing.T, m *Manager) string {
 	t.Helper()
 	found, err := filepath.Glob(m.PodDir(uid) + "/volumes/*/*")
 	require.NoError(t, err)
@@ -58,7 +58,7 @@ func onlyVolume(t *testing.T, m *Manager) string {
 func TestLocalVolumeHasTheKubeletsLayout(t *testing.T) {
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, m.SetUp(t.Context(), p))
-	target := onlyVolume(t, m)
+	target := requireSingleVolumeDir(t, m)
 	require.Equal(t, target, firstMount(t, m, p).HostPath)
 	require.NoError(t, unmount(target))
 	require.NoFileExists(t, target+"/rows", "mounts must not stack")
@@ -73,7 +73,7 @@ func TestLocalVolumeHasTheKubeletsLayout(t *testing.T) {
 	require.NoError(t, backup.Close())
 	require.NoError(t, m.TearDown(t.Context(), uid))
 	require.NoDirExists(t, m.PodDir(uid))
-	require.FileExists(t, dir+"/rows", "INV-15")
+	require.FileExists(t, dir+"/rows", "teardown must not delete the volume's data (INV-15)")
 }
 
 func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
@@ -87,7 +87,7 @@ func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
 	require.Contains(t, fmt.Sprint(m.events.List()), "a new pod would not find them")
 }
 
-func TestEmptyLocalVolumeFollowsALateDiskAndLeavesItMounted(t *testing.T) {
+func TestEmptyLocalVolumeIsRemountedAfterDiskMount(t *testing.T) {
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, errors.Join(os.Remove(dir+"/rows"), os.MkdirAll(m.markerPath(p, &p.Spec.Volumes[0]), 0o700)))
 	require.NoError(t, m.Refresh(t.Context(), p))
@@ -95,7 +95,7 @@ func TestEmptyLocalVolumeFollowsALateDiskAndLeavesItMounted(t *testing.T) {
 	mountDisk(t, dir)
 	require.NoError(t, os.WriteFile(dir+"/rows", nil, 0o600))
 	require.NoError(t, m.Refresh(t.Context(), p))
-	onlyVolume(t, m)
+	requireSingleVolumeDir(t, m)
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 
@@ -120,7 +120,7 @@ func TestUpgradeAddsTheLocalVolumeOfARunningPod(t *testing.T) {
 		require.NoError(t, os.MkdirAll(marker, 0o750))
 		m = New(Options{Root: filepath.Dir(m.pods), Objects: m.objects})
 		require.NoError(t, m.Refresh(t.Context(), p))
-		require.Equal(t, onlyVolume(t, m), firstMount(t, m, p).HostPath)
+		require.Equal(t, requireSingleVolumeDir(t, m), firstMount(t, m, p).HostPath)
 		require.EqualValues(t, 0o600, modeOf(t, dir+"/rows"), "fsGroup applies once per pod")
 	}
 }
@@ -142,7 +142,7 @@ func TestUnchangeableFilesDoNotBlockThePod(t *testing.T) {
 	require.NoError(t, errors.Join(os.Chown(dir+"/rows", 65534, 0), os.Chmod(dir, 0o755)))
 	t.Chdir(dir)
 	result := make(chan error)
-	go func() { // access the files as a squashed root does
+	go func() { // simulate NFS root_squash
 		goruntime.LockOSThread() // the thread ends with the goroutine
 		result <- errors.Join(unix.Setfsgid(7), unix.Setfsuid(65534), Ownership{m.events}.Apply(t.Context(), p, "."))
 	}()

@@ -42,7 +42,8 @@ type Options struct {
 	Objects Objects
 	// Resource returns the value of a resource of a container, for the downward API.
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
-	// WithSandboxName returns a pod under the name of its sandbox, for the downward API and the hosts file. It may be nil.
+	// WithSandboxName returns the pod with the name that its sandbox was created with, which may be its mirror pod's
+	// name. It is used for the downward API and the hosts file, and may be nil.
 	WithSandboxName func(p *corev1.Pod) *corev1.Pod
 	// CSI publishes CSI volumes. It is nil on a standalone node.
 	CSI *csi.Manager

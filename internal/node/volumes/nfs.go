@@ -50,7 +50,8 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 	points, err := mountsBelow(dir)
 	if err == nil && !slices.Contains(points, target) {
 		err = mountNFS(ctx, export, target)
-		// The table decides: a concurrent call may have mounted it, and option bg succeeds without a mount.
+		// Trust the mount table, not the exit code: a concurrent call may have mounted it, and option bg succeeds
+		// without a mount.
 		points, _ = mountsBelow(dir)
 	}
 	if slices.Contains(points, target) {

@@ -89,7 +89,7 @@ func TestNFSClaim(t *testing.T) {
 	manifests := dataClaim(corev1.PersistentVolumeSource{NFS: &corev1.NFSVolumeSource{Server: "files", Path: export}})
 	volume := manifests.Volumes[0]
 	volume.Spec.MountOptions = []string{"hard", "nfsvers=4.1"}
-	declare(m.Claims, manifests)
+	bindClaims(m.Claims, manifests)
 	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{
 		Name: volume.Name, VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{Server: "other", Path: export}},
 	})

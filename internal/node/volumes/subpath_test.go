@@ -126,15 +126,15 @@ func TestSubPathLinkToSpecialFile(t *testing.T) {
 }
 
 // Errors omit an expanded subPathExpr, which may contain a Secret.
-func TestSubPathOfSecrets(t *testing.T) {
+func TestSubPathErrorOmitsExpandedValue(t *testing.T) {
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m, "")
 	p.Spec.Containers[0].VolumeMounts[0].SubPathExpr = "a/$(PIN)"
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "a"), 0o700))
-	for target, why := range map[string]string{"4711": "too many levels of symbolic links", "/etc": "path escapes from parent", "nowhere": "no such file or directory"} {
+	for target, wantErr := range map[string]string{"4711": "too many levels of symbolic links", "/etc": "path escapes from parent", "nowhere": "no such file or directory"} {
 		require.NoError(t, os.Symlink(target, filepath.Join(dir, "a", "4711")))
 		_, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c", SubPaths: []string{"a/4711"}})
-		require.EqualError(t, err, `cannot mount subPath "a/$(PIN)" of volume "e" in container "c": `+why)
+		require.EqualError(t, err, `cannot mount subPath "a/$(PIN)" of volume "e" in container "c": `+wantErr)
 		require.NoError(t, os.Remove(filepath.Join(dir, "a", "4711")))
 	}
 }
@@ -157,7 +157,7 @@ func TestForeignMount(t *testing.T) {
 	for _, medium := range []corev1.StorageMedium{corev1.StorageMediumDefault, corev1.StorageMediumMemory} {
 		m := newManager(t)
 		foreignDir := t.TempDir()
-		require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "gold"), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "data"), nil, 0o600))
 		v := emptyDirVolume("e")
 		v.EmptyDir.Medium = medium
 		p := testPod([]corev1.Volume{v, memoryVolume("other", "")}, corev1.VolumeMount{Name: "other", MountPath: "/o", SubPath: "s"})
@@ -171,12 +171,12 @@ func TestForeignMount(t *testing.T) {
 		err = m.TearDown(t.Context(), uid)
 		require.ErrorContains(t, err, "cannot tear down the volumes of pod "+string(uid)+": ")
 		require.ErrorContains(t, err, "mounted by someone else")
-		require.FileExists(t, filepath.Join(foreignDir, "gold"))
-		require.FileExists(t, filepath.Join(inside, "gold"))
+		require.FileExists(t, filepath.Join(foreignDir, "data"))
+		require.FileExists(t, filepath.Join(inside, "data"))
 		require.NoError(t, unix.Unmount(inside, 0))
 		require.NoError(t, m.TearDown(t.Context(), uid))
 		require.NoDirExists(t, m.PodDir(uid))
-		require.FileExists(t, filepath.Join(foreignDir, "gold"))
+		require.FileExists(t, filepath.Join(foreignDir, "data"))
 	}
 }
 
@@ -184,14 +184,14 @@ func TestForeignMount(t *testing.T) {
 func TestRemoveStopsAtMounts(t *testing.T) {
 	m := newManager(t)
 	p, dir := podWithSubPath(t, m)
-	foreignDir := filepath.Join(filepath.Dir(m.pods), "treasure")
+	foreignDir := filepath.Join(filepath.Dir(m.pods), "foreign")
 	require.NoError(t, os.Mkdir(foreignDir, 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "gold"), nil, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(foreignDir, "data"), nil, 0o600))
 	inside := filepath.Join(dir, "mnt")
 	require.NoError(t, os.Mkdir(inside, 0o700))
 	require.NoError(t, unix.Mount(foreignDir, inside, "", unix.MS_BIND, ""))
 	require.ErrorContains(t, removeTree(t.Context(), m.PodDir(p.UID)), inside+": it is a mount")
-	require.FileExists(t, filepath.Join(foreignDir, "gold"))
+	require.FileExists(t, filepath.Join(foreignDir, "data"))
 }
 
 // Symlinks, large directories, deep trees and unusual names are removed. Symlink targets are kept.

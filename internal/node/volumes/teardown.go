@@ -21,9 +21,9 @@ import (
 // ReasonFailedUnmount is the reason of errors of TearDown.
 const ReasonFailedUnmount = "FailedUnMount"
 
-// TearDown unmounts what SetUp and Mounts mounted, unpublishes CSI volumes and removes the directory of a pod. It deletes
-// nothing while something else is mounted below, and it never descends into a mount (INV-15). For a pod that TearDownMayBlock
-// it can return ErrPending; the work then continues, and a later call returns its result.
+// TearDown unmounts what SetUp and Mounts mounted, unpublishes CSI volumes and removes the directory of a pod. It
+// deletes nothing while something else is mounted below, and it never descends into a mount (INV-15). If
+// TearDownMayBlock is true, it can return ErrPending; the work then continues, and a later call returns its result.
 func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	if err := checkUID(uid); err != nil {
 		return err

@@ -128,14 +128,14 @@ func TestEmptyDirOwner(t *testing.T) {
 	check("narrow", fs.ModeSticky|fs.ModeSetgid|0o770, 77)
 }
 
-func TestLeftoversBeforeTheFirstPod(t *testing.T) {
+func TestListPodUIDsWithoutRoot(t *testing.T) {
 	left, err := New(Options{Root: filepath.Join(t.TempDir(), "none")}).ListPodUIDs()
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
 
 // A memory-backed emptyDir is sized to the smallest applicable limit.
-func TestMemory(t *testing.T) {
+func TestMemoryEmptyDir(t *testing.T) {
 	m := newManager(t)
 	m.memoryBytes = 64 << 20
 	p := testPod([]corev1.Volume{memoryVolume("small", "1Mi"), memoryVolume("large", "1Gi"), memoryVolume("none", "")})
@@ -225,9 +225,9 @@ func TestHostPath(t *testing.T) {
 
 func TestMounts(t *testing.T) {
 	m := newManager(t)
-	both := corev1.MountPropagationBidirectional
+	bidirectional := corev1.MountPropagationBidirectional
 	p := testPod([]corev1.Volume{emptyDirVolume("e"), hostPathVolume("h", "/srv", "")},
-		corev1.VolumeMount{Name: "h", MountPath: "/h", ReadOnly: true, MountPropagation: &both},
+		corev1.VolumeMount{Name: "h", MountPath: "/h", ReadOnly: true, MountPropagation: &bidirectional},
 		corev1.VolumeMount{Name: "e", MountPath: "e/"},
 	)
 	require.NoError(t, m.SetUp(t.Context(), p))
@@ -235,7 +235,7 @@ func TestMounts(t *testing.T) {
 	require.NoError(t, err)
 	dir, none := m.PodDir(uid), corev1.MountPropagationNone
 	require.Equal(t, []pod.Mount{
-		{HostPath: "/srv", ContainerPath: "/h", ReadOnly: true, Propagation: both},
+		{HostPath: "/srv", ContainerPath: "/h", ReadOnly: true, Propagation: bidirectional},
 		{HostPath: m.emptyDir(uid, "e"), ContainerPath: "/e", Propagation: none},
 		{HostPath: filepath.Join(dir, "etc-hosts"), ContainerPath: "/etc/hosts", Propagation: none},
 		{HostPath: filepath.Join(dir, "containers/c/3"), ContainerPath: "/dev/termination-log", Propagation: none},

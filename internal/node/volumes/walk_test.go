@@ -73,7 +73,7 @@ func TestWalkMoved(t *testing.T) {
 		moves [][2]string // when a/b/c is entered
 		want  []string
 	}{
-		{"nothing", nil, []string{"a", "b", "c", "d", "side", "x", "z"}},
+		{"no moves", nil, []string{"a", "b", "c", "d", "side", "x", "z"}},
 		{"current directory moves", [][2]string{{"a/b/c", "z/c"}}, []string{"a", "b", "c", "d", "side", "x", "z", "c", "d"}},
 		{"parent moves", [][2]string{{"a/b", "z/b"}}, []string{"a", "b", "c", "d", "side", "x", "z", "b", "c", "d", "side"}},
 		{"parent and grandparent move", [][2]string{{"a/b", "z/b"}, {"a", "z/a"}}, []string{"a", "b", "c", "d", "side", "z", "a", "x", "b", "c", "d", "side"}},

@@ -34,7 +34,7 @@ type Assignment struct {
 	Container string              `json:"container"`
 	Resource  corev1.ResourceName `json:"resource"`
 	IDs       []string            `json:"ids"`
-	// Boot is the boot in which the plug-in returned Edits. It is empty for a reservation.
+	// Boot is the boot ID at the time that the plug-in returned Edits. It is empty for a reservation.
 	Boot     string          `json:"boot,omitempty"`
 	Edits    pod.DeviceEdits `json:"edits,omitzero"`
 	PreStart bool            `json:"preStart,omitempty"`

@@ -76,10 +76,10 @@ func TestRemovedContainerHoldsItsDeviceUntilItIsGone(t *testing.T) {
 func TestClusterPodNeedsDevicesOnlyForResourcesOfPlugins(t *testing.T) {
 	p := podOf("a", containerOf("main", 1))
 	p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
-	requests := func(state []byte, cluster bool, inventory map[types.UID]pod.Observation) int {
+	requests := func(state []byte, cluster bool, runtimePods map[types.UID]pod.Observation) int {
 		l, err := New("next", state, cluster)
 		require.NoError(t, err)
-		l.Reconcile(inventory)
+		l.Reconcile(runtimePods)
 		return len(l.BeginAllocation(p, &p.Spec.Containers[0]))
 	}
 	state, err := ledgerOf(t, "x").Encode()
@@ -106,13 +106,13 @@ func TestLimits(t *testing.T) {
 }
 
 func TestFirstPluginWinsAConflict(t *testing.T) {
-	of := func(name string) Assignment {
+	assignmentFor := func(name string) Assignment {
 		return Assignment{Resource: corev1.ResourceName(name), IDs: []string{name}, Edits: pod.DeviceEdits{
 			Env: map[string]string{"A": name}, CDI: []string{"both"}, Mounts: []pod.Mount{{HostPath: name, ContainerPath: "/driver"}},
 		}}
 	}
-	want := of("a").Edits
+	want := assignmentFor("a").Edits
 	want.Mounts[0].KeepLabel = true
 	want.Annotations, want.IDs = map[string]string{}, pod.DeviceIDs{"a": {"a"}, "b": {"b"}}
-	require.Equal(t, want, Merge([]Assignment{of("a"), of("b")}))
+	require.Equal(t, want, Merge([]Assignment{assignmentFor("a"), assignmentFor("b")}))
 }

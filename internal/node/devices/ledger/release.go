@@ -33,8 +33,8 @@ func (l *Ledger) Retain(exists func(types.UID) bool) bool {
 	return len(l.pods) != before
 }
 
-// Reconcile corrects the ledger with the devices that are recorded on the runtime's containers, because the state file
-// may be lost or outdated. It is called once, before the first Begin.
+// Reconcile corrects the allocations with the devices that are recorded on the runtime's containers, because the state file
+// may be lost or outdated. It is called once, before the first BeginAllocation.
 func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 	type device struct {
 		resource corev1.ResourceName

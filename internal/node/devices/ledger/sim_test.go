@@ -18,15 +18,15 @@ import (
 // simNode is a node with one plug-in. Each step of a container's creation interleaves with all other events.
 type simNode struct {
 	*rand.Rand
-	t         *testing.T
-	seed      uint64
-	ledger    *Ledger
-	disk      [][]byte // every version of the state file
-	boot      int
-	devices   []Device
-	pods      []*simPod
-	created   int
-	faultsOff bool // no faults
+	t           *testing.T
+	seed        uint64
+	ledger      *Ledger
+	checkpoints [][]byte // every version of the state file
+	boot        int
+	devices     []Device
+	pods        []*simPod
+	created     int
+	faultsOff   bool // no faults
 }
 
 type simPod struct {
@@ -144,7 +144,7 @@ func (w *simNode) create(p *simPod, c *simContainer) {
 	case confirmed:
 		text, encodeErr := w.ledger.Encode()
 		require.NoError(w.t, encodeErr)
-		w.disk, c.stage = append(w.disk, text), saved
+		w.checkpoints, c.stage = append(w.checkpoints, text), saved
 	case saved:
 		edits := Merge([]Assignment{c.assignments})
 		require.Len(w.t, edits.IDs[gpu], c.request.Count, "seed %d", w.seed)
@@ -161,10 +161,10 @@ func (w *simNode) restart(state []byte) {
 	var err error
 	w.ledger, err = New(strconv.Itoa(w.boot), state, false)
 	require.NoError(w.t, err)
-	w.disk = append(w.disk, state)
-	inventory := map[types.UID]pod.Observation{}
+	w.checkpoints = append(w.checkpoints, state)
+	runtimePods := map[types.UID]pod.Observation{}
 	for _, p := range w.pods {
-		inventory[p.UID] = p.observe()
+		runtimePods[p.UID] = p.observe()
 		for _, c := range p.containers {
 			c.stage = idle
 		}
@@ -173,10 +173,10 @@ func (w *simNode) restart(state []byte) {
 		p.killSandbox()
 		w.ledger.Observe(p.Pod, p.observe(), true)
 	}
-	w.ledger.Reconcile(inventory)
+	w.ledger.Reconcile(runtimePods)
 }
 
-func (w *simNode) list() {
+func (w *simNode) registerPlugin() {
 	require.NoError(w.t, w.ledger.Register(gpu))
 	_, err := w.ledger.Update(gpu, w.devices)
 	require.NoError(w.t, err)
@@ -196,14 +196,14 @@ func (w *simNode) step() {
 	case n < 178 && p.stopped, n == 178:
 		p.killSandbox()
 	case n < 181:
-	case n < 183: // a successor replaces the pod, whose assignments are left to Retain
+	case n < 183: // a new pod replaces this one; Retain releases the old assignments
 		w.pods[at] = w.newPod()
 	case n < 186:
 		w.ledger.Retain(w.exists)
 	case n < 188:
 		w.devices[w.IntN(len(w.devices))].Healthy = w.IntN(3) > 0
 	case n < 195:
-		w.list()
+		w.registerPlugin()
 	default:
 		w.fault(n - 195)
 	}
@@ -211,7 +211,7 @@ func (w *simNode) step() {
 }
 
 func (w *simNode) fault(kind int) {
-	newest := w.disk[len(w.disk)-1]
+	newest := w.checkpoints[len(w.checkpoints)-1]
 	switch kind {
 	case 0:
 		w.ledger.Disconnect(gpu)
@@ -220,7 +220,7 @@ func (w *simNode) fault(kind int) {
 	case 2:
 		w.restart(nil)
 	case 3: // a restored backup
-		w.restart(w.disk[w.IntN(len(w.disk))])
+		w.restart(w.checkpoints[w.IntN(len(w.checkpoints))])
 	case 4:
 		w.boot++
 		for _, p := range w.pods {
@@ -260,7 +260,7 @@ func (w *simNode) recover() {
 	for i := range w.devices {
 		w.devices[i].Healthy = true
 	}
-	w.list()
+	w.registerPlugin()
 	p := w.pods[0]
 	p.stopped = false
 	for range 10 * len(p.containers) {

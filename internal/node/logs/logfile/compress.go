@@ -30,7 +30,7 @@ func (r *Rotator) compress(ctx context.Context, path string) error {
 	if err != nil {
 		return fmt.Errorf("cannot compress the log %s: %w", path, errors.Join(err, remove(temp)))
 	}
-	if err := errors.Join(syncDir(filepath.Dir(path)), r.stepDone("named")); err != nil {
+	if err := errors.Join(syncDir(filepath.Dir(path)), r.stepDone("archive renamed")); err != nil {
 		return err
 	}
 	if err := remove(path); err != nil {

@@ -14,7 +14,7 @@ import (
 func TestLinksInPlaceOfLogs(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(strings.Repeat("x", 200)), 0o600))
-	unharmed := func(t *testing.T) {
+	requireTargetUnchanged := func(t *testing.T) {
 		t.Helper()
 		text, err := os.ReadFile(secret)
 		require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		require.NoError(t, os.Remove(c.path))
 		require.NoError(t, unix.Mkfifo(c.path, 0o600))
 		require.ErrorContains(t, readLog(c.path), "it is not a regular file", "opening a FIFO must not block")
-		unharmed(t)
+		requireTargetUnchanged(t)
 	})
 	t.Run("the temporary file of a rotation", func(t *testing.T) {
 		c := newContainer(t)
@@ -56,10 +56,10 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 				require.NoError(t, err)
 			}
 		}
-		unharmed(t)
+		requireTargetUnchanged(t)
 		require.NoError(t, c.rotator(rotationTime(2)).CleanUp(t.Context(), c.path))
 		require.Equal(t, lines(0, 20), c.read(-1, Options{}))
-		unharmed(t)
+		requireTargetUnchanged(t)
 	})
 	t.Run("a directory", func(t *testing.T) {
 		top, other := t.TempDir(), t.TempDir()

@@ -181,39 +181,39 @@ func TestReadMissingLog(t *testing.T) {
 	require.ErrorIs(t, Read(NewOutput(new(strings.Builder), nil, Options{LimitBytes: -1}), Path(t.TempDir(), 0), -1), fs.ErrNotExist)
 }
 
-// lockedText collects a follower's output.
-type lockedText struct {
+// syncBuffer collects a follower's output.
+type syncBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (l *lockedText) Write(p []byte) (int, error) {
+func (l *syncBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lockedText) String() string {
+func (l *syncBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
 // startFollower starts a follower, and returns its output and a stop function.
-func startFollower(t *testing.T, c *container, tail int64) (output *lockedText, end func()) {
+func startFollower(t *testing.T, c *container, tail int64) (output *syncBuffer, stopFollower func()) {
 	t.Helper()
-	output = &lockedText{}
-	var over atomic.Bool
-	ended := make(chan error, 1)
+	output = &syncBuffer{}
+	var exited atomic.Bool
+	result := make(chan error, 1)
 	go func() {
 		changes, stop, _ := host.WatchDir(filepath.Dir(c.path))
 		defer stop()
-		ended <- Follow(t.Context(), NewOutput(output, nil, Options{LimitBytes: -1}), c.path, tail, changes, over.Load)
+		result <- Follow(t.Context(), NewOutput(output, nil, Options{LimitBytes: -1}), c.path, tail, changes, exited.Load)
 	}()
 	return output, func() {
 		t.Helper()
-		over.Store(true)
-		require.NoError(t, <-ended)
+		exited.Store(true)
+		require.NoError(t, <-result)
 	}
 }
 
@@ -225,7 +225,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 // TestFollowAcrossRotations checks INV-27: a follower gets each line once and in order, despite rapid rotation.
 func TestFollowAcrossRotations(t *testing.T) {
 	c := newContainer(t)
-	output, end := startFollower(t, c, -1)
+	output, stopFollower := startFollower(t, c, -1)
 	rotations := 0
 	for c.next < 60_000 {
 		c.write(500)
@@ -238,7 +238,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 		require.NoError(t, err)
 		rotations++
 	}
-	end()
+	stopFollower()
 	require.Equal(t, lines(0, c.next), output.String())
 }
 
@@ -308,7 +308,7 @@ func TestFollowTooSlowly(t *testing.T) {
 func TestLateLines(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
-	output, end := startFollower(t, c, -1)
+	output, stopFollower := startFollower(t, c, -1)
 	eventually(t, "the first lines", func() bool { return output.String() == lines(0, 10) })
 	old, err := os.OpenFile(c.path, os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -319,67 +319,67 @@ func TestLateLines(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, old.Close())
 	eventually(t, "the late line", func() bool { return output.String() == lines(0, 12) })
-	end()
+	stopFollower()
 }
 
 func TestFollow(t *testing.T) {
-	t.Run("only what comes", func(t *testing.T) {
+	t.Run("tail 0 streams only new lines", func(t *testing.T) {
 		c := newContainer(t)
 		c.write(10)
-		output, end := startFollower(t, c, 0)
+		output, stopFollower := startFollower(t, c, 0)
 		// Wait until the follower is running.
 		eventually(t, "a line", func() bool { c.write(1); return output.String() != "" })
-		end()
+		stopFollower()
 		require.True(t, strings.HasSuffix(lines(10, c.next), output.String()), output.String())
 	})
 	t.Run("log does not exist yet", func(t *testing.T) {
 		c := newContainer(t)
 		require.NoError(t, os.Remove(c.path))
-		output, end := startFollower(t, c, -1)
+		output, stopFollower := startFollower(t, c, -1)
 		require.NoError(t, c.Reopen(t.Context()))
 		c.write(5)
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
-		end()
+		stopFollower()
 	})
 	t.Run("a reverted rotation", func(t *testing.T) {
 		c := newContainer(t)
-		output, end := startFollower(t, c, -1)
+		output, stopFollower := startFollower(t, c, -1)
 		c.write(5)
 		require.NoError(t, os.Rename(c.path, c.path+".20260203-040500"))
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Rename(c.path+".20260203-040500", c.path))
 		c.write(5)
 		eventually(t, "the remaining lines", func() bool { return output.String() == lines(0, 10) })
-		end()
+		stopFollower()
 	})
 	t.Run("a truncated file", func(t *testing.T) {
 		c := newContainer(t)
-		output, end := startFollower(t, c, -1)
+		output, stopFollower := startFollower(t, c, -1)
 		c.write(5)
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.Truncate(c.path, 0))
 		c.write(2)
 		eventually(t, "the remaining lines", func() bool { return output.String() == lines(0, 7) })
-		end()
+		stopFollower()
 	})
 	t.Run("cancellation", func(t *testing.T) {
 		c := newContainer(t)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
+		result := make(chan error, 1)
 		go func() {
-			ended <- Follow(ctx, NewOutput(&lockedText{}, nil, Options{LimitBytes: -1}), c.path, -1, nil, func() bool { return false })
+			result <- Follow(ctx, NewOutput(&syncBuffer{}, nil, Options{LimitBytes: -1}), c.path, -1, nil, func() bool { return false })
 		}()
 		cancel()
-		require.ErrorIs(t, <-ended, context.Canceled)
+		require.ErrorIs(t, <-result, context.Canceled)
 	})
 	t.Run("log directory is removed", func(t *testing.T) {
 		c := newContainer(t)
-		output, end := startFollower(t, c, -1)
+		output, stopFollower := startFollower(t, c, -1)
 		c.write(5)
 		eventually(t, "the lines", func() bool { return output.String() == lines(0, 5) })
 		require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
 		c.write(5)
-		end()
+		stopFollower()
 		require.Equal(t, lines(0, 10), output.String(), "all lines written before the exit are streamed")
 	})
 }

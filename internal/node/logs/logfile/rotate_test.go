@@ -79,9 +79,9 @@ func TestCompressionKeepsModeAndTime(t *testing.T) {
 }
 
 func TestReopenRefused(t *testing.T) {
-	t.Run("the name goes back", func(t *testing.T) {
+	t.Run("the rename is reverted", func(t *testing.T) {
 		c := newContainer(t)
-		c.reopenErr = errors.New("it does not run")
+		c.reopenErr = errors.New("container is not running")
 		c.write(10)
 		_, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 		require.ErrorIs(t, err, c.reopenErr)
@@ -91,7 +91,7 @@ func TestReopenRefused(t *testing.T) {
 	})
 	t.Run("a file created despite the error is not overwritten", func(t *testing.T) {
 		c := newContainer(t)
-		c.reopenErr, c.reopenDespiteErr = errors.New("the answer is lost"), true
+		c.reopenErr, c.reopenDespiteErr = errors.New("response lost"), true
 		c.write(10)
 		_, err := c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 		require.ErrorIs(t, err, c.reopenErr)
@@ -111,7 +111,7 @@ func TestMissingLogIsRecreated(t *testing.T) {
 	require.Equal(t, lines(0, 1), c.read(-1, Options{}))
 
 	require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
-	c.reopenErr = errors.New("it does not run")
+	c.reopenErr = errors.New("container is not running")
 	_, err = c.rotator(rotationTime(0)).Check(t.Context(), c.path)
 	require.ErrorIs(t, err, c.reopenErr)
 	require.NoDirExists(t, filepath.Dir(c.path), "the failed attempt leaves no directory")

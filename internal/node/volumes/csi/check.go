@@ -62,7 +62,8 @@ func (o *operation) callExpand(ctx context.Context, ref *corev1.SecretReference,
 	return err
 }
 
-// expansionResult gives up a size that the user no longer requests, so that the resizer can continue with the new one.
+// expansionResult maps the driver's response to an expansion state. A failed size that the user no longer requests is
+// marked infeasible, so that the resizer can continue with the new one.
 func expansionResult(err error, claim *corev1.PersistentVolumeClaim, size resource.Quantity) Expansion {
 	switch code := codeOf(err); {
 	case err == nil:

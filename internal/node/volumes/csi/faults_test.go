@@ -46,7 +46,7 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 			for _, next := range []func(*node){(*node).restart, (*node).reboot} {
 				run(t, service.Config{}, func(n *node) {
 					n.handle(method, h)
-					if _, err := n.Publish(n.t.Context(), claimOf("a", "1")); err == nil {
+					if _, err := n.Publish(n.t.Context(), claimRequest("a", "1")); err == nil {
 						_ = n.Unpublish(n.t.Context(), "a")
 					}
 					next(n)
@@ -64,26 +64,26 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 	}
 }
 
-func TestOnlyARefusedFirstStageIsNotUndone(t *testing.T) {
+func TestUnstageIsSkippedOnlyAfterFinalErrorOnFirstStage(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Stage", fails(codes.InvalidArgument))
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		n.remove("a")
 		n.requireCalls("Stage")
 		for _, code := range []codes.Code{codes.DeadlineExceeded, codes.InvalidArgument} {
 			n.handle("Stage", fails(code))
-			n.requirePublishError(claimOf("a", "1"), "injected")
+			n.requirePublishError(claimRequest("a", "1"), "injected")
 		}
 		n.remove("a")
 		n.requireCalls("Stage", "Stage", "Unstage")
 	})
 }
 
-func TestRefusedFirstPublishIsNotUndone(t *testing.T) {
+func TestUnpublishIsSkippedAfterFinalErrorOnFirstPublish(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", fails(codes.InvalidArgument))
-		n.requirePublishError(claimOf("a", "1"), "injected")
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		require.NoDirExists(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1")
 		n.restart()
 		n.register()
@@ -94,37 +94,37 @@ func TestRefusedFirstPublishIsNotUndone(t *testing.T) {
 			time.Sleep(waitTimeout + time.Second) // the pod is deleted meanwhile
 			return nil, status.Error(codes.Unknown, "injected")
 		})
-		n.requirePublishError(claimOf("a", "1"), "still waiting")
+		n.requirePublishError(claimRequest("a", "1"), "still waiting")
 		n.remove("a")
 		n.requireCalls("Stage", "Publish", "Unstage")
 	})
 }
 
-func TestDriverMayRefuseToUndoOnlyARefusedPublish(t *testing.T) {
+func TestUnpublishErrorIsIgnoredOnlyAfterFinalPublishError(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Unpublish", fails(codes.Unknown))
 		n.handle("Publish", fails(codes.DeadlineExceeded))
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected")
 		n.handle("Publish", fails(codes.InvalidArgument))
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		n.restart()
 		n.register()
 		n.remove("a")
 		n.requireCalls("Stage", "Publish", "Unpublish", "Publish", "Unpublish", "Unstage")
 
 		n.handle("Publish", failsAfterEffect)
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "the target is still mounted")
 	})
 }
 
 func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		path := n.publish(claimOf("a", "1"))
+		path := n.publish(claimRequest("a", "1"))
 		n.restart()
 		n.offline = true
-		require.Equal(n.t, path, n.publish(claimOf("a", "1")))
+		require.Equal(n.t, path, n.publish(claimRequest("a", "1")))
 		n.register()
 		time.Sleep(time.Hour)
 		n.requireCalls("Stage", "Publish")
@@ -134,17 +134,17 @@ func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
 func TestRebootWithoutAPIServer(t *testing.T) {
 	for _, c := range []struct {
 		attach, secret bool
-		waits          string
+		wantErr        string
 	}{
-		{attach: true, waits: "the volume may be attached to another node"},
-		{secret: true, waits: "the API server is not reachable"},
+		{attach: true, wantErr: "the volume may be attached to another node"},
+		{secret: true, wantErr: "the API server is not reachable"},
 		{},
 	} {
 		run(t, service.Config{DisableAttach: !c.attach}, func(n *node) {
 			if c.secret {
 				n.pv.CSI.NodeStageSecretRef = &corev1.SecretReference{Namespace: "system", Name: "key"}
 			}
-			r := claimOf("a", "1")
+			r := claimRequest("a", "1")
 			n.publish(r)
 			n.requireCalls("Stage", "Publish")
 			n.reboot()
@@ -153,8 +153,8 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 				n.requirePublishError(r, "CSI driver mock.example.com is not registered on this node")
 			}
 			n.register()
-			if c.waits != "" {
-				n.requirePublishError(r, c.waits)
+			if c.wantErr != "" {
+				n.requirePublishError(r, c.wantErr)
 				n.requireCalls()
 				n.withLock(func() { n.offline = false })
 			}
@@ -168,16 +168,16 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 func TestLostMountsAreRestored(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.csiDriver.Spec.RequiresRepublish = new(true)
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		n.requireCalls("Stage", "Publish")
 		n.withLock(func() { clear(n.mounts) })
 		time.Sleep(2 * lifecycle.Period)
 		n.requireCalls() // a republish would bind the empty staging directory
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		n.requireCalls("Stage", "Publish")
 
 		n.withLock(func() { delete(n.mounts, n.requests["Stage"].(*spec.NodeStageVolumeRequest).GetStagingTargetPath()) })
-		n.publish(claimOf("b", "1"))
+		n.publish(claimRequest("b", "1"))
 		n.requireCalls("Stage", "Publish")
 	})
 }
@@ -185,7 +185,7 @@ func TestLostMountsAreRestored(t *testing.T) {
 func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) { return &spec.NodePublishVolumeResponse{}, nil })
-		n.requirePublishError(claimOf("a", "1"), "the driver must mount "+n.root)
+		n.requirePublishError(claimRequest("a", "1"), "the driver must mount "+n.root)
 		n.remove("a")
 	})
 }
@@ -194,9 +194,9 @@ func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", hangsAfterEffect)
 		began := time.Now()
-		n.requirePublishError(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
+		n.requirePublishError(claimRequest("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
 		n.handle("Publish", nil)
-		n.publish(claimOf("b", "2"))
+		n.publish(claimRequest("b", "2"))
 		require.Equal(n.t, waitTimeout, time.Since(began))
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.requireCalls("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
@@ -212,38 +212,38 @@ func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 func TestWaitingPodIsDeletedWithoutItsDriver(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.Deregister(driverName, "/csi.sock")
-		n.requirePublishError(claimOf("a", "1"), "is not registered")
+		n.requirePublishError(claimRequest("a", "1"), "is not registered")
 		n.remove("a")
 	})
 }
 
 func TestUnknownVolumeDoesNotBlockItsPod(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.requirePublishError(claimOf("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
+		n.requirePublishError(claimRequest("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
 		n.remove("a")
 	})
 }
 
-// TestIncompleteUnpublishDeletesNothing: INV-15.
+// A failed or incomplete NodeUnpublishVolume never leads to deleting the volume's files (INV-15).
 func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		path := n.publish(claimOf("a", "1"))
+		path := n.publish(claimRequest("a", "1"))
 		data := filepath.Join(path, "data")
 		require.NoError(n.t, os.WriteFile(data, nil, 0o600))
-		kept := func(h handler, message string) {
+		requireDataKept := func(h handler, message string) {
 			n.handle("Unpublish", h)
 			require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), message)
 			require.FileExists(n.t, data)
 			require.Equal(n.t, []types.UID{"a"}, n.Pods())
 		}
-		ignores := func(context.Context, func() (any, error)) (any, error) {
+		noOp := func(context.Context, func() (any, error)) (any, error) {
 			return &spec.NodeUnpublishVolumeResponse{}, nil
 		}
-		kept(fails(codes.Internal), "injected")
-		kept(fails(codes.NotFound), "is still mounted")
-		kept(ignores, "is still mounted")
+		requireDataKept(fails(codes.Internal), "injected")
+		requireDataKept(fails(codes.NotFound), "is still mounted")
+		requireDataKept(noOp, "is still mounted")
 		n.withLock(func() { delete(n.mounts, path) })
-		kept(ignores, "left files")
+		requireDataKept(noOp, "left files")
 		n.requireCalls("Stage", "Publish", "Unpublish", "Unpublish", "Unpublish", "Unpublish")
 		require.NoError(n.t, os.Remove(data))
 		n.remove("a")
@@ -252,7 +252,7 @@ func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
 
 func TestFailedUnstageIsRetried(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		n.handle("Unstage", failsAfterEffect)
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
 		time.Sleep(4 * time.Second)
@@ -260,7 +260,7 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 		require.Contains(n.t, n.eventText(), "cannot release volume 1")
 		require.Len(n.t, n.InUse(), 1)
 
-		n.publish(claimOf("b", "1"))
+		n.publish(claimRequest("b", "1"))
 		time.Sleep(time.Hour)
 		n.requireCalls("Stage", "Publish")
 		n.handle("Unstage", nil)
@@ -268,17 +268,17 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 	})
 }
 
-func TestNoCallWithoutItsRecord(t *testing.T) {
+func TestDriverIsNotCalledIfRecordWriteFails(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		dir := n.o.recordDir()
-		require.NoError(n.t, os.Rename(dir, dir+".away"))
+		require.NoError(n.t, os.Rename(dir, dir+".moved"))
 		require.NoError(n.t, os.WriteFile(dir, nil, 0o600))
-		n.requirePublishError(claimOf("b", "1"), "cannot write the record")
+		n.requirePublishError(claimRequest("b", "1"), "cannot write the record")
 		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "cannot write the record")
 		n.requireCalls("Stage", "Publish")
 		require.NoError(n.t, os.Remove(dir))
-		require.NoError(n.t, os.Rename(dir+".away", dir))
+		require.NoError(n.t, os.Rename(dir+".moved", dir))
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.remove("a")
 	})
@@ -286,22 +286,22 @@ func TestNoCallWithoutItsRecord(t *testing.T) {
 
 func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		record := n.o.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
 		require.NoError(n.t, os.WriteFile(record, []byte("{"), 0o600))
 		n.restart()
 		n.register()
-		n.requirePublishError(claimOf("b", "1"), record)
+		n.requirePublishError(claimRequest("b", "1"), record)
 		require.Contains(n.t, n.eventText(), record)
-		n.publish(claimOf("b", "2"))
+		n.publish(claimRequest("b", "2"))
 	})
 }
 
-func TestUpgradeReleasesAPodThatIsStuckOnARefusal(t *testing.T) {
+func TestUpgradeUnblocksTeardownAfterFailedPublish(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.handle("Unpublish", fails(codes.Unknown))
 		n.handle("Publish", fails(codes.DeadlineExceeded)) // earlier releases recorded every failure like this one
-		n.requirePublishError(claimOf("a", "1"), "injected")
+		n.requirePublishError(claimRequest("a", "1"), "injected")
 		require.NoError(n.t, os.Remove(n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/vol_data.json"))
 		n.restart()
 		n.register()

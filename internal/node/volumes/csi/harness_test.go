@@ -32,7 +32,7 @@ import (
 
 const driverName = "mock.example.com"
 
-// handler replaces a call of the driver; mock makes the call.
+// handler intercepts a driver RPC; mock invokes the mock driver's implementation.
 type handler func(ctx context.Context, mock func() (any, error)) (any, error)
 
 // node is a Manager with the mock driver of Kubernetes' e2e tests, an API server and a mount table, in virtual time.
@@ -47,19 +47,19 @@ type node struct {
 	listener *bufconn.Listener
 	stop     func()
 
-	lock         sync.Mutex // guards the fields below while the manager runs
-	handlers     map[string]handler
-	calls        []string
-	requests     map[string]any // the last one of each method
-	mounts       map[string]bool
-	groups       []int64
-	offline      bool
-	csiDriver    *storagev1.CSIDriver
-	attachment   *storagev1.VolumeAttachment
-	pvc          corev1.PersistentVolumeClaim
-	pv           corev1.PersistentVolumeSpec
-	expansions   []Expansion
-	tokensIssued int
+	lock            sync.Mutex // guards the fields below while the manager runs
+	handlers        map[string]handler
+	calls           []string
+	requests        map[string]any // the last one of each method
+	mounts          map[string]bool
+	appliedFSGroups []int64
+	offline         bool
+	csiDriver       *storagev1.CSIDriver
+	attachment      *storagev1.VolumeAttachment
+	pvc             corev1.PersistentVolumeClaim
+	pv              corev1.PersistentVolumeSpec
+	expansions      []Expansion
+	tokensIssued    int
 
 	nodeUpdates  int
 	onNodeUpdate func()
@@ -102,7 +102,7 @@ func (n *node) start() {
 		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(DriverInfo) error { return nil }, Changed: func() {},
 		NodeName: "edge",
 		ApplyFSGroup: func(_ context.Context, p *corev1.Pod, _ string) error {
-			n.withLock(func() { n.groups = append(n.groups, *p.Spec.SecurityContext.FSGroup) })
+			n.withLock(func() { n.appliedFSGroups = append(n.appliedFSGroups, *p.Spec.SecurityContext.FSGroup) })
 			return nil
 		},
 	})
@@ -129,7 +129,7 @@ func (n *node) register() {
 	synctest.Wait()
 }
 
-// restart starts the next agent, with which the driver has yet to register.
+// restart simulates an agent restart. The driver must then register again.
 func (n *node) restart() {
 	synctest.Wait()
 	n.stop()
@@ -159,7 +159,7 @@ func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 	}
 	mounts := method == "Stage" || method == "Publish"
 	if mounts {
-		assert.Regexp(n.t, `"path":"`+at+`","state":"(uncertain|done)"`, n.records(), "INV-33")
+		assert.Regexp(n.t, `"path":"`+at+`","state":"(uncertain|done)"`, n.records(), "the intent is persisted before the call (INV-33)")
 	}
 	var h handler
 	n.withLock(func() {
@@ -207,7 +207,7 @@ func (n *node) records() (text string) {
 
 func (n *node) eventText() string { return fmt.Sprint(n.events.List()) }
 
-func claimOf(uid types.UID, claim string) Request {
+func claimRequest(uid types.UID, claim string) Request {
 	return Request{Name: claim, Pod: &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pod-" + string(uid), UID: uid},
 		Spec:       corev1.PodSpec{ServiceAccountName: "robot", SecurityContext: &corev1.PodSecurityContext{FSGroup: new(int64(7))}},
@@ -244,7 +244,7 @@ func (n *node) requireNoVolumes() {
 	require.NotContains(n.t, slices.Collect(maps.Values(n.mounts)), true)
 }
 
-// api answers a request to the API server.
+// api simulates an API server request: it runs f, or returns ErrOffline.
 func (n *node) api(f func()) (err error) {
 	n.withLock(func() {
 		if err = ErrOffline; !n.offline {
@@ -286,7 +286,7 @@ func (n *node) Token(_ context.Context, p *corev1.Pod, _ storagev1.TokenRequest)
 }
 
 func (n *node) AwaitInUse(_ context.Context, name corev1.UniqueVolumeName) error {
-	assert.Contains(n.t, n.InUse(), name, "INV-35")
+	assert.Contains(n.t, n.InUse(), name, "the volume is reported in use before it is mounted (INV-35)")
 	return n.api(func() {
 		if n.nodeUpdates++; n.onNodeUpdate != nil {
 			n.onNodeUpdate()

@@ -110,7 +110,7 @@ func (o *Options) restoreLayout(v *lifecycle.Volume) (err error) {
 		if u.Ready() {
 			err = errors.Join(err, o.prepareTarget(v, u))
 		} else if !v.Block && !u.Target.Mounted && !exists(filepath.Join(filepath.Dir(u.Target.Path), volumeDataFile)) {
-			u.Refused = true // that release did not record refusals, so its pod may be stuck on one
+			u.Refused = true // that release did not record final publish errors, which may have left the pod stuck in teardown
 		}
 	}
 	return err

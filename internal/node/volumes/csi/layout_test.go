@@ -23,8 +23,8 @@ func TestKubeletMetadata(t *testing.T) {
 	} {
 		run(t, service.Config{}, func(n *node) {
 			n.pv.VolumeMode = &mode
-			n.publish(claimOf("a", "1"))
-			n.publish(claimOf("b", "1"))
+			n.publish(claimRequest("a", "1"))
+			n.publish(claimRequest("b", "1"))
 			require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 			for range 2 { // the second iteration checks the metadata restored after an upgrade
 				for dir, want := range files {

@@ -41,8 +41,8 @@ func (o *operation) stage(ctx, podCtx context.Context) error {
 	})
 }
 
-// mount stores the intent to stage or publish at a path, prepares the path and calls the driver. A first attempt that
-// had no effect is withdrawn, because some drivers fail to undo what they never did.
+// mount persists the intent to stage or publish at a path, prepares the path and calls the driver. If a first attempt
+// had no effect, the intent is rolled back, because some drivers fail to unmount a volume that they never mounted.
 func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) error {
 	err := o.recordIntent()
 	if err == nil {

@@ -38,14 +38,14 @@ func TestPodsShareOneStage(t *testing.T) {
 		n.pv.MountOptions, n.pv.CSI.FSType, n.pv.CSI.VolumeAttributes = []string{"noatime"}, "xfs", map[string]string{"pool": "fast"}
 		n.pv.CSI.NodeStageSecretRef = &corev1.SecretReference{Namespace: "system", Name: "stage"}
 		n.pv.CSI.NodePublishSecretRef = &corev1.SecretReference{Namespace: "system", Name: "publish"}
-		reader := claimOf("b", "1")
+		reader := claimRequest("b", "1")
 		reader.ReadOnly = true
-		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/mount", n.publish(claimOf("a", "1")))
+		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/mount", n.publish(claimRequest("a", "1")))
 		n.publish(reader)
 		n.publish(reader)
 		n.requireCalls("Stage", "Publish", "Publish")
 		require.Equal(n.t, []corev1.UniqueVolumeName{"kubernetes.io/csi/mock.example.com^1"}, n.InUse())
-		require.Equal(n.t, []int64{7}, n.groups, "fsGroup is not applied for the read-only pod")
+		require.Equal(n.t, []int64{7}, n.appliedFSGroups, "fsGroup is not applied for the read-only pod")
 		require.NotContains(n.t, n.records(), "hidden")
 
 		stage, publish := lastRequest[*spec.NodeStageVolumeRequest](n, "Stage"), lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
@@ -71,13 +71,13 @@ func TestPodWaitsForTheAttachment(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		attached := n.attachment
 		n.csiDriver, n.attachment = nil, nil // without a CSIDriver object, volumes are attached
-		n.requirePublishError(claimOf("a", "1"), "has no VolumeAttachment yet")
+		n.requirePublishError(claimRequest("a", "1"), "has no VolumeAttachment yet")
 		n.withLock(func() {
 			n.attachment = &storagev1.VolumeAttachment{Status: storagev1.VolumeAttachmentStatus{AttachError: &storagev1.VolumeError{Message: "no slot"}}}
 		})
-		n.requirePublishError(claimOf("a", "1"), "no slot")
+		n.requirePublishError(claimRequest("a", "1"), "no slot")
 		n.withLock(func() { n.attachment = attached.DeepCopy(); n.attachment.DeletionTimestamp = new(metav1.Now()) })
-		n.requirePublishError(claimOf("b", "2"), "is being deleted")
+		n.requirePublishError(claimRequest("b", "2"), "is being deleted")
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.requireCalls()
 		require.Len(n.t, n.InUse(), 1)
@@ -85,12 +85,12 @@ func TestPodWaitsForTheAttachment(t *testing.T) {
 
 		// INV-35: the controller may detach the volume until the Node lists it.
 		n.withLock(func() { n.attachment, n.onNodeUpdate = attached, func() { n.attachment = nil } })
-		n.requirePublishError(claimOf("a", "1"), "has no VolumeAttachment yet")
+		n.requirePublishError(claimRequest("a", "1"), "has no VolumeAttachment yet")
 		n.requireCalls()
 		n.withLock(func() { n.onNodeUpdate = nil })
 
 		go func() { time.Sleep(3 * time.Second); n.withLock(func() { n.attachment = attached }) }()
-		n.publish(claimOf("a", "1")) // the mock checks the publish context
+		n.publish(claimRequest("a", "1")) // the mock checks the publish context
 		n.requireCalls("Stage", "Publish")
 	})
 }
@@ -118,12 +118,12 @@ func TestAccessModes(t *testing.T) {
 			for i, h := range []handler{capabilities(), capabilities(spec.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER)} {
 				n.handle("GetCapabilities", h)
 				n.register()
-				n.publish(claimOf("a", "1"))
+				n.publish(claimRequest("a", "1"))
 				r := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 				require.Equal(n.t, want[i], r.GetVolumeCapability().GetAccessMode().GetMode().String())
 				require.Empty(n.t, r.GetStagingTargetPath())
 				if access == corev1.ReadWriteOncePod {
-					n.requirePublishError(claimOf("b", "1"), "already in use by another pod, shop/pod-a")
+					n.requirePublishError(claimRequest("b", "1"), "already in use by another pod, shop/pod-a")
 				}
 				n.remove("a")
 				n.requireCalls("Publish", "Unpublish")
@@ -135,24 +135,24 @@ func TestAccessModes(t *testing.T) {
 func TestDriverAppliesTheMountGroup(t *testing.T) {
 	run(t, service.Config{VolumeMountGroupRequired: true}, func(n *node) {
 		n.pv.CSI.FSType = "ext4"
-		n.publish(claimOf("a", "1"))
+		n.publish(claimRequest("a", "1"))
 		require.Equal(n.t, "7", lastRequest[*spec.NodeStageVolumeRequest](n, "Stage").GetVolumeCapability().GetMount().GetVolumeMountGroup())
 		require.Equal(n.t, "7", lastRequest[*spec.NodePublishVolumeRequest](n, "Publish").GetVolumeCapability().GetMount().GetVolumeMountGroup())
-		require.Empty(n.t, n.groups)
+		require.Empty(n.t, n.appliedFSGroups)
 	})
 }
 
 func TestBlockVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.pv.VolumeMode, n.pv.CSI.FSType = new(corev1.PersistentVolumeBlock), "ext4"
-		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
+		published, err := n.Publish(n.t.Context(), claimRequest("a", "1"))
 		require.NoError(n.t, err)
 		devices := n.root + "/plugins/kubernetes.io/csi/volumeDevices"
 		require.Equal(n.t, Published{Name: "pv-1", Path: n.root + "/pods/a/volumeDevices/kubernetes.io~csi/pv-1", Block: true}, published)
 		r := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 		require.Equal(n.t, devices+"/staging/pv-1", r.GetStagingTargetPath())
 		require.NotNil(n.t, r.GetVolumeCapability().GetBlock())
-		require.Empty(n.t, n.groups)
+		require.Empty(n.t, n.appliedFSGroups)
 		n.remove("a")
 		require.NoDirExists(n.t, devices+"/publish/pv-1")
 	})
@@ -164,7 +164,7 @@ func TestInlineVolume(t *testing.T) {
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
 			return &spec.NodePublishVolumeResponse{}, os.Mkdir(lastRequest[*spec.NodePublishVolumeRequest](n, "Publish").GetTargetPath(), 0o700)
 		})
-		r := claimOf("a", "cache")
+		r := claimRequest("a", "cache")
 		r.Inline = &corev1.CSIVolumeSource{
 			Driver: driverName, NodePublishSecretRef: &corev1.LocalObjectReference{Name: "key"},
 			VolumeAttributes: map[string]string{"csi.storage.k8s.io/pod.namespace": "another", "size": "1"},
@@ -175,7 +175,7 @@ func TestInlineVolume(t *testing.T) {
 		n.csiDriver = &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{
 			PodInfoOnMount: new(true), VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecycleEphemeral},
 		}}
-		n.requirePublishError(claimOf("a", "1"), "does not list Persistent")
+		n.requirePublishError(claimRequest("a", "1"), "does not list Persistent")
 		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/cache/mount", n.publish(r))
 		publish := lastRequest[*spec.NodePublishVolumeRequest](n, "Publish")
 		require.Equal(n.t, "csi-"+digest("acache"), publish.GetVolumeId())
@@ -202,18 +202,18 @@ func TestRepublishRenewsTokens(t *testing.T) {
 				require.Equal(n.t, inSecrets, r.GetVolumeContext()[key] == "")
 				return r.GetVolumeContext()[key] + r.GetSecrets()[key]
 			}
-			n.publish(claimOf("a", "1"))
+			n.publish(claimRequest("a", "1"))
 			require.JSONEq(n.t, `{"vault": {"token": "hidden shop/robot a 1", "expirationTimestamp": null}}`, tokens())
 			time.Sleep(lifecycle.Period)
 			require.Contains(n.t, tokens(), "robot a 2")
-			n.restart() // no worker asks for the volume of a running pod
+			n.restart() // pod workers do not call Publish again for a running pod
 			n.register()
 			require.Contains(n.t, tokens(), "robot a 3")
 			require.NotContains(n.t, n.records(), "hidden")
 
 			n.handle("Publish", fails(codes.Internal))
 			time.Sleep(lifecycle.Period)
-			n.publish(claimOf("a", "1")) // the old content stays usable
+			n.publish(claimRequest("a", "1")) // the old content stays usable
 			require.Contains(n.t, n.eventText(), "cannot republish")
 			n.requireCalls("Stage", "Publish", "Publish", "Publish", "Publish")
 		})
@@ -222,7 +222,7 @@ func TestRepublishRenewsTokens(t *testing.T) {
 
 func TestStatistics(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
-		r := claimOf("a", "1")
+		r := claimRequest("a", "1")
 		n.publish(r)
 		stats, _ := n.Stats(r)
 		require.Equal(n.t, []uint64{100 << 30, 0}, []uint64{*stats.CapacityBytes, *stats.Inodes})
@@ -255,7 +255,7 @@ func TestExpansion(t *testing.T) {
 		}
 		n.pv.CSI.NodeExpandSecretRef = &corev1.SecretReference{Namespace: "system", Name: "expand"}
 		resize("2Gi")
-		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
+		published, err := n.Publish(n.t.Context(), claimRequest("a", "1"))
 		require.NoError(n.t, err)
 		r := lastRequest[*spec.NodeExpandVolumeRequest](n, "Expand") // before the pod starts
 		require.Equal(n.t, published.Path, r.GetVolumePath())

@@ -28,7 +28,7 @@ type operation struct {
 // errObsolete ends an unneeded step before the driver is called.
 var errObsolete = errors.New("the step is no longer wanted")
 
-// serve runs the steps of a volume until it is forgotten or ctx is done.
+// serve runs a volume's operations until its record is deleted or ctx is done.
 func (m *Manager) serve(ctx context.Context, v *volume) {
 	for ctx.Err() == nil {
 		podCtx, interrupt := context.WithCancel(ctx)
@@ -51,7 +51,7 @@ func (m *Manager) serve(ctx context.Context, v *volume) {
 			o.report(err)
 		}
 		interrupt()
-		if forgotten := o.recordResult(err); forgotten {
+		if removed := o.recordResult(err); removed {
 			return
 		}
 	}
@@ -112,27 +112,27 @@ func (o *operation) recordIntent() error {
 	return o.m.store(o.liveVolume)
 }
 
-// recordResult records the result, and reports whether the volume is forgotten.
+// recordResult records the result, and reports whether the volume was removed from the manager.
 func (o *operation) recordResult(err error) bool {
 	m, v := o.m, o.liveVolume
 	m.mu.Lock()
 	if !errors.Is(err, errObsolete) {
 		v.End(time.Now(), o.step, o.mounted, err)
 	}
-	forgotten := o.step.Op == lifecycle.Forget && err == nil && v.Begin(o.step)
-	if forgotten {
+	removed := o.step.Op == lifecycle.Forget && err == nil && v.Begin(o.step)
+	if removed {
 		delete(m.volumes, uniqueName(&v.Volume))
 		m.o.Changed()
 	}
 	m.mu.Unlock()
-	if (err == nil || o.intentRecorded) && !forgotten {
+	if (err == nil || o.intentRecorded) && !removed {
 		// The stored state stays uncertain if this fails, which costs one repeated call.
 		if err := m.store(v); err != nil {
 			klog.ErrorS(err, "Cannot store the result of a CSI call", "volume", v.Handle)
 		}
 	}
 	v.changed.Notify()
-	return forgotten
+	return removed
 }
 
 // report records an event for the failure of a step that no pod worker waits for.

@@ -26,7 +26,7 @@ func (u *Publication) NeedsFSGroupChange(driver Capabilities) bool {
 	}
 }
 
-// noNodeExpansion is the annotation with which the resizer says that the controller did all the work.
+// noNodeExpansion is the annotation that the external-resizer sets if controller expansion was sufficient.
 const noNodeExpansion = "volume.kubernetes.io/node-expansion-not-required"
 
 // Expansion returns the size to which this node must expand a volume, or zero. knownBytes is its last known size.

@@ -134,8 +134,8 @@ func (v *Volume) Withdraw(s Step) {
 	}
 }
 
-// End records the result of a step, also of one that failed before Begin. mounted says whether the step's path is now
-// a mount point. A failed call leaves its path uncertain, unless it was withdrawn.
+// End records the result of a step, even one that failed before Begin. mounted is whether the step's path is now a
+// mount point. A failed call leaves its path uncertain, unless Withdraw was called.
 func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	u := s.Publication
 	switch {

@@ -40,7 +40,7 @@ type Volume struct {
 	Handle     string `json:"handle"`
 	Block      bool   `json:"block,omitempty"`
 	Attachable bool   `json:"attachable,omitempty"`
-	// Boot is the boot in which the states were true.
+	// Boot is the boot ID under which the mount states were recorded.
 	Boot string `json:"boot"`
 	// Size is the capacity in bytes that this node has seen or expanded the volume to.
 	Size int64 `json:"size,omitempty"`
@@ -49,7 +49,7 @@ type Volume struct {
 	Publications []*Publication `json:"uses,omitempty"`
 
 	requests int       // the number of requests so far
-	failures int       // consecutive failures to unstage or forget the volume
+	failures int       // consecutive failures to unstage the volume or delete its record
 	retryAt  time.Time // when to retry that
 	checkAt  time.Time
 }

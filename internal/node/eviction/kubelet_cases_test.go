@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 )
 
-// TestRankRows covers the kubelet's ranking cases.
-func TestRankRows(t *testing.T) {
+// TestRankingMatchesKubelet covers the kubelet's ranking cases.
+func TestRankingMatchesKubelet(t *testing.T) {
 	memory := func(name string, priority int32, requested string, used int64) eviction.Pod {
 		return withUsage(newPod(name, priority, requested, ""), used*mi, 0, 0, 0, 0)
 	}
@@ -25,9 +25,9 @@ func TestRankRows(t *testing.T) {
 		return withUsage(newPod(name, priority, "", ""), 0, n, 0, 0, 0)
 	}
 	for _, tt := range []struct {
-		name  string
-		s     eviction.Signal
-		first []eviction.Pod // in eviction order
+		name   string
+		s      eviction.Signal
+		ranked []eviction.Pod // in eviction order
 	}{
 		{"memory beyond requests", eviction.Memory, []eviction.Pod{
 			memory("best-effort-high", 0, "", 500), memory("best-effort-low", 0, "", 300), memory("burstable-high", 0, "600Mi", 800),
@@ -54,21 +54,21 @@ func TestRankRows(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var want []string
-			for _, p := range tt.first {
+			for _, p := range tt.ranked {
 				want = append(want, p.Pod.Name)
 			}
-			pods := slices.Clone(tt.first)
+			pods := slices.Clone(tt.ranked)
 			slices.Reverse(pods)
 			require.Equal(t, want, order(tt.s, false, pods))
 		})
 	}
 }
 
-// TestThresholdRows covers the kubelet's cases for quantities, percentages and minimum reclaim.
-func TestThresholdRows(t *testing.T) {
+// TestThresholdsMatchKubelet covers the kubelet's cases for quantities, percentages and minimum reclaim.
+func TestThresholdsMatchKubelet(t *testing.T) {
 	const minute = time.Minute
-	amount := eviction.Threshold{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: bytes(500 * mi)}
-	part := eviction.Threshold{Signal: eviction.Memory, Hard: true, Below: percent(20), Reclaim: percent(5)}
+	quantity := eviction.Threshold{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: bytes(500 * mi)}
+	percentage := eviction.Threshold{Signal: eviction.Memory, Hard: true, Below: percent(20), Reclaim: percent(5)}
 	disk := eviction.Threshold{Signal: eviction.NodeFS, Hard: true, Below: percent(30)}
 	soft := eviction.Threshold{Signal: eviction.Memory, Below: bytes(2 * gi), Grace: minute}
 	type readings = eviction.Readings
@@ -83,23 +83,23 @@ func TestThresholdRows(t *testing.T) {
 		want       []eviction.Signal
 	}{
 		{"no thresholds", nil, []readings{memory(1)}, nil},
-		{"no readings", []eviction.Threshold{amount}, []readings{{}}, nil},
-		{"met", []eviction.Threshold{amount}, []readings{memory(500)}, []eviction.Signal{eviction.Memory}},
-		{"not met", []eviction.Threshold{amount}, []readings{memory(2048)}, nil},
-		{"above the threshold, never met", []eviction.Threshold{amount}, []readings{memory(1075)}, nil},
-		{"above the threshold, below minimum reclaim", []eviction.Threshold{amount}, []readings{memory(500), memory(1075)}, []eviction.Signal{eviction.Memory}},
-		{"minimum reclaim reached", []eviction.Threshold{amount}, []readings{memory(500), memory(2048)}, nil},
-		{"both percentages met", []eviction.Threshold{part, disk}, []readings{both(100, 100)}, []eviction.Signal{eviction.Memory, eviction.NodeFS}},
-		{"neither percentage met", []eviction.Threshold{part, disk}, []readings{both(300, 400)}, nil},
-		{"disk percentage met", []eviction.Threshold{part, disk}, []readings{both(300, 100)}, []eviction.Signal{eviction.NodeFS}},
-		{"memory percentage met", []eviction.Threshold{part, disk}, []readings{both(100, 400)}, []eviction.Signal{eviction.Memory}},
-		{"percentage, below minimum reclaim", []eviction.Threshold{part}, []readings{memory(100), memory(225)}, []eviction.Signal{eviction.Memory}},
-		{"percentage, minimum reclaim reached", []eviction.Threshold{part}, []readings{memory(100), memory(300)}, nil},
+		{"no readings", []eviction.Threshold{quantity}, []readings{{}}, nil},
+		{"met", []eviction.Threshold{quantity}, []readings{memory(500)}, []eviction.Signal{eviction.Memory}},
+		{"not met", []eviction.Threshold{quantity}, []readings{memory(2048)}, nil},
+		{"above the threshold, never met", []eviction.Threshold{quantity}, []readings{memory(1075)}, nil},
+		{"above the threshold, below minimum reclaim", []eviction.Threshold{quantity}, []readings{memory(500), memory(1075)}, []eviction.Signal{eviction.Memory}},
+		{"minimum reclaim reached", []eviction.Threshold{quantity}, []readings{memory(500), memory(2048)}, nil},
+		{"both percentages met", []eviction.Threshold{percentage, disk}, []readings{both(100, 100)}, []eviction.Signal{eviction.Memory, eviction.NodeFS}},
+		{"neither percentage met", []eviction.Threshold{percentage, disk}, []readings{both(300, 400)}, nil},
+		{"disk percentage met", []eviction.Threshold{percentage, disk}, []readings{both(300, 100)}, []eviction.Signal{eviction.NodeFS}},
+		{"memory percentage met", []eviction.Threshold{percentage, disk}, []readings{both(100, 400)}, []eviction.Signal{eviction.Memory}},
+		{"percentage, below minimum reclaim", []eviction.Threshold{percentage}, []readings{memory(100), memory(225)}, []eviction.Signal{eviction.Memory}},
+		{"percentage, minimum reclaim reached", []eviction.Threshold{percentage}, []readings{memory(100), memory(300)}, nil},
 		{"soft, within the grace period", []eviction.Threshold{soft}, []readings{memory(1)}, nil},
 		{"soft, after the grace period", []eviction.Threshold{soft}, []readings{memory(1), memory(2)}, []eviction.Signal{eviction.Memory}},
 		{"soft, recovery resets the grace period", []eviction.Threshold{soft}, []readings{memory(1), memory(4000), memory(1)}, nil},
 		{"soft, a missing reading does not reset the grace period", []eviction.Threshold{soft}, []readings{memory(1), {}, memory(1)}, []eviction.Signal{eviction.Memory}},
-		{"hard and soft thresholds together", []eviction.Threshold{soft, amount}, []readings{memory(1)}, []eviction.Signal{eviction.Memory}},
+		{"hard and soft thresholds together", []eviction.Threshold{soft, quantity}, []readings{memory(1)}, []eviction.Signal{eviction.Memory}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := &evaluator{thresholds: tt.thresholds}

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func TestIssuedSourcesBecomeFiles(t *testing.T) {
+func TestProjectedCredentials(t *testing.T) {
 	objects := newFakeObjects()
 	c := contentPlugin{contentManager(t, objects).host}
 	v := volumeOf(t, `projected: {sources: [{clusterTrustBundle: {name: a, path: ca}}, {serviceAccountToken: {path: token, user: 8}},
@@ -34,7 +34,7 @@ func TestIssuedSourcesBecomeFiles(t *testing.T) {
 	require.EqualError(t, err, `cannot set up volume "v": the signer refused`)
 }
 
-func TestWithheldOptionalSecretIsNotEmpty(t *testing.T) {
+func TestUncachedOptionalSecretWaitsForAPIServer(t *testing.T) {
 	objects := newFakeObjects()
 	objects.secrets["n/"+pod.WithheldPrefix+"key"] = &corev1.Secret{}
 	v := volumeOf(t, `secret: {secretName: key, optional: true}`)

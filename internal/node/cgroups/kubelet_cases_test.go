@@ -9,8 +9,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// TestNameRows covers the kubelet's cgroup naming cases for each driver.
-func TestNameRows(t *testing.T) {
+// TestNamePaths covers the kubelet's cgroup naming cases for each driver.
+func TestNamePaths(t *testing.T) {
 	const uid = "6c1a4e95-6bb6-11e6-bc26-28d2444e470d"
 	for _, tt := range []struct {
 		name            Name
@@ -30,15 +30,15 @@ func TestNameRows(t *testing.T) {
 	}
 }
 
-// TestIsPodRows covers the kubelet's cases for recognizing pod cgroups.
-func TestIsPodRows(t *testing.T) {
+// TestIsPod covers the kubelet's cases for recognizing pod cgroups.
+func TestIsPod(t *testing.T) {
 	root := RootName("/nodelet")
 	for _, uid := range []string{"123", "1-2", "pod", "this-uid-has-pod-in-it", "pod-1"} {
-		for quality, class := range qosCgroupNames(root) {
+		for qosClass, class := range qosCgroupNames(root) {
 			name := class.Child(podPrefix + uid)
 			for _, d := range []Driver{Cgroupfs, Systemd} {
-				require.True(t, isPod(class, name.dirName(d), d), "%s %s %s", quality, uid, d)
-				if quality != corev1.PodQOSGuaranteed {
+				require.True(t, isPod(class, name.dirName(d), d), "%s %s %s", qosClass, uid, d)
+				if qosClass != corev1.PodQOSGuaranteed {
 					require.False(t, isPod(root, class.dirName(d), d), "a QoS cgroup is not a pod cgroup")
 				}
 			}
@@ -54,10 +54,10 @@ func TestIsPodRows(t *testing.T) {
 	require.True(t, isPod(root.Child(burstable), "nodelet-burstable-pod1.slice", Systemd))
 }
 
-// TestPodValueRows covers the kubelet's cases for pod limits in each QoS class.
-func TestPodValueRows(t *testing.T) {
+// TestPodValuesByQoSClass covers the kubelet's cases for pod limits in each QoS class.
+func TestPodValuesByQoSClass(t *testing.T) {
 	r := requirements
-	many := func(list ...corev1.ResourceRequirements) []corev1.Container {
+	containersWith := func(list ...corev1.ResourceRequirements) []corev1.Container {
 		var out []corev1.Container
 		for _, one := range list {
 			out = append(out, corev1.Container{Resources: one})
@@ -69,17 +69,17 @@ func TestPodValueRows(t *testing.T) {
 		containers []corev1.Container
 		want       Values
 	}{
-		{"best effort", many(r("", "", "", "")), Values{Shares: 2}},
-		{"burstable, without limits", many(r("100m", "", "100Mi", "")), Values{Shares: 102}},
-		{"burstable, with limits", many(r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 102, QuotaMicros: 20_000, MemoryBytes: 200 << 20}},
-		{"CPU limit only", many(r("100m", "200m", "100Mi", "")), Values{Shares: 102, QuotaMicros: 20_000}},
-		{"memory limit only", many(r("100m", "", "100Mi", "200Mi")), Values{Shares: 102, MemoryBytes: 200 << 20}},
-		{"several, one without limits", many(r("100m", "", "100Mi", ""), r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 204}},
-		{"several, each missing a different limit", many(r("100m", "200m", "100Mi", ""), r("100m", "", "100Mi", "200Mi")), Values{Shares: 204}},
-		{"several, with limits", many(r("100m", "200m", "100Mi", "200Mi"), r("100m", "300m", "100Mi", "300Mi")), Values{Shares: 204, QuotaMicros: 50_000, MemoryBytes: 500 << 20}},
-		{"guaranteed", many(r("100m", "100m", "100Mi", "100Mi")), Values{Shares: 102, QuotaMicros: 10_000, MemoryBytes: 100 << 20}},
-		{"several guaranteed", many(r("100m", "100m", "100Mi", "100Mi"), r("1", "1", "1Gi", "1Gi")), Values{Shares: 1126, QuotaMicros: 110_000, MemoryBytes: 1124 << 20}},
-		{"a limit too small for the kernel", many(r("1m", "1m", "1Mi", "1Mi")), Values{Shares: 2, QuotaMicros: 1000, MemoryBytes: 1 << 20}},
+		{"best effort", containersWith(r("", "", "", "")), Values{Shares: 2}},
+		{"burstable, without limits", containersWith(r("100m", "", "100Mi", "")), Values{Shares: 102}},
+		{"burstable, with limits", containersWith(r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 102, QuotaMicros: 20_000, MemoryBytes: 200 << 20}},
+		{"CPU limit only", containersWith(r("100m", "200m", "100Mi", "")), Values{Shares: 102, QuotaMicros: 20_000}},
+		{"memory limit only", containersWith(r("100m", "", "100Mi", "200Mi")), Values{Shares: 102, MemoryBytes: 200 << 20}},
+		{"several, one without limits", containersWith(r("100m", "", "100Mi", ""), r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 204}},
+		{"several, each missing a different limit", containersWith(r("100m", "200m", "100Mi", ""), r("100m", "", "100Mi", "200Mi")), Values{Shares: 204}},
+		{"several, with limits", containersWith(r("100m", "200m", "100Mi", "200Mi"), r("100m", "300m", "100Mi", "300Mi")), Values{Shares: 204, QuotaMicros: 50_000, MemoryBytes: 500 << 20}},
+		{"guaranteed", containersWith(r("100m", "100m", "100Mi", "100Mi")), Values{Shares: 102, QuotaMicros: 10_000, MemoryBytes: 100 << 20}},
+		{"several guaranteed", containersWith(r("100m", "100m", "100Mi", "100Mi"), r("1", "1", "1Gi", "1Gi")), Values{Shares: 1126, QuotaMicros: 110_000, MemoryBytes: 1124 << 20}},
+		{"a limit too small for the kernel", containersWith(r("1m", "1m", "1Mi", "1Mi")), Values{Shares: 2, QuotaMicros: 1000, MemoryBytes: 1 << 20}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := &corev1.Pod{Spec: corev1.PodSpec{Containers: tt.containers}}

@@ -39,7 +39,7 @@ func (f *payloadBuilder) addCredentialProjection(s *corev1.VolumeProjection) err
 	return nil
 }
 
-// putPrivate adds a file, unless its path is empty. If its user or group is known, no other may read it.
+// putPrivate adds a file, unless its path is empty. It gets mode 0600 if its user or the fsGroup is known.
 func (f *payloadBuilder) putPrivate(path string, data []byte, user *int64) {
 	if path == "" {
 		return

@@ -29,7 +29,7 @@ type sharedListing struct {
 	pods map[types.UID]pod.Observation
 }
 
-// NewInitialListing returns an Adoption whose listing has yet to finish.
+// NewInitialListing returns an InitialListing that is still in progress.
 func NewInitialListing() *InitialListing {
 	a := &InitialListing{}
 	a.pending.Store(&sharedListing{done: make(chan struct{})})
@@ -44,8 +44,8 @@ func (a *InitialListing) publish(pods map[types.UID]pod.Observation) {
 	}
 }
 
-// Wait returns the read-only statuses, or nil if the listing fails, stalls or finished before the call. The caller must
-// inspect a pod whose TakenAt is zero.
+// Wait returns the read-only statuses, or nil if the listing fails, stalls or finished before the call. If a status has
+// a zero TakenAt, the caller must query it again.
 func (a *InitialListing) Wait(ctx context.Context) map[types.UID]pod.Observation {
 	s := a.pending.Load()
 	if s == nil {

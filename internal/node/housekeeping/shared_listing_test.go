@@ -11,8 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestAdoption checks INV-13: a caller that may have acted never gets the inventory.
-func TestAdoption(t *testing.T) {
+// A worker that may already have changed its pod never gets the initial listing, which would be stale (INV-13).
+func TestInitialListingIsNeverStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pods := map[types.UID]pod.Observation{"a": {TakenAt: time.Now()}}
 		publishLater := func(a *InitialListing) {
@@ -22,7 +22,7 @@ func TestAdoption(t *testing.T) {
 		running := NewInitialListing()
 		running.completedCalls.Add(1)
 		go publishLater(running)
-		require.Equal(t, pods, running.Wait(t.Context()), "a worker may start after the inventory")
+		require.Equal(t, pods, running.Wait(t.Context()), "a worker that starts during the listing receives it")
 		require.Nil(t, running.Wait(t.Context()))
 
 		stalled := NewInitialListing()
