@@ -41,7 +41,7 @@ func (m *Manager) admit() {
 	}
 }
 
-// startInstance creates the active instance of a name.
+// startInstance creates the active instance for a pod name.
 func (m *Manager) startInstance(in pod.Instance, observed pod.Observation) *instance {
 	if in.Pod.CreationTimestamp.IsZero() {
 		in.Pod.CreationTimestamp = metav1.NewTime(m.now.Wall)

@@ -42,7 +42,7 @@ func (e StateRecovered) apply(m *Manager) {
 			podEntry.desired, in.Record.Held = in.User, true
 			m.pods.sandboxBlocked[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
-			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.library) // older records lack this
+			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.revisions) // older records lack this
 		}
 		if c := m.startWorker(Start{Instance: in, Stored: true}, asActive); !c.deleting {
 			m.emit(m.queue.recoverResize(c, in.Record)...)
@@ -64,7 +64,7 @@ func compareDeletion(a, b pod.Instance) int {
 	return cmp.Compare(deleted(a), deleted(b))
 }
 
-// apply records the first listing. Pods without a record become orphans, to be adopted or deleted.
+// apply records the initial relist. Pods without a record become orphans, to be adopted or deleted.
 func (e RuntimePodsListed) apply(m *Manager) {
 	for _, uid := range slices.Sorted(maps.Keys(e.Pods)) {
 		o := e.Pods[uid]
@@ -82,8 +82,8 @@ func (e RuntimePodsListed) apply(m *Manager) {
 	m.due.admission, m.due.rollout = true, true
 }
 
-// adopt makes an orphan the active instance of its name if it has the desired spec or UID, and deletes all other
-// orphans of that name. It reports whether there were any.
+// adopt makes an orphan the active instance for its pod name if it has the desired spec or UID, and deletes all other
+// orphans with that name. It reports whether there were any.
 func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	uids := m.pods.orphansOf(key)
 	if len(uids) == 0 {
@@ -112,9 +112,9 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		m.startInstance(pod.Instance{User: p, Pod: p, Record: rec}, o)
 		return true
 	}
-	composed, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
+	injected, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.emit(effects...)
-	p := specdiff.Apply(nil, composed, uid)
+	p := specdiff.Apply(nil, injected, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
 	c := m.startInstance(pod.Instance{User: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
@@ -124,7 +124,7 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	return true
 }
 
-// deleteOrphans deletes the orphans that are known to be undesired, and second copies of running pods.
+// deleteOrphans deletes the orphans that are known to be undesired, and duplicates of running pods.
 func (m *Manager) deleteOrphans() {
 	if !m.pods.runtimeListed {
 		return

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A reconstructed orphan has the stop settings of its newest instances, and its sidecars in start order.
+// A reconstructed orphan has the stop settings of its newest containers, and its sidecars in start order.
 func TestReconstruct(t *testing.T) {
 	hook, err := pod.EncodeHandler(&corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3}})
 	require.NoError(t, err)

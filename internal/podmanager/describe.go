@@ -61,8 +61,8 @@ func upgradableCondition(injections pod.Sidecars) corev1.PodCondition {
 	return cond
 }
 
-// outdatedConditions returns a condition that lists the immutable fields which block an update, if there are any. The message
-// format of SidecarSetUpgradable cannot hold them.
+// outdatedConditions returns a condition that lists the immutable fields which block an update, if there are any. The
+// message format of SidecarSetUpgradable has no place for them.
 func outdatedConditions(injections pod.Sidecars) []corev1.PodCondition {
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetOutdated, Status: corev1.ConditionTrue, Reason: "UpdateImmutableField"}
 	var why []string

@@ -46,7 +46,8 @@ func (e SourceUpdated) apply(m *Manager) {
 	m.due.admission, m.due.rollout = true, true
 }
 
-// invalidateDependents repeats the decisions that depend on changed objects: with restart-on-change, values are part of a revision.
+// invalidateDependents invalidates the cached decisions that depend on changed objects. With restart-on-change,
+// ConfigMap and Secret contents are part of a revision.
 func (m *Manager) invalidateDependents(changed []objects.Ref) {
 	for _, ref := range changed {
 		for key := range m.pods.byReferencedObject[ref] {
@@ -73,8 +74,8 @@ func (m *Manager) retryDependents(changed []objects.Ref) {
 	}
 }
 
-// syncDesiredPods updates the desired pods from the sources and their workloads, and returns the names that it visited: those
-// that changed or still wait. Deletions come last, so that a pod keeps running when it moves between sources.
+// syncDesiredPods updates the desired pods from the sources and their workloads, and returns the keys of the changed or
+// pending pods. Deletions come last, so that a pod keeps running when it moves between sources.
 func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	m.due.publish = true
 	m.emit(m.workloads.plan(workload.Input{
@@ -108,7 +109,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 
 const topicDuplicates = "duplicates"
 
-// setDesired marks the pod that a set declares under a name as desired, and returns a problem for each pod that cannot have the name.
+// setDesired marks the pod that a source declares under key as desired, and returns a problem for each name conflict.
 func (m *Manager) setDesired(set *sourceSnapshot, key pod.ObjectKey) (duplicates []objects.Problem) {
 	pods := set.pods[key]
 	if len(pods) == 0 {
@@ -133,7 +134,7 @@ func (m *Manager) setDesired(set *sourceSnapshot, key pod.ObjectKey) (duplicates
 	return duplicates
 }
 
-// reconcileEntry takes the next step from the actual to the desired state of a name.
+// reconcileEntry takes the next step from the actual to the desired state of a pod.
 func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 	defer m.pods.reindex(key)
 	if e.desired == nil {
@@ -197,7 +198,7 @@ func (e WorkerReported) apply(m *Manager) {
 	if c == nil {
 		return
 	}
-	before, wasDown := c.report, c.isStopped()
+	before, wasStopped := c.report, c.isStopped()
 	c.report = e.Report
 	m.removeFailedDebugContainers(c)
 	c.recordTimes(m.now)
@@ -208,7 +209,7 @@ func (e WorkerReported) apply(m *Manager) {
 	if e.Phase >= pod.PhaseTerminated && before.Phase < pod.PhaseTerminated {
 		m.startSuccessor(c)
 	}
-	if !wasDown && c.isStopped() {
+	if !wasStopped && c.isStopped() {
 		m.due.admission, m.due.resources = true, true
 		m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
 		m.emit(m.suspensions.podStopped(c)...)
@@ -216,7 +217,8 @@ func (e WorkerReported) apply(m *Manager) {
 	}
 }
 
-// startSuccessor hands the name of a terminated instance to the next one. It does not wait for cleanup, which may block.
+// startSuccessor releases the pod name of a terminated instance to its replacement. It does not wait for cleanup, which
+// may block.
 func (m *Manager) startSuccessor(c *instance) {
 	if m.pods.releaseName(c) {
 		m.emit(FreeName{c.key.NamespacedName, c.pod.UID})

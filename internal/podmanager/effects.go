@@ -21,7 +21,7 @@ type (
 		Observed pod.Observation
 		New      bool
 	}
-	// Save stores a new version of an instance, except the record, which its worker owns.
+	// Save stores a new version of an instance, except the lifecycle record, which its worker owns.
 	Save struct{ pod.Instance }
 	// Update gives a worker another version of its pod.
 	Update struct{ Pod *corev1.Pod }
@@ -44,14 +44,14 @@ type (
 	Retry struct{ UID types.UID }
 	// AllowSandbox lets a stored pod create a sandbox.
 	AllowSandbox struct{ UID types.UID }
-	// Inspect asks a worker for a report that is based on an inspection from After or later.
+	// Inspect asks a worker to report a pod status that it read from the runtime at After or later.
 	Inspect struct {
 		UID   types.UID
 		After pod.Timestamp
 	}
 	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
-	// FreeName releases the name of an instance for its successor.
+	// FreeName releases a pod's name for its replacement.
 	FreeName struct {
 		Key types.NamespacedName
 		UID types.UID
@@ -90,15 +90,15 @@ type (
 	Problem struct{ objects.Problem }
 	// StateLoadFailed reports stored state that cannot be read.
 	StateLoadFailed struct{ Err error }
-	// Rejected counts a pod that has to wait.
+	// Rejected increments the admission rejection metric.
 	Rejected struct{ Reason string }
-	// ResizeRequested counts a pod whose desired resources have changed.
+	// ResizeRequested records a change of a pod's desired resources in the metrics.
 	ResizeRequested struct{ Before, After *corev1.Pod }
 )
 
 // Effects that publish status.
 type (
-	// Pending shows a pod that has no instance yet, and why, until it is started or NotPending.
+	// Pending publishes why a pod has no worker yet. It applies until Start or NotPending.
 	Pending struct {
 		Pod *corev1.Pod
 		Why pod.Wait
@@ -108,7 +108,7 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
-	// Reject shows a pod that failed admission, until NotPending.
+	// Reject publishes a pod that failed admission, until NotPending.
 	Reject struct {
 		Pod *corev1.Pod
 		Why pod.Wait
@@ -132,7 +132,7 @@ type (
 	}
 	// NodeSuspended publishes why all pods are suspended. Why is empty when they resume.
 	NodeSuspended struct{ Why string }
-	// NodeDown reports that a drain or shutdown has finished. Left lists the pods that timed out.
+	// NodeDown reports that a drain or shutdown has finished. StillRunning lists the pods that timed out.
 	NodeDown struct {
 		Reason       string
 		StillRunning []types.NamespacedName

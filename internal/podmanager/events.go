@@ -36,10 +36,10 @@ type (
 	}
 	// ConfigChanged is a new configuration.
 	ConfigChanged struct{ Config }
-	// SourceUpdated is the newest set of a source.
+	// SourceUpdated carries the latest snapshot of a source.
 	SourceUpdated struct {
 		Set objects.Set
-		// Changed lists the objects that differ from the previous delivery. A ServiceAccount changes with its pull secrets.
+		// Changed lists the objects that differ from the previous snapshot. A ServiceAccount changes with its pull secrets.
 		Changed []objects.Ref
 		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may set.
 		PriorityClasses []*schedulingv1.PriorityClass
@@ -47,7 +47,7 @@ type (
 		// Namespaces are the labels of the Namespace manifests of all sources.
 		Namespaces sidecarset.Namespaces
 	}
-	// RuntimePodsListed is the first listing of the runtime.
+	// RuntimePodsListed carries the result of the initial relist.
 	RuntimePodsListed struct{ Pods map[types.UID]pod.Observation }
 	// Observed is the runtime's view of a pod that changed.
 	Observed struct {
@@ -58,14 +58,14 @@ type (
 	WorkerReported struct{ podsync.Report }
 	// WorkerFinished means that a pod is cleaned up and its worker has exited.
 	WorkerFinished struct{ UID types.UID }
-	// Stop suspends a pod until Resume. It is stored already.
+	// Stop suspends a pod until Resume. The caller has already persisted it.
 	Stop struct {
 		Key types.NamespacedName
 		Stopped
 	}
 	// Resume cancels Stop.
 	Resume struct{ Key types.NamespacedName }
-	// Drain suspends all pods until Undrain. It is stored already.
+	// Drain suspends all pods until Undrain. The caller has already persisted it.
 	Drain struct{ Since string }
 	// Undrain cancels Drain.
 	Undrain struct{}
@@ -73,14 +73,14 @@ type (
 	Shutdown struct{ Levels []PriorityGroup }
 	// ShutdownCancelled cancels Shutdown.
 	ShutdownCancelled struct{}
-	// Evict suspends a pod because of node pressure or an exceeded limit. It is stored already.
+	// Evict suspends a pod because of node pressure or an exceeded limit. The caller has already persisted it.
 	Evict struct {
 		Key types.NamespacedName
 		Eviction
 	}
 	// ResumeEvicted resumes an evicted pod.
 	ResumeEvicted struct{ Key types.NamespacedName }
-	// VolumesEmptied means that the emptyDir volumes of an evicted pod were emptied. It is stored already.
+	// VolumesEmptied means that the emptyDir volumes of an evicted pod were emptied. The caller has already persisted that.
 	VolumesEmptied struct {
 		Key     types.NamespacedName
 		Volumes []string
@@ -89,10 +89,10 @@ type (
 	PressureChanged struct{ Pressures []eviction.Pressure }
 	// ImagesPulled carries the states of the images that PullImages requested.
 	ImagesPulled struct{ States map[string]pod.ImageState }
-	// RestartWorkload restarts the pods of a workload in place, at the pace of an update.
+	// RestartWorkload restarts the pods of a workload in place, following its update strategy.
 	RestartWorkload struct {
 		Key apps.Key
-		// Token names the request.
+		// Token identifies the request.
 		Token string
 	}
 	// WorkloadsSaved is the result of SaveWorkloads.
@@ -116,10 +116,10 @@ type SavedSidecarSets struct {
 	SlotVersion int64
 }
 
-// Stopped is a command that keeps a pod from running.
+// Stopped records a nodelet stop command, which keeps a pod from running.
 type Stopped struct {
 	Since time.Time `json:"since"`
-	// GraceSeconds overrides the pod's own grace; nil keeps it.
+	// GraceSeconds overrides the pod's grace period; nil keeps it.
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
 	// Cluster is whether the stopped pod is a cluster pod. Older agents did not store it.
 	Cluster *bool `json:"cluster,omitempty"`
@@ -165,7 +165,7 @@ func (e ImagesPulled) apply(m *Manager) {
 	m.due.rollout = true
 }
 
-// ObjectsChanged reports that objects changed without a delivery, for example that a claim was bound.
+// ObjectsChanged reports that objects changed without a source update, for example that a claim was bound.
 type ObjectsChanged struct{ Changed []objects.Ref }
 
 func (e ObjectsChanged) apply(m *Manager) {
@@ -225,7 +225,7 @@ func (e RestartWorkload) apply(m *Manager) {
 	m.syncDesiredPods()
 }
 
-// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token names the request.
+// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token identifies the request.
 type RestartSidecarSet struct{ Name, Token string }
 
 func (e RestartSidecarSet) apply(m *Manager) {

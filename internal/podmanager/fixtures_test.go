@@ -60,7 +60,7 @@ func testNode(t *testing.T) *node {
 	return &node{Settings: Settings{NodeName: "node", Guard: guard}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
 }
 
-// tableOf returns a listed table in which the pods are desired and running.
+// tableOf returns a table, after the initial relist, in which the pods are desired and running.
 func tableOf(pods ...*corev1.Pod) *podTable {
 	table := newPodTable()
 	table.runtimeListed = true

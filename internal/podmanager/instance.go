@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// instance is a pod with a worker.
+// instance is one incarnation of a pod, with its own UID and worker.
 type instance struct {
 	key      pod.ObjectKey
 	desired  *corev1.Pod // the applied version, as declared
@@ -27,18 +27,18 @@ type instance struct {
 	failing           bool                // stopping permanently, without being deleted
 	graceSeconds      *int64              // for the deletion, if the source sets it
 	suspended         *pod.SuspendRequest // nil if the pod may run
-	releasesResources bool                // frees its resources once it is down, and needs admission to resume
+	releasesResources bool                // frees its resources once it has stopped, and needs admission to resume
 
-	report              podsync.Report // the worker's latest
+	report              podsync.Report // the worker's latest report
 	readySince, endedAt statusTime     // zero unless the pod is ready or has terminated, respectively
 	versionCheck        versionCheck
 	workerStartedAt     pod.Timestamp // when this agent started the worker
-	inspectRequestedAt  pod.Timestamp // when an outstanding inspection was requested
+	inspectRequestedAt  pod.Timestamp // when a pending status refresh was requested
 
 	admitted    admission.AdmittedPod // caches asAdmitted
 	admittedFor *corev1.Pod
 
-	podSecurityViolation string // of the Pod Security labels, as last reported
+	podSecurityViolation string // the last reported violation of the Namespace's Pod Security level
 }
 
 // isStopped reports whether the pod has terminated or is fully suspended.
@@ -67,7 +67,7 @@ func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
 func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.terminated() }
 
-// canReleaseName reports whether a successor may start. One that requests the same UID must wait for cleanup.
+// canReleaseName reports whether a replacement pod may start. A replacement with the same UID must wait for cleanup.
 func (c *instance) canReleaseName(e *entry) bool {
 	return c.report.Phase >= pod.PhaseTerminated && c.report.Record.Deletion() != nil && (e.desired == nil || e.desired.UID != c.pod.UID)
 }
@@ -82,7 +82,7 @@ func (c *instance) reportChanged(before podsync.Report) bool {
 	r := &c.report
 	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
 		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero() ||
-		r.Pod.Annotations[pod.HandoverAnnotation] != "" // the status does not show Handover probes
+		r.Pod.Annotations[pod.HandoverAnnotation] != "" // the status does not show hot-upgrade handover probes
 }
 
 // inspectedAt returns the latest time at which the runtime is known to have confirmed the pod's status.
@@ -93,7 +93,7 @@ func (c *instance) inspectedAt() pod.Timestamp {
 	return c.workerStartedAt
 }
 
-// inspectionArrived reports, once, that the requested inspection was reported.
+// inspectionArrived reports, once, that the worker has completed the requested status refresh.
 func (c *instance) inspectionArrived() bool {
 	if c.inspectRequestedAt.IsZero() || c.report.InspectedAt.IsZero() || !c.inspectRequestedAt.Reached(c.report.InspectedAt) {
 		return false
@@ -138,7 +138,7 @@ func (c *instance) deleteWithin(grace *int64) []Effect {
 	return []Effect{StopPod{c.pod.UID, pod.StopRequest{Delete: true, GraceSeconds: grace}}}
 }
 
-// setSuspended suspends the pod, or resumes it if why is nil. An evicted or preempted cluster pod fails instead, so
+// setSuspended suspends the pod, or resumes it if request is nil. An evicted or preempted cluster pod fails instead, so
 // that its controller replaces it. A shutdown only suspends it: the cluster may be unreachable after the reboot.
 func (c *instance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 	switch before := c.suspended; {
@@ -200,7 +200,7 @@ func (c *instance) recordTimes(now pod.Timestamp) {
 	}
 }
 
-// statusTime is a time from a pod's status. It is converted once, so that a step of the clock does not move it.
+// statusTime is a time from a pod's status. It is converted once, so that a wall clock jump does not move it.
 type statusTime struct {
 	wall time.Time
 	at   pod.Timestamp

@@ -21,7 +21,7 @@ type Settings struct {
 	NewUID func() types.UID
 	// Guard checks pods against Config.Security.
 	Guard *admission.Guard
-	// ConfigHash reads the ConfigMaps and Secrets that were delivered last.
+	// ConfigHash reads the latest ConfigMaps and Secrets.
 	ConfigHash pod.ConfigHashFunc
 	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
@@ -67,7 +67,7 @@ type dueSteps struct {
 	rollout                             bool // on the next Tick
 }
 
-// New returns the Manager of a node. Its first events must be Configured and Recovered.
+// New returns the Manager of a node. Its first events must be ConfigChanged and StateRecovered.
 func New(settings Settings) *Manager {
 	m := &Manager{node: &node{Settings: settings}, sources: newSources(settings.Sources), pods: newPodTable(), problems: problems{}}
 	m.suspensions = newSuspensions(m.pods)

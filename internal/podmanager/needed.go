@@ -25,8 +25,8 @@ func (m *Manager) Needed() objects.Needed {
 	return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars)
 }
 
-// NeededWith is Needed with the manifests of a set that is about to be delivered. The objects that the set removes
-// must be kept before its pods are updated.
+// NeededWith is like Needed, but includes a source snapshot that is not applied yet. Objects that the snapshot removes
+// must be retained before its pods are updated.
 func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
 	from.latest[next.Source] = &sourceSnapshot{Set: next}
@@ -61,7 +61,7 @@ func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) 
 	return n.Needed
 }
 
-// addManifests adds the pods and workloads of a set.
+// addManifests adds the pods and workloads of a source snapshot.
 func (n *referenceCollector) addManifests(set *objects.Set) {
 	for _, p := range set.Pods {
 		n.addPod(p, objects.InManifest)
@@ -87,7 +87,7 @@ func (n *referenceCollector) addManifests(set *objects.Set) {
 	}
 }
 
-// declare records the manifest of an owner. As for pods, the first source holds the name.
+// declare records the manifest of an owner. As for pods, the first source wins a name conflict.
 func (n *referenceCollector) declare(owner apps.Key, o objects.Object) {
 	if n.declared[owner] == nil {
 		n.declared[owner] = o
@@ -113,7 +113,7 @@ func (n *referenceCollector) addOrdinalClaims(
 	return slices.DeleteFunc(slices.Clone(all), func(v corev1.Volume) bool { return v.Name == volume })
 }
 
-// addPods adds the desired pods and every version that an instance has or can return to.
+// addPods adds the desired pods and every version that an instance runs or can roll back to.
 func (n *referenceCollector) addPods(pods *podTable) {
 	for _, e := range pods.entries {
 		if p := e.desired; p != nil {
@@ -125,7 +125,7 @@ func (n *referenceCollector) addPods(pods *podTable) {
 	for _, c := range pods.instances {
 		n.HasUnknownPods = n.HasUnknownPods || reconstructed(c.pod) && !c.isStopped()
 		n.addPod(c.desired, objects.InPod)
-		n.addPod(c.pod, objects.Injected) // normalizeUsers drops what the pod names itself
+		n.addPod(c.pod, objects.Injected) // normalizeUsers drops the references that the pod's own manifest has
 		if applied := c.report.Pod; applied != nil && applied != c.pod {
 			n.addPod(applied, objects.Injected)
 		}
@@ -167,8 +167,8 @@ func (n *referenceCollector) addRevisions(w *workloads) {
 	}
 }
 
-// addSidecarSets adds the declared sets, the revisions that new pods can get, and those that pods have or can return to.
-// It must run after all namespaces were seen.
+// addSidecarSets adds the declared SidecarSets, the revisions that new pods can get, and those that pods run or can
+// roll back to. It must run after all namespaces were collected.
 func (n *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for _, delivered := range from.sorted() {
 		for _, set := range delivered.SidecarSets {
@@ -185,7 +185,7 @@ func (n *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	}
 	for namespace, all := range byNamespace {
 		for name := range sidecarset.RevisionsInUse(all) {
-			if set := s.library[name]; set != nil {
+			if set := s.revisions[name]; set != nil {
 				n.addSpec(objects.User{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
 			}
 		}

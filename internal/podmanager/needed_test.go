@@ -47,7 +47,7 @@ func setReferencing(name string) *kruise.SidecarSet {
 	}}
 }
 
-func managerAfterFirstListing(sources ...string) *Manager {
+func managerAfterInitialRelist(sources ...string) *Manager {
 	m := New(Settings{Sources: sources})
 	m.pods.runtimeListed = true
 	return m
@@ -77,7 +77,7 @@ func TestNeeded(t *testing.T) {
 			h = h.Revise(setReferencing(name), t0.Wall)
 		}
 		m.sidecars.histories["log"] = h
-		m.sidecars.library = sidecarset.IndexRevisions(m.sidecars.histories)
+		m.sidecars.revisions = sidecarset.IndexRevisions(m.sidecars.histories)
 		return h
 	}
 	cronJob := &batchv1.CronJob{ObjectMeta: webMeta}
@@ -109,7 +109,7 @@ func TestNeeded(t *testing.T) {
 			func(m *Manager, _ *objects.Set) { run(m, podReferencing("a"), podReferencing("a"), asTerminating) },
 			map[string]string{"a": "Pod pod"},
 		},
-		"injection does not supersede": {
+		"injected references are not marked as superseded": {
 			func(m *Manager, set *objects.Set) {
 				set.Pods = []*corev1.Pod{podReferencing("a")}
 				run(m, podReferencing("a"), podReferencing("added"), asActive)
@@ -125,14 +125,14 @@ func TestNeeded(t *testing.T) {
 			},
 			map[string]string{"a": "CronJob manifest, DaemonSet manifest, Deployment manifest, Job manifest"},
 		},
-		"the revision of a rollback": {
+		"a rollback revision": {
 			func(m *Manager, set *objects.Set) {
 				set.Workloads = []apps.Object{deployment}
 				remember(m, "Deployment", oldRevision)
 			},
 			map[string]string{"a": "Deployment manifest", "old": "Deployment revision superseded"},
 		},
-		"the revision of an undelivered workload": {
+		"a revision whose source has not synced": {
 			func(m *Manager, _ *objects.Set) {
 				m.sources.names = append(m.sources.names, "http")
 				remember(m, "Deployment", oldRevision)
@@ -143,7 +143,7 @@ func TestNeeded(t *testing.T) {
 			func(m *Manager, _ *objects.Set) { remember(m, "Deployment", oldRevision); remember(m, "Job", oldRun) },
 			map[string]string{},
 		},
-		"a stored run": {
+		"a stored CronJob run": {
 			func(m *Manager, set *objects.Set) {
 				set.Workloads = []apps.Object{cronJob}
 				remember(m, "CronJob", oldRun)
@@ -168,10 +168,10 @@ func TestNeeded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, set := managerAfterFirstListing(objects.FileSource), objects.Set{Source: objects.FileSource}
+			m, set := managerAfterInitialRelist(objects.FileSource), objects.Set{Source: objects.FileSource}
 			tt.prepare(m, &set)
 			needed := m.NeededWith(set)
-			require.Equal(t, objects.FileSource, m.Needed().UnsyncedLocalSource(), "the query delivers nothing")
+			require.Equal(t, objects.FileSource, m.Needed().UnsyncedLocalSource(), "NeededWith must not apply the snapshot")
 			m.sources.put(set)
 			require.Equal(t, needed, m.Needed())
 			require.Len(t, needed.Images, len(tt.want))
@@ -199,7 +199,7 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	set.Spec.Containers[0].UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "empty"}
 	set.Spec.NamespaceSelector = &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "other"}}
 
-	m := managerAfterFirstListing()
+	m := managerAfterInitialRelist()
 	m.pods.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Record.Containers = map[string]pod.ContainerRecord{"main": {
 		Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
 	}}
@@ -217,7 +217,7 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: "data"}}},
 		}}
 		o.Spec.Template.Spec.Volumes = []corev1.Volume{claimVolume("data", "overridden")}
-		m := managerAfterFirstListing()
+		m := managerAfterInitialRelist()
 		m.workloads.states[apps.KeyOf(o)] = workload.State{Rollout: workload.Rollout{Current: &corev1.PodTemplateSpec{
 			Spec: corev1.PodSpec{Hostname: "web-0", Volumes: []corev1.Volume{claimVolume("old", "old-web-0")}},
 		}}}
@@ -235,14 +235,14 @@ func TestNeededReportsCompleteness(t *testing.T) {
 		change          func(*Manager)
 		images, objects bool
 	}{
-		"all is known":        {func(*Manager) {}, true, true},
-		"not listed":          {func(m *Manager) { m.pods.runtimeListed = false }, false, false},
-		"a local source":      {func(m *Manager) { m.sources.names = []string{"http"} }, false, false},
-		"the cluster":         {func(m *Manager) { m.sources.names = []string{pod.ClusterSource} }, false, true},
-		"an orphan":           {func(m *Manager) { m.pods.orphans["lost"] = pod.Observation{} }, true, false},
-		"a reconstructed pod": {func(m *Manager) { m.pods.add(pod.Instance{User: rebuilt, Pod: rebuilt}, asTerminating, t0) }, true, false},
+		"fully synced":              {func(*Manager) {}, true, true},
+		"before the initial relist": {func(m *Manager) { m.pods.runtimeListed = false }, false, false},
+		"unsynced local source":     {func(m *Manager) { m.sources.names = []string{"http"} }, false, false},
+		"unsynced cluster source":   {func(m *Manager) { m.sources.names = []string{pod.ClusterSource} }, false, true},
+		"an orphan":                 {func(m *Manager) { m.pods.orphans["lost"] = pod.Observation{} }, true, false},
+		"a reconstructed pod":       {func(m *Manager) { m.pods.add(pod.Instance{User: rebuilt, Pod: rebuilt}, asTerminating, t0) }, true, false},
 	} {
-		m := managerAfterFirstListing()
+		m := managerAfterInitialRelist()
 		tt.change(m)
 		require.Equal(t, tt.images, m.Needed().ImagesComplete(), name)
 		require.Equal(t, tt.objects, m.Needed().ObjectsComplete(), name)

@@ -62,9 +62,9 @@ func newRejection(reason, message string) *rejection {
 	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, cause: message}
 }
 
-// check returns the pod with its classes applied, and a rejection if it cannot start alongside the admitted pods.
-func (n *node) check(composed *corev1.Pod, admittedPods []admission.AdmittedPod) (*corev1.Pod, *rejection) {
-	p, noClass := n.resolveClasses(composed)
+// check returns the pod with its PriorityClass and RuntimeClass applied, and a rejection if it cannot start alongside the admitted pods.
+func (n *node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod) (*corev1.Pod, *rejection) {
+	p, noClass := n.resolveClasses(injected)
 	if pod.FromCluster(p) {
 		if why := n.checkClusterPod(p, admittedPods); why != nil {
 			return p, why
@@ -171,8 +171,8 @@ func (n *node) warnings(c *instance) (out []Effect) {
 		}
 		return out
 	}
-	for _, note := range apis.NoEffectMessages(c.desired) {
-		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", note))
+	for _, message := range apis.NoEffectMessages(c.desired) {
+		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", message))
 	}
 	if warning := n.Guard.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity, warning))

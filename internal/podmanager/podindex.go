@@ -14,7 +14,7 @@ import (
 // call [podTable.reindex] afterwards. The simulator verifies that with [Manager.CheckCaches].
 type podIndex struct {
 	byOwner            map[apps.Key]nameSet
-	byReferencedObject map[objects.Ref]nameSet // active instances, by the objects and the ServiceAccount that they name
+	byReferencedObject map[objects.Ref]nameSet // active instances, by the objects and the ServiceAccount that they reference
 	// pendingWork has the entries that wait for admission, an update or a resize.
 	pendingWork nameSet
 
@@ -46,7 +46,7 @@ func newPodIndex() podIndex {
 	}
 }
 
-// reindex records that the entry of a name has changed.
+// reindex records that a pod's entry has changed.
 func (t *podTable) reindex(key pod.ObjectKey) {
 	e := t.entries[key]
 	if e == nil {
@@ -136,7 +136,7 @@ func (e *entry) hasPendingWork() bool {
 	return !c.deleting && (c.releasesResources || c.update.blockedBy != nil || len(c.update.images) > 0 || c.needsResize())
 }
 
-// liveByKeys is live for the given names, in their order.
+// liveByKeys returns the active, non-deleting instances for the given keys, in the same order.
 func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*instance) {
 	for _, key := range keys {
 		if c := t.activeInstance(key); c != nil && !c.deleting {

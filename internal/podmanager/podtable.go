@@ -19,18 +19,19 @@ type podTable struct {
 	entries        map[pod.ObjectKey]*entry
 	instances      map[types.UID]*instance       // pods with a worker
 	orphans        map[types.UID]pod.Observation // pods in the runtime without a worker
-	sandboxBlocked map[types.UID]pod.Instance    // as stored, until they may create a sandbox
+	sandboxBlocked map[types.UID]pod.Instance    // pods restored from the state file that may not create a sandbox yet
 	// lastRemoval is the time of the latest observation that found a pod removed. Older ones may still show that pod.
 	lastRemoval time.Time
-	// removedBeforeListing has the pods that were removed before the first listing, which must lose no other pod as stale.
+	// removedBeforeListing has the pods that were removed before the initial relist. Only they may be ignored as stale
+	// in its result.
 	removedBeforeListing map[types.UID]bool
-	// runtimeListed is set by the first runtime listing. No pod starts earlier, because it may be running already.
+	// runtimeListed is set by the initial relist. No pod starts earlier, because it may be running already.
 	runtimeListed bool
 
 	podIndex
 }
 
-// entry holds the desired and actual state of one name. Local and cluster pods have separate names.
+// entry holds the desired and actual state of one pod name. Local and cluster pods have separate entries.
 type entry struct {
 	desired     *corev1.Pod // as declared; nil if no source declares it
 	active      *instance   // may be nil
@@ -48,7 +49,7 @@ func (e *entry) reserve(successor *corev1.Pod) {
 	}
 }
 
-// role is the place of a new instance in its entry.
+// role selects whether a new instance is active or terminating.
 type role int
 
 const (
@@ -63,7 +64,7 @@ func newPodTable() *podTable {
 	}
 }
 
-// entry returns the entry of a name, creating it if necessary.
+// entry returns the entry for a pod, creating it if necessary.
 func (t *podTable) entry(key pod.ObjectKey) *entry {
 	e := t.entries[key]
 	if e == nil {
@@ -73,7 +74,7 @@ func (t *podTable) entry(key pod.ObjectKey) *entry {
 	return e
 }
 
-// keyForName returns the key for a name that a command gives. A local pod takes precedence over a cluster pod.
+// keyForName returns the key for a pod name in a command. A local pod takes precedence over a cluster pod.
 func (t *podTable) keyForName(name types.NamespacedName) pod.ObjectKey {
 	local, cluster := pod.ObjectKey{NamespacedName: name}, pod.ObjectKey{NamespacedName: name, Cluster: true}
 	if t.entries[local] == nil && t.entries[cluster] != nil {
@@ -90,7 +91,7 @@ func (t *podTable) keyForUID(name types.NamespacedName, uid types.UID) pod.Objec
 	return t.keyForName(name)
 }
 
-// isStopped reports whether nothing runs under a name.
+// isStopped reports whether no instance of the pod is running.
 func (e *entry) isStopped() bool {
 	if e.active != nil {
 		return e.active.isStopped()
@@ -161,7 +162,7 @@ func (t *podTable) unusedUID(requested types.UID, generate func() types.UID) typ
 	return generate()
 }
 
-// activeInstance returns the active instance of a name, or nil.
+// activeInstance returns the active instance of a pod, or nil.
 func (t *podTable) activeInstance(key pod.ObjectKey) *instance {
 	if e := t.entries[key]; e != nil {
 		return e.active
@@ -182,7 +183,7 @@ func (t *podTable) updatable() (out []*entry) {
 	return out
 }
 
-// running returns the sorted names of the pods that are not down.
+// running returns the sorted names of the pods that have not stopped.
 func (t *podTable) running() (running []types.NamespacedName) {
 	for _, key := range sortedKeys(t.entries) {
 		if !t.entries[key].isStopped() {
@@ -192,7 +193,7 @@ func (t *podTable) running() (running []types.NamespacedName) {
 	return running
 }
 
-// priorityGroupStopped reports whether all pods of a level are known to be down.
+// priorityGroupStopped reports whether all pods of a priority group are known to have stopped.
 func (t *podTable) priorityGroupStopped(l PriorityGroup) bool {
 	if !t.runtimeListed {
 		return false
@@ -241,7 +242,7 @@ func (t *podTable) hasPostponedUpdate() bool {
 	return false
 }
 
-// requestInspections asks the workers of local pods to confirm their status, unless they are doing so.
+// requestInspections asks the workers of local pods to refresh their status, unless a refresh is pending.
 func (t *podTable) requestInspections(names []types.NamespacedName, now pod.Timestamp) (out []Effect) {
 	for _, name := range names {
 		if c := t.activeInstance(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspectRequestedAt.IsZero() {
@@ -259,7 +260,7 @@ func (t *podTable) trackOrphan(e Observed) {
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
 		delete(t.orphans, e.UID)
 	case e.Observed.TakenAt.Before(t.lastRemoval) && (t.runtimeListed || t.removedBeforeListing[e.UID]):
-		// possibly stale; the next listing decides
+		// possibly stale; the next relist decides
 	default:
 		t.orphans[e.UID] = e.Observed
 	}
@@ -271,7 +272,7 @@ func (t *podTable) takeOrphan(uid types.UID) pod.Observation {
 	return o
 }
 
-// orphansOf returns the orphans of a name: those with containers first, then the newest first. A sandbox that a
+// orphansOf returns the orphans with a pod name: those with containers first, then the newest first. A sandbox that a
 // crashed agent requested can appear later than its working replacement.
 func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 	var uids []types.UID
@@ -289,7 +290,7 @@ func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 	return uids
 }
 
-// runsAsOrphan reports whether an orphan of the name of p is running, and whether it has the spec and images of p.
+// runsAsOrphan reports whether an orphan with the name of p is running, and whether it has the spec and images of p.
 func (t *podTable) runsAsOrphan(p *corev1.Pod) (runs, same bool) {
 	uids := t.orphansOf(pod.ScopedKey(p))
 	if len(uids) == 0 || !slices.ContainsFunc(t.orphans[uids[0]].Containers, pod.Container.Live) {
@@ -305,8 +306,8 @@ func (t *podTable) runsAsOrphan(p *corev1.Pod) (runs, same bool) {
 	return true, pod.SameHash(id.Spec, pod.SpecHash(p))
 }
 
-// adoptable reports whether an orphan of this name may be adopted later. declared says whether its source has the name.
-// Beside a live instance, an orphan is a second copy (INV-4).
+// adoptable reports whether an orphan with this name may be adopted later. declared is whether its source declares the
+// pod. If a live instance exists, the orphan is a duplicate (INV-4).
 func (t *podTable) adoptable(key pod.ObjectKey, declared bool) bool {
 	e := t.entries[key]
 	if e == nil {

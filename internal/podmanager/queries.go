@@ -42,7 +42,7 @@ func (m *Manager) HasPod(uid types.UID) bool {
 	return orphan || m.pods.instances[uid] != nil
 }
 
-// PodUIDs returns the UIDs for which Knows is true.
+// PodUIDs returns the UIDs for which HasPod is true.
 func (m *Manager) PodUIDs() iter.Seq[types.UID] {
 	uids := slices.AppendSeq(slices.Collect(maps.Keys(m.pods.instances)), maps.Keys(m.pods.orphans))
 	return slices.Values(uids)
@@ -56,7 +56,7 @@ func (m *Manager) Suspended(reason string) bool {
 	return slices.ContainsFunc(m.suspensions.nodeWide, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
 }
 
-// SourceSnapshots returns the latest set of each source, and whether the runtime was listed.
+// SourceSnapshots returns the latest snapshot of each source, and whether the initial relist has completed.
 func (m *Manager) SourceSnapshots() (sets []objects.Set, listed bool) {
 	for _, d := range m.sources.sorted() {
 		sets = append(sets, d.Set)
@@ -73,7 +73,7 @@ func (m *Manager) HasWorkloadState(key apps.Key) bool {
 	return known
 }
 
-// CheckDelete reports whether a workload has a pod of this name, and returns an error if the pod must stay.
+// CheckDelete reports whether a workload has a pod of this name, and returns an error if the pod must not be deleted.
 func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) {
 	found := m.Find(key)
 	if found.Desired == nil {
@@ -128,8 +128,8 @@ func (m *Manager) Eviction(key types.NamespacedName) (why Eviction, evicted bool
 	return why, evicted
 }
 
-// NextEvictedToResume returns the next evicted pod to resume: one that has been down for hold and that the node accepts
-// again. current is the evicted instance, or nil if it is gone.
+// NextEvictedToResume returns the next evicted pod to resume: one whose hold period has elapsed and that the node
+// admits again. current is the evicted instance, or nil if it is gone.
 func (m *Manager) NextEvictedToResume(
 	now pod.Timestamp, hold time.Duration,
 ) (key types.NamespacedName, why Eviction, current *corev1.Pod, found bool) {

@@ -28,7 +28,7 @@ type queue struct {
 }
 
 type queueEntry struct {
-	round     int       // of its arrival
+	round     int       // the admission round in which the pod was queued
 	successor bool      // replaces an instance that has just terminated
 	reported  string    // cause of the last event
 	uid       types.UID // of that event's pod; a cluster can replace a waiting pod
@@ -46,7 +46,7 @@ func (q *queue) add(key pod.ObjectKey) {
 
 func (q *queue) remove(key pod.ObjectKey) { delete(q.waiting, key) }
 
-// prioritizeSuccessor gives a successor the first claim on its predecessor's resources, for one round.
+// prioritizeSuccessor lets a replacement pod take its predecessor's resources first, for one admission round.
 func (q *queue) prioritizeSuccessor(key pod.ObjectKey) {
 	if w := q.waiting[key]; w != nil {
 		w.successor = true
@@ -62,7 +62,7 @@ type candidate struct {
 	round     int
 }
 
-// nextRound drops obsolete names and returns the candidates in admission order.
+// nextRound drops obsolete queue entries and returns the candidates in admission order.
 func (q *queue) nextRound() (out []candidate) {
 	q.round++
 	for key, w := range q.waiting {
@@ -139,19 +139,19 @@ func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admi
 	if why == nil {
 		out = q.preempt(admittedPods, c.pod)
 	}
-	if c.suspended != nil && c.suspended.Reason != r.Reason { // the amounts in a message change with every other pod
+	if c.suspended != nil && c.suspended.Reason != r.Reason { // the amounts in a message change whenever other pods do
 		out = append(out, c.setSuspended(&pod.SuspendRequest{Reason: r.Reason, Message: r.Message})...)
 	}
 	return nil, out
 }
 
-// check is a dry run of admission. It returns the pod with its sidecars and classes, and any rejection.
+// check is a dry run of admission. It returns the pod with its sidecars and its priority and overhead, and any rejection.
 func (q *queue) check(desired *corev1.Pod, admittedPods []admission.AdmittedPod, now pod.Timestamp) (pod.Instance, *rejection) {
-	composed, injections, err := q.sidecars.injectNewPod(desired, now)
+	injected, injections, err := q.sidecars.injectNewPod(desired, now)
 	if err != nil {
 		return pod.Instance{User: desired, Pod: desired}, newRejection(reasonInjection, err.Error())
 	}
-	p, why := q.node.check(composed, admittedPods)
+	p, why := q.node.check(injected, admittedPods)
 	return pod.Instance{User: desired, Pod: p, Sidecars: injections}, why
 }
 
@@ -196,7 +196,7 @@ func (q *queue) rejectOrKeepPending(e *entry, p *corev1.Pod, why *rejection, adm
 	return append(out, Rejected{why.Reason}, Reject{e.desired, why.Wait}, event)
 }
 
-// keepPending shows a pod as pending, and records an event when the cause changes.
+// keepPending publishes a pod as pending, and records an event when the cause changes.
 func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
 	if w := q.waiting[pod.ScopedKey(p)]; w.reported != cause || w.uid != p.UID {
@@ -241,8 +241,8 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 	if e := q.pods.entries[pod.ScopedKey(surge)]; e != nil && e.desired != nil && !sameOwner(e.desired, surge) {
 		return "another pod is named " + surge.Name
 	}
-	composed, rejected := q.check(surge, nil, now)
-	if why := exclusiveResourceReason(&composed.Pod.Spec); why != "" || rejected != nil {
+	injected, rejected := q.check(surge, nil, now)
+	if why := exclusiveResourceReason(&injected.Pod.Spec); why != "" || rejected != nil {
 		return why // a pod that an empty node rejects would fail in place too
 	}
 	// The pod must fit now, and when all replicas have its requests.
@@ -255,7 +255,7 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 			}
 		}
 	}
-	after = append(after, slices.Repeat([]admission.AdmittedPod{admission.NewAdmittedPod(apis.Default(composed.Pod), false)}, replicas)...)
+	after = append(after, slices.Repeat([]admission.AdmittedPod{admission.NewAdmittedPod(apis.Default(injected.Pod), false)}, replicas)...)
 	for _, admittedPods := range [][]admission.AdmittedPod{before, after} {
 		if _, why := q.check(surge, admittedPods, now); why != nil {
 			return fmt.Sprintf("an additional pod does not fit on the node (%s)", why.Reason)

@@ -32,9 +32,9 @@ type sidecars struct {
 	pods    *podTable
 
 	active    []*kruise.SidecarSet          // sorted by name
-	recovered []*kruise.SidecarSet          // from the state file; each applies until its source delivers
+	recovered []*kruise.SidecarSet          // from the state file; each applies until its source has synced
 	histories map[string]sidecarset.History // by set, including deleted sets that pods still use
-	library   sidecarset.RevisionIndex      // all revisions in histories
+	revisions sidecarset.RevisionIndex      // all revisions in histories
 
 	saved   map[string][]byte // revisions in the state file
 	saving  map[string][]byte // replaces saved when the save in progress succeeds; nil if there is none
@@ -42,14 +42,14 @@ type sidecars struct {
 	saveErr error             // of the last save
 
 	slotVersions      slotVersions
-	blocked           map[memberKey]blockedMove
+	blocked           map[memberKey]blockedUpdate
 	blockedSince      map[string]pod.Timestamp         // by newest revision: since when some pod cannot get it
 	configHashes      map[memberKey]cachedConfigHashes // cleared when objects or sets change
 	announcedRollouts map[string]string                // by set: the revision whose rollout was announced
 	steady            map[string]*steadySet
 	wakeAt            pod.Timestamp // deadline for the next rollout step
 
-	// These caches make views cheap. Deliveries and commands clear them.
+	// These caches make status queries cheap. Source updates and commands clear them.
 	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
 	injectable map[*corev1.Pod]bool           // desired pods that passed injectionFailure since the last periodic check
 }
@@ -67,8 +67,8 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
-		histories: map[string]sidecarset.History{}, library: sidecarset.RevisionIndex{}, saved: map[string][]byte{},
-		blocked: map[memberKey]blockedMove{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		histories: map[string]sidecarset.History{}, revisions: sidecarset.RevisionIndex{}, saved: map[string][]byte{},
+		blocked: map[memberKey]blockedUpdate{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
 		configHashes: map[memberKey]cachedConfigHashes{}, announcedRollouts: map[string]string{}, steady: map[string]*steadySet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
@@ -90,7 +90,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	for _, h := range s.histories {
 		sidecarset.SortHistory(h)
 	}
-	s.library = sidecarset.IndexRevisions(s.histories)
+	s.revisions = sidecarset.IndexRevisions(s.histories)
 	// A declared set may have been rejected. Only those with a revision were active.
 	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
@@ -127,8 +127,8 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
-			for _, note := range apis.NoEffectMessages(set) {
-				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", note))
+			for _, message := range apis.NoEffectMessages(set) {
+				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", message))
 			}
 		}
 	}
@@ -190,9 +190,9 @@ func (s *sidecars) trimRevisions() {
 			delete(s.histories, name)
 		}
 	}
-	s.library, s.dirty = sidecarset.IndexRevisions(s.histories), true
+	s.revisions, s.dirty = sidecarset.IndexRevisions(s.histories), true
 	maps.DeleteFunc(s.blockedSince, func(revision string, _ pod.Timestamp) bool {
-		set := s.library[revision]
+		set := s.revisions[revision]
 		return set == nil || s.latestRevisionName(set.Name) != revision
 	})
 }
@@ -302,11 +302,11 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 		}
 		versions = append(versions, v)
 	}
-	return sidecarset.DeriveValues(desired, sidecarset.NewInjections(versions, now), s.library), nil
+	return sidecarset.DeriveValues(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
 }
 
-// diffFromNewPod returns how the sidecars of a running pod differ from those of a new one, or "". It ignores what a set's own
-// rollout is going to change.
+// diffFromNewPod describes how the sidecars of a running pod differ from those of a new one, or returns "". It ignores
+// differences that a SidecarSet rollout will resolve.
 func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
 	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
 		running, had := injections[name]
@@ -317,7 +317,7 @@ func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sid
 		case !willHave:
 			return "SidecarSet " + name + " is no longer injected"
 		case sidecarset.WithoutConfigHashes(running.Revision) != injected.Revision &&
-			!s.histories[name].WillUpdate(desired, s.library.Of(running.Revision)):
+			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision)):
 			return "a new pod gets another revision of SidecarSet " + name
 		}
 	}
@@ -329,7 +329,7 @@ func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1
 	if len(injections) == 0 {
 		return desired, nil
 	}
-	out, err := sidecarset.Inject(desired, injections, s.library)
+	out, err := sidecarset.Inject(desired, injections, s.revisions)
 	if err != nil {
 		return nil, err
 	}
@@ -341,11 +341,11 @@ func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1
 
 // renderUpdate returns the pod that an instance would have after an in-place update to the given spec and sidecars.
 func (s *sidecars) renderUpdate(c *instance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
-	composed, err := s.inject(desired, injections)
+	injected, err := s.inject(desired, injections)
 	if err != nil {
 		return nil, err
 	}
-	next := specdiff.Apply(c.pod, composed, c.pod.UID)
+	next := specdiff.Apply(c.pod, injected, c.pod.UID)
 	c.keepDebugContainers(next)
 	return s.node.bind(next), nil
 }
@@ -370,8 +370,8 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 	for _, set := range sidecarset.WithoutBases(present) {
 		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
 	}
-	s.library, s.dirty = sidecarset.IndexRevisions(s.histories), true
-	injections = sidecarset.DeriveValues(desired, injections, s.library)
+	s.revisions, s.dirty = sidecarset.IndexRevisions(s.histories), true
+	injections = sidecarset.DeriveValues(desired, injections, s.revisions)
 	out, err := s.inject(desired, injections)
 	if err != nil {
 		message := "Adopted the running pod without its sidecars: " + err.Error()

@@ -11,10 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// topicSidecarSets is the topic of the problems that sidecars.syncSets returns.
+// topicSidecarSets is the key that groups the problems that sidecars.syncSets returns.
 const topicSidecarSets = "SidecarSets"
 
-// RejectedSidecarSets returns why valid SidecarSets of a delivery are not active as declared.
+// RejectedSidecarSets returns why valid SidecarSets in a source snapshot are not active as declared.
 func (m *Manager) RejectedSidecarSets(delivered objects.Set) (messages []string) {
 	for p := range m.problems[topicSidecarSets] {
 		if slices.ContainsFunc(delivered.SidecarSets, func(s *kruise.SidecarSet) bool {
@@ -45,7 +45,7 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 	return true, nil
 }
 
-// views returns the status of the active sets, which is unknown until the runtime is listed.
+// views returns the status of the active sets, which is unknown until the initial relist.
 func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
 	if s.invalidateChanged(); !s.pods.runtimeListed {
 		return nil
@@ -96,7 +96,7 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 		all, err := s.chooseRevisions(e.desired, now)
 		injection, willHave := all[set.Name]
 		if err != nil || !willHave {
-			continue // a missing pinned revision is a problem of its own
+			continue // a missing pinned revision is reported separately
 		}
 		if _, err := s.inject(e.desired, all); err == nil {
 			s.injectable[e.desired] = true

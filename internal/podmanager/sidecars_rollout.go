@@ -22,7 +22,7 @@ import (
 // rolloutRetry is the delay before retrying a step that lacked node resources or could not be stored.
 const rolloutRetry = 10 * time.Second
 
-// beginRollout returns the sets to advance. ready is false if steps could not be stored before they are taken.
+// beginRollout returns the SidecarSets to advance. ready is false if rollout steps cannot be persisted now.
 func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []string, ready bool) {
 	s.wakeAt = pod.Timestamp{}
 	clear(s.decisions)
@@ -79,16 +79,16 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now
 
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
 	in := sidecarset.Input{
-		Name: name, History: s.histories[name], Deleted: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
+		Name: name, History: s.histories[name], Deleted: set == nil, Revisions: s.revisions, Namespaces: s.node.Namespaces,
 		SlotVersion: s.slotVersions.next(now), Now: now, BlockedSince: s.blockedSince[s.latestRevisionName(name)],
-		// Wait for pulls in progress. A failed pull holds only the pods that need the image.
+		// Wait for pulls in progress. A failed pull blocks only the pods that need the image.
 		PullingImages: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
 			state := s.node.images[image]
 			return !state.Present && state.Failure == ""
 		}),
 	}
 	for _, c := range s.pods.live() {
-		if c.key.Cluster { // never matches, and a local member may have its name
+		if c.key.Cluster { // never matches, and a local pod may have its name
 			continue
 		}
 		member := s.member(name, c, now)
@@ -109,11 +109,11 @@ func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp)
 	latest, _ := s.histories[name].Latest()
 	injection := c.sidecars[name]
 	if injection.Good != injection.Revision || injection.Revision == latest.Name ||
-		s.library.Of(injection.Revision) == nil || len(injection.ImmutableChanges) > 0 {
+		s.revisions.Of(injection.Revision) == nil || len(injection.ImmutableChanges) > 0 {
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = s.library.ColdUpgradedContainers(injection.Revision, latest, s.latestConfigHashes(name, c))
+	next.Spec.Containers = s.revisions.ColdUpgradedContainers(injection.Revision, latest, s.latestConfigHashes(name, c))
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -131,7 +131,7 @@ func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp)
 	return ""
 }
 
-// member describes an instance to the rollout of a set.
+// member returns the state of a pod as input for a SidecarSet rollout.
 func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarset.Member {
 	r := &c.report
 	out := sidecarset.Member{
@@ -149,7 +149,7 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 	return out
 }
 
-// cachedConfigHashes is a result of latestConfigHashes, which has to inject the pod.
+// cachedConfigHashes caches a result of latestConfigHashes, which runs a full injection.
 type cachedConfigHashes struct {
 	pod    *corev1.Pod
 	hashes sidecarset.ConfigHashes
@@ -163,22 +163,22 @@ func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.Confi
 	}
 	key := memberKey{name, c.pod.UID}
 	if s.configHashes[key].pod != c.pod {
-		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ConfigHashesFor(c.desired, c.sidecars, latest, s.library, s.node.ConfigHash)}
+		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ConfigHashesFor(c.desired, c.sidecars, latest, s.revisions, s.node.ConfigHash)}
 	}
 	return s.configHashes[key].hashes
 }
 
-// prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
-func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.PodUpdate, now pod.Timestamp) (pod.Sidecars, error) {
+// preparePodUpdate returns the sidecars that the pod has after an update. A set that is new to the pod must fit on the node.
+func (s *sidecars) preparePodUpdate(name string, c *instance, update sidecarset.PodUpdate, now pod.Timestamp) (pod.Sidecars, error) {
 	injections := maps.Clone(c.sidecars)
 	if injections == nil {
 		injections = pod.Sidecars{}
 	}
 	delete(injections, name)
-	if move.To != nil {
-		injections[name] = *move.To
+	if update.To != nil {
+		injections[name] = *update.To
 	}
-	injections = sidecarset.DeriveValues(c.desired, injections, s.library)
+	injections = sidecarset.DeriveValues(c.desired, injections, s.revisions)
 	_, had := c.sidecars[name]
 	if _, willHave := injections[name]; had || !willHave {
 		return injections, nil
@@ -190,10 +190,10 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.PodUpda
 	return injections, s.checkResources(c, pod.WithResources(next, c.pod), now)
 }
 
-// finishMove unblocks the pod and returns the events of a successful move.
-func (s *sidecars) finishMove(name string, c *instance, move sidecarset.PodUpdate) (out []Effect) {
+// finishPodUpdate unblocks the pod and returns the events of a successful sidecar update.
+func (s *sidecars) finishPodUpdate(name string, c *instance, update sidecarset.PodUpdate) (out []Effect) {
 	delete(s.blocked, memberKey{name, c.pod.UID})
-	for _, e := range move.Events {
+	for _, e := range update.Events {
 		out = append(out, podEvent(c.pod, e.Type, e.Reason, e.Message))
 		newest := s.latestRevisionName(name)
 		if s.announcedRollouts[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
@@ -201,7 +201,7 @@ func (s *sidecars) finishMove(name string, c *instance, move sidecarset.PodUpdat
 			out = append(out, sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutStarted", "Updating pods to revision "+newest))
 		}
 		if e.Type == corev1.EventTypeWarning {
-			out = append(out, sidecarSetEvent(name, e.Type, e.Reason, "Pod "+move.Key.String()+": "+e.Message))
+			out = append(out, sidecarSetEvent(name, e.Type, e.Reason, "Pod "+update.Key.String()+": "+e.Message))
 		}
 	}
 	return out
@@ -216,7 +216,7 @@ func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
 	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.latestRevisionName(name)+": "+p.Message)}
 }
 
-// checkResources returns insufficientResources if an instance cannot grow into next.
+// checkResources returns insufficientResources if the node cannot fit the additional requests of next.
 func (s *sidecars) checkResources(c *instance, next *corev1.Pod, now pod.Timestamp) error {
 	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
 	v := admission.AdmitResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]
@@ -242,8 +242,8 @@ type memberKey struct {
 	uid types.UID
 }
 
-// blockedMove is a failed move. It applies while the pod and the set keep these versions.
-type blockedMove struct {
+// blockedUpdate is a failed sidecar update. It applies while the pod and the set keep these versions.
+type blockedUpdate struct {
 	desired  *corev1.Pod
 	revision string
 	why      string
@@ -251,7 +251,7 @@ type blockedMove struct {
 	retry    bool        // the node has changed since
 }
 
-// blockReason returns why the last move of a pod failed, or "" if it is worth trying.
+// blockReason returns why the last sidecar update of a pod failed, or "" if it can be retried.
 func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
 	b := s.blocked[memberKey{name, c.pod.UID}]
 	if b.retry || b.desired != c.desired || b.revision != s.latestRevisionName(name) {
@@ -266,9 +266,9 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 	return b.why
 }
 
-// block records a failed move and reports it once. replan means that the rollout may now choose another pod.
+// block records a failed sidecar update and reports it once. replan means that the rollout may now choose another pod.
 func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
-	b := blockedMove{desired: c.desired, revision: s.latestRevisionName(name), why: err.Error()}
+	b := blockedUpdate{desired: c.desired, revision: s.latestRevisionName(name), why: err.Error()}
 	if insufficient, ok := errors.AsType[insufficientResources](err); ok {
 		b.next = insufficient.next
 		s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
@@ -283,7 +283,7 @@ func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp)
 	return out, !reported || old.retry
 }
 
-// unblock allows all failed moves to be retried.
+// unblock allows all failed sidecar updates to be retried.
 func (s *sidecars) unblock() {
 	for key, b := range s.blocked {
 		b.retry = true
@@ -293,7 +293,7 @@ func (s *sidecars) unblock() {
 
 // forget drops the cached state of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
-	maps.DeleteFunc(s.blocked, func(k memberKey, _ blockedMove) bool { return k.uid == uid })
+	maps.DeleteFunc(s.blocked, func(k memberKey, _ blockedUpdate) bool { return k.uid == uid })
 	maps.DeleteFunc(s.configHashes, func(k memberKey, _ cachedConfigHashes) bool { return k.uid == uid })
 }
 

@@ -4,7 +4,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// steadySet is a SidecarSet whose rollout is complete. Deciding visits every pod, so it is skipped until the sets, the
+// steadySet is a SidecarSet whose rollout is complete. Planning visits every pod, so it is skipped until the sets, the
 // node or one of the set's pods change.
 type steadySet struct {
 	sidecarset.Decision

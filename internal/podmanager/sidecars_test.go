@@ -29,7 +29,7 @@ func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
 	return s
 }
 
-func TestSidecarsComposeNewPod(t *testing.T) {
+func TestSidecarsInjectNewPod(t *testing.T) {
 	for name, tt := range map[string]struct {
 		pod        string
 		saveErr    error
@@ -74,9 +74,9 @@ func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
 func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
 	s := proxySidecars(t, testPod("web"))
 	c := s.pods.instances["web"]
-	_, has, err := s.injectNewPod(c.desired, t0)
+	_, injections, err := s.injectNewPod(c.desired, t0)
 	require.NoError(t, err)
-	c.sidecars = has
+	c.sidecars = injections
 	s.save()
 	s.finishSave(nil)
 	s.sources.put(objects.Set{Source: objects.FileSource})
@@ -88,18 +88,18 @@ func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
 	require.Len(t, s.save().Drop, 1)
 }
 
-func TestSidecarsRetryBlockedMove(t *testing.T) {
+func TestSidecarsRetryBlockedUpdate(t *testing.T) {
 	for name, change := range map[string]func(*sidecars){
-		"when there is room":    func(s *sidecars) { reportFailed(s.pods.instances["other"]) },
-		"when the pod changes":  func(s *sidecars) { s.pods.instances["web"].desired = testPod("web") },
-		"when the node changes": (*sidecars).unblock,
+		"when resources become free": func(s *sidecars) { reportFailed(s.pods.instances["other"]) },
+		"when the pod changes":       func(s *sidecars) { s.pods.instances["web"].desired = testPod("web") },
+		"when the node changes":      (*sidecars).unblock,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := proxySidecars(t, testPod("web"), testPod("other"))
 			c := s.pods.instances["web"]
-			_, has, err := s.injectNewPod(c.desired, t0)
+			_, injections, err := s.injectNewPod(c.desired, t0)
 			require.NoError(t, err)
-			_, err = s.prepareMove("proxy", c, sidecarset.PodUpdate{Key: c.key.NamespacedName, To: new(has["proxy"])}, t0)
+			_, err = s.preparePodUpdate("proxy", c, sidecarset.PodUpdate{Key: c.key.NamespacedName, To: new(injections["proxy"])}, t0)
 			require.ErrorAs(t, err, &insufficientResources{})
 			for _, want := range []string{"event InjectionFailed", ""} {
 				effects, replan := s.block("proxy", c, err, t0)

@@ -26,7 +26,7 @@ type sources struct {
 
 type sourceSnapshot struct {
 	objects.Set
-	// pods has the declared pods and those that the set's workloads generated. The first of a name holds it.
+	// pods has the declared pods and those that the set's workloads generated. On a name conflict, the first pod wins.
 	pods      map[pod.ObjectKey][]*corev1.Pod
 	workloads map[apps.Key]apps.Object
 }
@@ -35,7 +35,7 @@ func newSources(names []string) *sources {
 	return &sources{names: names, latest: map[string]*sourceSnapshot{}, changedPods: nameSet{}}
 }
 
-// put replaces the set of a source, and returns the previous one.
+// put replaces the snapshot of a source, and returns the previous one.
 func (s *sources) put(set objects.Set) (before objects.Set) {
 	d := s.latest[set.Source]
 	if d == nil {
@@ -75,8 +75,8 @@ func (s *sources) replacePods(d *sourceSnapshot, before, after []*corev1.Pod) {
 	}
 }
 
-// reportBlocked reports the pods that next blocks for a new reason. It must precede put. Running pods keep their status
-// and use the stored objects.
+// reportBlocked reports the pods of next that are blocked for a new reason. It must be called before put. Running pods
+// keep their status and use the stored objects.
 func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) (out []Effect) {
 	var before []objects.BlockedPod
 	if last := s.latest[next.Source]; last != nil {
@@ -103,15 +103,15 @@ func duplicateProblem(p *corev1.Pod, holder string) objects.Problem {
 	}
 }
 
-// awaitsFirstSync reports whether a source is configured and has not delivered yet.
+// awaitsFirstSync reports whether a source is configured and has not synced yet.
 func (s *sources) awaitsFirstSync(name string) bool {
 	return s.latest[name] == nil && slices.Contains(s.names, name)
 }
 
-// allSynced reports whether every source has delivered.
+// allSynced reports whether every source has synced.
 func (s *sources) allSynced() bool { return len(s.latest) >= len(s.names) }
 
-// declares reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
+// declares reports whether the pod's source declares it, or may do so in an unreadable manifest (INV-25).
 func (s *sources) declares(p *corev1.Pod) bool {
 	set := s.latest[pod.Source(p)]
 	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.IncompleteOrigins, pod.Origin(p)))
@@ -185,7 +185,7 @@ func (ps problems) report(topic string, current []objects.Problem) (out []Effect
 	return out
 }
 
-// sorted returns the problems of all topics, except notes.
+// sorted returns the problems of all topics, except informational ones.
 func (ps problems) sorted() (out []objects.Problem) {
 	for _, current := range ps {
 		for p := range current {

@@ -14,16 +14,16 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// Status is the progress of the latest delivered version of each object. Other goroutines may read it.
+// Status is the rollout progress of the latest version of each object. Other goroutines may read it.
 type Status struct {
-	// Known means that the manifest directory was read and the runtime listed. Until then, objects may be missing.
+	// Known means that the manifest directory was read and the initial relist is done. Until then, objects may be missing.
 	Known bool
-	// Complete means that all sources have delivered.
+	// Complete means that all sources have synced.
 	Complete    bool
 	Workloads   []workload.Progress
 	SidecarSets []SidecarSetView
 	BarePods    map[pod.ObjectKey]PodProgress
-	// DesiredPods counts the declared and generated pods of each source that has delivered.
+	// DesiredPods counts the declared and generated pods of each source that has synced.
 	DesiredPods map[string]int
 	// Namespaces are the labels that namespace selectors match.
 	Namespaces sidecarset.Namespaces
@@ -79,8 +79,8 @@ type PodProgress struct {
 	removed bool // only in a Publish effect
 }
 
-// publish emits the status if the event may have changed it. A delivery or a command is published among its own
-// effects, so a client that waits for the sync loop to handle its change never reads an older status.
+// publish emits the status if the event may have changed it. The effects of a source update or a command include the
+// new status, so a client that waits for the sync loop to handle its change never reads an older status.
 func (m *Manager) publish(event Event) {
 	switch e := event.(type) {
 	case WorkerReported:
@@ -94,11 +94,11 @@ func (m *Manager) publish(event Event) {
 		m.due.publish = true
 		clear(m.sidecars.decisions)
 		clear(m.sidecars.injectable)
-		if _, is := e.(SourceUpdated); !is { // a delivery knows what it has changed
+		if _, is := e.(SourceUpdated); !is { // a source update invalidates only the affected SidecarSets
 			clear(m.sidecars.steady)
 		}
 	}
-	if m.due.publish && m.sidecars.saving == nil { // otherwise admission is still to come, with SidecarSetsSaved
+	if m.due.publish && m.sidecars.saving == nil { // otherwise admission runs first, on SidecarSetsSaved
 		m.due.publish = false
 		m.emit(Publish{m.status()})
 	}

@@ -33,8 +33,8 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 	return out
 }
 
-// hasOtherInstance reports whether another instance of a name is running. Until the source has confirmed the name, any unknown
-// pod may be its renamed successor.
+// hasOtherInstance reports whether another instance of a pod is running. Until its source has synced, any unknown pod
+// may be its replacement under a new name.
 func (t *podTable) hasOtherInstance(c *instance, confirmed bool) bool {
 	for _, o := range t.orphans {
 		if id, known := o.Identity(); o.Live() && (!confirmed || known && pod.ScopedKey(identityPod(id)) == c.key) {
@@ -44,12 +44,12 @@ func (t *podTable) hasOtherInstance(c *instance, confirmed bool) bool {
 	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *instance) bool { return !other.isStopped() })
 }
 
-// correctRecords lets the first listing overrule the records that it shows to be outdated.
+// correctRecords updates the stored pod records that the initial relist shows to be outdated.
 func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 	corrected := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
 	for key, e := range m.pods.entries {
 		if e.active == nil && e.desired != nil && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
-			e.desired = nil // its revision was chosen without knowing what runs
+			e.desired = nil // its revision was chosen without knowing the running pods
 		}
 	}
 	for _, c := range m.pods.live() {

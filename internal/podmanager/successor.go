@@ -67,13 +67,13 @@ func (s *updatePlanner) plan(c *instance, desired *corev1.Pod, now pod.Timestamp
 	return u
 }
 
-// compareWithNew plans an update in place, and sets u.why if its result would differ from a new pod.
+// compareWithNew plans an update in place, and sets u.replaceReason if its result would differ from a new pod.
 func (s *updatePlanner) compareWithNew(u *updatePlan, c *instance, desired *corev1.Pod, now pod.Timestamp) {
 	if c.suspended != nil && c.suspended.Reason == ReasonEvicted {
 		u.replaceReason = "it was evicted"
 		return
 	}
-	u.sidecars = sidecarset.RederiveValues(desired, c.sidecars, s.sidecars.library)
+	u.sidecars = sidecarset.RederiveValues(desired, c.sidecars, s.sidecars.revisions)
 	var fresh *corev1.Pod
 	injected, err := s.sidecars.chooseRevisions(desired, now)
 	if err == nil {
@@ -154,10 +154,10 @@ func (s *updatePlanner) canServe(e *entry) bool {
 		return false
 	}
 	owner, owned := apps.OwnerOf(c.desired)
-	if owned && !slices.Contains(s.workloads.states[owner].Rollout.Unproven, workload.RevisionOf(c.desired)) {
+	if owned && !slices.Contains(s.workloads.states[owner].Rollout.Unverified, workload.RevisionOf(c.desired)) {
 		return true
 	}
-	// Until it has started its revision, a pod restarts with the containers that it had before.
+	// Until it runs the new revision, a restarting pod still has its previous containers.
 	failing := owned && c.readySince.at.IsZero() && c.isUpToDate(c.desired)
 	return !failing && c.hasRun()
 }
@@ -225,7 +225,7 @@ func (c *instance) awaitImages(u *updatePlan, states map[string]pod.ImageState) 
 			delete(needed, running.Image)
 		}
 	}
-	c.update.images = needed // includes present images, to protect them from collection
+	c.update.images = needed // includes present images, to protect them from garbage collection
 	var missing *rejection
 	for _, image := range slices.Sorted(maps.Keys(needed)) {
 		state := states[image]

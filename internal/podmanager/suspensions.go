@@ -38,14 +38,15 @@ func newSuspensions(pods *podTable) *suspensions {
 	return &suspensions{pods: pods, stopped: map[pod.ObjectKey]Stopped{}, evicted: map[pod.ObjectKey]Eviction{}}
 }
 
-// recover restores the stops and evictions. They are stored by name, so their scope comes from the stored pods.
+// recover restores the stops and evictions. They are stored by name, so the stored pods determine whether they apply to
+// a local or a cluster pod.
 func (s *suspensions) recover(e StateRecovered) {
 	names, cluster := map[pod.ObjectKey]bool{}, map[types.UID]bool{}
 	for _, in := range e.Pods {
 		names[pod.ScopedKey(in.Pod)], cluster[in.UID()] = true, pod.FromCluster(in.Pod)
 	}
 	for name, why := range e.Stopped {
-		// Older agents did not store Cluster, and had only one pod of a name.
+		// Older agents did not store Cluster, and had only one pod per name.
 		onlyCluster := names[pod.ObjectKey{NamespacedName: name, Cluster: true}] && !names[pod.ObjectKey{NamespacedName: name}]
 		s.stopped[pod.ObjectKey{NamespacedName: name, Cluster: *cmp.Or(why.Cluster, &onlyCluster)}] = why
 	}
@@ -128,8 +129,8 @@ func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
 	return c.setSuspended(why), false
 }
 
-// syncName syncs the active instance of a name, if any. The caller must repeat admission.
-func (s *suspensions) syncName(key pod.ObjectKey) (out []Effect) {
+// syncByKey syncs the active instance of a pod, if any. The caller must repeat admission.
+func (s *suspensions) syncByKey(key pod.ObjectKey) (out []Effect) {
 	if c := s.pods.activeInstance(key); c != nil {
 		out, _ = s.sync(c)
 	}
@@ -139,28 +140,28 @@ func (s *suspensions) syncName(key pod.ObjectKey) (out []Effect) {
 
 func (s *suspensions) syncAll() (out []Effect) {
 	for _, key := range sortedKeys(s.pods.entries) {
-		out = append(out, s.syncName(key)...)
+		out = append(out, s.syncByKey(key)...)
 	}
 	return out
 }
 
 func (s *suspensions) stop(key pod.ObjectKey, why Stopped) []Effect {
 	s.stopped[key] = why
-	return s.syncName(key)
+	return s.syncByKey(key)
 }
 
 func (s *suspensions) resume(key pod.ObjectKey) []Effect {
 	delete(s.stopped, key)
-	return s.syncName(key)
+	return s.syncByKey(key)
 }
 
 func (s *suspensions) evict(key pod.ObjectKey, why Eviction) []Effect {
 	s.evicted[key] = why
-	return s.syncName(key)
+	return s.syncByKey(key)
 }
 
 func (s *suspensions) restore(key pod.ObjectKey) []Effect {
-	return append(s.forgetEviction(key), s.syncName(key)...)
+	return append(s.forgetEviction(key), s.syncByKey(key)...)
 }
 
 // forget drops the stop and the eviction of a pod that is no longer desired.
@@ -216,17 +217,17 @@ func (s *suspensions) markEmptied(e VolumesEmptied) (out []Effect) {
 // PriorityGroup groups the pods below a priority, which stop together during a drain or shutdown.
 type PriorityGroup struct {
 	Below int64
-	// Grace is the time until the next level begins. Zero gives each pod its own grace period.
+	// Grace is the time until the next group begins. Zero gives each pod its own grace period.
 	Grace time.Duration
 }
 
-// nodeSuspension is a drain or shutdown. Pods stop level by level, lowest priority first, and new pods wait.
+// nodeSuspension is a drain or shutdown. Pods stop group by group, lowest priority first, and new pods wait.
 type nodeSuspension struct {
 	waiting, stopping pod.SuspendRequest // for pods without and with an instance
-	levels            []PriorityGroup
-	levelIndex        int           // index of the current level
-	since             pod.Timestamp // start of the current level
-	done              bool          // the last level is down or timed out
+	groups            []PriorityGroup
+	groupIndex        int           // index of the current group
+	since             pod.Timestamp // start of the current group
+	done              bool          // the last group has stopped or timed out
 }
 
 func (e Drain) suspension() *nodeSuspension {
@@ -234,7 +235,7 @@ func (e Drain) suspension() *nodeSuspension {
 		Reason:  ReasonDrained,
 		Message: fmt.Sprintf("The node is drained since %s; nodelet undrain starts its pods again", e.Since),
 	}
-	return &nodeSuspension{waiting: why, stopping: why, levels: []PriorityGroup{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
+	return &nodeSuspension{waiting: why, stopping: why, groups: []PriorityGroup{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
 }
 
 func (e Shutdown) suspension() *nodeSuspension {
@@ -247,41 +248,41 @@ func (e Shutdown) suspension() *nodeSuspension {
 			Reason: ReasonTerminated, Message: "Pod was terminated in response to imminent node shutdown.",
 			Disrupts: true,
 		},
-		levels: e.Levels,
+		groups: e.Levels,
 	}
 }
 
-// request returns the suspension of a pod, or nil before its level begins. A pod that is already suspended stays so:
-// a restarted agent begins again with the first level, and a resumed pod would start only to be stopped.
+// request returns the suspension of a pod, or nil before its priority group is reached. A suspended pod stays
+// suspended: a restarted agent begins again with the first group, and a resumed pod would start only to be stopped.
 func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 	if c == nil {
 		waiting := n.waiting
 		return &waiting
 	}
 	req := n.stopping
-	i := slices.IndexFunc(n.levels, func(l PriorityGroup) bool { return int64(pod.Priority(c.pod)) < l.Below })
-	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.isStopped()); i > n.levelIndex && !ended {
+	i := slices.IndexFunc(n.groups, func(l PriorityGroup) bool { return int64(pod.Priority(c.pod)) < l.Below })
+	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.isStopped()); i > n.groupIndex && !ended {
 		return nil
 	}
-	if g := int64(n.levels[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {
+	if g := int64(n.groups[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {
 		req.GraceSeconds = &g
 	}
 	return &req
 }
 
-// deadline returns when the current level times out, or zero.
+// deadline returns when the current priority group times out, or zero.
 func (n *nodeSuspension) deadline() pod.Timestamp {
-	grace := n.levels[n.levelIndex].Grace
+	grace := n.groups[n.groupIndex].Grace
 	switch {
 	case grace == 0 || n.done:
 		return pod.Timestamp{}
-	case n.levelIndex == len(n.levels)-1:
+	case n.groupIndex == len(n.groups)-1:
 		grace += pod.ShutdownSlack
 	}
 	return n.since.Add(grace)
 }
 
-// nextDeadline returns the earliest deadline of a level, or zero.
+// nextDeadline returns the earliest deadline of a priority group, or zero.
 func (s *suspensions) nextDeadline() (at pod.Timestamp) {
 	for _, n := range s.nodeWide {
 		at = pod.Earliest(at, n.deadline())
@@ -308,16 +309,16 @@ func (s *suspensions) nodeChanged() []Effect {
 	return append([]Effect{NodeSuspended{why}}, s.syncAll()...)
 }
 
-// advance begins the next level when the current one is down or timed out, and reports whether it did.
+// advance moves to the next priority group when the current one has stopped or timed out, and reports whether it did.
 func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
 	for _, n := range s.nodeWide {
-		for !n.done && (s.pods.priorityGroupStopped(n.levels[n.levelIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
-			if n.levelIndex == len(n.levels)-1 {
+		for !n.done && (s.pods.priorityGroupStopped(n.groups[n.groupIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
+			if n.groupIndex == len(n.groups)-1 {
 				n.done = true
 				out = append(out, NodeDown{Reason: n.waiting.Reason, StillRunning: s.pods.running()})
 				break
 			}
-			n.levelIndex++
+			n.groupIndex++
 			n.since = now
 			out, advanced = append(out, s.syncAll()...), true
 		}

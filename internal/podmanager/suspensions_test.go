@@ -25,7 +25,7 @@ func TestSuspensionsStopPod(t *testing.T) {
 		released bool
 	}{
 		"a stop releases its resources":       {testPod("web"), stop, "event Stopped, suspend web Stopped", true},
-		"an eviction keeps them":              {testPod("web"), evict, "event Evicted, suspend web Evicted", false},
+		"an eviction keeps its resources":     {testPod("web"), evict, "event Evicted, suspend web Evicted", false},
 		"an eviction fails a cluster pod":     {testPod("web", fromCluster), evict, "event Evicted, StopPod", false},
 		"a drain only suspends a cluster pod": {testPod("web", fromCluster), drain, "NodeSuspended, event Drained, suspend web Drained", false},
 	} {
@@ -46,16 +46,16 @@ func TestPodResumesWhenLastReasonIsGone(t *testing.T) {
 	require.Equal(t, "NodeSuspended, event Resumed, resume web", summary(s.resumeNode(ReasonDrained)))
 }
 
-func TestShutdownAdvancesByLevel(t *testing.T) {
+func TestShutdownAdvancesByPriorityGroup(t *testing.T) {
 	for name, tt := range map[string]struct {
 		down    []types.UID
 		after   time.Duration
 		effects string
 	}{
-		"waits for the current level":   {nil, 9 * time.Second, ""},
-		"continues when it is down":     {[]types.UID{"web"}, 0, "event Terminated, suspend dns Terminated"},
-		"continues when it times out":   {nil, 10 * time.Second, "event Terminated, suspend dns Terminated"},
-		"finishes after the last level": {[]types.UID{"web", "dns"}, 0, "event Terminated, suspend dns Terminated, NodeDown"},
+		"waits for the current priority group": {nil, 9 * time.Second, ""},
+		"continues when the group has stopped": {[]types.UID{"web"}, 0, "event Terminated, suspend dns Terminated"},
+		"continues when the group times out":   {nil, 10 * time.Second, "event Terminated, suspend dns Terminated"},
+		"finishes after the last group":        {[]types.UID{"web", "dns"}, 0, "event Terminated, suspend dns Terminated, NodeDown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) })))
@@ -85,7 +85,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 	local, cluster := pod.Instance{Pod: testPod("web")}, pod.Instance{Pod: testPod("web", fromCluster)}
 	for name, tt := range map[string]struct {
 		stored  []pod.Instance
-		note    Stopped
+		stop    Stopped
 		cluster bool
 	}{
 		"local":                      {[]pod.Instance{local, cluster}, Stopped{Cluster: new(false)}, false},
@@ -94,7 +94,7 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 		"cluster, by an older agent": {[]pod.Instance{cluster}, Stopped{}, true},
 	} {
 		s := newSuspensions(newPodTable())
-		s.recover(StateRecovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.note}})
+		s.recover(StateRecovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{podKey("web").NamespacedName: tt.stop}})
 		require.Equal(t, tt.cluster, s.reason(cluster.Pod, nil) != nil, name)
 		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
 	}
@@ -114,7 +114,7 @@ func TestSuccessorOfClusterPodDoesNotInheritEviction(t *testing.T) {
 	}
 }
 
-// Restore names a pod without its scope, so it would reach a local pod of the same name.
+// ResumeEvicted does not distinguish local from cluster pods, so it would affect a local pod of the same name.
 func TestEvictedClusterPodIsNotRestored(t *testing.T) {
 	for _, p := range []*corev1.Pod{testPod("web"), testPod("web", fromCluster)} {
 		s := newSuspensions(tableOf(p))
@@ -126,7 +126,7 @@ func TestEvictedClusterPodIsNotRestored(t *testing.T) {
 	}
 }
 
-func TestPodDoesNotResumeBeforeItsDrainLevel(t *testing.T) {
+func TestEvictedPodDoesNotResumeDuringDrain(t *testing.T) {
 	s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(pod.CriticalPriority) })))
 	s.evict(podKey("dns"), Eviction{Signal: eviction.EmptyDirLimit})
 	reportSuspended(s.pods.instances["dns"])

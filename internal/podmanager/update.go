@@ -108,8 +108,8 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 	}
 }
 
-// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. The workloads
-// must have decided first, because an update may have lost its place in the budget while it waited.
+// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. Workloads
+// must be planned first, because maxUnavailable may no longer allow a postponed update.
 func (m *Manager) rollOut(diskErr error) {
 	m.due.rollout, m.due.publish = false, true
 	images := map[string]pod.ImageNeed{}
@@ -131,8 +131,8 @@ func (m *Manager) rollOut(diskErr error) {
 	}
 	for _, name := range names {
 		decision := m.sidecars.stepRollout(name, images, m.now)
-		for _, move := range decision.PodUpdates {
-			m.applySidecarMove(name, move)
+		for _, update := range decision.PodUpdates {
+			m.applySidecarUpdate(name, update)
 		}
 		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
 		m.emit(m.pods.requestInspections(decision.Inspect, m.now)...)
@@ -140,10 +140,10 @@ func (m *Manager) rollOut(diskErr error) {
 	m.emit(PullImages{images})
 }
 
-// applySidecarMove applies one step of a SidecarSet's rollout to one pod.
-func (m *Manager) applySidecarMove(set string, move sidecarset.PodUpdate) {
-	c := m.pods.activeInstance(pod.ObjectKey{NamespacedName: move.Key})
-	injections, err := m.sidecars.prepareMove(set, c, move, m.now)
+// applySidecarUpdate applies one step of a SidecarSet's rollout to one pod.
+func (m *Manager) applySidecarUpdate(set string, update sidecarset.PodUpdate) {
+	c := m.pods.activeInstance(pod.ObjectKey{NamespacedName: update.Key})
+	injections, err := m.sidecars.preparePodUpdate(set, c, update, m.now)
 	if err == nil {
 		err = m.updateTo(c, c.desired, injections)
 	}
@@ -153,7 +153,7 @@ func (m *Manager) applySidecarMove(set string, move sidecarset.PodUpdate) {
 		m.due.rollout = m.due.rollout || replan
 		return
 	}
-	m.emit(m.sidecars.finishMove(set, c, move)...)
+	m.emit(m.sidecars.finishPodUpdate(set, c, update)...)
 	m.due.rollout = true
 }
 
@@ -184,7 +184,7 @@ func (c *instance) clearPendingUpdate() []Effect {
 	return []Effect{c.statusUpdate()}
 }
 
-// addPrePull merges a need into images. An image is pulled if any of its users allows that.
+// addPrePull merges the pull settings for an image into images. The image is pulled if any pull policy allows it.
 func addPrePull(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
 	before, found := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)

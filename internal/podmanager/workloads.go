@@ -34,10 +34,10 @@ type workloads struct {
 	saveFailed bool              // the last save failed
 
 	plans     map[apps.Key]*workloadPlan              // of the declared workloads
-	members   map[apps.Key]map[string]workload.Member // as of the last plan
+	members   map[apps.Key]map[string]workload.Member // each workload's pods, as of the last plan
 	timers    map[apps.Key]pod.Timestamp              // when decisions expire
 	order     []*workloadPlan                         // by source and key
-	decided   map[apps.Key]bool                       // by the last plan
+	decided   map[apps.Key]bool                       // workloads that the last plan recomputed
 	progress  []workload.Progress                     // as published; nil if outdated
 	plannedAt pod.Timestamp                           // time of the last plan
 	wakeAt    pod.Timestamp                           // deadline for the next plan
@@ -82,7 +82,7 @@ func (w *workloads) needsPlan(now pod.Timestamp, changed bool) bool {
 	return len(w.states) > 0 && (changed || w.wakeAt.Reached(now) || w.plannedAt.Stepped(now).Abs() > pod.MinClockStep)
 }
 
-// plan decides for the workloads whose manifest, pods or deadline require it, and declares their pods in their sources.
+// plan reconciles the workloads whose manifest, pods or deadline require it, and declares their pods in their sources.
 // in holds the inputs that all workloads share.
 func (w *workloads) plan(in workload.Input) (out []Effect) {
 	if w.plannedAt.Stepped(in.Now).Abs() > pod.MinClockStep {
@@ -147,7 +147,8 @@ func (w *workloads) readManifests() (newKeys bool) {
 	return newKeys
 }
 
-// readMembers updates the members of the workloads whose pods changed, and reports whether that can affect the suffixes.
+// readMembers refreshes the cached pod states of changed workloads, and reports whether pod name suffixes may be
+// affected.
 func (w *workloads) readMembers() (newNames bool) {
 	for key := range w.pods.toPlan {
 		if before, members := w.members[key], w.currentMembers(key); w.plans[key] != nil && !maps.Equal(before, members) {
@@ -167,8 +168,8 @@ func (w *workloads) assignSuffixes() {
 	}
 }
 
-// decide renews a decision unless it is still valid, because pods report often and each decision builds all of a
-// workload's pods. It returns the events.
+// decide recomputes a workload's decision and returns its events. A valid decision is reused, because pods report often
+// and each decision builds all of the workload's pods.
 func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	if p.valid {
 		return nil
@@ -188,7 +189,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	return out
 }
 
-// invalidate makes the next plan decide for a workload.
+// invalidate makes the next plan recompute a workload.
 func (w *workloads) invalidate(key apps.Key) {
 	w.pods.toPlan[key] = true
 	if p := w.plans[key]; p != nil {
@@ -208,7 +209,7 @@ func (w *workloads) invalidateOwner(p *corev1.Pod) {
 	}
 }
 
-// invalidateDependents invalidates the workloads whose templates name one of the objects.
+// invalidateDependents invalidates the workloads whose templates reference one of the objects.
 func (w *workloads) invalidateDependents(changed []objects.Ref) {
 	for _, ref := range changed {
 		for _, p := range w.order {
@@ -285,7 +286,8 @@ func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
 	}
 }
 
-// currentProgress returns the progress of the last plan, with the members that its new decisions have changed since.
+// currentProgress returns the progress as of the last plan, with refreshed pod states for the workloads that it
+// recomputed.
 func (w *workloads) currentProgress() []workload.Progress {
 	if w.progress != nil && len(w.decided) == 0 {
 		return w.progress

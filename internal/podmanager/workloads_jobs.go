@@ -19,7 +19,7 @@ const (
 	rememberedJobsMax = 1000
 )
 
-// forgetUndeclared drops the states of workloads that no source holds, except those of recently removed finished Jobs.
+// forgetUndeclared drops the states of workloads that no source declares, except those of recently removed finished Jobs.
 func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 	var remembered []apps.Key
 	for key := range w.undeclared {

@@ -27,15 +27,15 @@ func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
 }
 
-func TestJobRemovedUnderOldClockIsRemembered(t *testing.T) {
+func TestRemovedJobSurvivesClockCorrection(t *testing.T) {
 	key := apps.ParseKey("job/fill")
 	w := workloads{states: map[apps.Key]workload.State{key: {Runs: map[string]workload.Run{"fill": {Result: &workload.Result{}}}}}}
-	right := time.Unix(1e9, 0)
+	correctTime := time.Unix(1e9, 0)
 	forgetAllUndeclared(&w, pod.Timestamp{Wall: time.Unix(0, 0), BootID: "a"})
-	forgetAllUndeclared(&w, pod.Timestamp{Wall: right, BootID: "a"})
-	forgetAllUndeclared(&w, pod.Timestamp{Wall: right.Add(time.Hour), BootID: "b"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: correctTime, BootID: "a"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: correctTime.Add(time.Hour), BootID: "b"})
 	require.Contains(t, w.states, key)
-	forgetAllUndeclared(&w, pod.Timestamp{Wall: right.Add(rememberJobsFor), BootID: "c"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: correctTime.Add(rememberJobsFor), BootID: "c"})
 	require.Empty(t, w.states)
 }
 

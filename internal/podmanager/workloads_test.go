@@ -84,7 +84,7 @@ func TestWorkloadsRetryFailedSave(t *testing.T) {
 	require.Empty(t, saved.Put)
 }
 
-func TestWorkloadsDropStateOnlyAfterAllSourcesDelivered(t *testing.T) {
+func TestWorkloadsDropStateOnlyAfterAllSourcesSynced(t *testing.T) {
 	_, stored := planAndSave(webWorkloads("file"), nil)
 	w := New(Settings{Sources: []string{"file"}}).workloads
 	require.NoError(t, w.recover(stored.Put))

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The kubelet's reasons for rejecting a pod. An insufficient resource is reported as IsOutOfResource followed by its name.
+// The kubelet's reasons for rejecting a pod. An insufficient resource is reported as "OutOf" followed by its name.
 const (
 	ReasonOutOfPods = "OutOfpods"
 	ReasonAffinity  = "NodeAffinity"
@@ -202,7 +202,7 @@ func sumRequests(admitted []AdmittedPod, name corev1.ResourceName) (total resour
 	return total
 }
 
-// Reservation holds the larger of the requests of a pod and its successor. It has no UID, and cannot be preempted.
+// Reservation holds the larger of the requests of a pod and its replacement. It has no UID, and cannot be preempted.
 func Reservation(current, successor *corev1.Pod) AdmittedPod {
 	h := AdmittedPod{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
 	for name, q := range Requests(successor) {

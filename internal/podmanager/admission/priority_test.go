@@ -23,7 +23,7 @@ func asGlobalDefault(c *schedulingv1.PriorityClass) { c.GlobalDefault = true }
 func withPreemptNever(c *schedulingv1.PriorityClass) { c.PreemptionPolicy = new(corev1.PreemptNever) }
 
 // A pod gets the values of its PriorityClass. It waits if the class is missing or contradicts its spec.
-func TestPrioritize(t *testing.T) {
+func TestResolvePriority(t *testing.T) {
 	gold, nonPreempting, zero := priorityClass("gold", 1000), priorityClass("polite", -5, withPreemptNever), priorityClass("zero", 0)
 	defaultClass := priorityClass("usual", 7, asGlobalDefault, withPreemptNever)
 	all := []*schedulingv1.PriorityClass{gold, nonPreempting, zero}
@@ -76,7 +76,7 @@ func TestPrioritize(t *testing.T) {
 }
 
 // Among several default classes, the lowest value wins, and names break ties.
-func TestDefault(t *testing.T) {
+func TestDefaultPriorityClass(t *testing.T) {
 	a, b, c, d := priorityClass("a", 5, asGlobalDefault), priorityClass("b", 3, asGlobalDefault), priorityClass("c", 3, asGlobalDefault), priorityClass("d", 1)
 	first, others := DefaultPriorityClass([]*schedulingv1.PriorityClass{d, c, a, b})
 	require.Same(t, b, first)

@@ -30,7 +30,7 @@ func request(name string, granted, desired Amounts, edits ...func(*Resize)) Resi
 	return r
 }
 
-// TestResizeIsGrantedIfItFits: the node has four cores and eight gibibytes.
+// The node has 4 CPUs and 8 GiB of memory.
 func TestResizeIsGrantedIfItFits(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
 	small, other := Amounts{1000, gi}, admittedPod("other", Amounts{2000, 4 * gi})

@@ -1,4 +1,4 @@
-// Package proof decides whether a pod has been ready for long enough to prove its revision. Workloads and SidecarSets
+// Package proof decides whether a pod has been ready for long enough to verify its revision. Workloads and SidecarSets
 // share this rule. It is pure.
 package proof
 
@@ -26,11 +26,11 @@ type Readiness struct {
 	InspectedAt pod.Timestamp
 }
 
-// Waits collects the timers and inspections that a decision depends on.
+// Waits collects the timers and status refreshes that a decision depends on.
 type Waits struct {
 	// WakeAt is when to decide again if nothing happens before, zero for never.
 	WakeAt pod.Timestamp
-	// Inspect lists the pods whose wait is over, but not confirmed yet.
+	// Inspect lists the pods whose wait has elapsed, and whose status must be refreshed to confirm their readiness.
 	Inspect []types.NamespacedName
 }
 

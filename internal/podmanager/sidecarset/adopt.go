@@ -8,7 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ContainerLookup looks up the newest instance of a pod's container by name.
+// ContainerLookup looks up the latest attempt of a pod's container by name.
 type ContainerLookup func(name string) (pod.Container, bool)
 
 // Has reports whether the pod has any container of a set. One is enough, because the others may be waiting for their

@@ -27,24 +27,24 @@ func TestCanary(t *testing.T) {
 func TestValidateCanary(t *testing.T) {
 	const path = "metadata.annotations[apps.kruise.io/sidecarset-"
 	for name, c := range map[string]struct {
-		is, base string
-		strategy kruise.UpdateType
-		want     string
+		canary, base string
+		strategy     kruise.UpdateType
+		want         string
 	}{
-		"a canary":                {"true", "base", kruise.NotUpdate, ""},
-		"none":                    {"", "", kruise.RollingUpdate, ""},
-		"explicitly not a canary": {"false", "mesh", kruise.RollingUpdate, ""},
-		"neither":                 {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
-		"without a base":          {"true", "", kruise.NotUpdate, path + "base]: Required value: must name the canary's base SidecarSet"},
-		"its own base":            {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
-		"with a rolling update":   {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
+		"a canary":                  {"true", "base", kruise.NotUpdate, ""},
+		"no annotations":            {"", "", kruise.RollingUpdate, ""},
+		"explicitly not a canary":   {"false", "mesh", kruise.RollingUpdate, ""},
+		"invalid canary annotation": {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
+		"without a base":            {"true", "", kruise.NotUpdate, path + "base]: Required value: must name the canary's base SidecarSet"},
+		"its own base":              {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
+		"with a rolling update":     {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]")
 			s.Spec.UpdateStrategy.Type = c.strategy
 			s.Annotations = map[string]string{kruise.BaseAnnotation: c.base}
-			if c.is != "" {
-				s.Annotations[kruise.CanaryAnnotation] = c.is
+			if c.canary != "" {
+				s.Annotations[kruise.CanaryAnnotation] = c.canary
 			}
 			require.Equal(t, c.want, errorLines(kruise.Validate(s)))
 		})

@@ -26,12 +26,12 @@ func parseVersion(text string) int64 {
 }
 
 // step runs Decide on the reported state, and checks the decision against the invariants.
-func (h *chaosWorld) step() sidecarset.Decision {
+func (h *chaosNode) step() sidecarset.Decision {
 	if len(h.history) == 0 {
 		return sidecarset.Decision{}
 	}
 	in := sidecarset.Input{
-		Name: setName, History: h.history, Deleted: h.deleted, Library: h.library(), SlotVersion: h.slotVersion + 1, Now: h.now,
+		Name: setName, History: h.history, Deleted: h.deleted, Revisions: h.revisions(), SlotVersion: h.slotVersion + 1, Now: h.now,
 		PullingImages: !h.faultsStopped && h.chance(0.1),
 	}
 	before := map[string]*corev1.Pod{}
@@ -41,8 +41,8 @@ func (h *chaosWorld) step() sidecarset.Decision {
 	}
 	d := h.decideOn(in)
 	for _, m := range d.PodUpdates {
-		h.logf("%s moves to %s %v", m.Key.Name, formatInjection(m.To), m.Events)
-		h.checkMove(in, before[m.Key.Name], m)
+		h.logf("%s is updated to %s %v", m.Key.Name, formatInjection(m.To), m.Events)
+		h.checkPodUpdate(in, before[m.Key.Name], m)
 	}
 	for i := range in.Members {
 		h.checkUpgradable(in, &in.Members[i])
@@ -69,8 +69,8 @@ func formatInjection(inj *pod.Injection) string {
 	return out.String()
 }
 
-// checkMove checks one pod update against the input that it was based on.
-func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sidecarset.PodUpdate) {
+// checkPodUpdate checks one pod update against the input that it was based on.
+func (h *chaosNode) checkPodUpdate(in sidecarset.Input, before *corev1.Pod, m sidecarset.PodUpdate) {
 	name := m.Key.Name
 	p := h.pods[name]
 	at := slices.IndexFunc(in.Members, func(m sidecarset.Member) bool { return m.Pod == p.declared })
@@ -95,7 +95,7 @@ func (h *chaosWorld) checkMove(in sidecarset.Input, before *corev1.Pod, m sideca
 }
 
 // checkSlotTransition checks the hot-upgrade slots of one container after a step.
-func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Member, old, now pod.Slots, version int64) {
+func (h *chaosNode) checkSlotTransition(name, base string, seen sidecarset.Member, old, now pod.Slots, version int64) {
 	healthy := func(slot int) bool {
 		c := seen.Containers[slotNames(base)[slot]]
 		return seen.UpToDate && c.RunsCurrentSpec && c.Ready
@@ -109,7 +109,7 @@ func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Memb
 		if is.Empty && !was.Empty {
 			h.logf("%s empties %s", name, slotNames(base)[i])
 			revert := old.Serving == 1-i && now.Serving == 1-i
-			require.True(h.t, revert || healthy(1-i), "%s/%s: a slot is emptied while the other one does not work", name, base)
+			require.True(h.t, revert || healthy(1-i), "%s/%s: a slot is emptied while the other one is unhealthy", name, base)
 			if revert { // a slot that has handed over does not resume serving by itself
 				delete(h.handedOver, name+"/"+slotNames(base)[1-i])
 			}
@@ -122,7 +122,7 @@ func (h *chaosWorld) checkSlotTransition(name, base string, seen sidecarset.Memb
 }
 
 // checkOneSlotChanged checks that a step replaces at most one slot's container.
-func (h *chaosWorld) checkOneSlotChanged(name, base string, before, after *corev1.Pod) {
+func (h *chaosNode) checkOneSlotChanged(name, base string, before, after *corev1.Pod) {
 	changed := 0
 	for _, slot := range slotNames(base) {
 		was, _ := pod.Find(&before.Spec, slot)
@@ -135,7 +135,7 @@ func (h *chaosWorld) checkOneSlotChanged(name, base string, before, after *corev
 }
 
 // checkUpgradable checks that the immutable fields behind SidecarSetUpgradable are recorded.
-func (h *chaosWorld) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) {
+func (h *chaosNode) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) {
 	inj, ok := h.pods[m.Pod.Name].sidecars[setName]
 	latest, _ := in.History.Latest()
 	if !ok || in.Deleted || m.Terminated || m.Injection == nil || !sidecarset.Matches(latest.Set, m.Pod, nil) {
@@ -145,7 +145,7 @@ func (h *chaosWorld) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) 
 	if latest.Set.Annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
 		return
 	}
-	now := in.Library[m.Injection.Revision]
+	now := in.Revisions[m.Injection.Revision]
 	immutable := sidecarset.HashWithoutImage(now) != sidecarset.HashWithoutImage(latest.Set) && latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate
 	if inj.Revision == m.Injection.Revision {
 		require.Equal(h.t, immutable, len(inj.ImmutableChanges) > 0, "%s: ImmutableChanges is %v", m.Pod.Name, inj.ImmutableChanges)
@@ -154,14 +154,14 @@ func (h *chaosWorld) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) 
 
 // checkBudget tracks the pods that the latest revision made unavailable, and checks maxUnavailable whenever another
 // update starts.
-func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
+func (h *chaosNode) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	latest, _ := in.History.Latest()
 	updateStarted := false
 	for i := range in.Members {
 		m := &in.Members[i]
 		name := m.Pod.Name
 		inj, ok := h.pods[name].sidecars[setName]
-		available := m.UpToDate && m.Ready && (m.Injection == nil || !hotUpgrading(*m.Injection)) && allSettled(m)
+		available := m.UpToDate && m.Ready && (m.Injection == nil || !hotUpgrading(*m.Injection)) && allRunCurrentSpec(m)
 		picked := slices.ContainsFunc(d.PodUpdates, func(mv sidecarset.PodUpdate) bool {
 			return mv.Key.Name == name && slices.ContainsFunc(mv.Events, func(e plan.Event) bool { return e.Reason == "SidecarUpdate" || e.Reason == "SidecarsInjected" })
 		})
@@ -178,7 +178,7 @@ func (h *chaosWorld) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	}
 }
 
-func allSettled(m *sidecarset.Member) bool {
+func allRunCurrentSpec(m *sidecarset.Member) bool {
 	for _, c := range m.Containers {
 		if !c.RunsCurrentSpec {
 			return false
@@ -188,7 +188,7 @@ func allSettled(m *sidecarset.Member) bool {
 }
 
 // checkInvariants checks the spec and the running containers of every pod.
-func (h *chaosWorld) checkInvariants() {
+func (h *chaosNode) checkInvariants() {
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 		p := h.pods[name]
 		inj := p.sidecars[setName]
@@ -205,7 +205,7 @@ func (h *chaosWorld) checkInvariants() {
 			serving, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Serving])
 			empty, _ := pod.Find(&p.effective.Spec, slotNames(base)[1-s.Serving])
 			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, base)
-			for _, c := range h.library()[inj.Revision].Spec.Containers {
+			for _, c := range h.revisions()[inj.Revision].Spec.Containers {
 				if c.Name == base && !inj.Failed { // otherwise the rollback may have failed too
 					require.Equal(h.t, c.Image, serving.Image, "%s/%s: the pod has %s, but this container has another revision", name, base, inj.Revision)
 				}
@@ -214,7 +214,7 @@ func (h *chaosWorld) checkInvariants() {
 	}
 }
 
-func (h *chaosWorld) checkSlotInvariants(name, base string, s pod.Slots) {
+func (h *chaosNode) checkSlotInvariants(name, base string, s pod.Slots) {
 	serving, other := s.Slot[s.Serving], s.Slot[1-s.Serving]
 	require.False(h.t, serving.Empty, "%s/%s: the serving slot is empty", name, base)
 	require.Positive(h.t, serving.Version, "%s/%s", name, base)
@@ -228,9 +228,9 @@ func (h *chaosWorld) checkSlotInvariants(name, base string, s pod.Slots) {
 	require.Greater(h.t, other.Version, serving.Version, "%s/%s: the new slot must have the higher version", name, base)
 }
 
-// converge stops injecting faults and checks that the rollout reaches a steady state. In half of the histories, it
+// converge stops injecting faults and checks that the rollout reaches a steady state. In half of the runs, it
 // first applies a good revision that all pods can be updated to.
-func (h *chaosWorld) converge() {
+func (h *chaosNode) converge() {
 	h.logf("fault injection stopped")
 	h.faultsStopped = true
 	good := h.chance(0.5)
@@ -270,7 +270,7 @@ func (h *chaosWorld) converge() {
 }
 
 // syncContainers syncs all containers of a pod.
-func (h *chaosWorld) syncContainers(name string) {
+func (h *chaosNode) syncContainers(name string) {
 	p := h.pods[name]
 	if p.suspended {
 		return
@@ -284,7 +284,7 @@ func (h *chaosWorld) syncContainers(name string) {
 }
 
 // checkConverged checks the final state of a pod.
-func (h *chaosWorld) checkConverged(name string, good bool) {
+func (h *chaosNode) checkConverged(name string, good bool) {
 	p := h.pods[name]
 	inj, injected := p.sidecars[setName]
 	matches := !h.deleted && sidecarset.Matches(h.set, p.declared, nil)

@@ -13,7 +13,7 @@ import (
 )
 
 // applySet updates the set, unless the edit is invalid.
-func (h *chaosWorld) applySet(next desiredSet) {
+func (h *chaosNode) applySet(next desiredSet) {
 	s := decodeSet(h.t, next.spec())
 	s.Name, s.Annotations = setName, maps.Clone(next.annotations)
 	s = kruise.WithDefaults(s)
@@ -33,7 +33,7 @@ func (h *chaosWorld) applySet(next desiredSet) {
 }
 
 // trim drops unused revisions, as the agent does.
-func (h *chaosWorld) trim() {
+func (h *chaosNode) trim() {
 	var all []pod.Sidecars
 	for _, p := range h.pods {
 		all = append(all, p.sidecars)
@@ -46,7 +46,7 @@ func (h *chaosWorld) trim() {
 	h.history = slices.DeleteFunc(slices.Clone(h.history), func(r sidecarset.Revision) bool { return !used[r.Name] })
 }
 
-func (h *chaosWorld) editImages() {
+func (h *chaosNode) editImages() {
 	next := h.desired.clone()
 	for i := range next.containers {
 		if c := &next.containers[i]; h.chance(0.7) {
@@ -60,7 +60,7 @@ func (h *chaosWorld) editImages() {
 	h.applySet(next)
 }
 
-func (h *chaosWorld) editStrategy() {
+func (h *chaosNode) editStrategy() {
 	next := h.desired.clone()
 	next.strategy = oneOf(h, "", "", "maxUnavailable: 2", `maxUnavailable: "50%"`, "paused: true", `partition: "50%"`, "partition: 1",
 		"selector: {matchLabels: {drained: 'yes'}}", "type: NotUpdate")
@@ -68,13 +68,13 @@ func (h *chaosWorld) editStrategy() {
 }
 
 // editArgs changes a field other than the image.
-func (h *chaosWorld) editArgs() {
+func (h *chaosNode) editArgs() {
 	next := h.desired.clone()
 	next.containers[h.rng.IntN(len(next.containers))].args = oneOf(h, "", "x")
 	h.applySet(next)
 }
 
-func (h *chaosWorld) removeContainer() {
+func (h *chaosNode) removeContainer() {
 	if next := h.desired.clone(); len(next.containers) > 1 && h.chance(0.5) {
 		at := h.rng.IntN(len(next.containers))
 		next.containers = slices.Delete(next.containers, at, at+1)
@@ -83,7 +83,7 @@ func (h *chaosWorld) removeContainer() {
 }
 
 // editExtensions randomizes the annotations that extend OpenKruise.
-func (h *chaosWorld) editExtensions() {
+func (h *chaosNode) editExtensions() {
 	next := h.desired.clone()
 	next.annotations = map[string]string{}
 	for _, n := range []struct{ key, value string }{
@@ -106,7 +106,7 @@ func (h *chaosWorld) editExtensions() {
 	}
 }
 
-func (h *chaosWorld) delete() {
+func (h *chaosNode) delete() {
 	if !h.deleted {
 		h.logf("the set is deleted")
 		h.set, h.deleted, h.unavailable = nil, true, map[string]bool{}
@@ -115,7 +115,7 @@ func (h *chaosWorld) delete() {
 }
 
 // restartAgent reloads the stored state and discards all reports.
-func (h *chaosWorld) restartAgent() {
+func (h *chaosNode) restartAgent() {
 	h.logf("the agent starts")
 	h.reports = map[string]*report{}
 	text, err := json.Marshal(h.history)
@@ -136,13 +136,13 @@ func (h *chaosWorld) restartAgent() {
 }
 
 // reportRandomPod refreshes the report of one pod.
-func (h *chaosWorld) reportRandomPod() {
+func (h *chaosNode) reportRandomPod() {
 	if name, ok := h.randomPod(); ok {
 		h.reportPod(name)
 	}
 }
 
-func (h *chaosWorld) reportPod(name string) {
+func (h *chaosNode) reportPod(name string) {
 	m := h.member(h.pods[name])
 	h.reports[name] = &report{member: m, upToDate: true}
 	// A hot-upgrade slot that took over now has the traffic of its peer.
@@ -164,10 +164,10 @@ func (h *chaosWorld) reportPod(name string) {
 }
 
 // reconcile runs Decide on the reported state and applies the result.
-func (h *chaosWorld) reconcile() { h.step() }
+func (h *chaosNode) reconcile() { h.step() }
 
 // reported returns the agent's view of a pod: its current injection state and its last report.
-func (h *chaosWorld) reported(name string) sidecarset.Member {
+func (h *chaosNode) reported(name string) sidecarset.Member {
 	p := h.pods[name]
 	r := h.reports[name]
 	if r == nil {

@@ -21,9 +21,9 @@ import (
 )
 
 var (
-	chaosCount = flag.Int("chaos.n", 120, "number of histories of TestChaos")
-	chaosLines = flag.Int("chaos.lines", 60, "how many lines of its history a failure prints")
-	chaosSeed  = flag.Uint64("chaos.seed", 0, "seed of the first history; 0 selects the default seeds")
+	chaosCount = flag.Int("chaos.n", 120, "number of random runs of TestChaos")
+	chaosLines = flag.Int("chaos.lines", 60, "how many event log lines a failure prints")
+	chaosSeed  = flag.Uint64("chaos.seed", 0, "seed of the first run; 0 selects the default seeds")
 )
 
 // TestChaos applies edits, deletions, bad images, crashes, reboots, agent restarts and stale reports in random order.
@@ -47,7 +47,7 @@ func TestChaos(t *testing.T) {
 		t.Errorf("seed %d fails: go test ./internal/podmanager/sidecarset -run '^TestChaos$' -chaos.n=1 -chaos.seed=%d\n%s\n%s",
 			seed, seed, strings.Join(lines[max(0, len(lines)-*chaosLines):], "\n"), text)
 		if failed++; failed == 3 {
-			return // further histories would probably repeat the failure
+			return // further runs would probably repeat the failure
 		}
 	}
 }
@@ -71,23 +71,23 @@ func chaosSeeds(t *testing.T) []uint64 {
 	return seeds
 }
 
-// historyFailure is the panic value that aborts a failed history.
-type historyFailure struct{ text string }
+// runFailure is the panic value that aborts a failed run.
+type runFailure struct{ text string }
 
 // failureRecorder collects assertion failures in place of a testing.T.
 type failureRecorder struct{ text string }
 
 func (r *failureRecorder) Helper()                           {}
 func (r *failureRecorder) Errorf(format string, args ...any) { r.text += fmt.Sprintf(format, args...) }
-func (r *failureRecorder) FailNow()                          { panic(historyFailure{r.text}) }
+func (r *failureRecorder) FailNow()                          { panic(runFailure{r.text}) }
 
 func runChaos(seed uint64) (failure string, lines []string) {
-	h := &chaosWorld{rng: rand.New(rand.NewPCG(seed, 1)), probed: seed%3 == 0} //nolint:gosec // a history has to be repeatable
+	h := &chaosNode{rng: rand.New(rand.NewPCG(seed, 1)), probed: seed%3 == 0} //nolint:gosec // a run has to be repeatable
 	defer func() {
 		lines = h.lines
 		switch r := recover().(type) {
 		case nil:
-		case historyFailure:
+		case runFailure:
 			failure = r.text
 		default:
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
@@ -102,16 +102,16 @@ func runChaos(seed uint64) (failure string, lines []string) {
 	return "", nil
 }
 
-// chaosWorld is a world with random events.
-type chaosWorld struct {
-	*world
+// chaosNode is a fakeNode that is driven by random events.
+type chaosNode struct {
+	*fakeNode
 
 	rng     *rand.Rand
 	lines   []string // the event log
 	created int      // number of pods created
 
 	desired       desiredSet
-	probed        bool // hot sidecars have a probe, which version 3 passes only beside another one
+	probed        bool // hot-upgrade sidecars have a probe, which image version 3 passes only while its peer runs
 	deleted       bool
 	faultsStopped bool // fault injection has stopped
 	// reports holds the last report of each pod since the agent started.
@@ -163,16 +163,16 @@ func (s desiredSet) clone() desiredSet {
 	return s
 }
 
-func (h *chaosWorld) logf(format string, args ...any) {
+func (h *chaosNode) logf(format string, args ...any) {
 	h.lines = append(h.lines, fmt.Sprintf("%6.0fs ", h.now.Wall.Sub(startTime).Seconds())+fmt.Sprintf(format, args...))
 }
 
-func (h *chaosWorld) chance(p float64) bool { return h.rng.Float64() < p }
+func (h *chaosNode) chance(p float64) bool { return h.rng.Float64() < p }
 
-func oneOf[T any](h *chaosWorld, list ...T) T { return list[h.rng.IntN(len(list))] }
+func oneOf[T any](h *chaosNode, list ...T) T { return list[h.rng.IntN(len(list))] }
 
 // randomPod returns the name of a pod, if there is one.
-func (h *chaosWorld) randomPod() (string, bool) {
+func (h *chaosNode) randomPod() (string, bool) {
 	if len(h.pods) == 0 {
 		return "", false
 	}
@@ -180,7 +180,7 @@ func (h *chaosWorld) randomPod() (string, bool) {
 }
 
 // setUp generates the initial set and pods.
-func (h *chaosWorld) setUp() {
+func (h *chaosNode) setUp() {
 	h.reports, h.unavailable, h.lastVersion, h.handedOver = map[string]*report{}, map[string]bool{}, map[string]int64{}, map[string]bool{}
 	hot := func(name string) desiredContainer {
 		return desiredContainer{name: name, image: name + ":1", hot: true, probed: h.probed}
@@ -193,7 +193,7 @@ func (h *chaosWorld) setUp() {
 		desiredSet{containers: []desiredContainer{cold("mesh"), cold("log")}},
 	)
 	h.desired.annotations = map[string]string{}
-	h.world = newWorld(&failureRecorder{}, 0, h.desired.spec())
+	h.fakeNode = newFakeNode(&failureRecorder{}, 0, h.desired.spec())
 	h.notListening = map[string]bool{"mesh:3": true, "log:3": true}
 	h.editExtensions()
 	h.neverReady["mesh:bad"], h.neverReady["log:bad"], h.unpullable["mesh:gone"], h.unpullable["log:gone"] = true, true, true, true
@@ -205,7 +205,7 @@ func (h *chaosWorld) setUp() {
 	}
 }
 
-func (h *chaosWorld) randomEvent() {
+func (h *chaosNode) randomEvent() {
 	type weightedEvent struct {
 		weight int
 		do     func()
@@ -247,7 +247,7 @@ func (h *chaosWorld) randomEvent() {
 }
 
 // addPod admits a pod and injects the set, if it exists.
-func (h *chaosWorld) addPod() {
+func (h *chaosNode) addPod() {
 	if len(h.pods) >= 6 {
 		return
 	}
@@ -267,7 +267,7 @@ func (h *chaosWorld) addPod() {
 	h.lastVersion[name] = 1
 }
 
-func (h *chaosWorld) deletePod() {
+func (h *chaosNode) deletePod() {
 	if name, ok := h.randomPod(); ok && len(h.pods) > 1 {
 		h.logf("pod %s is deleted", name)
 		if h.chance(0.3) {
@@ -281,7 +281,7 @@ func (h *chaosWorld) deletePod() {
 }
 
 // syncRandomContainer brings one container in line with its spec.
-func (h *chaosWorld) syncRandomContainer() {
+func (h *chaosNode) syncRandomContainer() {
 	name, ok := h.randomPod()
 	if !ok || h.pods[name].suspended {
 		return
@@ -292,7 +292,7 @@ func (h *chaosWorld) syncRandomContainer() {
 }
 
 // advance syncs one pod, reports it and runs Decide.
-func (h *chaosWorld) advance() {
+func (h *chaosNode) advance() {
 	if name, ok := h.randomPod(); ok {
 		h.syncContainers(name)
 		h.reportPod(name)
@@ -300,7 +300,7 @@ func (h *chaosWorld) advance() {
 	}
 }
 
-func (h *chaosWorld) syncContainer(name, container string) {
+func (h *chaosNode) syncContainer(name, container string) {
 	p := h.pods[name]
 	before := p.running[container]
 	h.run(name, container)
@@ -310,7 +310,7 @@ func (h *chaosWorld) syncContainer(name, container string) {
 	}
 }
 
-func (h *chaosWorld) crashRandomContainer() {
+func (h *chaosNode) crashRandomContainer() {
 	if name, ok := h.randomPod(); ok && len(h.pods[name].running) > 0 {
 		container := oneOf(h, slices.Sorted(maps.Keys(h.pods[name].running))...)
 		h.logf("%s/%s crashes", name, container)
@@ -318,7 +318,7 @@ func (h *chaosWorld) crashRandomContainer() {
 	}
 }
 
-func (h *chaosWorld) restartRandomContainer() {
+func (h *chaosNode) restartRandomContainer() {
 	if name, ok := h.randomPod(); ok {
 		for container := range h.pods[name].running {
 			h.restartExited(name, container)
@@ -327,7 +327,7 @@ func (h *chaosWorld) restartRandomContainer() {
 }
 
 // restartExited restarts an exited container, which reads its slot versions again.
-func (h *chaosWorld) restartExited(name, container string) {
+func (h *chaosNode) restartExited(name, container string) {
 	p := h.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
 	if r := p.running[container]; r.crashed && c != nil && !h.unpullable[c.Image] && !p.suspended {
@@ -337,7 +337,7 @@ func (h *chaosWorld) restartExited(name, container string) {
 	}
 }
 
-func (h *chaosWorld) boot() {
+func (h *chaosNode) boot() {
 	h.logf("the node reboots")
 	for _, p := range h.pods {
 		p.running, p.started = map[string]process{}, h.now
@@ -346,14 +346,14 @@ func (h *chaosWorld) boot() {
 	h.restartAgent()
 }
 
-func (h *chaosWorld) tick() {
+func (h *chaosNode) tick() {
 	d := oneOf(h, time.Second, 10*time.Second, time.Minute, 15*time.Minute)
 	h.wait(d)
-	h.logf("%s pass", d)
+	h.logf("the clock advances by %s", d)
 }
 
 // stop suspends one pod, and resume resumes all of them.
-func (h *chaosWorld) stop() {
+func (h *chaosNode) stop() {
 	if name, ok := h.randomPod(); ok {
 		h.logf("pod %s is stopped", name)
 		h.pods[name].suspended, h.pods[name].running = true, map[string]process{}
@@ -362,7 +362,7 @@ func (h *chaosWorld) stop() {
 	}
 }
 
-func (h *chaosWorld) resume() {
+func (h *chaosNode) resume() {
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 		if p := h.pods[name]; p.suspended {
 			h.logf("pod %s is resumed", name)
@@ -371,7 +371,7 @@ func (h *chaosWorld) resume() {
 	}
 }
 
-func (h *chaosWorld) relabel() {
+func (h *chaosNode) relabel() {
 	if name, ok := h.randomPod(); ok {
 		labels := h.pods[name].declared.Labels
 		key, value := oneOf(h, "drained", "drained", "app"), oneOf(h, "yes", "web", "web")
@@ -383,7 +383,7 @@ func (h *chaosWorld) relabel() {
 }
 
 // toggleImage breaks or repairs an image.
-func (h *chaosWorld) toggleImage() {
+func (h *chaosNode) toggleImage() {
 	image := oneOf(h, "mesh:1", "mesh:2", "mesh:3", "log:1", "log:2", "log:3", "empty", "empty")
 	switch {
 	case h.neverReady[image] || h.unpullable[image]:

@@ -19,7 +19,7 @@ func coldSpec(image, more string) string {
 
 // TestColdUpgrade follows a cold rollout pod by pod, and checks the status after each step.
 func TestColdUpgrade(t *testing.T) {
-	w := newWorld(t, 3, coldSpec("v1", "updateStrategy: {maxUnavailable: 2}"))
+	w := newFakeNode(t, 3, coldSpec("v1", "updateStrategy: {maxUnavailable: 2}"))
 	w.runUntilStable()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.formatStatus())
 	w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
@@ -28,7 +28,7 @@ func TestColdUpgrade(t *testing.T) {
 	require.Empty(t, w.decide().PodUpdates, "two updates are in progress")
 	require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.formatStatus())
 	w.runPod("p1")
-	w.decide() // proves the revision
+	w.decide() // marks the revision as good
 	w.decide() // starts the next update
 	w.decide()
 	require.Equal(t, "3/3/1/1 p0:Updating p1:Updated p2:Updating", w.formatStatus())
@@ -50,7 +50,7 @@ func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
 			const half = `updateStrategy: {maxUnavailable: "50%"}`
-			w := newWorld(t, 4, coldSpec("v1", half))
+			w := newFakeNode(t, 4, coldSpec("v1", half))
 			w.runUntilStable()
 			w.neverReady["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(coldSpec("bad", half))
@@ -65,7 +65,7 @@ func TestColdUpgradeRecoversWithFixedImage(t *testing.T) {
 
 // TestColdStrategies covers paused, selector, partition and NotUpdate.
 func TestColdStrategies(t *testing.T) {
-	w := newWorld(t, 4, coldSpec("v1", ""))
+	w := newFakeNode(t, 4, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	w.decide()
@@ -88,7 +88,7 @@ func TestColdStrategies(t *testing.T) {
 
 // A change to a field other than the image is reported and reaches only new pods. It can be reverted.
 func TestNotUpgradable(t *testing.T) {
-	w := newWorld(t, 1, coldSpec("v1", ""))
+	w := newFakeNode(t, 1, coldSpec("v1", ""))
 	w.runUntilStable()
 	const env = "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: %q, env: [{name: A, value: b}]}, {name: fixed, image: \"f:1\"}]"
 	w.edit(fmt.Sprintf(env, "v1"))
@@ -109,11 +109,11 @@ func TestNotUpgradable(t *testing.T) {
 }
 
 // An edit of patchPodMetadata alone updates no pod. It is applied with the next image.
-func TestOnlyMetadata(t *testing.T) {
+func TestMetadataEditUpdatesNoPod(t *testing.T) {
 	patch := func(value string) string {
 		return `patchPodMetadata: [{annotations: {own: '` + value + `'}, patchPolicy: MergePatchJson}]`
 	}
-	w := newWorld(t, 1, coldSpec("v1", patch(`{"a":1}`)))
+	w := newFakeNode(t, 1, coldSpec("v1", patch(`{"a":1}`)))
 	w.runUntilStable()
 	require.JSONEq(t, `{"a":1}`, w.pods["p0"].effective.Annotations["own"])
 	w.edit(coldSpec("v1", patch(`{"b":1}`)))
@@ -127,7 +127,7 @@ func TestOnlyMetadata(t *testing.T) {
 
 // With the scope Container, every sidecar field is updated in place. Changes that need a new pod are reported.
 func TestScopeContainer(t *testing.T) {
-	w := newWorld(t, 1, coldSpec("v1", "volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]"))
+	w := newFakeNode(t, 1, coldSpec("v1", "volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]"))
 	w.annotate(kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	w.runUntilStable()
 	const next = `
@@ -163,7 +163,7 @@ func withHotUpgrade(s *kruise.SidecarSet) *kruise.SidecarSet {
 
 // A pod that misses the progress deadline is rolled back once, and counts as unavailable.
 func TestRollback(t *testing.T) {
-	w := newWorld(t, 3, coldSpec("v1", ""))
+	w := newFakeNode(t, 3, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.annotate(kruise.AnnotationDeadline, "60")
 	w.runUntilStable()
@@ -184,7 +184,7 @@ func TestRollback(t *testing.T) {
 
 // Without the policy Rollback, the failure is reported and the pod keeps the new revision.
 func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
-	w := newWorld(t, 2, coldSpec("v1", ""))
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.neverReady["v2"] = true
 	w.edit(coldSpec("v2", ""))
@@ -198,8 +198,8 @@ func TestHoldPolicyKeepsFailedRevision(t *testing.T) {
 }
 
 // A stopped pod does not block the others, and its progress deadline does not run.
-func TestIdle(t *testing.T) {
-	w := newWorld(t, 3, coldSpec("v1", ""))
+func TestStoppedPodDoesNotBlockRollout(t *testing.T) {
+	w := newFakeNode(t, 3, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.runUntilStable()
 	p := w.pods["p1"]
@@ -218,7 +218,7 @@ func TestIdle(t *testing.T) {
 
 // A pod is not updated until its pre-update gate opens, and blocks the others until its post-update gate does.
 func TestGates(t *testing.T) {
-	w := newWorld(t, 2, coldSpec("v1", ""))
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.annotate(kruise.AnnotationPreGate, "drained=yes")
 	w.annotate(kruise.AnnotationPostGate, "drained!=yes")
 	w.runUntilStable()
@@ -238,7 +238,7 @@ func TestGates(t *testing.T) {
 
 // Pods that predate the set appear in its status, and are injected if the set requests that.
 func TestExistingPods(t *testing.T) {
-	w := newWorld(t, 0, coldSpec("v1", "initContainers: [{name: once, image: x}]"))
+	w := newFakeNode(t, 0, coldSpec("v1", "initContainers: [{name: once, image: x}]"))
 	for _, name := range []string{"p0", "p1"} {
 		w.admit(name)
 		w.runPod(name)
@@ -259,7 +259,7 @@ func TestExistingPods(t *testing.T) {
 
 // The delete policy decides whether a pod that is no longer selected keeps its sidecars.
 func TestUnselectedPod(t *testing.T) {
-	w := newWorld(t, 2, coldSpec("v1", ""))
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.pods["p0"].declared.Labels["app"] = "other"
 	w.edit(coldSpec("v2", ""))
@@ -273,10 +273,10 @@ func TestUnselectedPod(t *testing.T) {
 
 // A report that predates the pod's latest change is ignored.
 func TestStaleReportIsIgnored(t *testing.T) {
-	w := newWorld(t, 2, coldSpec("v1", ""))
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
-	in := sidecarset.Input{Name: setName, History: w.history, Library: w.library(), SlotVersion: 2, Now: w.now}
+	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), SlotVersion: 2, Now: w.now}
 	for _, name := range []string{"p0", "p1"} {
 		m := w.member(w.pods[name])
 		m.UpToDate = false

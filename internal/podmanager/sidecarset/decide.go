@@ -22,7 +22,7 @@ type Input struct {
 	// History holds the set's revisions, newest last. Deleted means that no source declares the set.
 	History    History
 	Deleted    bool
-	Library    RevisionIndex
+	Revisions  RevisionIndex
 	Members    []Member
 	Namespaces Namespaces
 	// PullingImages postpones new updates until the set's images are pulled.
@@ -43,7 +43,7 @@ type Decision struct {
 	// UsedSlotVersion means that Input.SlotVersion was assigned to a slot.
 	UsedSlotVersion bool
 	proof.Waits
-	// Failure is the new value of the newest revision's field of that name.
+	// Failure is the failure state to store in the newest revision.
 	Failure
 	Status      kruise.Status
 	PodStatuses []PodUpdateStatus
@@ -96,7 +96,7 @@ type decider struct {
 	ext       kruise.Extension
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
 	hashes    map[*kruise.SidecarSet]string
-	proven    map[version]bool // cached
+	verified  map[version]bool // cached
 	out       Decision
 }
 
@@ -109,37 +109,39 @@ func (d *decider) hash(s *kruise.SidecarSet) string {
 }
 
 // version is equal for revisions of a pod that run the same containers with the same configuration.
-type version struct{ hash, values string }
+type version struct{ hash, configHashes string }
 
 func (d *decider) versionOf(revision string) version {
 	_, values, _ := strings.Cut(revision, configHashSeparator)
-	return version{d.hash(d.Library.Of(revision)), values}
+	return version{d.hash(d.Revisions.Of(revision)), values}
 }
 
 // isNewest reports whether a revision is equivalent to the one that a pod should get.
 func (d *decider) isNewest(m *Member, revision string) bool {
 	target := d.targetRevision(m)
-	return revision == target || d.Library.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
+	return revision == target || d.Revisions.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
 }
 
-// provenVersions returns the versions that some pod was last available with, each also without its values. Pods store
-// that, so it survives a reboot.
-func (d *decider) provenVersions() map[version]bool {
-	if d.proven != nil {
-		return d.proven
+// verifiedVersions returns the versions that some pod was last available with, each with and without its configuration
+// hashes. The pod records store that, so it survives a reboot.
+func (d *decider) verifiedVersions() map[version]bool {
+	if d.verified != nil {
+		return d.verified
 	}
-	d.proven = map[version]bool{}
+	d.verified = map[version]bool{}
 	for i := range d.Members {
-		if m := &d.Members[i]; m.Injection != nil && d.Library.Of(m.Injection.Good) != nil &&
+		if m := &d.Members[i]; m.Injection != nil && d.Revisions.Of(m.Injection.Good) != nil &&
 			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.Good)) {
 			v := d.versionOf(m.Injection.Good)
-			d.proven[v], d.proven[version{hash: v.hash}] = true, true
+			d.verified[v], d.verified[version{hash: v.hash}] = true, true
 		}
 	}
-	return d.proven
+	return d.verified
 }
 
-func (d *decider) isProven(revision string) bool { return d.provenVersions()[d.versionOf(revision)] }
+func (d *decider) isVerified(revision string) bool {
+	return d.verifiedVersions()[d.versionOf(revision)]
+}
 
 // isUpdated reports whether a pod has the latest revision or is being updated to it.
 func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
@@ -165,7 +167,7 @@ func (d *decider) syncPod(m *Member) (out RolloutPod, counts bool) {
 	if m.Terminated {
 		return RolloutPod{}, false
 	}
-	current := d.Library.Of(m.Injection.Revision)
+	current := d.Revisions.Of(m.Injection.Revision)
 	if current == nil {
 		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{
 			Key: key, State: StateNotUpgradable,
@@ -227,7 +229,7 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 		member: m, extension: d.ext, unmanaged: !matches, now: d.Now, injection: *m.Injection,
 		waits: &d.out.Waits, minReadyWithPeer: d.StabilizationPeriod, nextSlotVersion: d.SlotVersion,
 	}
-	if hotUpgrading(*m.Injection) && !d.isProven(m.Injection.Revision) {
+	if hotUpgrading(*m.Injection) && !d.isVerified(m.Injection.Revision) {
 		step.minReadyAlone = d.StabilizationPeriod
 	}
 	if d.Deleted {
@@ -301,18 +303,18 @@ func (d *decider) missDeadline(h *hotStep) {
 	}
 }
 
-// stabilizationPeriod returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
-// probe is ready for a moment, which must not let the rollout continue. AnnotationMinReady overrides this.
+// stabilizationPeriod returns how long a pod must stay ready to verify its revision. A crashing container without a
+// readiness probe is briefly ready, which must not let the rollout continue. AnnotationMinReady overrides this.
 func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
 	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
 		return 0
 	}
-	set := d.Library.Of(inj.Revision)
+	set := d.Revisions.Of(inj.Revision)
 	unprobed := slices.ContainsFunc(longRunningNames(set), func(name string) bool {
 		return kruise.FindContainer(set, name).ReadinessProbe == nil
 	})
-	first := len(d.provenVersions()) == 0 && !inj.Live // it replaces nothing
-	if first || !unprobed || d.isProven(inj.Revision) {
+	first := len(d.verifiedVersions()) == 0 && !inj.Live // the first injection replaces no working sidecar
+	if first || !unprobed || d.isVerified(inj.Revision) {
 		return 0
 	}
 	return d.StabilizationPeriod
@@ -331,7 +333,7 @@ func (d *decider) runsCurrentSpec(m *Member, inj pod.Injection) bool {
 // containerNames returns the names that the set's long-running containers have in the pod.
 func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 	out := map[string]bool{}
-	current := d.Library.Of(inj.Revision)
+	current := d.Revisions.Of(inj.Revision)
 	if current == nil {
 		return out
 	}
@@ -350,12 +352,12 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 // rolloutPod returns the rollout state of an injected pod.
 func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Injection) RolloutPod {
 	updated := d.isUpdated(m, inj)
-	settled := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
-	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !hotUpgrading(inj) &&
+	applied := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
+	ready := m.Ready && m.Phase == corev1.PodRunning && applied && !hotUpgrading(inj) &&
 		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
 	return RolloutPod{
 		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.targetRevision(m),
-		Suspended: m.Suspended, UpdateApplied: settled,
+		Suspended: m.Suspended, UpdateApplied: applied,
 		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
 			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
 		Ready:      ready,
@@ -363,8 +365,8 @@ func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Inject
 	}
 }
 
-// mustFinishHotUpgrade reports whether a hot upgrade must finish before another revision starts: its new slot is already ready, or a
-// slot is being emptied and is not stuck.
+// mustFinishHotUpgrade reports whether a hot upgrade must finish before another revision starts: its new slot is
+// already ready, or a slot is being reset to the empty image and is not stuck.
 func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 	ready, starting := false, false
 	for base, s := range inj.Hot {
@@ -373,8 +375,8 @@ func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
 			names := kruise.SlotNames(base)
-			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
-			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsValues) {
+			awaitsConfig := s.Taken != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
+			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsConfig) {
 				return true
 			}
 		case pod.SlotStarting, pod.SlotFailed:

@@ -15,8 +15,8 @@ import (
 // DeriveValues returns the injection state with the resources and environment variables that sidecars derive from the
 // pod. Existing values are preserved: they do not follow later changes to the pod. Errors are left for Inject to
 // report.
-func DeriveValues(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) pod.Sidecars {
-	in, err := newInjector(p, state, library)
+func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
+	in, err := newInjector(p, state, revisions)
 	if err != nil {
 		return state
 	}
@@ -39,14 +39,14 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) pod.
 	return out
 }
 
-// RederiveValues is DeriveValues for a pod that must equal a new one: it discards the existing values first.
-func RederiveValues(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) pod.Sidecars {
+// RederiveValues is DeriveValues for a pod that must match a newly created one: it discards the existing values first.
+func RederiveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
 	state = maps.Clone(state)
 	for name, inj := range state {
 		inj.Made, inj.Retained = nil, nil
 		state[name] = inj
 	}
-	return DeriveValues(p, state, library)
+	return DeriveValues(p, state, revisions)
 }
 
 // derivesFromPod reports whether a sidecar's resources or environment depend on the pod's containers.

@@ -9,8 +9,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Both hot-upgrade slots share the pod's network, so either may answer the other's probe. When one slot is emptied, the
-// remaining one must therefore pass again, alone (INV-41).
+// Both hot-upgrade slots share the pod's network, so either may answer the other's probe. After one slot is reset to
+// the empty image, the remaining one must therefore pass the probe again (INV-41).
 
 // verifyHandover advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
 func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other ContainerState) {
@@ -38,7 +38,7 @@ func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other Con
 	}
 }
 
-// startupAllowance is how long an unverified slot may fail its probe after it was restarted from outside, as by a reboot.
+// startupAllowance is how long an unverified slot may fail its probe after an external restart, such as a reboot.
 const startupAllowance = 30 * time.Second
 
 // handoverFailure returns how the slot that took over has failed, or "".
@@ -76,8 +76,8 @@ func (c ContainerState) handoverResult(round int32) pod.ProbeResult {
 	return c.Probed.Handover
 }
 
-// restorePreviousRevision replaces the slot that failed after it took over with the previous version. That one needs no handover from
-// a broken program, and the other slot continues to drain.
+// restorePreviousRevision restarts the previous revision in a slot that failed after taking over. It needs no handover
+// from the failed container, and the other slot continues to drain.
 func restorePreviousRevision(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
 	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, Again: version}
 	s = enterPhase(s, pod.SlotReverting, now)
@@ -100,7 +100,7 @@ func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other Cont
 	h.eventf(corev1.EventTypeNormal, "SidecarReverted", "The upgrade was rolled back; container %s serves", names[s.Serving])
 }
 
-// ensureServing restarts a slot that may have handed over its work, unless a network probe shows that it still serves.
+// ensureServing restarts a slot that may have handed over its traffic, unless a network probe shows that it still serves.
 func (h *hotStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool) {
 	if state.Ready && state.Probe != nil && state.Probe.Exec == nil {
 		if result := h.probeAlone(s, state); result != pod.Failed {
@@ -132,7 +132,7 @@ func slotOverrides(base string, s pod.Slots, drainSeconds *int64) map[string]pod
 	case s.Alone:
 		serving.ProbeRound = s.ProbeRound
 	case s.Phase == pod.SlotStarting && s.Former == 0 && s.Taken == 0 && s.Slot[s.Working].Again == 0:
-		other.GraceSeconds = new(int64) // the empty image has nothing to finish
+		other.GraceSeconds = new(int64) // the empty image has no connections to drain
 	default:
 		return nil
 	}

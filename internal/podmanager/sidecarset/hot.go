@@ -17,7 +17,7 @@ import (
 // maxCrashes is the number of restarts of a new hot-upgrade slot at which its upgrade fails.
 const maxCrashes = 3
 
-// notStarted is the restart count of a serving container that has yet to start, and will start next to a newer version.
+// notStarted is the restart count of a serving container that has yet to start, and will see a newer peer when it does.
 const notStarted = -1
 
 // The slots of a container have these invariants:
@@ -49,13 +49,13 @@ type hotStep struct {
 	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
 	unmanaged bool
 	now       pod.Timestamp
-	// minReadyWithPeer is how long a new slot must be ready beside the old one, and minReadyAlone how long without it.
+	// minReadyWithPeer is how long a new slot must be ready while the old one runs, and minReadyAlone how long afterwards.
 	minReadyWithPeer, minReadyAlone time.Duration
 	nextSlotVersion                 int64 // a slot version that no slot has yet
 
 	injection       pod.Injection // the new value
 	needsRollback   bool          // the latest revision must be rolled back
-	usedSlotVersion bool          // version was assigned to a slot
+	usedSlotVersion bool          // nextSlotVersion was assigned to a slot
 	events          []plan.Event
 	waits           *proof.Waits
 }
@@ -145,7 +145,8 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 	}
 }
 
-// trackSuperseded records a takeover by a version that was already superseded in its slot.
+// trackSuperseded detects that the working slot's container took over the traffic although a newer version was already
+// assigned to that slot.
 func trackSuperseded(s *pod.Slots, working ContainerState) {
 	switch {
 	case working.RunsCurrentSpec:
@@ -252,9 +253,9 @@ func emptyNewSlot(s pod.Slots, revision string, restarts [2]int32, now pod.Times
 // upgradeHot updates the slots of a container to a revision. tookOver means that the working slot is ready, so the
 // serving one may have handed over to it.
 func upgradeHot(
-	base string, s pod.Slots, library RevisionIndex, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
+	base string, s pod.Slots, revisions RevisionIndex, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
 ) pod.Slots {
-	same := func(slot pod.Slot) bool { return library.keepsContainer(base, slot.Revision, to) }
+	same := func(slot pod.Slot) bool { return revisions.keepsContainer(base, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]
 	switch {
 	case same(s.Slot[s.Serving]) && !tookOver:

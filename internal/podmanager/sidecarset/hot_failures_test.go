@@ -22,10 +22,10 @@ containers:
 - {name: log, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}`, mesh, log)
 }
 
-// rolledOutWorld returns a world whose only pod is ready with the first revision.
-func rolledOutWorld(t *testing.T, spec string, annotations ...string) *world {
+// rolledOutNode returns a node whose only pod is ready with the first revision.
+func rolledOutNode(t *testing.T, spec string, annotations ...string) *fakeNode {
 	t.Helper()
-	w := newWorld(t, 1, spec)
+	w := newFakeNode(t, 1, spec)
 	for i := 0; i < len(annotations); i += 2 {
 		w.annotate(annotations[i], annotations[i+1])
 	}
@@ -39,7 +39,7 @@ func rolledOutWorld(t *testing.T, spec string, annotations ...string) *world {
 
 // A sidecar that has been ready for long enough waits for the other one, so that both have the same revision.
 func TestHotSidecarWaitsForItsSibling(t *testing.T) {
-	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
@@ -63,7 +63,7 @@ func TestHotSidecarWaitsForItsSibling(t *testing.T) {
 
 // A fixed revision is applied while one sidecar is ready and waits for another that fails.
 func TestTwoHotSidecarsAcceptFix(t *testing.T) {
-	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"))
+	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"))
 	w.neverReady["l2"] = true
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.runUntilStable()
@@ -76,7 +76,7 @@ func TestTwoHotSidecarsAcceptFix(t *testing.T) {
 
 // A rollback returns to the serving revision, even if that was not ready for long enough to be marked as good.
 func TestHotRollbackToServingRevision(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	good := w.pods["p0"].sidecars[setName].Good
 	w.edit(hotSpec("v2"))
 	w.runUntilStable()
@@ -99,7 +99,7 @@ func TestHotRollbackToServingRevision(t *testing.T) {
 
 // A rollback restores a container that the failed revision removed.
 func TestHotRollbackRestoresRemovedContainer(t *testing.T) {
-	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.neverReady["m2"] = true
 	w.edit(hotSpec("m2"))
 	w.runUntilStable()
@@ -112,19 +112,19 @@ func TestHotRollbackRestoresRemovedContainer(t *testing.T) {
 // If the empty image cannot be pulled, the old container keeps running. It must not be mistaken for a new instance of
 // the same image: it has handed over, so neither hot-upgrade slot would serve.
 func TestHotStuckReset(t *testing.T) {
-	for _, detour := range []string{"", "another image that cannot be pulled", "and back"} {
-		t.Run(detour, func(t *testing.T) {
-			w := rolledOutWorld(t, hotSpec("v1"))
+	for _, intermediateEdit := range []string{"", "unpullable image", "unpullable image, then revert"} {
+		t.Run(intermediateEdit, func(t *testing.T) {
+			w := rolledOutNode(t, hotSpec("v1"))
 			w.unpullable["empty"], w.unpullable["bad"] = true, true
 			w.edit(hotSpec("v2"))
 			w.runUntilStable()
 			require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.formatSlots("p0"))
 			require.Equal(t, process{image: "v1", version: "1", peerVersion: "0"}, w.pods["p0"].running["mesh-1"].withoutHash())
-			if detour != "" {
+			if intermediateEdit != "" {
 				w.edit(hotSpec("bad"))
 				w.runUntilStable()
 			}
-			if detour == "and back" {
+			if intermediateEdit == "unpullable image, then revert" {
 				w.edit(hotSpec("v2"))
 				w.runUntilStable()
 			}
@@ -132,7 +132,7 @@ func TestHotStuckReset(t *testing.T) {
 			w.decide()
 			for range 3 {
 				w.decide()
-				require.Contains(t, w.formatSlots("p0"), "v2 2/", "the old container does not prove the new revision")
+				require.Contains(t, w.formatSlots("p0"), "v2 2/", "the old container must not count as ready with the new revision")
 			}
 			w.run("p0", "mesh-1")
 			require.Equal(t, "2", w.pods["p0"].running["mesh-1"].peerVersion, "it takes over")
@@ -146,7 +146,7 @@ func TestHotStuckReset(t *testing.T) {
 
 // If the rollback fails too, the serving slot remains and retries stop.
 func TestHotRollbackFails(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(hotSpec("v2"))
 	w.runUntilStable()
 	w.wait(30 * time.Second)
@@ -175,7 +175,7 @@ func TestHotRollbackFails(t *testing.T) {
 // If two sidecars serve different revisions and the last good one fails too, both keep their serving slots. That
 // combination matches no revision, so the pod does not count as updated.
 func TestTwoHotRollbackFails(t *testing.T) {
-	w := rolledOutWorld(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.neverReady["l2"], w.neverReady["m3"], w.unpullable["m1"] = true, true, true
 	w.edit(twoHotSidecarsSpec("m2", "l2"))
 	w.runUntilStable()
@@ -200,7 +200,7 @@ func TestTwoHotRollbackFails(t *testing.T) {
 
 // The progress deadline does not run while the pod is stopped.
 func TestHotDeadlinePausesWhileStopped(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
@@ -214,16 +214,16 @@ func TestHotDeadlinePausesWhileStopped(t *testing.T) {
 	require.NotContains(t, w.events, "p0 SidecarUpgradeFailed")
 }
 
-// A report from before an update does not prove the new revision.
-func TestStaleReportProvesNothing(t *testing.T) {
-	w := newWorld(t, 1, coldSpec("v1", ""))
+// A report from before an update does not mark the new revision as good.
+func TestStaleReportDoesNotVerifyRevision(t *testing.T) {
+	w := newFakeNode(t, 1, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
 	w.decide()
 	w.runPod("p0")
 	m := w.member(w.pods["p0"])
 	m.UpToDate = false
-	in := sidecarset.Input{Name: setName, History: w.history, Library: w.library(), SlotVersion: 2, Now: w.now, Members: []sidecarset.Member{m}}
+	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), SlotVersion: 2, Now: w.now, Members: []sidecarset.Member{m}}
 	require.Empty(t, sidecarset.Decide(in).PodUpdates)
 	in.Members[0].UpToDate = true
 	require.Len(t, sidecarset.Decide(in).PodUpdates, 1)
@@ -231,7 +231,7 @@ func TestStaleReportProvesNothing(t *testing.T) {
 
 // Sidecars are not removed during a hot upgrade.
 func TestNoRemovalDuringHotUpgrade(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 	w.runUntilStable()
 	w.edit(hotSpec("v2"))
@@ -245,9 +245,9 @@ func TestNoRemovalDuringHotUpgrade(t *testing.T) {
 // A process that has handed over, or that restarted next to a newer version, stays idle forever. A rollback must
 // restart it without a peer.
 func TestHotRevertRestartsIdleProcess(t *testing.T) {
-	for what, happens := range map[string]func(w *world){
-		"handed over": func(w *world) { w.decide() },
-		"started again": func(w *world) {
+	for what, happens := range map[string]func(w *fakeNode){
+		"handed over": func(w *fakeNode) { w.decide() },
+		"restarted": func(w *fakeNode) {
 			w.crash("p0", "mesh-1")
 			w.restart("p0", "mesh-1")
 			w.neverReady["m2"] = true
@@ -255,7 +255,7 @@ func TestHotRevertRestartsIdleProcess(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			w := rolledOutWorld(t, hotSpec("m1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
+			w := rolledOutNode(t, hotSpec("m1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 			w.edit(hotSpec("m2"))
 			w.decide()
 			w.run("p0", "mesh-2")
@@ -273,16 +273,16 @@ func TestHotRevertRestartsIdleProcess(t *testing.T) {
 			require.Equal(t, "1/0", after.version+"/"+after.peerVersion)
 			w.runUntilStable()
 			require.Equal(t, "app=app:1 mesh-1=m1 mesh-2=empty", w.images("p0"))
-			require.Equal(t, after, w.pods["p0"].running["mesh-1"], "once")
+			require.Equal(t, after, w.pods["p0"].running["mesh-1"], "the slot is restarted only once")
 		})
 	}
 }
 
-// A version can take over after it was superseded in its slot by an image that cannot be pulled. A rollback must then
-// restart the slot that handed over to it.
+// A container can take over the traffic after its slot was assigned a newer image that cannot be pulled. A rollback
+// must then restart the slot that handed over to it.
 func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 	for _, tookOver := range []bool{true, false} {
-		w := rolledOutWorld(t, hotSpec("m1"))
+		w := rolledOutNode(t, hotSpec("m1"))
 		w.neverReady["m2"], w.unpullable["m3"], w.unpullable["m4"] = true, true, true
 		w.edit(hotSpec("m2"))
 		w.runUntilStable()
@@ -305,7 +305,7 @@ func TestHotRevertAfterSupersededTakeover(t *testing.T) {
 // recreated.
 func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 	for _, ended := range []bool{false, true} { // whether the runtime still has the previous instance
-		w := rolledOutWorld(t, hotSpec("m1"))
+		w := rolledOutNode(t, hotSpec("m1"))
 		w.unpullable["m2"] = true
 		w.edit(hotSpec("m2"))
 		w.decide()
@@ -331,7 +331,7 @@ func TestHotRevertRecreatesUnstartedSlot(t *testing.T) {
 
 // Rolling back a revision that was never ready does not restart the serving slot.
 func TestHotRevertKeepsServingSlot(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
 	before := w.pods["p0"].running["mesh-1"]
 	w.neverReady["m2"] = true
 	w.edit(hotSpec("m2"))
@@ -348,7 +348,7 @@ func TestHotFixWithBlockedInPlaceUpdate(t *testing.T) {
 	spec := func(mesh, log string) string {
 		return hotSpec(mesh) + fmt.Sprintf("\n- {name: log, image: %q}", log)
 	}
-	w := rolledOutWorld(t, spec("m1", "l1"))
+	w := rolledOutNode(t, spec("m1", "l1"))
 	w.neverReady["l2"] = true
 	w.edit(spec("m2", "l2"))
 	w.decide()

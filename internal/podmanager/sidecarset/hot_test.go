@@ -23,7 +23,7 @@ containers:
 }
 
 // formatSlots formats both hot-upgrade slots as "image version/alt", and marks the working slot with *.
-func (w *world) formatSlots(name string) string {
+func (w *fakeNode) formatSlots(name string) string {
 	p := w.pods[name]
 	var out []string
 	for _, slot := range []string{"mesh-1", "mesh-2"} {
@@ -40,7 +40,7 @@ func (w *world) formatSlots(name string) string {
 
 // TestHotUpgrade checks the images, the working slot and the versions after each step.
 func TestHotUpgrade(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.runUntilStable()
 	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.formatSlots("p0"))
 	w.edit(hotSpec("v2"))
@@ -71,7 +71,7 @@ func TestHotUpgrade(t *testing.T) {
 
 // TestHotRollback reverts the set while the new revision is failing.
 func TestHotRollback(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.runUntilStable()
 	w.neverReady["v2"] = true
 	w.edit(hotSpec("v2"))
@@ -90,7 +90,7 @@ func TestHotRollback(t *testing.T) {
 func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
-			w := newWorld(t, 2, hotSpec("v1"))
+			w := newFakeNode(t, 2, hotSpec("v1"))
 			w.runUntilStable()
 			w.neverReady["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(hotSpec("bad"))
@@ -111,7 +111,7 @@ func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 
 // TestHotFailures covers upgrades that crash or miss the progress deadline.
 func TestHotFailures(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.runUntilStable()
 	w.neverReady["v2"] = true
@@ -145,7 +145,7 @@ func TestHotDeleted(t *testing.T) {
 		"the new slot fails": {true, "app=app:1 mesh-1=v1 mesh-2=empty"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, 1, hotSpec("v1"))
+			w := newFakeNode(t, 1, hotSpec("v1"))
 			w.runUntilStable()
 			w.neverReady["v2"] = c.bad
 			w.edit(hotSpec("v2"))
@@ -159,7 +159,7 @@ func TestHotDeleted(t *testing.T) {
 		})
 	}
 	t.Run("with the policy Remove", func(t *testing.T) {
-		w := newWorld(t, 1, hotSpec("v1"))
+		w := newFakeNode(t, 1, hotSpec("v1"))
 		w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 		w.runUntilStable()
 		w.edit(hotSpec("v2"))
@@ -182,7 +182,7 @@ func hotUpgrading(inj pod.Injection) bool {
 
 // A pause prevents new upgrades, but lets those in progress finish.
 func TestHotPausedMidway(t *testing.T) {
-	w := newWorld(t, 2, hotSpec("v1"))
+	w := newFakeNode(t, 2, hotSpec("v1"))
 	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
@@ -195,7 +195,7 @@ func TestHotPausedMidway(t *testing.T) {
 
 // An upgrade survives a crash of either slot, and a reboot.
 func TestHotCrashes(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.runUntilStable()
 	w.edit(hotSpec("v2"))
 	w.decide()
@@ -216,7 +216,7 @@ containers:
 - {name: mesh, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}
 - {name: log, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}`, a, b)
 	}
-	w := newWorld(t, 1, two("m1", "l1"))
+	w := newFakeNode(t, 1, two("m1", "l1"))
 	w.runUntilStable()
 	w.edit(two("m2", "l2"))
 	w.decide()
@@ -234,7 +234,7 @@ containers:
 
 // The old slot is emptied only after the new one has been ready for the minimum time.
 func TestMinReady(t *testing.T) {
-	w := newWorld(t, 1, hotSpec("v1"))
+	w := newFakeNode(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationMinReady, "30")
 	w.wait(time.Minute)
 	w.runUntilStable()
@@ -261,7 +261,7 @@ func TestEmptySlot(t *testing.T) {
 	spec := hotSpec("v1") + `
   resources: {requests: {cpu: "1"}}
   livenessProbe: {exec: {command: [check]}}`
-	w := newWorld(t, 0, spec)
+	w := newFakeNode(t, 0, spec)
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	serving, _ := pod.Find(&p.effective.Spec, "mesh-1")
@@ -280,7 +280,7 @@ func TestEmptySlot(t *testing.T) {
 // An edit of the empty slot reaches running pods with the next image, and not when they are injected again for another
 // reason.
 func TestEmptySlotEdited(t *testing.T) {
-	w := newWorld(t, 0, hotSpec("v1"))
+	w := newFakeNode(t, 0, hotSpec("v1"))
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	w.runUntilStable()
@@ -303,7 +303,7 @@ func TestHotVolumes(t *testing.T) {
 	version := func(n int) string {
 		return hotSpec("v1") + fmt.Sprintf("\n  volumeMounts: [{name: v%d, mountPath: /x}]\nvolumes: [{name: v%d, emptyDir: {}}]\nimagePullSecrets: [{name: s%d}]", n, n, n)
 	}
-	w := rolledOutWorld(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+	w := rolledOutNode(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	for n := 2; n < 5; n++ {
 		w.edit(version(n))
 		w.decide()

@@ -16,7 +16,7 @@ import (
 
 // blockingFields returns the fields that prevent updating a running pod to next. An update is never applied in part.
 func (d *decider) blockingFields(m *Member, inj pod.Injection, next *kruise.SidecarSet) []string {
-	p := injectedSet{state: inj, initial: d.Library.Of(inj.Base), current: d.Library.Of(inj.Revision), library: d.Library}
+	p := injectedSet{state: inj, initial: d.Revisions.Of(inj.Base), current: d.Revisions.Of(inj.Revision), revisions: d.Revisions}
 	if p.initial == nil || p.initial == next && p.current == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (d *decider) blockingFields(m *Member, inj pod.Injection, next *kruise.Side
 	return append(fields, p.changedVolumes(m.Pod, next)...)
 }
 
-// newInitContainers names the regular init containers of a set that are not known yet. Its sidecars may depend on them.
+// newInitContainers lists the regular init containers of next that are not in known. Its sidecars may depend on them.
 func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out []string) {
 	for _, c := range next.Spec.InitContainers {
 		if !kruise.IsNative(c) && !slices.ContainsFunc(known, func(k kruise.Container) bool { return k.Name == c.Name }) {
@@ -39,7 +39,8 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 	return out
 }
 
-// changedVolumes names the volumes that the sidecars of next use, and that the pod got with another source.
+// changedVolumes lists the volumes that the sidecars of next use, and that the running pod has with a different volume
+// source.
 func (p injectedSet) changedVolumes(declared *corev1.Pod, next *kruise.SidecarSet) (out []string) {
 	var existing []corev1.Volume
 	for _, s := range p.versions() {

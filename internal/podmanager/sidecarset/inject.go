@@ -70,11 +70,11 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 // Inject returns the pod with the SidecarSet revisions that its injection state lists. p must be the pod as declared,
 // so that injected fields never affect further injection. Sets are applied by name, and their containers in spec order.
 // An error names the set and the conflicting field; the pod must not start then.
-func Inject(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) (*corev1.Pod, error) {
+func Inject(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) (*corev1.Pod, error) {
 	if len(state) == 0 {
 		return p, nil
 	}
-	in, err := newInjector(p, state, library)
+	in, err := newInjector(p, state, revisions)
 	if err != nil {
 		return nil, err
 	}
@@ -98,10 +98,10 @@ type injector struct {
 	sets          []injectedSet
 }
 
-func newInjector(p *corev1.Pod, state pod.Sidecars, library RevisionIndex) (injector, error) {
+func newInjector(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) (injector, error) {
 	in := injector{declared: p}
 	for name, inj := range state {
-		set := injectedSet{name: name, state: inj, library: library}
+		set := injectedSet{name: name, state: inj, revisions: revisions}
 		var err error
 		if set.initial, err = set.find(inj.Base); err == nil {
 			set.current, err = set.find(inj.Revision)
@@ -120,11 +120,11 @@ type injectedSet struct {
 	name             string
 	state            pod.Injection
 	initial, current *kruise.SidecarSet
-	library          RevisionIndex
+	revisions        RevisionIndex
 }
 
 func (p injectedSet) find(revision string) (*kruise.SidecarSet, error) {
-	s := p.library.Of(revision)
+	s := p.revisions.Of(revision)
 	if s == nil {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is no longer in the history", p.name, revision)
 	}
@@ -224,7 +224,7 @@ func (in *injector) newSidecar(p injectedSet, c *kruise.Container) (sidecar, err
 	return built, err
 }
 
-// markRestart changes the container's definition with each restart of its set.
+// markRestart adds the set's restart token to the environment, so that each restart request recreates the container.
 func (p *sidecar) markRestart(set *kruise.SidecarSet) {
 	if token := RestartToken(set); token != "" {
 		p.Env = append(p.Env, corev1.EnvVar{Name: EnvRestart, Value: token})

@@ -56,13 +56,13 @@ func inject(t *testing.T, p *corev1.Pod, versions ...sidecarset.Version) *corev1
 
 // injectNew injects sets into a new pod.
 func injectNew(p *corev1.Pod, versions ...sidecarset.Version) (*corev1.Pod, error) {
-	library := sidecarset.RevisionIndex{}
+	revisions := sidecarset.RevisionIndex{}
 	versions = slices.Clone(versions)
 	for i := range versions {
 		versions[i].Revision = cmp.Or(versions[i].Revision, versions[i].Set.Name)
-		library[versions[i].Revision] = versions[i].Set
+		revisions[versions[i].Revision] = versions[i].Set
 	}
-	return sidecarset.Inject(p, sidecarset.NewInjections(versions, pod.Timestamp{Wall: startTime}), library)
+	return sidecarset.Inject(p, sidecarset.NewInjections(versions, pod.Timestamp{Wall: startTime}), revisions)
 }
 
 func containerNames(list []corev1.Container) string {
@@ -122,8 +122,8 @@ func TestReplace(t *testing.T) {
 	require.Error(t, err)
 }
 
-// TestShares covers the mounts, devices and variables that sidecars share with the pod's containers.
-func TestShares(t *testing.T) {
+// TestSharedVolumes covers the mounts, devices and variables that sidecars share with the pod's containers.
+func TestSharedVolumes(t *testing.T) {
 	out := inject(t, podFrom(t, shopPod), namedRevision(t, "mesh", `
 containers:
 - name: all

@@ -31,17 +31,17 @@ func TestMatches(t *testing.T) {
 		pod  *corev1.Pod
 		want bool
 	}{
-		"by label":                             {app, web("shop"), true},
-		"another label":                        {"selector: {matchLabels: {app: db}}", web("shop"), false},
-		"by expression":                        {"selector: {matchExpressions: [{key: app, operator: In, values: [db, web]}]}", web("shop"), true},
-		"empty selector":                       {"selector: {}", web("shop"), false},
-		"no selector":                          {"", web("shop"), false},
-		"by a label of the namespace":          {app + "namespaceSelector: {matchLabels: {team: a}}", web("shop"), true},
-		"a namespace without it":               {app + "namespaceSelector: {matchLabels: {team: a}}", web("bar"), false},
-		"by the name of the namespace":         {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: bar}}", web("bar"), true},
-		"no namespace is the default one":      {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}", web(""), true},
-		"the name label cannot be overridden":  {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}", web("own"), false},
-		"an empty namespace selector, no pods": {app + "namespaceSelector: {}", web("shop"), false},
+		"by label":                                 {app, web("shop"), true},
+		"another label":                            {"selector: {matchLabels: {app: db}}", web("shop"), false},
+		"by expression":                            {"selector: {matchExpressions: [{key: app, operator: In, values: [db, web]}]}", web("shop"), true},
+		"empty selector":                           {"selector: {}", web("shop"), false},
+		"no selector":                              {"", web("shop"), false},
+		"by a label of the namespace":              {app + "namespaceSelector: {matchLabels: {team: a}}", web("shop"), true},
+		"namespace lacks the label":                {app + "namespaceSelector: {matchLabels: {team: a}}", web("bar"), false},
+		"by the name of the namespace":             {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: bar}}", web("bar"), true},
+		"no namespace is the default one":          {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}", web(""), true},
+		"the name label cannot be overridden":      {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}", web("own"), false},
+		"empty namespace selector matches nothing": {app + "namespaceSelector: {}", web("shop"), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, c.want, sidecarset.Matches(setOf(t, c.spec), c.pod, namespaces))
@@ -55,21 +55,21 @@ func TestOverlap(t *testing.T) {
 		a, b string
 		want bool
 	}{
-		"equal":                        {"{matchLabels: {a: b}}", "{matchLabels: {a: b}}", true},
-		"another value":                {"{matchLabels: {a: b}}", "{matchLabels: {a: c}}", false},
-		"another key":                  {"{matchLabels: {a: b}}", "{matchLabels: {c: d}}", true},
-		"one of two keys differs":      {"{matchLabels: {a: b, c: d}}", "{matchLabels: {a: b, c: e}}", false},
-		"lists with a value in common": {"{matchExpressions: [{key: a, operator: In, values: [b, c]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", true},
-		"disjoint lists":               {"{matchExpressions: [{key: a, operator: In, values: [b]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", false},
-		"all values forbidden":         {"{matchLabels: {a: b}}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", false},
-		"one value left":               {"{matchExpressions: [{key: a, operator: In, values: [b, d]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", true},
-		"DoesNotExist and a value":     {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchLabels: {a: b}}", false},
-		"DoesNotExist and Exists":      {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: Exists}]}", false},
-		"DoesNotExist and NotIn":       {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", true},
-		"Exists and a value":           {"{matchExpressions: [{key: a, operator: Exists}]}", "{matchLabels: {a: b}}", true},
-		"both forbid":                  {"{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [c]}]}", true},
-		"both must be missing":         {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: DoesNotExist}]}", true},
-		"an invalid selector overlaps": {"{matchExpressions: [{key: a, operator: Never}]}", "{matchLabels: {a: b}}", true},
+		"equal":                           {"{matchLabels: {a: b}}", "{matchLabels: {a: b}}", true},
+		"another value":                   {"{matchLabels: {a: b}}", "{matchLabels: {a: c}}", false},
+		"another key":                     {"{matchLabels: {a: b}}", "{matchLabels: {c: d}}", true},
+		"one of two keys differs":         {"{matchLabels: {a: b, c: d}}", "{matchLabels: {a: b, c: e}}", false},
+		"lists with a value in common":    {"{matchExpressions: [{key: a, operator: In, values: [b, c]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", true},
+		"disjoint lists":                  {"{matchExpressions: [{key: a, operator: In, values: [b]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", false},
+		"all values forbidden":            {"{matchLabels: {a: b}}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", false},
+		"NotIn excludes only some values": {"{matchExpressions: [{key: a, operator: In, values: [b, d]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", true},
+		"DoesNotExist and a value":        {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchLabels: {a: b}}", false},
+		"DoesNotExist and Exists":         {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: Exists}]}", false},
+		"DoesNotExist and NotIn":          {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", true},
+		"Exists and a value":              {"{matchExpressions: [{key: a, operator: Exists}]}", "{matchLabels: {a: b}}", true},
+		"both NotIn":                      {"{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [c]}]}", true},
+		"both DoesNotExist":               {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: DoesNotExist}]}", true},
+		"an invalid selector overlaps":    {"{matchExpressions: [{key: a, operator: Never}]}", "{matchLabels: {a: b}}", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := setOf(t, "selector: "+c.a), setOf(t, "selector: "+c.b)
@@ -100,7 +100,7 @@ initContainers: [{name: seed, image: "seed:1"}]
 	}{
 		"nothing":               {func(*kruise.Spec) {}, false, false},
 		"an image":              {func(s *kruise.Spec) { s.Containers[0].Image = "mesh:2" }, true, false},
-		"a variable":            {func(s *kruise.Spec) { s.Containers[0].Env[0].Value = "c" }, true, true},
+		"an env variable":       {func(s *kruise.Spec) { s.Containers[0].Env[0].Value = "c" }, true, true},
 		"podInjectPolicy":       {func(s *kruise.Spec) { s.Containers[0].PodInjectPolicy = kruise.AfterApp }, true, true},
 		"the empty image":       {func(s *kruise.Spec) { s.Containers[0].UpgradeStrategy.HotUpgradeEmptyImage = "empty:1" }, true, true},
 		"shared volumes":        {func(s *kruise.Spec) { s.Containers[0].ShareVolumePolicy.Type = kruise.ShareEnabled }, true, true},
@@ -109,7 +109,7 @@ initContainers: [{name: seed, image: "seed:1"}]
 		"a volume":              {func(s *kruise.Spec) { s.Volumes = nil }, false, false},
 		"the strategy":          {func(s *kruise.Spec) { s.UpdateStrategy.Paused = true }, false, false},
 		"customVersion":         {func(s *kruise.Spec) { s.CustomVersion = "2" }, false, false},
-		"annotations of pods":   {func(s *kruise.Spec) { s.PatchPodMetadata = []kruise.MetadataPatch{{}} }, false, false},
+		"patchPodMetadata":      {func(s *kruise.Spec) { s.PatchPodMetadata = []kruise.MetadataPatch{{}} }, false, false},
 		"another container":     {func(s *kruise.Spec) { s.Containers = append(s.Containers, kruise.Container{}) }, true, true},
 		"a native init sidecar": {func(s *kruise.Spec) { s.InitContainers[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways) }, true, true},
 	} {

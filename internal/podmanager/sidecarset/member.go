@@ -42,22 +42,23 @@ type Member struct {
 
 // ContainerState is the observed state of one container.
 type ContainerState struct {
-	// RunsCurrentSpec means that an instance was started from the current spec.
+	// RunsCurrentSpec means that the container was started from the current spec.
 	RunsCurrentSpec bool
-	// Exited means that the newest instance has exited. A restart may be pending.
+	// Exited means that the latest attempt has exited. A restart may be pending.
 	Exited bool
 	Ready  bool
 	// CrashLoops means that the container is in CrashLoopBackOff.
 	CrashLoops bool
-	// Started is the start time of the instance that Probed applies to.
+	// Started is the start time of the attempt that Probed applies to.
 	Started pod.Timestamp
-	// Crashed means that its last exit was its own, with the present definition and sandbox.
+	// Crashed means that it last exited without being stopped, with the current spec and sandbox.
 	Crashed bool
-	// Probe is its Handover probe, nil if it has no probes. Probed holds the results for the newest instance.
+	// Probe is the probe that verifies a hot-upgrade handover, nil if it has no probes. Probed holds the results for
+	// the latest attempt.
 	Probe  *corev1.Probe
 	Probed pod.ProbeResults
-	// ConfigHash is the hash of its configuration, if it restarts on changes. Outdated means that a restart would change
-	// it.
+	// ConfigHash is the hash of its ConfigMap and Secret data, if it restarts on changes. ConfigOutdated means that a
+	// restart would change the hash.
 	ConfigHash     string
 	ConfigOutdated bool
 	Restarts       int32

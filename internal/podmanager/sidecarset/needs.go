@@ -37,7 +37,8 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 	return out
 }
 
-// ColdUpgradedContainers returns the new definitions of the containers that must stop for a pod to get a revision with the given values.
+// ColdUpgradedContainers returns the new specs of the containers that must restart to update a pod to a revision with
+// the given configuration hashes.
 func (l RevisionIndex) ColdUpgradedContainers(from string, to Revision, values ConfigHashes) (out []corev1.Container) {
 	for _, name := range longRunningNames(to.Set) {
 		c := kruise.FindContainer(to.Set, name)

@@ -32,7 +32,7 @@ func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 	}
 	for i := range matched {
 		p, m := &matched[i], members[matched[i].Key]
-		p.Unproven, p.TargetProven = m.Injection != nil && !d.isProven(m.Injection.Revision), d.isProven(d.targetRevision(m))
+		p.Unverified, p.TargetVerified = m.Injection != nil && !d.isVerified(m.Injection.Revision), d.isVerified(d.targetRevision(m))
 		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedConfigs, d.targetRevision(m))
 	}
 	for _, key := range SelectPodsToUpdate(u, matched) {
@@ -54,7 +54,7 @@ func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 
 // upgradeInjection returns a pod's injection state after an update to a revision.
 func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.Injection {
-	before, after := d.Library.Of(inj.Revision), d.Library.Of(to)
+	before, after := d.Revisions.Of(inj.Revision), d.Revisions.Of(to)
 	inj.Retained = retainedAnnotations(inj, before, after)
 	inj.LastImages = maps.Clone(inj.LastImages)
 	if inj.LastImages == nil {
@@ -77,7 +77,7 @@ func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.
 		working := m.Containers[names[s.Working]]
 		s.Former = supersededVersion(s, working)
 		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.RunsCurrentSpec && working.Ready
-		next := upgradeHot(base, s, d.Library, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
+		next := upgradeHot(base, s, d.Revisions, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
 		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.SlotVersion {
 			d.out.UsedSlotVersion = true
 			recordImage(names[next.Working])

@@ -54,7 +54,7 @@ func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
 	}
 	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
 		if s := inj.Hot[base]; s.Phase == pod.SlotResetting && !s.Alone || s.Restoring {
-			limit := cmp.Or(d.Library.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
+			limit := cmp.Or(d.Revisions.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
 			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(base)[1-s.Serving], *limit)
 		}
 	}

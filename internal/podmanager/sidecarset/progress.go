@@ -19,7 +19,7 @@ type Progress struct {
 	Pod types.NamespacedName
 }
 
-// stateStopped holds a rollout, because a stopped pod cannot prove a revision.
+// stateStopped blocks a rollout, because a stopped pod cannot become ready with the new revision.
 const stateStopped = "Stopped"
 
 func (d *decider) progress(matched []RolloutPod) Progress {
@@ -47,7 +47,7 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 	return Progress{State: StateUpdated, Message: message}
 }
 
-// progressAt describes a rollout by the pod that it has failed in or waits for.
+// progressAt describes a rollout in terms of the pod that failed or that blocks it.
 func (d *decider) progressAt(state string, r PodUpdateStatus, message string) Progress {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	out := Progress{State: state, Message: message, Pod: r.Key}

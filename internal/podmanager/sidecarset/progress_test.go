@@ -17,7 +17,7 @@ func TestProgressFollowsStrategy(t *testing.T) {
 		"updateStrategy: {type: NotUpdate}": "Old: 0 of 3",
 		"updateStrategy: {selector: {matchLabels: {name: p1}}}": "Updated: 1 of 3",
 	} {
-		w := newWorld(t, 3, coldSpec("v1", ""))
+		w := newFakeNode(t, 3, coldSpec("v1", ""))
 		w.runUntilStable()
 		w.edit(coldSpec("v2", more))
 		w.runUntilStable()
@@ -26,7 +26,7 @@ func TestProgressFollowsStrategy(t *testing.T) {
 }
 
 func TestProgressOfRevertIsNotStale(t *testing.T) {
-	w := newWorld(t, 2, coldSpec("v1", ""))
+	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.neverReady["v2"] = true
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))

@@ -62,42 +62,42 @@ func formatRejections(list []sidecarset.Rejection) string {
 func TestResolve(t *testing.T) {
 	type sets = []*kruise.SidecarSet
 	for name, c := range map[string]struct {
-		active, desired sets
-		now, refused    string
+		active, desired   sets
+		accepted, refused string
 	}{
-		"all new":                      {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
-		"a new version":                {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
-		"gone":                         {sets{sourceSet(t, "f", "a", "web", "x", "1")}, nil, "", ""},
-		"containers can be added":      {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
-		"the first by name":            {nil, sets{sourceSet(t, "f", "b", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
-		"the active set wins":          {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
-		"conflict resolved by an edit": {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "db", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
-		"an edit causes a conflict":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
-		"one edit resolves the conflict of another": {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2")}, "a=2 b=2", ""},
-		"two sets swap selectors":                   {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "db", "x", "2")}, "a=2 b=2", ""},
-		"the same while a third set is rejected":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2"), sourceSet(t, "f", "c", "cache", "x", "1")}, "a=2 b=2", "c:Conflict"},
-		"edits take precedence over new sets":       {sets{sourceSet(t, "f", "b", "db", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
-		"the first source by name":                  {nil, sets{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, "a=1", "a:Duplicate"},
-		"the source of the active set wins":         {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2"), sourceSet(t, "http", "a", "web", "x", "3")}, "a=3", "a:Duplicate"},
-		"from one source to another":                {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2")}, "a=2", ""},
-		"a canary beside its base":                  {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "3", "z")}, "a=3 z=2", ""},
-		"both at once":                              {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y w", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", ""},
-		"both at once, beside others":               {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y", "1"), sourceSet(t, "f", "r", "web", "y", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", "r:Conflict"},
-		"a canary without a base":                   {nil, sets{sourceSet(t, "f", "a", "web", "x", "3", "z")}, "", "a:Conflict"},
-		"a canary of a canary":                      {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "b", "web", "x", "4", "a")}, "a=3 z=1", "b:Conflict"},
-		"a base becomes a canary":                   {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "2", "y")}, "a=3 y=1 z=1", "z:Conflict(kept)"},
-		"the base is gone":                          {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "z")}, "a=4", ""},
-		"another base":                              {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
+		"all new":                                      {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
+		"a new version":                                {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
+		"deleted set":                                  {sets{sourceSet(t, "f", "a", "web", "x", "1")}, nil, "", ""},
+		"containers can be added":                      {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
+		"the first set by name wins":                   {nil, sets{sourceSet(t, "f", "b", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
+		"the active set wins":                          {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
+		"conflict resolved by an edit":                 {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "db", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
+		"an edit causes a conflict":                    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
+		"one edit resolves the conflict of another":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2")}, "a=2 b=2", ""},
+		"two sets swap selectors":                      {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "db", "x", "2")}, "a=2 b=2", ""},
+		"two edits are accepted, a new set rejected":   {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2"), sourceSet(t, "f", "c", "cache", "x", "1")}, "a=2 b=2", "c:Conflict"},
+		"edits take precedence over new sets":          {sets{sourceSet(t, "f", "b", "db", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
+		"the first source by name wins":                {nil, sets{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, "a=1", "a:Duplicate"},
+		"the source of the active set wins":            {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2"), sourceSet(t, "http", "a", "web", "x", "3")}, "a=3", "a:Duplicate"},
+		"a set moves to another source":                {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2")}, "a=2", ""},
+		"a canary beside its base":                     {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "3", "z")}, "a=3 z=2", ""},
+		"canary and base added together":               {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y w", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", ""},
+		"canary and base added with a conflicting set": {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y", "1"), sourceSet(t, "f", "r", "web", "y", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", "r:Conflict"},
+		"a canary without a base":                      {nil, sets{sourceSet(t, "f", "a", "web", "x", "3", "z")}, "", "a:Conflict"},
+		"a canary of a canary":                         {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "b", "web", "x", "4", "a")}, "a=3 z=1", "b:Conflict"},
+		"a base becomes a canary":                      {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "2", "y")}, "a=3 y=1 z=1", "z:Conflict(kept)"},
+		"canary edited after its base is deleted":      {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "z")}, "a=4", ""},
+		"changing a canary's base is rejected":         {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Resolve(c.active, c.desired, nil)
-			require.Equal(t, c.now, versions(now))
+			accepted, refused := sidecarset.Resolve(c.active, c.desired, nil)
+			require.Equal(t, c.accepted, versions(accepted))
 			require.Equal(t, c.refused, formatRejections(refused))
 			for _, r := range refused {
 				require.NotEmpty(t, r.Errors)
 			}
-			again, same := sidecarset.Resolve(now, c.desired, nil)
-			require.Equal(t, now, again, "a second call changes nothing")
+			again, same := sidecarset.Resolve(accepted, c.desired, nil)
+			require.Equal(t, accepted, again, "a second call changes nothing")
 			require.Equal(t, formatRejections(refused), formatRejections(same))
 		})
 	}
@@ -116,17 +116,17 @@ func TestResolveWhitelist(t *testing.T) {
 	}
 	list := &corev1.ConfigMap{Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^good"]}]}`}}
 	for name, c := range map[string]struct {
-		active, desired sets
-		now, refused    string
+		active, desired   sets
+		accepted, refused string
 	}{
-		"allowed":                    {nil, sets{patching("good", "1")}, "a=1", ""},
-		"not allowed":                {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
-		"an edit":                    {sets{patching("good", "1")}, sets{patching("bad", "2")}, "a=1", "a:Patch(kept)"},
-		"set predates the whitelist": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
+		"allowed":                          {nil, sets{patching("good", "1")}, "a=1", ""},
+		"not allowed":                      {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
+		"edit adds a forbidden annotation": {sets{patching("good", "1")}, sets{patching("bad", "2")}, "a=1", "a:Patch(kept)"},
+		"set predates the whitelist":       {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Resolve(c.active, c.desired, list)
-			require.Equal(t, c.now, versions(now))
+			accepted, refused := sidecarset.Resolve(c.active, c.desired, list)
+			require.Equal(t, c.accepted, versions(accepted))
 			require.Equal(t, c.refused, formatRejections(refused))
 		})
 	}
@@ -149,14 +149,14 @@ func TestResolveProperties(t *testing.T) {
 					desired = append(desired, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
 				}
 			}
-			now, refused := sidecarset.Resolve(active, desired, nil)
+			accepted, refused := sidecarset.Resolve(active, desired, nil)
 			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
 			for _, s := range active {
 				was[s.Name] = s
 			}
-			for _, s := range now {
+			for _, s := range accepted {
 				is[s.Name] = s
-				for _, o := range now {
+				for _, o := range accepted {
 					require.Empty(rt, sidecarset.Conflicts(s, o))
 				}
 				if !slices.Contains(desired, s) {
@@ -174,7 +174,7 @@ func TestResolveProperties(t *testing.T) {
 					require.True(rt, slices.ContainsFunc(refused, func(r sidecarset.Rejection) bool { return r.Set == s }), s.Name)
 				}
 			}
-			active = now
+			active = accepted
 		}
 	})
 }

@@ -50,12 +50,12 @@ func formatResources(r corev1.ResourceRequirements) string {
 func TestResources(t *testing.T) {
 	const both = "{limits: {cpu: cpu, memory: memory}, requests: {cpu: cpu, memory: memory}}"
 	for name, c := range map[string]struct{ regex, mode, expressions, want string }{
-		"one by name":                            {"^app-a$", "sum", both, "1 1Gi 500m 512Mi"},
-		"requests that are missing":              {"^app-b$", "sum", both, "2 256Mi 2 256Mi"},
-		"the sum":                                {"^app-", "sum", both, "3 1280Mi 2500m 768Mi"},
-		"the maximum":                            {"^app-", "max", both, "2 1Gi 2 512Mi"},
-		"one without a limit":                    {"^(app-a|free)$", "sum", both, "- 1280Mi 500m 640Mi"},
-		"unlimited regardless of the expression": {"^(app-a|free)$", "max", "{limits: {cpu: 100m, memory: 100Mi}}", "- 100Mi - -"},
+		"single target container":                       {"^app-a$", "sum", both, "1 1Gi 500m 512Mi"},
+		"requests default to limits":                    {"^app-b$", "sum", both, "2 256Mi 2 256Mi"},
+		"the sum":                                       {"^app-", "sum", both, "3 1280Mi 2500m 768Mi"},
+		"the maximum":                                   {"^app-", "max", both, "2 1Gi 2 512Mi"},
+		"a target without a CPU limit":                  {"^(app-a|free)$", "sum", both, "- 1280Mi 500m 640Mi"},
+		"unlimited regardless of the expression":        {"^(app-a|free)$", "max", "{limits: {cpu: 100m, memory: 100Mi}}", "- 100Mi - -"},
 		"native sidecars count, init containers do not": {"^(native|seed)$", "sum", both, "100m 64Mi 100m 64Mi"},
 		"replaced containers do not count":              {".*", "max", "{limits: {memory: memory}}", "- 1Gi - -"},
 		"limits alone":                                  {"^app-a$", "sum", "{limits: {cpu: cpu*10%}}", "100m - - -"},

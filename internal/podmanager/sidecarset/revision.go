@@ -34,7 +34,7 @@ type Revision struct {
 	Set *kruise.SidecarSet `json:"set"`
 }
 
-// Failure is stored while the latest revision has failed and no pod has proven it.
+// Failure is stored while the latest revision has failed and no pod has become ready with it.
 type Failure struct {
 	// Fallback is the revision that new pods get instead.
 	Fallback string `json:"fallback,omitempty"`

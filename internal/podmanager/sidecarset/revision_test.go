@@ -69,8 +69,8 @@ func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 	require.Equal(t, []int64{1, 7}, revisionNumbers(h.Trim(nil)))
 }
 
-// TestChoose checks which revision a new pod gets.
-func TestChoose(t *testing.T) {
+// TestRevisionForNewPod checks which revision a new pod gets.
+func TestRevisionForNewPod(t *testing.T) {
 	history := revised(t, nil, coldSpec("v1", "customVersion: one"))
 	history = revised(t, history, coldSpec("v2", "customVersion: one"))
 	first := history[0].Name
@@ -78,8 +78,8 @@ func TestChoose(t *testing.T) {
 		spec string
 		want string // images of pods a and b, or part of the error
 	}{
-		"the newest":                      {"", "v3,v3"},
-		"though updates are paused":       {"updateStrategy: {paused: true}", "v3,v3"},
+		"latest by default":               {"", "v3,v3"},
+		"latest while updates are paused": {"updateStrategy: {paused: true}", "v3,v3"},
 		"latest with the customVersion":   {"injectionStrategy: {revision: {customVersion: one}}", "v2,v2"},
 		"by name":                         {"injectionStrategy: {revision: {customVersion: two, revisionName: " + first + "}}", "v1,v1"},
 		"an unknown name":                 {"injectionStrategy: {revision: {revisionName: gone}}", `revision "gone" not found; use one of ` + first},
@@ -110,7 +110,7 @@ func TestChoose(t *testing.T) {
 }
 
 // A percentage partition selects about that share of the pods, and the same pods each time.
-func TestChooseWithPercentPartition(t *testing.T) {
+func TestRevisionForNewPodWithPercentPartition(t *testing.T) {
 	h := revised(t, nil, coldSpec("v1", "customVersion: one"))
 	h = revised(t, h, coldSpec("v2", "injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 30%}"))
 	old := 0

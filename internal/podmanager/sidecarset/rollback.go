@@ -13,8 +13,8 @@ import (
 
 // rollback returns the pod to the last revision with which it was ready.
 func (d *decider) rollback(h *hotStep) {
-	good := d.Library.Of(h.injection.Good)
-	if good == nil || d.hash(good) == d.hash(d.Library.Of(h.injection.Revision)) { // earlier values are not stored
+	good := d.Revisions.Of(h.injection.Good)
+	if good == nil || d.hash(good) == d.hash(d.Revisions.Of(h.injection.Revision)) { // earlier ConfigMap and Secret data is not stored
 		return
 	}
 	refused := h.injection.Revision
@@ -29,8 +29,8 @@ func (d *decider) rollback(h *hotStep) {
 func (d *decider) fallBack(h *hotStep) (changed bool) {
 	m, to, failed := h.member, d.latest.Fallback, h.injection.Revision
 	unavailable := m.UpToDate && !m.Ready && h.injection.Good == "" && h.injection.Refused == "" && !hotUpgrading(*m.Injection)
-	if !unavailable || d.Library[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
-		len(d.blockingFields(m, h.injection, d.Library[to])) > 0 {
+	if !unavailable || d.Revisions[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
+		len(d.blockingFields(m, h.injection, d.Revisions[to])) > 0 {
 		return false
 	}
 	h.injection = d.upgradeInjection(m, h.injection, to)
@@ -60,8 +60,8 @@ func (d *decider) rollbackHot(h *hotStep) {
 	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.Good || !d.slotsConsistent(*inj), immutable, since
 }
 
-// failure returns the failure state of the latest revision. It outlives the pods that failed, but not the configuration
-// that they failed with.
+// failure returns the failure state of the latest revision. It persists after the failed pods are deleted, and is
+// cleared when their configuration changes.
 func (d *decider) failure() Failure {
 	out := d.latest.Failure
 	out.FailedConfigs = slices.DeleteFunc(slices.Clone(out.FailedConfigs), d.configChanged)
@@ -77,8 +77,8 @@ func (d *decider) failure() Failure {
 			}
 		}
 	}
-	out.FailedConfigs = slices.DeleteFunc(out.FailedConfigs, d.isProven)
-	if out.Fallback != "" && d.isProven(d.latest.Name) {
+	out.FailedConfigs = slices.DeleteFunc(out.FailedConfigs, d.isVerified)
+	if out.Fallback != "" && d.isVerified(d.latest.Name) {
 		out.Fallback = ""
 	}
 	return out
@@ -130,12 +130,12 @@ func (d *decider) servingRevision(inj pod.Injection) string {
 
 // slotsMatch reports whether the selected slot of every hot-upgrade container matches a revision.
 func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which func(pod.Slots) int) bool {
-	set := d.Library.Of(revision)
+	set := d.Revisions.Of(revision)
 	if set == nil {
 		return false
 	}
 	for base, s := range hot {
-		if kruise.FindContainer(set, base) != nil && !d.Library.keepsContainer(base, s.Slot[which(s)].Revision, revision) {
+		if kruise.FindContainer(set, base) != nil && !d.Revisions.keepsContainer(base, s.Slot[which(s)].Revision, revision) {
 			return false
 		}
 	}

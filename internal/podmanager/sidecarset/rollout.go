@@ -18,17 +18,17 @@ import (
 type RolloutPod struct {
 	Key    types.NamespacedName
 	Labels map[string]string
-	// Updated means that the pod has the latest revision, and Settled that its last update has been applied.
+	// Updated means that the pod has the latest revision, and UpdateApplied that its last update has been applied.
 	Updated, UpdateApplied bool
 	// Updatable means that the pod can be updated in place now.
 	Updatable bool
 	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
 	// unavailable. Suspended means that the pod must not run now, which does not count as unavailable.
 	RolledBack, Suspended bool
-	// Unproven means that no pod has been available with the revision that this pod has.
-	Unproven bool
-	// TargetProven means that a pod has been available with the revision that this pod should get.
-	TargetProven bool
+	// Unverified means that no pod has been available with the revision that this pod has.
+	Unverified bool
+	// TargetVerified means that a pod has been available with the revision that this pod is updated to.
+	TargetVerified bool
 	// Ready means that the pod is running and ready, with no hot upgrade in progress.
 	Ready      bool
 	ReadySince time.Time
@@ -40,8 +40,8 @@ type RolloutPod struct {
 // SelectPodsToUpdate returns the pods to update now, in order.
 //
 // Updating an unready pod does not count against maxUnavailable, so that a fix reaches all broken pods at once. The
-// exception is an update from a proven to an unproven revision: that pod may only be restarting, and might never
-// recover (INV-32).
+// exception is an update from a known good revision to one that has never been available: that pod may only be
+// restarting, and might never recover (INV-32).
 func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.NamespacedName {
 	next := candidates(s, pods)
 	sortCandidates(s, next)
@@ -57,8 +57,8 @@ func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.Nam
 		switch {
 		case len(out) >= limit:
 			return out
-		case !p.Ready && (p.TargetProven || p.Unproven):
-		case budget <= 0, p.Suspended: // a stopped pod cannot prove a revision
+		case !p.Ready && (p.TargetVerified || p.Unverified):
+		case budget <= 0, p.Suspended: // a stopped pod cannot become ready with the new revision
 			continue
 		default:
 			budget--
@@ -70,8 +70,8 @@ func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.Nam
 
 // usesBudget reports whether a pod counts against maxUnavailable.
 func (p *RolloutPod) usesBudget() bool {
-	if !p.TargetProven { // includes earlier failed revisions, or each new attempt would break more pods
-		return p.RolledBack || p.Updated || p.Unproven && !p.Ready
+	if !p.TargetVerified { // includes earlier failed revisions, or each new attempt would break more pods
+		return p.RolledBack || p.Updated || p.Unverified && !p.Ready
 	}
 	return p.RolledBack || p.Updated && !p.Suspended && (!p.UpdateApplied || !p.Ready)
 }

@@ -24,7 +24,7 @@ func outdatedPods(n int) []sidecarset.RolloutPod {
 	out := make([]sidecarset.RolloutPod, n)
 	for i := range out {
 		out[i] = sidecarset.RolloutPod{
-			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetProven: true, UpdateApplied: true, Ready: true,
+			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetVerified: true, UpdateApplied: true, Ready: true,
 			Phase: corev1.PodRunning, Created: startTime, ReadySince: startTime, Labels: map[string]string{},
 		}
 	}
@@ -84,8 +84,8 @@ func TestMaxUnavailable(t *testing.T) {
 	}
 }
 
-// TestPickAmongManyPods uses 1000 pods, of which 800 are updated and 760 of those are ready.
-func TestPickAmongManyPods(t *testing.T) {
+// TestSelectAmongManyPods uses 1000 pods, of which 800 are updated and 760 of those are ready.
+func TestSelectAmongManyPods(t *testing.T) {
 	pods := outdatedPods(1000)
 	for i := range 800 {
 		pods[i].Updated, pods[i].Ready = true, i < 760
@@ -100,7 +100,7 @@ func TestPickAmongManyPods(t *testing.T) {
 	}
 }
 
-func TestPick(t *testing.T) {
+func TestSelectPodsToUpdate(t *testing.T) {
 	one := intOrPercent("1")
 	for name, c := range map[string]struct {
 		strategy kruise.UpdateStrategy
@@ -134,7 +134,7 @@ func TestPick(t *testing.T) {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			func(p []sidecarset.RolloutPod) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
 		},
-		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
+		"ordered by phase, ready time, restarts and age": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
 			p[1].Created = startTime.Add(time.Second)
 			p[2].Restarts = 3
 			p[3].ReadySince = startTime.Add(time.Minute)
@@ -183,15 +183,15 @@ func TestPick(t *testing.T) {
 	}
 }
 
-// For any input, Pick returns only updatable pods, each once and within the budget, regardless of their order.
-func TestPickProperties(t *testing.T) {
+// For any input, SelectPodsToUpdate returns only updatable pods, each once and within the budget, regardless of their order.
+func TestSelectPodsToUpdateProperties(t *testing.T) {
 	forms := []string{"", "0", "1", "2", "7", "0%", "1%", "33%", "50%", "99%", "100%"}
 	rapid.Check(t, func(t *rapid.T) {
 		pods := outdatedPods(rapid.IntRange(0, 12).Draw(t, "n"))
 		for i := range pods {
 			p := &pods[i]
-			p.Updated, p.UpdateApplied = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "settled")
-			p.Updatable, p.Ready = rapid.Bool().Draw(t, "fits"), rapid.Bool().Draw(t, "ready")
+			p.Updated, p.UpdateApplied = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "update applied")
+			p.Updatable, p.Ready = rapid.Bool().Draw(t, "updatable"), rapid.Bool().Draw(t, "ready")
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
 		s := kruise.UpdateStrategy{

@@ -17,7 +17,7 @@ func ServingContainer(p *corev1.Pod, name string) string {
 	if own, _ := pod.Find(&p.Spec, name); own != nil || json.Unmarshal([]byte(p.Annotations[AnnotationWorking]), &working) != nil {
 		return name
 	}
-	// The new slot is the working one before it has taken over. Cluster pods have no standby annotation.
+	// The working annotation names the new slot even before it serves. Cluster pods have no standby annotation.
 	slots := kruise.SlotNames(name)
 	if i := slices.Index(slots[:], working[name]); i >= 0 && pod.Standby(p)[slots[i]] {
 		return slots[1-i]

@@ -18,25 +18,25 @@ func TestUpdateIsNeverPartial(t *testing.T) {
 		return fmt.Sprintf("%s\n  volumeMounts: [{name: %s, mountPath: /c}]\nvolumes: [{name: %[2]s, configMap: {name: %s}}]\n%s",
 			hotSpec(image), volume, source, rest)
 	}
-	for next, obstacle := range map[string]string{
+	for next, blockingField := range map[string]string{
 		spec("v2", "conf", "new", ""):                                         "spec.volumes[conf]",
 		spec("v1", "conf", "new", ""):                                         "spec.volumes[conf]",
 		spec("v2", "other", "new", ""):                                        "",
 		spec("v2", "conf", "old", "initContainers: [{name: once, image: x}]"): "spec.initContainers[once]",
 	} {
-		w := rolledOutWorld(t, spec("v1", "conf", "old", ""), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+		w := rolledOutNode(t, spec("v1", "conf", "old", ""), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 		w.edit(next)
 		w.runUntilStable()
-		if obstacle == "" {
+		if blockingField == "" {
 			require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 			require.Equal(t, "new", w.pods["p0"].effective.Spec.Volumes[0].ConfigMap.Name)
 			continue
 		}
 		require.Equal(t, sidecarset.StateNotUpgradable, w.lastDecision.Progress.State, next)
-		require.Contains(t, w.lastDecision.Progress.Message, obstacle)
+		require.Contains(t, w.lastDecision.Progress.Message, blockingField)
 		require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
 	}
-	w := rolledOutWorld(t, spec("v1", "conf", "old", ""))
+	w := rolledOutNode(t, spec("v1", "conf", "old", ""))
 	w.pods["p0"].declared.Spec.Volumes = []corev1.Volume{{Name: "conf"}}
 	w.edit(spec("v2", "conf", "new", ""))
 	w.runUntilStable()
@@ -44,7 +44,7 @@ func TestUpdateIsNeverPartial(t *testing.T) {
 }
 
 func TestRetainedAnnotations(t *testing.T) {
-	w := rolledOutWorld(t, coldSpec("v0", ""))
+	w := rolledOutNode(t, coldSpec("v0", ""))
 	for i, step := range []struct{ policy, key, want string }{
 		{"Retain", "k", "0"}, {"Retain", "k", "0"}, {"Retain", "other", "0"}, {"Overwrite", "k", "3"}, {"Retain", "k", "3"},
 	} {
@@ -55,7 +55,7 @@ func TestRetainedAnnotations(t *testing.T) {
 }
 
 func TestRestartRetriesAFailedRevision(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1")+"\n- {name: log, image: l1}", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := rolledOutNode(t, hotSpec("v1")+"\n- {name: log, image: l1}", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.neverReady["v2"] = true
 	w.edit(hotSpec("v2") + "\n- {name: log, image: l1}")
 	w.runUntilStable()
@@ -76,7 +76,7 @@ func TestRestartRetriesAFailedRevision(t *testing.T) {
 func TestRollbackRestartsOnlyUnresponsiveSlot(t *testing.T) {
 	const probe = "\n  readinessProbe: {tcpSocket: {port: 80}}"
 	for _, handedOver := range []bool{false, true} {
-		w := rolledOutWorld(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
+		w := rolledOutNode(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
 		before := w.pods["p0"].running["mesh-1"]
 		w.stabilizationPeriod = time.Minute
 		w.edit(hotSpec("v2") + probe)
@@ -90,7 +90,7 @@ func TestRollbackRestartsOnlyUnresponsiveSlot(t *testing.T) {
 }
 
 func TestOutageForcesRollback(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1"))
+	w := rolledOutNode(t, hotSpec("v1"))
 	w.stabilizationPeriod = time.Minute
 	w.edit(hotSpec("v2"))
 	w.runUntilStable()
@@ -105,7 +105,7 @@ func TestOutageForcesRollback(t *testing.T) {
 
 // Each namespace has its own ConfigMaps.
 func TestConfigChangeUpdatesOnlyAffectedPods(t *testing.T) {
-	w := newWorld(t, 3, hotSpec("v1"))
+	w := newFakeNode(t, 3, hotSpec("v1"))
 	w.pods["p0"].configHash, w.pods["p1"].configHash, w.pods["p2"].configHash = "a", "b", "b"
 	w.runUntilStable()
 	require.Empty(t, w.events, "the initial configuration hashes are only recorded")
@@ -117,7 +117,7 @@ func TestConfigChangeUpdatesOnlyAffectedPods(t *testing.T) {
 // A container with the empty image keeps the probes and environment that an earlier release stored, so it is not
 // restarted.
 func TestStoredEmptyContainerIsUnchanged(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
+	w := rolledOutNode(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
 	p := w.pods["p0"]
 	slots := p.sidecars[setName].Hot["mesh"]
 	slots.Slot[1].Bare = false
@@ -130,7 +130,7 @@ func TestStoredEmptyContainerIsUnchanged(t *testing.T) {
 }
 
 func TestStoppedPodsHoldTheRollout(t *testing.T) {
-	w := rolledOutWorld(t, hotSpec("v1"))
+	w := rolledOutNode(t, hotSpec("v1"))
 	w.pods["p0"].suspended = true
 	w.edit(hotSpec("v2"))
 	w.runUntilStable()

@@ -10,7 +10,7 @@ import (
 
 // PodView is the state of a pod as its worker last reported it.
 type PodView struct {
-	// Pod is the effective pod.
+	// Pod is the pod with defaults and sidecars applied.
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	// Status is nil before the first report.

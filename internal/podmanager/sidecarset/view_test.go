@@ -12,12 +12,12 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// TestObserve checks how a worker's report maps to Settled, Problem and UpdateBlocked.
+// TestObserve checks how a worker's report maps to RunsCurrentSpec, Problem and UpdateBlocked.
 func TestObserve(t *testing.T) {
 	began := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	p := &corev1.Pod{Spec: corev1.PodSpec{
 		InitContainers: []corev1.Container{{Name: "native", Image: "native:1"}},
-		Containers:     []corev1.Container{{Name: "main", Image: "main:2"}, {Name: "made", Image: "made:1"}, {Name: "old", Image: "old:2"}, {Name: "none", Image: "none:1"}},
+		Containers:     []corev1.Container{{Name: "main", Image: "main:2"}, {Name: "created", Image: "created:1"}, {Name: "old", Image: "old:2"}, {Name: "none", Image: "none:1"}},
 	}}
 	hash := func(name string) string {
 		c, _ := pod.Find(&p.Spec, name)
@@ -26,7 +26,7 @@ func TestObserve(t *testing.T) {
 	running := func(name, hash string) pod.Container {
 		return pod.Container{ID: name, Name: name, State: pod.StateRunning, Hash: hash}
 	}
-	created := running("made", hash("made"))
+	created := running("created", hash("created"))
 	created.State = pod.StateCreated
 	status := func(name string, ready bool, restarts int32) corev1.ContainerStatus {
 		return corev1.ContainerStatus{Name: name, Ready: ready, RestartCount: restarts, ImageID: "sha256:" + name}
@@ -42,12 +42,12 @@ func TestObserve(t *testing.T) {
 			Phase:                 corev1.PodRunning,
 			Conditions:            []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(began)}},
 			InitContainerStatuses: []corev1.ContainerStatus{status("native", true, 1)},
-			ContainerStatuses:     []corev1.ContainerStatus{status("main", true, 2), status("made", false, 0), status("old", true, 0), status("none", false, 4), status("gone", false, 0)},
+			ContainerStatuses:     []corev1.ContainerStatus{status("main", true, 2), status("created", false, 0), status("old", true, 0), status("none", false, 4), status("gone", false, 0)},
 		},
 		Waits: []pod.Wait{
-			{Reason: "ImagesWait", Message: "of the pod as a whole"},
-			{Container: "made", Reason: "ContainerCreating"},
-			{Container: "old", Reason: pod.ReasonSwapBlocked, Message: "main is first"},
+			{Reason: "ImagesWait", Message: "pod-level reason"},
+			{Container: "created", Reason: "ContainerCreating"},
+			{Container: "old", Reason: pod.ReasonSwapBlocked, Message: "waiting for main"},
 			{Container: "none", Reason: "ErrImagePull", Message: "no such image"},
 		},
 	}
@@ -59,12 +59,12 @@ func TestObserve(t *testing.T) {
 	require.EqualValues(t, 7, m.Restarts)
 	require.Equal(t, pod.FromWallTime(began, now), m.SandboxCreated)
 	require.Equal(t, map[string]sidecarset.ContainerState{
-		"native": {RunsCurrentSpec: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
-		"main":   {RunsCurrentSpec: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},
-		"made":   {ImageID: "sha256:made"},
-		"old":    {Ready: true, ImageID: "sha256:old", UpdateBlocked: true},
-		"none":   {Restarts: 4, ImageID: "sha256:none", Problem: "ErrImagePull: no such image"},
-		"gone":   {ImageID: "sha256:gone"},
+		"native":  {RunsCurrentSpec: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
+		"main":    {RunsCurrentSpec: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},
+		"created": {ImageID: "sha256:created"},
+		"old":     {Ready: true, ImageID: "sha256:old", UpdateBlocked: true},
+		"none":    {Restarts: 4, ImageID: "sha256:none", Problem: "ErrImagePull: no such image"},
+		"gone":    {ImageID: "sha256:gone"},
 	}, m.Containers)
 
 	view.Now.Wall = began.Add(-time.Hour) // the clock was set back

@@ -16,7 +16,7 @@ func (p injectedSet) versions() []*kruise.SidecarSet {
 	out := []*kruise.SidecarSet{p.initial, p.current}
 	for _, base := range slices.Sorted(maps.Keys(p.state.Hot)) {
 		for _, slot := range p.state.Hot[base].Slot {
-			if s := p.library.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
+			if s := p.revisions.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
 				out = append(out, s)
 			}
 		}

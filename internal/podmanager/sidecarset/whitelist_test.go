@@ -20,17 +20,17 @@ func TestWhitelist(t *testing.T) {
 		key, want string
 	}{
 		"no whitelist":                   {nil, "a", ""},
-		"another ConfigMap":              {&corev1.ConfigMap{}, "a", ""},
+		"ConfigMap without the key":      {&corev1.ConfigMap{}, "a", ""},
 		"allowed":                        {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["^b$", "^a$"]}]}`), "a", ""},
 		"patterns are unanchored":        {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["logs"]}]}`), "x.logs/y", ""},
 		"not allowed":                    {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["^b$"]}]}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
 		"no rules":                       {rules(`{}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap kruise-system/kruise-configuration"},
-		"for this set":                   {rules(`{"rules": [{"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
-		"for another set":                {rules(`{"rules": [{"selector": {"matchLabels": {"team": "logs"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap"},
-		"either rule":                    {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["b"]}, {"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
-		"no JSON":                        {rules(`rules:`), "a", fieldPrefix + "a]: Forbidden: cannot read SidecarSet_PatchPodMetadata_WhiteList of ConfigMap kruise-system/kruise-configuration: "},
+		"rule selects this set":          {rules(`{"rules": [{"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
+		"rule selects another set":       {rules(`{"rules": [{"selector": {"matchLabels": {"team": "logs"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", fieldPrefix + "a]: Forbidden: not allowed by the whitelist in ConfigMap"},
+		"one of two rules allows it":     {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["b"]}, {"selector": {"matchLabels": {"team": "mesh"}}, "allowedAnnotationKeyExprs": ["a"]}]}`), "a", ""},
+		"invalid JSON":                   {rules(`rules:`), "a", fieldPrefix + "a]: Forbidden: cannot read SidecarSet_PatchPodMetadata_WhiteList of ConfigMap kruise-system/kruise-configuration: "},
 		"invalid regexp":                 {rules(`{"rules": [{"allowedAnnotationKeyExprs": ["("]}]}`), "a", "rule 0: error parsing regexp"},
-		"no selector":                    {rules(`{"rules": [{"selector": {"matchExpressions": [{"key": "a", "operator": "Is"}]}}]}`), "a", "the selector of rule 0: "},
+		"invalid selector":               {rules(`{"rules": [{"selector": {"matchExpressions": [{"key": "a", "operator": "Is"}]}}]}`), "a", "the selector of rule 0: "},
 		"reserved":                       {nil, sidecarset.AnnotationHash, fieldPrefix + "kruise.io/sidecarset-hash]: Forbidden: this annotation is reserved for nodelet"},
 		"reserved despite the whitelist": {rules(`{"rules": [{"allowedAnnotationKeyExprs": [".*"]}]}`), "version.sidecarset.kruise.io/a-1", "reserved for nodelet"},
 		"the source annotation":          {nil, pod.SourceAnnotation, "reserved for nodelet"},
@@ -39,7 +39,7 @@ func TestWhitelist(t *testing.T) {
 		"restart settings":               {nil, pod.RestartOnChangeAnnotation, ""},
 		"launch priority":                {nil, pod.LaunchAnnotation, ""},
 		"a third-party annotation":       {nil, "kubernetes.io/egress-bandwidth", ""},
-		"kubectl's":                      {nil, "kubectl.kubernetes.io/default-container", ""},
+		"a kubectl annotation":           {nil, "kubectl.kubernetes.io/default-container", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]\npatchPodMetadata: [{annotations: {\""+c.key+"\": b}}]")
@@ -52,5 +52,5 @@ func TestWhitelist(t *testing.T) {
 			require.Contains(t, got, c.want)
 		})
 	}
-	require.Empty(t, sidecarset.ValidatePatches(defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]"), rules("rules:")), "nothing to allow")
+	require.Empty(t, sidecarset.ValidatePatches(defaulted(t, "mesh", webSelector+"containers: [{name: c, image: x}]"), rules("rules:")), "a set without patches ignores an invalid whitelist")
 }

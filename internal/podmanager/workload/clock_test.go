@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// clockReading is a state of the clocks in hours, and the reason of the event that a decision then records.
+// clockReading is a boot ID, the uptime and wall clock in hours, and the event reason that is expected at that time.
 type clockReading struct {
 	boot         string
 	uptime, wall int
@@ -29,19 +29,19 @@ func TestWrongClock(t *testing.T) {
 		object   apps.Object
 		readings []clockReading
 	}{
-		"not due":         {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, -64, behind}, {"b", 1, 9, ""}, {"b", 19, 27, run}}},
-		"already run":     {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"b", 0, unset, behind}, {"b", 3, unset + 3, behind}, {"b", 4, 9, ""}}},
-		"really missed":   {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, unset, behind}, {"b", 1, 80, run}, {"b", 2, 81, ""}}},
-		"saved clock":     {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, 9, ""}, {"b", 1, 80, run}}},
-		"created behind":  {daily, []clockReading{{"a", 0, unset, ""}, {"a", 1, 9, ""}, {"b", 0, 10, ""}, {"b", 17, 27, run}}},
-		"due before step": {daily, []clockReading{{"a", 0, unset, ""}, {"a", 2, 4, run}}},
-		"set back":        {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"a", 1, 2, behind}, {"a", 2, 3, ""}}},
-		"never set":       {daily, []clockReading{{"a", 0, unset, ""}, {"a", 3, unset + 3, run}}},
-		"briefly ahead":   {daily, []clockReading{{"a", 0, 8, ""}, {"a", 1, 9009, ""}, {"a", 2, 10, ""}, {"b", 0, 27, run}}},
-		"was ahead":       {daily, []clockReading{{"a", 0, 9000, ""}, {"a", 1, 3, behind}}},
+		"correction triggers no early run":   {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, -64, behind}, {"b", 1, 9, ""}, {"b", 19, 27, run}}},
+		"correction repeats no run":          {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"b", 0, unset, behind}, {"b", 3, unset + 3, behind}, {"b", 4, 9, ""}}},
+		"missed run starts after correction": {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, unset, behind}, {"b", 1, 80, run}, {"b", 2, 81, ""}}},
+		"boot with a stale saved clock":      {daily, []clockReading{{"a", 0, 8, ""}, {"b", 0, 9, ""}, {"b", 1, 80, run}}},
+		"created while the clock is unset":   {daily, []clockReading{{"a", 0, unset, ""}, {"a", 1, 9, ""}, {"b", 0, 10, ""}, {"b", 17, 27, run}}},
+		"run became due before correction":   {daily, []clockReading{{"a", 0, unset, ""}, {"a", 2, 4, run}}},
+		"clock set back after a run":         {daily, []clockReading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"a", 1, 2, behind}, {"a", 2, 3, ""}}},
+		"clock is never set":                 {daily, []clockReading{{"a", 0, unset, ""}, {"a", 3, unset + 3, run}}},
+		"clock is briefly ahead":             {daily, []clockReading{{"a", 0, 8, ""}, {"a", 1, 9009, ""}, {"a", 2, 10, ""}, {"b", 0, 27, run}}},
+		"created while the clock is ahead":   {daily, []clockReading{{"a", 0, 9000, ""}, {"a", 1, 3, behind}}},
 
-		"Job started behind":  {limited, []clockReading{{"a", 0, unset, ""}, {"a", 1, 1, ""}, {"b", 0, 4, ""}, {"b", 1, 5, expired}}},
-		"Job never corrected": {limited, []clockReading{{"a", 0, 0, ""}, {"b", 4, unset + 4, ""}, {"b", 5, unset + 5, expired}}},
+		"Job started while the clock is unset": {limited, []clockReading{{"a", 0, unset, ""}, {"a", 1, 1, ""}, {"b", 0, 4, ""}, {"b", 1, 5, expired}}},
+		"Job deadline with an unset clock":     {limited, []clockReading{{"a", 0, 0, ""}, {"b", 4, unset + 4, ""}, {"b", 5, unset + 5, expired}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			stored := []byte("{}")

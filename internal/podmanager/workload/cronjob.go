@@ -27,7 +27,8 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 	if d.State.Since.IsZero() {
 		d.State.Since, d.State.Created = in.Now.Wall, in.Now
 	}
-	// A step forward must not make runs due that predate the CronJob, and a step back must undo that correction.
+	// A forward clock jump must not trigger runs that predate the CronJob, and a backward jump must undo that
+	// correction.
 	if created := &d.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
 		created.Wall = pod.Latest(d.State.Since, created.Wall.Add(created.Stepped(in.Now)))
 	}

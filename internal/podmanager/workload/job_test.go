@@ -23,24 +23,24 @@ func job(completions, parallelism int, change ...func(*batchv1.JobSpec)) *batchv
 	return o
 }
 
-func jobWorld(t *testing.T, o *batchv1.Job) *world {
+func nodeWithJob(t *testing.T, o *batchv1.Job) *fakeNode {
 	t.Helper()
-	w := newWorld(t, o)
+	w := newFakeNode(t, o)
 	w.jobDuration = 5 * time.Second
 	return w
 }
 
 func TestJob(t *testing.T) {
-	w := jobWorld(t, job(1, 1))
-	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Succeeded", "   5  Completed: Job completed"), w.run(100), "and it never runs again")
+	w := nodeWithJob(t, job(1, 1))
+	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Succeeded", "   5  Completed: Job completed"), w.run(100), "a completed Job does not run again")
 	delete(w.pods, "fill-0")
-	require.Empty(t, w.run(100), "not even after its pod is removed")
+	require.Empty(t, w.run(100), "the Job does not rerun after its pod is removed")
 	w.workload = job(1, 1, func(s *batchv1.JobSpec) { s.Template = templateOf("a:2") })
 	require.Equal(t, lines(" 200  fill-0 starts with a:2", " 205  fill-0 Succeeded", " 205  Completed: Job completed"), w.run(100), "a changed template starts a new run")
 }
 
 func TestJobParallel(t *testing.T) {
-	w := jobWorld(t, job(5, 2))
+	w := nodeWithJob(t, job(5, 2))
 	require.Equal(t, lines("   0  fill-0 starts with a:1", "   0  fill-1 starts with a:1", "   5  fill-0 Succeeded", "   5  fill-1 Succeeded",
 		"   5  fill-2 starts with a:1", "   5  fill-3 starts with a:1", "  10  fill-2 Succeeded", "  10  fill-3 Succeeded",
 		"  10  fill-4 starts with a:1", "  15  fill-4 Succeeded", "  15  Completed: Job completed"), w.run(100))
@@ -48,7 +48,7 @@ func TestJobParallel(t *testing.T) {
 
 func TestJobIndexed(t *testing.T) {
 	indexed := func(s *batchv1.JobSpec) { s.CompletionMode = new(batchv1.IndexedCompletion) }
-	w := jobWorld(t, job(3, 3, indexed))
+	w := nodeWithJob(t, job(3, 3, indexed))
 	w.fails = func(name string) bool { return name == "fill-1" }
 	w.run(60)
 	require.Equal(t, "1", w.pods["fill-3"].pod.Annotations[batchv1.JobCompletionIndexAnnotation], "the failed index is retried")
@@ -59,26 +59,26 @@ func TestJobIndexed(t *testing.T) {
 
 // The delay doubles after each failed pod, until the backoff limit is reached.
 func TestJobRetries(t *testing.T) {
-	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.BackoffLimit = new(int32(2)) }))
+	w := nodeWithJob(t, job(1, 1, func(s *batchv1.JobSpec) { s.BackoffLimit = new(int32(2)) }))
 	w.fails = func(string) bool { return true }
 	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Failed", "  15  fill-1 starts with a:1", "  20  fill-1 Failed",
 		"  40  fill-2 starts with a:1", "  45  fill-2 Failed", "  45  BackoffLimitExceeded: Job has reached the specified backoff limit"), w.run(1000))
 }
 
 func TestJobDeadline(t *testing.T) {
-	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(3)) }))
+	w := nodeWithJob(t, job(1, 1, func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(3)) }))
 	require.Equal(t, lines("   0  fill-0 starts with a:1", "   3  DeadlineExceeded: Job was active longer than specified deadline"), w.run(4))
 	require.Equal(t, "DeadlineExceeded", w.state.Failure(w.pods["fill-0"].pod).Reason)
 }
 
 func TestJobTimeToLive(t *testing.T) {
-	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.TTLSecondsAfterFinished = new(int32(10)) }))
+	w := nodeWithJob(t, job(1, 1, func(s *batchv1.JobSpec) { s.TTLSecondsAfterFinished = new(int32(10)) }))
 	require.True(t, strings.HasSuffix(w.run(100), lines("  15  fill-0 ends", "  16  fill-0 is gone")))
 }
 
 func TestJobSuspended(t *testing.T) {
 	suspended := func(s *batchv1.JobSpec) { s.Suspend = new(true) }
-	w := jobWorld(t, job(1, 1, suspended))
+	w := nodeWithJob(t, job(1, 1, suspended))
 	require.Empty(t, w.run(10))
 	w.workload = job(1, 1)
 	require.Equal(t, "  10  fill-0 starts with a:1", w.run(3))
@@ -86,17 +86,17 @@ func TestJobSuspended(t *testing.T) {
 	require.Equal(t, lines("  13  fill-0 ends", "  14  fill-0 is gone"), w.run(10))
 }
 
-// The agent does not decide on a suspended Job again until it changes.
+// The agent does not reconcile a suspended Job again until it changes.
 func TestJobDeadlineCountsFromResumption(t *testing.T) {
 	deadline := func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(10)) }
-	w := jobWorld(t, job(1, 1, deadline, func(s *batchv1.JobSpec) { s.Suspend = new(true) }))
+	w := nodeWithJob(t, job(1, 1, deadline, func(s *batchv1.JobSpec) { s.Suspend = new(true) }))
 	w.run(1)
 	w.now, w.workload = time.Hour, job(1, 1, deadline)
 	require.Contains(t, w.run(20), "3605  Completed")
 }
 
 func TestJobSuccessResetsBackOff(t *testing.T) {
-	w := jobWorld(t, job(2, 1))
+	w := nodeWithJob(t, job(2, 1))
 	w.fails = func(name string) bool { return name == "fill-0" || name == "fill-2" }
 	require.Contains(t, w.run(100), lines("  25  fill-2 Failed", "  35  fill-3 starts with a:1"))
 }
@@ -113,7 +113,7 @@ func cronJob(schedule string, change ...func(*batchv1.CronJobSpec)) *batchv1.Cro
 }
 
 func TestCronJob(t *testing.T) {
-	w := newWorld(t, cronJob("*/10 * * * *"))
+	w := newFakeNode(t, cronJob("*/10 * * * *"))
 	w.jobDuration = 5 * time.Second
 	require.Equal(t, lines(" 600  SuccessfulCreate: Created job backup-29538730", " 600  backup-29538730-0 starts with a:1", " 605  backup-29538730-0 Succeeded", " 605  Completed: Job completed"), w.run(700))
 	w.run(3600)
@@ -130,7 +130,7 @@ func TestCronJobMissed(t *testing.T) {
 		"without a deadline": {cronJob("0 * * * *"), "backup-29539080-0"},
 		"too late":           {cronJob("0 * * * *", late), ""},
 	} {
-		w := newWorld(t, c.o)
+		w := newFakeNode(t, c.o)
 		w.jobDuration = 5 * time.Second
 		w.run(10)
 		w.now += 6*time.Hour + 10*time.Minute
@@ -149,16 +149,16 @@ func TestCronJobConcurrency(t *testing.T) {
 		batchv1.ForbidConcurrent:  lines("  60  backup-29538721-0 starts with a:1", " 150  backup-29538721-0 Succeeded", " 151  backup-29538722-0 starts with a:1"),
 		batchv1.ReplaceConcurrent: lines("  60  backup-29538721-0 starts with a:1", " 120  backup-29538722-0 starts with a:1", " 120  backup-29538721-0 ends", " 121  backup-29538721-0 is gone"),
 	} {
-		w := newWorld(t, cronJob("* * * * *", func(s *batchv1.CronJobSpec) { s.ConcurrencyPolicy = policy }))
+		w := newFakeNode(t, cronJob("* * * * *", func(s *batchv1.CronJobSpec) { s.ConcurrencyPolicy = policy }))
 		w.jobDuration = 90 * time.Second
 		w.run(155)
-		var about []string
+		var podLines []string
 		for _, line := range w.lines {
 			if !strings.Contains(line, "Created") && !strings.Contains(line, "Completed") {
-				about = append(about, line)
+				podLines = append(podLines, line)
 			}
 		}
-		require.Equal(t, want, strings.Join(about, "\n"), policy)
+		require.Equal(t, want, strings.Join(podLines, "\n"), policy)
 	}
 }
 

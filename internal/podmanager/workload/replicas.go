@@ -42,7 +42,7 @@ type replica struct {
 	servesOldVersion bool
 	// updateDisabled means that the strategy does not update the pod.
 	updateDisabled bool
-	// awaitsPredecessors means that the pod is not created until its predecessors are available, so it cannot try a revision.
+	// awaitsPredecessors means that the pod is not created until its predecessors are available, so it cannot test a revision.
 	awaitsPredecessors bool
 }
 
@@ -92,16 +92,16 @@ func (s *replica) assign(p *corev1.Pod, revision string) {
 	}
 }
 
-func (r *replicas) updated(s *replica) bool        { return s.revision == r.target.id }
-func (r *replicas) outdated(s *replica) bool       { return !s.updateDisabled && !r.updated(s) }
-func (r *replicas) isTryingTarget(s *replica) bool { return r.updated(s) && !s.available }
-func postponed(s *replica) bool                    { return s.Postponed }
-func unavailable(s *replica) bool                  { return !s.available }
+func (r *replicas) updated(s *replica) bool               { return s.revision == r.target.id }
+func (r *replicas) outdated(s *replica) bool              { return !s.updateDisabled && !r.updated(s) }
+func (r *replicas) updatedButUnavailable(s *replica) bool { return r.updated(s) && !s.available }
+func postponed(s *replica) bool                           { return s.Postponed }
+func unavailable(s *replica) bool                         { return !s.available }
 
-// startsAtCurrent reports whether a missing pod gets the current revision. A lost pod does while the target is unproven,
-// so that deleting pods does not spread a bad update.
+// startsAtCurrent reports whether a missing pod is created at the current revision. A deleted pod is, until the target
+// has been available in some pod, so that deleting pods does not spread a bad update.
 func (r *replicas) startsAtCurrent(i int) bool {
-	preferCurrent := !r.recreate && r.unproven(r.target.id) && !r.unproven(r.current.id) && r.state.Replicas > 0
+	preferCurrent := !r.recreate && r.unverified(r.target.id) && !r.unverified(r.current.id) && r.state.Replicas > 0
 	return !r.onDelete && (r.regular[i].updateDisabled || r.state.Failed || r.state.Postponed ||
 		preferCurrent && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment"))
 }
@@ -122,19 +122,19 @@ func (r *replicas) assignMissingPods() {
 	}
 }
 
-// budgets returns how many more pods may become unavailable, and how many more may try the target. An old pod that is
-// not ready may recover, as after a reboot, so replacing it causes no downtime but is still a risk (INV-32).
-func (r *replicas) budgets() (downtimeBudget, trialBudget int) {
+// budgets returns how many more pods may become unavailable, and how many more may be updated to the target. An old pod
+// that is not ready may recover, as after a reboot, so replacing it causes no downtime but is still a risk (INV-32).
+func (r *replicas) budgets() (downtimeBudget, updateBudget int) {
 	switch {
 	case !r.usesSurge():
-		downtimeBudget, trialBudget = max(1, r.maxUnavailable), max(1, r.maxUnavailable)
+		downtimeBudget, updateBudget = max(1, r.maxUnavailable), max(1, r.maxUnavailable)
 	case r.updated(r.surge) && r.surge.available:
-		downtimeBudget, trialBudget = 1, 1
-	case !r.updated(r.surge) && r.surgeCoversReplica(): // the unavailable pod tries the target instead
-		trialBudget = 1
+		downtimeBudget, updateBudget = 1, 1
+	case !r.updated(r.surge) && r.surgeCoversReplica(): // the unavailable pod is updated instead
+		updateBudget = 1
 	}
 	if r.state.Failed && r.target.id == r.declared.id {
-		trialBudget = 0
+		updateBudget = 0
 	}
 	if r.ordered && len(r.surplus()) > 0 {
 		downtimeBudget = 0 // it scales down first
@@ -143,43 +143,43 @@ func (r *replicas) budgets() (downtimeBudget, trialBudget int) {
 		if !s.available && !r.awaitsEarlierUpdate(s) {
 			downtimeBudget--
 		}
-		if r.isTryingTarget(s) && !s.awaitsPredecessors {
-			trialBudget--
+		if r.updatedButUnavailable(s) && !s.awaitsPredecessors {
+			updateBudget--
 		}
 	}
-	return downtimeBudget, trialBudget
+	return downtimeBudget, updateBudget
 }
 
 // update assigns the target to as many pods as the budgets allow.
 func (r *replicas) update() {
-	downtimeBudget, trialBudget := r.budgets()
+	downtimeBudget, updateBudget := r.budgets()
 	queue := slices.DeleteFunc(slices.Clone(r.regular), func(s *replica) bool { return s.updateDisabled })
 	slices.SortFunc(queue, func(a, b *replica) int {
 		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.ordinal, a.ordinal))
 	})
 	for _, s := range queue {
-		serves := s.ready() && !r.unproven(s.revision)
+		serves := s.ready() && !r.unverified(s.revision)
 		switch {
 		case r.updated(s): // at most its metadata changes
-		case r.state.Postponed && !s.Admitted && !r.unproven(s.revision):
-			continue // only the update of an admitted pod is checked
-		case r.exemptFromBudget(s) || !serves && trialBudget > 0:
-			trialBudget--
-		case trialBudget > 0 && downtimeBudget > 0:
-			trialBudget, downtimeBudget = trialBudget-1, downtimeBudget-1
+		case r.state.Postponed && !s.Admitted && !r.unverified(s.revision):
+			continue // only for an admitted pod is it checked whether the update can start
+		case r.exemptFromBudget(s) || !serves && updateBudget > 0:
+			updateBudget--
+		case updateBudget > 0 && downtimeBudget > 0:
+			updateBudget, downtimeBudget = updateBudget-1, downtimeBudget-1
 		default:
 			continue
 		}
-		s.awaitsPredecessors = s.awaitsPredecessors && r.updated(s) // like a pod that is replaced, one that takes the update waits for no other
+		s.awaitsPredecessors = s.awaitsPredecessors && r.updated(s) // an updated pod, like a replaced one, ignores the start order
 		s.assign(r.targetFor(s), r.target.id)
 	}
 }
 
-// targetFor returns the pod of the target revision for a replica. A running program can survive a memory limit that is too
-// low for its start, so a lower limit restarts containers until a pod has proven it.
+// targetFor returns the pod of the target revision for a replica. A running program can survive a memory limit that is
+// too low for its startup, so a lower limit restarts containers until a pod has become available with it.
 func (r *replicas) targetFor(s *replica) *corev1.Pod {
 	p := r.target.pod(s.ordinal)
-	if s.exists && r.unproven(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
+	if s.exists && r.unverified(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
 		p.Annotations[pod.ProveLimitsAnnotation] = "true"
 	}
 	return p
@@ -187,7 +187,7 @@ func (r *replicas) targetFor(s *replica) *corev1.Pod {
 
 // awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
 func (r *replicas) awaitsEarlierUpdate(s *replica) bool {
-	return !r.updated(s) && s.ready() && !s.RunsCurrentSpec && !r.unproven(s.revision)
+	return !r.updated(s) && s.ready() && !s.RunsCurrentSpec && !r.unverified(s.revision)
 }
 
 // onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
@@ -204,16 +204,16 @@ func (r *replicas) exemptFromBudget(s *replica) bool {
 	if r.onlyLabelsDiffer(s) {
 		return true
 	}
-	if reverting := r.target.id == r.current.id && !r.unproven(r.target.id); reverting {
-		return !s.ready() || r.unproven(s.revision)
+	if reverting := r.target.id == r.current.id && !r.unverified(r.target.id); reverting {
+		return !s.ready() || r.unverified(s.revision)
 	}
-	return !s.ready() && r.unproven(s.revision)
+	return !s.ready() && r.unverified(s.revision)
 }
 
-// rank orders pods by how much is lost if their update fails.
+// rank orders pods by the impact of a failed update, lowest first.
 func (r *replicas) rank(s *replica) int {
 	switch {
-	case r.unproven(s.revision):
+	case r.unverified(s.revision):
 		return 0
 	case !s.ready() && s.revision != r.current.id:
 		return 1
@@ -249,8 +249,8 @@ func (r *replicas) addRegularPods() {
 	}
 }
 
-// findSubstitutePods keeps a serving pod of a scale-down for each remaining pod that is unavailable. The pods of a StatefulSet
-// are not interchangeable.
+// findSubstitutePods keeps one serving surplus pod during a scale-down for each remaining pod that is unavailable. It
+// skips StatefulSets, whose pods are not interchangeable.
 func (r *replicas) findSubstitutePods() {
 	if apps.KindOf(r.in.Workload) == "StatefulSet" {
 		return
@@ -264,7 +264,7 @@ func (r *replicas) findSubstitutePods() {
 	for _, m := range r.surplus() {
 		id := RevisionOf(m.Pod)
 		if len(r.substitutePods) < missing && m.ready() && !m.Terminating && !pod.IsSurge(m.Pod) &&
-			!r.unproven(id) && (!r.recreate || id == r.target.id) {
+			!r.unverified(id) && (!r.recreate || id == r.target.id) {
 			r.substitutePods = append(r.substitutePods, m)
 		}
 	}

@@ -37,7 +37,7 @@ func deployment(replicas int, image, maxUnavailable string) *appsv1.Deployment {
 func lines(text ...string) string { return strings.Join(text, "\n") }
 
 func TestDeployment(t *testing.T) {
-	w := newWorld(t, deployment(3, "a:1", "25%"))
+	w := newFakeNode(t, deployment(3, "a:1", "25%"))
 	require.Equal(t, lines("   0  web-0 starts with a:1", "   0  web-1 starts with a:1", "   0  web-2 starts with a:1"), w.run(5))
 	w.workload = deployment(3, "a:2", "25%")
 	require.Equal(t, lines("   5  web-2 changes to a:2", "  10  web-1 changes to a:2", "  12  web-0 changes to a:2"), w.run(10), "one after the other, each when the one before is ready")
@@ -49,7 +49,7 @@ func TestDeployment(t *testing.T) {
 
 // A revision that never becomes ready stops at maxUnavailable, and the next one updates the broken pods first.
 func TestBrokenVersion(t *testing.T) {
-	w := newWorld(t, deployment(4, "a:1", "1"))
+	w := newFakeNode(t, deployment(4, "a:1", "1"))
 	w.broken = "a:2"
 	w.run(5)
 	w.workload = deployment(4, "a:2", "1")
@@ -68,7 +68,7 @@ func TestMaxUnavailable(t *testing.T) {
 		"100%": {1: 1, 2: 2, 5: 5},
 	} {
 		for n, together := range want {
-			w := newWorld(t, deployment(n, "a:1", form))
+			w := newFakeNode(t, deployment(n, "a:1", form))
 			w.run(5)
 			w.workload = deployment(n, "a:2", form)
 			require.Len(t, strings.Split(w.run(1), "\n"), together, "%s of %d", form, n)
@@ -79,7 +79,7 @@ func TestMaxUnavailable(t *testing.T) {
 func TestRecreate(t *testing.T) {
 	o := deployment(3, "a:1", "1")
 	o.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-	w := newWorld(t, o)
+	w := newFakeNode(t, o)
 	w.run(5)
 	o = o.DeepCopy()
 	o.Spec.Template = templateOf("a:2")
@@ -88,7 +88,7 @@ func TestRecreate(t *testing.T) {
 }
 
 func TestPaused(t *testing.T) {
-	w := newWorld(t, deployment(2, "a:1", "1"))
+	w := newFakeNode(t, deployment(2, "a:1", "1"))
 	w.run(5)
 	o := deployment(2, "a:2", "1")
 	o.Spec.Paused = true
@@ -99,7 +99,7 @@ func TestPaused(t *testing.T) {
 }
 
 func TestMinReadySeconds(t *testing.T) {
-	w := newWorld(t, deployment(2, "a:1", "1"))
+	w := newFakeNode(t, deployment(2, "a:1", "1"))
 	w.run(5)
 	o := deployment(2, "a:2", "1")
 	o.Spec.MinReadySeconds = 10
@@ -118,7 +118,7 @@ func statefulSet(replicas int, image string) *appsv1.StatefulSet {
 }
 
 func TestStatefulSet(t *testing.T) {
-	w := newWorld(t, statefulSet(3, "a:1"))
+	w := newFakeNode(t, statefulSet(3, "a:1"))
 	require.Equal(t, lines("   0  db-0 starts with a:1", "   2  db-1 starts with a:1", "   4  db-2 starts with a:1"), w.run(10), "in order, each when the one before is ready")
 	p := w.pods["db-1"].pod
 	require.Equal(t, "db-1", p.Spec.Hostname)
@@ -142,7 +142,7 @@ func TestClaims(t *testing.T) {
 
 func TestDaemonSet(t *testing.T) {
 	o := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "agent"}, Spec: appsv1.DaemonSetSpec{Template: templateOf("a:1")}}
-	w := newWorld(t, o)
+	w := newFakeNode(t, o)
 	require.Equal(t, "   0  agent-0 starts with a:1", w.run(5))
 	o = o.DeepCopy()
 	o.Spec.Template.Spec.NodeSelector = map[string]string{"disk": "ssd"}
@@ -155,7 +155,7 @@ func TestDaemonSet(t *testing.T) {
 
 // Pods have the labels that Kubernetes' controllers set.
 func TestLabels(t *testing.T) {
-	w := newWorld(t, deployment(1, "a:1", "1"))
+	w := newFakeNode(t, deployment(1, "a:1", "1"))
 	w.run(1)
 	p := w.pods["web-0"].pod
 	require.Equal(t, "web", p.Labels["app"])
@@ -169,14 +169,14 @@ func TestLabels(t *testing.T) {
 
 // A restart request is rolled out one pod at a time, and does not restart new pods.
 func TestRestart(t *testing.T) {
-	w := newWorld(t, deployment(2, "a:1", "1"))
+	w := newFakeNode(t, deployment(2, "a:1", "1"))
 	w.run(5)
 	w.state.Restart = "abc"
 	require.Equal(t, lines("   5  web-1 changes to a:1", "  10  web-0 changes to a:1"), w.run(10))
 	require.Equal(t, "abc *", w.pods["web-0"].pod.Annotations[pod.RestartAnnotation])
 	o := deployment(2, "a:1", "1")
 	o.Spec.Template.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "2026-03-01T10:00:00Z"}
-	w = newWorld(t, deployment(2, "a:1", "1"))
+	w = newFakeNode(t, deployment(2, "a:1", "1"))
 	w.run(5)
 	w.workload = o
 	w.run(10)

@@ -30,7 +30,7 @@ const labelsSeparator = "."
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
 func RevisionOf(p *corev1.Pod) string {
 	shared := corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // without what differs from pod to pod
+	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // omit the per-ordinal fields
 		shared.Labels = withoutKeys(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
 		shared.Spec.Hostname, shared.Spec.Volumes = "", slices.Clone(p.Spec.Volumes)
 		for i := range shared.Spec.Volumes {
@@ -68,13 +68,13 @@ func withoutLabels(id string) string {
 	return base
 }
 
-// TemplateChanged reports whether two versions of a pod differ in what a template edit changes, as opposed to a restart request
-// or another annotation that addresses nodelet.
+// TemplateChanged reports whether two versions of a pod differ in their spec or labels, as opposed to a restart request
+// or another nodelet annotation.
 func TemplateChanged(before, after *corev1.Pod) bool {
 	return !apiequality.Semantic.DeepEqual(before.Spec, after.Spec) || !slices.Equal(effectiveLabels(before), effectiveLabels(after))
 }
 
-// userAnnotations omits the annotations that address nodelet: they apply to a running pod.
+// userAnnotations omits nodelet's own annotations, which can change on a running pod.
 func userAnnotations(p *corev1.Pod) map[string]string {
 	out := apps.Merge(p.Annotations, nil)
 	maps.DeleteFunc(out, func(key, _ string) bool {
@@ -113,7 +113,7 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	return t
 }
 
-// revision takes a result of templateFrom.
+// revision returns the revision for a template from templateFrom.
 func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 	t := template{owner: in.Workload, spec: spec, suffix: in.Suffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
 	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
@@ -122,8 +122,8 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 	return revision{template: t, id: RevisionOf(t.pod(0))}
 }
 
-// atOwnRevision returns a pod without updating its revision: p itself, unless its manifest has moved or it predates
-// ConfigHashAnnotation.
+// atOwnRevision refreshes a pod's source annotations without changing its revision. It returns p itself unless its
+// manifest has moved or it predates ConfigHashAnnotation.
 func (in *Input) atOwnRevision(p *corev1.Pod) *corev1.Pod {
 	annotations, configHashes := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
 	if configHashes == "" {

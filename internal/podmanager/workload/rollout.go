@@ -13,18 +13,18 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
-// update of a pod, and bring such a revision back.
-const unprovenHistory = 10
+// unverifiedHistory is how many unverified revisions, with which no pod has been available, are remembered although no
+// pod has them. A power failure can undo the latest update of a pod, and bring such a revision back.
+const unverifiedHistory = 10
 
 // Rollout is the stored state of a workload's rollouts. Revisions are named by [RevisionOf].
 type Rollout struct {
-	// Current is the template of the last proven revision that reached all pods, and Replicas their number.
+	// Current is the template of the last verified revision that reached all pods, and Replicas their number.
 	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
 	Replicas int                     `json:"replicas,omitempty"`
-	// Unproven lists the revisions that have never been available. Pods of unknown history are not listed, which
-	// protects them.
-	Unproven []string `json:"unproven,omitempty"`
+	// Unverified lists the revisions that have never been available. The revisions of pods that predate this state are
+	// not listed, so those pods count as working.
+	Unverified []string `json:"unproven,omitempty"`
 	// Declared is the revision of the latest rollout, which the remaining fields describe.
 	Declared string `json:"declared,omitempty"`
 	Complete bool   `json:"complete,omitempty"`
@@ -47,10 +47,10 @@ type Rollout struct {
 	RecordedEvents []string `json:"recorded,omitempty"`
 }
 
-func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }
+func (r *replicas) unverified(id string) bool { return slices.Contains(r.state.Unverified, id) }
 
-func (r *replicas) markProven(id string) {
-	r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(other string) bool { return other == id })
+func (r *replicas) markVerified(id string) {
+	r.state.Unverified = slices.DeleteFunc(r.state.Unverified, func(other string) bool { return other == id })
 }
 
 // trackRevisions finds the current and the target revision, and starts a rollout if another revision is declared.
@@ -62,7 +62,7 @@ func (r *replicas) trackRevisions() {
 		if i := slices.IndexFunc(r.regular, func(s *replica) bool { return s.exists }); i >= 0 {
 			state.Current, state.Replicas = templateFrom(r.regular[i].Pod), len(r.in.Members)
 		} else {
-			state.Unproven = []string{r.declared.id}
+			state.Unverified = []string{r.declared.id}
 		}
 	}
 	r.current = r.in.revision(state.Current)
@@ -70,19 +70,19 @@ func (r *replicas) trackRevisions() {
 	inUse := func(id string) bool {
 		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.revision == id })
 	}
-	var unproven []string
-	for i, id := range state.Unproven {
-		if i >= len(state.Unproven)-unprovenHistory || inUse(id) {
-			unproven = append(unproven, id)
+	var unverified []string
+	for i, id := range state.Unverified {
+		if i >= len(state.Unverified)-unverifiedHistory || inUse(id) {
+			unverified = append(unverified, id)
 		}
 	}
-	if !inUse(r.declared.id) && !slices.Contains(unproven, r.declared.id) {
-		unproven = append(unproven, r.declared.id)
+	if !inUse(r.declared.id) && !slices.Contains(unverified, r.declared.id) {
+		unverified = append(unverified, r.declared.id)
 	}
 	if state.Declared != r.declared.id {
 		*state = Rollout{Current: state.Current, Replicas: state.Replicas, Declared: r.declared.id, Update: r.declared.id != r.current.id}
 	}
-	state.Unproven, r.target = unproven, r.declared
+	state.Unverified, r.target = unverified, r.declared
 	if state.FailedPod != "" {
 		r.target = r.current
 	}
@@ -100,9 +100,9 @@ func (r *replicas) migrateIDs() {
 		}
 		return id
 	}
-	r.state.Declared, r.state.Unproven = migrate(r.state.Declared), slices.Clone(r.state.Unproven)
-	for i, id := range r.state.Unproven {
-		r.state.Unproven[i] = migrate(id)
+	r.state.Declared, r.state.Unverified = migrate(r.state.Declared), slices.Clone(r.state.Unverified)
+	for i, id := range r.state.Unverified {
+		r.state.Unverified[i] = migrate(id)
 	}
 }
 
@@ -111,28 +111,28 @@ func (r *replicas) wasReadyFor(s *replica, wait time.Duration) bool {
 	return r.d.WasReadyFor(proof.Readiness{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
-// observe finds the available pods, which prove their revision.
+// observe finds the available pods, and marks their revisions as verified.
 func (r *replicas) observe() {
 	for _, s := range r.all() {
-		if s.RunsCurrentSpec && r.unproven(r.target.id) && !r.unproven(s.revision) && r.onlyLabelsDiffer(s) {
-			r.markProven(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
+		if s.RunsCurrentSpec && r.unverified(r.target.id) && !r.unverified(s.revision) && r.onlyLabelsDiffer(s) {
+			r.markVerified(r.target.id) // a label change restarts nothing, so it applies to all pods at once even if none is ready
 		}
 		if !s.ready() || !s.RunsCurrentSpec {
 			continue
 		}
 		wait := r.minReady
-		if r.unproven(s.revision) && s.revision != r.current.id {
+		if r.unverified(s.revision) && s.revision != r.current.id {
 			wait = max(wait, proof.StabilizationPeriod(s.StartLatency))
 		}
 		if s.available = r.wasReadyFor(s, wait); s.available {
-			r.markProven(s.revision)
+			r.markVerified(s.revision)
 		}
 	}
 }
 
-// trackFailure remembers that the declared revision has failed, until a pod proves it after all.
+// trackFailure remembers that the declared revision has failed, until a pod becomes available with it.
 func (r *replicas) trackFailure() {
-	if !r.unproven(r.declared.id) || r.unproven(r.current.id) || r.recreate {
+	if !r.unverified(r.declared.id) || r.unverified(r.current.id) || r.recreate {
 		r.state.Failed = false
 		return
 	}
@@ -150,19 +150,19 @@ func (r *replicas) trackFailure() {
 // trackPostponement remembers that the target cannot start, even if the pod that waited for it is deleted.
 func (r *replicas) trackPostponement() {
 	r.state.Postponed = (r.state.Postponed || slices.ContainsFunc(r.regular, postponed)) && !slices.ContainsFunc(r.regular, r.updated) &&
-		r.unproven(r.target.id) && !r.unproven(r.current.id)
+		r.unverified(r.target.id) && !r.unverified(r.current.id)
 }
 
 // trackCompletion completes the rollout and advances the current revision.
 func (r *replicas) trackCompletion() {
 	state := r.state
 	allUpdated := !slices.ContainsFunc(r.regular, func(s *replica) bool { return !r.updated(s) })
-	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
-	// A first revision is available without a proof time.
+	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not verify a failed revision
+	// The first revision becomes available without a stabilization period, so completion waits for one.
 	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, proof.StabilizationPeriod(s.StartLatency)) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.regular, stayedReady))
 	// One pod that never becomes available must not keep an ancient revision current.
-	if !r.paused && (done || allUpdated && !r.unproven(r.target.id)) {
+	if !r.paused && (done || allUpdated && !r.unverified(r.target.id)) {
 		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
 	}
 }
@@ -174,7 +174,7 @@ func (r *replicas) trackDeadline() {
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the node does not count
 		state.Started = state.Started.Renew(r.in.Now)
-	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.regular, r.updated): // nor does the wait for an input
+	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.regular, r.updated): // nor does waiting for an image or object
 		state.Started, state.Tried = state.Started.Renew(r.in.Now), true
 	case (state.InPlace || r.maxUnavailable == 0) && r.deadlineExceeded(): // an earlier rollout may have taken the pod down
 		r.rollBack()
@@ -198,16 +198,16 @@ func (r *replicas) deadlineExceeded() bool {
 	deadline := last.Add(r.deadline)
 	// A pod that was ready in time may finish its minReadySeconds.
 	inTime := func(s *replica) bool {
-		return r.isTryingTarget(s) && !s.Postponed && s.RunsCurrentSpec && s.ready() && s.ReadySince.Before(deadline)
+		return r.updatedButUnavailable(s) && !s.Postponed && s.RunsCurrentSpec && s.ready() && s.ReadySince.Before(deadline)
 	}
 	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.regular, inTime)
 }
 
 // rollBack restores the current revision if the target has never been available.
 func (r *replicas) rollBack() {
-	i := slices.IndexFunc(r.regular, func(s *replica) bool { return r.unproven(s.revision) })
+	i := slices.IndexFunc(r.regular, func(s *replica) bool { return r.unverified(s.revision) })
 	sameTemplate := r.target.hash == r.current.hash // a restart or a changed ConfigMap cannot be undone
-	if i < 0 || sameTemplate || !r.unproven(r.target.id) || r.unproven(r.current.id) {
+	if i < 0 || sameTemplate || !r.unverified(r.target.id) || r.unverified(r.current.id) {
 		return
 	}
 	r.state.FailedPod, r.target = r.regular[i].Pod.Name, r.current

@@ -20,19 +20,19 @@ func surgeDeployment(replicas int, image string) *appsv1.Deployment {
 	return o
 }
 
-// stuckRolloutWorld returns a Deployment whose web-1 runs a broken image.
-func stuckRolloutWorld(t *testing.T) *world {
+// nodeWithStuckRollout returns a Deployment whose web-1 runs a broken image.
+func nodeWithStuckRollout(t *testing.T) *fakeNode {
 	t.Helper()
-	w := newWorld(t, deployment(2, "a:1", "1"))
+	w := newFakeNode(t, deployment(2, "a:1", "1"))
 	w.run(5)
 	w.workload, w.broken = deployment(2, "a:2", "1"), "a:2"
 	require.Equal(t, "   5  web-1 changes to a:2", w.run(5))
 	return w
 }
 
-// INV-32.
+// A bad revision reaches no more pods than maxUnavailable allows (INV-32).
 func TestBadRevisionDoesNotSpread(t *testing.T) {
-	w := stuckRolloutWorld(t)
+	w := nodeWithStuckRollout(t)
 	w.pods["web-0"].changed = w.now
 	require.Empty(t, w.run(5), "a readiness flap")
 	delete(w.pods, "web-0")
@@ -45,9 +45,9 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 	require.Equal(t, "web-1", w.status.Pod)
 }
 
-// State format 1 has no revisions.
+// After an agent upgrade from state format 1, no revisions are stored.
 func TestUpgradeDuringStuckRollout(t *testing.T) {
-	w := stuckRolloutWorld(t)
+	w := nodeWithStuckRollout(t)
 	w.state, w.pods["web-0"].changed, w.workload = workload.State{}, w.now, surgeDeployment(2, "a:2")
 	require.Empty(t, w.run(5))
 	w.workload = surgeDeployment(2, "a:1")
@@ -68,8 +68,8 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 	require.Equal(t, want, workload.Decide(in).Pods, "no surge pod")
 }
 
-func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
-	w := newWorld(t, deployment(1, "a:1", "1"))
+func TestPausedOrPartitionedScaleUpUsesCurrentRevision(t *testing.T) {
+	w := newFakeNode(t, deployment(1, "a:1", "1"))
 	w.run(5)
 	for _, replicas := range []int{0, 2} {
 		o := deployment(replicas, "a:2", "1")
@@ -79,7 +79,7 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 	require.Equal(t, []string{"  10  web-0 starts with a:1", "  10  web-1 starts with a:1"}, w.lines)
 	require.Equal(t, apps.ReasonPaused, w.status.Reason)
 
-	w = newWorld(t, statefulSet(1, "a:1"))
+	w = newFakeNode(t, statefulSet(1, "a:1"))
 	w.run(5)
 	o := statefulSet(3, "a:2")
 	o.Spec.UpdateStrategy.RollingUpdate, w.workload = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(2))}, o
@@ -90,7 +90,7 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 
 // The surge pod is the only one that serves when a bad revision interrupts a good rollout.
 func TestServingSurgePodIsKept(t *testing.T) {
-	w := newWorld(t, surgeDeployment(1, "a:1"))
+	w := newFakeNode(t, surgeDeployment(1, "a:1"))
 	w.run(5)
 	w.workload = surgeDeployment(1, "a:2")
 	require.Equal(t, lines("   5  web-surge starts with a:2", "  10  web-0 changes to a:2"), w.run(6))
@@ -101,7 +101,7 @@ func TestServingSurgePodIsKept(t *testing.T) {
 }
 
 func TestFailedFirstRevision(t *testing.T) {
-	w := newWorld(t, surgeDeployment(2, "a:1"))
+	w := newFakeNode(t, surgeDeployment(2, "a:1"))
 	w.broken, w.cannotSurge = "a:1", "of a host port"
 	w.run(30)
 	require.Equal(t, apps.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
@@ -110,7 +110,7 @@ func TestFailedFirstRevision(t *testing.T) {
 }
 
 func TestDeadlineCountsFromRollout(t *testing.T) {
-	w := newWorld(t, surgeDeployment(1, "a:1"))
+	w := newFakeNode(t, surgeDeployment(1, "a:1"))
 	w.run(100)
 	w.pods["web-0"].changed = w.now
 	w.run(1)
@@ -123,7 +123,7 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
-	w := newWorld(t, surgeDeployment(1, "a:1"))
+	w := newFakeNode(t, surgeDeployment(1, "a:1"))
 	w.run(10)
 	w.workload, w.cannotSurge = surgeDeployment(1, "a:2"), "of a host port"
 	w.run(1)
@@ -144,7 +144,7 @@ func TestSuffixes(t *testing.T) {
 
 // Each step starts from the stored state, as a restarted agent does.
 func TestRolloutEvents(t *testing.T) {
-	w := newWorld(t, nil)
+	w := newFakeNode(t, nil)
 	w.broken = "hangs crashes"
 	apply := func(replicas int, image string) []string {
 		w.workload, w.crashes, w.events = surgeDeployment(replicas, image), image == "crashes", nil

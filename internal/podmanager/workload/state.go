@@ -20,7 +20,7 @@ type State struct {
 	// Since is when a CronJob was first seen, and Scheduled its last schedule time.
 	Since     time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
-	// Created is Since, corrected for the clock steps of its boot. It is zero in the states of older releases.
+	// Created is Since, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
 	// ManifestRemovedAt is when the manifest of a finished Job disappeared, zero while a source declares the Job.
 	ManifestRemovedAt pod.Timestamp `json:"absent,omitzero"`

@@ -22,7 +22,7 @@ type strategy struct {
 	firstOrdinal, replicas int
 	// partition is how many pods, counted from the first, keep their revision.
 	partition int
-	// maxUnavailable is the budget of an update. A budget of 0 needs a surge pod.
+	// maxUnavailable limits the pods that an update takes down. A value of 0 needs a surge pod.
 	maxUnavailable int
 	minReady       time.Duration
 	// With paused or onDelete, no existing pod is updated. With recreate, all are updated at once.

@@ -41,14 +41,14 @@ func (r *replicas) checkSurge() {
 
 // surgeCoversReplica reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
 func (r *replicas) surgeCoversReplica() bool {
-	return r.surge.exists && !r.unproven(r.surge.revision) &&
+	return r.surge.exists && !r.unverified(r.surge.revision) &&
 		slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.available && (!s.servesOldVersion || r.usesSurge()) })
 }
 
 // addSurgePod adds the surge pod to the decision for as long as it is needed.
 func (r *replicas) addSurgePod() {
 	meantToRun := slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.Stopped })
-	failing := r.state.Failed || slices.ContainsFunc(r.regular, r.isTryingTarget) // a surge pod would only repeat the attempt
+	failing := r.state.Failed || slices.ContainsFunc(r.regular, r.updatedButUnavailable) // a surge pod would only repeat the attempt
 	switch {
 	case r.surgeCoversReplica():
 	case r.usesSurge() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.regular, r.outdated):

@@ -20,7 +20,7 @@ type Member struct {
 	RunsCurrentSpec bool
 	// Terminating means that the pod is terminating because it is no longer desired.
 	Terminating bool
-	// Admitted means that the pod has an instance which is not being deleted.
+	// Admitted means that the pod has a worker and is not being deleted.
 	Admitted bool
 	// Stopped means that a user or a shutdown keeps the pod from running.
 	Stopped bool
@@ -34,7 +34,7 @@ type Member struct {
 	ReadySince, InspectedAt pod.Timestamp
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
-	// Phase is PodSucceeded or PodFailed for a pod that terminated, at Ended.
+	// Phase is PodSucceeded or PodFailed for a pod that terminated, at FinishedAt.
 	Phase               corev1.PodPhase
 	Created, FinishedAt pod.Timestamp
 	// Restarts is the sum of its containers' restart counts.
@@ -62,7 +62,7 @@ type Input struct {
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.
 	Disrupts func(next *corev1.Pod) bool
-	// Orphan reports whether a pod of this name is running without a record, and whether it has this version.
+	// Orphan reports whether a pod of this name is running without stored state, and whether it has this version.
 	Orphan func(*corev1.Pod) (runs, same bool)
 }
 
@@ -78,7 +78,7 @@ type Decision struct {
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }
 
-// reached reports whether a time has come, and otherwise asks for a decision then.
+// reached reports whether a deadline has passed, and otherwise schedules a reconcile for it.
 func (d *Decision) reached(at, now pod.Timestamp) bool {
 	if !at.Reached(now) {
 		d.wakeAt(at)

@@ -17,9 +17,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// world models a node with one workload. Pods become ready some time after they start or change, and terminate when
+// fakeNode models a node with one workload. Pods become ready some time after they start or change, and terminate when
 // they are no longer desired.
-type world struct {
+type fakeNode struct {
 	t        *testing.T
 	now      time.Duration
 	workload apps.Object
@@ -42,31 +42,31 @@ type world struct {
 }
 
 type fakePod struct {
-	pod                       *corev1.Pod
-	created, changed, leaving time.Duration
-	phase                     corev1.PodPhase
-	ended                     time.Duration
+	pod                         *corev1.Pod
+	created, changed, deletedAt time.Duration
+	phase                       corev1.PodPhase
+	ended                       time.Duration
 }
 
 var epoch = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
-func newWorld(t *testing.T, o apps.Object) *world {
+func newFakeNode(t *testing.T, o apps.Object) *fakeNode {
 	t.Helper()
-	return &world{t: t, workload: o, pods: map[string]*fakePod{}, startDelay: 2 * time.Second, stopDelay: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
+	return &fakeNode{t: t, workload: o, pods: map[string]*fakePod{}, startDelay: 2 * time.Second, stopDelay: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
 }
 
-func (w *world) at(t time.Duration) pod.Timestamp {
+func (w *fakeNode) at(t time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: epoch.Add(t), Boot: t, BootID: "a"}
 }
 
-func (w *world) ready(p *fakePod) bool {
+func (w *fakeNode) ready(p *fakePod) bool {
 	return p.phase == corev1.PodRunning && w.now >= p.changed+w.startDelay && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 }
 
-func (w *world) members() map[string]workload.Member {
+func (w *fakeNode) members() map[string]workload.Member {
 	out := map[string]workload.Member{}
 	for name, p := range w.pods {
-		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
+		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: w.at(p.created)}
 		if w.ready(p) {
 			m.ReadySince = w.at(p.changed + w.startDelay)
 		}
@@ -80,10 +80,10 @@ func (w *world) members() map[string]workload.Member {
 }
 
 // step advances the clock by one second.
-func (w *world) step() {
+func (w *fakeNode) step() {
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		p := w.pods[name]
-		if p.leaving > 0 && w.now >= p.leaving+w.stopDelay {
+		if p.deletedAt > 0 && w.now >= p.deletedAt+w.stopDelay {
 			delete(w.pods, name)
 			w.log("%s is gone", name)
 			continue
@@ -108,7 +108,7 @@ func (w *world) step() {
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
 		w.events = append(w.events, e.Reason)
-		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents has those
+		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents covers those
 			w.log("%s: %s", e.Reason, e.Message)
 		}
 	}
@@ -125,20 +125,20 @@ func (w *world) step() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
-		if p := w.pods[name]; !desired[name] && p.leaving == 0 {
-			p.leaving = w.now
+		if p := w.pods[name]; !desired[name] && p.deletedAt == 0 {
+			p.deletedAt = w.now
 			w.log("%s ends", name)
 		}
 	}
 	w.now += time.Second
 }
 
-func (w *world) log(format string, args ...any) {
+func (w *fakeNode) log(format string, args ...any) {
 	w.lines = append(w.lines, fmt.Sprintf("%4d  ", int(w.now.Seconds()))+fmt.Sprintf(format, args...))
 }
 
 // run advances the clock and returns the log of that period.
-func (w *world) run(seconds int) string {
+func (w *fakeNode) run(seconds int) string {
 	w.lines = nil
 	for range seconds {
 		w.step()

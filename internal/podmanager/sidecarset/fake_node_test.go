@@ -24,8 +24,8 @@ type testingT interface {
 	Helper()
 }
 
-// world models a node with pods and one SidecarSet. It changes only when the test drives it.
-type world struct {
+// fakeNode models a node with pods and one SidecarSet. It changes only when the test drives it.
+type fakeNode struct {
 	t                   testingT
 	set                 *kruise.SidecarSet // nil when it is deleted
 	history             sidecarset.History
@@ -68,8 +68,8 @@ func (r process) withoutHash() process {
 
 const setName = "mesh"
 
-func newWorld(t testingT, pods int, spec string) *world {
-	w := &world{t: t, pods: map[string]*fakePod{}, neverReady: map[string]bool{}, unpullable: map[string]bool{}, slotVersion: 1, now: pod.Timestamp{Wall: startTime, Boot: time.Hour, BootID: "b"}}
+func newFakeNode(t testingT, pods int, spec string) *fakeNode {
+	w := &fakeNode{t: t, pods: map[string]*fakePod{}, neverReady: map[string]bool{}, unpullable: map[string]bool{}, slotVersion: 1, now: pod.Timestamp{Wall: startTime, Boot: time.Hour, BootID: "b"}}
 	w.edit(spec)
 	for i := range pods {
 		w.add(fmt.Sprintf("p%d", i))
@@ -78,7 +78,7 @@ func newWorld(t testingT, pods int, spec string) *world {
 }
 
 // edit replaces the set's spec and keeps its annotations.
-func (w *world) edit(spec string) {
+func (w *fakeNode) edit(spec string) {
 	s := decodeSet(w.t, spec)
 	s.Name = setName
 	if w.set != nil {
@@ -87,14 +87,14 @@ func (w *world) edit(spec string) {
 	w.put(s)
 }
 
-func (w *world) put(s *kruise.SidecarSet) {
+func (w *fakeNode) put(s *kruise.SidecarSet) {
 	w.set = kruise.WithDefaults(s)
 	require.Empty(w.t, kruise.Validate(w.set))
 	w.history = w.history.Revise(w.set, w.now.Wall)
 }
 
 // annotate sets an annotation of the set.
-func (w *world) annotate(key, value string) {
+func (w *fakeNode) annotate(key, value string) {
 	s := *w.set
 	s.Annotations = maps.Clone(s.Annotations)
 	if s.Annotations == nil {
@@ -105,7 +105,7 @@ func (w *world) annotate(key, value string) {
 }
 
 // add admits a pod and starts it.
-func (w *world) add(name string) *fakePod {
+func (w *fakeNode) add(name string) *fakePod {
 	p := w.admit(name)
 	version, err := w.history.RevisionForNewPod(p.declared)
 	require.NoError(w.t, err)
@@ -116,7 +116,7 @@ func (w *world) add(name string) *fakePod {
 }
 
 // admit adds a pod without sidecars.
-func (w *world) admit(name string) *fakePod {
+func (w *fakeNode) admit(name string) *fakePod {
 	p := &fakePod{started: w.now, running: map[string]process{}, declared: &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name}},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
@@ -126,18 +126,18 @@ func (w *world) admit(name string) *fakePod {
 	return p
 }
 
-func (w *world) library() sidecarset.RevisionIndex {
+func (w *fakeNode) revisions() sidecarset.RevisionIndex {
 	return sidecarset.IndexRevisions(map[string]sidecarset.History{setName: w.history})
 }
 
-func (w *world) injectSidecars(p *fakePod) {
+func (w *fakeNode) injectSidecars(p *fakePod) {
 	var err error
-	p.effective, err = sidecarset.Inject(p.declared, p.sidecars, w.library())
+	p.effective, err = sidecarset.Inject(p.declared, p.sidecars, w.revisions())
 	require.NoError(w.t, err)
 }
 
 // runPod syncs all containers of a pod with its spec.
-func (w *world) runPod(name string) {
+func (w *fakeNode) runPod(name string) {
 	for _, c := range w.pods[name].effective.Spec.Containers {
 		w.run(name, c.Name)
 	}
@@ -145,7 +145,7 @@ func (w *world) runPod(name string) {
 }
 
 // stopRemoved stops the containers that are no longer in the spec.
-func (w *world) stopRemoved(name string) {
+func (w *fakeNode) stopRemoved(name string) {
 	p := w.pods[name]
 	maps.DeleteFunc(p.running, func(container string, _ process) bool {
 		c, _ := pod.Find(&p.effective.Spec, container)
@@ -154,7 +154,7 @@ func (w *world) stopRemoved(name string) {
 }
 
 // run syncs one container with its spec, if its image can be pulled.
-func (w *world) run(name, container string) {
+func (w *fakeNode) run(name, container string) {
 	p := w.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
 	if c == nil || w.unpullable[c.Image] || p.running[container].hash == pod.ContainerHash(c) && !p.running[container].crashed {
@@ -163,7 +163,7 @@ func (w *world) run(name, container string) {
 	w.start(p, c, p.running[container].restarts)
 }
 
-func (w *world) start(p *fakePod, c *corev1.Container, restarts int32) {
+func (w *fakeNode) start(p *fakePod, c *corev1.Container, restarts int32) {
 	p.running[c.Name] = process{
 		image: c.Image, hash: pod.ContainerHash(c), restarts: restarts,
 		version:     p.effective.Annotations["version.sidecarset.kruise.io/"+c.Name],
@@ -172,7 +172,7 @@ func (w *world) start(p *fakePod, c *corev1.Container, restarts int32) {
 }
 
 // crash makes a container exit, and restart starts it again.
-func (w *world) crash(name, container string) {
+func (w *fakeNode) crash(name, container string) {
 	p := w.pods[name]
 	if r, runs := p.running[container]; runs {
 		r.crashed = true
@@ -180,7 +180,7 @@ func (w *world) crash(name, container string) {
 	}
 }
 
-func (w *world) restart(name, container string) {
+func (w *fakeNode) restart(name, container string) {
 	p := w.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
 	if r, runs := p.running[container]; runs && c != nil && r.crashed {
@@ -189,7 +189,7 @@ func (w *world) restart(name, container string) {
 }
 
 // reboot restarts all containers from the stored state.
-func (w *world) reboot() {
+func (w *fakeNode) reboot() {
 	for _, p := range w.pods {
 		for i := range p.effective.Spec.Containers {
 			if c := &p.effective.Spec.Containers[i]; !w.unpullable[c.Image] {
@@ -201,11 +201,11 @@ func (w *world) reboot() {
 }
 
 // wait advances the clock.
-func (w *world) wait(d time.Duration) {
+func (w *fakeNode) wait(d time.Duration) {
 	w.now = w.now.Add(d)
 }
 
-func (w *world) member(p *fakePod) sidecarset.Member {
+func (w *fakeNode) member(p *fakePod) sidecarset.Member {
 	m := sidecarset.Member{
 		InspectedAt: w.now,
 		Pod:         p.declared, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
@@ -234,7 +234,7 @@ func (w *world) member(p *fakePod) sidecarset.Member {
 }
 
 // probe returns the result of a slot's Handover probe, which either slot answers.
-func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
+func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
 	base, _, _ := strings.Cut(c.Name, "-")
 	for _, slot := range slotNames(base) {
@@ -246,9 +246,9 @@ func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 }
 
 // decide runs Decide once and applies its pod updates.
-func (w *world) decide() sidecarset.Decision {
+func (w *fakeNode) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.slotVersion + 1, Now: w.now, StabilizationPeriod: w.stabilizationPeriod,
+		Name: setName, History: w.history, Deleted: w.set == nil, Revisions: w.revisions(), SlotVersion: w.slotVersion + 1, Now: w.now, StabilizationPeriod: w.stabilizationPeriod,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Members = append(in.Members, w.member(w.pods[name]))
@@ -257,7 +257,7 @@ func (w *world) decide() sidecarset.Decision {
 }
 
 // decideOn is decide with the given input.
-func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
+func (w *fakeNode) decideOn(in sidecarset.Input) sidecarset.Decision {
 	before, err := json.Marshal(in)
 	require.NoError(w.t, err)
 	d := sidecarset.Decide(in)
@@ -277,7 +277,7 @@ func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	return d
 }
 
-func (w *world) apply(m sidecarset.PodUpdate) {
+func (w *fakeNode) apply(m sidecarset.PodUpdate) {
 	p := w.pods[m.Key.Name]
 	for _, e := range m.Events {
 		w.events = append(w.events, m.Key.Name+" "+e.Reason)
@@ -299,7 +299,7 @@ func (w *world) apply(m sidecarset.PodUpdate) {
 }
 
 // runUntilStable syncs and decides until the state converges, and returns the number of passes.
-func (w *world) runUntilStable() int {
+func (w *fakeNode) runUntilStable() int {
 	for n := range 200 {
 		for name := range w.pods {
 			if !w.pods[name].suspended {
@@ -315,7 +315,7 @@ func (w *world) runUntilStable() int {
 }
 
 // images formats the running images of a pod.
-func (w *world) images(name string) string {
+func (w *fakeNode) images(name string) string {
 	p := w.pods[name]
 	var out []string
 	for _, container := range slices.Sorted(maps.Keys(p.running)) {
@@ -325,7 +325,7 @@ func (w *world) images(name string) string {
 }
 
 // formatStatus formats the matched, updated, ready and updated-ready counts, and the state of each pod.
-func (w *world) formatStatus() string {
+func (w *fakeNode) formatStatus() string {
 	out := []string{fmt.Sprintf("%d/%d/%d/%d", w.lastDecision.Status.MatchedPods, w.lastDecision.Status.UpdatedPods, w.lastDecision.Status.ReadyPods, w.lastDecision.Status.UpdatedReadyPods)}
 	for _, r := range w.lastDecision.PodStatuses {
 		out = append(out, r.Key.Name+":"+r.State)

@@ -26,8 +26,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// world drives a Manager from a transcript, which also supplies all changes of pod state.
-type world struct {
+// harness drives a Manager from a datadriven test file, which also supplies all pod state changes.
+type harness struct {
 	m       *podmanager.Manager
 	now     pod.Timestamp
 	config  podmanager.Config
@@ -37,11 +37,11 @@ type world struct {
 	object  *corev1.Node // delivered with the cluster's pods
 }
 
-func newWorld(t *testing.T, sources ...string) *world {
+func newHarness(t *testing.T, sources ...string) *harness {
 	t.Helper()
 	guard, err := admission.NewGuard()
 	require.NoError(t, err)
-	w := &world{
+	w := &harness{
 		now:     pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 		desired: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
 	}
@@ -53,7 +53,7 @@ func newWorld(t *testing.T, sources ...string) *world {
 }
 
 // command runs one directive and returns the effects.
-func (w *world) command(t *testing.T, d *datadriven.TestData) string {
+func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	t.Helper()
 	name := ""
 	if len(d.CmdArgs) > 0 {
@@ -68,26 +68,26 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 			out += w.handle(podmanager.StateRecovered{})
 		}
 		return out
-	case "want": // delivers the file source's pods, one per line
+	case "manifests": // delivers the file source's pods, one per line
 		return w.deliver(t, objects.FileSource, d.Input)
 	case "cluster": // delivers the cluster's pods
 		return w.deliver(t, pod.ClusterSource, d.Input)
-	case "object": // the Node object, for the next deliveries of the cluster
+	case "node-object": // sets the Node object for later cluster updates
 		w.object = parseNode(d.CmdArgs)
 		return ""
-	case "listed": // the first runtime listing, with one running pod per line
+	case "initial-relist": // one running pod per line
 		return w.handle(podmanager.RuntimePodsListed{Pods: w.orphans(t, d.Input)})
-	case "seen": // an observation of a pod's sandbox, possibly stale
+	case "observed": // an observation of a pod's sandbox, possibly stale
 		return w.observe(t, name, d)
-	case "runs":
+	case "running":
 		return w.report(name, corev1.PodRunning, pod.PhaseSyncing)
-	case "down": // the pod is fully suspended
+	case "suspended": // the pod is fully suspended
 		return w.report(name, corev1.PodPending, pod.PhaseSyncing)
 	case "succeeded":
 		return w.report(name, corev1.PodSucceeded, pod.PhaseTerminated)
 	case "terminated": // the deleted pod has no running containers
 		return w.report(name, corev1.PodFailed, pod.PhaseTerminated)
-	case "gone": // the instance with this UID is cleaned up
+	case "cleaned-up": // the instance with this UID is cleaned up
 		return w.handle(podmanager.WorkerFinished{UID: types.UID(name)})
 	case "stop":
 		return w.handle(podmanager.Stop{Key: key, Stopped: podmanager.Stopped{Since: w.now.Wall}})
@@ -118,7 +118,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	return ""
 }
 
-func (w *world) handle(e podmanager.Event) string {
+func (w *harness) handle(e podmanager.Event) string {
 	var out strings.Builder
 	for _, effect := range w.m.Handle(w.now, e) {
 		if _, is := effect.(podmanager.SaveSidecarSets); is {
@@ -133,7 +133,7 @@ func (w *world) handle(e podmanager.Event) string {
 }
 
 // wait advances the clock, and sends a Tick at each WakeAt.
-func (w *world) wait(t *testing.T, period string) string {
+func (w *harness) wait(t *testing.T, period string) string {
 	t.Helper()
 	left, err := time.ParseDuration(period)
 	require.NoError(t, err)
@@ -146,8 +146,8 @@ func (w *world) wait(t *testing.T, period string) string {
 	return out.String()
 }
 
-// deliver sends a set. An unchanged line yields the same pod pointer, as an unchanged file does.
-func (w *world) deliver(t *testing.T, from, lines string) string {
+// deliver sends a source snapshot. An unchanged line yields the same pod pointer, as an unchanged file does.
+func (w *harness) deliver(t *testing.T, from, lines string) string {
 	t.Helper()
 	before, now := w.desired[from], map[string]*corev1.Pod{}
 	w.desired[from] = now
@@ -168,7 +168,7 @@ func (w *world) deliver(t *testing.T, from, lines string) string {
 }
 
 // report sends a worker's report. Its record includes any requested suspension or termination.
-func (w *world) report(name string, phase corev1.PodPhase, at pod.Phase) string {
+func (w *harness) report(name string, phase corev1.PodPhase, at pod.Phase) string {
 	r, started := w.reports[name]
 	if !started {
 		return "it was not started\n"
@@ -182,7 +182,7 @@ func (w *world) report(name string, phase corev1.PodPhase, at pod.Phase) string 
 	return w.handle(podmanager.WorkerReported{Report: r})
 }
 
-func (w *world) orphans(t *testing.T, lines string) map[types.UID]pod.Observation {
+func (w *harness) orphans(t *testing.T, lines string) map[types.UID]pod.Observation {
 	t.Helper()
 	out := map[types.UID]pod.Observation{}
 	for line := range strings.Lines(lines) {
@@ -193,13 +193,13 @@ func (w *world) orphans(t *testing.T, lines string) map[types.UID]pod.Observatio
 	return out
 }
 
-func (w *world) running(p *corev1.Pod) pod.Observation {
+func (w *harness) running(p *corev1.Pod) pod.Observation {
 	return pod.Observation{TakenAt: w.now.Wall, Sandboxes: []pod.Sandbox{{ID: "box", Ready: true, Identity: pod.Identity{
 		UID: p.UID, Key: pod.KeyOf(p), Source: pod.Source(p), Origin: pod.Origin(p), Spec: pod.SpecHash(p),
 	}}}}
 }
 
-func (w *world) observe(t *testing.T, name string, d *datadriven.TestData) string {
+func (w *harness) observe(t *testing.T, name string, d *datadriven.TestData) string {
 	t.Helper()
 	ago := "0s"
 	d.MaybeScanArgs(t, "ago", &ago)
@@ -213,12 +213,12 @@ func (w *world) observe(t *testing.T, name string, d *datadriven.TestData) strin
 
 // render formats an effect as one line, and updates the reports as a worker would. It omits effects that only publish
 // state.
-func (w *world) render(effect podmanager.Effect) string {
+func (w *harness) render(effect podmanager.Effect) string {
 	switch e := effect.(type) {
 	case podmanager.Start:
 		w.reports[e.Pod.Name] = podsync.Stored(e.Pod, e.Record)
 		if e.Record.Deletion() != nil {
-			return fmt.Sprintf("start %s as %s, to end it", e.Pod.Name, e.Pod.UID)
+			return fmt.Sprintf("start %s as %s, to terminate it", e.Pod.Name, e.Pod.UID)
 		}
 		return fmt.Sprintf("start %s as %s", e.Pod.Name, e.Pod.UID)
 	case podmanager.Update:
@@ -246,7 +246,7 @@ func (w *world) render(effect podmanager.Effect) string {
 			r.Record.Stop = &pod.Stop{Delete: e.Request.Delete}
 			r.Deletion = r.Record.Stop
 		})
-		line := "end " + w.name(e.UID)
+		line := "terminate " + w.name(e.UID)
 		if e.Request.GraceSeconds != nil {
 			line += fmt.Sprintf(", within %d s", *e.Request.GraceSeconds)
 		}
@@ -271,7 +271,7 @@ func (w *world) render(effect podmanager.Effect) string {
 	case podmanager.Problem:
 		return "  problem: " + e.Message
 	case podmanager.NodeDown:
-		return fmt.Sprintf("the node is down: %s, left %v", e.Reason, e.StillRunning)
+		return fmt.Sprintf("node suspension finished: %s, still running %v", e.Reason, e.StillRunning)
 	case podmanager.PullImages:
 		if len(e.Images) == 0 {
 			return ""
@@ -282,7 +282,7 @@ func (w *world) render(effect podmanager.Effect) string {
 	}
 }
 
-func (w *world) name(uid types.UID) string {
+func (w *harness) name(uid types.UID) string {
 	for name, r := range w.reports {
 		if r.Pod.UID == uid {
 			return name
@@ -291,7 +291,7 @@ func (w *world) name(uid types.UID) string {
 	return string(uid)
 }
 
-func (w *world) change(uid types.UID, change func(*podsync.Report)) {
+func (w *harness) change(uid types.UID, change func(*podsync.Report)) {
 	if r, known := w.reports[w.name(uid)]; known {
 		change(&r)
 		w.reports[r.Pod.Name] = r
@@ -389,18 +389,18 @@ func amounts(t *testing.T, args []datadriven.CmdArg) corev1.ResourceList {
 	return out
 }
 
-// TestTranscripts checks the Manager against the scenarios in testdata. "begin" starts a scenario; see world.command
+// TestTranscripts checks the Manager against the scenarios in testdata. "begin" starts a scenario; see harness.command
 // for the other directives. Run it with -rewrite to update the expected output, and review the diff.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Helper()
-		var w *world
+		var w *harness
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			if d.Cmd == "begin" {
-				w = newWorld(t, objects.FileSource)
+				w = newHarness(t, objects.FileSource)
 				if d.HasArg("cluster") { // the node belongs to a cluster
-					w = newWorld(t, pod.ClusterSource, objects.FileSource)
+					w = newHarness(t, pod.ClusterSource, objects.FileSource)
 				}
 				return ""
 			}

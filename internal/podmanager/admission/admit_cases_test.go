@@ -77,8 +77,8 @@ func TestAdmitAffinityCases(t *testing.T) {
 	}
 }
 
-// TestRoomRows covers the kubelet's admission cases for resources (INV-20).
-func TestRoomRows(t *testing.T) {
+// TestAdmitResourceCases covers the kubelet's admission cases for resources (INV-20).
+func TestAdmitResourceCases(t *testing.T) {
 	always := corev1.ContainerRestartPolicyAlways
 	withInitContainers := func(init ...corev1.Container) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.InitContainers = init }

@@ -71,7 +71,7 @@ func formatRevision(name string) string {
 }
 
 // ConfigHashesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
-func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library RevisionIndex, hashConfig pod.ConfigHashFunc) ConfigHashes {
+func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, revisions RevisionIndex, hashConfig pod.ConfigHashFunc) ConfigHashes {
 	next := NewInjections([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, existing := range inj {
 		if name == to.Set.Name {
@@ -79,7 +79,7 @@ func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Revis
 		}
 		next[name] = existing
 	}
-	injected, err := Inject(p, next, library)
+	injected, err := Inject(p, next, revisions)
 	if err != nil {
 		return nil // the update reports it
 	}
@@ -105,7 +105,8 @@ func servingName(inj pod.Injection, base string) string {
 	return base
 }
 
-// targetRevision returns the newest revision with the values that a pod would get. A deleted object changes nothing.
+// targetRevision returns the newest revision with a pod's current configuration hashes. Deleting a ConfigMap or Secret
+// does not change them.
 func (d *decider) targetRevision(m *Member) string {
 	values := maps.Clone(m.ConfigHashes)
 	for base, configHash := range values {
@@ -116,8 +117,8 @@ func (d *decider) targetRevision(m *Member) string {
 	return withConfigHashes(d.latest.Name, values)
 }
 
-// trackConfigHashes records the values of containers that have none yet, without restarting them. If the set no longer
-// manages the pod, it drops all values, and the pod's worker follows changes by itself.
+// trackConfigHashes records the configuration hashes of containers that have none yet, without restarting them. If the
+// set no longer manages the pod, it drops all hashes, and the pod worker handles configuration changes itself.
 func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	inj := &h.injection
 	if !h.member.UpToDate || hotUpgrading(*inj) {
@@ -147,38 +148,38 @@ func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	return true
 }
 
-// annotateConfigHashes tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
-// of a sidecar in the restart-on-change annotation to both hot-upgrade slots.
+// annotateConfigHashes passes the configuration hash that the rollout has assigned to each sidecar to the pod worker.
+// It also expands the name of a sidecar in the restart-on-change annotation to both hot-upgrade slots.
 func (in *injector) annotateConfigHashes() {
 	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
 	if !given {
 		return
 	}
-	watched, released := strings.Split(text, ","), ConfigHashes{}
+	watched, assigned := strings.Split(text, ","), ConfigHashes{}
 	for _, p := range in.sets {
-		maps.Copy(released, configHashesOf(p.state.Revision))
+		maps.Copy(assigned, configHashesOf(p.state.Revision))
 		for base, s := range p.state.Hot {
 			names := kruise.SlotNames(base)
 			if at := slices.Index(watched, base); at >= 0 {
 				watched = slices.Replace(watched, at, at+1, names[:]...)
 			}
-			delete(released, base)
+			delete(assigned, base)
 			for i, slot := range s.Slot {
 				if configHash := configHashesOf(slot.Revision)[base]; slot.Empty {
-					released[names[i]] = "" // matches no values
+					assigned[names[i]] = "" // matches no configuration
 				} else if configHash != "" || s.Phase != pod.SlotStable {
-					released[names[i]] = configHash
+					assigned[names[i]] = configHash
 				}
 			}
 		}
 	}
 	in.annotate(pod.RestartOnChangeAnnotation, strings.Join(watched, ","))
-	if len(released) > 0 { // a workload lists its own containers
-		in.annotate(pod.ConfigHashAnnotation, strings.TrimSuffix(released.String()+","+in.out.Annotations[pod.ConfigHashAnnotation], ","))
+	if len(assigned) > 0 { // keep the hashes that a workload set for its own containers
+		in.annotate(pod.ConfigHashAnnotation, strings.TrimSuffix(assigned.String()+","+in.out.Annotations[pod.ConfigHashAnnotation], ","))
 	}
 }
 
-// observeConfigHash compares the configuration of an instance with the current one.
+// observeConfigHash compares the configuration of a running container with the current one.
 func (s PodView) observeConfigHash(name string, inst pod.Container, out *ContainerState) {
 	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
 		return
@@ -189,7 +190,7 @@ func (s PodView) observeConfigHash(name string, inst pod.Container, out *Contain
 		return
 	}
 	out.ConfigHash, out.ConfigOutdated = inst.Uses, true
-	if released, _ := pod.RolloutConfigHash(s.Pod, name); released == current {
+	if assigned, _ := pod.RolloutConfigHash(s.Pod, name); assigned == current {
 		out.RunsCurrentSpec = false // the worker is about to restart it
 	}
 }

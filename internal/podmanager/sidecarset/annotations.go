@@ -73,7 +73,7 @@ func (in *injector) annotateHandover() {
 	all := map[string]pod.SlotOverride{}
 	for _, p := range in.sets {
 		for base, s := range p.state.Hot {
-			maps.Copy(all, slotOverrides(base, s, p.library.drainSeconds(s)))
+			maps.Copy(all, slotOverrides(base, s, p.revisions.drainSeconds(s)))
 		}
 	}
 	delete(in.out.Annotations, pod.HandoverAnnotation)

@@ -9,18 +9,18 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// TestUnprovenRevisionKeepsToBudget checks INV-32, and that a revert needs a single step.
-func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
-	for name, disturb := range map[string]func(w *world){
-		"readiness flap": func(w *world) { w.crash("p2", "app"); w.decide() },
-		"reboot": func(w *world) {
+// A revision that never becomes ready stays within maxUnavailable (INV-32), and a revert needs a single step.
+func TestBadRevisionRespectsMaxUnavailable(t *testing.T) {
+	for name, disturb := range map[string]func(w *fakeNode){
+		"readiness flap": func(w *fakeNode) { w.crash("p2", "app"); w.decide() },
+		"reboot": func(w *fakeNode) {
 			for name := range w.pods {
 				w.crash(name, "app")
 			}
 			w.decide()
 			w.reboot()
 		},
-		"drain": func(w *world) {
+		"drain": func(w *fakeNode) {
 			for _, idle := range []bool{true, false} {
 				for _, name := range []string{"p0", "p2", "p1"} {
 					w.pods[name].suspended = idle
@@ -28,10 +28,10 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 				}
 			}
 		},
-		"second bad revision": func(w *world) { w.edit(coldSpec("v3", "updateStrategy: {maxUnavailable: 2}")) },
+		"second bad revision": func(w *fakeNode) { w.edit(coldSpec("v3", "updateStrategy: {maxUnavailable: 2}")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, 3, coldSpec("v1", ""))
+			w := newFakeNode(t, 3, coldSpec("v1", ""))
 			w.neverReady["v2"], w.neverReady["v3"] = true, true
 			w.runUntilStable()
 			w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
@@ -48,8 +48,8 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 	}
 }
 
-func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
-	w := newWorld(t, 3, coldSpec("v1", ""))
+func TestBrieflyReadyRevisionIsUnverified(t *testing.T) {
+	w := newFakeNode(t, 3, coldSpec("v1", ""))
 	w.stabilizationPeriod = 3 * time.Second
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
