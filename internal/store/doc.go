@@ -1,4 +1,4 @@
-// Package store persists pod instances, their records and the objects that pods refer to, as JSON in one versioned
+// Package store persists pods, their lifecycle state and the objects that pods refer to, as JSON in one versioned
 // bbolt file.
 //
 // Each commit costs two fsyncs, which is slow and wears out flash storage. Writes are therefore staged and committed

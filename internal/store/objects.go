@@ -85,28 +85,28 @@ func (s *Store) SaveEvents(put map[string][]byte, drop []string) error {
 	return s.SaveNotes(kindEvent, put, drop)
 }
 
-// LoadNotes returns the notes of one kind by key. A note is a record that the agent itself stores, as opposed to an
-// object from a source.
+// LoadNotes returns the entries of one kind by key. An entry holds state that the agent itself persists, as opposed to
+// an API object from a source.
 func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
-	notes, err := s.all(bucketObjects, kind)
-	for key, text := range notes {
+	entries, err := s.all(bucketObjects, kind)
+	for key, text := range entries {
 		var o Object
 		if err := json.Unmarshal(text, &o); err != nil {
 			return nil, fmt.Errorf("cannot read %s %s: %w", kind, key, err)
 		}
-		notes[key] = maskOrigins(o.Raw)
+		entries[key] = maskOrigins(o.Raw)
 	}
-	return notes, err
+	return entries, err
 }
 
-// SaveNotes stores and deletes notes of one kind in one commit.
+// SaveNotes stores and deletes entries of one kind in one commit.
 func (s *Store) SaveNotes(kind string, put map[string][]byte, drop []string) error {
 	return s.changeObjects(kind, "", put, drop)
 }
 
-// PutNote stores one note, as JSON.
-func (s *Store) PutNote(kind, key string, note any) error {
-	text, err := json.Marshal(note)
+// PutNote stores one entry, as JSON.
+func (s *Store) PutNote(kind, key string, entry any) error {
+	text, err := json.Marshal(entry)
 	if err != nil {
 		return fmt.Errorf("cannot encode %s %s for the state file: %w", kind, key, err)
 	}

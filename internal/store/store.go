@@ -41,7 +41,7 @@ func (s *Store) Check() error {
 	return s.lastErr
 }
 
-// storedSpecs is the stored form of an instance without its record.
+// storedSpecs is the stored form of a pod instance without its lifecycle record.
 type storedSpecs struct {
 	User     *corev1.Pod  `json:"user"`
 	Pod      *corev1.Pod  `json:"pod"`
@@ -51,7 +51,7 @@ type storedSpecs struct {
 func instanceAt(uid types.UID) location { return location{bucket: bucketInstances, key: string(uid)} }
 func recordAt(uid types.UID) location   { return location{bucket: bucketRecords, key: string(uid)} }
 
-// Put stores an instance: specs and record.
+// Put stores a pod instance: its specs and its lifecycle record.
 func (s *Store) Put(i pod.Instance) error {
 	if i.Pod == nil || i.Pod.UID == "" {
 		return errors.New("cannot store an instance without UID")

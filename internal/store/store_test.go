@@ -117,16 +117,16 @@ func TestObjects(t *testing.T) {
 	require.Empty(t, none)
 }
 
-// Notes are key-value entries of controller state. A key can be any non-empty string.
-func TestNotes(t *testing.T) {
+// Entries hold controller state. A key can be any non-empty string.
+func TestEntries(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
-	notes := map[string][]byte{"busybox": []byte("1"), "example.com/a/b:1": []byte("2")}
-	require.NoError(t, s.SaveNotes("Mark", notes, nil))
+	entries := map[string][]byte{"busybox": []byte("1"), "example.com/a/b:1": []byte("2")}
+	require.NoError(t, s.SaveNotes("Mark", entries, nil))
 	s = reopen(t, s)
 	defer func() { require.NoError(t, s.Close()) }()
 	found, err := s.LoadNotes("Mark")
 	require.NoError(t, err)
-	require.Equal(t, notes, found)
+	require.Equal(t, entries, found)
 	require.NoError(t, s.SaveNotes("Mark", map[string][]byte{"c": []byte("3")}, []string{"busybox", "example.com/a/b:1"}))
 	found, err = s.LoadNotes("Mark")
 	require.NoError(t, err)

@@ -41,29 +41,29 @@ func (v Value[T]) Save(db MetaStore, value T) error {
 // Delete removes the value.
 func (v Value[T]) Delete(db MetaStore) error { return db.PutMeta(string(v), nil) }
 
-// NoteLoader is the part of a Store that reads notes.
+// NoteLoader is the part of a Store that reads persisted entries.
 type NoteLoader interface {
 	LoadNotes(kind string) (map[string][]byte, error)
 }
 
-// Notes is a kind of notes that are stored as JSON, each under its own key.
+// Notes names a collection of persisted entries, each stored as JSON under its own key.
 type Notes[T any] string
 
-// Load returns the notes by key, or nil if the store is unreadable. A note that cannot be decoded has the zero value and
-// is named in the error, so that it does not hide the others.
+// Load returns the entries by key, or nil if the store is unreadable. An entry that cannot be decoded has the zero
+// value and is named in the error, so that it does not hide the others.
 func (n Notes[T]) Load(db NoteLoader) (map[string]T, error) {
 	stored, err := db.LoadNotes(string(n))
 	if err != nil {
 		return nil, loadError(string(n), err)
 	}
-	notes := make(map[string]T, len(stored))
+	entries := make(map[string]T, len(stored))
 	var errs []error
 	for key, raw := range stored {
-		if notes[key], err = decodeValue[T](raw); err != nil {
+		if entries[key], err = decodeValue[T](raw); err != nil {
 			errs = append(errs, loadError(fmt.Sprintf("%s %q", n, key), err))
 		}
 	}
-	return notes, errors.Join(errs...)
+	return entries, errors.Join(errs...)
 }
 
 // decodeValue never returns a partly decoded value.

@@ -29,7 +29,7 @@ func TestTypedAccess(t *testing.T) {
 	require.Nil(t, got)
 
 	require.NoError(t, db.SaveNotes("Ports", map[string][]byte{"good": []byte("[1]"), "bad": []byte(`[2, "x"]`)}, nil))
-	notes, err := Notes[[]int]("Ports").Load(db)
+	entries, err := Notes[[]int]("Ports").Load(db)
 	require.ErrorContains(t, err, `Ports "bad"`)
-	require.Equal(t, map[string][]int{"good": {1}, "bad": nil}, notes)
+	require.Equal(t, map[string][]int{"good": {1}, "bad": nil}, entries)
 }
