@@ -22,14 +22,14 @@ type applyFlags struct {
 	undo          bool // the input is the previous manifest of the application
 }
 
-func (f *applyFlags) addChecks(cmd *cobra.Command) {
+func (f *applyFlags) addPruneAndStrict(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.prune, "prune", f.prune, "delete the objects of a replaced file that the input lacks")
 	cmd.Flags().BoolVar(&f.strict, "strict", false, "treat warnings as errors")
 }
 
 func (f *applyFlags) add(cmd *cobra.Command) {
 	f.manifestFlags.add(cmd)
-	f.addChecks(cmd)
+	f.addPruneAndStrict(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return usageError(cmd, "unknown argument %q: each manifest needs its own -f", args[0])
@@ -59,7 +59,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		if err != nil {
 			return err
 		}
-		if f.undo { // read under the lock
+		if f.undo { // the previous manifest must be read while the directory is locked
 			previous, err := dir.Previous(f.app)
 			if err != nil {
 				return fmt.Errorf("nothing was changed: %w", err)
@@ -126,12 +126,12 @@ See nodelet help applying.`,
     sudo nodelet apply --name shop -f -`,
 	}
 	f.add(cmd)
-	f.addRun(cmd)
+	f.setRunE(cmd)
 	return cmd
 }
 
-// addRun sets up a command to commit the plan and optionally wait for its rollouts.
-func (f *applyFlags) addRun(cmd *cobra.Command) {
+// setRunE sets up a command to commit the plan and optionally wait for its rollouts.
+func (f *applyFlags) setRunE(cmd *cobra.Command) {
 	f.addDryRun(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
 	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")

@@ -48,7 +48,7 @@ func (f *manifestFlags) add(cmd *cobra.Command) {
 	flags.StringVar(&f.app, "name", "", "treat the manifests as the application `APP`")
 	flags.StringVarP(&f.kustomize, "kustomize", "k", "", "print the pipeline to use for the kustomization in `DIR`")
 	completeFlags(cmd)
-	mustComplete(cmd, "name", completeApplications)
+	mustRegisterCompletion(cmd, "name", completeApplications)
 }
 
 // dryRunValue is kubectl's --dry-run. There is no server, so client and server mean the same.

@@ -16,7 +16,7 @@ import (
 // failing, because repeating one that succeeded can destroy data.
 func failingHooks(ctx context.Context, runDir, manifestDir string) func(manifests.Ref) bool {
 	rollouts := sync.OnceValue(func() []agentapi.Rollout {
-		ctx, cancel := context.WithTimeout(ctx, admitTimeout)
+		ctx, cancel := context.WithTimeout(ctx, agentQueryTimeout)
 		defer cancel()
 		var list agentapi.RolloutList
 		if newClient(runDir).get(ctx, "/rollouts?sync=true", &list) != nil || !sameFile(manifestDir, list.ManifestDir) {

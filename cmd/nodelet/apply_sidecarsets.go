@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// admitTimeout is how long apply waits for the agent's SidecarSets before it relies on the directory alone.
-const admitTimeout = 5 * time.Second
+// agentQueryTimeout is how long apply waits for the agent's SidecarSets before it relies on the directory alone.
+const agentQueryTimeout = 5 * time.Second
 
 // agentSidecarSets is the SidecarSet state that only the agent has. It is zero if no agent reads the manifest directory.
 type agentSidecarSets struct {
@@ -47,7 +47,7 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 		err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", set.Annotations[pod.OriginAnnotation], set.Name, why))
 	}
 	for _, r := range rejections {
-		if slices.Contains(inputs, r.Set) { // a refused set in another file must not block this one
+		if slices.Contains(inputs, r.Set) { // a rejected SidecarSet in another file must not block this apply
 			refuse(r.Set, r.Errors.ToAggregate())
 		}
 	}
@@ -88,7 +88,7 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (agentState agentS
 	if err != nil {
 		return agentState, err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), admitTimeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), agentQueryTimeout)
 	defer cancel()
 	var list agentapi.RolloutList
 	var states []agentapi.SidecarSetState

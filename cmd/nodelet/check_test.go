@@ -39,7 +39,7 @@ fail  cni config  no network configuration in /etc/cni/net.d
 }
 
 // Colors are enabled only on a terminal.
-func TestColored(t *testing.T) {
+func TestColorRequiresTerminal(t *testing.T) {
 	require.False(t, useColor(&bytes.Buffer{}))
 	file, err := os.Create(t.TempDir() + "/file")
 	require.NoError(t, err)

@@ -109,21 +109,21 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 // selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.
 func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace string) (selected []*agentapi.ClaimState, err error) {
 	for _, arg := range args {
-		in, name, qualified := strings.Cut(arg, "/")
+		claimNamespace, name, qualified := strings.Cut(arg, "/")
 		if !qualified {
-			in, name = cmp.Or(namespace, metav1.NamespaceDefault), arg
+			claimNamespace, name = cmp.Or(namespace, metav1.NamespaceDefault), arg
 		}
-		i := slices.IndexFunc(all, func(c agentapi.ClaimState) bool { return c.Namespace == in && c.Name == name })
+		i := slices.IndexFunc(all, func(c agentapi.ClaimState) bool { return c.Namespace == claimNamespace && c.Name == name })
 		switch {
-		case namespace != "" && namespace != in:
+		case namespace != "" && namespace != claimNamespace:
 			return nil, &exitError{exitUsage, fmt.Errorf("the namespace of %s conflicts with --namespace %s", arg, namespace)}
 		case i < 0:
-			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, in)
+			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, claimNamespace)
 		case len(all[i].Users) > 0:
 			return nil, fmt.Errorf("claim %s/%s is in use by pod %s; delete the pod or its workload, and wait until it has stopped",
-				in, name, strings.Join(all[i].Users, ", "))
+				claimNamespace, name, strings.Join(all[i].Users, ", "))
 		case all[i].State == agentapi.ClaimPending:
-			return nil, fmt.Errorf("claim %s/%s is pending and has no data; nodelet delete removes its manifest", in, name)
+			return nil, fmt.Errorf("claim %s/%s is pending and has no data; nodelet delete removes its manifest", claimNamespace, name)
 		case !slices.Contains(selected, &all[i]):
 			selected = append(selected, &all[i])
 		}

@@ -66,8 +66,8 @@ func completeRollouts(cmd *cobra.Command, args []string, prefix string) ([]strin
 	return namespaceOption(cmd).Complete(objects, args, prefix), cobra.ShellCompDirectiveNoFileComp
 }
 
-// completeOne completes the only argument of a command that lists one kind.
-func completeOne(kind string) cobra.CompletionFunc {
+// completeNameOfKind completes the only argument of a command that lists one kind.
+func completeNameOfKind(kind string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			names = namespaceOption(cmd).Complete(knownObjects(cmd), []string{kind}, prefix)
@@ -138,7 +138,7 @@ func knownObjects(cmd *cobra.Command) (objects []target.Query) {
 	}
 	for _, p := range knownPods(cmd) {
 		add(apis.KindPod, p.Namespace, p.Name)
-		for _, owner := range target.Owners(&p) { // a cluster's workloads have no rollout here
+		for _, owner := range target.Owners(&p) { // workloads from the API server are missing from the agent's rollout list
 			add(owner.Kind, owner.Namespace, owner.Name)
 		}
 	}
@@ -200,13 +200,13 @@ func completionContext() (context.Context, context.CancelFunc) {
 func completeFlags(cmd *cobra.Command) {
 	for name, with := range map[string]cobra.CompletionFunc{"namespace": completeNamespace, "container": completeContainer} {
 		if cmd.Flags().Lookup(name) != nil {
-			mustComplete(cmd, name, with)
+			mustRegisterCompletion(cmd, name, with)
 		}
 	}
 }
 
-// mustComplete registers the completion of a flag that exists and has none yet.
-func mustComplete(cmd *cobra.Command, flag string, with cobra.CompletionFunc) {
+// mustRegisterCompletion registers the completion of a flag that exists and has none yet.
+func mustRegisterCompletion(cmd *cobra.Command, flag string, with cobra.CompletionFunc) {
 	if err := cmd.RegisterFlagCompletionFunc(flag, with); err != nil {
 		panic(err)
 	}

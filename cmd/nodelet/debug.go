@@ -70,8 +70,9 @@ The container runs once and is removed with the pod. A pod can have 20 of them.`
 	flags.StringToStringVar(&f.env, "env", nil, "environment variables, as `NAME=VALUE`")
 	flags.BoolVar(&f.attach, "attach", false, "show the output and wait for the exit code; implied by -i")
 	f.add(cmd, "name of the debug container (default: generated)")
-	mustComplete(cmd, "target", completeContainer)
-	mustComplete(cmd, "profile", cobra.FixedCompletions(slices.Sorted(maps.Keys(debugProfiles())), cobra.ShellCompDirectiveNoFileComp))
+	mustRegisterCompletion(cmd, "target", completeContainer)
+	mustRegisterCompletion(cmd, "profile",
+		cobra.FixedCompletions(slices.Sorted(maps.Keys(debugProfiles())), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !flags.Changed("attach") {
 			f.attach = f.stdin

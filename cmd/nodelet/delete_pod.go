@@ -27,7 +27,7 @@ func deleteWorkloadPods(cmd *cobra.Command, pods []types.NamespacedName, dryRun 
 		result := "deleted"
 		if dryRun {
 			result += " (dry run)"
-		} else if err := requestDelete(cmd, key, ""); err != nil && !isNotFound(err) { // it may have gone with its workload
+		} else if err := requestDelete(cmd, key, ""); err != nil && !isNotFound(err) { // it may have been deleted with its workload
 			return deleteError(key, err)
 		}
 		fmt.Fprintln(cmd.OutOrStdout(), manifests.NewRef("Pod", key.Namespace, key.Name), result)

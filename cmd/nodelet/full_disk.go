@@ -14,7 +14,7 @@ import (
 
 // warnIfDiskFull explains why a command that changes pods may have no effect until its timeout.
 func warnIfDiskFull(cmd *cobra.Command, _ []string) {
-	const minBytes, minInodes = 1 << 20, 16 // more than the agent releases from its reserve at a time
+	const minBytes, minInodes = 1 << 20, 16 // more than the agent frees from its reserved disk space at a time
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return
@@ -25,7 +25,8 @@ func warnIfDiskFull(cmd *cobra.Command, _ []string) {
 	}
 }
 
-// commitDeletion falls back on the agent's disk reserve, because deleting some objects of a file rewrites it.
+// commitDeletion commits a deletion. If the disk is full, it frees the agent's reserved disk space and retries, because
+// deleting only some objects of a file rewrites that file.
 func (f *manifestFlags) commitDeletion(cmd *cobra.Command, plan *manifests.Plan) error {
 	err := f.commit(cmd, plan)
 	if !errors.Is(err, syscall.ENOSPC) || !errors.Is(err, manifests.ErrUnchanged) {

@@ -17,12 +17,12 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// visible returns all commands that are not hidden, parents first.
-func visible(cmd *cobra.Command) []*cobra.Command {
+// visibleCommands returns all commands that are not hidden, parents first.
+func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	list := []*cobra.Command{cmd}
 	for _, sub := range cmd.Commands() {
 		if !sub.Hidden {
-			list = append(list, visible(sub)...)
+			list = append(list, visibleCommands(sub)...)
 		}
 	}
 	return list
@@ -32,12 +32,12 @@ func visible(cmd *cobra.Command) []*cobra.Command {
 func TestHelp(t *testing.T) {
 	top := root()
 	top.InitDefaultHelpCmd()
-	commands := visible(top)
+	commands := visibleCommands(top)
 	require.Greater(t, len(commands), 5)
 	for _, cmd := range commands {
 		t.Run(cmd.CommandPath(), func(t *testing.T) {
 			require.NotEmpty(t, cmd.Short)
-			require.False(t, strings.HasSuffix(cmd.Short, "."), "it is a title: %s", cmd.Short)
+			require.False(t, strings.HasSuffix(cmd.Short, "."), "a summary has no trailing period: %s", cmd.Short)
 			require.NotEmpty(t, cmd.Example)
 			for line := range strings.Lines(cmd.Example) {
 				require.True(t, strings.HasPrefix(line, "  ") || strings.TrimSpace(line) == "", "examples are indented: %q", line)

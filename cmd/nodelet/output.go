@@ -35,7 +35,7 @@ type output struct {
 func addOutput(cmd *cobra.Command, more ...string) *output {
 	o := &output{allowed: append([]string{outputJSON, outputYAML}, more...)}
 	cmd.Flags().VarP(o, "output", "o", "output format: "+strings.Join(o.allowed, ", "))
-	mustComplete(cmd, "output", cobra.FixedCompletions(o.allowed, cobra.ShellCompDirectiveNoFileComp))
+	mustRegisterCompletion(cmd, "output", cobra.FixedCompletions(o.allowed, cobra.ShellCompDirectiveNoFileComp))
 	return o
 }
 

@@ -51,7 +51,7 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 			return &exitError{exitUsage, errors.New("cannot restart: --container is for a pod, not for a workload")}
 		case t.IsSidecarSet() && (len(containers) > 0 || t.Namespace != ""):
 			return usageError(cmd, "a SidecarSet restarts all its sidecars in all namespaces: omit --container and the namespace")
-		case t.IsSidecarSet(): // the agent also knows a set that was just applied
+		case t.IsSidecarSet(): // ignore err: the agent also accepts a SidecarSet that was just applied and is not listed yet
 			return restartSidecarSet(cmd, &f, t.Query)
 		case err != nil:
 			return err

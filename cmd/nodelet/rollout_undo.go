@@ -42,7 +42,7 @@ See nodelet help applying.`,
 	})
 	addDirFlags(cmd)
 	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
-	f.addChecks(cmd)
-	f.addRun(cmd)
+	f.addPruneAndStrict(cmd)
+	f.setRunE(cmd)
 	return cmd
 }

@@ -26,12 +26,13 @@ type rolloutWaiter struct {
 	appliedDir string
 
 	rollouts       []*watchedRollout
-	agentResponded bool   // the agent has responded
+	agentResponded bool
 	synced         bool   // the agent has read the manifests since the wait began
 	pendingReason  string // why the last poll had no result
 }
 
-// wait returns when all rollouts are complete or held, or one has failed. A timeout of 0 means no limit.
+// wait returns when every rollout is complete or held (for example, paused), or one has failed. A timeout of 0 means no
+// limit.
 func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
 	for _, ref := range refs {
 		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reportedCrashes: map[string]bool{}})
@@ -73,7 +74,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		case found:
 			err = errors.Join(err, w.update(ctx, r, state))
 			done = done && state.Phase != apps.RolloutProgressing
-		case w.appliedDir != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
+		case w.appliedDir != "" && r.state.Phase == "": // the object has no rollout, such as a ConfigMap or a skipped Helm hook
 		case list.Partial:
 			return false, cmp.Or(err, w.reportPending(r.ref.String()+" is not known yet: a source has not been read"))
 		default:

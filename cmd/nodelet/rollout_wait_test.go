@@ -20,10 +20,10 @@ import (
 // agentStep is one response of a scripted agent, and the log that it serves until the next.
 type agentStep struct {
 	phase, reason, revision, log string
-	dies, deleted                bool
+	disconnects, deleted         bool
 }
 
-func waitOnScript(t *testing.T, steps ...agentStep) error {
+func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
 	t.Helper()
 	dir := t.TempDir()
 	var polls atomic.Int32
@@ -33,7 +33,7 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 			return
 		}
 		switch step := steps[polls.Add(1)-1]; {
-		case step.dies:
+		case step.disconnects:
 			fmt.Fprint(w, `{"items": [`)
 		case step.deleted:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir})
@@ -56,9 +56,9 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 }
 
 func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
-	err := waitOnScript(t,
+	err := waitWithScriptedAgent(t,
 		agentStep{phase: apps.RolloutProgressing, reason: "Updating", log: "panic\n"},
-		agentStep{dies: true},
+		agentStep{disconnects: true},
 		agentStep{phase: apps.RolloutProgressing, reason: "Starting", log: "restored\n"},
 		agentStep{phase: apps.RolloutFailed, reason: "RolledBack", log: "restored\n"})
 	require.EqualError(t, err, "deployment/web failed: RolledBack\npod/web-0: Error\nLast log lines of container main:\n  panic")
@@ -66,13 +66,13 @@ func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
 
 func TestWaitBoundsAndEscapesLog(t *testing.T) {
 	log := strings.Repeat(strings.Repeat("x", 5000)+"\n", 100) + "\x1b[2J\rend\n"
-	err := waitOnScript(t, agentStep{phase: apps.RolloutFailed, log: log})
+	err := waitWithScriptedAgent(t, agentStep{phase: apps.RolloutFailed, log: log})
 	require.ErrorContains(t, err, "x...\n  "+`\x1b[2J\rend`)
 	require.Less(t, len(err.Error()), excerptLines*excerptLineRunes)
 }
 
 func TestWaitFailsIfSuperseded(t *testing.T) {
 	first := agentStep{phase: apps.RolloutProgressing, revision: "a"}
-	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
-	require.ErrorContains(t, waitOnScript(t, first, agentStep{deleted: true}), "not found")
+	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
+	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{deleted: true}), "not found")
 }

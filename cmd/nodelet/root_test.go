@@ -34,11 +34,11 @@ func completions(t *testing.T, words ...string) (offered []string, files bool) {
 }
 
 // serveFakeAgent serves a fake agent on the socket in dir.
-func serveFakeAgent(t *testing.T, dir string, with http.HandlerFunc) {
+func serveFakeAgent(t *testing.T, dir string, handler http.HandlerFunc) {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
 	require.NoError(t, err)
-	server := &http.Server{Handler: with, ReadHeaderTimeout: time.Minute}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 }
@@ -55,7 +55,7 @@ func TestCompletion(t *testing.T) {
 	pods.Items[1].Spec.Containers = []corev1.Container{{Name: "postgres"}}
 	byPath := map[string]any{"/pods": pods, "/services": agentapi.ServiceList{Items: []agentapi.ServiceState{{Namespace: "shop", Name: "db"}}}}
 	serveFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
-	in := []string{"--run-dir", dir}
+	runDirFlags := []string{"--run-dir", dir}
 	for _, c := range []struct {
 		words []string
 		want  []string
@@ -78,7 +78,7 @@ func TestCompletion(t *testing.T) {
 		{[]string{"logs", "-n", ""}, []string{"default", "shop"}},
 		{[]string{"status", "-o", ""}, []string{"json", "yaml", "wide"}},
 	} {
-		offered, files := completions(t, append(append([]string{c.words[0]}, in...), c.words[1:]...)...)
+		offered, files := completions(t, append(append([]string{c.words[0]}, runDirFlags...), c.words[1:]...)...)
 		require.False(t, files, c.words)
 		require.ElementsMatch(t, c.want, offered, c.words)
 	}
@@ -95,7 +95,7 @@ func TestCompletion(t *testing.T) {
 
 // TestNoCommandDropsAnArgument covers every command and flag, including future ones.
 func TestNoCommandDropsAnArgument(t *testing.T) {
-	for _, cmd := range visible(root()) {
+	for _, cmd := range visibleCommands(root()) {
 		if !cmd.HasSubCommands() && !strings.Contains(cmd.Use, "...") {
 			allowed := 0
 			switch {
@@ -119,29 +119,29 @@ func TestNoCommandDropsAnArgument(t *testing.T) {
 
 // Control characters in probe output are escaped. Logs are printed unchanged.
 func TestControlCharactersAreEscaped(t *testing.T) {
-	const said = "Liveness probe failed: \x1b]0;owned\a\x1b[2J"
+	const probeOutput = "Liveness probe failed: \x1b]0;owned\a\x1b[2J"
 	p := corev1.Pod{}
 	p.Name, p.Namespace = "web", "default"
 	p.Spec.Containers = []corev1.Container{{Name: "main"}}
 	p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "main", State: corev1.ContainerState{
-		Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", Message: said},
+		Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", Message: probeOutput},
 	}}}
-	answers := map[string]any{
-		"/events": corev1.EventList{Items: []corev1.Event{{Message: said}}},
+	responses := map[string]any{
+		"/events": corev1.EventList{Items: []corev1.Event{{Message: probeOutput}}},
 		"/pods":   corev1.PodList{Items: []corev1.Pod{p}},
 	}
 	dir := t.TempDir()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
 	require.NoError(t, err)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, known := answers[r.URL.Path]
+		response, known := responses[r.URL.Path]
 		switch {
 		case known:
-			_ = json.NewEncoder(w).Encode(answer)
+			_ = json.NewEncoder(w).Encode(response)
 		case r.URL.Path == "/containerLogs/default/web/main":
-			_, _ = w.Write([]byte(said))
+			_, _ = w.Write([]byte(probeOutput))
 		default:
-			http.Error(w, said, http.StatusNotFound)
+			http.Error(w, probeOutput, http.StatusNotFound)
 		}
 	}))
 	server.Listener = l
@@ -153,7 +153,7 @@ func TestControlCharactersAreEscaped(t *testing.T) {
 	}{
 		{`\x1b]0;owned\x07\x1b[2J`, []string{"events"}},
 		{`\x1b]0;owned\x07\x1b[2J`, []string{"status", "web"}},
-		{said, []string{"logs", "web"}},
+		{probeOutput, []string{"logs", "web"}},
 	} {
 		var out bytes.Buffer
 		cmd := root()

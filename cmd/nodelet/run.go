@@ -130,9 +130,9 @@ func reloadConfig(load func() (config.Loaded, error)) (config.Loaded, error) {
 }
 
 // notifySignal relays a signal to a channel, instead of terminating the process, until stop is called.
-func notifySignal(by os.Signal) (signals chan os.Signal, stop func()) {
+func notifySignal(sig os.Signal) (signals chan os.Signal, stop func()) {
 	signals = make(chan os.Signal, 1) // pending signals are coalesced
-	signal.Notify(signals, by)
+	signal.Notify(signals, sig)
 	return signals, func() { signal.Stop(signals) }
 }
 

@@ -71,13 +71,13 @@ func runScripts(t *testing.T, dir string) {
 			})
 			e.Setenv("SHORT", short)
 			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.PrivateBusAddress(short)) // keeps test agents off the host's D-Bus
-			e.Values[listenerKey{}], e.Values[tracesKey{}] = new(net.Listener), &traces{}
+			e.Values[listenerKey{}], e.Values[collectorKey{}] = new(net.Listener), &fakeCollector{}
 			e.Setenv("CRI", "unix://"+filepath.Join(short, "cri.sock"))
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits": testenv.ExitsWith, "fakecri": startFakeCRI, "await": await, "replace": replaceInFile,
-			"address": reserve, "release": release, "collector": startCollector, "spans": awaitSpan, "stopcri": stopFakeCRI,
+			"address": reserveAddress, "release": releaseAddress, "collector": startCollector, "spans": awaitSpan, "stopcri": stopFakeCRI,
 		},
 	})
 }
@@ -167,8 +167,8 @@ func httpGet(ctx context.Context, address, path string) error {
 // listenerKey is the script value key of the listener that occupies an address.
 type listenerKey struct{}
 
-// reserve sets a variable to a loopback address.
-func reserve(ts *testscript.TestScript, neg bool, args []string) {
+// reserveAddress sets a variable to a loopback address.
+func reserveAddress(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 {
 		ts.Fatalf("usage: address VARIABLE [held]")
 	}
@@ -187,8 +187,8 @@ func reserve(ts *testscript.TestScript, neg bool, args []string) {
 	*listener = l
 }
 
-// release closes the listener that occupies an address.
-func release(ts *testscript.TestScript, neg bool, args []string) {
+// releaseAddress closes the listener that occupies an address.
+func releaseAddress(ts *testscript.TestScript, neg bool, args []string) {
 	listener, ok := ts.Value(listenerKey{}).(*net.Listener)
 	if neg || len(args) > 0 || !ok || *listener == nil {
 		ts.Fatalf("usage: release, after address VARIABLE held")
@@ -196,18 +196,18 @@ func release(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check((*listener).Close())
 }
 
-// traces is an OTLP collector that writes each span as a line.
-type traces struct {
+// fakeCollector is an OTLP collector that writes each span as a line.
+type fakeCollector struct {
 	collector.UnimplementedTraceServiceServer
 
 	mu    sync.Mutex // guards lines
 	lines []string
 }
 
-// tracesKey is the script value key of the collector.
-type tracesKey struct{}
+// collectorKey is the script value key of the collector.
+type collectorKey struct{}
 
-func (c *traces) Export(_ context.Context, r *collector.ExportTraceServiceRequest) (*collector.ExportTraceServiceResponse, error) {
+func (c *fakeCollector) Export(_ context.Context, r *collector.ExportTraceServiceRequest) (*collector.ExportTraceServiceResponse, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, resource := range r.GetResourceSpans() {
@@ -236,7 +236,7 @@ func valueText(v *common.AnyValue) string {
 }
 
 func startCollector(ts *testscript.TestScript, neg bool, args []string) {
-	c, ok := ts.Value(tracesKey{}).(*traces)
+	c, ok := ts.Value(collectorKey{}).(*fakeCollector)
 	if neg || len(args) > 0 || !ok {
 		ts.Fatalf("usage: collector")
 	}
@@ -254,7 +254,7 @@ func startCollector(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func awaitSpan(ts *testscript.TestScript, neg bool, args []string) {
-	c, ok := ts.Value(tracesKey{}).(*traces)
+	c, ok := ts.Value(collectorKey{}).(*fakeCollector)
 	if neg || len(args) != 1 || !ok {
 		ts.Fatalf("usage: spans REGEXP")
 	}

@@ -25,7 +25,7 @@ func servicesCommand() *cobra.Command {
   nodelet services redis
   nodelet services -o yaml`,
 		Args:              maxArgs(1),
-		ValidArgsFunction: completeOne(apis.KindService),
+		ValidArgsFunction: completeNameOfKind(apis.KindService),
 	}
 	addRunDir(cmd)
 	filter := addNamespaceFilter(cmd)

@@ -56,8 +56,8 @@ Each change is shown first. --undo restores the files that setup changed.
 		panic(err) // the flag is defined above
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		selects := cmd.Flags().Changed("oci-runtime")
-		if selects && o.undo {
+		switchesOCIRuntime := cmd.Flags().Changed("oci-runtime")
+		if switchesOCIRuntime && o.undo {
 			return usageError(cmd, "--undo reverts all changes; to revert only the OCI runtime, use --oci-runtime runc without --undo")
 		}
 		l, err := loadConfig(cmd)
@@ -82,7 +82,7 @@ Each change is shown first. --undo restores the files that setup changed.
 		if o.undo {
 			return s.undo(cmd.Context())
 		}
-		if selects {
+		if switchesOCIRuntime {
 			return s.selectOCIRuntime(cmd.Context())
 		}
 		return s.run(cmd.Context())

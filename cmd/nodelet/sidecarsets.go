@@ -27,7 +27,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
   nodelet sidecarsets mesh
   nodelet sidecarsets mesh -o yaml`,
 		Args:              maxArgs(1),
-		ValidArgsFunction: completeOne(apis.KindSidecarSet),
+		ValidArgsFunction: completeNameOfKind(apis.KindSidecarSet),
 	}
 	addRunDir(cmd)
 	filter := addNamespaceFilter(cmd)

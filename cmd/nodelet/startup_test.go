@@ -24,7 +24,7 @@ func TestFlagsShowConfigDefaults(t *testing.T) {
 	}
 }
 
-// Every command builds all commands before it runs.
+// The whole command tree is built on every invocation, so it adds to the startup time.
 func TestBuildingCommandsIsCheap(t *testing.T) {
 	require.Less(t, testing.AllocsPerRun(5, func() { root() }), 4000.0)
 }

@@ -93,7 +93,7 @@ func (c *client) snapshot(ctx context.Context, q target.Query) (s snapshot, err 
 	}
 	pods, err := c.pods(ctx)
 	if err == nil {
-		s.Target, err = q.Resolve(target.Inventory{Pods: pods, Workloads: s.agent.Workloads})
+		s.Target, err = q.Resolve(target.Objects{Pods: pods, Workloads: s.agent.Workloads})
 		s.agent.Workloads = s.Workloads
 	}
 	return s, err

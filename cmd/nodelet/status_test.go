@@ -27,7 +27,7 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the golden files under testda
 // TestPrintStatus compares the status output with golden files.
 func TestPrintStatus(t *testing.T) {
 	now := time.Date(2026, 4, 1, 12, 0, 0, 0, time.UTC)
-	well := agentapi.Status{
+	healthy := agentapi.Status{
 		Version: "v1.2.3", Node: "edge", Started: now.Add(-26 * time.Hour),
 		Runtime: agentapi.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Name: "containerd", Version: "v2.4.2", Events: "cri"},
 		Sources: []agentapi.SourceState{{Name: "file", Origin: "/etc/nodelet/manifests", Synced: true, Pods: 4}},
@@ -40,9 +40,9 @@ func TestPrintStatus(t *testing.T) {
 			{Name: "http", Origin: "https://fleet.example/pods", Problems: []string{"cannot fetch https://fleet.example/pods: connection refused"}},
 		},
 	}
-	well.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 2, Driver: "systemd"}
+	healthy.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 2, Driver: "systemd"}
 	waiting.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 1}
-	noNetwork := well
+	noNetwork := healthy
 	noNetwork.Cgroups.Problem = "cannot create the pod cgroups under /nodelet: read-only file system"
 	noNetwork.Runtime.Problem = "network not ready: cni plugin not initialized"
 	for _, c := range []struct {
@@ -50,10 +50,10 @@ func TestPrintStatus(t *testing.T) {
 		st   agentapi.Status
 		pods []corev1.Pod
 	}{
-		{"well", well, statusPods(now)},
+		{"well", healthy, statusPods(now)},
 		{"waiting", waiting, nil},
 		{"no-network", noNetwork, statusPods(now)[:1]},
-		{"workloads", withWorkloads(well, now), append(workloadPods(now), statusPods(now)[0])},
+		{"workloads", withWorkloads(healthy, now), append(workloadPods(now), statusPods(now)[0])},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got bytes.Buffer
@@ -65,7 +65,7 @@ func TestPrintStatus(t *testing.T) {
 
 // statusPods returns pods in typical healthy and failing states.
 func statusPods(now time.Time) []corev1.Pod {
-	owned := func(name string, age time.Duration, st corev1.PodStatus) corev1.Pod {
+	newPod := func(name string, age time.Duration, st corev1.PodStatus) corev1.Pod {
 		return corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age))},
 			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
@@ -73,37 +73,37 @@ func statusPods(now time.Time) []corev1.Pod {
 		}
 	}
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	web := owned("web", 26*time.Hour, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	web := newPod("web", 26*time.Hour, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", Ready: true, RestartCount: 2, State: running},
 	}})
-	crash := owned("crash", 5*time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	crash := newPod("crash", 5*time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", RestartCount: 5, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{
 			Reason: "CrashLoopBackOff", Message: "back-off 2m40s restarting failed container=main pod=crash_shop(u); restarts at 2026-04-01T12:00:25Z",
 		}}, LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}},
 	}})
-	job := owned("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
+	job := newPod("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}}},
 	}})
-	leaving := owned("leaving", time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	terminating := newPod("leaving", time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", Ready: true, State: running},
 	}})
-	leaving.DeletionTimestamp = &metav1.Time{Time: now}
-	waiting := owned("waiting", 0, corev1.PodStatus{
+	terminating.DeletionTimestamp = &metav1.Time{Time: now}
+	waiting := newPod("waiting", 0, corev1.PodStatus{
 		Phase: corev1.PodPending, Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet",
 	})
 	waiting.CreationTimestamp = metav1.Time{}
-	return []corev1.Pod{web, crash, job, leaving, waiting}
+	return []corev1.Pod{web, crash, job, terminating, waiting}
 }
 
 // withWorkloads adds one workload of each kind to st.
 func withWorkloads(st agentapi.Status, now time.Time) agentapi.Status {
-	owned := func(kind, name string, s apps.Status) agentapi.WorkloadState {
+	newWorkload := func(kind, name string, s apps.Status) agentapi.WorkloadState {
 		return agentapi.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
 	}
 	st.Workloads = []agentapi.WorkloadState{
-		owned("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, LastScheduleTime: now.Add(-9 * time.Hour), NextScheduleTime: now.Add(15 * time.Hour)}),
-		owned("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
-		owned("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
+		newWorkload("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, LastScheduleTime: now.Add(-9 * time.Hour), NextScheduleTime: now.Add(15 * time.Hour)}),
+		newWorkload("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
+		newWorkload("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
 	}
 	return st
 }

@@ -85,7 +85,7 @@ For a workload, a Service or a selector, this stops the pods that exist now.`,
 			}
 			query.Set("graceSeconds", strconv.FormatInt(grace, 10))
 		}
-		return f.change(cmd, "stop", args, query, isStopped, "stopped")
+		return f.stopOrStart(cmd, "stop", args, query, isStopped, "stopped")
 	}
 	return cmd
 }
@@ -99,7 +99,7 @@ func startCommand() *cobra.Command {
 		Example: `  nodelet start web
   nodelet start deploy/web -n shop --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.change(cmd, "start", args, nil, isReadyOrTerminal, "started")
+			return f.stopOrStart(cmd, "start", args, nil, isReadyOrTerminal, "started")
 		},
 	}
 	f.add(cmd, "do not wait for the pod to become ready")
@@ -107,8 +107,8 @@ func startCommand() *cobra.Command {
 	return cmd
 }
 
-// change asks the agent to stop or start the selected pods, and then waits until each has reached that state.
-func (f *lifecycleFlags) change(
+// stopOrStart asks the agent to stop or start the selected pods, and then waits until each has reached that state.
+func (f *lifecycleFlags) stopOrStart(
 	cmd *cobra.Command, verb string, args []string, query url.Values, reached func(*corev1.Pod) bool, done string,
 ) error {
 	q, err := f.query(cmd, args)

@@ -25,7 +25,7 @@ const surfaceFile = "testdata/surface.txt"
 
 // TestSurface checks that no command, flag, configuration field, route or metric is ever removed.
 func TestSurface(t *testing.T) {
-	listed := sets.New(inFiles(t, surfaceFile, `(.+)`)...)
+	listed := sets.New(grepFiles(t, surfaceFile, `(.+)`)...)
 	found := sets.New[string]()
 	cmd := root()
 	cmd.InitDefaultHelpCmd()
@@ -42,7 +42,7 @@ func TestSurface(t *testing.T) {
 		{"route metrics ", "../../internal/server/metrics.go", routeLiteral},
 		{"flag fakecri --", "../fakecri/*.go", `flags\.\w+\(&[\w.]+, "([^"]+)"`},
 	} {
-		for _, name := range inFiles(t, s.files, s.pattern) {
+		for _, name := range grepFiles(t, s.files, s.pattern) {
 			found.Insert(s.prefix + name)
 		}
 	}
@@ -50,12 +50,12 @@ func TestSurface(t *testing.T) {
 		listed = listed.Union(found)
 		require.NoError(t, os.WriteFile(surfaceFile, []byte(strings.Join(sets.List(listed), "\n")+"\n"), 0o600))
 	}
-	require.Empty(t, sets.List(listed.Union(everListed(t)).Difference(found)), "users rely on these: restore them")
+	require.Empty(t, sets.List(listed.Union(entriesInGitHistory(t)).Difference(found)), "users rely on these: restore them")
 	require.Empty(t, sets.List(found.Difference(listed)), "these are new: run `make surface`")
 }
 
-// everListed returns the entries of all commits, so that deleting a line hides nothing.
-func everListed(t *testing.T) sets.Set[string] {
+// entriesInGitHistory returns every entry in the git history of surfaceFile, so that deleting a line cannot hide a removal.
+func entriesInGitHistory(t *testing.T) sets.Set[string] {
 	t.Helper()
 	all := sets.New[string]()
 	if _, err := os.Stat("../../.git"); err != nil {
@@ -88,12 +88,12 @@ func commandSurface(found sets.Set[string], cmd *cobra.Command) {
 	}
 }
 
-func configSurface(found sets.Set[string], prefix string, of reflect.Type) {
-	switch of.Kind() {
+func configSurface(found sets.Set[string], prefix string, typ reflect.Type) {
+	switch typ.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
-		configSurface(found, prefix, of.Elem())
+		configSurface(found, prefix, typ.Elem())
 	case reflect.Struct:
-		for f := range of.Fields() {
+		for f := range typ.Fields() {
 			if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" {
 				found.Insert(prefix + name)
 				configSurface(found, prefix+name+".", f.Type)
@@ -111,9 +111,9 @@ const routeLiteral = `\.Handle(?:Func)?\("([A-Z]+ /[^"]*)"`
 // the literals in the source and the listed routes. Add a computed pattern to the list by hand.
 func routeSurface(t *testing.T, found sets.Set[string]) {
 	t.Helper()
-	routers := map[string]*http.ServeMux{"socket": server.Handler(routedAgent{}).(*http.ServeMux), "node": http.NewServeMux()}
-	server.KubeletRoutes(routers["node"], routedAgent{})
-	for _, route := range append(inFiles(t, "../../internal/server/*.go", routeLiteral), inFiles(t, surfaceFile, `route \w+ (.+)`)...) {
+	routers := map[string]*http.ServeMux{"socket": server.Handler(stubAgent{}).(*http.ServeMux), "node": http.NewServeMux()}
+	server.KubeletRoutes(routers["node"], stubAgent{})
+	for _, route := range append(grepFiles(t, "../../internal/server/*.go", routeLiteral), grepFiles(t, surfaceFile, `route \w+ (.+)`)...) {
 		method, path, _ := strings.Cut(route, " ")
 		for name, mux := range routers {
 			if _, pattern := mux.Handler(httptest.NewRequest(method, path, http.NoBody)); pattern == route {
@@ -123,18 +123,18 @@ func routeSurface(t *testing.T, found sets.Set[string]) {
 	}
 }
 
-// routedAgent has the methods that are called to register routes.
-type routedAgent struct{ server.Agent }
+// stubAgent is a stub with only the methods that route registration calls.
+type stubAgent struct{ server.Agent }
 
-func (routedAgent) Metrics() http.Handler         { return http.NotFoundHandler() }
-func (routedAgent) ProbeMetrics() http.Handler    { return http.NotFoundHandler() }
-func (routedAgent) Inspection() server.Inspection { return nil }
-func (routedAgent) Debug() server.Debug {
+func (stubAgent) Metrics() http.Handler         { return http.NotFoundHandler() }
+func (stubAgent) ProbeMetrics() http.Handler    { return http.NotFoundHandler() }
+func (stubAgent) Inspection() server.Inspection { return nil }
+func (stubAgent) Debug() server.Debug {
 	return server.Debug{Profiling: true, State: func(context.Context) any { return nil }}
 }
 
-// inFiles returns the first group of each match in files other than tests.
-func inFiles(t *testing.T, glob, pattern string) (matches []string) {
+// grepFiles returns the first group of each match in files other than tests.
+func grepFiles(t *testing.T, glob, pattern string) (matches []string) {
 	t.Helper()
 	files, err := filepath.Glob(glob)
 	require.NoError(t, err)

@@ -102,7 +102,7 @@ func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, er
 
 // resolve returns the objects that a query selects now.
 func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, error) {
-	var in target.Inventory
+	var in target.Objects
 	var err error
 	switch key := q.Key(); {
 	case q.IsWorkload():

@@ -43,7 +43,7 @@ Memory is the working set. The node's percentages refer to its capacity.`,
 	flags.BoolVar(&f.sum, "sum", false, "add a row with the total")
 	flags.BoolVar(&f.noHeaders, "no-headers", false, "omit the header")
 	flags.StringVar(&f.sortBy, "sort-by", "", "sort by cpu or memory, largest first")
-	mustComplete(cmd, "sort-by", cobra.FixedCompletions([]string{top.ByCPU, top.ByMemory}, cobra.ShellCompDirectiveNoFileComp))
+	mustRegisterCompletion(cmd, "sort-by", cobra.FixedCompletions([]string{top.ByCPU, top.ByMemory}, cobra.ShellCompDirectiveNoFileComp))
 	f.out = addOutput(cmd)
 	f.addForList(cmd)
 	cmd.ValidArgsFunction = f.completeWithKinds

@@ -81,7 +81,7 @@ func restartWorkload(cmd *cobra.Command, f *lifecycleFlags, q target.Query) erro
 		if err := c.get(ctx, "/status", &st); err != nil {
 			return false, err
 		}
-		t, err := q.Resolve(target.Inventory{Workloads: st.Workloads})
+		t, err := q.Resolve(target.Objects{Workloads: st.Workloads})
 		if err != nil {
 			return false, err
 		}

@@ -21,7 +21,7 @@ func TestApplicationPostgreSQL(t *testing.T) {
 	if helm == "" {
 		t.Skip("run it with make test-applications")
 	}
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	c := testenv.ForTest(t, testenv.Debian)
@@ -31,39 +31,39 @@ func TestApplicationPostgreSQL(t *testing.T) {
 	n := newNode(t, binary(t), c.Endpoint())
 	n.start()
 	n.eventually("the agent responds", func() bool { return n.pods() != nil })
-	v := newViewer(t, n, filepath.Dir(helm)+":"+filepath.Dir(n.bin))
+	v := newKubeShell(t, n, filepath.Dir(helm)+":"+filepath.Dir(n.bin))
 	require.NoError(t, os.CopyFS(filepath.Join(v.home, "chart"), os.DirFS("testdata/postgresql")))
 
 	flags := fmt.Sprintf(" --config %s --static-pod-path %s --run-dir %s/run --wait", n.config(), n.manifests, n.dir)
 	const template = "helm template db ./chart -n shop --dry-run=server --take-ownership"
 	apply, inPod := " | nodelet apply --name db -n shop -f -"+flags, "nodelet exec --run-dir "+n.dir+"/run -n shop db-0 -- "
-	v.prints("helm show crds ./chart | nodelet apply --name db-crds -f -" + flags)
-	v.prints(template+apply+" --strict", "^shop/clusterbackup/nightly created")
+	v.requireOutput("helm show crds ./chart | nodelet apply --name db-crds -f -" + flags)
+	v.requireOutput(template+apply+" --strict", "^shop/clusterbackup/nightly created")
 
-	password := strings.TrimSpace(v.prints(inPod + "sh -c 'echo $PGPASSWORD'"))
+	password := strings.TrimSpace(v.requireOutput(inPod + "sh -c 'echo $PGPASSWORD'"))
 	require.Len(t, password, 16)
 	query := func(password string) string {
 		return inPod + "env PGPASSWORD=" + password +
 			` psql -XAt -h 127.0.0.1 -U app postgres -c "select current_setting('max_connections'), count(*) from seeds"`
 	}
-	v.prints("! "+query("wrong"), "password authentication failed")
-	v.prints(query(password), `^20\|1$`)
+	v.requireOutput("! "+query("wrong"), "password authentication failed")
+	v.requireOutput(query(password), `^20\|1$`)
 
-	v.prints("! helm template db ./chart -n shop"+apply+" --strict", "secret/db gets a different value for PGPASSWORD")
+	v.requireOutput("! helm template db ./chart -n shop"+apply+" --strict", "secret/db gets a different value for PGPASSWORD")
 	for _, upgrade := range []string{"", " --is-upgrade"} {
-		v.prints(template+upgrade+" --set maxConnections=30,autoscaling=true"+apply, "secret/db unchanged", "job/seed unchanged")
-		v.prints(query(password), `^30\|1$`)
+		v.requireOutput(template+upgrade+" --set maxConnections=30,autoscaling=true"+apply, "secret/db unchanged", "job/seed unchanged")
+		v.requireOutput(query(password), `^30\|1$`)
 	}
 
-	v.prints("nodelet rollout undo db --strict"+flags, "statefulset/db configured", "horizontalpodautoscaler/db deleted")
-	v.prints(query(password), `^20\|1$`)
+	v.requireOutput("nodelet rollout undo db --strict"+flags, "statefulset/db configured", "horizontalpodautoscaler/db deleted")
+	v.requireOutput(query(password), `^20\|1$`)
 
 	before := n.awaitReady("db-0")
-	cutPower(t, n, c)
+	simulatePowerLoss(t, n, c)
 	require.NoError(t, c.Restart(t.Context()))
-	n.wrap = inAnotherBoot
+	n.wrapCommand = withNewBootID
 	n.start()
 	n.await("db-0", "restarted", func(p *corev1.Pod) bool { return isReady(p) && containerID(p, "main") != containerID(&before, "main") })
-	v.prints(template+apply+" --strict", "secret/db unchanged", "statefulset/db unchanged")
-	v.prints(query(password), `^20\|1$`)
+	v.requireOutput(template+apply+" --strict", "secret/db unchanged", "statefulset/db unchanged")
+	v.requireOutput(query(password), `^20\|1$`)
 }

@@ -122,7 +122,7 @@ func TestApplyFromURL(t *testing.T) {
 // resulting ConfigMaps.
 func TestRealApplyMatchesKubectl(t *testing.T) {
 	tools := controlplane.FindForTest(t, repoRoot)
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: t.TempDir(), Address: "192.0.2.1"})

@@ -22,15 +22,15 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// newBareNode returns a node whose cleanup does not need a working runtime. The test provides a fake runtime, or none.
-func newBareNode(t *testing.T, bin string) *node {
+// newNodeWithoutRuntime returns a node whose cleanup does not need a working runtime. The test provides a fake runtime, or none.
+func newNodeWithoutRuntime(t *testing.T, bin string) *node {
 	t.Helper()
 	// The directory holds sockets, so its path must be short.
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	n := &node{
 		t: t, bin: bin, dir: dir, endpoint: "unix://" + filepath.Join(dir, "cri.sock"),
-		manifests: filepath.Join(dir, "manifests"), out: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
+		manifests: filepath.Join(dir, "manifests"), outDir: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
 	}
 	require.NoError(t, os.MkdirAll(n.manifests, 0o700))
 	n.configure("runtimeRequestTimeout: 2s\n")
@@ -158,7 +158,7 @@ func badConfiguration(t *testing.T, bin string) {
 
 func secondInstance(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	n.startFakeCRI()
 	n.apply("web", webPod)
 	n.start()
@@ -178,7 +178,7 @@ func secondInstance(t *testing.T, bin string) {
 
 func newerState(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	cri := n.startFakeCRI()
 	n.apply("web", webPod)
 	n.start()
@@ -207,7 +207,7 @@ func newerState(t *testing.T, bin string) {
 
 func rootIsFile(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	file := filepath.Join(n.dir, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	text := requireExit(t, 1, bin, "run", "--config", n.config(), "--root-dir", filepath.Join(file, "root"), "--run-dir", filepath.Join(n.dir, "run"))
@@ -219,10 +219,10 @@ func rootIsFile(t *testing.T, bin string) {
 // missingRuntime checks that the agent reports a missing runtime in readyz and status, and starts pods once it is up.
 func missingRuntime(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	n.apply("web", webPod)
 	n.start()
-	n.await("web", "is shown", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
+	n.await("web", "reports RuntimeNotReady", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
 	code, text := n.httpGet("/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Contains(t, text, "[-]runtime failed: waiting for the container runtime at "+n.endpoint+": ")
@@ -250,13 +250,13 @@ func missingRuntime(t *testing.T, bin string) {
 // on SIGTERM, and recover with the runtime.
 func hangingRuntime(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	cri := n.startFakeCRI()
 	hang := func() { cri.Inject(fakecri.Fault{Mode: fakecri.HangBefore, Times: -1}) }
 	hang()
 	n.apply("web", webPod)
 	n.start()
-	n.await("web", "is shown", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
+	n.await("web", "reports RuntimeNotReady", func(p *corev1.Pod) bool { return p.Status.Reason == "RuntimeNotReady" })
 	for range 2 {
 		code, text := n.httpGet("/readyz")
 		require.Equal(t, http.StatusServiceUnavailable, code)
@@ -290,7 +290,7 @@ func hangingRuntime(t *testing.T, bin string) {
 // fullDisk checks that pods keep running, readyz reports the full disk, and the state is stored once space is freed.
 func fullDisk(t *testing.T, bin string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	root := filepath.Join(n.dir, "root")
 	require.NoError(t, os.Mkdir(root, 0o700))
 	require.NoError(t, unix.Mount("tmpfs", root, "tmpfs", 0, "size=2m,mode=0700"))

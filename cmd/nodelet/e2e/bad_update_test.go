@@ -26,36 +26,37 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealBadUpdate takes nginx, its backend and Redis through a good update, a crashing update, a reboot while stuck
-// and a revert. No web request may fail except during the reboot, and no acknowledged write may be lost.
+// TestRealBadUpdate takes nginx, its backend and Redis through a good update, a crashing update, a reboot during the
+// stalled rollout, and a revert. No web request may fail except during the reboot, and no acknowledged write may be
+// lost.
 func TestRealBadUpdate(t *testing.T) {
 	t.Parallel()
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	bin := binary(t)
-	for _, f := range testenv.Flavors(t) { // in turn, because they share the addresses of the Services
+	for _, f := range testenv.Flavors(t) { // sequentially, because the subtests use the same Service IPs
 		t.Run(string(f), func(t *testing.T) { testBadUpdate(t, testenv.ForTest(t, f), bin) })
 	}
 }
 
 func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	t.Helper()
-	importShop(t, c)
+	importShopImages(t, c)
 	s := &shopNode{node: newNode(t, bin, c.Endpoint()), acknowledged: sets.New[string]()}
 	all := []string{"front-0", "backend-0", "backend-1", "redis-0", "redis-1"}
 	s.start()
-	s.release("1", "600", 0)
+	s.rollOut("1", "600", 0)
 	s.eventually("the Services are reachable", s.reachable)
 	stop := s.startClients()
 	s.requireServing("1", all...)
 
-	s.release("2", "600", 0)
+	s.rollOut("2", "600", 0)
 	s.requireServing("2", all...)
 	require.Contains(t, s.events(), "front-surge")
 	s.awaitGone("front-surge")
 
-	require.Contains(t, s.release("broken", "5", exitFailure), "deployment/front failed: ProgressDeadlineExceeded")
+	require.Contains(t, s.rollOut("broken", "5", exitFailure), "deployment/front failed: ProgressDeadlineExceeded")
 	s.eventually("the failure shows the log", func() bool {
 		out, err := s.command("rollout", "status", "deployment/front", "--run-dir", filepath.Join(s.dir, "run")).CombinedOutput()
 		return err != nil && strings.Contains(string(out), "nginx: not found")
@@ -72,13 +73,13 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 
 	stop()
 	s.kill()
-	s.eventually("only sandboxes and good containers run", func() bool { // cutPower needs a stable list of processes
+	s.eventually("only sandboxes and good containers run", func() bool { // simulatePowerLoss needs a stable list of processes
 		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= len(crashing)+2*len(survivors)
 	})
-	cutPower(t, s.node, c)
+	simulatePowerLoss(t, s.node, c)
 	require.NoError(t, c.Restart(t.Context()))
 	require.NoError(t, exec.CommandContext(t.Context(), "nft", "flush", "ruleset").Run()) // in the network namespace of this test
-	s.wrap = inAnotherBoot
+	s.wrapCommand = withNewBootID
 	s.start()
 	for _, name := range survivors {
 		s.awaitReady(name)
@@ -87,7 +88,7 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	stop = s.startClients()
 	s.requireServing("2", survivors...)
 
-	s.release("2", "600", 0)
+	s.rollOut("2", "600", 0)
 	s.awaitGone("front-surge")
 	s.requireServing("2", all...)
 	stop()
@@ -102,8 +103,9 @@ func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
 	require.Empty(t, s.acknowledged, "acknowledged writes were lost")
 }
 
-// importShop imports two good versions of each image, and a broken one that lacks the program.
-func importShop(t *testing.T, c *testenv.Containerd) {
+// importShopImages imports the images of testdata/shop.yaml: two good versions of each, and a broken one that lacks the
+// program.
+func importShopImages(t *testing.T, c *testenv.Containerd) {
 	t.Helper()
 	images := map[string]v1.Image{}
 	for name, build := range map[string]func(context.Context, string) (v1.Image, error){
@@ -128,8 +130,8 @@ type shopNode struct {
 	acknowledged sets.Set[string]
 }
 
-// release runs apply --wait for a version, and returns its output.
-func (s *shopNode) release(tag, deadlineSeconds string, exitCode int) string {
+// rollOut runs apply --wait for a version, and returns its output.
+func (s *shopNode) rollOut(tag, deadlineSeconds string, exitCode int) string {
 	s.t.Helper()
 	manifest, err := os.ReadFile("testdata/shop.yaml")
 	require.NoError(s.t, err)

@@ -22,7 +22,7 @@ import (
 const cgroupPods = `
 apiVersion: v1
 kind: Pod
-metadata: {name: grouped}
+metadata: {name: limited}
 spec:
   terminationGracePeriodSeconds: 1
   containers:
@@ -83,10 +83,10 @@ func TestRealCgroups(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		n.configure("podPidsLimit: 64\nruntimeClasses: [{name: fenced, handler: other, overhead: {podFixed: {cpu: 100m, memory: 16Mi}}}]\n")
+		n.configure("podPidsLimit: 64\nruntimeClasses: [{name: overhead, handler: other, overhead: {podFixed: {cpu: 100m, memory: 16Mi}}}]\n")
 		n.start()
-		n.apply("grouped", cgroupPods)
-		p, plain := n.awaitReady("grouped"), n.awaitReady("plain")
+		n.apply("limited", cgroupPods)
+		p, plain := n.awaitReady("limited"), n.awaitReady("plain")
 		root := cgroupRoot(n)
 		group := root + "/burstable/pod" + string(p.UID)
 		other := root + "/besteffort/pod" + string(plain.UID)
@@ -111,7 +111,7 @@ func TestRealCgroups(t *testing.T) {
 		require.Equal(t, st.Capacity.Memory().Value(), st.Allocatable.Memory().Value(), "nothing is reserved")
 
 		t.Run("resize", func(t *testing.T) {
-			n.apply("grouped", strings.Replace(cgroupPods, "cpu: 200m, memory: 64Mi", "cpu: 700m, memory: 128Mi", 1))
+			n.apply("limited", strings.Replace(cgroupPods, "cpu: 200m, memory: 64Mi", "cpu: 700m, memory: 128Mi", 1))
 			n.eventually("resized", func() bool {
 				return readCgroupFile(t, "memory", group, "memory.limit_in_bytes") == "167772160" && readCgroupFile(t, "cpu", group, "cpu.cfs_quota_us") == "100000"
 			})
@@ -123,27 +123,27 @@ func TestRealCgroups(t *testing.T) {
 			n.start()
 			n.eventually("the orphaned cgroup is removed", func() bool { return len(cgroupDirs(t, orphan)) == 0 })
 			ctr(t, c, "task", "kill", "-s", "SIGKILL", containerID(&p, "one"))
-			after := n.await("grouped", "restarted", func(p *corev1.Pod) bool { return restarts(p, "one") == 1 && isReady(p) })
+			after := n.await("limited", "restarted", func(p *corev1.Pod) bool { return restarts(p, "one") == 1 && isReady(p) })
 			id := containerID(&after, "one")
 			require.Equal(t, group+"/"+id, cgroupOf(t, c, id, "memory"))
 			require.Equal(t, "409", readCgroupFile(t, "cpu", root+"/burstable", "cpu.shares"))
 		})
 		t.Run("pod-level resources", func(t *testing.T) { testPodLevelResources(t, c, n) })
 		t.Run("runtime class overhead", func(t *testing.T) {
-			n.apply("fenced", strings.NewReplacer("name: whole", "name: fenced", "spec:", "spec:\n  runtimeClassName: fenced").Replace(podWithPodResources))
-			p := n.awaitReady("fenced")
+			n.apply("overhead", strings.NewReplacer("name: whole", "name: overhead", "spec:", "spec:\n  runtimeClassName: overhead").Replace(podWithPodResources))
+			p := n.awaitReady("overhead")
 			group := root + "/burstable/pod" + string(p.UID)
 			require.Equal(t, "83886080", readCgroupFile(t, "memory", group, "memory.limit_in_bytes"), "the pod limit plus the overhead")
 			require.Equal(t, "60000", readCgroupFile(t, "cpu", group, "cpu.cfs_quota_us"))
 			list := criSandboxes(t, c)
 			i := slices.IndexFunc(list, func(b *runtimeapi.PodSandbox) bool { return b.GetMetadata().GetUid() == string(p.UID) })
 			require.Equal(t, "other", list[i].GetRuntimeHandler())
-			n.remove("fenced")
-			n.awaitGone("fenced")
+			n.remove("overhead")
+			n.awaitGone("overhead")
 		})
 		t.Run("cleanup", func(t *testing.T) {
-			n.remove("grouped")
-			n.awaitGone("grouped")
+			n.remove("limited")
+			n.awaitGone("limited")
 			n.awaitGone("plain")
 			n.remove("whole")
 			n.awaitGone("whole")
@@ -186,21 +186,21 @@ func testPodLevelResources(t *testing.T, c *testenv.Containerd, n *node) {
 			return p.Status.Resources != nil && p.Status.Resources.Limits.Memory().String() == memory
 		}
 	}
-	after := n.await("whole", "grown", resized("128Mi"))
+	after := n.await("whole", "limit raised", resized("128Mi"))
 	require.Equal(t, "134217728 70000 102", limits())
 	require.Equal(t, containerID(&p, "one"), containerID(&after, "one"))
 
 	// A limit below the current usage is rejected and retried, also after an agent restart.
 	ctr(t, c, "task", "exec", "--exec-id", "fill", containerID(&p, "one"), "dd", "if=/dev/zero", "of=/dev/shm/held", "bs=1048576", "count=48")
 	n.apply("whole", strings.NewReplacer("memory: 64Mi", "memory: 32Mi").Replace(podWithPodResources))
-	n.await("whole", "refused", func(p *corev1.Pod) bool {
+	n.await("whole", "resize rejected", func(p *corev1.Pod) bool {
 		return strings.Contains(p.Status.Message, "cannot lower the memory limit of container one of pod default/whole to 32Mi")
 	})
 	n.kill()
 	n.start()
 	n.awaitReady("whole")
 	ctr(t, c, "task", "exec", "--exec-id", "free", containerID(&p, "one"), "rm", "/dev/shm/held")
-	after = n.await("whole", "shrunk", resized("32Mi"))
+	after = n.await("whole", "limit lowered", resized("32Mi"))
 	require.Equal(t, "33554432 50000 102", limits())
 	require.Equal(t, containerID(&p, "one"), containerID(&after, "one"))
 	require.Zero(t, restarts(&after, "one")+restarts(&after, "two"))

@@ -119,8 +119,8 @@ func TestRealCheck(t *testing.T) {
 			require.NoError(t, c.Reconfigure(t.Context(), testenv.Settings{}))
 		})
 		t.Run("no network configuration", func(t *testing.T) {
-			aside := filepath.Join(c.Dir(), "aside")
-			require.NoError(t, os.Rename(c.CNIConfig(), aside))
+			backup := filepath.Join(c.Dir(), "aside")
+			require.NoError(t, os.Rename(c.CNIConfig(), backup))
 			got := failedChecks(n.runCheck(1))
 			delete(got, "cgroup driver")
 			require.Equal(t, map[string]string{
@@ -129,7 +129,7 @@ func TestRealCheck(t *testing.T) {
 			require.NoError(t, os.WriteFile(c.CNIConfig(), []byte("{\n  \"plugins\": [}"), 0o600))
 			got = failedChecks(n.runCheck(1))
 			require.Contains(t, got["cni config"], "cannot use "+c.CNIConfig()+":2:15: invalid character '}' looking for beginning of value | fix: ")
-			require.NoError(t, os.Rename(aside, c.CNIConfig()))
+			require.NoError(t, os.Rename(backup, c.CNIConfig()))
 			require.NoError(t, c.Restart(t.Context()))
 		})
 		t.Run("no sandbox image", func(t *testing.T) {

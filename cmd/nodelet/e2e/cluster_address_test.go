@@ -13,11 +13,11 @@ import (
 
 // TestRealNodeFollowsAddress: after the machine's address has changed, the Node and new pods have the new one.
 func TestRealNodeFollowsAddress(t *testing.T) {
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
-	n, api := newBareNode(t, binary(t)), fakeapi.New(t)
-	n.extra = []string{"--kubeconfig", api.Kubeconfig()}
+	n, api := newNodeWithoutRuntime(t, binary(t)), fakeapi.New(t)
+	n.extraArgs = []string{"--kubeconfig", api.Kubeconfig()}
 	n.startFakeCRI()
 	n.start()
 	awaitAddress := func(want string) {

@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// sleeper returns a pod that logs a word, with additional fields for its spec and its container.
-func sleeper(metadata, word, spec, container string) string {
+// sleepingPod returns a pod that logs a word, with additional fields for its spec and its container.
+func sleepingPod(metadata, word, spec, container string) string {
 	return fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -23,33 +23,33 @@ spec:
 `, metadata, spec, word, container)
 }
 
-func (u *user) awaitReason(name string, phase corev1.PodPhase, reason string) {
+func (u *clusterClient) awaitReason(name string, phase corev1.PodPhase, reason string) {
 	u.t.Helper()
 	u.kubectl("wait", "--for=jsonpath={.status.reason}="+reason, "pod/"+name)
 	require.Equal(u.t, phase, u.pod(name).Status.Phase)
 }
 
 // testNodeAdmission: admission uses the Node object, even if the scheduler binds a pod right after the Node has changed.
-func testNodeAdmission(u *user) {
+func testNodeAdmission(u *clusterClient) {
 	const dongle, port = "resources: {limits: {example.com/dongle: 1}}, ", "ports: [{containerPort: 80, hostPort: 21017}]"
-	u.apply(sleeper("name: first", "", "nodeSelector: {disk: ssd}", dongle+port))
+	u.apply(sleepingPod("name: first", "", "nodeSelector: {disk: ssd}", dongle+port))
 	u.kubectl("patch", "node", "edge", "--subresource=status", "--patch",
 		`{"status": {"capacity": {"example.com/dongle": "1"}, "allocatable": {"example.com/dongle": "1"}}}`)
 	u.kubectl("label", "node", "edge", "disk=ssd")
 	u.kubectl("wait", "--for=condition=Ready", "pod/first")
 
-	u.apply(sleeper("name: dongle", "", "nodeName: edge", dongle) + "---" + sleeper("name: port", "", "nodeName: edge", port))
+	u.apply(sleepingPod("name: dongle", "", "nodeName: edge", dongle) + "---" + sleepingPod("name: port", "", "nodeName: edge", port))
 	u.awaitReason("dongle", corev1.PodFailed, "OutOfexample.com/dongle")
 	u.awaitReason("port", corev1.PodFailed, "NodePorts")
 }
 
 // testWaitingPods: a pod with an unsupported volume or without a token stays Pending, and reports why.
-func testWaitingPods(u *user) {
+func testWaitingPods(u *clusterClient) {
 	u.kubectl("create", "serviceaccount", "gone")
-	u.apply(sleeper("name: token", "", "serviceAccountName: gone\n  schedulingGates: [{name: wait}]", ""))
+	u.apply(sleepingPod("name: token", "", "serviceAccountName: gone\n  schedulingGates: [{name: wait}]", ""))
 	u.kubectl("delete", "serviceaccount", "gone")
 	u.kubectl("patch", "pod", "token", "--type=merge", "--patch", `{"spec": {"schedulingGates": null}}`)
-	u.apply(sleeper("name: fc", "", "volumes: [{name: data, fc: {wwids: [one]}}]", ""))
+	u.apply(sleepingPod("name: fc", "", "volumes: [{name: data, fc: {wwids: [one]}}]", ""))
 	u.awaitReason("fc", corev1.PodPending, "Unsupported")
 	u.awaitReason("token", corev1.PodPending, "ObjectUnavailable")
 	u.eventually("events name both causes", func() bool {
@@ -59,9 +59,9 @@ func testWaitingPods(u *user) {
 }
 
 // testSameName: a local pod and a cluster pod with the same name both run, each with its own log.
-func testSameName(u *user) {
-	u.node.apply("namesake", sleeper("name: twin, namespace: namesake", "local", "", ""))
-	u.apply(sleeper("name: twin", "cluster", "", ""))
+func testSameName(u *clusterClient) {
+	u.node.apply("namesake", sleepingPod("name: twin, namespace: namesake", "local", "", ""))
+	u.apply(sleepingPod("name: twin", "cluster", "", ""))
 	u.kubectl("wait", "--for=create", "pod/twin-edge")
 	u.kubectl("wait", "--for=condition=Ready", "pod/twin", "pod/twin-edge")
 	for name, want := range map[string]string{"twin": "cluster", "twin-edge": "local"} {
@@ -75,7 +75,7 @@ func testSameName(u *user) {
 }
 
 // nodeRequests returns how many requests for single Nodes the API server has served.
-func (u *user) nodeRequests(verb, subresource string) (count int) {
+func (u *clusterClient) nodeRequests(verb, subresource string) (count int) {
 	u.t.Helper()
 	series := regexp.MustCompile(`(?m)^apiserver_request_total\{.*resource="nodes",scope="resource",subresource="` + subresource +
 		`",verb="` + verb + `".*\} (\d+)$`)
@@ -88,7 +88,7 @@ func (u *user) nodeRequests(verb, subresource string) (count int) {
 }
 
 // testStatusIsNotRewritten: an update without a change patches nothing, although the API server drops newer fields.
-func testStatusIsNotRewritten(u *user) {
+func testStatusIsNotRewritten(u *clusterClient) {
 	before := u.nodeRequests("PATCH", "status")
 	require.Positive(u.t, before, "the metric must exist")
 	for range 4 {
@@ -99,9 +99,9 @@ func testStatusIsNotRewritten(u *user) {
 	require.LessOrEqual(u.t, u.nodeRequests("PATCH", "status")-before, 1, "only the list of images may have changed")
 }
 
-// testDeletedNode: a deleted Node returns only when the agent restarts, and then owns the mirror pods.
-func testDeletedNode(u *user) {
-	u.node.apply("survivor", sleeper("name: survivor, namespace: default", "", "", ""))
+// testDeletedNode: a deleted Node is registered again only when the agent restarts, and then owns the mirror pods.
+func testDeletedNode(u *clusterClient) {
+	u.node.apply("survivor", sleepingPod("name: survivor, namespace: default", "", "", ""))
 	u.kubectl("wait", "--for=create", "pod/survivor-edge")
 	u.kubectl("delete", "node", "edge")
 	u.node.reload()

@@ -21,7 +21,7 @@ spec:
 `
 
 // testMirrorPods: a static pod gets a mirror pod, and deleting the mirror pod does not stop it.
-func testMirrorPods(u *user) {
+func testMirrorPods(u *clusterClient) {
 	u.node.apply("local", localPod)
 	u.kubectl("wait", "--for=create", "pod/local-edge")
 	u.kubectl("wait", "--for=condition=Ready", "pod/local-edge")
@@ -79,7 +79,7 @@ spec:
 `
 
 // testRefusedPods: a pod that cannot run reports the reason.
-func testRefusedPods(u *user) {
+func testRefusedPods(u *clusterClient) {
 	registry, err := testenv.NewRegistry(u.t.Context())
 	require.NoError(u.t, err)
 	defer func() { require.NoError(u.t, registry.Close()) }()
@@ -125,7 +125,7 @@ spec:
 `
 
 // testClaims: a pod reports its unbound claim, and starts once the volume is available.
-func testClaims(u *user) {
+func testClaims(u *clusterClient) {
 	u.apply(unboundClaimPod)
 	u.eventually("an event reports the unbound claim", func() bool {
 		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim"),
@@ -135,14 +135,14 @@ func testClaims(u *user) {
 	u.eventually("the missing path is reported", func() bool {
 		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim,reason=FailedMount"), "is the disk mounted?")
 	})
-	require.NoError(u.t, os.Mkdir(filepath.Join(u.node.out, "disk"), 0o700)) // writable only through fsGroup
+	require.NoError(u.t, os.Mkdir(filepath.Join(u.node.outDir, "disk"), 0o700)) // writable only through fsGroup
 	u.kubectl("wait", "--for=condition=Ready", "pod/on-claim")
 	u.kubectl("exec", "on-claim", "--", "touch", "/data/written")
-	require.FileExists(u.t, filepath.Join(u.node.out, "disk", "written"))
+	require.FileExists(u.t, filepath.Join(u.node.outDir, "disk", "written"))
 }
 
 // testDrain: a drain evicts the pods, and their replacements stay Pending until the node is uncordoned.
-func testDrain(u *user) {
+func testDrain(u *clusterClient) {
 	u.apply(deployment("web", 2))
 	u.kubectl("rollout", "status", "deployment/web")
 	before := u.kubectl("get", "pods", "-o", "name")
@@ -170,7 +170,7 @@ spec:
 `
 
 // testOutage: the node manages its pods during an API server outage, also across an agent restart.
-func testOutage(u *user) {
+func testOutage(u *clusterClient) {
 	names := []string{"steady", "ends"}
 	before := map[string]corev1.Pod{}
 	for _, name := range names {
@@ -183,7 +183,7 @@ func testOutage(u *user) {
 
 	u.plane.KillAPIServer()
 	u.node.kill()
-	require.NoError(u.t, os.WriteFile(filepath.Join(u.node.out, "end-ends"), nil, 0o600))
+	require.NoError(u.t, os.WriteFile(filepath.Join(u.node.outDir, "end-ends"), nil, 0o600))
 	u.node.start()
 	u.node.await("ends", "restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
 	still := u.node.awaitReady("steady")

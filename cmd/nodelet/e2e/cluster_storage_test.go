@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 )
 
-const attachable = `
+const csiAttachManifest = `
 apiVersion: v1
 kind: Secret
 metadata: {name: key}
@@ -50,7 +50,7 @@ spec:
 `
 
 // testStorageRequests sends each request of the CSI node side through the Node authorizer and NodeRestriction.
-func testStorageRequests(u *user) {
+func testStorageRequests(u *clusterClient) {
 	t, ctx := u.t, u.t.Context()
 	kubeconfig, err := u.plane.Kubeconfig("system:node:edge", "system:nodes")
 	require.NoError(t, err)
@@ -68,7 +68,7 @@ func testStorageRequests(u *user) {
 	require.NoError(t, err)
 	require.Nil(t, attachment)
 
-	u.apply(attachable)
+	u.apply(csiAttachManifest)
 	u.eventually("the controller has created the attachment", func() bool {
 		attachment, err = storage.Attachment(ctx, "tapes.example.com", "one")
 		return err == nil && attachment != nil
@@ -98,34 +98,34 @@ func testStorageRequests(u *user) {
 		"jsonpath={.status.capacity.storage}{.status.conditions}{.status.allocatedResourceStatuses}"))
 }
 
-// idleDriver is a CSI driver and its registrar, without volumes.
-type idleDriver struct {
+// stubCSIDriver is a CSI driver and its registrar, without volumes.
+type stubCSIDriver struct {
 	spec.UnimplementedNodeServer
 	registerapi.UnimplementedRegistrationServer
 	id, zone string
 }
 
-func (idleDriver) GetInfo(context.Context, *registerapi.InfoRequest) (*registerapi.PluginInfo, error) {
+func (stubCSIDriver) GetInfo(context.Context, *registerapi.InfoRequest) (*registerapi.PluginInfo, error) {
 	return &registerapi.PluginInfo{Type: registerapi.CSIPlugin, Name: "idle.example.com", SupportedVersions: []string{"1.0.0"}}, nil
 }
 
-func (idleDriver) NotifyRegistrationStatus(context.Context, *registerapi.RegistrationStatus) (*registerapi.RegistrationStatusResponse, error) {
+func (stubCSIDriver) NotifyRegistrationStatus(context.Context, *registerapi.RegistrationStatus) (*registerapi.RegistrationStatusResponse, error) {
 	return &registerapi.RegistrationStatusResponse{}, nil
 }
 
-func (d idleDriver) NodeGetInfo(context.Context, *spec.NodeGetInfoRequest) (*spec.NodeGetInfoResponse, error) {
+func (d stubCSIDriver) NodeGetInfo(context.Context, *spec.NodeGetInfoRequest) (*spec.NodeGetInfoResponse, error) {
 	return &spec.NodeGetInfoResponse{
 		NodeId: d.id, MaxVolumesPerNode: 7, AccessibleTopology: &spec.Topology{Segments: map[string]string{"idle.example.com/zone": d.zone}},
 	}, nil
 }
 
-func (idleDriver) NodeGetCapabilities(context.Context, *spec.NodeGetCapabilitiesRequest) (*spec.NodeGetCapabilitiesResponse, error) {
+func (stubCSIDriver) NodeGetCapabilities(context.Context, *spec.NodeGetCapabilitiesRequest) (*spec.NodeGetCapabilitiesResponse, error) {
 	return &spec.NodeGetCapabilitiesResponse{}, nil
 }
 
 // testCSINode registers a driver with the agent. The API server refuses to change an entry of a CSINode in place.
-func testCSINode(u *user) {
-	serve := func(socket string, d idleDriver) *grpc.Server {
+func testCSINode(u *clusterClient) {
+	serve := func(socket string, d stubCSIDriver) *grpc.Server {
 		listener, err := net.Listen("unix", filepath.Join(u.node.dir, "root", "plugins_registry", socket))
 		require.NoError(u.t, err)
 		server := grpc.NewServer()
@@ -140,15 +140,15 @@ func testCSINode(u *user) {
 			return want == u.kubectl("get", "csinodes", "-o", "jsonpath={.items[*].spec.drivers[*]['nodeID','allocatable.count']}")
 		})
 	}
-	first := serve("1", idleDriver{id: "first", zone: "a"})
+	first := serve("1", stubCSIDriver{id: "first", zone: "a"})
 	await("first 7")
 	require.Contains(u.t, u.kubectl("get", "node", "edge", "--show-labels"), "idle.example.com/zone=a")
-	second := serve("2", idleDriver{id: "second", zone: "a"})
+	second := serve("2", stubCSIDriver{id: "second", zone: "a"})
 	await("second 7")
 	first.Stop()
 	second.Stop()
 	await("")
-	serve("3", idleDriver{id: "third", zone: "b"})
+	serve("3", stubCSIDriver{id: "third", zone: "b"})
 	u.eventually("an event reports the collision", func() bool {
 		return strings.Contains(u.kubectl("get", "events", "--all-namespaces", "--field-selector=reason=PluginRegistrationFailed"), "collides")
 	})

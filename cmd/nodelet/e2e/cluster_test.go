@@ -28,12 +28,12 @@ import (
 // TestRealCluster joins nodelet to a real control plane as its only node, and drives it with kubectl.
 func TestRealCluster(t *testing.T) {
 	tools := controlplane.FindForTest(t, repoRoot)
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	admin := startCluster(t, tools)
 	t.Run("parallel", func(t *testing.T) {
-		for name, test := range map[string]func(u *user){
+		for name, test := range map[string]func(u *clusterClient){
 			"deployment": testDeployment, "streams": testStreams, "deletion": testDeletion, "objects": testObjects, "job": testJob,
 			"mirror": testMirrorPods, "refused": testRefusedPods, "claims": testClaims,
 			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testSameName, "storage": testStorageRequests, "csinode": testCSINode,
@@ -51,7 +51,7 @@ func TestRealCluster(t *testing.T) {
 }
 
 // startCluster starts a cluster, joins one node, and returns the cluster's administrator.
-func startCluster(t *testing.T, tools string) *user {
+func startCluster(t *testing.T, tools string) *clusterClient {
 	t.Helper()
 	containerd := testenv.ForTest(t, testenv.V2)
 	importImageTwo(t, containerd)
@@ -63,7 +63,7 @@ func startCluster(t *testing.T, tools string) *user {
 	// Disable image GC, because the host's disk may be nearly full.
 	n.configure("imageGCHighThresholdPercent: 100\nserverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
 	n.start()
-	u := &user{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
+	u := &clusterClient{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
 	u.kubectl("wait", "--for=create", "node/edge")
 	u.kubectl("wait", "--for=condition=Ready", "node/edge")
 	// Serving certificates are never approved automatically.
@@ -73,8 +73,8 @@ func startCluster(t *testing.T, tools string) *user {
 	return u
 }
 
-// user runs kubectl in one namespace of a cluster.
-type user struct {
+// clusterClient runs kubectl in one namespace of a cluster.
+type clusterClient struct {
 	t          *testing.T
 	plane      *controlplane.ControlPlane
 	containerd *testenv.Containerd
@@ -83,15 +83,15 @@ type user struct {
 }
 
 // forTest returns the same user for another test.
-func (u *user) forTest(t *testing.T) *user {
+func (u *clusterClient) forTest(t *testing.T) *clusterClient {
 	t.Helper()
-	return &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: u.namespace}
+	return &clusterClient{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: u.namespace}
 }
 
 // inNamespace returns a user for a new namespace, which is deleted when the test finishes.
-func (u *user) inNamespace(t *testing.T, namespace string) *user {
+func (u *clusterClient) inNamespace(t *testing.T, namespace string) *clusterClient {
 	t.Helper()
-	out := &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: namespace}
+	out := &clusterClient{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: namespace}
 	out.kubectl("create", "namespace", namespace)
 	t.Cleanup(func() { // uses the parent test's context, because t's is already canceled
 		if t.Failed() {
@@ -106,12 +106,12 @@ func (u *user) inNamespace(t *testing.T, namespace string) *user {
 	return out
 }
 
-func (u *user) command(args ...string) *exec.Cmd {
+func (u *clusterClient) command(args ...string) *exec.Cmd {
 	return u.plane.Kubectl(u.t.Context(), append([]string{"--namespace", u.namespace}, args...)...)
 }
 
 // kubectl runs a command that must succeed, and returns its output.
-func (u *user) kubectl(args ...string) string {
+func (u *clusterClient) kubectl(args ...string) string {
 	u.t.Helper()
 	if args[0] == "wait" || args[0] == "rollout" && args[1] == "status" {
 		args = append(args, "--timeout="+waitTimeout.String())
@@ -121,15 +121,15 @@ func (u *user) kubectl(args ...string) string {
 	return string(out)
 }
 
-func (u *user) apply(manifest string) {
+func (u *clusterClient) apply(manifest string) {
 	u.t.Helper()
 	cmd := u.command("apply", "-f", "-")
-	cmd.Stdin = strings.NewReader(strings.ReplaceAll(manifest, "OUT", u.node.out))
+	cmd.Stdin = strings.NewReader(strings.ReplaceAll(manifest, "OUT", u.node.outDir))
 	out, err := cmd.CombinedOutput()
 	require.NoError(u.t, err, "%s", out)
 }
 
-func (u *user) pod(name string) corev1.Pod {
+func (u *clusterClient) pod(name string) corev1.Pod {
 	u.t.Helper()
 	var p corev1.Pod
 	require.NoError(u.t, json.Unmarshal([]byte(u.kubectl("get", "pod", name, "-o", "json")), &p))
@@ -137,7 +137,7 @@ func (u *user) pod(name string) corev1.Pod {
 }
 
 // eventually waits until a condition holds.
-func (u *user) eventually(what string, holds func() bool) {
+func (u *clusterClient) eventually(what string, holds func() bool) {
 	u.t.Helper()
 	require.True(u.t, testenv.Poll(waitTimeout, 100*time.Millisecond, holds), "timed out: "+what)
 }
@@ -165,7 +165,7 @@ spec:
     metadata: {labels: {app: %[1]s}}%[3]s`, name, replicas, webServer)
 }
 
-func testDeployment(u *user) {
+func testDeployment(u *clusterClient) {
 	u.apply(deployment("web", 1))
 	u.kubectl("rollout", "status", "deployment/web")
 	u.kubectl("scale", "deployment/web", "--replicas=3")
@@ -177,7 +177,7 @@ func testDeployment(u *user) {
 	u.kubectl("wait", "--for=delete", "pods", "--selector=app=web")
 }
 
-func testStreams(u *user) {
+func testStreams(u *clusterClient) {
 	u.apply(deployment("web", 1))
 	u.kubectl("rollout", "status", "deployment/web")
 	name := strings.TrimSpace(u.kubectl("get", "pods", "-o", "name"))
@@ -240,7 +240,7 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-func testDeletion(u *user) {
+func testDeletion(u *clusterClient) {
 	u.apply(slowExitPod)
 	for _, name := range []string{"impatient", "forced"} {
 		u.apply(strings.Replace(ignoresTermPod, "NAME", name, 1))
@@ -251,7 +251,7 @@ func testDeletion(u *user) {
 	u.kubectl("delete", "pod", "forced", "--force", "--grace-period=0")
 	u.kubectl("delete", "pod", "impatient", "--grace-period=1")
 	u.kubectl("delete", "pod", "careful", "--grace-period=300")
-	require.Equal(u.t, []string{"finished"}, u.node.trace("careful"), "the deletion's grace period overrides the pod's")
+	require.Equal(u.t, []string{"finished"}, u.node.podOutput("careful"), "the deletion's grace period overrides the pod's")
 	u.eventually("the directory of the force-deleted pod is removed", func() bool {
 		_, err := os.Stat(filepath.Join(u.node.dir, "root", "pods", string(forced.UID)))
 		return os.IsNotExist(err)
@@ -273,7 +273,7 @@ spec:
     volumeMounts: [{name: settings, mountPath: /settings}]
 `
 
-func testObjects(u *user) {
+func testObjects(u *clusterClient) {
 	u.kubectl("create", "configmap", "settings", "--from-literal=color=red")
 	u.kubectl("create", "secret", "generic", "login", "--from-literal=password=sesame")
 	u.apply(clusterObjectsPod)
@@ -320,7 +320,7 @@ spec:
         volumeMounts: [{name: shared, mountPath: /shared}]
 `
 
-func testJob(u *user) {
+func testJob(u *clusterClient) {
 	u.apply(sidecarJob)
 	u.kubectl("wait", "--for=condition=Complete", "job/batch")
 	require.Equal(u.t, "ready\n", u.kubectl("logs", "job/batch", "--container=main"))
@@ -329,14 +329,14 @@ func testJob(u *user) {
 // TestKilledWithoutAPIServer kills the agent during an API server outage. No container restarts, and status changes are
 // reported once the API server is back.
 func TestKilledWithoutAPIServer(t *testing.T) {
-	n, api := newBareNode(t, binary(t)), fakeapi.New(t)
+	n, api := newNodeWithoutRuntime(t, binary(t)), fakeapi.New(t)
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	n.extra = []string{"--kubeconfig", api.Kubeconfig()}
+	n.extraArgs = []string{"--kubeconfig", api.Kubeconfig()}
 	n.configure(fmt.Sprintf("address: 127.0.0.1\nport: %d\n", free.Addr().(*net.TCPAddr).Port))
 	require.NoError(t, free.Close())
 	cri := n.startFakeCRI()
-	place := func(name string, policy corev1.RestartPolicy) *corev1.Pod {
+	createPod := func(name string, policy corev1.RestartPolicy) *corev1.Pod {
 		p := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
 			Spec:       corev1.PodSpec{NodeName: "edge", RestartPolicy: policy, Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
@@ -344,7 +344,7 @@ func TestKilledWithoutAPIServer(t *testing.T) {
 		api.Create(p)
 		return p
 	}
-	web, job := place("web", corev1.RestartPolicyAlways), place("job", corev1.RestartPolicyNever)
+	web, job := createPod("web", corev1.RestartPolicyAlways), createPod("job", corev1.RestartPolicyNever)
 	reported := func(p *corev1.Pod, phase corev1.PodPhase) bool { return api.Get(p) && p.Status.Phase == phase }
 	n.start()
 	n.eventually("both run", func() bool { return reported(web, corev1.PodRunning) && reported(job, corev1.PodRunning) })

@@ -24,7 +24,7 @@ func withController(t *testing.T, program string, test func(t *testing.T, n *nod
 	if dir == "" {
 		t.Skip("run make test-applications")
 	}
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		image, err := testenv.ImageWithPrograms(t.Context(), "1", filepath.Join(dir, program))
 		require.NoError(t, err)
@@ -75,7 +75,7 @@ func TestApplicationTraefik(t *testing.T) {
 		n.awaitReady("web-0")
 		n.awaitReady("web-1")
 		testenv.Poll(30*time.Second, 100*time.Millisecond, func() bool { return len(failures()) == 0 })
-		for _, version := range []string{"1", "2"} { // the first changes only the image
+		for _, version := range []string{"1", "2"} { // the first rollout changes only the image, so it is in place
 			deploy(imageTwo, version)
 			n.eventually("the rollout completes", func() bool {
 				pods, updated := n.pods(), 0

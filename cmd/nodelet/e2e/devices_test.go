@@ -47,8 +47,8 @@ spec:
       - {name: tmp, hostPath: {path: /tmp}}
 `
 
-// deviceUser records the file that the plug-in mounts, and the variable and block device of its CDI specification.
-func deviceUser(name, image string) string {
+// podWithDevice records the file that the plug-in mounts, and the variable and block device of its CDI specification.
+func podWithDevice(name, image string) string {
 	return fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
@@ -102,21 +102,22 @@ func TestRealDevicePlugin(t *testing.T) {
 	plugin := fmt.Sprintf(samplePlugin, filepath.Join(c.Dir(), testenv.CDIDir))
 	const first, second = "Dev-1:CDI-Dev-1", "Dev-2:CDI-Dev-2"
 
-	n.apply("a", deviceUser("a", imageOne))
+	n.apply("a", podWithDevice("a", imageOne))
 	awaitReason("a", "WaitingForDevicePlugin")
 	n.apply("plugin", plugin)
 	n.awaitOutputLines("a", first)
 	require.Contains(t, n.output("status"), "devices  example.com/resource: 2 of 2 allocatable\n")
 
-	// The sample registers again 10 s after kubelet.sock is recreated. The swap does not need it.
+	// The sample plug-in registers again 10 s after kubelet.sock is recreated. The in-place image update does not wait
+	// for that.
 	n.kill()
-	n.apply("a", deviceUser("a", imageTwo))
-	n.apply("b", deviceUser("b", imageOne))
+	n.apply("a", podWithDevice("a", imageTwo))
+	n.apply("b", podWithDevice("b", imageOne))
 	n.start()
 	n.awaitOutputLines("a", first, first)
 	n.awaitOutputLines("b", second)
 
-	n.apply("c", deviceUser("c", imageOne))
+	n.apply("c", podWithDevice("c", imageOne))
 	awaitReason("c", "OutOfexample.com/resource")
 	n.remove("plugin")
 	awaitReason("c", "WaitingForDevicePlugin")

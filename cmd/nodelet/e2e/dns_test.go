@@ -76,8 +76,8 @@ func importResolvers(t *testing.T, c *testenv.Containerd) {
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/resolvers:1": image}))
 }
 
-// inNetwork runs f in the network namespace at path.
-func inNetwork(t *testing.T, path string, f func()) {
+// inNetns runs f in the network namespace at path.
+func inNetns(t *testing.T, path string, f func()) {
 	t.Helper()
 	ns, err := netns.GetFromPath(path)
 	require.NoError(t, err)
@@ -99,7 +99,7 @@ func serveUpstream(t *testing.T, namespace, address string) {
 		_ = w.WriteMsg(reply)
 	})}
 	tcp := &dns.Server{Handler: server.Handler}
-	inNetwork(t, namespace, func() {
+	inNetns(t, namespace, func() {
 		var err error
 		server.PacketConn, err = net.ListenPacket("udp4", ":53")
 		require.NoError(t, err)
@@ -112,20 +112,20 @@ func serveUpstream(t *testing.T, namespace, address string) {
 	}
 }
 
-// resolverHost runs programs in the namespaces of a pod's container.
-type resolverHost struct {
+// podShell runs programs in the namespaces of a pod's container.
+type podShell struct {
 	t   *testing.T
 	pid string
 }
 
-func (h resolverHost) run(namespaces string, args ...string) (string, error) {
+func (h podShell) run(namespaces string, args ...string) (string, error) {
 	cmd := exec.CommandContext(h.t.Context(), "nsenter", append(strings.Fields(namespaces+" -t "+h.pid), args...)...)
 	cmd.Env = []string{"PATH=/usr/local/bin:/bin:/usr/bin"}
 	out, err := cmd.CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
-func (h resolverHost) output(command string) string {
+func (h podShell) output(command string) string {
 	h.t.Helper()
 	out, err := h.run("-n -m", strings.Fields(command)...)
 	require.NoError(h.t, err, "%s: %s", command, out)
@@ -133,20 +133,20 @@ func (h resolverHost) output(command string) string {
 }
 
 // nameserver returns the first nameserver, or "": a read that overlaps an update can return only the start of the new content.
-func (h resolverHost) nameserver() string {
+func (h podShell) nameserver() string {
 	h.t.Helper()
 	return strings.TrimPrefix(regexp.MustCompile(`nameserver \S+`).FindString(h.output("cat /etc/resolv.conf")), "nameserver ")
 }
 
 // dig sends a single query, so that a lost one fails the test.
-func (h resolverHost) dig(query string) string {
+func (h podShell) dig(query string) string {
 	h.t.Helper()
 	out, _ := h.run("-n", strings.Fields("dig +short +tries=1 +timeout=10 @"+h.nameserver()+" "+query)...)
 	return out
 }
 
 // resolves checks a name with glibc, musl and Go.
-func (h resolverHost) resolves(name, address string) {
+func (h podShell) resolves(name, address string) {
 	h.t.Helper()
 	for _, program := range []string{"getent ahostsv4 ", "musl ", "go "} {
 		require.Contains(h.t, h.output(program+name), address, program+name)
@@ -155,20 +155,20 @@ func (h resolverHost) resolves(name, address string) {
 
 // TestRealDNS queries the DNS server with the common resolvers, while the agent runs and after it was killed.
 func TestRealDNS(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		// A local resolver holds port 53 and stands in for systemd-resolved. The firewall blocks pod-to-host
 		// connections.
-		const viaStub, viaLAN, outside = "198.51.100.1", "198.51.100.2", "www.example.test"
+		const viaStub, viaLAN, externalName = "198.51.100.1", "198.51.100.2", "www.example.test"
 		serveUpstream(t, "/proc/thread-self/ns/net", viaStub)
 		serveUpstream(t, "/run/netns/lan", viaLAN)
 		runShell(t, `ip route add default via 192.0.2.2; iptables -A INPUT -i ndl+ -m conntrack --ctstate NEW -j DROP
 			mkdir -p /run/systemd/resolve; echo nameserver 192.0.2.2 > /run/systemd/resolve/resolv.conf
 			printf 'nameserver 127.0.0.53\nsearch corp.test\n' > /run/resolv.conf; mount --bind /run/resolv.conf /etc/resolv.conf`)
 		importResolvers(t, c)
-		enter := func(name string) resolverHost {
+		shellInPod := func(name string) podShell {
 			p := n.awaitReady(name)
-			return resolverHost{t, pidOf(t, c, containerID(&p, "main"))}
+			return podShell{t, pidOf(t, c, containerID(&p, "main"))}
 		}
 		serving := func() bool { return exec.Command("sh", "-c", "ip route | grep -q nldns").Run() == nil }
 
@@ -176,7 +176,7 @@ func TestRealDNS(t *testing.T) {
 		n.configure("resolvConf: /etc/resolv.conf\nclusterDNS: [192.0.2.2]\n")
 		n.start()
 		n.apply("old", resolverPod("old", ""))
-		old := enter("old")
+		old := shellInPod("old")
 		require.False(t, serving())
 		require.Equal(t, "192.0.2.2", old.nameserver())
 		n.stop()
@@ -189,10 +189,10 @@ func TestRealDNS(t *testing.T) {
 		n.eventually("the name is unknown", func() bool { return strings.Contains(n.output("logs", "client", "-c", "wait"), "waiting") })
 		require.NotRegexp(t, "refused|timed out", n.output("logs", "client", "-c", "wait"))
 		n.apply("services", dnsServices)
-		client, host, db := enter("client"), enter("host"), enter("db-0")
+		client, host, db := shellInPod("client"), shellInPod("host"), shellInPod("db-0")
 		server, dbIP := client.nameserver(), n.pods()["db-0"].Status.PodIP
-		require.Equal(t, old, enter("old"))
-		n.eventually("the old pod gets the server", func() bool { return old.nameserver() == server })
+		require.Equal(t, old, shellInPod("old"))
+		n.eventually("the existing pod switches to the node's DNS server", func() bool { return old.nameserver() == server })
 		require.Contains(t, client.output("cat /etc/resolv.conf"), "search default.svc.cluster.local svc.cluster.local cluster.local corp.test")
 
 		const domain = ".default.svc.cluster.local."
@@ -200,23 +200,23 @@ func TestRealDNS(t *testing.T) {
 		for query, want := range map[string]string{
 			"+tcp db" + domain: "10.96.1.1", "SRV _http._tcp.db" + domain: "0 100 80 db" + domain, "-x 10.96.1.1": "db" + domain,
 			"SRV _http._tcp.peers" + domain: "0 100 80 db-0.peers" + domain, "-x " + dbIP: "db-0.peers" + domain,
-			"alias" + domain: outside + ".\n" + viaStub, "+tcp " + outside: viaStub, "kube-dns.kube-system.svc.cluster.local": server,
+			"alias" + domain: externalName + ".\n" + viaStub, "+tcp " + externalName: viaStub, "kube-dns.kube-system.svc.cluster.local": server,
 		} {
 			require.Equal(t, want, client.dig(query), query)
 		}
 		// The hosts file has neither of the first two names.
-		for _, h := range []resolverHost{client, host} {
+		for _, h := range []podShell{client, host} {
 			h.resolves(strings.ReplaceAll(dbIP, ".", "-")+".default.pod", dbIP)
 			h.resolves("db"+domain, "10.96.1.1")
-			h.resolves(outside, viaStub)
+			h.resolves(externalName, viaStub)
 		}
 		require.Equal(t, "served for db.default.svc.cluster.local", db.output("wget -qO- http://127.0.0.1:81/?to=db.default.svc.cluster.local"))
 		requireClosedToLAN(t, server)
-		secondAgent(t, n.bin, server)
+		testSecondAgentDNS(t, n.bin, server)
 
 		// Like nginx, this client keeps its socket.
 		var conn *dns.Conn
-		inNetwork(t, "/proc/"+client.pid+"/ns/net", func() {
+		inNetns(t, "/proc/"+client.pid+"/ns/net", func() {
 			var err error
 			conn, err = dns.Dial("udp", server+":53")
 			require.NoError(t, err)
@@ -226,7 +226,7 @@ func TestRealDNS(t *testing.T) {
 		})
 		awaitAnswer := func(want string) {
 			n.eventually("the reused socket gets "+want, func() bool {
-				reply, _, err := (&dns.Client{Timeout: 200 * time.Millisecond}).ExchangeWithConn(new(dns.Msg).SetQuestion(outside+".", dns.TypeA), conn)
+				reply, _, err := (&dns.Client{Timeout: 200 * time.Millisecond}).ExchangeWithConn(new(dns.Msg).SetQuestion(externalName+".", dns.TypeA), conn)
 				return err == nil && strings.Contains(reply.String(), want)
 			})
 		}
@@ -235,12 +235,12 @@ func TestRealDNS(t *testing.T) {
 		killed := time.Now()
 		awaitAnswer(viaLAN)
 		t.Logf("the fallback answered %v after the kill", time.Since(killed))
-		require.Less(t, time.Since(killed), 15*time.Second, "the flow must be deleted, not expire")
-		for _, h := range []resolverHost{client, host} {
-			require.Equal(t, viaLAN, h.dig(outside))
-			require.Equal(t, viaLAN, h.dig("+tcp "+outside))
-			require.Contains(t, h.output("nslookup "+outside), viaLAN)
-			h.resolves(outside, viaLAN)
+		require.Less(t, time.Since(killed), 15*time.Second, "the conntrack entry must be deleted instead of timing out")
+		for _, h := range []podShell{client, host} {
+			require.Equal(t, viaLAN, h.dig(externalName))
+			require.Equal(t, viaLAN, h.dig("+tcp "+externalName))
+			require.Contains(t, h.output("nslookup "+externalName), viaLAN)
+			h.resolves(externalName, viaLAN)
 			h.resolves("db", "10.96.1.1")
 			h.resolves("db-0.peers.default.svc.cluster.local", dbIP)
 		}
@@ -266,19 +266,19 @@ func TestRealDNS(t *testing.T) {
 		n.start()
 		n.eventually("the Services are gone", func() bool { return !strings.Contains(client.output("cat /etc/hosts"), "10.96.1.1") })
 		require.False(t, serving())
-		client.resolves(outside, viaLAN)
-		require.Equal(t, client, enter("client"))
+		client.resolves(externalName, viaLAN)
+		require.Equal(t, client, shellInPod("client"))
 		n.removeAllPods()
 		n.stop()
 		runShell(t, "! nft list tables | grep nodelet")
 	})
 }
 
-// requireClosedToLAN queries from the neighbour, which routes everything through the machine.
+// requireClosedToLAN checks that the DNS server ignores another LAN host, which uses the node as its default gateway.
 func requireClosedToLAN(t *testing.T, server string) {
 	t.Helper()
 	for _, network := range []string{"udp", "tcp"} {
-		inNetwork(t, "/run/netns/lan", func() {
+		inNetns(t, "/run/netns/lan", func() {
 			_, _, err := (&dns.Client{Net: network, Timeout: 300 * time.Millisecond}).Exchange(
 				new(dns.Msg).SetQuestion("www.example.test.", dns.TypeA), server+":53")
 			require.Error(t, err, network)
@@ -286,10 +286,11 @@ func requireClosedToLAN(t *testing.T, server string) {
 	}
 }
 
-// secondAgent runs another agent on the machine, first without nft.
-func secondAgent(t *testing.T, bin, first string) {
+// testSecondAgentDNS checks that a second agent on the host gets its own DNS server address, and uses the host's resolvers
+// without nft.
+func testSecondAgentDNS(t *testing.T, bin, first string) {
 	t.Helper()
-	n := newBareNode(t, bin)
+	n := newNodeWithoutRuntime(t, bin)
 	n.configure("resolvConf: /etc/resolv.conf\n")
 	cri := fakecri.New(fakecri.Options{PullAny: true, LogFiles: true})
 	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
@@ -300,12 +301,12 @@ func secondAgent(t *testing.T, bin, first string) {
 		n.await(name, "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 		return regexp.MustCompile(`nameserver (\S+)`).FindStringSubmatch(n.output("logs", name))[1]
 	}
-	n.wrap = func(_ *testing.T, cmd *exec.Cmd) *exec.Cmd { cmd.Env = append(cmd.Env, "PATH="+os.DevNull); return cmd }
+	n.wrapCommand = func(_ *testing.T, cmd *exec.Cmd) *exec.Cmd { cmd.Env = append(cmd.Env, "PATH="+os.DevNull); return cmd }
 	n.start()
 	require.Equal(t, "192.0.2.2", nameserverOf("without"))
 	require.Contains(t, strings.Join(n.nodeEvents("DNSUnavailable"), "\n"), "the program nft is missing")
 	n.stop()
-	n.wrap = nil
+	n.wrapCommand = nil
 	n.start()
 	second := nameserverOf("with")
 	for _, server := range []string{first, second} {
@@ -320,7 +321,7 @@ func secondAgent(t *testing.T, bin, first string) {
 
 // TestRealDNSWithoutGateway: a pod whose traffic bypasses the node keeps the machine's resolvers.
 func TestRealDNSWithoutGateway(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, `echo nameserver 192.0.2.2 > /run/resolv.conf; sed -i -E 's/("isGateway": *)true/\1false/' `+c.CNIConfig())
 		require.NoError(t, c.Kill9(t.Context()))
@@ -329,6 +330,6 @@ func TestRealDNSWithoutGateway(t *testing.T) {
 		n.start()
 		n.apply("direct", strings.Replace(resolverPod("direct", ""), "resolvers:1", "busybox:1", 1))
 		p := n.awaitReady("direct")
-		require.Equal(t, "192.0.2.2", resolverHost{t, pidOf(t, c, containerID(&p, "main"))}.nameserver())
+		require.Equal(t, "192.0.2.2", podShell{t, pidOf(t, c, containerID(&p, "main"))}.nameserver())
 	})
 }

@@ -52,7 +52,7 @@ func TestRealRuntimeErrors(t *testing.T) {
 			require.NoError(t, c.Reconfigure(t.Context(), testenv.Settings{DisableCRI: true}))
 			n.eventually("readyz reports it at startup", readyzReports("cannot call the container runtime: "))
 			require.NoError(t, c.Reconfigure(t.Context(), testenv.Settings{}))
-			n.apply("worker", worker)
+			n.apply("worker", workerPod)
 			p := n.awaitReady("worker")
 			require.NoError(t, c.Reconfigure(t.Context(), testenv.Settings{DisableCRI: true}))
 			n.eventually("readyz reports it while a pod runs", readyzReports("cannot get the version of the container runtime: "))
@@ -177,7 +177,7 @@ func TestRealAgentErrors(t *testing.T) {
 			requireExit(t, exitUnavailable, bin, "status", "--run-dir", filepath.Dir(socket)))
 	})
 	n.start()
-	n.apply("worker", worker)
+	n.apply("worker", workerPod)
 	n.awaitReady("worker")
 	t.Run("not root", func(t *testing.T) {
 		// Only root can enter the binary's directory, so the child runs it from an open descriptor.

@@ -14,19 +14,19 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// memoryPressurePods has a high-priority pod, and a pod that fills memory if /out/eat exists. The latter has a memory request, so
-// that it is admitted under memory pressure.
+// memoryPressurePods has a high-priority pod, and a pod that fills memory if /out/allocate exists. The latter has a
+// memory request, so that it is admitted under memory pressure.
 const memoryPressurePods = `
 apiVersion: v1
 kind: Pod
-metadata: {name: eating}
+metadata: {name: memory-hog}
 spec:
   terminationGracePeriodSeconds: 1
   volumes: [{name: out, hostPath: {path: OUT}}, {name: held, emptyDir: {medium: Memory, sizeLimit: 400Mi}}]
   containers:
   - name: main
     image: nodelet.local/busybox:1
-    command: [sh, -c, "if [ -e /out/eat ]; then dd if=/dev/zero of=/held/x bs=1048576 count=150; else rm -f /held/x; fi; sleep 100000"]
+    command: [sh, -c, "if [ -e /out/allocate ]; then dd if=/dev/zero of=/held/x bs=1048576 count=150; else rm -f /held/x; fi; sleep 100000"]
     resources: {requests: {memory: 1Mi}}
     volumeMounts: [{name: out, mountPath: /out}, {name: held, mountPath: /held}]
 ---
@@ -94,7 +94,7 @@ spec:
 const diskHogPod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: filling}
+metadata: {name: disk-hog}
 spec:
   terminationGracePeriodSeconds: 1
   volumes: [{name: scratch, emptyDir: {}}, {name: out, hostPath: {path: OUT}}]
@@ -137,33 +137,33 @@ systemReserved: {memory: "%d"}
 evictionHard: {memory.available: 128Mi, nodefs.available: 50%%}
 evictionPressureTransitionPeriod: 2s
 `, reserved)), 0o600))
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "eat"), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "allocate"), nil, 0o600))
 		n.start()
 
-		n.apply("eating", memoryPressurePods)
-		evicted := n.await("eating", "evicted", evictedFor("The node was low on resource: memory. Threshold quantity: 128Mi, available: "))
+		n.apply("memory-hog", memoryPressurePods)
+		evicted := n.await("memory-hog", "evicted", evictedFor("The node was low on resource: memory. Threshold quantity: 128Mi, available: "))
 		if end := evicted.Status.ContainerStatuses[0].State.Terminated; end != nil {
 			t.Logf("the memory hog was evicted after %v", end.FinishedAt.Sub(end.StartedAt.Time))
 		}
-		require.Regexp(t, `"offending_containers": ?"main"`, n.output("events", "eating", "-o", "json"))
+		require.Regexp(t, `"offending_containers": ?"main"`, n.output("events", "memory-hog", "-o", "json"))
 		require.Contains(t, n.output("status"), "pressure MemoryPressure: allocatableMemory.available is ")
-		require.NoError(t, os.Remove(filepath.Join(n.out, "eat")))
+		require.NoError(t, os.Remove(filepath.Join(n.outDir, "allocate")))
 		important := n.awaitReady("important")
-		p := n.awaitReady("eating")
-		require.Contains(t, n.output("events", "eating"), "Resumed")
+		p := n.awaitReady("memory-hog")
+		require.Contains(t, n.output("events", "memory-hog"), "Resumed")
 		require.Len(t, n.nodeEvents("NodeHasInsufficientMemory"), 1)
 		require.Len(t, n.nodeEvents("NodeHasSufficientMemory"), 1)
 		require.Equal(t, int32(1), restarts(&p, "main"))
 
-		n.apply("filling", diskHogPod)
-		n.await("filling", "evicted", evictedFor("The node was low on resource: ephemeral-storage."))
-		p = n.awaitReady("filling")
-		require.Contains(t, n.output("events", "filling"), "VolumesEmptied")
+		n.apply("disk-hog", diskHogPod)
+		n.await("disk-hog", "evicted", evictedFor("The node was low on resource: ephemeral-storage."))
+		p = n.awaitReady("disk-hog")
+		require.Contains(t, n.output("events", "disk-hog"), "VolumesEmptied")
 		require.Len(t, n.nodeEvents("NodeHasDiskPressure"), 1)
 		after := n.pods()["important"]
 		require.Equal(t, containerID(&important, "main"), containerID(&after, "main"), "the high-priority pod keeps running")
-		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="nodefs.available"}`), 0)
-		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="allocatableMemory.available"}`), 0)
+		require.InDelta(t, 1, n.metricValue(`kubelet_evictions{eviction_signal="nodefs.available"}`), 0)
+		require.InDelta(t, 1, n.metricValue(`kubelet_evictions{eviction_signal="allocatableMemory.available"}`), 0)
 	})
 }
 
@@ -176,7 +176,7 @@ func TestRealStorageLimits(t *testing.T) {
 		n.configure("evictionPressureTransitionPeriod: 15s\n")
 		n.start()
 		text := strings.Replace(storageLimitPods, "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]", "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}, {name: once, hostPath: {path: OUT}}]", 1)
-		n.apply("passing", text)
+		n.apply("storage-limits", text)
 		within := n.awaitReady("within")
 		n.await("fills", "evicted", evictedFor(`Usage of EmptyDir volume "scratch" exceeds the limit "4Mi".`))
 		n.kill()

@@ -38,7 +38,7 @@ func podsIn(t *testing.T, path string) []string {
 // TestRealExamples runs all of testdata/examples together and unmodified, because users copy them. No manifest is
 // rejected, servers become ready, and jobs succeed.
 func TestRealExamples(t *testing.T) {
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	dir := filepath.Join(repoRoot, "testdata", "examples")
@@ -108,7 +108,7 @@ func hotUpgradeExample(t *testing.T, n *node) {
 	before := n.awaitReady("chat")
 	require.NotContains(t, n.output("logs", "chat", "-c", "relay-2"), "took over")
 	editExample(t, n, "hot-upgrade.yaml", "image: busybox:1.36", "image: busybox:1.37")
-	after := n.await("chat", "idle in its first slot", func(p *corev1.Pod) bool {
+	after := n.await("chat", "its first hot-upgrade slot is idle", func(p *corev1.Pod) bool {
 		return isReady(p) && strings.HasSuffix(container(p, "relay-1").Image, ":1.35")
 	})
 	n.eventually("the second slot is active", func() bool {
@@ -124,12 +124,12 @@ func updateUnderLoad(t *testing.T, n *node) {
 	n.apply("caller", strings.Replace(webClient, "http://web", "http://stock/cgi-bin/item?apples http://front/cgi-bin/stock", 1))
 	requireProgress := func(what, answer string) {
 		t.Helper()
-		before := len(n.trace("answers"))
+		before := len(n.podOutput("answers"))
 		n.eventually("the client gets responses: "+what, func() bool {
-			answers := n.trace("answers")
+			answers := n.podOutput("answers")
 			return len(answers) > before+50 && slices.Contains(answers[before:], answer)
 		})
-		require.NotContains(t, n.trace("answers"), "failed", what)
+		require.NotContains(t, n.podOutput("answers"), "failed", what)
 	}
 	requireProgress("before the updates", "42")
 	before := n.pods()

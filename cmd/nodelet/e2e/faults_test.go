@@ -23,8 +23,8 @@ func TestRealRuntimeFaults(t *testing.T) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("worker", worker)
-		n.apply("job", job)
+		n.apply("worker", workerPod)
+		n.apply("job", jobPod)
 		p := n.awaitReady("worker")
 		n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 
@@ -37,7 +37,7 @@ func TestRealRuntimeFaults(t *testing.T) {
 			p2 := n.awaitReady("worker")
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
 			require.Zero(t, restarts(&p2, "main"))
-			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
 		})
 		t.Run("agent and runtime die together, and a container too", func(t *testing.T) {
 			n.kill()
@@ -48,20 +48,20 @@ func TestRealRuntimeFaults(t *testing.T) {
 			n.start()
 			p2 := n.await("worker", "main restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
 			require.Equal(t, containerID(&p, "helper"), containerID(&p2, "helper"))
-			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
 			p = p2
 		})
-		t.Run("a sandbox that dies is replaced, with a reason", func(t *testing.T) {
+		t.Run("a dead sandbox is replaced, with a SandboxChanged event", func(t *testing.T) {
 			sandbox := sandboxOf(t, c, "worker")
 			ctr(t, c, "task", "kill", "-s", "SIGKILL", sandbox)
-			p2 := n.await("worker", "rebuilt", func(p2 *corev1.Pod) bool {
+			p2 := n.await("worker", "ready in a new sandbox", func(p2 *corev1.Pod) bool {
 				return isReady(p2) && containerID(p2, "main") != containerID(&p, "main") && restarts(p2, "prepare") == 1
 			})
-			require.Equal(t, p.UID, p2.UID, "the instance is the same")
+			require.Equal(t, p.UID, p2.UID, "the pod keeps its UID")
 			require.Contains(t, n.events(), "SandboxChanged")
 			n.eventually("all containers ran again", func() bool { // a container is running before it writes its line
-				ran := n.trace("worker")
-				return slices.Equal([]string{"prepare", "helper", "main"}, ran[max(len(ran)-3, 0):]) // from the beginning
+				ran := n.podOutput("worker")
+				return slices.Equal([]string{"prepare", "helper", "main"}, ran[max(len(ran)-3, 0):]) // including the init containers
 			})
 			p = p2
 		})
@@ -74,7 +74,7 @@ func TestRealRuntimeFaults(t *testing.T) {
 			n.start()
 			n.await("job", "still succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
 			n.awaitReady("worker")
-			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
 		})
 	})
 }
@@ -205,8 +205,8 @@ spec:
 		for _, name := range []string{"prepare", "source", "other"} {
 			require.EqualValues(t, 1, restarts(&p, name), "%s", name)
 		}
-		n.eventually("all have run twice", func() bool { return len(n.trace("again")) == 6 })
-		ran := n.trace("again")
+		n.eventually("all have run twice", func() bool { return len(n.podOutput("again")) == 6 })
+		ran := n.podOutput("again")
 		require.Equal(t, "prepare", ran[0])
 		require.Equal(t, "prepare", ran[3], "init containers run again, first")
 		require.Len(t, strings.Fields(ctr(t, c, "containers", "ls", "-q", `labels."io.cri-containerd.kind"==sandbox`)), 1, "one sandbox")
@@ -219,7 +219,7 @@ func TestRealBadInput(t *testing.T) {
 	c := testenv.ForTest(t, testenv.Debian)
 	n := newNode(t, bin, c.Endpoint())
 	n.start()
-	n.apply("worker", worker)
+	n.apply("worker", workerPod)
 	p := n.awaitReady("worker")
 
 	t.Run("a second agent on the same root", func(t *testing.T) {
@@ -230,11 +230,11 @@ func TestRealBadInput(t *testing.T) {
 		require.Equal(t, 75, cmd.ProcessState.ExitCode(), string(out))
 		require.Contains(t, string(out), fmt.Sprintf("pid %d", n.process.Process.Pid))
 	})
-	t.Run("kinds, fields and duplicates", func(t *testing.T) {
+	t.Run("invalid and duplicate manifests", func(t *testing.T) {
 		n.apply("deployment", "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n")
 		n.apply("probe", `{apiVersion: v1, kind: Pod, metadata: {name: probe}, spec: {containers: [{name: c, image: x, volumeDevices: [{name: d, devicePath: /dev/d}]}]}}`)
-		n.apply("zz-copy", worker)
-		n.eventually("all problems are events", func() bool {
+		n.apply("zz-copy", workerPod)
+		n.eventually("an event reports each problem", func() bool {
 			e := n.events()
 			return strings.Contains(e, "Deployment") && strings.Contains(e, "deployment.yaml") &&
 				strings.Contains(e, "spec.containers[0].volumeDevices") &&
@@ -254,9 +254,9 @@ func TestRealBadInput(t *testing.T) {
 		p2 := n.awaitReady("worker")
 		require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
 		require.Contains(t, n.events(), "StateDamaged")
-		aside, err := filepath.Glob(state + ".corrupt-*")
+		backups, err := filepath.Glob(state + ".corrupt-*")
 		require.NoError(t, err)
-		require.Len(t, aside, 1, "the corrupt file is preserved")
+		require.Len(t, backups, 1, "the corrupt file is preserved")
 	})
 	t.Run("a failed pull is reported", func(t *testing.T) {
 		n.apply("bad", "apiVersion: v1\nkind: Pod\nmetadata: {name: bad}\nspec: {containers: [{name: c, image: \"127.0.0.1:1/none:1\"}]}\n")
@@ -276,7 +276,7 @@ func TestRealBadInput(t *testing.T) {
 		n.awaitReady("worker")
 		release := make(chan struct{})
 		proxy.Hook(func(string, testenv.Stage) error { <-release; return nil })
-		n.apply("late", strings.ReplaceAll(strings.ReplaceAll(job, "name: job", "name: late"), "/out/job", "/out/late"))
+		n.apply("late", strings.ReplaceAll(strings.ReplaceAll(jobPod, "name: job", "name: late"), "/out/job", "/out/late"))
 		n.eventually("readyz names the runtime", func() bool {
 			_, text := n.httpGet("/readyz")
 			return strings.Contains(text, "[-]runtime failed")
@@ -284,7 +284,7 @@ func TestRealBadInput(t *testing.T) {
 		require.True(t, n.isReady("worker"))
 		close(release)
 		n.await("late", "done", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		require.Equal(t, []string{"prepare", "main"}, n.trace("late"))
+		require.Equal(t, []string{"prepare", "main"}, n.podOutput("late"))
 		t.Cleanup(func() {
 			n.removeAllPods()
 			n.stop()
@@ -301,7 +301,7 @@ func TestRealSandboxStopped(t *testing.T) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("worker", worker)
+		n.apply("worker", workerPod)
 		n.awaitReady("worker")
 		conn, err := c.Dial()
 		require.NoError(t, err)

@@ -43,8 +43,8 @@ const (
 	smallTmpfs = `mount -t tmpfs -o size=128m,nr_inodes=3000 small disk`
 )
 
-// newSmallNode returns a node with hogPod. Its state, logs, manifests and containerd share one small file system.
-func newSmallNode(t *testing.T, flavor testenv.Flavor, mount, write string) (n *node, c *testenv.Containerd, disk string) {
+// newNodeOnSmallDisk returns a node with hogPod. Its state, logs, manifests and containerd share one small file system.
+func newNodeOnSmallDisk(t *testing.T, flavor testenv.Flavor, mount, write string) (n *node, c *testenv.Containerd, disk string) {
 	t.Helper()
 	dir := t.TempDir()
 	disk = filepath.Join(dir, "disk")
@@ -73,7 +73,7 @@ func TestRealFullDisk(t *testing.T) {
 		name, mount, write    string
 		evict, restartRuntime bool
 	}{
-		{"evict ext4 layer", smallExt4, "cat /dev/zero >>/x; dd if=/dev/zero >>/x", true, false}, // only small writes take the last blocks
+		{"evict ext4 layer", smallExt4, "cat /dev/zero >>/x; dd if=/dev/zero >>/x", true, false}, // only small writes fill the last blocks
 		{"evict tmpfs emptyDir", smallTmpfs, "cat /dev/zero >>/scratch/x", true, false},
 		{"delete ext4 inodes", smallExt4, "while true >/scratch/f$i; do i=$((i+1)); done", false, false},
 		{"delete tmpfs claim", smallTmpfs, "cat /dev/zero >>/data/x", false, false},
@@ -83,7 +83,7 @@ func TestRealFullDisk(t *testing.T) {
 		for _, tc := range cases {
 			t.Run(string(flavor)+" "+tc.name, func(t *testing.T) {
 				t.Parallel()
-				n, c, disk := newSmallNode(t, flavor, tc.mount, tc.write)
+				n, c, disk := newNodeOnSmallDisk(t, flavor, tc.mount, tc.write)
 				root := filepath.Join(n.dir, "root")
 				if tc.evict {
 					shellOutput(t, n.dir, `sed -i 's/^evictionHard.*/evictionHard: {nodefs.available: 10%}/' `+n.config())
@@ -91,7 +91,7 @@ func TestRealFullDisk(t *testing.T) {
 				n.start()
 				n.awaitReady("hog")
 				n.awaitOutputLines("hog", "ran")
-				require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
+				require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
 				n.eventually("the disk is full", func() bool { return reserve.DiskFull(disk) })
 
 				if tc.evict {
@@ -114,7 +114,7 @@ func TestRealFullDisk(t *testing.T) {
 					fs, err := host.FileSystemOf(disk)
 					return err == nil && fs.InodesFree > fs.Inodes/4 && (fs.Free > fs.Total/2) != strings.Contains(tc.write, "/data")
 				})
-				require.Equal(t, []string{"ran"}, n.trace("hog"))
+				require.Equal(t, []string{"ran"}, n.podOutput("hog"))
 				require.Contains(t, shellOutput(t, root, `find . -name file -exec cat {} +`), "kept")
 			})
 		}
@@ -126,7 +126,7 @@ func TestRealDroppedContainer(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			t.Parallel()
-			n, c, disk := newSmallNode(t, flavor, smallTmpfs, "true")
+			n, c, disk := newNodeOnSmallDisk(t, flavor, smallTmpfs, "true")
 			n.start()
 			p := n.awaitReady("hog")
 			pid := pidOf(t, c, containerID(&p, "main"))
@@ -139,7 +139,7 @@ func TestRealDroppedContainer(t *testing.T) {
 			require.DirExists(t, "/proc/"+pid)
 			n.start()
 			n.awaitOutputLines("hog", "ran", "ran")
-			require.NoDirExists(t, "/proc/"+pid, "two instances must never share a claim")
+			require.NoDirExists(t, "/proc/"+pid, "the old container must exit before its replacement uses the claim")
 		})
 	}
 }

@@ -63,7 +63,7 @@ func TestGoInstall(t *testing.T) {
 		require.Contains(t, shellOutput(t, dir, "go install $MODULE/cmd/nodelet@$TAG; ./nodelet version", env...), "nodelet version v0.99.0 ")
 		n := newNode(t, filepath.Join(dir, "nodelet"), testenv.ForTest(t, testenv.Debian).Endpoint())
 		n.start()
-		n.apply("job", job)
+		n.apply("job", jobPod)
 		n.awaitOutputLines("job", "prepare", "main")
 	})
 	t.Run("another module uses fakecri", func(t *testing.T) {

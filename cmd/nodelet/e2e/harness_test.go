@@ -30,11 +30,11 @@ type node struct {
 	dir       string
 	endpoint  string
 	manifests string
-	out       string // a directory that pods write to, mounted from the host
-	extra     []string
+	outDir    string // a directory that pods write to, mounted from the host
+	extraArgs []string
 	client    *client // shared, because each client keeps an idle connection
 	// wrap, if set, transforms the agent's command before it is started.
-	wrap func(t *testing.T, cmd *exec.Cmd) *exec.Cmd
+	wrapCommand func(t *testing.T, cmd *exec.Cmd) *exec.Cmd
 
 	mu      sync.Mutex // guards process
 	process *exec.Cmd
@@ -46,11 +46,11 @@ func newNode(t *testing.T, bin, endpoint string, extra ...string) *node {
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
 	n := &node{
-		t: t, bin: bin, dir: dir, endpoint: endpoint, extra: extra,
-		manifests: filepath.Join(dir, "manifests"), out: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
+		t: t, bin: bin, dir: dir, endpoint: endpoint, extraArgs: extra,
+		manifests: filepath.Join(dir, "manifests"), outDir: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
 	}
 	require.NoError(t, os.MkdirAll(n.manifests, 0o700))
-	require.NoError(t, os.MkdirAll(n.out, 0o777))
+	require.NoError(t, os.MkdirAll(n.outDir, 0o777))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("log of nodelet:\n%s", tail(n.log(), 150))
@@ -113,9 +113,9 @@ func (n *node) start() {
 		"run", "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(n.dir, "run"),
 		"--pod-logs-dir", filepath.Join(n.dir, "logs"), "--static-pod-path", n.manifests, "--runtime-endpoint", n.endpoint,
 		"--config", n.config(), "--node-name", "edge", "-v", "4",
-	}, n.extra...)...)
-	if n.wrap != nil {
-		cmd = n.wrap(n.t, cmd)
+	}, n.extraArgs...)...)
+	if n.wrapCommand != nil {
+		cmd = n.wrapCommand(n.t, cmd)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
 	require.NoError(n.t, cmd.Start())
@@ -128,7 +128,7 @@ func (n *node) start() {
 func (n *node) configure(lines string) {
 	n.t.Helper()
 	switch {
-	case os.Getenv(binaryVariable) == "": // in a shared network, which gets no interfaces or rules for DNS
+	case os.Getenv(binaryVariable) == "": // the test runs in the host's network namespace, where the agent must not add DNS interfaces or rules
 		lines = "services: {enabled: false}\n" + lines
 	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
 		lines = "resolvConf: \"\"\n" + lines
@@ -172,7 +172,7 @@ func (n *node) running() bool {
 // apply atomically writes a manifest, replacing OUT with the output directory.
 func (n *node) apply(name, text string) {
 	n.t.Helper()
-	text = strings.ReplaceAll(text, "OUT", n.out)
+	text = strings.ReplaceAll(text, "OUT", n.outDir)
 	temp := filepath.Join(n.dir, name+".new")
 	require.NoError(n.t, os.WriteFile(temp, []byte(text), 0o600))
 	require.NoError(n.t, os.Rename(temp, filepath.Join(n.manifests, name+".yaml")))
@@ -288,9 +288,9 @@ func importImageTwo(t *testing.T, c *testenv.Containerd) {
 	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{imageTwo: image}))
 }
 
-// trace returns the words that containers wrote to a file in the output directory.
-func (n *node) trace(file string) []string {
-	text, err := os.ReadFile(filepath.Join(n.out, file))
+// podOutput returns the words that containers wrote to a file in the output directory.
+func (n *node) podOutput(file string) []string {
+	text, err := os.ReadFile(filepath.Join(n.outDir, file))
 	if err != nil {
 		return nil
 	}
@@ -300,8 +300,8 @@ func (n *node) trace(file string) []string {
 // awaitOutputLines waits until the file has exactly these words.
 func (n *node) awaitOutputLines(file string, lines ...string) {
 	n.t.Helper()
-	n.eventually(file+" is complete", func() bool { return len(n.trace(file)) >= len(lines) })
-	require.Equal(n.t, lines, n.trace(file))
+	n.eventually(file+" is complete", func() bool { return len(n.podOutput(file)) >= len(lines) })
+	require.Equal(n.t, lines, n.podOutput(file))
 }
 
 // ctr runs ctr against the runtime, bypassing the agent.

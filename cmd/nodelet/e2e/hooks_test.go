@@ -51,8 +51,8 @@ func TestRealHooks(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.out, name), nil, 0o600)) }
-		log := func() string { return strings.Join(n.trace("log"), " ") }
+		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.outDir, name), nil, 0o600)) }
+		log := func() string { return strings.Join(n.podOutput("log"), " ") }
 		n.start()
 		n.apply("hooked", hooksPod)
 		n.eventually("the postStart hook runs", func() bool { return strings.Contains(log(), "web-post") })
@@ -68,11 +68,11 @@ func TestRealHooks(t *testing.T) {
 		n.eventually("an event reports it", func() bool { return strings.Contains(n.events(), "FailedPostStartHook PostStart hook was interrupted") })
 		p = n.awaitReady("hooked")
 
-		t.Run("a swap runs the hooks", func(t *testing.T) {
+		t.Run("an in-place image update runs the hooks", func(t *testing.T) {
 			touch("go")
 			importImageTwo(t, c)
 			n.apply("hooked", strings.Replace(hooksPod, "name: later\n    image: nodelet.local/busybox:1", "name: later\n    image: nodelet.local/busybox:2", 1))
-			n.await("hooked", "swapped", func(p2 *corev1.Pod) bool { return restarts(p2, "later") == 1 && isReady(p2) })
+			n.await("hooked", "updated", func(p2 *corev1.Pod) bool { return restarts(p2, "later") == 1 && isReady(p2) })
 			require.Contains(t, log(), "later-term")
 			p2 := n.pods()["hooked"]
 			require.Equal(t, containerID(&p, "web"), containerID(&p2, "web"))
@@ -90,7 +90,7 @@ func TestRealHooks(t *testing.T) {
 			require.Greater(t, strings.Index(log(), "side-term"), strings.Index(log(), "web-term"))
 		})
 		t.Run("a hook that exceeds the grace period is canceled", func(t *testing.T) {
-			require.NoError(t, os.Remove(filepath.Join(n.out, "log")))
+			require.NoError(t, os.Remove(filepath.Join(n.outDir, "log")))
 			n.apply("hooked", strings.Replace(hooksPod, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
 			n.awaitReady("hooked")
 			began := time.Now()

@@ -43,20 +43,20 @@ func TestRealImageCollection(t *testing.T) {
 			present := func(name string) bool { return strings.Contains(n.images("ls"), "nodelet.local/"+name+" ") }
 
 			t.Run("above the high threshold", func(t *testing.T) {
-				for i := 4; !storeFull(t, c, 88); i++ {
+				for i := 4; !imageFSUsageAtLeast(t, c, 88); i++ {
 					image, err := testenv.LargeImage(t.Context(), fmt.Sprintf("spare-%d", i), 6*mebibyte)
 					require.NoError(t, err)
 					require.NoError(t, c.Import(t.Context(), map[string]v1.Image{fmt.Sprintf("nodelet.local/spare-%d:1", i): image}))
 				}
 				n.collectImagesUntil("images are removed", "", func() bool { return len(n.nodeEvents("ImagesRemoved")) > 0 })
-				require.False(t, storeFull(t, c, 85))
+				require.False(t, imageFSUsageAtLeast(t, c, 85))
 				n.requireNeededImages(present)
 			})
 			t.Run("all unused images", func(t *testing.T) {
 				n.collectImagesUntil("no spare image is left", "imageGCHighThresholdPercent: 1\nimageGCLowThresholdPercent: 0\n",
 					func() bool { return !strings.Contains(n.images("ls"), "nodelet.local/spare") })
 				n.requireNeededImages(present)
-				n.eventually("the shortfall is reported", func() bool { return len(n.nodeEvents("FreeDiskSpaceFailed")) > 0 })
+				n.eventually("FreeDiskSpaceFailed is reported", func() bool { return len(n.nodeEvents("FreeDiskSpaceFailed")) > 0 })
 				p := n.pods()["done"]
 				require.Equal(t, corev1.PodSucceeded, p.Status.Phase, "the phase survives container GC")
 			})
@@ -111,8 +111,8 @@ func (n *node) reload() {
 	require.NoError(n.t, n.process.Process.Signal(syscall.SIGHUP))
 }
 
-// storeFull reports whether the image file system's usage is at least percent.
-func storeFull(t *testing.T, c *testenv.Containerd, percent uint64) bool {
+// imageFSUsageAtLeast reports whether the image file system's usage is at least percent.
+func imageFSUsageAtLeast(t *testing.T, c *testenv.Containerd, percent uint64) bool {
 	t.Helper()
 	var st syscall.Statfs_t
 	require.NoError(t, syscall.Statfs(filepath.Join(c.Dir(), "root"), &st))

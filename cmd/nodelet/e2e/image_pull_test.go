@@ -49,19 +49,19 @@ func TestRealPullFallback(t *testing.T) {
 		}
 		require.NoError(t, registry.Close())
 
-		n.apply("waits", podWithImage("waits", prefix+"web:1", "Always"))
-		n.apply("starts", local("starts", "web"))
-		n.apply("lacks", local("lacks", "absent"))
-		n.awaitReady("starts")
-		n.eventually("the fallback is reported", func() bool { return n.podEvents("starts", "PullFallback") != "" })
-		require.Regexp(t, `^Using the local copy of image "`+prefix+`web:1", which may be outdated: cannot pull image .*: registry unreachable`, n.podEvents("starts", "PullFallback"))
-		n.eventually("the pod without the annotation waits", n.waiting("waits", "ImagePullBackOff"))
-		n.eventually("the pod without a local image waits", n.waiting("lacks", "ImagePullBackOff"))
+		n.apply("unannotated", podWithImage("unannotated", prefix+"web:1", "Always"))
+		n.apply("cached", local("cached", "web"))
+		n.apply("uncached", local("uncached", "absent"))
+		n.awaitReady("cached")
+		n.eventually("the fallback is reported", func() bool { return n.podEvents("cached", "PullFallback") != "" })
+		require.Regexp(t, `^Using the local copy of image "`+prefix+`web:1", which may be outdated: cannot pull image .*: registry unreachable`, n.podEvents("cached", "PullFallback"))
+		n.eventually("the pod without the annotation waits", n.waiting("unannotated", "ImagePullBackOff"))
+		n.eventually("the pod without a local image waits", n.waiting("uncached", "ImagePullBackOff"))
 
 		n.stop()
 		n.configure("imagePullFallback: Local\n")
 		n.start()
-		n.awaitReady("waits")
+		n.awaitReady("unannotated")
 		n.apply("strict", annotated(podWithImage("strict", prefix+"web:1", "Always"), "nodelet.dev/pull-fallback: never"))
 		n.eventually("the pod that opts out waits", n.waiting("strict", "ImagePullBackOff"))
 		n.apply("wrong", annotated(podWithImage("wrong", prefix+"web:1", "Always"), "nodelet.dev/pull-fallback: maybe"))
@@ -158,11 +158,11 @@ func TestRealPullProgress(t *testing.T) {
 		n.apply("slow", podWithImage("slow", name, "IfNotPresent"))
 
 		series, size := `nodelet_image_pull_bytes{image="`+name+`"}`, `nodelet_image_pull_size_bytes{image="`+name+`"}`
-		n.eventually("the download has started", func() bool { return n.sample(series) > mebibyte })
-		require.Greater(t, n.sample(size), float64(24*mebibyte))
-		before := n.sample(series)
+		n.eventually("the download has started", func() bool { return n.metricValue(series) > mebibyte })
+		require.Greater(t, n.metricValue(size), float64(24*mebibyte))
+		before := n.metricValue(series)
 		n.eventually("the download progresses", func() bool {
-			now := n.sample(series)
+			now := n.metricValue(series)
 			require.GreaterOrEqual(t, now, before)
 			return now > before
 		})
@@ -187,7 +187,7 @@ func TestRealPullProgress(t *testing.T) {
 		registry.Throttle("shop/slow", 0)
 		registry.Resume("shop/slow")
 		n.awaitReady("slow")
-		n.eventually("the metric is gone", func() bool { return n.sample(series) == 0 && n.sample(size) == 0 })
+		n.eventually("the metric is gone", func() bool { return n.metricValue(series) == 0 && n.metricValue(size) == 0 })
 	})
 }
 

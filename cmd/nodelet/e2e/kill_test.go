@@ -53,7 +53,7 @@ func (k *killer) hook(method string, stage testenv.Stage) error {
 	return errKilled
 }
 
-func (k *killer) hit() string {
+func (k *killer) killPoint() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.where
@@ -88,13 +88,13 @@ func killOnce(t *testing.T, c *testenv.Containerd, bin string, stage testenv.Sta
 	proxy.Hook(k.hook)
 	n.start()
 	runPodLifecycle(t, n, c)
-	return k.hit()
+	return k.killPoint()
 }
 
 // runPodLifecycle starts and deletes two pods, restarting the agent whenever it is dead, and checks that every container ran once.
 func runPodLifecycle(t *testing.T, n *node, c *testenv.Containerd) {
 	t.Helper()
-	settled := func(what string, holds func() bool) {
+	awaitRestartingAgent := func(what string, holds func() bool) {
 		n.eventually(what, func() bool {
 			if !n.running() {
 				n.start()
@@ -102,37 +102,37 @@ func runPodLifecycle(t *testing.T, n *node, c *testenv.Containerd) {
 			return holds()
 		})
 	}
-	n.apply("worker", worker)
-	n.apply("job", job)
-	settled("the worker is ready and the job has succeeded", func() bool {
+	n.apply("worker", workerPod)
+	n.apply("job", jobPod)
+	awaitRestartingAgent("the worker is ready and the job has succeeded", func() bool {
 		j := n.pods()["job"]
 		return n.isReady("worker") && j.Status.Phase == corev1.PodSucceeded
 	})
 	var w corev1.Pod // the agent may be dead again in a moment
-	settled("all have run", func() bool {
+	awaitRestartingAgent("all have run", func() bool {
 		w = n.pods()["worker"]
-		return len(n.trace("worker")) == 3 && isReady(&w)
+		return len(n.podOutput("worker")) == 3 && isReady(&w)
 	})
-	require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
-	require.Equal(t, []string{"prepare", "helper", "main"}, n.trace("worker"))
+	require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
+	require.Equal(t, []string{"prepare", "helper", "main"}, n.podOutput("worker"))
 	for _, name := range []string{"prepare", "helper", "main"} {
 		require.Zero(t, restarts(&w, name), "nothing was restarted: %s", name)
 	}
 
 	n.remove("worker")
 	n.remove("job")
-	settled("nothing is left", func() bool {
+	awaitRestartingAgent("nothing is left", func() bool {
 		pods := n.pods()
 		return pods != nil && len(pods) == 0
 	})
-	ran, want := n.trace("worker"), []string{"prepare", "helper", "main"}
+	ran, want := n.podOutput("worker"), []string{"prepare", "helper", "main"}
 	for _, name := range []string{"main", "helper"} {
 		if slices.Contains(ran, name+"-ended") || !mayLoseSignal(c.Log(), containerID(&w, name)) {
 			want = append(want, name+"-ended")
 		}
 	}
 	require.Equal(t, want, ran, "INV-9: each container was stopped once, in order")
-	require.Equal(t, []string{"prepare", "main"}, n.trace("job"), "INV-7")
+	require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"), "INV-7: completed containers do not run again")
 	// A call from the killed agent can finish after its successor's first relist. The result is removed as an orphan.
 	n.eventually("no container is left", func() bool { return !strings.Contains(strings.TrimSpace(ctr(t, c, "containers", "ls")), "\n") })
 }
@@ -178,17 +178,17 @@ func TestRealKillAtAnyTime(t *testing.T) {
 }
 
 // TestRealHotUpgradeKilled sends SIGKILL to the agent before and after each mutating call of a hot upgrade. No client
-// request fails, and each slot starts exactly once per upgrade.
+// request fails, and each of the two hot-upgrade slots (sidecar containers) starts exactly once per upgrade.
 func TestRealHotUpgradeKilled(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwoSlot(t, c, "empty", "a", "b")
+		importHotUpgradeImages(t, c, "empty", "a", "b")
 		n, proxy := newProxiedNode(t, bin, c)
 		n.start()
-		n.apply("front", frontSet("a"))
-		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.out))
+		n.apply("front", hotUpgradeSet("a"))
+		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.outDir))
 		before := n.awaitReady("web")
-		n.awaitSet("front", 1)
+		n.awaitSidecarSet("front", 1)
 
 		client, stop := startClient(t, before.Status.PodIP)
 		upgrades := 0
@@ -197,16 +197,16 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 				upgrades++
 				k := &killer{n: n, stage: stage, at: at}
 				proxy.Hook(k.hook)
-				n.upgradeFront(upgrades)
+				n.hotUpgradeSidecar(upgrades)
 				// Stopping, creating and starting two slots takes six calls. The effect of the last one can be visible
 				// before its response.
 				if at <= 6 {
-					n.eventually("the agent is killed", func() bool { return k.hit() != "" })
+					n.eventually("the agent is killed", func() bool { return k.killPoint() != "" })
 				}
-				if k.hit() == "" {
+				if k.killPoint() == "" {
 					break
 				}
-				t.Logf("killed %s %d", k.hit(), at)
+				t.Logf("killed %s %d", k.killPoint(), at)
 			}
 		}
 		proxy.Hook(func(string, testenv.Stage) error { return nil }) // the last hook is still armed
@@ -223,10 +223,10 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 	})
 }
 
-// upgradeFront performs the n-th upgrade of the SidecarSet, restarting the agent if it is killed.
-func (n *node) upgradeFront(nth int) {
+// hotUpgradeSidecar performs the n-th upgrade of the SidecarSet, restarting the agent if it is killed.
+func (n *node) hotUpgradeSidecar(nth int) {
 	n.t.Helper()
-	n.apply("front", frontSet(string("ab"[nth%2])))
+	n.apply("front", hotUpgradeSet(string("ab"[nth%2])))
 	n.eventually(fmt.Sprintf("upgrade %d", nth), func() bool {
 		if !n.running() {
 			n.start()

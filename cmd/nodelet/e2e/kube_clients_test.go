@@ -32,11 +32,11 @@ func TestKubernetesClients(t *testing.T) {
 	}
 	tools, err := controlplane.Find(repoRoot)
 	require.NoError(t, err)
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	n, _ := startWithAllKinds(t, testenv.ForTest(t, testenv.Debian), binary(t))
-	admin, view := newViewer(t, n, clients+":"+tools), newViewer(t, n, clients, "--view")
+	admin, view := newKubeShell(t, n, clients+":"+tools), newKubeShell(t, n, clients, "--view")
 
 	require.NoError(t, os.WriteFile(filepath.Join(view.home, "prometheus.yml"), []byte(podDiscovery), 0o600))
 	view.background("prometheus", "prometheus --web.listen-address="+prometheusAddress)
@@ -50,14 +50,14 @@ func TestKubernetesClients(t *testing.T) {
 	useK9s(admin)
 }
 
-func useK9s(v viewer) {
+func useK9s(v kubeShell) {
 	const tmux = "tmux -S tmux.sock "
-	v.prints("mkdir -p .config/k9s; echo 'k9s: {skipLatestRevCheck: true}' > .config/k9s/config.yaml")
+	v.requireOutput("mkdir -p .config/k9s; echo 'k9s: {skipLatestRevCheck: true}' > .config/k9s/config.yaml")
 	v.background("tmux", tmux+"-D")
 	v.await(tmux+"-N new-session -d -x 200 -y 50 k9s --splashless && echo started", "^started")
 	press := func(keys, pattern string) {
 		v.t.Helper()
-		v.prints(tmux + "send-keys " + keys)
+		v.requireOutput(tmux + "send-keys " + keys)
 		v.await(tmux+"capture-pane -p", pattern)
 	}
 	v.await(tmux+"capture-pane -p", `site-1 .*1/1 +Running`)

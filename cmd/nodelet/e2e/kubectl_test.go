@@ -24,8 +24,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// viewer is a user of the read-only Kubernetes API.
-type viewer struct {
+// kubeShell runs shell scripts with a kubeconfig for the agent's read-only Kubernetes API.
+type kubeShell struct {
 	t    *testing.T
 	node *node
 	home string
@@ -44,31 +44,31 @@ func startWithAllKinds(t *testing.T, c *testenv.Containerd, bin string) (*node, 
 	return n, string(manifest)
 }
 
-func newViewer(t *testing.T, n *node, path string, flags ...string) viewer {
+func newKubeShell(t *testing.T, n *node, path string, flags ...string) kubeShell {
 	t.Helper()
-	v := viewer{t: t, node: n, home: t.TempDir(), path: path}
+	v := kubeShell{t: t, node: n, home: t.TempDir(), path: path}
 	require.NoError(t, os.WriteFile(v.kubeconfig(), []byte(n.output(append([]string{"kubeconfig"}, flags...)...)), 0o600))
 	return v
 }
 
-func (v viewer) kubeconfig() string { return filepath.Join(v.home, "kubeconfig") }
+func (v kubeShell) kubeconfig() string { return filepath.Join(v.home, "kubeconfig") }
 
-func (v viewer) command(ctx context.Context, script string) *exec.Cmd {
+func (v kubeShell) command(ctx context.Context, script string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
 	cmd.Dir, cmd.WaitDelay = v.home, time.Second
 	cmd.Env = []string{"HOME=" + v.home, "KUBECONFIG=" + v.kubeconfig(), "PATH=" + v.path + ":" + os.Getenv("PATH"), "TERM=xterm", "LANG=C.UTF-8"}
 	return cmd
 }
 
-func (v viewer) try(script string) (string, error) {
+func (v kubeShell) try(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(v.t.Context(), waitTimeout)
 	defer cancel()
 	out, err := v.command(ctx, script).CombinedOutput()
 	return string(out), err
 }
 
-// prints runs a script that must succeed and whose output must match all patterns.
-func (v viewer) prints(script string, patterns ...string) string {
+// requireOutput runs a script that must succeed and whose output must match all patterns.
+func (v kubeShell) requireOutput(script string, patterns ...string) string {
 	v.t.Helper()
 	out, err := v.try(script)
 	require.NoError(v.t, err, "%s\n%s", script, out)
@@ -76,15 +76,15 @@ func (v viewer) prints(script string, patterns ...string) string {
 	return out
 }
 
-// fails is prints for a script that must fail.
-func (v viewer) fails(script string, patterns ...string) {
+// requireFailure runs a script that must fail and whose output must match all patterns.
+func (v kubeShell) requireFailure(script string, patterns ...string) {
 	v.t.Helper()
 	out, err := v.try(script)
 	require.Error(v.t, err, "%s\n%s", script, out)
 	v.match(script, out, patterns)
 }
 
-func (v viewer) match(script, out string, patterns []string) {
+func (v kubeShell) match(script, out string, patterns []string) {
 	v.t.Helper()
 	for _, pattern := range patterns {
 		require.Regexp(v.t, "(?m)"+pattern, out, script)
@@ -92,7 +92,7 @@ func (v viewer) match(script, out string, patterns []string) {
 }
 
 // await repeats a script until its output matches, and returns the last submatch.
-func (v viewer) await(script, pattern string) string {
+func (v kubeShell) await(script, pattern string) string {
 	v.t.Helper()
 	var out string
 	var found []string
@@ -106,7 +106,7 @@ func (v viewer) await(script, pattern string) string {
 }
 
 // background runs a client until the test ends, with its output in a file. The channel is closed when it exits.
-func (v viewer) background(file, command string) <-chan struct{} {
+func (v kubeShell) background(file, command string) <-chan struct{} {
 	v.t.Helper()
 	cmd, exited := v.command(v.t.Context(), "exec "+command+" > "+file+" 2>&1"), make(chan struct{})
 	require.NoError(v.t, cmd.Start())
@@ -119,58 +119,58 @@ func (v viewer) background(file, command string) <-chan struct{} {
 func TestRealKubectl(t *testing.T) {
 	tools := controlplane.FindForTest(t, repoRoot)
 	t.Parallel()
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	forEachRuntimeExclusive(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)
 		n, manifest := startWithAllKinds(t, c, bin)
-		admin := newViewer(t, n, tools, "--address=127.0.0.1:0")
-		admin.prints("kubectl wait --timeout=5m --for=condition=Available deploy/site")
-		admin.prints("kubectl wait --timeout=5m --for=condition=Complete job/fill")
-		admin.prints("kubectl rollout status sts/db; kubectl -n ops rollout status ds/agent")
+		admin := newKubeShell(t, n, tools, "--address=127.0.0.1:0")
+		admin.requireOutput("kubectl wait --timeout=5m --for=condition=Available deploy/site")
+		admin.requireOutput("kubectl wait --timeout=5m --for=condition=Complete job/fill")
+		admin.requireOutput("kubectl rollout status sts/db; kubectl -n ops rollout status ds/agent")
 		kubectlReads(admin)
 		kubectlStreams(admin)
-		kubectlIsRefused(admin, newViewer(t, n, tools, "--view"))
+		kubectlIsRefused(admin, newKubeShell(t, n, tools, "--view"))
 		kubectlFollowsChanges(admin, manifest)
 
 		shell := admin.background("shell", "kubectl exec site-0 -- sh -c 'echo open; sleep infinity'")
 		admin.await("cat shell", "open")
 		n.output("kubeconfig", "--disable")
 		<-shell
-		admin.fails("kubectl get pods", "refused")
+		admin.requireFailure("kubectl get pods", "refused")
 	})
 }
 
-func kubectlReads(v viewer) {
-	v.prints("kubectl get all", `^pod/site-1 +1/1 +Running +0 `, `^pod/fill-0 +0/1 +Completed `, `^service/site +ClusterIP +10\.\S+ +<none> +80/TCP`,
+func kubectlReads(v kubeShell) {
+	v.requireOutput("kubectl get all", `^pod/site-1 +1/1 +Running +0 `, `^pod/fill-0 +0/1 +Completed `, `^service/site +ClusterIP +10\.\S+ +<none> +80/TCP`,
 		`^deployment.apps/site +2/2 +2 +2 `, `^statefulset.apps/db +1/1 `, `^job.batch/fill +Complete +1/1 `, `^cronjob.batch/backup +0 3 \* \* \* .*True`)
-	v.prints("kubectl get -A no,ns,cm,secret,pvc,endpointslices,ds,sidecarsets", `node/edge +Ready `, `namespace/ops +Active`, `configmap/settings +1 `,
+	v.requireOutput("kubectl get -A no,ns,cm,secret,pvc,endpointslices,ds,sidecarsets", `node/edge +Ready `, `namespace/ops +Active`, `configmap/settings +1 `,
 		`secret/login +Opaque +1 `, `data-db-0 +Bound `, `/site\S* +IPv4 +8080 `, `^ops +daemonset.apps/agent +1 +1 +1 `, `/monitor +1 +1 +1 `)
-	v.prints("kubectl get pods -l app=site --field-selector=metadata.name!=site-0 -o name", `\Apod/site-1\n\z`)
-	v.prints("kubectl get secret login -o jsonpath={.data.password} | base64 -d", `^swordfish$`)
-	v.prints("kubectl describe pod/site-0", `^Controlled By: +\w+/site`, `^ +Normal +Started `)
-	out := v.prints("kubectl describe no/edge ns/default deploy/site sts/db job/fill cj/backup svc/site pvc/data-db-0 cm/settings secret/login "+
+	v.requireOutput("kubectl get pods -l app=site --field-selector=metadata.name!=site-0 -o name", `\Apod/site-1\n\z`)
+	v.requireOutput("kubectl get secret login -o jsonpath={.data.password} | base64 -d", `^swordfish$`)
+	v.requireOutput("kubectl describe pod/site-0", `^Controlled By: +\w+/site`, `^ +Normal +Started `)
+	out := v.requireOutput("kubectl describe no/edge ns/default deploy/site sts/db job/fill cj/backup svc/site pvc/data-db-0 cm/settings secret/login "+
 		"sidecarset/monitor; kubectl describe -n ops ds", `^Non-terminated Pods: +\(4 in total\)`, `2 desired \| 2 updated \| 2 total \| 2 available`,
 		`^Endpoints: +\S+:8080,\S+:8080`, `^Used By: +db-0`, `^Pods Status: +1 Running`)
 	require.NotRegexp(v.t, `(?i)error|unable`, out)
-	v.prints("kubectl events --for pod/site-0", `Normal +Started +Pod/site-0`)
+	v.requireOutput("kubectl events --for pod/site-0", `Normal +Started +Pod/site-0`)
 	v.await("kubectl top pod", `^site-0 +\d+m +\d+Mi`)
 	v.await("kubectl top node", `^edge +\d+m +\d+% +\d+Mi +\d+%`)
-	v.fails("kubectl get pod nobody", `NotFound.*pods "nobody" not found`)
+	v.requireFailure("kubectl get pod nobody", `NotFound.*pods "nobody" not found`)
 }
 
-func kubectlStreams(v viewer) {
+func kubectlStreams(v kubeShell) {
 	v.background("log", "kubectl logs -f deploy/site")
 	pod := v.await("cat log", `^started (site-\d)`)
-	v.prints("echo typed > input")
+	v.requireOutput("echo typed > input")
 	v.background("attach", "kubectl attach -i "+pod+" < input")
 	v.await("cat log", `^read typed`)
-	v.prints("kubectl logs job/fill", `^filled$`)
-	v.prints("kubectl exec site-0 -- sh -c 'exit 7' || echo code $?", `^code 7`)
-	v.prints(`script -qec 'stty cols 91 rows 17; kubectl exec -it deploy/site -- sh -c "until stty size | grep 91; do sleep 0.1; done"' /dev/null`, `17 91`)
-	v.prints("head -c 1000000 /dev/urandom > sent; kubectl cp sent site-0:/tmp/f; kubectl cp site-0:/tmp/f back; cmp sent back")
+	v.requireOutput("kubectl logs job/fill", `^filled$`)
+	v.requireOutput("kubectl exec site-0 -- sh -c 'exit 7' || echo code $?", `^code 7`)
+	v.requireOutput(`script -qec 'stty cols 91 rows 17; kubectl exec -it deploy/site -- sh -c "until stty size | grep 91; do sleep 0.1; done"' /dev/null`, `17 91`)
+	v.requireOutput("head -c 1000000 /dev/urandom > sent; kubectl cp sent site-0:/tmp/f; kubectl cp site-0:/tmp/f back; cmp sent back")
 	v.background("forward", "kubectl port-forward svc/site :80")
 	r, err := http.NewRequestWithContext(v.t.Context(), http.MethodGet, "http://"+v.await("cat forward", `from (127\S+)`)+"/metrics", http.NoBody)
 	require.NoError(v.t, err)
@@ -180,23 +180,23 @@ func kubectlStreams(v viewer) {
 	require.Equal(v.t, http.StatusOK, response.StatusCode)
 }
 
-func kubectlIsRefused(admin, view viewer) {
+func kubectlIsRefused(admin, view kubeShell) {
 	manifest := regexp.QuoteMeta(filepath.Join(admin.node.manifests, "shop.yaml"))
-	admin.fails("kubectl scale deploy/site --replicas=3", manifest, "nodelet apply")
-	admin.fails("kubectl delete deploy/site", manifest, "nodelet delete")
-	admin.fails("kubectl create configmap new", "nodelet apply")
-	admin.prints("kubectl auth can-i create pods --subresource=exec; kubectl auth can-i get secrets")
-	admin.fails("kubectl auth can-i delete pods", "^no")
+	admin.requireFailure("kubectl scale deploy/site --replicas=3", manifest, "nodelet apply")
+	admin.requireFailure("kubectl delete deploy/site", manifest, "nodelet delete")
+	admin.requireFailure("kubectl create configmap new", "nodelet apply")
+	admin.requireOutput("kubectl auth can-i create pods --subresource=exec; kubectl auth can-i get secrets")
+	admin.requireFailure("kubectl auth can-i delete pods", "^no")
 
-	view.prints("kubectl logs site-0", "^started")
-	view.fails("kubectl auth can-i create pods --subresource=exec", "^no")
-	view.fails("kubectl exec site-0 -- true", "(?i)forbidden")
-	view.fails("kubectl port-forward site-0 :8080", "(?i)forbidden")
-	view.fails("kubectl get secrets", "Forbidden")
+	view.requireOutput("kubectl logs site-0", "^started")
+	view.requireFailure("kubectl auth can-i create pods --subresource=exec", "^no")
+	view.requireFailure("kubectl exec site-0 -- true", "(?i)forbidden")
+	view.requireFailure("kubectl port-forward site-0 :8080", "(?i)forbidden")
+	view.requireFailure("kubectl get secrets", "Forbidden")
 }
 
 // kubectlFollowsChanges updates the Deployment, and scales it down while the agent is dead.
-func kubectlFollowsChanges(v viewer, manifest string) {
+func kubectlFollowsChanges(v kubeShell, manifest string) {
 	config, err := clientcmd.BuildConfigFromFlags("", v.kubeconfig())
 	require.NoError(v.t, err)
 	source := cache.NewListWatchFromClient(corev1client.NewForConfigOrDie(config).RESTClient(), "pods", "default", fields.Everything())
@@ -216,8 +216,8 @@ func kubectlFollowsChanges(v viewer, manifest string) {
 	v.await("cat watch", "^site-1")
 	manifest = strings.Replace(manifest, imageOne, imageTwo, 1)
 	v.node.apply("shop", manifest)
-	v.prints("kubectl wait --timeout=5m deploy/site --for='jsonpath={.spec.template.spec.containers[0].image}=" + imageTwo + "'")
-	v.prints("kubectl rollout status deploy/site", "successfully rolled out")
+	v.requireOutput("kubectl wait --timeout=5m deploy/site --for='jsonpath={.spec.template.spec.containers[0].image}=" + imageTwo + "'")
+	v.requireOutput("kubectl rollout status deploy/site", "successfully rolled out")
 	for _, name := range []string{"site-0", "site-1"} {
 		p := v.node.pods()[name]
 		require.True(v.t, isReady(&p) && statusOf(&p, "server").Image == imageTwo, "rollout status returned before %s was updated", name)

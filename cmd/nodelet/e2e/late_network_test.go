@@ -31,7 +31,7 @@ spec:
 // connects reports whether a network namespace reaches a TCP address.
 func connects(t *testing.T, namespace, address string) (ok bool) {
 	t.Helper()
-	inNetwork(t, namespace, func() {
+	inNetns(t, namespace, func() {
 		conn, err := net.DialTimeout("tcp", address, 500*time.Millisecond)
 		ok = err == nil && conn.Close() == nil
 	})
@@ -40,17 +40,17 @@ func connects(t *testing.T, namespace, address string) (ok bool) {
 
 // TestRealLateNetwork starts without an address or a resolv.conf. Both then appear and change, and no container restarts.
 func TestRealLateNetwork(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, "ip address flush dev lan; ln -s manager/resolv.conf /run/resolv.conf")
 		n.configure("resolvConf: /run/resolv.conf\n")
 		n.start()
 		n.apply("hub", hostNetworkServer)
 		require.Equal(t, "127.0.0.1", n.awaitReady("hub").Status.HostIP)
-		start := func(name, more string) resolverHost {
+		start := func(name, more string) podShell {
 			n.apply(name, strings.Replace(resolverPod(name, more), "resolvers:1", "busybox:1", 1))
 			p := n.awaitReady(name)
-			return resolverHost{t, pidOf(t, c, containerID(&p, "main"))}
+			return podShell{t, pidOf(t, c, containerID(&p, "main"))}
 		}
 		first, inherits := start("first", ""), start("inherits", "dnsPolicy: Default,")
 		server := first.nameserver()
@@ -78,7 +78,7 @@ func TestRealLateNetwork(t *testing.T) {
 			return inherits.nameserver() == "192.0.2.2" && strings.Contains(first.output("cat /etc/resolv.conf"), "cluster.local corp.test")
 		})
 		n.kill()
-		require.True(t, connects(t, "/proc/thread-self/ns/net", "10.96.1.1:80"), "without an agent or a default route")
+		require.True(t, connects(t, "/proc/thread-self/ns/net", "10.96.1.1:80"), "the Service works without an agent or a default route")
 		require.NoError(t, c.Kill9(t.Context()))
 		require.NoError(t, c.Restart(t.Context()))
 		runShell(t, "echo nameserver 192.0.2.3 > /run/systemd/resolve/resolv.conf")
@@ -94,9 +94,9 @@ func TestRealLateNetwork(t *testing.T) {
 	})
 }
 
-// TestRealRoutedAccess connects from a neighbour that routes everything through the machine.
+// TestRealRoutedAccess connects from another LAN host that uses the node as its default gateway.
 func TestRealRoutedAccess(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		const lan, withoutDNS = "/run/netns/lan", "clusterDNS: [192.0.2.2]\n"
 		n.configure(withoutDNS)
@@ -124,7 +124,7 @@ func TestRealRoutedAccess(t *testing.T) {
 		n.apply("web", httpPod("web", 8080))
 		n.eventually("the Service is gone", func() bool { return !connects(t, lan, "192.0.2.1:30080") })
 		n.stop()
-		require.False(t, connects(t, lan, web), "without Services, DNS or an agent")
+		require.False(t, connects(t, lan, web), "pod IPs stay blocked without Services, DNS or an agent")
 		n.start()
 		n.awaitReady("web")
 	})
@@ -132,7 +132,7 @@ func TestRealRoutedAccess(t *testing.T) {
 
 // TestRealIPv6OnlyDNS: the node's DNS server is IPv4, so the pod gets the machine's IPv6 resolvers.
 func TestRealIPv6OnlyDNS(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		runShell(t, `printf 'nameserver 192.0.2.2\nnameserver 2001:db8::2\n' > /run/resolv.conf; sysctl -w net.ipv6.conf.default.accept_dad=0
 			sed -i -E 's|("subnet": *)"[^"]*"|\1"fd00:88::/64"|; s|0.0.0.0/0|::/0|; s|("ipMasq": *)true|\1false|' `+c.CNIConfig())

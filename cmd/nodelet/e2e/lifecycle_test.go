@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// worker has containers that log each start and stop.
-const worker = `
+// workerPod has containers that log each start and stop.
+const workerPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: worker, labels: {tier: back}}
@@ -41,7 +41,7 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-const job = `
+const jobPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: job}
@@ -85,19 +85,19 @@ func TestRealLifecycle(t *testing.T) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("worker", worker)
-		n.apply("job", job)
+		n.apply("worker", workerPod)
+		n.apply("job", jobPod)
 		p := n.awaitReady("worker")
 		n.awaitOutputLines("worker", "prepare", "helper", "main") // INV-8: in order, each once
 		require.NotEmpty(t, p.Status.PodIP)
 		require.Equal(t, corev1.PodQOSBestEffort, p.Status.QOSClass)
 		done := n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+		require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
 
 		t.Run("only the killed container restarts", func(t *testing.T) {
 			ctr(t, c, "task", "kill", "-s", "SIGKILL", containerID(&p, "main"))
 			p2 := n.await("worker", "main restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
-			require.Equal(t, containerID(&p, "helper"), containerID(&p2, "helper"), "INV-8")
+			require.Equal(t, containerID(&p, "helper"), containerID(&p2, "helper"), "INV-8: the sidecar keeps running")
 			require.Equal(t, p.Status.PodIP, p2.Status.PodIP)
 			require.NotNil(t, p2.Status.ContainerStatuses[0].LastTerminationState.Terminated)
 			require.EqualValues(t, 137, p2.Status.ContainerStatuses[0].LastTerminationState.Terminated.ExitCode)
@@ -114,7 +114,7 @@ func TestRealLifecycle(t *testing.T) {
 			j := n.pods()["job"]
 			require.Equal(t, corev1.PodSucceeded, j.Status.Phase)
 			require.Equal(t, done.UID, j.UID)
-			require.Equal(t, []string{"prepare", "main"}, n.trace("job"), "INV-7: finished work is not run again")
+			require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"), "INV-7: finished work is not run again")
 		})
 		t.Run("pods are adopted after the state file is lost", func(t *testing.T) {
 			n.stop()
@@ -125,10 +125,10 @@ func TestRealLifecycle(t *testing.T) {
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
 			require.EqualValues(t, 1, restarts(&p2, "main"), "the restart count is recovered from the runtime")
 			n.await("job", "still succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-			require.Equal(t, []string{"prepare", "main"}, n.trace("job"))
+			require.Equal(t, []string{"prepare", "main"}, n.podOutput("job"))
 		})
 		t.Run("a label is applied in place", func(t *testing.T) {
-			n.apply("worker", strings.Replace(worker, "tier: back", "tier: front", 1))
+			n.apply("worker", strings.Replace(workerPod, "tier: back", "tier: front", 1))
 			p2 := n.await("worker", "relabelled", func(p *corev1.Pod) bool { return p.Labels["tier"] == "front" })
 			require.Equal(t, p.UID, p2.UID)
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
@@ -137,16 +137,16 @@ func TestRealLifecycle(t *testing.T) {
 			n.apply("worker", "apiVersion: v1\nkind: Pod\nmetadata: {name: worker}\nspec: {containers: [{name: main, imagee: x}]}\n")
 			n.eventually("the problem is shown", func() bool { return strings.Contains(n.output("status"), "imagee") })
 			p2 := n.awaitReady("worker")
-			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "INV-25")
+			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"), "INV-25: the last valid manifest stays in effect")
 		})
 		t.Run("a changed command replaces the pod without overlap", func(t *testing.T) {
-			n.apply("worker", strings.Replace(worker, "echo main >>", "echo main2 >>", 1))
+			n.apply("worker", strings.Replace(workerPod, "echo main >>", "echo main2 >>", 1))
 			p2 := n.await("worker", "replaced", func(p2 *corev1.Pod) bool { return p2.UID != p.UID && isReady(p2) })
 			require.NotEqual(t, p.UID, p2.UID)
-			n.eventually("main2 has run", func() bool { return slices.Contains(n.trace("worker"), "main2") })
-			ran := n.trace("worker")
+			n.eventually("main2 has run", func() bool { return slices.Contains(n.podOutput("worker"), "main2") })
+			ran := n.podOutput("worker")
 			require.Equal(t, []string{"main-ended", "helper-ended", "prepare", "helper", "main2"}, ran[len(ran)-5:],
-				"INV-4, INV-9: the old instance terminates first, and its sidecar last")
+				"INV-4, INV-9: the old pod terminates first, and its sidecar last")
 		})
 		t.Run("a deleted manifest leaves nothing", func(t *testing.T) {
 			n.remove("worker")
@@ -164,7 +164,7 @@ func TestRealLifecycle(t *testing.T) {
 	})
 }
 
-// TestRealImageSwap checks that a swap pulls first and touches one container.
+// TestRealImageSwap checks that an in-place image update (swap) pulls first and restarts only the changed container.
 func TestRealImageSwap(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
@@ -196,7 +196,7 @@ spec:
 		p := n.awaitReady("swap")
 
 		n.apply("swap", manifest("missing"))
-		n.eventually("the failed pull is an event", func() bool {
+		n.eventually("an event reports the failed pull", func() bool {
 			var events corev1.EventList
 			require.NoError(t, n.get("/events", &events))
 			for _, e := range events.Items {
@@ -211,7 +211,7 @@ spec:
 		require.True(t, isReady(&p2))
 
 		n.apply("swap", manifest("2"))
-		p3 := n.await("swap", "swapped", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
+		p3 := n.await("swap", "updated", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
 		require.Equal(t, p.UID, p3.UID)
 		require.Equal(t, p.Status.PodIP, p3.Status.PodIP)
 		require.Equal(t, containerID(&p, "other"), containerID(&p3, "other"), "the other container keeps running")
@@ -224,7 +224,7 @@ spec:
 }
 
 // The runtime cannot create a container whose user is not in the image. The old container must keep running.
-func TestRealSwapCannotCreate(t *testing.T) {
+func TestRealImageUpdateCreateFailure(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)
@@ -242,13 +242,13 @@ func TestRealSwapCannotCreate(t *testing.T) {
 		before := n.awaitReady("swap")
 
 		n.apply("swap", fmt.Sprintf(manifest, broken))
-		n.eventually("the failed creation is an event", func() bool { return strings.Contains(n.podEvents("swap", "Failed"), "no users found") })
+		n.eventually("an event reports the failed creation", func() bool { return strings.Contains(n.podEvents("swap", "Failed"), "no users found") })
 		n.kill()
 		n.start()
 		after := n.awaitReady("swap")
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
 
 		n.apply("swap", fmt.Sprintf(manifest, imageTwo))
-		n.await("swap", "swapped once", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
+		n.await("swap", "updated with one restart", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
 	})
 }

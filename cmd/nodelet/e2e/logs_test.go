@@ -118,10 +118,10 @@ func TestRealLogs(t *testing.T) {
 			"for i in 0 1 2 3; do until [ -e /out/part$i ]; do sleep 0.1; done; seq $((i*%[1]d+1)) $((i*%[1]d+%[1]d)); done", lines/4)))
 		n.awaitReady("counter")
 		s, stop := n.follow("counter")
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
 		for i := range 4 {
 			before := len(n.logSegments("counter", "main"))
-			require.NoError(t, os.WriteFile(filepath.Join(n.out, fmt.Sprintf("part%d", i)), nil, 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(n.outDir, fmt.Sprintf("part%d", i)), nil, 0o600))
 			n.eventually("a rotation", func() bool { return len(n.logSegments("counter", "main")) > before })
 		}
 		require.Eventually(t, func() bool {
@@ -145,7 +145,7 @@ func TestRealLogs(t *testing.T) {
 		require.True(t, complete)
 		require.Equal(t, lines, last)
 		require.Equal(t, fmt.Sprintf("%d\nover\n", lines), n.output("logs", "counter", "--tail", "2"))
-		require.Equal(t, lines-500_000+1, firstNumber(t, n.stdout("logs", "counter", "--tail", "500001")), "back through compressed segments")
+		require.Equal(t, lines-500_000+1, firstNumber(t, n.stdout("logs", "counter", "--tail", "500001")), "--tail reads back through compressed files")
 	})
 }
 
@@ -159,7 +159,7 @@ func TestRealLogsKill(t *testing.T) {
 		n.start()
 		n.apply("counter", strings.ReplaceAll(counterPod, "PROGRAM", "i=0; until [ -e /out/stop ]; do i=$((i+1)); echo $i; done"))
 		n.awaitReady("counter")
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
 		for range 8 {
 			before := len(n.logSegments("counter", "main"))
 			// The listing changes in the middle of a rotation.
@@ -169,8 +169,8 @@ func TestRealLogsKill(t *testing.T) {
 			n.eventually("the agent responds", func() bool { return n.pods() != nil })
 		}
 		n.awaitReady("counter") // logs fails until the pod is adopted
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "stop"), nil, 0o600))
-		n.eventually("the program is done", func() bool { _, err := os.Stat(filepath.Join(n.out, "over")); return err == nil })
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "stop"), nil, 0o600))
+		n.eventually("the program is done", func() bool { _, err := os.Stat(filepath.Join(n.outDir, "over")); return err == nil })
 		s := &sequenceChecker{}
 		n.eventually("the last line is logged", func() bool {
 			s = &sequenceChecker{}
@@ -183,9 +183,9 @@ func TestRealLogsKill(t *testing.T) {
 	})
 }
 
-// TestRealLogsOfInstances follows a log across container restarts, reads it with --previous, and checks that it is
+// TestRealLogsAcrossContainerRestarts follows a log across container restarts, reads it with --previous, and checks that it is
 // deleted with the pod.
-func TestRealLogsOfInstances(t *testing.T) {
+func TestRealLogsAcrossContainerRestarts(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -206,11 +206,11 @@ spec:
 		n.awaitReady("again")
 		s, stop := n.follow("again")
 		for i := range 3 {
-			n.eventually("the instance is shown", func() bool { last, _, _ := s.seen(); return last == i+1 })
-			require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
+			n.eventually("the current container's line is streamed", func() bool { last, _, _ := s.seen(); return last == i+1 })
+			require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
 		}
 		n.await("again", "restarted", func(p *corev1.Pod) bool { return restarts(p, "main") == 3 && isReady(p) })
-		n.eventually("the last is shown", func() bool { last, _, _ := s.seen(); return last == 4 })
+		n.eventually("the last container's line is streamed", func() bool { last, _, _ := s.seen(); return last == 4 })
 		stop()
 		_, _, wrong := s.seen()
 		require.Empty(t, wrong)

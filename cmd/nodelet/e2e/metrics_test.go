@@ -31,8 +31,8 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// sample returns the value of a series, zero when there is none.
-func (n *node) sample(series string) float64 {
+// metricValue returns the value of a series, zero when there is none.
+func (n *node) metricValue(series string) float64 {
 	n.t.Helper()
 	body, err := newClient(filepath.Join(n.dir, "run")).open(context.Background(), "/metrics")
 	require.NoError(n.t, err)
@@ -73,16 +73,16 @@ func TestRealMetrics(t *testing.T) {
 			{`kubelet_runtime_operations_errors_total{operation_type="start_container"}`, 0},
 			{`nodelet_events_total{reason="Started",type="Normal"}`, 3},
 		} {
-			require.InDelta(t, c.want, n.sample(c.series), 0, c.series)
+			require.InDelta(t, c.want, n.metricValue(c.series), 0, c.series)
 		}
 		n.remove("crasher")
 		n.awaitGone("crasher")
-		require.Zero(t, n.sample("kubelet_running_pods"))
-		require.Zero(t, n.sample(`kubelet_active_pods{static="true"}`))
-		require.Zero(t, n.sample(`kubelet_running_containers{container_state="exited"}`))
-		require.InDelta(t, 1, n.sample(`kubelet_terminated_containers_total{container_type="container",exit_code="0"}`), 0)
-		require.NotZero(t, n.sample(`kubelet_runtime_operations_total{operation_type="stop_podsandbox"}`))
-		require.NotZero(t, n.sample(`kubelet_runtime_operations_total{operation_type="remove_podsandbox"}`))
-		require.NotZero(t, n.sample("process_start_time_seconds"))
+		require.Zero(t, n.metricValue("kubelet_running_pods"))
+		require.Zero(t, n.metricValue(`kubelet_active_pods{static="true"}`))
+		require.Zero(t, n.metricValue(`kubelet_running_containers{container_state="exited"}`))
+		require.InDelta(t, 1, n.metricValue(`kubelet_terminated_containers_total{container_type="container",exit_code="0"}`), 0)
+		require.NotZero(t, n.metricValue(`kubelet_runtime_operations_total{operation_type="stop_podsandbox"}`))
+		require.NotZero(t, n.metricValue(`kubelet_runtime_operations_total{operation_type="remove_podsandbox"}`))
+		require.NotZero(t, n.metricValue("process_start_time_seconds"))
 	})
 }

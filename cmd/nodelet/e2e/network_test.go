@@ -18,9 +18,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// onLAN runs a test on each containerd, in a child process with its own network and mount
-// namespaces. The machine is 192.0.2.1, and the namespace "lan" holds its neighbour 192.0.2.2.
-func onLAN(t *testing.T, test func(t *testing.T, c *testenv.Containerd, n *node)) {
+// withSimulatedLAN runs a test on each containerd version, in a child process with its own network and mount namespaces. The node
+// is 192.0.2.1, and the network namespace "lan" simulates another LAN host, 192.0.2.2.
+func withSimulatedLAN(t *testing.T, test func(t *testing.T, c *testenv.Containerd, n *node)) {
 	t.Helper()
 	t.Parallel()
 	bin := binary(t)
@@ -73,7 +73,7 @@ func (n *node) awaitLAN(ports ...string) {
 }
 
 func TestRealRebootReleasesAddresses(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		names := []string{"a", "b", "c"}
 		reserved := func() []string {
@@ -89,7 +89,7 @@ func TestRealRebootReleasesAddresses(t *testing.T) {
 		released := func() bool { return len(reserved()) == len(names) }
 		boot := func(number int) {
 			require.NoError(t, c.Restart(t.Context()))
-			n.wrap = func(t *testing.T, cmd *exec.Cmd) *exec.Cmd { t.Helper(); return inBoot(t, cmd, number) }
+			n.wrapCommand = func(t *testing.T, cmd *exec.Cmd) *exec.Cmd { t.Helper(); return withBootID(t, cmd, number) }
 			n.start()
 		}
 		n.start()
@@ -98,8 +98,8 @@ func TestRealRebootReleasesAddresses(t *testing.T) {
 		}
 		awaitPods(0)
 
-		// One reservation was not flushed, so CNI DEL cannot find it.
-		cutPower(t, n, c)
+		// Simulate an IPAM reservation file that was not flushed to disk, so that CNI DEL cannot find it.
+		simulatePowerLoss(t, n, c)
 		require.NoError(t, os.Truncate(reserved()[0], 0))
 		require.NoError(t, os.Chtimes(reserved()[0], time.Time{}, time.Unix(1, 0)))
 		boot(1)
@@ -107,7 +107,7 @@ func TestRealRebootReleasesAddresses(t *testing.T) {
 		n.eventually("the addresses are released", released)
 
 		// CNI DEL fails at first, which delays no pod.
-		cutPower(t, n, c)
+		simulatePowerLoss(t, n, c)
 		runShell(t, `cp /usr/lib/cni/portmap /run
 			printf '#!/bin/sh\n[ $CNI_COMMAND != DEL ] && exec /run/portmap' >/run/failing
 			chmod +x /run/failing; mount --bind /run/failing /usr/lib/cni/portmap`)
@@ -160,7 +160,7 @@ func runUnit(t *testing.T, unit, key string) {
 }
 
 func TestRealFirewall(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		ports := []string{"8080", "30080", "30081", "30082"}
 		site := t.TempDir()

@@ -60,7 +60,7 @@ func TestRealObjects(t *testing.T) {
 		n.apply("settings", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {a: two}\n")
 		n.eventually("a restarted container gets the new value", func() bool {
 			n.output("restart", "reads")
-			ran := n.trace("env")
+			ran := n.podOutput("env")
 			return ran[len(ran)-1] == "two-bob-"
 		})
 		after := n.awaitReady("reads")

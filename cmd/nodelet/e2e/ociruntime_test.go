@@ -23,12 +23,12 @@ func TestRealOCIRuntime(t *testing.T) {
 		t.Run(string(flavor), func(t *testing.T) {
 			t.Parallel()
 			c := testenv.ForTestWith(t, testenv.Options{Flavor: flavor, OCIRuntime: "runc"})
-			testOCIRuntime(t, switchingNode{newNode(t, bin, c.Endpoint()), c})
+			testOCIRuntime(t, ociRuntimeNode{newNode(t, bin, c.Endpoint()), c})
 		})
 	}
 }
 
-func testOCIRuntime(t *testing.T, n switchingNode) {
+func testOCIRuntime(t *testing.T, n ociRuntimeNode) {
 	t.Helper()
 	image, err := testenv.Busybox(t.Context(), "2")
 	require.NoError(t, err)
@@ -72,20 +72,20 @@ func testOCIRuntime(t *testing.T, n switchingNode) {
 	n.removeAllPods()
 }
 
-// switchingNode is a node whose private containerd is reconfigured by nodelet setup.
-type switchingNode struct {
+// ociRuntimeNode is a node whose private containerd is reconfigured by nodelet setup.
+type ociRuntimeNode struct {
 	*node
 	containerd *testenv.Containerd
 }
 
-func (n switchingNode) script(name, body string) string {
+func (n ociRuntimeNode) script(name, body string) string {
 	path := filepath.Join(n.containerd.Dir(), name)
 	require.NoError(n.t, os.WriteFile(path, []byte("#!/bin/sh\n"+body+"\n"), 0o700))
 	return path
 }
 
 // setup runs nodelet setup with a systemctl that asks the test to restart the private containerd.
-func (n switchingNode) setup(exitCode int, args ...string) string {
+func (n ociRuntimeNode) setup(exitCode int, args ...string) string {
 	n.t.Helper()
 	request := n.script("systemctl", `[ "$2" != containerd.service ] || touch "$0.restart"
 while [ -e "$0.restart" ]; do sleep 0.05; done`) + ".restart"
@@ -112,7 +112,7 @@ while [ -e "$0.restart" ]; do sleep 0.05; done`) + ".restart"
 	}
 }
 
-func (n switchingNode) runImage(name, tag string) corev1.Pod {
+func (n ociRuntimeNode) runImage(name, tag string) corev1.Pod {
 	n.t.Helper()
 	n.apply(name, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {terminationGracePeriodSeconds: 1,
   containers: [{name: app, image: "nodelet.local/busybox:%s", command: [sh, -c, "trap exit TERM; sleep infinity & wait"]}]}}`, name, tag))
@@ -122,8 +122,9 @@ func (n switchingNode) runImage(name, tag string) corev1.Pod {
 	})
 }
 
-// requireSurvived checks that a pod is unchanged, and that exec, a restart and an image swap work in its sandbox.
-func (n switchingNode) requireSurvived(p *corev1.Pod) {
+// requireSurvived checks that a pod is unchanged, and that exec, a restart and an in-place image update work in its
+// sandbox.
+func (n ociRuntimeNode) requireSurvived(p *corev1.Pod) {
 	n.t.Helper()
 	require.Equal(n.t, p.Status.ContainerStatuses[0].ContainerID, n.awaitReady(p.Name).Status.ContainerStatuses[0].ContainerID)
 	out, err := n.cli("exec", p.Name, "--", "echo", "alive").CombinedOutput()

@@ -52,19 +52,19 @@ func TestRealOpenKruise(t *testing.T) {
 	if _, err := os.Stat(manager); err != nil {
 		t.Skip("the controllers of OpenKruise are missing: run it with `make test-openkruise`")
 	}
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
-	all := startCluster(t, tools)
-	all.startOpenKruise(manager, filepath.Join(kruise, "config", "default"))
-	t.Run("images", func(t *testing.T) { testOpenKruise(all.inNamespace(t, "shop")) })
-	t.Run("cold", func(t *testing.T) { testFailedColdUpgrade(all.inNamespace(t, "cold")) })
-	t.Run("hot", func(t *testing.T) { testFailedHotUpgrade(all.inNamespace(t, "hot")) })
-	t.Run("hash", func(t *testing.T) { testContainerHash(all.inNamespace(t, "hash")) })
-	t.Run("priority", func(t *testing.T) { testLaunchPriority(all.inNamespace(t, "priority")) })
+	admin := startCluster(t, tools)
+	admin.startOpenKruise(manager, filepath.Join(kruise, "config", "default"))
+	t.Run("images", func(t *testing.T) { testOpenKruise(admin.inNamespace(t, "shop")) })
+	t.Run("cold", func(t *testing.T) { testFailedColdUpgrade(admin.inNamespace(t, "cold")) })
+	t.Run("hot", func(t *testing.T) { testFailedHotUpgrade(admin.inNamespace(t, "hot")) })
+	t.Run("hash", func(t *testing.T) { testContainerHash(admin.inNamespace(t, "hash")) })
+	t.Run("priority", func(t *testing.T) { testLaunchPriority(admin.inNamespace(t, "priority")) })
 }
 
-func testOpenKruise(u *user) {
+func testOpenKruise(u *clusterClient) {
 	u.eventually("the webhooks are ready", func() bool {
 		cmd := u.command("apply", "-f", "-")
 		cmd.Stdin = strings.NewReader(cloneSet)
@@ -91,7 +91,7 @@ func testOpenKruise(u *user) {
 const absentImage = "localhost/absent:1"
 
 // setImage changes the first container of a CloneSet or SidecarSet, and waits until the status refers to that change.
-func (u *user) setImage(resource, image string) {
+func (u *clusterClient) setImage(resource, image string) {
 	u.t.Helper()
 	path := "/spec/containers/0/image"
 	if strings.HasPrefix(resource, "cloneset/") {
@@ -103,18 +103,18 @@ func (u *user) setImage(resource, image string) {
 }
 
 // podFields returns the values at a JSONPath in all pods.
-func (u *user) podFields(path string) []string {
+func (u *clusterClient) podFields(path string) []string {
 	u.t.Helper()
 	return strings.Fields(u.kubectl("get", "pods", "-o", "jsonpath={.items[*]"+path+"}"))
 }
 
-func (u *user) awaitFailedPull() {
+func (u *clusterClient) awaitFailedPull() {
 	u.t.Helper()
 	u.eventually("a pull has failed", func() bool { return slices.Contains(u.podFields(".status.conditions[*].reason"), "ImagePullBackOff") })
 }
 
 // withSidecars starts two pods under a SidecarSet that is named after the namespace, and returns that set.
-func (u *user) withSidecars(upgradeStrategy string) string {
+func (u *clusterClient) withSidecars(upgradeStrategy string) string {
 	u.t.Helper()
 	set, workload, _ := strings.Cut(strings.ReplaceAll(cloneSet, "app: web", "app: "+u.namespace), "---")
 	name := "sidecarset/" + u.namespace
@@ -126,8 +126,8 @@ func (u *user) withSidecars(upgradeStrategy string) string {
 	return name
 }
 
-// breakSidecars sets an absent image, which must reach one pod and stop no container.
-func (u *user) breakSidecars(set string) {
+// breakSidecars sets an image that cannot be pulled. The rollout must update only one pod's spec and stop no container.
+func (u *clusterClient) breakSidecars(set string) {
 	u.t.Helper()
 	const started = ".status.containerStatuses[*].state.running.startedAt"
 	before := u.podFields(started)
@@ -139,7 +139,7 @@ func (u *user) breakSidecars(set string) {
 	require.Equal(u.t, before, u.podFields(started))
 }
 
-func testFailedColdUpgrade(u *user) {
+func testFailedColdUpgrade(u *clusterClient) {
 	set := u.withSidecars("{upgradeType: ColdUpgrade}")
 	containers := u.podFields(".status.containerStatuses[*].containerID")
 	u.breakSidecars(set)
@@ -153,7 +153,7 @@ func testFailedColdUpgrade(u *user) {
 	require.Equal(u.t, []string{imageTwo, imageTwo}, u.podFields(`.status.containerStatuses[?(@.name=="mesh")].image`))
 }
 
-func testFailedHotUpgrade(u *user) {
+func testFailedHotUpgrade(u *clusterClient) {
 	const empty = "nodelet.local/empty:1"
 	image, err := testenv.Busybox(u.t.Context(), "empty")
 	require.NoError(u.t, err)
@@ -166,7 +166,7 @@ func testFailedHotUpgrade(u *user) {
 }
 
 // testContainerHash updates to an untagged name of the same image. Only the hash tells the manager that this is complete.
-func testContainerHash(u *user) {
+func testContainerHash(u *clusterClient) {
 	const alias = "nodelet.local/alias"
 	image, err := testenv.Busybox(u.t.Context(), "alias")
 	require.NoError(u.t, err)
@@ -197,7 +197,7 @@ func testContainerHash(u *user) {
 }
 
 // testLaunchPriority: every pod that the webhook admits starts, also behind the barrier ConfigMap that it adds.
-func testLaunchPriority(u *user) {
+func testLaunchPriority(u *clusterClient) {
 	manifest := func(name string, priorities ...string) string {
 		var containers []string
 		for i, priority := range priorities {
@@ -223,7 +223,7 @@ func testLaunchPriority(u *user) {
 }
 
 // startOpenKruise installs OpenKruise, whose controllers run beside the control plane until the end of the test.
-func (u *user) startOpenKruise(manager, config string) {
+func (u *clusterClient) startOpenKruise(manager, config string) {
 	u.t.Helper()
 	all := u.plane.Kubectl(u.t.Context(), "apply", "--server-side", "-f", "-")
 	all.Stdin = strings.NewReader(u.kubectl("kustomize", config))

@@ -38,7 +38,7 @@ spec: {%s, terminationGracePeriodSeconds: 0, securityContext: {runAsUser: 1000},
 `, name, fields, imageOne)
 }
 
-// lanNamespace is the other machine of onLAN.
+// lanNamespace is the network namespace that simulates another LAN host; see withSimulatedLAN.
 const lanNamespace = "/run/netns/lan"
 
 // remoteClient sends each request from a network namespace to one address, whatever host the URL names.
@@ -51,7 +51,7 @@ type remoteClient struct {
 func (c remoteClient) get(url string) string {
 	var conn net.Conn
 	var err error
-	inNetwork(c.t, c.namespace, func() { conn, err = net.DialTimeout("tcp", c.address, 10*time.Second) })
+	inNetns(c.t, c.namespace, func() { conn, err = net.DialTimeout("tcp", c.address, 10*time.Second) })
 	if err != nil {
 		return err.Error()
 	}
@@ -75,9 +75,10 @@ func (c remoteClient) get(url string) string {
 	return fmt.Sprintf("%d %s", response.StatusCode, body)
 }
 
-// TestRealPodAPI follows tokens from a node without a network to the removal of their pod.
+// TestRealPodAPI checks pods' access to the API with service account tokens: without a network, after an agent restart,
+// and after the pod is deleted.
 func TestRealPodAPI(t *testing.T) {
-	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+	withSimulatedLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
 		t.Helper()
 		const api, viewer = "https://kubernetes.default.svc/api/v1/namespaces/default/", "serviceAccountName: viewer"
 		shell := func(name, script string) string {
@@ -110,7 +111,8 @@ func TestRealPodAPI(t *testing.T) {
 
 		n.kill()
 		runShell(t, "ip address add 192.0.2.1/24 dev lan")
-		// Watches must not depend on the LAN address. The agent recognises a pod bridge by its name, which the test's own lacks.
+		// Watches must not depend on the LAN address. The agent recognizes a pod bridge by name, and the test's bridge
+		// has a nonstandard one, so add cni0.
 		runShell(t, "ip link add cni0 type bridge && ip address add 198.51.100.1/24 dev cni0 && ip link set cni0 up")
 		n.start()
 		n.awaitReady("bound")

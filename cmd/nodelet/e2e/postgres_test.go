@@ -69,7 +69,7 @@ type database struct {
 }
 
 func (d *database) sql(query string) (string, error) {
-	out, err := exec.Command(d.psql, "-XAt", "-h", d.out, "-U", "app", "postgres", "-c", query).CombinedOutput()
+	out, err := exec.Command(d.psql, "-XAt", "-h", d.outDir, "-U", "app", "postgres", "-c", query).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
 }
 
@@ -99,13 +99,13 @@ func (d *database) awaitOutput(command, pattern string) {
 func (d *database) awaitReleased() {
 	d.t.Helper()
 	d.awaitOutput("claims", `data-db-0 +Released +\S+ MiB +<none>`)
-	marker := filepath.Join(d.claims, ".removed", "bait")
+	marker := filepath.Join(d.claims, ".removed", "marker")
 	require.NoError(d.t, os.MkdirAll(marker, 0o700))
 	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(marker); return os.IsNotExist(err) })
 }
 
-// guide returns the code block of a section of the storage guide, with the paths of this node.
-func (d *database) guide(section string) string {
+// guideSnippet returns the code block of a section of the storage guide, with the paths of this node.
+func (d *database) guideSnippet(section string) string {
 	d.t.Helper()
 	text, err := os.ReadFile("../help/storage.md")
 	require.NoError(d.t, err)
@@ -118,9 +118,9 @@ func (d *database) guide(section string) string {
 	).Replace(block)
 }
 
-func (d *database) runGuide(section string) {
+func (d *database) runGuideSnippet(section string) {
 	d.t.Helper()
-	script := fmt.Sprintf(`nodelet() { %q "$@" --run-dir %s/run; }`, d.bin, d.dir) + d.guide(section)
+	script := fmt.Sprintf(`nodelet() { %q "$@" --run-dir %s/run; }`, d.bin, d.dir) + d.guideSnippet(section)
 	out, err := exec.Command("sh", "-exc", script).CombinedOutput()
 	require.NoError(d.t, err, string(out))
 }
@@ -134,7 +134,7 @@ func TestRealPostgresKeepsEveryRow(t *testing.T) {
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/postgres:1": image}))
 		d := &database{node: newNode(t, bin, c.Endpoint()), psql: psql}
 		d.claims = filepath.Join(d.dir, "root", "claims")
-		require.NoError(t, os.Chmod(d.out, 0o777))
+		require.NoError(t, os.Chmod(d.outDir, 0o777))
 		d.start()
 		d.apply("db", postgresApp)
 		d.awaitUp()
@@ -179,7 +179,7 @@ func (d *database) loseManifests() {
 			d.kill()
 			d.remove("db")
 			require.NoError(d.t, os.Remove(file+".disabled"))
-			d.wrap = inAnotherBoot
+			d.wrapCommand = withNewBootID
 			d.start()
 		}},
 	} {
@@ -196,7 +196,7 @@ func (d *database) loseManifests() {
 
 func (d *database) breakURLSource() {
 	var body atomic.Value
-	body.Store(strings.ReplaceAll(postgresApp, "OUT", d.out))
+	body.Store(strings.ReplaceAll(postgresApp, "OUT", d.outDir))
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body.Load().(string)) }))
 	defer web.Close()
 	d.remove("db")
@@ -232,18 +232,18 @@ func (d *database) loseState() {
 
 func (d *database) backUpAndRestore() {
 	saved := d.rows
-	d.runGuide("Back up")
+	d.runGuideSnippet("Back up")
 	d.requireAllRows("a backup")
-	d.runGuide("Restore")
+	d.runGuideSnippet("Restore")
 	d.rows = saved
 	d.requireAllRows("a restore")
-	d.runGuide("Delete")
+	d.runGuideSnippet("Delete")
 	require.NoDirExists(d.t, filepath.Join(d.claims, "default", "data-db-0.old"))
 
 	d.remove("db")
 	d.awaitGone("db-0")
 	require.NoError(d.t, os.RemoveAll(d.claims))
-	d.runGuide("Restore on a new machine")
+	d.runGuideSnippet("Restore on a new machine")
 	archive := filepath.Join(d.claims, "default", "db.tgz")
 	require.NoError(d.t, os.Rename(filepath.Join(d.dir, "db.tgz"), archive))
 	d.awaitReleased()
@@ -254,7 +254,7 @@ func (d *database) backUpAndRestore() {
 }
 
 func (d *database) moveToVolume() {
-	onVolume := d.guide("Use another disk") + "\n---\n" + strings.Replace(postgresSet, "{accessModes", "{storageClassName: ssd, accessModes", 1)
+	onVolume := d.guideSnippet("Use another disk") + "\n---\n" + strings.Replace(postgresSet, "{accessModes", "{storageClassName: ssd, accessModes", 1)
 	d.apply("db", onVolume)
 	d.awaitOutput("claims", "keeps its own directory.* PersistentVolume ssd")
 	d.requireAllRows("a matching volume appeared")

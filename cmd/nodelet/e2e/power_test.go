@@ -16,26 +16,26 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// inAnotherBoot wraps a command so that it sees a different boot ID, as after a reboot.
-func inAnotherBoot(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
+// withNewBootID wraps a command so that it sees a different boot ID, as after a reboot.
+func withNewBootID(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 	t.Helper()
-	return inBoot(t, cmd, 5)
+	return withBootID(t, cmd, 5)
 }
 
-// inBoot is inAnotherBoot for one of several boots, numbered 0 to 9.
-func inBoot(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
+// withBootID is withNewBootID for one of several boots, numbered 0 to 9.
+func withBootID(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
 	t.Helper()
 	id := filepath.Join(t.TempDir(), "boot_id")
 	require.NoError(t, os.WriteFile(id, []byte("11111111-2222-3333-4444-55555555555"+strconv.Itoa(boot)+"\n"), 0o600))
 	// Only this command sees the mount, and it keeps its process ID.
 	const script = `mount --make-private /proc && mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
-	moved := exec.Command("unshare", append([]string{"--mount", "--propagation", "unchanged", "sh", "-c", script, id, cmd.Path}, cmd.Args[1:]...)...)
-	moved.Env = cmd.Env
-	return moved
+	wrapped := exec.Command("unshare", append([]string{"--mount", "--propagation", "unchanged", "sh", "-c", script, id, cmd.Path}, cmd.Args[1:]...)...)
+	wrapped.Env = cmd.Env
+	return wrapped
 }
 
-// cutPower kills the agent, the runtime and all containers.
-func cutPower(t *testing.T, n *node, c *testenv.Containerd) {
+// simulatePowerLoss kills the agent, the runtime and all containers.
+func simulatePowerLoss(t *testing.T, n *node, c *testenv.Containerd) {
 	t.Helper()
 	tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
 	n.kill()
@@ -61,12 +61,12 @@ func TestRealPowerFailure(t *testing.T) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("job", job)
+		n.apply("job", jobPod)
 		n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
-		jobRan := n.trace("job")
+		jobRan := n.podOutput("job")
 		names := []string{"a", "b", "c"}
 		for _, name := range names {
-			n.apply(name, strings.ReplaceAll(worker, "worker", name))
+			n.apply(name, strings.ReplaceAll(workerPod, "worker", name))
 		}
 		for _, name := range names {
 			n.awaitReady(name)
@@ -79,18 +79,18 @@ func TestRealPowerFailure(t *testing.T) {
 			cached = append(cached, files...)
 		}
 
-		cutPower(t, n, c)
+		simulatePowerLoss(t, n, c)
 		for _, file := range cached {
 			require.NoError(t, os.Truncate(file, 0))
 		}
 		require.NoError(t, c.Restart(t.Context()))
-		n.wrap = inAnotherBoot
+		n.wrapCommand = withNewBootID
 		n.start()
 		for _, name := range names {
 			p := n.await(name, "restarted", func(p *corev1.Pod) bool { return isReady(p) && restarts(p, "main") == 1 })
 			require.EqualValues(t, 1, restarts(&p, "helper"))
 		}
-		require.Equal(t, jobRan, n.trace("job"), "a completed job does not run again")
+		require.Equal(t, jobRan, n.podOutput("job"), "a completed job does not run again")
 		for _, file := range cached {
 			require.NoFileExists(t, file)
 		}

@@ -34,8 +34,8 @@ func TestRealPriorityClass(t *testing.T) {
 		class := func(value string) {
 			t.Helper()
 			n.apply("gold", "apiVersion: scheduling.k8s.io/v1\nkind: PriorityClass\nmetadata: {name: gold}\nvalue: "+value+
-				strings.NewReplacer("{name: web}", `{name: beside, labels: {value: "`+value+`"}}`, "priorityClassName: gold", "priority: 1").Replace("\n---"+goldPriorityPod))
-			n.await("beside", "the class is "+value, func(p *corev1.Pod) bool { return p.Labels["value"] == value })
+				strings.NewReplacer("{name: web}", `{name: marker, labels: {value: "`+value+`"}}`, "priorityClassName: gold", "priority: 1").Replace("\n---"+goldPriorityPod))
+			n.await("marker", "the class is "+value, func(p *corev1.Pod) bool { return p.Labels["value"] == value })
 		}
 		n.start()
 		n.apply("web", goldPriorityPod)
@@ -60,7 +60,7 @@ func TestRealPriorityClass(t *testing.T) {
 		require.EqualValues(t, 5, *n.awaitReady("later").Spec.Priority)
 		requireUnchanged()
 		n.remove("gold")
-		n.awaitGone("beside")
+		n.awaitGone("marker")
 		n.apply("last", strings.NewReplacer("web", "last").Replace(goldPriorityPod))
 		n.await("last", "it waits for its class", func(p *corev1.Pod) bool { return p.Status.Reason == "PriorityClassNotFound" })
 		requireUnchanged()

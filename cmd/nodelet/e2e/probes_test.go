@@ -54,8 +54,8 @@ func TestRealProbes(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.out, name), []byte("x"), 0o600)) }
-		remove := func(name string) { require.NoError(t, os.Remove(filepath.Join(n.out, name))) }
+		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.outDir, name), []byte("x"), 0o600)) }
+		remove := func(name string) { require.NoError(t, os.Remove(filepath.Join(n.outDir, name))) }
 		n.start()
 		n.apply("shop", probedPod)
 		n.await("shop", "the sidecar runs", func(p *corev1.Pod) bool { return containerID(p, "side") != "" })
@@ -65,11 +65,11 @@ func TestRealProbes(t *testing.T) {
 		touch("side")
 		n.await("shop", "main runs", func(p *corev1.Pod) bool { return containerID(p, "main") != "" })
 		touch("ready")
-		n.eventually("the startup probe is retried", func() bool { return len(n.trace("startup")) >= 3 })
+		n.eventually("the startup probe is retried", func() bool { return len(n.podOutput("startup")) >= 3 })
 		require.False(t, n.isReady("shop"))
 		touch("up")
 		p = n.awaitReady("shop")
-		startupProbes := len(n.trace("startup"))
+		startupProbes := len(n.podOutput("startup"))
 
 		t.Run("a ready pod stays ready across agent restarts", func(t *testing.T) {
 			for range 3 {
@@ -83,7 +83,7 @@ func TestRealProbes(t *testing.T) {
 			}
 			p2 := n.pods()["shop"]
 			require.Equal(t, containerID(&p, "main"), containerID(&p2, "main"))
-			require.Len(t, n.trace("startup"), startupProbes, "the startup probe does not run again")
+			require.Len(t, n.podOutput("startup"), startupProbes, "the startup probe does not run again")
 		})
 		t.Run("an unready pod stays unready across an agent restart", func(t *testing.T) {
 			remove("ready")

@@ -28,8 +28,8 @@ var withPrometheus = flag.Bool("prometheus", false, "run TestPrometheus, which n
 // prometheusAddress is in the test's own network namespace.
 const prometheusAddress = "127.0.0.1:9090"
 
-// monitored has a container that always reaches its CPU limit, and one with known amounts of disk I/O and page cache.
-const monitored = `
+// monitoredPod has a container that always reaches its CPU limit, and one with known amounts of disk I/O and page cache.
+const monitoredPod = `
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: data}
@@ -96,14 +96,14 @@ func TestPrometheus(t *testing.T) {
 	}
 	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
 	disk, device := mountDisk(t)
-	all := startCluster(t, tools)
-	all.node.stop()
-	shellOutput(t, all.node.dir, `echo 'rotateCertificates: true' >> "$CONFIG"`, "CONFIG="+all.node.config())
-	all.node.start()
-	all.startPrometheus()
+	admin := startCluster(t, tools)
+	admin.node.stop()
+	shellOutput(t, admin.node.dir, `echo 'rotateCertificates: true' >> "$CONFIG"`, "CONFIG="+admin.node.config())
+	admin.node.start()
+	admin.startPrometheus()
 	t.Run("shop", func(t *testing.T) {
-		u := all.inNamespace(t, "shop")
-		u.apply(strings.ReplaceAll(monitored, "DISK", disk))
+		u := admin.inNamespace(t, "shop")
+		u.apply(strings.ReplaceAll(monitoredPod, "DISK", disk))
 		u.node.apply("static", monitoredStatic)
 		defer u.node.remove("static")
 		u.kubectl("wait", "--for=condition=Ready", "pod/busy")
@@ -146,7 +146,7 @@ func containerQueries(device string) []string {
 	}
 }
 
-func kubeletQueries(u *user, disk string) []string {
+func kubeletQueries(u *clusterClient, disk string) []string {
 	var fs unix.Statfs_t
 	require.NoError(u.t, unix.Statfs(disk, &fs))
 	version := u.kubectl("get", "node/edge", "-o", "jsonpath={.status.nodeInfo.kubeletVersion}")
@@ -181,7 +181,7 @@ func kubeletQueries(u *user, disk string) []string {
 }
 
 // testSummary checks the parts of the summary that no metric shows.
-func testSummary(u *user) {
+func testSummary(u *clusterClient) {
 	var s statsapi.Summary
 	require.NoError(u.t, json.Unmarshal([]byte(u.kubectl("get", "--raw", "/api/v1/nodes/edge/proxy/stats/summary")), &s))
 	var names []string
@@ -226,7 +226,7 @@ func mountDisk(t *testing.T) (dir, device string) {
 }
 
 // startPrometheus scrapes the four paths of kube-prometheus' ServiceMonitor with its permission, until the test ends.
-func (u *user) startPrometheus() {
+func (u *clusterClient) startPrometheus() {
 	u.t.Helper()
 	u.kubectl("create", "serviceaccount", "prometheus")
 	u.kubectl("create", "clusterrole", "prometheus", "--verb=get", "--resource=nodes/metrics")
@@ -256,7 +256,7 @@ scrape_configs:
 }
 
 // awaitQueries waits until all PromQL expressions have a result at the same time.
-func (u *user) awaitQueries(queries ...string) {
+func (u *clusterClient) awaitQueries(queries ...string) {
 	u.t.Helper()
 	var empty []string
 	testenv.Poll(waitTimeout, time.Second, func() bool {
@@ -271,7 +271,7 @@ func (u *user) awaitQueries(queries ...string) {
 	require.Empty(u.t, strings.Join(empty, "\n"), "these queries have no result")
 }
 
-func (u *user) query(q string) (found bool, err error) {
+func (u *clusterClient) query(q string) (found bool, err error) {
 	address := "http://" + prometheusAddress + "/api/v1/query?query=" + url.QueryEscape(q)
 	request, err := http.NewRequestWithContext(u.t.Context(), http.MethodGet, address, http.NoBody)
 	require.NoError(u.t, err)
@@ -280,10 +280,10 @@ func (u *user) query(q string) (found bool, err error) {
 		return false, err
 	}
 	defer func() { _ = response.Body.Close() }()
-	var answer struct {
+	var result struct {
 		Data struct{ Result []json.RawMessage }
 	}
 	require.NotEqual(u.t, http.StatusBadRequest, response.StatusCode, "invalid query: %s", q)
-	err = json.NewDecoder(response.Body).Decode(&answer)
-	return len(answer.Data.Result) > 0, err
+	err = json.NewDecoder(response.Body).Decode(&result)
+	return len(result.Data.Result) > 0, err
 }

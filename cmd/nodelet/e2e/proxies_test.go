@@ -21,9 +21,9 @@ import (
 
 // proxyExample describes a file of testdata/examples/proxies.
 type proxyExample struct {
-	name, shipped, next string
-	build               func(context.Context) (v1.Image, error)
-	closes              []string // the outcomes that the proxy's graceful stop causes, as listed in the guide
+	name, initialTag, nextTag string
+	build                     func(context.Context) (v1.Image, error)
+	allowedFailures           []string // the outcomes that the proxy's graceful stop causes, as listed in the guide
 }
 
 // TestRealProxyExamples takes the HAProxy and nginx examples through a good image, a changed configuration, a crashing
@@ -33,8 +33,8 @@ func TestRealProxyExamples(t *testing.T) {
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
 		for _, example := range []proxyExample{
-			{name: "haproxy", shipped: "3.0", next: "3.2", build: testenv.OfficialHAProxy},
-			{name: "nginx", shipped: "1.28", next: "1.30", build: testenv.OfficialNginx, closes: []string{closedIdle}},
+			{name: "haproxy", initialTag: "3.0", nextTag: "3.2", build: testenv.OfficialHAProxy},
+			{name: "nginx", initialTag: "1.28", nextTag: "1.30", build: testenv.OfficialNginx, allowedFailures: []string{closedIdle}},
 		} {
 			t.Run(string(f)+"/"+example.name, func(t *testing.T) {
 				t.Parallel()
@@ -42,8 +42,8 @@ func TestRealProxyExamples(t *testing.T) {
 				example.importImages(t, c)
 				n := &proxyNode{node: newNode(t, bin, c.Endpoint()), proxyExample: example, clients: map[string]*proxyClient{}}
 				n.deploy()
-				n.upgrade(example.next, "one")
-				n.upgrade(example.next, "two")
+				n.upgrade(example.nextTag, "one")
+				n.upgrade(example.nextTag, "two")
 				n.survivesCrash()
 				n.survivesHang()
 			})
@@ -61,7 +61,7 @@ func (e proxyExample) importImages(t *testing.T, c *testenv.Containerd) {
 	file, err := base.ConfigFile()
 	require.NoError(t, err)
 	for tag, command := range map[string][]string{
-		e.shipped: file.Config.Cmd, e.next: file.Config.Cmd,
+		e.initialTag: file.Config.Cmd, e.nextTag: file.Config.Cmd,
 		"crashing": {e.name, "-unknown-flag"},
 		"hanging":  {"sleep", "infinity"}, // never listens, and as PID 1 ignores the stop signal
 	} {
@@ -78,14 +78,14 @@ type proxyNode struct {
 	*node
 	proxyExample
 
-	good     string // the image tag of the last successful release
-	deployed map[string]corev1.Pod
-	clients  map[string]*proxyClient
+	lastGoodTag string // the image tag of the last successful release
+	deployed    map[string]corev1.Pod
+	clients     map[string]*proxyClient
 }
 
 func (n *proxyNode) deploy() {
 	n.start()
-	n.release(n.shipped, "one", 0)
+	n.rollOut(n.initialTag, "one", 0)
 	n.deployed = n.pods()
 	require.Len(n.t, n.deployed, 2)
 	for name, p := range n.deployed {
@@ -99,45 +99,46 @@ func (n *proxyNode) deploy() {
 }
 
 func (n *proxyNode) upgrade(tag, config string) {
-	before := n.serving()
-	n.release(tag, config, 0)
+	before := n.servingSlots()
+	n.rollOut(tag, config, 0)
 	n.checkService(config, "")
-	for name, slot := range n.serving() {
-		require.NotEqual(n.t, before[name].Name, slot.Name, "%s changes slots", name)
+	for name, slot := range n.servingSlots() {
+		require.NotEqual(n.t, before[name].Name, slot.Name, "%s switches to its other hot-upgrade slot", name)
 	}
 }
 
 func (n *proxyNode) survivesCrash() {
-	before := n.serving()
-	n.release("crashing", "two", exitFailure)
+	before := n.servingSlots()
+	n.rollOut("crashing", "two", exitFailure)
 	n.awaitRollback()
 	n.checkService("two", "")
-	for name, slot := range n.serving() {
+	for name, slot := range n.servingSlots() {
 		require.Equal(n.t, before[name].ContainerID, slot.ContainerID, "the proxy of %s keeps running", name)
 	}
-	n.release(n.next, "two", 0)
+	n.rollOut(n.nextTag, "two", 0)
 }
 
-// survivesHang covers a version whose probe the old slot answers. One pod has no listener until its rollback.
+// survivesHang rolls out a version that never listens but passes its probe, because the old hot-upgrade slot responds
+// on the same port. One pod has no listener until its rollback.
 func (n *proxyNode) survivesHang() {
-	before := n.serving()
-	n.release("hanging", "two", exitFailure)
+	before := n.servingSlots()
+	n.rollOut("hanging", "two", exitFailure)
 	canary := n.awaitRollback()
 	n.checkService("two", canary)
 	outage := n.clients[canary].outage()
 	n.t.Logf("%s refused connections for %s", canary, outage)
 	require.Less(n.t, outage, 50*time.Second, "the rollback must not wait for the drain time")
-	for name, slot := range n.serving() {
+	for name, slot := range n.servingSlots() {
 		require.Equal(n.t, name == canary, before[name].ContainerID != slot.ContainerID, "whether the proxy of %s was replaced", name)
 	}
 }
 
-// release runs apply --wait on the shipped file, with an image tag and a value for the X-Config header.
-func (n *proxyNode) release(tag, config string, exitCode int) {
+// rollOut runs apply --wait on the example manifest, with an image tag and a value for the X-Config header.
+func (n *proxyNode) rollOut(tag, config string, exitCode int) {
 	n.t.Helper()
 	manifest, err := os.ReadFile(filepath.Join(repoRoot, "testdata", "examples", "proxies", n.name+".yaml"))
 	require.NoError(n.t, err)
-	edit := strings.NewReplacer(n.name+":"+n.shipped, n.name+":"+tag, "X-Config one", "X-Config "+config)
+	edit := strings.NewReplacer(n.name+":"+n.initialTag, n.name+":"+tag, "X-Config one", "X-Config "+config)
 	cmd := n.command("apply", "--name", n.name, "-f", "-", "--wait", "--timeout", waitTimeout.String(),
 		"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
 	cmd.Stdin = strings.NewReader(edit.Replace(string(manifest)))
@@ -146,7 +147,7 @@ func (n *proxyNode) release(tag, config string, exitCode int) {
 	n.t.Logf("%s:%s with configuration %s, after %s:\n%s", n.name, tag, config, time.Since(start).Round(time.Second), out)
 	require.Equal(n.t, exitCode, cmd.ProcessState.ExitCode(), "%v", err)
 	if exitCode == 0 {
-		n.good = tag
+		n.lastGoodTag = tag
 	}
 }
 
@@ -164,17 +165,17 @@ func (n *proxyNode) awaitRollback() string {
 	return byState["RolledBack"]
 }
 
-// serving waits until every pod has one idle slot and one that is ready with the last good image. It returns the latter by pod.
-func (n *proxyNode) serving() map[string]corev1.ContainerStatus {
+// servingSlots waits until every pod has one idle slot and one that is ready with the last good image. It returns the latter by pod.
+func (n *proxyNode) servingSlots() map[string]corev1.ContainerStatus {
 	n.t.Helper()
 	slots := map[string]corev1.ContainerStatus{}
 	for name, first := range n.deployed {
 		var busy []corev1.ContainerStatus
-		p := n.await(name, "only "+n.good+" runs", func(p *corev1.Pod) bool {
+		p := n.await(name, "only "+n.lastGoodTag+" runs", func(p *corev1.Pod) bool {
 			busy = slices.DeleteFunc(slices.Clone(p.Status.ContainerStatuses), func(s corev1.ContainerStatus) bool {
 				return !strings.Contains(s.Image, n.name)
 			})
-			return isReady(p) && len(busy) == 1 && busy[0].Ready && filepath.Base(busy[0].Image) == n.name+":"+n.good
+			return isReady(p) && len(busy) == 1 && busy[0].Ready && filepath.Base(busy[0].Image) == n.name+":"+n.lastGoodTag
 		})
 		require.Equal(n.t, containerID(&first, "app"), containerID(&p, "app"), "the application of %s keeps running", name)
 		slots[name] = busy[0]
@@ -182,18 +183,18 @@ func (n *proxyNode) serving() map[string]corev1.ContainerStatus {
 	return slots
 }
 
-// checkService checks that every pod serves all kinds of connection with the last good image, and has lost only what the
-// guide allows. The pod named by interrupted may also have turned away new connections.
+// checkService checks that every pod serves all kinds of connection with the last good image, and that connections
+// failed only in the documented ways. The pod named by interrupted may also have refused new connections.
 func (n *proxyNode) checkService(config, interrupted string) {
 	n.t.Helper()
 	successes := []string{servedNew, servedKeepAlive, servedStream}
-	for name := range n.serving() {
+	for name := range n.servingSlots() {
 		before, _ := n.clients[name].results()
 		n.eventually(name+" serves configuration "+config, func() bool {
 			now, header := n.clients[name].results()
 			return header == config && !slices.ContainsFunc(successes, func(kind string) bool { return now[kind] == before[kind] })
 		})
-		allowed := slices.Concat(successes, n.closes)
+		allowed := slices.Concat(successes, n.allowedFailures)
 		if name == interrupted {
 			allowed = append(allowed, closedRefused, closedQueued)
 		}

@@ -109,12 +109,12 @@ func TestRealResize(t *testing.T) {
 		})
 		t.Run("infeasible resize and revert", func(t *testing.T) {
 			n.apply("elastic", resizablePod("9000", "9000", "128Mi"))
-			waits := n.await("elastic", "refused", func(p *corev1.Pod) bool {
+			pending := n.await("elastic", "refused", func(p *corev1.Pod) bool {
 				return strings.HasPrefix(p.Status.Message, "the resize is infeasible: The node is too small: cpu: requested 18k, the node has")
 			})
-			require.Equal(t, corev1.PodRunning, waits.Status.Phase)
-			require.True(t, isReady(&waits))
-			require.Equal(t, "9k", waits.Spec.Containers[0].Resources.Limits.Cpu().String())
+			require.Equal(t, corev1.PodRunning, pending.Status.Phase)
+			require.True(t, isReady(&pending))
+			require.Equal(t, "9k", pending.Spec.Containers[0].Resources.Limits.Cpu().String())
 			require.Contains(t, n.events(), "default/elastic ResizeInfeasible")
 			require.Contains(t, n.output("status"), "the resize is infeasible")
 			require.Equal(t, "134217728 30000 153", cgroupLimits(t, c, plain))
@@ -171,16 +171,16 @@ func TestRealResizeKilled(t *testing.T) {
 					return hasResources(&p, to.shown)
 				})
 				after := n.pods()["elastic"]
-				require.Equal(t, plain, containerID(&after, "plain"), "%s", k.hit())
+				require.Equal(t, plain, containerID(&after, "plain"), "%s", k.killPoint())
 				require.Zero(t, restarts(&after, "plain"))
-				require.Equal(t, edits, restarts(&after, "eager"), "once for each edit: %s", k.hit())
+				require.Equal(t, edits, restarts(&after, "eager"), "once for each edit: %s", k.killPoint())
 				require.Equal(t, to.limits, cgroupLimits(t, c, plain))
 				require.Equal(t, to.limits, cgroupLimits(t, c, containerID(&after, "eager")))
-				if k.hit() == "" {
+				if k.killPoint() == "" {
 					require.Greater(t, at, 3, "a resize takes some calls")
 					break
 				}
-				t.Logf("killed %s", k.hit())
+				t.Logf("killed %s", k.killPoint())
 			}
 		}
 		proxy.Hook(func(string, testenv.Stage) error { return nil })

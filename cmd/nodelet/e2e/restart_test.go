@@ -37,13 +37,13 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}]
 `
 
-// TestRealRestart covers requested restarts and serial in-place swaps.
+// TestRealRestart covers requested restarts and in-place image updates of one container at a time.
 func TestRealRestart(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
-		ready := filepath.Join(n.out, "ready")
+		ready := filepath.Join(n.outDir, "ready")
 		touch := func() { require.NoError(t, os.WriteFile(ready, nil, 0o600)) }
 		touch()
 		n.start()
@@ -55,7 +55,7 @@ func TestRealRestart(t *testing.T) {
 		require.Equal(t, first.Status.PodIP, p.Status.PodIP)
 		require.EqualValues(t, 1, restarts(&p, "a"))
 		require.EqualValues(t, 1, restarts(&p, "b"))
-		require.Equal(t, []string{"a-start", "b-start", "b-start", "a-pre", "a-start"}, n.trace("log"))
+		require.Equal(t, []string{"a-start", "b-start", "b-start", "a-pre", "a-start"}, n.podOutput("log"))
 
 		t.Run("a restart request runs once across agent restarts", func(t *testing.T) {
 			require.NoError(t, os.Remove(ready))
@@ -76,20 +76,21 @@ func TestRealRestart(t *testing.T) {
 			require.EqualValues(t, 2, restarts(&p, "a"))
 			require.EqualValues(t, 2, restarts(&p, "b"))
 		})
-		t.Run("serial swap and revert", func(t *testing.T) {
+		t.Run("serial image update and revert", func(t *testing.T) {
 			require.NoError(t, os.Remove(ready))
 			n.apply("two", strings.ReplaceAll(twoContainerPod, "busybox:1", "busybox:2"))
-			p := n.await("two", "a was swapped", func(p *corev1.Pod) bool { return restarts(p, "a") == 3 })
+			p := n.await("two", "a was updated", func(p *corev1.Pod) bool { return restarts(p, "a") == 3 })
 			require.EqualValues(t, 2, restarts(&p, "b"))
 			n.await("two", "b waits", func(p *corev1.Pod) bool {
 				return strings.Contains(messageOf(p, status.SwapPending), "waiting for container a to become ready with its new image")
 			})
 			touch()
-			p = n.await("two", "both were swapped", func(p *corev1.Pod) bool { return restarts(p, "b") == 3 && isReady(p) })
+			p = n.await("two", "both were updated", func(p *corev1.Pod) bool { return restarts(p, "b") == 3 && isReady(p) })
 			require.Empty(t, conditionOf(&p, status.SwapPending))
 			n.apply("two", twoContainerPod)
 			p = n.await("two", "both were reverted", func(p *corev1.Pod) bool { return restarts(p, "b") == 4 && isReady(p) })
-			// Only this swap is sure to start from ready containers, which a rollback target requires.
+			// An image becomes a rollback target only if its container was ready, which is guaranteed only before this
+			// last update.
 			require.JSONEq(t, `{"a": "nodelet.local/busybox:2", "b": "nodelet.local/busybox:2"}`, p.Annotations[pod.GoodImagesAnnotation])
 			require.Equal(t, first.Status.PodIP, p.Status.PodIP)
 			require.Equal(t, first.UID, p.UID)

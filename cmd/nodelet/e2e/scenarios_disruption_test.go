@@ -22,10 +22,10 @@ func agentRestartScenarios() []disruptedScenario {
 			}
 		}},
 		{"during a sidecar startup probe", func(s *scenarioT) func() {
-			s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), startup("up", 1000)), regular("main", runUntilTerm("main", 0))))
+			s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), startupProbe("up", 1000)), regular("main", runUntilTerm("main", 0))))
 			s.awaitOutputLines("side")
 			return func() {
-				s.consistently(quietPeriod, "main does not start", func() bool { return len(s.trace()) == 1 })
+				s.consistently(quietPeriod, "main does not start", func() bool { return len(s.podOutput()) == 1 })
 				s.touch("up")
 				s.awaitReady()
 				s.awaitOutputLines("side", "main")
@@ -40,11 +40,11 @@ func agentRestartScenarios() []disruptedScenario {
 			s.awaitOutputLines("side", "main", "main-term")
 			return func() {
 				s.awaitGone()
-				require.Equal(s, []string{"side", "main", "main-term", "main-end", "side-term"}, s.trace())
+				require.Equal(s, []string{"side", "main", "main-term", "main-end", "side-term"}, s.podOutput())
 			}
 		}},
-		{"while waiting for launch priority", launchAcrossRestart},
-		{"while terminating with injected containers", injectedAcrossRestart},
+		{"while waiting for launch priority", launchOrderAcrossRestart},
+		{"while terminating with injected containers", stopOrderAcrossRestart},
 		{"during the active deadline", deadlineAcrossRestart},
 		{"after an init container was removed", func(s *scenarioT) func() { return removedInit(s, corev1.RestartPolicyAlways) }},
 		{"after an init container of a job was removed", func(s *scenarioT) func() { return removedInit(s, corev1.RestartPolicyNever) }},
@@ -52,13 +52,13 @@ func agentRestartScenarios() []disruptedScenario {
 			s.apply(s.pod(corev1.RestartPolicyNever, initContainer("prep", exitWith("prep", 0)), sidecar("side", runUntilTerm("side", 0)), regular("main", exitWith("main", 6))))
 			before := s.awaitPhase(corev1.PodFailed)
 			s.awaitLine("side-term", 1)
-			lines := s.trace()
+			lines := s.podOutput()
 			return func() {
 				s.consistently(quietPeriod, "the pod stays Failed", func() bool {
 					p, exists := s.current()
 					return exists && p.Status.Phase == corev1.PodFailed && p.UID == before.UID
 				})
-				require.Equal(s, lines, s.trace(), "INV-7")
+				require.Equal(s, lines, s.podOutput(), "INV-7: no container runs again")
 				p, _ := s.current()
 				require.Equal(s, terminatedState(&before, "main"), terminatedState(&p, "main"))
 			}
@@ -67,7 +67,7 @@ func agentRestartScenarios() []disruptedScenario {
 			s.apply(s.pod(corev1.RestartPolicyAlways, regular("main", "echo main >> LOG; exit 3")))
 			before := s.await("main restarts twice", func(p *corev1.Pod) bool { return restarts(p, "main") >= 2 })
 			return func() {
-				s.consistently(quietPeriod, "INV-11", func() bool { p, _ := s.current(); return restarts(&p, "main") >= restarts(&before, "main") })
+				s.consistently(quietPeriod, "INV-11: the restart count never decreases", func() bool { p, _ := s.current(); return restarts(&p, "main") >= restarts(&before, "main") })
 				s.await("main restarts again", func(p *corev1.Pod) bool { return restarts(p, "main") > restarts(&before, "main") })
 				s.eventually("INV-11: the restart count matches the runs", func() bool { p, _ := s.current(); return int(restarts(&p, "main"))+1 == s.count("main") })
 			}
@@ -90,7 +90,7 @@ func deadlineAcrossRestart(s *scenarioT) func() {
 		lived := terminatedState(&p, "main").FinishedAt.Sub(p.Status.StartTime.Time)
 		require.GreaterOrEqual(s, lived, time.Duration(seconds-1)*time.Second, "times are in whole seconds")
 		require.Less(s, lived, resetDeadline, "the agent restart must not reset the deadline")
-		require.Equal(s, []string{"main", "main-term"}, s.trace())
+		require.Equal(s, []string{"main", "main-term"}, s.podOutput())
 	}
 }
 
@@ -105,7 +105,7 @@ func removedInit(s *scenarioT, policy corev1.RestartPolicy) func() {
 		before = s.awaitReady()
 		s.awaitLine("main", 1)
 	}
-	lines := s.trace()
+	lines := s.podOutput()
 	for _, name := range []string{"prep", "again"} {
 		_, err := s.cri.RemoveContainer(s.ctx, &runtimeapi.RemoveContainerRequest{ContainerId: containerID(&before, name)})
 		require.NoError(s, err)
@@ -120,7 +120,7 @@ func removedInit(s *scenarioT, policy corev1.RestartPolicy) func() {
 		require.Equal(s, terminatedState(&before, "prep"), terminatedState(&p, "prep"))
 		require.Equal(s, terminatedState(&before, "again").ExitCode, terminatedState(&p, "again").ExitCode)
 		require.Equal(s, restarts(&before, "again"), restarts(&p, "again"))
-		require.Equal(s, lines, s.trace())
+		require.Equal(s, lines, s.podOutput())
 	}
 }
 
@@ -128,7 +128,7 @@ func removedInit(s *scenarioT, policy corev1.RestartPolicy) func() {
 func rebootScenarios() []disruptedScenario {
 	return []disruptedScenario{
 		{"running service", func(s *scenarioT) func() {
-			s.apply(s.pod(corev1.RestartPolicyAlways, initContainer("prep", exitWith("prep", 0)), sidecar("side", runUntilTerm("side", 0), startup("up", 1000)),
+			s.apply(s.pod(corev1.RestartPolicyAlways, initContainer("prep", exitWith("prep", 0)), sidecar("side", runUntilTerm("side", 0), startupProbe("up", 1000)),
 				initContainer("then", exitWith("then", 0)), regular("main", runUntilTerm("main", 0))))
 			s.touch("up")
 			before := s.awaitReady()
@@ -145,11 +145,11 @@ func rebootScenarios() []disruptedScenario {
 			s.apply(s.pod(corev1.RestartPolicyNever, initContainer("prep", exitWith("prep", 0)), regular("main", exitWith("main", 0))))
 			before := s.awaitPhase(corev1.PodSucceeded)
 			return func() {
-				s.consistently(quietPeriod, "INV-7", func() bool {
+				s.consistently(quietPeriod, "INV-7: the pod stays Succeeded", func() bool {
 					p, exists := s.current()
 					return exists && p.Status.Phase == corev1.PodSucceeded && p.UID == before.UID
 				})
-				require.Equal(s, []string{"prep", "main"}, s.trace())
+				require.Equal(s, []string{"prep", "main"}, s.podOutput())
 			}
 		}},
 		{"running job", func(s *scenarioT) func() {
@@ -158,7 +158,7 @@ func rebootScenarios() []disruptedScenario {
 			s.awaitOutputLines("prep", "main")
 			return func() {
 				s.awaitPhase(corev1.PodFailed)
-				require.Equal(s, []string{"prep", "main"}, s.trace())
+				require.Equal(s, []string{"prep", "main"}, s.podOutput())
 			}
 		}},
 		{"partly completed job", func(s *scenarioT) func() {

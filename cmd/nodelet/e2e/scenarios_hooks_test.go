@@ -12,8 +12,12 @@ import (
 func hookScenarios() []scenario {
 	return slices.Concat(
 		forEachPolicy("postStart fails", postStartFails),
-		forEachPolicy("preStop after failed liveness", func(s *scenarioT, policy corev1.RestartPolicy) { preStopAfterFailedProbe(s, policy, liveness("ok", 1)) }),
-		forEachPolicy("preStop after failed startup", func(s *scenarioT, policy corev1.RestartPolicy) { preStopAfterFailedProbe(s, policy, startup("ok", 1)) }),
+		forEachPolicy("preStop after failed liveness", func(s *scenarioT, policy corev1.RestartPolicy) {
+			preStopAfterFailedProbe(s, policy, livenessProbe("ok", 1))
+		}),
+		forEachPolicy("preStop after failed startup", func(s *scenarioT, policy corev1.RestartPolicy) {
+			preStopAfterFailedProbe(s, policy, startupProbe("ok", 1))
+		}),
 		[]scenario{
 			{"postStart order", postStartOrder},
 			{"postStart of a sidecar", postStartSidecar},
@@ -32,7 +36,7 @@ func postStartOrder(s *scenarioT) {
 		regular("two", runUntilTerm("two", 0), postStart("echo two-post >> LOG; sleep 0.5; echo two-posted >> LOG")),
 		regular("three", runUntilTerm("three", 0))))
 	p := s.awaitReady()
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 7 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 7 })
 	s.requireOrder("one-post", "one-posted")
 	s.requireOrder("one-posted", "two")
 	s.requireOrder("one-posted", "two-post")
@@ -47,7 +51,7 @@ func postStartSidecar(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), postStart("while test ! -e LOG-go; do sleep 0.1; done; echo posted >> LOG")),
 		initContainer("prep", exitWith("prep", 0)), regular("main", runUntilTerm("main", 0))))
 	s.awaitOutputLines("side")
-	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 1 })
+	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.podOutput()) == 1 })
 	s.touch("go")
 	s.awaitReady()
 	s.awaitOutputLines("side", "posted", "prep", "main")
@@ -64,7 +68,7 @@ func postStartFails(s *scenarioT, policy corev1.RestartPolicy) {
 	if policy == corev1.RestartPolicyNever {
 		p := s.awaitPhase(corev1.PodFailed)
 		require.EqualValues(s, 1, terminatedState(&p, "main").ExitCode)
-		require.Equal(s, []string{"main", "main-term"}, s.trace())
+		require.Equal(s, []string{"main", "main-term"}, s.podOutput())
 		return
 	}
 	p := s.awaitReady()
@@ -94,7 +98,7 @@ func preStopHangs(s *scenarioT) {
 	s.remove()
 	s.awaitGone()
 	require.GreaterOrEqual(s, time.Since(began), 3*time.Second)
-	require.Equal(s, []string{"main", "main-pre", "main-term"}, s.trace())
+	require.Equal(s, []string{"main", "main-pre", "main-term"}, s.podOutput())
 	s.awaitEvent("FailedPreStopHook PreStop hook did not finish within the grace period and was canceled")
 }
 
@@ -107,10 +111,10 @@ func preStopTogether(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("side", runUntilTerm("side", 0), hook("side")), regular("one", runUntilTerm("one", 0), hook("one")),
 		regular("two", runUntilTerm("two", 0), hook("two"))))
 	s.awaitReady()
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 3 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 3 })
 	s.remove()
 	s.awaitGone()
-	lines := s.trace()[3:]
+	lines := s.podOutput()[3:]
 	require.Len(s, lines, 9)
 	require.ElementsMatch(s, []string{"side-pre", "one-pre", "two-pre"}, lines[:3])
 	require.Equal(s, "side-term", lines[8])
@@ -133,9 +137,9 @@ func preStopFails(s *scenarioT) {
 func preStopOfJob(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyNever, sidecar("side", runUntilTerm("side", 0), preStop("echo side-pre >> LOG")),
 		regular("main", runUntilFile("main", "go", 0), preStop("echo main-pre >> LOG"))))
-	s.eventually("both containers have started", func() bool { return len(s.trace()) == 2 })
+	s.eventually("both containers have started", func() bool { return len(s.podOutput()) == 2 })
 	s.touch("go")
 	s.awaitPhase(corev1.PodSucceeded)
-	s.eventually("all containers have exited", func() bool { return len(s.trace()) >= 5 })
-	require.Equal(s, []string{"main-end", "side-pre", "side-term"}, s.trace()[2:])
+	s.eventually("all containers have exited", func() bool { return len(s.podOutput()) >= 5 })
+	require.Equal(s, []string{"main-end", "side-pre", "side-term"}, s.podOutput()[2:])
 }

@@ -17,8 +17,8 @@ func initScenarios() []scenario {
 		[]scenario{
 			{"init without an image", func(s *scenarioT) { badImage(s, initContainer("bad", exitWith("bad", 0), image(imageMissing)), "bad") }},
 			{"sidecar without an image", func(s *scenarioT) { badImage(s, sidecar("bad", runUntilTerm("bad", 0), image(imageMissing)), "bad") }},
-			{"sidecar startup probes block", startupGates},
-			{"regular startup probes do not block", startupRegular},
+			{"sidecar startup probes block", sidecarStartupProbeBlocks},
+			{"regular startup probes do not block", regularStartupProbeDoesNotBlock},
 			{"deletion while initializing", deleteWhileInitializing},
 		},
 	)
@@ -53,7 +53,7 @@ func initFlaky(s *scenarioT, policy corev1.RestartPolicy) {
 	require.NotContains(s, s.seenPhases(p.UID), corev1.PodFailed)
 }
 
-// requireInitFailure waits until the pod has failed in the named init container, and checks the trace.
+// requireInitFailure waits until the pod has failed in the named init container, and checks the containers' output.
 func (s *scenarioT) requireInitFailure(failed string, lines ...string) {
 	s.awaitPhase(corev1.PodFailed)
 	p := s.await("the init container has terminated", func(p *corev1.Pod) bool { return statusOf(p, failed).State.Terminated != nil })
@@ -64,7 +64,7 @@ func (s *scenarioT) requireInitFailure(failed string, lines ...string) {
 		p, exists := s.current()
 		return exists && p.Status.Phase == corev1.PodFailed
 	})
-	require.Equal(s, lines, s.trace())
+	require.Equal(s, lines, s.podOutput())
 }
 
 // initBeforeSidecar: a sidecar starts only after the preceding init container has succeeded.
@@ -77,8 +77,8 @@ func initBeforeSidecar(s *scenarioT, policy corev1.RestartPolicy) {
 		return
 	}
 	s.awaitReady()
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 4 })
-	require.Equal(s, []string{"prep", "prep"}, s.trace()[:2])
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 4 })
+	require.Equal(s, []string{"prep", "prep"}, s.podOutput()[:2])
 	p := s.awaitReady()
 	require.EqualValues(s, 0, restarts(&p, "side"))
 }
@@ -109,24 +109,24 @@ func badImage(s *scenarioT, bad podOption, name string) {
 	require.Equal(s, "PodInitializing", waitingReason(&waiting, "main"))
 	require.Contains(s, statusOf(&waiting, name).State.Waiting.Message, imageMissing)
 	s.awaitEvent("Failed ")
-	s.apply(swapped(p, imageOne, name))
+	s.apply(withImage(p, imageOne, name))
 	after := s.awaitReady()
 	s.eventually("all containers have started", func() bool { return s.count("bad") == 1 && s.count("main") == 1 })
-	wrote := s.trace()
+	wrote := s.podOutput()
 	require.Equal(s, "first", wrote[len(wrote)-3])
 	require.EqualValues(s, 0, restarts(&after, name))
 }
 
-// startupGates: a sidecar's startup probe blocks all later containers (INV-8).
-func startupGates(s *scenarioT) {
+// sidecarStartupProbeBlocks: a sidecar's startup probe blocks all later containers (INV-8).
+func sidecarStartupProbeBlocks(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways,
-		sidecar("one", runUntilTerm("one", 0), startup("one", 1000)), initContainer("prep", exitWith("prep", 0)),
-		sidecar("two", runUntilTerm("two", 0), startup("two", 1000)), regular("main", runUntilTerm("main", 0))))
+		sidecar("one", runUntilTerm("one", 0), startupProbe("one", 1000)), initContainer("prep", exitWith("prep", 0)),
+		sidecar("two", runUntilTerm("two", 0), startupProbe("two", 1000)), regular("main", runUntilTerm("main", 0))))
 	s.awaitOutputLines("one")
-	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 1 })
+	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.podOutput()) == 1 })
 	s.touch("one")
 	s.awaitOutputLines("one", "prep", "two")
-	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.trace()) == 3 })
+	s.consistently(quietPeriod, "no other container starts", func() bool { return len(s.podOutput()) == 3 })
 	p, _ := s.current()
 	require.Equal(s, corev1.PodPending, p.Status.Phase)
 	require.True(s, *statusOf(&p, "one").Started)
@@ -136,9 +136,9 @@ func startupGates(s *scenarioT) {
 	s.awaitOutputLines("one", "prep", "two", "main")
 }
 
-// startupRegular: regular containers do not wait for each other's startup probes.
-func startupRegular(s *scenarioT) {
-	s.apply(s.pod(corev1.RestartPolicyAlways, regular("one", runUntilTerm("one", 0), startup("up", 1000)), regular("two", runUntilTerm("two", 0))))
+// regularStartupProbeDoesNotBlock: regular containers do not wait for each other's startup probes.
+func regularStartupProbeDoesNotBlock(s *scenarioT) {
+	s.apply(s.pod(corev1.RestartPolicyAlways, regular("one", runUntilTerm("one", 0), startupProbe("up", 1000)), regular("two", runUntilTerm("two", 0))))
 	s.awaitLine("two", 1)
 	p := s.await("two is ready", func(p *corev1.Pod) bool { return statusOf(p, "two").Ready })
 	require.False(s, statusOf(&p, "one").Ready)
@@ -155,5 +155,5 @@ func deleteWhileInitializing(s *scenarioT) {
 	s.await("prep runs", func(p *corev1.Pod) bool { return statusOf(p, "prep").State.Running != nil }) // a start in progress would be canceled
 	s.remove()
 	s.awaitGone()
-	require.Equal(s, []string{"side", "prep", "prep-term", "side-term"}, s.trace())
+	require.Equal(s, []string{"side", "prep", "prep-term", "side-term"}, s.podOutput())
 }

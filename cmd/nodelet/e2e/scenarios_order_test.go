@@ -17,8 +17,8 @@ func orderScenarios() []scenario {
 		{"job sidecar exit code ignored onfailure", func(s *scenarioT) { jobSidecar(s, corev1.RestartPolicyOnFailure, true, corev1.PodSucceeded) }},
 		{"job sidecar exit code ignored never", func(s *scenarioT) { jobSidecar(s, corev1.RestartPolicyNever, true, corev1.PodSucceeded) }},
 		{"job sidecar exit code counts never", func(s *scenarioT) { jobSidecar(s, corev1.RestartPolicyNever, false, corev1.PodFailed) }},
-		{"injected containers stop last", injectedLast},
-		{"swap with a readiness gate", swapWithReadinessGate},
+		{"injected containers stop last", injectedContainersStopLast},
+		{"image update with a readiness gate", updateWithReadinessGate},
 	}
 }
 
@@ -28,7 +28,7 @@ func withEnv(name, value string) containerOption {
 	return func(c *corev1.Container) { c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: value}) }
 }
 
-func readiness(file string) containerOption {
+func readinessProbe(file string) containerOption {
 	return func(c *corev1.Container) { c.ReadinessProbe = fileProbe(file, 1) }
 }
 
@@ -47,11 +47,11 @@ func launchByPriority(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways,
 		regular("last", runUntilFile("last", "crash", 1), priority("-1")),
 		regular("main", runUntilTerm("main", 0)),
-		regular("first", runUntilTerm("first", 0), priority("10"), readiness("up"))))
+		regular("first", runUntilTerm("first", 0), priority("10"), readinessProbe("up"))))
 	s.awaitOutputLines("first")
 	p := s.await("the others wait", func(p *corev1.Pod) bool { return waitingReason(p, "main") == "LaunchPriority" })
 	require.Equal(s, "container first has a higher launch priority and is not ready yet", statusOf(&p, "main").State.Waiting.Message)
-	s.consistently(quietPeriod, "only the first runs", func() bool { return len(s.trace()) == 1 })
+	s.consistently(quietPeriod, "only the first runs", func() bool { return len(s.podOutput()) == 1 })
 	s.touch("up")
 	s.awaitReady()
 	s.awaitOutputLines("first", "main", "last")
@@ -65,20 +65,20 @@ func launchByPriority(s *scenarioT) {
 // launchInOrder: the annotation starts containers in spec order.
 func launchInOrder(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, annotation(pod.LaunchAnnotation, pod.LaunchOrdered),
-		regular("one", "sleep 0.5; "+runUntilTerm("one", 0), startup("up", 1000)), regular("two", runUntilTerm("two", 0)), regular("three", runUntilTerm("three", 0))))
+		regular("one", "sleep 0.5; "+runUntilTerm("one", 0), startupProbe("up", 1000)), regular("two", runUntilTerm("two", 0)), regular("three", runUntilTerm("three", 0))))
 	s.awaitOutputLines("one")
 	s.touch("up")
 	s.awaitReady()
-	s.eventually("all run", func() bool { return len(s.trace()) == 3 })
+	s.eventually("all run", func() bool { return len(s.podOutput()) == 3 })
 	s.requireOrder("one", "two")
 }
 
 // launchAfterFailed: the pod fails if a container waits for one that has failed permanently.
 func launchAfterFailed(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyNever, annotation(pod.LaunchAnnotation, pod.LaunchOrdered),
-		regular("job", exitWith("job", 0)), regular("one", exitWith("one", 3), startup("up", 1000)), regular("two", exitWith("two", 0))))
+		regular("job", exitWith("job", 0)), regular("one", exitWith("one", 3), startupProbe("up", 1000)), regular("two", exitWith("two", 0))))
 	p := s.awaitPhase(corev1.PodFailed)
-	require.Equal(s, []string{"job", "one"}, s.trace())
+	require.Equal(s, []string{"job", "one"}, s.podOutput())
 	require.EqualValues(s, 3, terminatedState(&p, "one").ExitCode)
 	require.Nil(s, statusOf(&p, "two").State.Terminated, "it never ran")
 }
@@ -97,14 +97,14 @@ func asJobSidecar(ignoreExitCode bool) containerOption {
 func jobSidecar(s *scenarioT, policy corev1.RestartPolicy, ignoreExitCode bool, phase corev1.PodPhase) {
 	s.apply(s.pod(policy, sidecar("seed", runUntilTerm("seed", 0)),
 		regular("log", runUntilTerm("log", 7), asJobSidecar(ignoreExitCode), preStop("echo log-pre >> LOG")), regular("main", runUntilFile("main", "go", 0))))
-	s.eventually("all run", func() bool { return len(s.trace()) == 3 })
+	s.eventually("all run", func() bool { return len(s.podOutput()) == 3 })
 	s.touch("go")
 	p := s.awaitPhase(phase)
-	require.Equal(s, []string{"main-end", "log-pre", "log-term", "seed-term"}, s.trace()[3:])
+	require.Equal(s, []string{"main-end", "log-pre", "log-term", "seed-term"}, s.podOutput()[3:])
 	require.EqualValues(s, 7, terminatedState(&p, "log").ExitCode)
 	require.Equal(s, ignoreExitCode, conditionOf(&p, status.SidecarTerminated) == corev1.ConditionTrue)
 	s.awaitEvent("JobDone The main containers have completed; stopping the sidecars: log")
-	s.consistently(quietPeriod, "no container restarts", func() bool { return len(s.trace()) == 7 })
+	s.consistently(quietPeriod, "no container restarts", func() bool { return len(s.podOutput()) == 7 })
 }
 
 func injected() containerOption { return withEnv(pod.InjectedEnv, pod.VariableTrue) }
@@ -114,36 +114,36 @@ func slowExit(name string) string {
 	return "trap 'sleep 0.3; echo " + name + "-term >> LOG; exit 0' TERM; echo " + name + " >> LOG; sleep 100000 & wait"
 }
 
-// injectedLast: the pod's own containers stop first, then injected ones in reverse order, then native sidecars.
-func injectedLast(s *scenarioT) {
+// injectedContainersStopLast: the pod's own containers stop first, then injected ones in reverse order, then native sidecars.
+func injectedContainersStopLast(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("seed", runUntilTerm("seed", 0)), regular("mesh", runUntilTerm("mesh", 0), injected()),
 		regular("main", slowExit("main")), regular("log", slowExit("log"), injected()), regular("other", runUntilTerm("other", 0))))
 	s.awaitReady()
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 5 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 5 })
 	s.remove()
 	s.awaitGone()
-	require.ElementsMatch(s, []string{"main-term", "other-term"}, s.trace()[5:7])
-	require.Equal(s, []string{"log-term", "mesh-term", "seed-term"}, s.trace()[7:])
+	require.ElementsMatch(s, []string{"main-term", "other-term"}, s.podOutput()[5:7])
+	require.Equal(s, []string{"log-term", "mesh-term", "seed-term"}, s.podOutput()[7:])
 }
 
-// swapWithReadinessGate: with the in-place update readiness gate, the pod is unready from a grace period before the swap until
-// the new container is ready.
-func swapWithReadinessGate(s *scenarioT) {
+// updateWithReadinessGate: with the in-place update readiness gate, the pod becomes unready one grace period before the
+// image update, and stays so until the new container is ready.
+func updateWithReadinessGate(s *scenarioT) {
 	gate := func(p *corev1.Pod) {
 		p.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: pod.InPlaceGate}}
 	}
-	p := s.pod(corev1.RestartPolicyAlways, gate, annotation(pod.InPlaceGraceAnnotation, "3"), regular("main", runUntilTerm("main", 0), readiness("up")))
+	p := s.pod(corev1.RestartPolicyAlways, gate, annotation(pod.InPlaceGraceAnnotation, "3"), regular("main", runUntilTerm("main", 0), readinessProbe("up")))
 	s.apply(p)
 	s.touch("up")
 	before := s.awaitReady()
 	require.Equal(s, corev1.ConditionTrue, conditionOf(&before, pod.InPlaceGate))
-	s.apply(swapped(p, imageTwo, "main"))
-	left := s.await("the pod is unready", func(p *corev1.Pod) bool { return !isReady(p) })
-	require.Equal(s, corev1.ConditionFalse, conditionOf(&left, pod.InPlaceGate))
-	require.Equal(s, containerID(&before, "main"), containerID(&left, "main"))
-	require.True(s, statusOf(&left, "main").Ready, "the old container still serves requests in flight")
+	s.apply(withImage(p, imageTwo, "main"))
+	unready := s.await("the pod is unready", func(p *corev1.Pod) bool { return !isReady(p) })
+	require.Equal(s, corev1.ConditionFalse, conditionOf(&unready, pod.InPlaceGate))
+	require.Equal(s, containerID(&before, "main"), containerID(&unready, "main"))
+	require.True(s, statusOf(&unready, "main").Ready, "the old container still serves requests in flight")
 	s.removeFile("up")
-	s.await("it was swapped", func(p *corev1.Pod) bool {
+	s.await("the new image runs", func(p *corev1.Pod) bool {
 		return statusOf(p, "main").Image == imageTwo && statusOf(p, "main").State.Running != nil
 	})
 	s.consistently(quietPeriod, "it is not ready yet", func() bool { p, _ := s.current(); return conditionOf(&p, pod.InPlaceGate) == corev1.ConditionFalse })
@@ -153,27 +153,27 @@ func swapWithReadinessGate(s *scenarioT) {
 	require.Equal(s, before.UID, after.UID)
 }
 
-// injectedAcrossRestart: the termination order survives an agent restart.
-func injectedAcrossRestart(s *scenarioT) func() {
+// stopOrderAcrossRestart: the termination order survives an agent restart.
+func stopOrderAcrossRestart(s *scenarioT) func() {
 	s.apply(s.pod(corev1.RestartPolicyAlways, regular("mesh", runUntilTerm("mesh", 0), injected()),
 		regular("main", "trap 'echo main-term >> LOG; sleep 4; echo main-end >> LOG; exit 0' TERM; echo main >> LOG; sleep 100000 & wait")))
 	s.awaitReady()
-	s.eventually("both run", func() bool { return len(s.trace()) == 2 })
+	s.eventually("both run", func() bool { return len(s.podOutput()) == 2 })
 	s.remove()
 	s.awaitLine("main-term", 1)
 	return func() {
 		s.awaitGone()
-		require.Equal(s, []string{"main-term", "main-end", "mesh-term"}, s.trace()[2:])
+		require.Equal(s, []string{"main-term", "main-end", "mesh-term"}, s.podOutput()[2:])
 	}
 }
 
-// launchAcrossRestart: the launch order survives an agent restart.
-func launchAcrossRestart(s *scenarioT) func() {
+// launchOrderAcrossRestart: the launch order survives an agent restart.
+func launchOrderAcrossRestart(s *scenarioT) func() {
 	s.apply(s.pod(corev1.RestartPolicyAlways,
-		regular("main", runUntilTerm("main", 0)), regular("first", runUntilTerm("first", 0), priority("10"), readiness("up"))))
+		regular("main", runUntilTerm("main", 0)), regular("first", runUntilTerm("first", 0), priority("10"), readinessProbe("up"))))
 	s.awaitOutputLines("first")
 	return func() {
-		s.consistently(quietPeriod, "it still waits", func() bool { return len(s.trace()) == 1 })
+		s.consistently(quietPeriod, "it still waits", func() bool { return len(s.podOutput()) == 1 })
 		s.touch("up")
 		s.awaitReady()
 		s.awaitOutputLines("first", "main")

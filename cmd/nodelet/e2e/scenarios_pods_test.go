@@ -17,8 +17,8 @@ type podOption func(p *corev1.Pod)
 // containerOption modifies a container.
 type containerOption func(c *corev1.Container)
 
-// pod builds the scenario's pod. In scripts, LOG stands for the trace file, and LOG-x for the file that touch("x")
-// creates.
+// pod builds the scenario's pod. In scripts, LOG stands for the pod's output file, and LOG-x for the file that
+// touch("x") creates.
 func (s *scenarioT) pod(policy corev1.RestartPolicy, parts ...podOption) *corev1.Pod {
 	p := &corev1.Pod{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"},
@@ -26,7 +26,7 @@ func (s *scenarioT) pod(policy corev1.RestartPolicy, parts ...podOption) *corev1
 		Spec: corev1.PodSpec{
 			RestartPolicy:                 policy,
 			TerminationGracePeriodSeconds: new(int64(30)),
-			Volumes:                       []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: s.n.out}}}},
+			Volumes:                       []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: s.n.outDir}}}},
 		},
 	}
 	for _, add := range parts {
@@ -151,11 +151,11 @@ func fileProbe(file string, failures int32) *corev1.Probe {
 	}
 }
 
-func startup(file string, failures int32) containerOption {
+func startupProbe(file string, failures int32) containerOption {
 	return func(c *corev1.Container) { c.StartupProbe = fileProbe(file, failures) }
 }
 
-func liveness(file string, failures int32) containerOption {
+func livenessProbe(file string, failures int32) containerOption {
 	return func(c *corev1.Container) { c.LivenessProbe = fileProbe(file, failures) }
 }
 
@@ -185,8 +185,8 @@ func restartsAll(code int32) containerOption {
 	}
 }
 
-// swapped returns a copy of the pod in which the named containers use the image ref.
-func swapped(p *corev1.Pod, ref string, names ...string) *corev1.Pod {
+// withImage returns a copy of the pod in which the named containers use the image ref.
+func withImage(p *corev1.Pod, ref string, names ...string) *corev1.Pod {
 	p = p.DeepCopy()
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {

@@ -14,19 +14,19 @@ func sidecarScenarios() []scenario {
 		forEachPolicy("sidecar keeps exiting with 0", func(s *scenarioT, policy corev1.RestartPolicy) { sidecarLoop(s, policy, 0) }),
 		forEachPolicy("sidecar keeps exiting with 1", func(s *scenarioT, policy corev1.RestartPolicy) { sidecarLoop(s, policy, 1) }),
 	)
-	for _, ends := range []struct {
+	for _, exits := range []struct {
 		main, side int
 		phase      corev1.PodPhase
 	}{{0, 3, corev1.PodSucceeded}, {1, 0, corev1.PodFailed}} {
-		list = append(list, scenario{fmt.Sprintf("job exits with %d and its sidecars with %d", ends.main, ends.side), func(s *scenarioT) {
-			jobWithSidecars(s, ends.main, ends.side, ends.phase)
+		list = append(list, scenario{fmt.Sprintf("job exits with %d and its sidecars with %d", exits.main, exits.side), func(s *scenarioT) {
+			jobWithSidecars(s, exits.main, exits.side, exits.phase)
 		}})
 	}
 	return append(list,
 		scenario{"sidecars stop in reverse order", reverseStopOrder},
-		scenario{"sidecar exceeds the grace period", sidecarOverruns},
-		scenario{"regular container exceeds the grace period", regularOverruns},
-		scenario{"regular container exits in time", regularInTime},
+		scenario{"sidecar exceeds the grace period", sidecarExceedsGracePeriod},
+		scenario{"regular container exceeds the grace period", regularExceedsGracePeriod},
+		scenario{"regular container exits in time", regularExitsInGracePeriod},
 	)
 }
 
@@ -52,11 +52,11 @@ func sidecarLoop(s *scenarioT, policy corev1.RestartPolicy, code int) {
 // jobWithSidecars: sidecars stop after the job in reverse order, and their exit codes do not affect the phase (INV-9).
 func jobWithSidecars(s *scenarioT, main, side int, phase corev1.PodPhase) {
 	s.apply(s.pod(corev1.RestartPolicyNever, sidecar("one", runUntilTerm("one", side)), sidecar("two", runUntilTerm("two", side)), regular("main", runUntilFile("main", "go", main))))
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 3 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 3 })
 	s.touch("go")
 	s.awaitPhase(phase)
 	p := s.await("all containers have exited", func(p *corev1.Pod) bool { return statusOf(p, "one").State.Terminated != nil })
-	require.Equal(s, []string{"main-end", "two-term", "one-term"}, s.trace()[3:])
+	require.Equal(s, []string{"main-end", "two-term", "one-term"}, s.podOutput()[3:])
 	require.EqualValues(s, main, terminatedState(&p, "main").ExitCode)
 	for _, name := range []string{"one", "two"} {
 		require.EqualValues(s, side, terminatedState(&p, name).ExitCode)
@@ -72,17 +72,17 @@ func reverseStopOrder(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyAlways, sidecar("one", runUntilTerm("one", 0)), sidecar("two", slow("two")), sidecar("three", runUntilTerm("three", 0)),
 		regular("main", slow("main")), regular("other", runUntilTerm("other", 0))))
 	s.awaitReady()
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 5 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 5 })
 	s.remove()
 	s.awaitGone()
-	require.Equal(s, []string{"three-term", "two-term", "one-term"}, s.trace()[7:])
-	require.ElementsMatch(s, []string{"main-term", "other-term"}, s.trace()[5:7])
+	require.Equal(s, []string{"three-term", "two-term", "one-term"}, s.podOutput()[7:])
+	require.ElementsMatch(s, []string{"main-term", "other-term"}, s.podOutput()[5:7])
 }
 
-// sidecarOverruns: a sidecar that needs SIGKILL does not fail the job.
-func sidecarOverruns(s *scenarioT) {
+// sidecarExceedsGracePeriod: a sidecar that needs SIGKILL does not fail the job.
+func sidecarExceedsGracePeriod(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyNever, grace(3), sidecar("one", runUntilTerm("one", 0)), sidecar("side", ignoreTerm("side")), regular("main", runUntilFile("main", "go", 0))))
-	s.eventually("all containers have started", func() bool { return len(s.trace()) == 3 })
+	s.eventually("all containers have started", func() bool { return len(s.podOutput()) == 3 })
 	s.touch("go")
 	s.awaitPhase(corev1.PodSucceeded)
 	p := s.await("all containers have exited", func(p *corev1.Pod) bool {
@@ -92,8 +92,8 @@ func sidecarOverruns(s *scenarioT) {
 	require.EqualValues(s, 0, terminatedState(&p, "one").ExitCode, "the other sidecar still gets SIGTERM")
 }
 
-// regularOverruns: a regular container that needs SIGKILL fails the pod.
-func regularOverruns(s *scenarioT) {
+// regularExceedsGracePeriod: a regular container that needs SIGKILL fails the pod.
+func regularExceedsGracePeriod(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyNever, grace(2), regular("main", ignoreTerm("main"))))
 	p := s.awaitReady()
 	s.awaitLine("main", 1)
@@ -102,8 +102,8 @@ func regularOverruns(s *scenarioT) {
 	require.Equal(s, corev1.PodFailed, s.lastPhase(&p))
 }
 
-// regularInTime: the pod succeeds if its regular container exits with 0 within the grace period.
-func regularInTime(s *scenarioT) {
+// regularExitsInGracePeriod: the pod succeeds if its regular container exits with 0 within the grace period.
+func regularExitsInGracePeriod(s *scenarioT) {
 	s.apply(s.pod(corev1.RestartPolicyNever, sidecar("side", runUntilTerm("side", 4)), regular("main", runUntilTerm("main", 0))))
 	p := s.awaitReady()
 	s.awaitLine("main", 1)

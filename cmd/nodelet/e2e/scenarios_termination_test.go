@@ -17,7 +17,7 @@ func terminationScenarios() []scenario {
 		{"init out of memory", func(s *scenarioT) {
 			s.apply(s.pod(corev1.RestartPolicyNever, initContainer("prep", "", withCommand(s.oom...), memory("48Mi")), regular("main", runUntilTerm("main", 0))))
 			s.requireOOMKilled("prep")
-			require.Empty(s, s.trace())
+			require.Empty(s, s.podOutput())
 		}},
 		{"repeatedly out of memory", func(s *scenarioT) {
 			s.apply(s.pod(corev1.RestartPolicyAlways, regular("main", "", withCommand(s.oom...), memory("48Mi"))))
@@ -30,13 +30,13 @@ func terminationScenarios() []scenario {
 			// The deadline is added once the containers run: on a loaded machine it could expire before they start.
 			side, main := sidecar("side", runUntilTerm("side", 0)), regular("main", runUntilTerm("main", 0))
 			s.apply(s.pod(corev1.RestartPolicyAlways, side, main))
-			s.eventually("both run", func() bool { return len(s.trace()) == 2 })
+			s.eventually("both run", func() bool { return len(s.podOutput()) == 2 })
 			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), side, main))
 			p := s.awaitPhase(corev1.PodFailed)
 			require.Equal(s, "DeadlineExceeded", p.Status.Reason)
 			require.GreaterOrEqual(s, time.Since(p.Status.StartTime.Time), time.Duration(s.deadline)*time.Second)
-			s.eventually("all containers have exited", func() bool { return len(s.trace()) == 4 })
-			require.Equal(s, []string{"main-term", "side-term"}, s.trace()[2:])
+			s.eventually("all containers have exited", func() bool { return len(s.podOutput()) == 4 })
+			require.Equal(s, []string{"main-term", "side-term"}, s.podOutput()[2:])
 		}},
 		{"deadline while initializing", func(s *scenarioT) {
 			prep, main := initContainer("prep", runUntilTerm("prep", 1)), regular("main", runUntilTerm("main", 0))
@@ -53,7 +53,7 @@ func terminationScenarios() []scenario {
 			require.EqualValues(s, 5, terminatedState(&p, "bad").ExitCode)
 			require.Equal(s, "Error", terminatedState(&p, "bad").Reason)
 			require.Equal(s, "Completed", terminatedState(&p, "good").Reason)
-			s.consistently(quietPeriod, "nothing runs again", func() bool { return len(s.trace()) == 2 })
+			s.consistently(quietPeriod, "nothing runs again", func() bool { return len(s.podOutput()) == 2 })
 		}},
 		{"a job is run until it succeeds", func(s *scenarioT) {
 			s.apply(s.pod(corev1.RestartPolicyOnFailure, regular("main", failOnce("main")), regular("good", exitWith("good", 0))))
@@ -79,7 +79,7 @@ func restartAllScenarios() []scenario {
 		{"restart all from an init container", func(s *scenarioT) {
 			restartAllOnce(s, s.pod(corev1.RestartPolicyNever, initContainer("source", "echo source >> LOG; if test -e LOG-source; then exit 0; fi; touch LOG-source; exit 42", restartsAll(42)),
 				sidecar("side", runUntilTerm("side", 0)), regular("main", runUntilFile("main", "go", 0))))
-			require.Equal(s, []string{"source", "source"}, s.trace()[:2])
+			require.Equal(s, []string{"source", "source"}, s.podOutput()[:2])
 		}},
 		{"restart all from a sidecar", func(s *scenarioT) {
 			restartAllOnce(s, s.pod(corev1.RestartPolicyNever, initContainer("prep", exitWith("prep", 0)),

@@ -31,7 +31,7 @@ import (
 )
 
 // Scenarios are black-box tests of the pod lifecycle. The same manifests run on fakecri and on real containerd, and are
-// checked through pod status, events and a trace file that the containers append to. All scenarios of a runtime run
+// checked through pod status, events and an output file that the containers append to. All scenarios of a runtime run
 // concurrently on one agent, each with its own pod.
 
 // The test images. No registry listens at the address of imageMissing.
@@ -174,7 +174,7 @@ type scenarioT struct {
 func (s *scenarioT) Errorf(format string, args ...any) {
 	p, _ := s.current()
 	state, _ := json.MarshalIndent(p.Status, "", " ")
-	s.problems = append(s.problems, fmt.Sprintf(format, args...)+"\ntrace: "+strings.Join(s.trace(), " ")+
+	s.problems = append(s.problems, fmt.Sprintf(format, args...)+"\noutput: "+strings.Join(s.podOutput(), " ")+
 		"\nevents:\n"+strings.Join(s.events(), "\n")+"\nstatus:\n"+tail(string(state), 120))
 }
 
@@ -260,23 +260,23 @@ func (s *scenarioT) awaitGone() {
 	s.eventually("gone", func() bool { _, exists := s.current(); return !exists })
 }
 
-// trace returns the lines that the pod's containers have logged.
-func (s *scenarioT) trace() []string { return s.n.trace(s.name) }
+// podOutput returns the lines that the pod's containers have logged.
+func (s *scenarioT) podOutput() []string { return s.n.podOutput(s.name) }
 
-// awaitOutputLines waits until the trace has exactly these lines.
+// awaitOutputLines waits until the output file has exactly these lines.
 func (s *scenarioT) awaitOutputLines(lines ...string) {
-	s.eventually("the trace is "+strings.Join(lines, " "), func() bool { return len(s.trace()) >= len(lines) })
-	require.Equal(s, lines, s.trace())
+	s.eventually("the output is "+strings.Join(lines, " "), func() bool { return len(s.podOutput()) >= len(lines) })
+	require.Equal(s, lines, s.podOutput())
 }
 
-// awaitLine waits until a line occurs at least the given number of times in the trace.
+// awaitLine waits until a line occurs at least the given number of times in the output file.
 func (s *scenarioT) awaitLine(line string, times int) {
 	s.eventually(fmt.Sprintf("%s is written %d times", line, times), func() bool { return s.count(line) >= times })
 }
 
 func (s *scenarioT) count(line string) int {
 	n := 0
-	for _, l := range s.trace() {
+	for _, l := range s.podOutput() {
 		if l == line {
 			n++
 		}
@@ -286,19 +286,19 @@ func (s *scenarioT) count(line string) int {
 
 // requireOrder requires that one line was written before another.
 func (s *scenarioT) requireOrder(first, second string) {
-	lines := s.trace()
+	lines := s.podOutput()
 	i, j := slices.Index(lines, first), slices.Index(lines, second)
 	require.True(s, i >= 0 && j > i, "%s comes before %s", first, second)
 }
 
 // touch creates the file that scripts refer to as LOG-name.
 func (s *scenarioT) touch(name string) {
-	require.NoError(s, os.WriteFile(filepath.Join(s.n.out, s.name+"-"+name), nil, 0o600))
+	require.NoError(s, os.WriteFile(filepath.Join(s.n.outDir, s.name+"-"+name), nil, 0o600))
 }
 
 // removeFile removes a file created by touch.
 func (s *scenarioT) removeFile(name string) {
-	require.NoError(s, os.Remove(filepath.Join(s.n.out, s.name+"-"+name)))
+	require.NoError(s, os.Remove(filepath.Join(s.n.outDir, s.name+"-"+name)))
 }
 
 // events returns the events of the pod, as "reason message".
@@ -335,8 +335,8 @@ func TestScenarios(t *testing.T) {
 	bin := binary(t)
 	for _, flavor := range []fakecri.Flavor{fakecri.Containerd24, fakecri.Containerd16} {
 		t.Run(string(flavor), func(t *testing.T) {
-			n := newBareNode(t, bin)
-			require.NoError(t, os.MkdirAll(n.out, 0o700))
+			n := newNodeWithoutRuntime(t, bin)
+			require.NoError(t, os.MkdirAll(n.outDir, 0o700))
 			cri := fakecri.New(fakecri.Options{Flavor: flavor, LogFiles: true, Latency: slowSandboxRemoval(), Images: []fakecri.Image{
 				{Ref: imageOne, Present: true},
 				{Ref: imageTwo, Present: true},

@@ -47,7 +47,7 @@ func (n *node) securityPod(name, podFields string, contexts map[string]string) s
 	require.NoError(n.t, yaml.UnmarshalStrict([]byte("{spec: "+podFields+"}"), &p))
 	p.APIVersion, p.Kind, p.Name = "v1", "Pod", name
 	p.Spec.TerminationGracePeriodSeconds = new(int64(1))
-	p.Spec.Volumes = []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: n.out}}}}
+	p.Spec.Volumes = []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: n.outDir}}}}
 	for container, context := range contexts {
 		c := corev1.Container{
 			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", securityReportScript, container},
@@ -70,8 +70,8 @@ type securityReport struct {
 
 func (n *node) readSecurityReport(t *testing.T, container string) securityReport {
 	t.Helper()
-	n.eventually("container "+container+" writes its report", func() bool { _, err := os.Stat(filepath.Join(n.out, container)); return err == nil })
-	text, err := os.ReadFile(filepath.Join(n.out, container))
+	n.eventually("container "+container+" writes its report", func() bool { _, err := os.Stat(filepath.Join(n.outDir, container)); return err == nil })
+	text, err := os.ReadFile(filepath.Join(n.outDir, container))
 	require.NoError(t, err)
 	c := securityReport{t: t, lines: map[string]string{}, mounts: map[string]string{}}
 	for line := range strings.Lines(string(text)) {
@@ -132,7 +132,7 @@ func TestRealSecurity(t *testing.T) {
 		t.Helper()
 		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/busybox:groups": withGroups(t)}))
 		n := newNode(t, bin, c.Endpoint())
-		require.NoError(t, os.Chmod(n.out, 0o777)) //nolint:gosec // containers of other users write to it
+		require.NoError(t, os.Chmod(n.outDir, 0o777)) //nolint:gosec // containers of other users write to it
 		config := n.config()
 		text, err := os.ReadFile(config)
 		require.NoError(t, err)
@@ -147,8 +147,8 @@ func TestRealSecurity(t *testing.T) {
 				"user":       `{runAsUser: 1000, runAsGroup: 2000, runAsNonRoot: true}`,
 				"merged":     `{}`,
 				"caps":       `{runAsUser: 0, capabilities: {drop: [ALL], add: [cap_net_bind_service, CHOWN]}}`,
-				"every":      `{runAsUser: 0, capabilities: {add: [ALL]}}`,
-				"tied":       `{runAsUser: 0, allowPrivilegeEscalation: false}`,
+				"allcaps":    `{runAsUser: 0, capabilities: {add: [ALL]}}`,
+				"nonewprivs": `{runAsUser: 0, allowPrivilegeEscalation: false}`,
 				"default":    `{runAsUser: 0, seccompProfile: {type: RuntimeDefault}}`,
 				"local":      `{runAsUser: 0, seccompProfile: {type: Localhost, localhostProfile: no-mkdir.json}}`,
 				"readonly":   `{runAsUser: 0, readOnlyRootFilesystem: true}`,
@@ -158,9 +158,9 @@ func TestRealSecurity(t *testing.T) {
 			"nonroot": `{runAsNonRoot: true}`, "misspelt": `{capabilities: {drop: [NET_RAWW]}}`,
 		}))
 		n.apply("strict", n.securityPod("strict", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], supplementalGroupsPolicy: Strict}}`, map[string]string{"strict": `{}`}))
-		n.apply("mapped", n.securityPod("mapped", `{hostUsers: false}`, map[string]string{"mapped": `{runAsUser: 0, procMount: Unmasked}`}))
-		n.apply("armoured", n.securityPod("armoured", `{securityContext: {appArmorProfile: {type: RuntimeDefault}}}`, map[string]string{"armoured": `{}`}))
-		n.apply("tuned", n.securityPod("tuned", `{securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}}`, map[string]string{"tuned": `{}`}))
+		n.apply("userns", n.securityPod("userns", `{hostUsers: false}`, map[string]string{"userns": `{runAsUser: 0, procMount: Unmasked}`}))
+		n.apply("apparmor", n.securityPod("apparmor", `{securityContext: {appArmorProfile: {type: RuntimeDefault}}}`, map[string]string{"apparmor": `{}`}))
+		n.apply("sysctl", n.securityPod("sysctl", `{securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}}`, map[string]string{"sysctl": `{}`}))
 
 		t.Run("seccomp profile created later", func(t *testing.T) {
 			n.await("secured", "names the profile", func(p *corev1.Pod) bool {
@@ -191,16 +191,16 @@ func (n *node) testEnforced(t *testing.T) {
 	})
 	n.readSecurityReport(t, "merged").requireLines(map[string]string{"Uid": "65534 65534 65534 65534", "Groups": "4000 7777 65534"})
 	n.readSecurityReport(t, "caps").requireLines(map[string]string{"CapEff": chownAndBind, "CapBnd": chownAndBind, "CapPrm": chownAndBind})
-	every := n.readSecurityReport(t, "every")
-	every.requireLines(map[string]string{"CapBnd": "!" + defaultCapabilities, "Seccomp": "0", "wrote": ""})
-	n.readSecurityReport(t, "tied").requireLines(map[string]string{"NoNewPrivs": "1", "CapEff": defaultCapabilities})
+	allCaps := n.readSecurityReport(t, "allcaps")
+	allCaps.requireLines(map[string]string{"CapBnd": "!" + defaultCapabilities, "Seccomp": "0", "wrote": ""})
+	n.readSecurityReport(t, "nonewprivs").requireLines(map[string]string{"NoNewPrivs": "1", "CapEff": defaultCapabilities})
 	n.readSecurityReport(t, "default").requireLines(map[string]string{"Seccomp": "2", "made": "it"})
 	n.readSecurityReport(t, "local").requireLines(map[string]string{"Seccomp": "2", "made": ""})
 	readonly := n.readSecurityReport(t, "readonly")
 	readonly.requireLines(map[string]string{"made": ""})
 	require.Contains(t, readonly.mounts["/"], " ro,")
 	privileged := n.readSecurityReport(t, "privileged")
-	privileged.requireLines(map[string]string{"CapEff": every.lines["CapBnd"], "Seccomp": "0", "wrote": "a sysctl"})
+	privileged.requireLines(map[string]string{"CapEff": allCaps.lines["CapBnd"], "Seccomp": "0", "wrote": "a sysctl"})
 	require.NotContains(t, privileged.mounts, "/proc/interrupts", "nothing is masked")
 	if _, err := os.Stat("/sys/fs/selinux/enforce"); err != nil {
 		require.Contains(t, n.podEvents("secured", "SELinuxNotEnabled"), "seLinuxOptions have no effect")
@@ -213,37 +213,37 @@ func (n *node) testRefused(t *testing.T, c *testenv.Containerd) {
 		return strings.Contains(waiting(p, "nonroot").Message, `securityContext.runAsNonRoot is set, and image "nodelet.local/busybox:groups" specifies no user, so it runs as root`) &&
 			strings.Contains(waiting(p, "misspelt").Message, `securityContext.capabilities.drop[0] is not a Linux capability: "NET_RAWW"`)
 	})
-	waits := func(name, reason, message string) {
+	requirePending := func(name, reason, message string) {
 		t.Helper()
 		p := n.await(name, "waits for "+reason, func(p *corev1.Pod) bool { return p.Status.Reason == reason })
 		require.Equal(t, corev1.PodPending, p.Status.Phase)
 		require.Contains(t, p.Status.Message, message)
-		require.NoFileExists(t, filepath.Join(n.out, name))
+		require.NoFileExists(t, filepath.Join(n.outDir, name))
 	}
-	waits("tuned", "SysctlForbidden", "vm.swappiness is not namespaced, so it would affect the host")
+	requirePending("sysctl", "SysctlForbidden", "vm.swappiness is not namespaced, so it would affect the host")
 	version := ctr(t, c, "version")
-	old := strings.Contains(version, "1.6.")
-	if old {
-		waits("strict", "SupplementalGroupsPolicyNotSupported", "spec.securityContext.supplementalGroupsPolicy is Strict, but containerd 1.6")
+	isContainerd16 := strings.Contains(version, "1.6.")
+	if isContainerd16 {
+		requirePending("strict", "SupplementalGroupsPolicyNotSupported", "spec.securityContext.supplementalGroupsPolicy is Strict, but containerd 1.6")
 	} else {
 		n.awaitReady("strict")
 		n.readSecurityReport(t, "strict").requireLines(map[string]string{"Groups": "4000 65534"})
 	}
 	if enabled, err := os.ReadFile("/sys/module/apparmor/parameters/enabled"); err == nil && string(enabled[:1]) == "Y" {
-		n.awaitReady("armoured")
-		n.readSecurityReport(t, "armoured").requireLines(map[string]string{"attr": "cri-containerd.apparmor.d (enforce)"})
+		n.awaitReady("apparmor")
+		n.readSecurityReport(t, "apparmor").requireLines(map[string]string{"attr": "cri-containerd.apparmor.d (enforce)"})
 	} else {
-		waits("armoured", "AppArmor", "requires an AppArmor profile, but AppArmor is not enabled on this node")
+		requirePending("apparmor", "AppArmor", "requires an AppArmor profile, but AppArmor is not enabled on this node")
 	}
-	if old || !idmapMounts(t) {
-		waits("mapped", "UserNamespacesNotSupported", "spec.hostUsers is false, but containerd ")
+	if isContainerd16 || !idmapMounts(t) {
+		requirePending("userns", "UserNamespacesNotSupported", "spec.hostUsers is false, but containerd ")
 	} else {
-		n.awaitReady("mapped")
-		mapped := n.readSecurityReport(t, "mapped")
+		n.awaitReady("userns")
+		mapped := n.readSecurityReport(t, "userns")
 		mapped.requireLines(map[string]string{"Uid": "0 0 0 0", "map": "!0 0 4294967295"})
 		require.Regexp(t, `^0 [0-9]+ 65536$`, mapped.lines["map"])
 		var file unix.Stat_t
-		require.NoError(t, unix.Stat(filepath.Join(n.out, "mapped"), &file))
+		require.NoError(t, unix.Stat(filepath.Join(n.outDir, "userns"), &file))
 		require.Zero(t, file.Uid, "the idmapped volume maps the pod's root to the host's root")
 		require.NotContains(t, mapped.mounts, "/proc/interrupts")
 	}

@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
-// inOwnNetwork reruns the test in a child process with a private network namespace, so that Service rules affect no
+// inPrivateNetns reruns the test in a child process with a private network namespace, so that Service rules affect no
 // other traffic. It returns true in the child.
-func inOwnNetwork(t *testing.T) bool {
+func inPrivateNetns(t *testing.T) bool {
 	t.Helper()
 	if !unshare.Test(t, unshare.Network, binaryVariable+"="+binary(t)) {
 		return false
@@ -82,7 +82,7 @@ spec:
 
 // TestRealServices: no request to a Service fails while the agent is killed or the Deployment is updated.
 func TestRealServices(t *testing.T) {
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
@@ -98,16 +98,16 @@ func TestRealServices(t *testing.T) {
 		}
 		n.apply("caller", webClient)
 		n.eventually("both pods respond", func() bool {
-			answers := n.trace("answers")
+			answers := n.podOutput("answers")
 			return slices.Contains(answers, "web-0") && slices.Contains(answers, "web-1")
 		})
 		requireProgress := func(what string) {
 			t.Helper()
-			before := len(n.trace("answers"))
-			n.eventually("the client makes progress: "+what, func() bool { return len(n.trace("answers")) > before+50 })
-			require.NotContains(t, n.trace("answers"), "failed", what)
+			before := len(n.podOutput("answers"))
+			n.eventually("the client makes progress: "+what, func() bool { return len(n.podOutput("answers")) > before+50 })
+			require.NotContains(t, n.podOutput("answers"), "failed", what)
 		}
-		require.Regexp(t, `^10\.\d+\.\d+\.\d+:80$`, n.trace("variables")[0])
+		require.Regexp(t, `^10\.\d+\.\d+\.\d+:80$`, n.podOutput("variables")[0])
 		requireProgress("initially")
 
 		n.kill()
@@ -118,9 +118,9 @@ func TestRealServices(t *testing.T) {
 
 		n.apply("servers", webServers(imageTwo, "1"))
 		for _, name := range names {
-			n.await(name, "swapped in place", func(p *corev1.Pod) bool { return statusOf(p, "server").Image == imageTwo && isReady(p) })
+			n.await(name, "updated in place", func(p *corev1.Pod) bool { return statusOf(p, "server").Image == imageTwo && isReady(p) })
 		}
-		requireProgress("after the swaps")
+		requireProgress("after the in-place updates")
 		before := n.pods()
 		n.apply("servers", webServers(imageTwo, "2"))
 		for _, name := range names {
@@ -129,7 +129,7 @@ func TestRealServices(t *testing.T) {
 		requireProgress("after the pods were replaced")
 		require.Regexp(t, `default +web +ClusterIP +10\.\S+ +<none> +80/TCP +10\.\S+:8080,10\.\S+:8080`, n.output("services"))
 
-		t.Logf("%d requests; new rules took %s", len(n.trace("answers")),
+		t.Logf("%d requests; new rules took %s", len(n.podOutput("answers")),
 			regexp.MustCompile(`Applied the Service rules" took="[^"]*`).FindAllString(n.log(), -1))
 
 		// Renaming the Service updates the hosts file, and preserves the container's own entries.

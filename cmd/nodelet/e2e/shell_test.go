@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-const shellSite = `
+const siteDeployment = `
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: site}
@@ -38,13 +38,14 @@ spec:
         ports: [{name: http, containerPort: 8080}]
 `
 
-// TestRealShellCommands uses exec, top, debug and port-forward on the pod of a workload, also while things fail.
+// TestRealShellCommands runs exec, top, debug and port-forward on a Deployment's pod, also while the agent is killed or
+// the pod is replaced.
 func TestRealShellCommands(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("site", shellSite)
+		n.apply("site", siteDeployment)
 		first := n.awaitReady("site-0")
 
 		const raw = "\x1b[2J\x00\xff\r\n"
@@ -88,7 +89,7 @@ func TestRealShellCommands(t *testing.T) {
 		shell.await(`lost the connection`)
 		require.NotZero(t, shell.localModes()&unix.ICANON)
 		n.start()
-		n.apply("site", shellSite+"# read again\n")
+		n.apply("site", siteDeployment+"# read again\n")
 		n.eventually("the agent responds", func() bool { return n.isReady("site-0") })
 		n.output("rollout", "status", "deploy/site")
 		require.NoError(t, n.cli("exec", "site-0", "-c", "tools", "--", "true").Run())
@@ -109,7 +110,7 @@ func TestRealShellCommands(t *testing.T) {
 	})
 }
 
-// cli returns a command for the node's agent. Unlike output, it allows arguments after "--".
+// cli returns a nodelet command for the node's agent. Unlike node.output, it allows arguments after "--".
 func (n *node) cli(args ...string) *exec.Cmd {
 	return n.command(slices.Insert(args, 1, "--run-dir", filepath.Join(n.dir, "run"))...)
 }

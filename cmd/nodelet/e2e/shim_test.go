@@ -44,7 +44,7 @@ func TestRealStuckShim(t *testing.T) {
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("runtimeRequestTimeout: 5s\n")
 		n.start()
-		quick := strings.Replace(worker, "terminationGracePeriodSeconds: 30", "terminationGracePeriodSeconds: 2", 1)
+		quick := strings.Replace(workerPod, "terminationGracePeriodSeconds: 30", "terminationGracePeriodSeconds: 2", 1)
 		n.apply("worker", quick)
 		n.apply("idle", "apiVersion: v1\nkind: Pod\nmetadata: {name: idle}\nspec: {containers: [{name: c, image: \"127.0.0.1:1/none:1\"}]}\n")
 		n.awaitReady("worker")
@@ -65,9 +65,9 @@ func TestRealStuckShim(t *testing.T) {
 	})
 }
 
-// TestRealRuntimeKilledAtWork kills the runtime during pod startup and termination, a little later in each round. All
+// TestRealRuntimeKilledDuringStartAndStop kills the runtime during pod startup and termination, a little later in each round. All
 // pods still start and terminate, and no shim leaks.
-func TestRealRuntimeKilledAtWork(t *testing.T) {
+func TestRealRuntimeKilledDuringStartAndStop(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
@@ -82,7 +82,7 @@ func TestRealRuntimeKilledAtWork(t *testing.T) {
 		for round := range 5 {
 			later := time.Duration(round) * 100 * time.Millisecond
 			for _, name := range names {
-				n.apply(name, strings.ReplaceAll(worker, "worker", name))
+				n.apply(name, strings.ReplaceAll(workerPod, "worker", name))
 			}
 			interrupt(later)
 			for _, name := range names {
@@ -106,8 +106,8 @@ func TestRealKilledShim(t *testing.T) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("worker", worker)
-		n.apply("other", strings.ReplaceAll(worker, "worker", "other"))
+		n.apply("worker", workerPod)
+		n.apply("other", strings.ReplaceAll(workerPod, "worker", "other"))
 		n.awaitReady("worker")
 		n.awaitReady("other")
 		shim := shims(t, c.Address())[sandboxOf(t, c, "worker")]

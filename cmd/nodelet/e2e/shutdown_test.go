@@ -56,7 +56,7 @@ func TestRealShutdown(t *testing.T) {
 
 		require.NoError(t, logind.PrepareForShutdown(true))
 		n.eventually("the lock is released", func() bool { return logind.Locks() == 0 })
-		require.Equal(t, []string{"vital-start", "web-start", "web-end", "vital-end"}, n.trace("log"))
+		require.Equal(t, []string{"vital-start", "web-start", "web-end", "vital-end"}, n.podOutput("log"))
 		require.Contains(t, n.output("status"), "The node is shutting down")
 		p := n.pods()["web"]
 		require.Equal(t, corev1.PodPending, p.Status.Phase)
@@ -64,12 +64,12 @@ func TestRealShutdown(t *testing.T) {
 		require.Equal(t, corev1.ConditionTrue, conditionOf(&p, corev1.DisruptionTarget))
 		pod("late", "system-node-critical")
 		n.await("late", "it waits", func(p *corev1.Pod) bool { return p.Status.Reason == "NodeShutdown" })
-		require.Positive(t, n.sample("kubelet_graceful_shutdown_end_time_seconds"))
+		require.Positive(t, n.metricValue("kubelet_graceful_shutdown_end_time_seconds"))
 
 		n.kill() // restart the agent during the shutdown
 		n.start()
 		n.await("late", "still waits", func(p *corev1.Pod) bool { return p.Status.Reason == "NodeShutdown" })
-		require.Len(t, n.trace("log"), 4)
+		require.Len(t, n.podOutput("log"), 4)
 		require.Zero(t, logind.Locks(), "logind grants no lock during a shutdown")
 
 		require.NoError(t, logind.PrepareForShutdown(false))

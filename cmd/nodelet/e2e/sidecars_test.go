@@ -31,8 +31,8 @@ spec:
   volumes: [{name: out, hostPath: {path: OUT}}]
 `
 
-// frontSetTemplate is a SidecarSet with a hot-upgradable server.
-const frontSetTemplate = `
+// hotUpgradeSetTemplate is a SidecarSet with a hot-upgradable server.
+const hotUpgradeSetTemplate = `
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata: {name: front}
@@ -47,12 +47,14 @@ spec:
     upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: "nodelet.local/twoslot:empty"}
 `
 
-func frontSet(version string) string { return strings.ReplaceAll(frontSetTemplate, "VERSION", version) }
+func hotUpgradeSet(version string) string {
+	return strings.ReplaceAll(hotUpgradeSetTemplate, "VERSION", version)
+}
 
 func appPod(name string) string { return strings.ReplaceAll(appPodTemplate, "NAME", name) }
 
-// importTwoSlot imports versions of the hot-upgradable server.
-func importTwoSlot(t *testing.T, c *testenv.Containerd, versions ...string) {
+// importHotUpgradeImages imports versions of the hot-upgradable server.
+func importHotUpgradeImages(t *testing.T, c *testenv.Containerd, versions ...string) {
 	t.Helper()
 	image, err := testenv.TwoSlot(t.Context(), t.TempDir())
 	require.NoError(t, err)
@@ -78,8 +80,8 @@ func (n *node) sidecarSet(name string) agentapi.SidecarSetState {
 	return agentapi.SidecarSetState{}
 }
 
-// awaitSet waits until all pods of a SidecarSet are updated and ready.
-func (n *node) awaitSet(name string, pods int32) agentapi.SidecarSetState {
+// awaitSidecarSet waits until all pods of a SidecarSet are updated and ready.
+func (n *node) awaitSidecarSet(name string, pods int32) agentapi.SidecarSetState {
 	n.t.Helper()
 	n.eventually(fmt.Sprintf("SidecarSet %s in %d pods", name, pods), func() bool {
 		s := n.sidecarSet(name)
@@ -110,20 +112,20 @@ func startClient(t *testing.T, ip string) (client *testenv.Client, stop func()) 
 func TestRealHotUpgrade(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		importTwoSlot(t, c, "empty", "a", "b")
+		importHotUpgradeImages(t, c, "empty", "a", "b")
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
-		n.apply("front", frontSet("a"))
-		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.out))
+		n.apply("front", hotUpgradeSet("a"))
+		n.apply("web", strings.ReplaceAll(appPod("web"), "OUT", n.outDir))
 		before := n.awaitReady("web")
-		n.awaitSet("front", 1)
+		n.awaitSidecarSet("front", 1)
 		require.Equal(t, "front", before.Annotations["kruise.io/sidecarset-injected-list"])
 
 		client, stop := startClient(t, before.Status.PodIP)
 		n.eventually("the client gets a response", func() bool { return client.Stats().Succeeded > 0 })
 		require.Contains(t, client.Stats().Last, "version a, number 1\n")
 		for i, version := range []string{"b", "a", "b", "a", "b", "a"} {
-			n.apply("front", frontSet(version))
+			n.apply("front", hotUpgradeSet(version))
 			switch i {
 			case 2: // during the upgrade
 				time.Sleep(100 * time.Millisecond)
@@ -134,7 +136,7 @@ func TestRealHotUpgrade(t *testing.T) {
 				require.NoError(t, c.Restart(t.Context()))
 			}
 			n.eventually("the new version responds", func() bool { return strings.HasPrefix(client.Stats().Last, "version "+version+",") })
-			set := n.awaitSet("front", 1)
+			set := n.awaitSidecarSet("front", 1)
 			require.Equal(t, map[string]string{"front": fmt.Sprintf("front-%d", 2-i%2)}, set.Pods[0].Slots)
 		}
 		stop()
@@ -143,7 +145,7 @@ func TestRealHotUpgrade(t *testing.T) {
 		after := n.awaitReady("web")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
-		require.Equal(t, []string{"web"}, n.trace("runs"))
+		require.Equal(t, []string{"web"}, n.podOutput("runs"))
 		for _, cond := range after.Status.Conditions {
 			if cond.Type == corev1.PodReady {
 				require.Equal(t, readySince(&before), readySince(&after), "the pod stayed ready")
@@ -180,8 +182,8 @@ spec:
 
 func loggingSet(image string) string { return strings.ReplaceAll(loggingSetTemplate, "IMAGE", image) }
 
-// TestRealColdUpgrade: only the sidecar is swapped, one pod at a time. A missing image stalls the rollout without
-// stopping any container, and a valid image resumes it.
+// TestRealColdUpgrade: only the sidecar is updated, in place and one pod at a time. A missing image stalls the rollout
+// without stopping any container, and a valid image resumes it.
 func TestRealColdUpgrade(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
@@ -191,9 +193,9 @@ func TestRealColdUpgrade(t *testing.T) {
 		n.apply("logging", loggingSet("1"))
 		before := map[string]corev1.Pod{}
 		for _, name := range []string{"a", "b"} {
-			n.apply(name, strings.ReplaceAll(appPod(name), "OUT", n.out))
+			n.apply(name, strings.ReplaceAll(appPod(name), "OUT", n.outDir))
 		}
-		n.awaitSet("logging", 2)
+		n.awaitSidecarSet("logging", 2)
 		for _, name := range []string{"a", "b"} {
 			before[name] = n.awaitReady(name)
 		}
@@ -212,7 +214,7 @@ func TestRealColdUpgrade(t *testing.T) {
 			require.Equal(t, containerID(&old, "log"), containerID(&now, "log"), "a missing image stops no container")
 		}
 		n.apply("logging", loggingSet("2"))
-		n.awaitSet("logging", 2)
+		n.awaitSidecarSet("logging", 2)
 		n.awaitOutputLines("logs", "1", "1", "2", "2")
 		for name, old := range before {
 			now := n.awaitReady(name)
@@ -256,18 +258,18 @@ func TestRealSidecarExtensions(t *testing.T) {
 		n := newNode(t, bin, c.Endpoint())
 		n.start()
 		withInit := strings.Replace(appPod("a"), "  containers:\n", "  initContainers:\n  - name: once\n    image: nodelet.local/busybox:1\n    command: [sh, -c, echo once >> /out/runs]\n    volumeMounts: [{name: out, mountPath: /out}]\n  containers:\n", 1)
-		n.apply("a", strings.ReplaceAll(withInit, "OUT", n.out))
+		n.apply("a", strings.ReplaceAll(withInit, "OUT", n.outDir))
 		before := n.awaitReady("a")
 		n.awaitOutputLines("runs", "once", "a")
 
 		n.apply("scoped", strings.ReplaceAll(extendedSet, "VALUE", "one"))
-		n.awaitSet("scoped", 1)
-		n.eventually("both run", func() bool { return len(n.trace("logs")) == 2 })
-		require.ElementsMatch(t, []string{"native-one", "log-one"}, n.trace("logs"))
+		n.awaitSidecarSet("scoped", 1)
+		n.eventually("both run", func() bool { return len(n.podOutput("logs")) == 2 })
+		require.ElementsMatch(t, []string{"native-one", "log-one"}, n.podOutput("logs"))
 		n.apply("scoped", strings.ReplaceAll(extendedSet, "VALUE", "two"))
-		n.awaitSet("scoped", 1)
-		n.eventually("both sidecars restart", func() bool { return len(n.trace("logs")) == 4 })
-		require.ElementsMatch(t, []string{"native-two", "log-two"}, n.trace("logs")[2:], "each sidecar restarts once")
+		n.awaitSidecarSet("scoped", 1)
+		n.eventually("both sidecars restart", func() bool { return len(n.podOutput("logs")) == 4 })
+		require.ElementsMatch(t, []string{"native-two", "log-two"}, n.podOutput("logs")[2:], "each sidecar restarts once")
 		during := n.awaitReady("a")
 		require.NoError(t, c.Kill9(t.Context()))
 		require.NoError(t, c.Restart(t.Context()))
@@ -278,7 +280,7 @@ func TestRealSidecarExtensions(t *testing.T) {
 		after := n.awaitReady("a")
 		require.Equal(t, before.UID, after.UID)
 		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
-		require.Equal(t, []string{"once", "a"}, n.trace("runs"), "the init container ran once, and so did the application")
+		require.Equal(t, []string{"once", "a"}, n.podOutput("runs"), "the init container ran once, and so did the application")
 		require.Empty(t, after.Annotations["kruise.io/sidecarset-injected-list"])
 		for _, name := range []string{"log", "native"} {
 			n.eventually(name+" has exited", func() bool {

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// soakManifest changes the image of a Deployment in each cycle, and replaces its pods in every third. The other
-// objects get new names, so that anything kept by name accumulates.
+// soakManifest changes the image of a Deployment in each cycle, and replaces its pods in every third. The other objects
+// get new names, which exposes leaks in state that is keyed by name.
 func soakManifest(cycle int) string {
 	const spec = `terminationGracePeriodSeconds: 1,
   volumes: [{name: settings, configMap: {name: %s}}, {name: tmp, emptyDir: {medium: Memory}}],
@@ -45,17 +45,17 @@ func soakManifest(cycle int) string {
 `, name, cycle/3, fmt.Sprintf(spec, "web", []string{imageOne, imageTwo}[cycle%2]), fmt.Sprintf(spec, name, imageOne), imageOne)
 }
 
-// warmUpCycles record more events than the event log holds.
+// warmUpCycles is enough cycles to fill the event log.
 const warmUpCycles = 120
 
-// TestSoak compares the agent at rest before and after a long workload. A warm-up precedes the first measurement: it
-// fills the event log and the caches, which are bounded but never emptied.
+// TestSoak compares the idle agent's resource usage before and after a long workload. A warm-up precedes the first
+// measurement: it fills the event log and the caches, which are bounded but never emptied.
 func TestSoak(t *testing.T) {
 	duration, err := time.ParseDuration(os.Getenv("E2E_SOAK"))
 	if err != nil {
 		t.Skip("run it with make soak")
 	}
-	if !inOwnNetwork(t) {
+	if !inPrivateNetns(t) {
 		return
 	}
 	c := testenv.ForTest(t, testenv.V2)
@@ -64,7 +64,7 @@ func TestSoak(t *testing.T) {
 	n.configure("enableProfilingHandler: true\n")
 	n.start()
 	n.removeAllPods()
-	user, cycle := newViewer(t, n, controlplane.FindForTest(t, repoRoot)), 0
+	user, cycle := newKubeShell(t, n, controlplane.FindForTest(t, repoRoot)), 0
 	work := func(d time.Duration) map[string]float64 {
 		for end := time.Now().Add(d); cycle < warmUpCycles || time.Now().Before(end); cycle++ {
 			soakCycle(n, user, cycle)
@@ -74,8 +74,8 @@ func TestSoak(t *testing.T) {
 		return n.usage(c)
 	}
 	cold, before, after := n.usage(c), work(0), work(duration)
-	t.Logf("%d cycles, %d runs of the CronJob", cycle, len(n.trace("cron")))
-	require.GreaterOrEqual(t, len(n.trace("cron")), int(duration.Minutes()))
+	t.Logf("%d cycles, %d runs of the CronJob", cycle, len(n.podOutput("cron")))
+	require.GreaterOrEqual(t, len(n.podOutput("cron")), int(duration.Minutes()))
 	for _, limit := range []struct {
 		name   string
 		factor float64
@@ -94,7 +94,7 @@ func TestSoak(t *testing.T) {
 	}
 }
 
-func soakCycle(n *node, user viewer, cycle int) {
+func soakCycle(n *node, user kubeShell, cycle int) {
 	ctx, cancel := context.WithCancel(n.t.Context())
 	defer cancel()
 	var watched strings.Builder
@@ -105,7 +105,7 @@ func soakCycle(n *node, user viewer, cycle int) {
 	n.apply("soak", soakManifest(cycle))
 	n.awaitReady(name)
 	n.output("rollout", "status", "deployment/web")
-	user.prints(fmt.Sprintf("kubectl exec %[1]s -- nslookup -type=a %[1]s.default.svc.cluster.local; kubectl logs %[1]s", name),
+	user.requireOutput(fmt.Sprintf("kubectl exec %[1]s -- nslookup -type=a %[1]s.default.svc.cluster.local; kubectl logs %[1]s", name),
 		`^Address: 10\.[0-9.]+$`, "^up$")
 	cancel()
 	_ = watch.Wait() // it was killed

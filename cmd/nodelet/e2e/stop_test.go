@@ -47,7 +47,7 @@ func TestRealStopAndDrain(t *testing.T) {
 		n.awaitReady("vital")
 
 		require.Equal(t, "pod default/web stopped\n", n.output("stop", "web"))
-		require.Equal(t, []string{"web", "web-side"}, n.trace("order"))
+		require.Equal(t, []string{"web", "web-side"}, n.podOutput("order"))
 		require.True(t, n.isReady("vital"))
 		n.kill()
 		n.start()
@@ -58,13 +58,13 @@ func TestRealStopAndDrain(t *testing.T) {
 		n.awaitOutputLines("web", "start", "start")
 
 		require.Contains(t, n.output("drain"), "the node is drained")
-		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.trace("order"), "critical pods stop last")
+		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.podOutput("order"), "critical pods stop last")
 		n.kill()
 		n.start()
 		n.apply("late", startCountingPod("late", ""))
 		n.await("late", "waits", func(p *corev1.Pod) bool { return p.Status.Reason == "Drained" })
 		require.Contains(t, n.output("status"), "pods     The node is drained since ")
-		require.Equal(t, []string{"start", "start"}, n.trace("web"))
+		require.Equal(t, []string{"start", "start"}, n.podOutput("web"))
 		n.output("undrain")
 		for _, name := range []string{"web", "vital", "late"} {
 			n.awaitReady(name)

@@ -45,7 +45,7 @@ const debugContainer = `
 
 // TestStreams runs client-go's streaming clients against an agent on fakecri.
 func TestStreams(t *testing.T) {
-	n := newBareNode(t, binary(t))
+	n := newNodeWithoutRuntime(t, binary(t))
 	cri := fakecri.New(fakecri.Options{PullAny: true})
 	require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
 	t.Cleanup(cri.Close)
@@ -97,10 +97,10 @@ func TestStreams(t *testing.T) {
 		for name, e := range executors(t, address, "/exec/default/streamed/talk", streamQuery("input output", "sh", "-c", "echo here; cat; touch /tmp/over")) {
 			c := startSession(t, e)
 			require.Eventually(t, func() bool { return c.stdout.String() == "here\n" }, waitTimeout, 20*time.Millisecond, name)
-			require.Positive(t, n.connections())
+			require.Positive(t, n.runtimeConnections())
 			c.disconnect()
 			require.ErrorIs(t, <-c.done, context.Canceled)
-			require.Eventually(t, func() bool { return n.connections() == 0 }, waitTimeout, 20*time.Millisecond, name)
+			require.Eventually(t, func() bool { return n.runtimeConnections() == 0 }, waitTimeout, 20*time.Millisecond, name)
 		}
 	})
 	t.Run("agent shutdown", func(t *testing.T) {

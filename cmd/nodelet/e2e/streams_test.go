@@ -238,8 +238,8 @@ func (h *syncBuffer) String() string {
 	return h.b.String()
 }
 
-// connections counts the agent's TCP connections, all of which go to the runtime's streaming server.
-func (n *node) connections() int {
+// runtimeConnections counts the agent's TCP connections, all of which go to the runtime's streaming server.
+func (n *node) runtimeConnections() int {
 	n.t.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -267,11 +267,11 @@ func streamDisconnect(t *testing.T, n *node, address string) {
 		done := make(chan error, 1)
 		go func() { done <- e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: &stdout}) }()
 		require.Eventually(t, func() bool { return stdout.String() == "here\n" }, waitTimeout, 20*time.Millisecond, name)
-		require.Positive(t, n.connections())
+		require.Positive(t, n.runtimeConnections())
 		cancel()
 		require.ErrorIs(t, <-done, context.Canceled)
 	}
-	require.Eventually(t, func() bool { return n.connections() == 0 }, waitTimeout, 100*time.Millisecond)
+	require.Eventually(t, func() bool { return n.runtimeConnections() == 0 }, waitTimeout, 100*time.Millisecond)
 }
 
 func streamPorts(t *testing.T, address, uid string) {

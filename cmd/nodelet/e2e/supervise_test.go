@@ -90,7 +90,7 @@ func (m *serviceManager) awaitMessage(n *node, from int, prefix string) {
 func TestServiceManager(t *testing.T) {
 	cri := fakecri.New(fakecri.Options{PullAny: true})
 	t.Cleanup(cri.Close)
-	n := newBareNode(t, binary(t))
+	n := newNodeWithoutRuntime(t, binary(t))
 	m := startServiceManager(t, n)
 	waiting := "STATUS=waiting for runtime at " + n.endpoint
 
@@ -144,12 +144,12 @@ func TestServiceManager(t *testing.T) {
 // TestServiceManagerWithNewerState: with an unsupported state format, the agent becomes ready, pings the watchdog, and
 // reports why it manages no pods.
 func TestServiceManagerWithNewerState(t *testing.T) {
-	n := newBareNode(t, binary(t))
+	n := newNodeWithoutRuntime(t, binary(t))
 	n.startFakeCRI()
 	n.start()
 	n.eventually("the agent responds", func() bool { return n.pods() != nil })
 	n.stop()
-	format := func(value []byte) (old []byte) {
+	setStateFormat := func(value []byte) (old []byte) {
 		db, err := bbolt.Open(filepath.Join(n.dir, "root", "state.db"), 0o600, nil)
 		require.NoError(t, err)
 		require.NoError(t, db.Update(func(tx *bbolt.Tx) error {
@@ -160,7 +160,7 @@ func TestServiceManagerWithNewerState(t *testing.T) {
 		require.NoError(t, db.Close())
 		return old
 	}
-	known := format([]byte("7"))
+	originalFormat := setStateFormat([]byte("7"))
 	m := startServiceManager(t, n)
 	n.start()
 	m.awaitMessage(n, 0, "READY=1")
@@ -169,12 +169,12 @@ func TestServiceManagerWithNewerState(t *testing.T) {
 	mark := len(m.since(0))
 	n.stop()
 	m.awaitMessage(n, mark, "STOPPING=1")
-	format(known)
+	setStateFormat(originalFormat)
 }
 
 // TestWatchdogSettings: an invalid watchdog interval is an error.
 func TestWatchdogSettings(t *testing.T) {
-	n := newBareNode(t, binary(t))
+	n := newNodeWithoutRuntime(t, binary(t))
 	t.Setenv("WATCHDOG_USEC", "often")
 	text := requireExit(t, exitFailure, n.bin, "run", "--config", n.config(), "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(n.dir, "run"))
 	require.Contains(t, text, "nodelet: cannot read the watchdog interval from WATCHDOG_USEC")
@@ -183,7 +183,7 @@ func TestWatchdogSettings(t *testing.T) {
 // TestServiceManagerReload: a reload sends RELOADING=1 with the timestamp that Type=notify-reload requires, and then
 // READY=1, even if the configuration is invalid.
 func TestServiceManagerReload(t *testing.T) {
-	n := newBareNode(t, binary(t))
+	n := newNodeWithoutRuntime(t, binary(t))
 	n.startFakeCRI()
 	m := startServiceManager(t, n)
 	n.start()

@@ -17,7 +17,7 @@ import (
 const terminationMessagePod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: speakers}
+metadata: {name: messages}
 spec:
   restartPolicy: Never
   terminationGracePeriodSeconds: 1
@@ -25,10 +25,10 @@ spec:
   containers:
   - {name: file, image: "nodelet.local/busybox:1", command: [sh, -c, "echo log; echo -n file > /dev/termination-log; exit 1"], terminationMessagePolicy: FallbackToLogsOnError}
   - {name: log, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out; echo -n err >&2; exit 1"], terminationMessagePolicy: FallbackToLogsOnError}
-  - {name: fine, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out"], terminationMessagePolicy: FallbackToLogsOnError}
+  - {name: succeeds, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out"], terminationMessagePolicy: FallbackToLogsOnError}
   - {name: policy, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out; exit 1"]}
   - {name: absent, image: "nodelet.local/busybox:1", command: [/no/such/file], terminationMessagePolicy: FallbackToLogsOnError}
-  - name: much
+  - name: verbose
     image: nodelet.local/busybox:1
     command: [sh, -c, "seq 100000; touch /out/written; until [ -e /out/go ]; do sleep 0.1; done; echo last; exit 4"]
     terminationMessagePolicy: FallbackToLogsOnError
@@ -43,7 +43,7 @@ func TestRealTerminationMessages(t *testing.T) {
 		n := newNode(t, bin, c.Endpoint())
 		n.configure("containerLogMaxSize: 100k\ncontainerLogMonitorInterval: 3s\n")
 		n.start()
-		n.apply("speakers", terminationMessagePod)
+		n.apply("messages", terminationMessagePod)
 		message := func(p *corev1.Pod, name string) string {
 			for _, s := range p.Status.ContainerStatuses {
 				if s.Name == name && s.State.Terminated != nil {
@@ -56,12 +56,12 @@ func TestRealTerminationMessages(t *testing.T) {
 			t.Helper()
 			require.Equal(t, "file", message(p, "file"))
 			require.ElementsMatch(t, []string{"out", "err"}, strings.Fields(strings.ReplaceAll(message(p, "log"), "err", "err ")))
-			require.Empty(t, message(p, "fine"))
+			require.Empty(t, message(p, "succeeds"))
 			require.Empty(t, message(p, "policy"))
 			require.Contains(t, message(p, "absent"), "/no/such/file")
 			require.NotContains(t, message(p, "absent"), "cannot read", "a container that never started has no log to read")
 		}
-		p := n.await("speakers", "all but one container terminated", func(p *corev1.Pod) bool {
+		p := n.await("messages", "all but one container terminated", func(p *corev1.Pod) bool {
 			ended := 0
 			for _, s := range p.Status.ContainerStatuses {
 				if s.State.Terminated != nil {
@@ -71,18 +71,18 @@ func TestRealTerminationMessages(t *testing.T) {
 			return ended == 5
 		})
 		check(&p)
-		n.eventually("the large log is written", func() bool { return n.exists("written") })
-		n.eventually("the log is rotated", func() bool { return len(n.logSegments("speakers", "much")) > 1 })
+		n.eventually("the large log is written", func() bool { return n.outputFileExists("written") })
+		n.eventually("the log is rotated", func() bool { return len(n.logSegments("messages", "verbose")) > 1 })
 		n.kill()
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
-		task := containerID(&p, "much")
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "go"), nil, 0o600))
+		task := containerID(&p, "verbose")
 		n.eventually("the container has exited", func() bool {
 			return !strings.Contains(ctr(t, c, "tasks", "ls"), task)
 		})
 		n.start()
-		p = n.await("speakers", "failed", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodFailed })
+		p = n.await("messages", "failed", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodFailed })
 		check(&p)
-		lines := strings.Split(strings.TrimSuffix(message(&p, "much"), "\n"), "\n")
+		lines := strings.Split(strings.TrimSuffix(message(&p, "verbose"), "\n"), "\n")
 		require.Len(t, lines, 80, "the message spans the rotation; the current file has only one line")
 		require.Equal(t, []string{"99999", "100000", "last"}, lines[77:])
 	})
@@ -128,7 +128,7 @@ spec:
 	})
 }
 
-func (n *node) exists(file string) bool {
-	_, err := os.Stat(filepath.Join(n.out, file))
+func (n *node) outputFileExists(file string) bool {
+	_, err := os.Stat(filepath.Join(n.outDir, file))
 	return err == nil
 }

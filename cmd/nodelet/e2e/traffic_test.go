@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// trafficPod has a server container, and a second container that the test swaps.
+// trafficPod has a server container, and a second container whose image the test updates in place.
 const trafficPod = `
 apiVersion: v1
 kind: Pod
@@ -99,14 +99,15 @@ func pause(ctx context.Context) {
 	}
 }
 
-// TestRealTrafficDuringSwaps: traffic to one container is not interrupted while another is swapped 50 times.
+// TestRealTrafficDuringSwaps: traffic to one container is not interrupted by 50 in-place image updates (swaps) of
+// another.
 func TestRealTrafficDuringSwaps(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		const swaps = 50
+		const updates = 50
 		importImageTwo(t, c)
 		n := newNode(t, bin, c.Endpoint())
-		require.NoError(t, os.WriteFile(filepath.Join(n.out, "page"), []byte("page"), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(n.outDir, "page"), []byte("page"), 0o600))
 		n.start()
 		n.apply("busy", trafficPod)
 		before := n.awaitReady("busy")
@@ -122,13 +123,13 @@ func TestRealTrafficDuringSwaps(t *testing.T) {
 		n.eventually("the clients get responses", func() bool { return client.requests.Load() > 0 && client.echoes.Load() > 0 })
 
 		began := time.Now()
-		for i := 1; i <= swaps; i++ {
+		for i := 1; i <= updates; i++ {
 			// Wait until the SIGTERM trap is set.
-			n.eventually("the container is up", func() bool { return len(n.trace("runs")) == i })
+			n.eventually("the container is up", func() bool { return len(n.podOutput("runs")) == i })
 			ref := []string{imageOne, imageTwo}[i%2]
 			n.apply("busy", strings.Replace(trafficPod, "name: proxy\n    image: "+imageOne, "name: proxy\n    image: "+ref, 1))
 			requests, echoes := client.requests.Load(), client.echoes.Load()
-			n.await("busy", fmt.Sprint("swap ", i), func(p *corev1.Pod) bool {
+			n.await("busy", fmt.Sprint("update ", i), func(p *corev1.Pod) bool {
 				return int(restarts(p, "proxy")) == i && statusOf(p, "proxy").State.Running != nil && statusOf(p, "proxy").Image == ref
 			})
 			n.eventually("the clients make progress", func() bool { return client.requests.Load() > requests && client.echoes.Load() > echoes })
@@ -139,9 +140,9 @@ func TestRealTrafficDuringSwaps(t *testing.T) {
 		clients.Wait()
 		require.NoError(t, errs[0])
 		require.NoError(t, errs[1])
-		t.Logf("%d swaps in %s, beside %d requests and %d lines", swaps, took.Round(time.Millisecond), client.requests.Load(), client.echoes.Load())
+		t.Logf("%d updates in %s, during %d requests and %d echoed lines", updates, took.Round(time.Millisecond), client.requests.Load(), client.echoes.Load())
 		require.Less(t, took, 5*time.Minute)
-		require.EqualValues(t, swaps, restarts(&after, "proxy"), "RESTARTS")
+		require.EqualValues(t, updates, restarts(&after, "proxy"), "one restart per update")
 		require.Equal(t, statusOf(&before, "server"), statusOf(&after, "server"))
 		require.Equal(t, before.Status.PodIP, after.Status.PodIP)
 		require.Equal(t, before.UID, after.UID)

@@ -20,7 +20,7 @@ import (
 const volumesPod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: filled, labels: {app: web}}
+metadata: {name: projected, labels: {app: web}}
 spec:
   terminationGracePeriodSeconds: 1
   securityContext: {fsGroup: 4242}
@@ -56,53 +56,53 @@ func TestRealVolumes(t *testing.T) {
 	forEachRuntime(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		n := newNode(t, bin, c.Endpoint())
-		require.NoError(t, os.Chmod(n.out, 0o777))
+		require.NoError(t, os.Chmod(n.outDir, 0o777))
 		n.start()
-		n.apply("filled", volumesPod)
+		n.apply("projected", volumesPod)
 		n.eventually("the missing ConfigMap is reported", func() bool {
-			return n.shows("events", "ConfigMap default/settings not found; the pod starts ")
+			return n.outputContains("events", "ConfigMap default/settings not found; the pod starts ")
 		})
 		n.apply("login", "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: s3cret}\n")
 		n.apply("settings", settingsConfigMap("one", ""))
-		p := n.awaitReady("filled")
+		p := n.awaitReady("projected")
 		n.awaitOutputLines("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
-		require.Contains(t, n.trace("groups"), "4242")
+		require.Contains(t, n.podOutput("groups"), "4242")
 		n.awaitOutputLines("disk", "32", "64")
 		n.eventually("a container cannot write", func() bool {
-			text, err := os.ReadFile(filepath.Join(n.out, "denied"))
+			text, err := os.ReadFile(filepath.Join(n.outDir, "denied"))
 			return err == nil && strings.Contains(string(text), "Read-only file system")
 		})
 		n.awaitOutputLines("a", "one")
 
 		began := time.Now()
 		n.apply("settings", settingsConfigMap("two", ""))
-		n.eventually("the volume is updated", func() bool { return len(n.trace("a")) > 0 && n.trace("a")[0] == "two" })
+		n.eventually("the volume is updated", func() bool { return len(n.podOutput("a")) > 0 && n.podOutput("a")[0] == "two" })
 		t.Logf("a changed ConfigMap was read in the container after %v", time.Since(began).Round(time.Millisecond))
 		require.Less(t, time.Since(began), 10*time.Second, "the target is two seconds on an idle host")
-		n.apply("filled", strings.Replace(volumesPod, "app: web", "app: shop", 1))
-		n.eventually("the labels are updated", func() bool { return len(n.trace("labels")) > 0 && n.trace("labels")[0] == `app="shop"` })
+		n.apply("projected", strings.Replace(volumesPod, "app: web", "app: shop", 1))
+		n.eventually("the labels are updated", func() bool { return len(n.podOutput("labels")) > 0 && n.podOutput("labels")[0] == `app="shop"` })
 
 		// A change made while the agent is down is applied after its restart. Editing an immutable object or deleting
 		// an object leaves the volume unchanged.
 		n.kill()
 		n.apply("settings", settingsConfigMap("three", "immutable: true\n"))
 		n.start()
-		n.eventually("the restarted agent updates the volume", func() bool { return len(n.trace("a")) > 0 && n.trace("a")[0] == "three" })
+		n.eventually("the restarted agent updates the volume", func() bool { return len(n.podOutput("a")) > 0 && n.podOutput("a")[0] == "three" })
 		n.apply("settings", settingsConfigMap("four", "immutable: true\n"))
 		n.eventually("the change is refused", func() bool {
-			return n.shows("status", "data: Forbidden: the object is immutable")
+			return n.outputContains("status", "data: Forbidden: the object is immutable")
 		})
 		n.remove("login")
 		n.eventually("the deleted Secret is reported", func() bool {
-			return n.shows("events", "Secret default/login not found; the volume keeps its current content")
+			return n.outputContains("events", "Secret default/login not found; the volume keeps its current content")
 		})
-		require.Equal(t, []string{"three"}, n.trace("a"))
-		require.Equal(t, "main restarted\n", n.output("restart", "filled"))
-		n.awaitReady("filled")
-		require.Equal(t, p.UID, n.pods()["filled"].UID)
+		require.Equal(t, []string{"three"}, n.podOutput("a"))
+		require.Equal(t, "main restarted\n", n.output("restart", "projected"))
+		n.awaitReady("projected")
+		require.Equal(t, p.UID, n.pods()["projected"].UID)
 
-		n.remove("filled")
-		n.awaitGone("filled")
+		n.remove("projected")
+		n.awaitGone("projected")
 		require.NoDirExists(t, filepath.Join(n.dir, "root", "pods", string(p.UID)))
 		imageVolumes(n, c)
 		requireNoMounts(t, n.dir)
@@ -112,7 +112,7 @@ func TestRealVolumes(t *testing.T) {
 const imageVolumePod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: imaged}
+metadata: {name: image-volumes}
 spec:
   terminationGracePeriodSeconds: 1
   volumes:
@@ -122,7 +122,7 @@ spec:
   containers:
   - name: main
     image: nodelet.local/busybox:1
-    command: [sh, -c, "trap 'exit 0' TERM; test -x /tools/bin/busybox && test -x /part/busybox && echo seen >> /out/imaged; touch /tools/new 2>/dev/null || echo kept >> /out/imaged; sleep 100000 & wait"]
+    command: [sh, -c, "trap 'exit 0' TERM; test -x /tools/bin/busybox && test -x /part/busybox && echo seen >> /out/image-volumes; touch /tools/new 2>/dev/null || echo kept >> /out/image-volumes; sleep 100000 & wait"]
     volumeMounts:
     - {name: out, mountPath: /out}
     - {name: tools, mountPath: /tools}
@@ -138,22 +138,22 @@ spec:
 // is rejected if the runtime lacks support.
 func imageVolumes(n *node, c *testenv.Containerd) {
 	n.t.Helper()
-	n.apply("imaged", imageVolumePod)
+	n.apply("image-volumes", imageVolumePod)
 	if c.Flavor() == testenv.Debian {
 		n.eventually("the pod is refused", func() bool {
-			return strings.Contains(n.podEvents("imaged", "FailedCreatePodSandBox"), "spec.volumes[1].image is set, but containerd 1.6")
+			return strings.Contains(n.podEvents("image-volumes", "FailedCreatePodSandBox"), "spec.volumes[1].image is set, but containerd 1.6")
 		})
 	} else {
-		n.awaitOutputLines("imaged", "seen", "kept")
-		n.await("imaged", "only one container waits for its volume image", func(p *corev1.Pod) bool {
+		n.awaitOutputLines("image-volumes", "seen", "kept")
+		n.await("image-volumes", "only one container waits for its volume image", func(p *corev1.Pod) bool {
 			st := p.Status.ContainerStatuses
 			slices.SortFunc(st, func(a, b corev1.ContainerStatus) int { return strings.Compare(b.Name, a.Name) })
 			w := st[1].State.Waiting
 			return st[0].State.Running != nil && w != nil && w.Reason == "ImagePullBackOff" && strings.Contains(w.Message, `cannot mount volume "none" in container "lacks"`)
 		})
 	}
-	n.remove("imaged")
-	n.awaitGone("imaged")
+	n.remove("image-volumes")
+	n.awaitGone("image-volumes")
 }
 
 // requireNoMounts fails if something is mounted below a directory.
@@ -164,8 +164,8 @@ func requireNoMounts(t *testing.T, dir string) {
 	require.NotContains(t, string(table), dir+"/")
 }
 
-// shows reports whether a nodelet command succeeds and prints text. It tolerates an agent that is still starting.
-func (n *node) shows(command, text string) bool {
+// outputContains reports whether a nodelet command succeeds and prints text. It tolerates an agent that is still starting.
+func (n *node) outputContains(command, text string) bool {
 	out, err := n.command(command, "--run-dir", filepath.Join(n.dir, "run")).CombinedOutput()
 	return err == nil && strings.Contains(string(out), text)
 }
@@ -216,7 +216,7 @@ func TestRealMounts(t *testing.T) {
 		}
 		apply("maybe", "IfPossible")
 		apply("surely", "Enabled")
-		maybe := n.awaitReady("maybe")
+		ifPossible := n.awaitReady("maybe")
 		mode := func(p corev1.Pod) corev1.RecursiveReadOnlyMode {
 			mounts := p.Status.ContainerStatuses[0].VolumeMounts
 			require.Equal(t, []any{"out", "/out", false}, []any{mounts[0].Name, mounts[0].MountPath, mounts[0].ReadOnly})
@@ -224,7 +224,7 @@ func TestRealMounts(t *testing.T) {
 			return *mounts[3].RecursiveReadOnly
 		}
 		if c.Flavor() == testenv.Debian {
-			require.Equal(t, corev1.RecursiveReadOnlyDisabled, mode(maybe))
+			require.Equal(t, corev1.RecursiveReadOnlyDisabled, mode(ifPossible))
 			n.awaitOutputLines("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
 			n.await("surely", "recursiveReadOnly is rejected", func(p *corev1.Pod) bool {
 				w := p.Status.ContainerStatuses
@@ -232,7 +232,7 @@ func TestRealMounts(t *testing.T) {
 					strings.Contains(w[0].State.Waiting.Message, "recursiveReadOnly Enabled")
 			})
 		} else {
-			require.Equal(t, []corev1.RecursiveReadOnlyMode{"Enabled", "Enabled"}, []corev1.RecursiveReadOnlyMode{mode(maybe), mode(n.awaitReady("surely"))})
+			require.Equal(t, []corev1.RecursiveReadOnlyMode{"Enabled", "Enabled"}, []corev1.RecursiveReadOnlyMode{mode(ifPossible), mode(n.awaitReady("surely"))})
 			n.awaitOutputLines("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
 			n.awaitOutputLines("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
 		}
@@ -244,7 +244,7 @@ func TestRealMounts(t *testing.T) {
 const restartOnChangePod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: NAME, annotations: {nodelet.dev/restart-on-change: "FOLLOWS"}}
+metadata: {name: NAME, annotations: {nodelet.dev/restart-on-change: "ENABLED"}}
 spec:
   terminationGracePeriodSeconds: 1
   volumes:
@@ -265,36 +265,36 @@ spec:
 func testRestartOnChange(n *node) {
 	n.t.Helper()
 	apply := func(name, on string) {
-		n.apply(name, strings.NewReplacer("NAME", name, "FOLLOWS", on).Replace(restartOnChangePod))
+		n.apply(name, strings.NewReplacer("NAME", name, "ENABLED", on).Replace(restartOnChangePod))
 	}
 	n.apply("settings", settingsConfigMap("one", ""))
-	apply("follows", "true")
-	apply("stays", "false")
-	n.awaitReady("follows")
-	n.awaitReady("stays")
-	n.awaitOutputLines("follows", "one-one")
+	apply("opted-in", "true")
+	apply("opted-out", "false")
+	n.awaitReady("opted-in")
+	n.awaitReady("opted-out")
+	n.awaitOutputLines("opted-in", "one-one")
 	n.apply("settings", settingsConfigMap("two", ""))
-	n.awaitOutputLines("follows", "one-one", "two-two")
+	n.awaitOutputLines("opted-in", "one-one", "two-two")
 	n.kill()
 	n.apply("settings", settingsConfigMap("three", ""))
 	n.start()
-	n.awaitOutputLines("follows", "one-one", "two-two", "three-three")
-	p := n.awaitReady("follows")
+	n.awaitOutputLines("opted-in", "one-one", "two-two", "three-three")
+	p := n.awaitReady("opted-in")
 	require.Equal(n.t, int32(2), restarts(&p, "main"))
-	n.awaitOutputLines("stays", "one-one")
+	n.awaitOutputLines("opted-out", "one-one")
 	n.apply("settings", settingsConfigMap("three", "  other: unused\n"))
 	n.eventually("the new key is projected", func() bool {
 		text, err := os.ReadFile(filepath.Join(n.dir, "root", "pods", string(p.UID), "volumes", "kubernetes.io~configmap", "cm", "other"))
 		return err == nil && len(text) > 0
 	})
-	p = n.awaitReady("follows")
+	p = n.awaitReady("opted-in")
 	require.Equal(n.t, int32(2), restarts(&p, "main"), "an unused key causes no restart")
 }
 
 const claimPod = `
 apiVersion: v1
 kind: Pod
-metadata: {name: keeps}
+metadata: {name: claim-user}
 spec:
   terminationGracePeriodSeconds: 1
   securityContext: {fsGroup: 4242, fsGroupChangePolicy: OnRootMismatch}
@@ -305,46 +305,46 @@ spec:
   - name: main
     image: nodelet.local/busybox:1
     securityContext: {runAsUser: 1000}
-    command: [sh, -c, "trap 'exit 0' TERM; echo run >> /data/runs; stat -c '%a:%u:%g' /data >> /out/keeps; wc -l < /data/runs >> /out/keeps; sleep 100000 & wait"]
+    command: [sh, -c, "trap 'exit 0' TERM; echo run >> /data/runs; stat -c '%a:%u:%g' /data >> /out/claim-user; wc -l < /data/runs >> /out/claim-user; sleep 100000 & wait"]
     volumeMounts: [{name: out, mountPath: /out}, {name: data, mountPath: /data}]
 `
 
 // testClaimRetention: a pod waits for its claim, and the data outlives pods and the manifest until nodelet claims delete.
 func testClaimRetention(n *node) {
 	n.t.Helper()
-	require.NoError(n.t, os.Chmod(n.out, 0o777))
+	require.NoError(n.t, os.Chmod(n.outDir, 0o777))
 	dir := filepath.Join(n.dir, "root", "claims", "default", "data")
 	claim := "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast}\n"
-	n.apply("keeps", claimPod)
+	n.apply("claim-user", claimPod)
 	n.eventually("the missing claim is reported", func() bool {
-		return n.shows("events", "PersistentVolumeClaim default/data not found; the pod starts once it exists")
+		return n.outputContains("events", "PersistentVolumeClaim default/data not found; the pod starts once it exists")
 	})
 	n.apply("data", claim)
-	n.awaitReady("keeps")
-	n.awaitOutputLines("keeps", "2777:0:4242", "1")
-	n.remove("keeps")
-	n.awaitGone("keeps")
+	n.awaitReady("claim-user")
+	n.awaitOutputLines("claim-user", "2777:0:4242", "1")
+	n.remove("claim-user")
+	n.awaitGone("claim-user")
 	require.DirExists(n.t, dir)
-	n.apply("keeps", claimPod)
-	n.awaitReady("keeps")
-	n.awaitOutputLines("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
+	n.apply("claim-user", claimPod)
+	n.awaitReady("claim-user")
+	n.awaitOutputLines("claim-user", "2777:0:4242", "1", "2777:0:4242", "2")
 	n.remove("data")
 	n.kill()
 	n.start()
-	n.awaitReady("keeps")
-	require.Equal(n.t, "main restarted\n", n.output("restart", "keeps"))
-	n.awaitOutputLines("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
+	n.awaitReady("claim-user")
+	require.Equal(n.t, "main restarted\n", n.output("restart", "claim-user"))
+	n.awaitOutputLines("claim-user", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
 	require.DirExists(n.t, dir)
-	n.remove("keeps")
-	n.awaitGone("keeps")
+	n.remove("claim-user")
+	n.awaitGone("claim-user")
 	require.FileExists(n.t, filepath.Join(dir, "runs"))
 	n.output("claims", "delete", "data", "--yes")
 	require.NoDirExists(n.t, dir)
 }
 
-// TestRealHeldVolume: a host process has a file open in a pod's volume. The replacement pod starts anyway, and the old
+// TestRealBusyVolume: a host process has a file open in a pod's volume. The replacement pod starts anyway, and the old
 // pod's status names the process.
-func TestRealHeldVolume(t *testing.T) {
+func TestRealBusyVolume(t *testing.T) {
 	const manifest = `
 apiVersion: v1
 kind: Pod
@@ -371,17 +371,17 @@ spec:
 		require.NoError(t, file.Close())
 
 		n.apply("held", strings.Replace(manifest, "VERSION", "100002", 1))
-		var left string
+		var oldPodMessage string
 		n.eventually("the new pod is ready while the old one is terminating", func() bool {
 			var list corev1.PodList
 			if n.get("/pods", &list) != nil || len(list.Items) != 2 {
 				return false
 			}
 			at := slices.IndexFunc(list.Items, func(p corev1.Pod) bool { return p.UID == before.UID })
-			left = list.Items[at].Status.Message
-			return isReady(&list.Items[1-at]) && left != ""
+			oldPodMessage = list.Items[at].Status.Message
+			return isReady(&list.Items[1-at]) && oldPodMessage != ""
 		})
-		require.Contains(t, left, fmt.Sprintf("process %d (sleep)", holder.Process.Pid))
+		require.Contains(t, oldPodMessage, fmt.Sprintf("process %d (sleep)", holder.Process.Pid))
 		require.NoError(t, holder.Process.Kill())
 		_ = holder.Wait() // it was killed
 		n.eventually("the old pod is removed", func() bool { return len(n.pods()) == 1 && n.pods()["held"].UID != before.UID })

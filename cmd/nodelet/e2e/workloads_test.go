@@ -78,11 +78,11 @@ func TestRealDeployment(t *testing.T) {
 
 		// An image change is applied in place. Kill the agent during the rollout.
 		n.apply("front", strings.Replace(frontEnd, imageOne, imageTwo, 1))
-		n.await("front-2", "the first one is swapped", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 })
+		n.await("front-2", "the first pod is updated", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 })
 		n.kill()
 		n.start()
 		for name, old := range before {
-			p := n.await(name, "swapped", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 && isReady(p) })
+			p := n.await(name, "updated in place", func(p *corev1.Pod) bool { return restarts(p, "server") == 1 && isReady(p) })
 			require.Equal(t, old.UID, p.UID)
 			require.Equal(t, imageTwo, statusOf(&p, "server").Image)
 		}
@@ -204,14 +204,14 @@ func TestRealJobs(t *testing.T) {
 		n.kill()
 		n.start()
 		n.eventually("the agent is back", func() bool { return n.pods() != nil })
-		n.eventually("the CronJob has run twice", func() bool { return len(n.trace("tidy")) == 2 })
-		require.NotEqual(t, n.trace("tidy")[0], n.trace("tidy")[1], "once a minute")
+		n.eventually("the CronJob has run twice", func() bool { return len(n.podOutput("tidy")) == 2 })
+		require.NotEqual(t, n.podOutput("tidy")[0], n.podOutput("tidy")[1], "once a minute")
 		require.True(t, isComplete())
-		require.Equal(t, []string{"run", "run", "run"}, n.trace("fill"))
+		require.Equal(t, []string{"run", "run", "run"}, n.podOutput("fill"))
 		n.apply("jobs", strings.Replace(jobs, "echo run", "echo again", 1))
-		n.eventually("a changed Job runs", func() bool { return len(n.trace("fill")) == 6 })
+		n.eventually("a changed Job runs", func() bool { return len(n.podOutput("fill")) == 6 })
 		n.eventually("it is complete", isComplete)
-		require.Equal(t, "again", n.trace("fill")[5])
+		require.Equal(t, "again", n.podOutput("fill")[5])
 	})
 }
 

@@ -19,7 +19,7 @@ var packages = flag.String("packages", "", "directory of the packages to inspect
 // TestPackages checks each package's files, architecture and dependencies.
 func TestPackages(t *testing.T) {
 	if *packages == "" {
-		t.Skip("played by make test-packages")
+		t.Skip("run it with make test-packages")
 	}
 	t.Run("kubelet", checkKubeletPackages)
 	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
@@ -42,7 +42,7 @@ func TestPackages(t *testing.T) {
 			require.Contains(t, files, "-rw-r--r-- root/root /usr/lib/systemd/system/nodelet.service")
 			require.Contains(t, files, "-rw-r--r-- root/root /usr/share/doc/nodelet/examples/web.yaml")
 
-			require.Equal(t, regular(files), sorted(command(t, "rpm", "-qp", "--nosignature", "--queryformat", "[%{FILEMODES:perms} %{FILENAMES}\n]", rpm)))
+			require.Equal(t, packagedPaths(files), sorted(command(t, "rpm", "-qp", "--nosignature", "--queryformat", "[%{FILEMODES:perms} %{FILENAMES}\n]", rpm)))
 			require.Equal(t, "/etc/nodelet/config.yaml\n", command(t, "rpm", "-qp", "--nosignature", "--configfiles", rpm))
 
 			dir := t.TempDir()
@@ -105,8 +105,8 @@ func debFiles(t *testing.T, deb string) []string {
 	return files
 }
 
-// regular returns files and nodelet's own directories, without owners.
-func regular(files []string) []string {
+// packagedPaths returns files and nodelet's own directories, without owners.
+func packagedPaths(files []string) []string {
 	var list []string
 	for _, f := range files {
 		if f[0] == '-' || strings.Contains(f, "/nodelet") {

@@ -152,11 +152,11 @@ func checkPages(t *testing.T, dir string) {
 	require.Greater(t, len(pages), 5)
 	for _, page := range pages {
 		cmd := exec.CommandContext(t.Context(), "groff", "-man", "-ww", "-Tutf8", "-P-cbou", page)
-		var complaints strings.Builder
-		cmd.Stderr = &complaints
+		var warnings strings.Builder
+		cmd.Stderr = &warnings
 		out, err := cmd.Output()
 		require.NoError(t, err, page)
-		require.Empty(t, complaints.String(), page)
+		require.Empty(t, warnings.String(), page)
 		require.NotContains(t, string(out), "\x1b")
 		for _, section := range []string{"NAME", "DESCRIPTION", "SEE ALSO"} {
 			require.Contains(t, string(out), section, page)
@@ -205,8 +205,9 @@ func TestUnitDirectives(t *testing.T) {
 	require.NotContains(t, strings.Join(got["Unit.After"], " ")+strings.Join(got["Unit.Wants"], " "), "network-online")
 }
 
-// The kubelet's unit copies the protections of nodelet's, but must keep restarting until kubeadm has configured it.
-func TestKubeletUnitFollowsNodelets(t *testing.T) {
+// kubelet.service has the same [Service] settings as nodelet.service, but must keep restarting until kubeadm has
+// configured it.
+func TestKubeletUnitMatchesNodeletUnit(t *testing.T) {
 	ours, _ := parseUnit(t, "systemd/nodelet.service")
 	kubelet, _ := parseUnit(t, "kubelet/kubelet.service")
 	for name, want := range ours {
@@ -238,5 +239,5 @@ func TestUnitVerifies(t *testing.T) {
 	require.Empty(t, verify(text))
 	_, kubelet := parseUnit(t, "kubelet/kubelet.service")
 	require.Empty(t, verify(strings.NewReplacer("/usr/bin/kubelet", "/bin/true", " nodelet.service\n", "\n").Replace(kubelet)))
-	require.Contains(t, verify(strings.Replace(text, "WatchdogSec=", "WatchDogSec=", 1)), "WatchDogSec", "the check sees faults")
+	require.Contains(t, verify(strings.Replace(text, "WatchdogSec=", "WatchDogSec=", 1)), "WatchDogSec", "a misspelled directive is detected")
 }

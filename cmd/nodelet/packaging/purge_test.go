@@ -12,17 +12,17 @@ import (
 // TestRealPurgeKeepsClaims has dpkg purge a package with our removal scripts, in private namespaces.
 func TestRealPurgeKeepsClaims(t *testing.T) {
 	for _, scenario := range []string{"plain", "mountpoint", "symlink", "busy", "disks", "unused"} {
-		t.Run(scenario, func(t *testing.T) { isolated(t, "testdata/purge.sh", scenario, t.TempDir()) })
+		t.Run(scenario, func(t *testing.T) { runIsolated(t, "testdata/purge.sh", scenario, t.TempDir()) })
 	}
 }
 
-// TestRealKubeletPackageTakesOverTheUnit has dpkg replace and then purge a package kubelet.
+// TestRealKubeletPackageTakesOverTheUnit has dpkg replace and then purge an existing kubelet package.
 func TestRealKubeletPackageTakesOverTheUnit(t *testing.T) {
-	isolated(t, "testdata/replace.sh", t.TempDir())
+	runIsolated(t, "testdata/replace.sh", t.TempDir())
 }
 
-// isolated runs a bash script in private mount and network namespaces.
-func isolated(t *testing.T, args ...string) {
+// runIsolated runs a bash script in private mount and network namespaces.
+func runIsolated(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", args...)
 	unshare.Command(cmd, unshare.Mounts|unshare.Network)

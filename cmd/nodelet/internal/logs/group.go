@@ -18,7 +18,7 @@ import (
 // pollPeriod is how often a followed group is checked for new pods.
 const pollPeriod = time.Second
 
-// Group returns the current pods of a group. If final is set, no others will join it.
+// Group returns the current pods of a workload, Service or selector. If final is set, no more pods will be added.
 type Group func(ctx context.Context) (pods []*corev1.Pod, final bool, err error)
 
 type containerKey struct {
@@ -34,7 +34,7 @@ type follower struct {
 	ended   chan containerKey
 	streams sync.WaitGroup
 	active  map[containerKey]bool
-	// lastContainerIDs holds the ID of the newest instance whose log was requested.
+	// lastContainerIDs holds, for each container, the latest container ID whose log was requested.
 	lastContainerIDs map[containerKey]string
 }
 

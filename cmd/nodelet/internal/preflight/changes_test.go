@@ -26,9 +26,9 @@ func applyChanges(m Machine, results []Result) (files map[string]string, images 
 				raw, _ := os.ReadFile(m.path(c.File))
 				text = string(raw)
 			}
-			text, fault := c.Edit(text)
-			if fault != nil {
-				err = errors.Join(err, fault)
+			text, editErr := c.Edit(text)
+			if editErr != nil {
+				err = errors.Join(err, editErr)
 				continue
 			}
 			files[c.File] = text
@@ -77,7 +77,7 @@ func TestContainerdChanges(t *testing.T) {
 			"", newRuntime().cgroupfs(),
 			"version = 3\n\n" + v3 + "containerd." + runc + "\n" + v3 + "containerd.runtimes.runc.options]\n  SystemdCgroup = true\n\n" + v3 + "cni]\n  bin_dirs = ['/usr/lib/cni']\n", "",
 		},
-		"2.4 with the file of an older one": {
+		"2.4 with a version 2 file": {
 			"version = 2\n# mine\n" + v2 + "cni]\nbin_dir = '/opt/cni/bin' # theirs\n", newRuntime(),
 			"version = 2\n# mine\n" + v2 + "cni]\nbin_dir = '/usr/lib/cni' # theirs\n", "",
 		},
@@ -105,7 +105,7 @@ func TestOtherChanges(t *testing.T) {
 	m.Runtime = func(string, string) (Runtime, error) { return r, nil }
 	files, _, err := applyChanges(m, Run(t.Context(), m, defaultConfig()))
 	require.NoError(t, err)
-	require.Equal(t, map[string]string{containerdToml: "disabled_plugins = []\n\n#[grpc]\n"}, files, "a containerd that comes with Docker")
+	require.Equal(t, map[string]string{containerdToml: "disabled_plugins = []\n\n#[grpc]\n"}, files, "CRI is enabled in the configuration of Docker's containerd package")
 
 	plain := freshHost("").machine(t)
 	files, _, err = applyChanges(plain, Run(t.Context(), plain, defaultConfig()))
@@ -129,7 +129,7 @@ func TestOtherChanges(t *testing.T) {
 	r.info["config"] = infoV1
 	_, images, err = applyChanges(m, Run(t.Context(), m, defaultConfig()))
 	require.NoError(t, err)
-	require.Empty(t, images, "setup knows how to change containerd")
+	require.Empty(t, images, "images are proposed only for containerd")
 
 	r = newRuntime().cgroupfs()
 	r.sandboxes = []*runtimeapi.PodSandbox{{Id: "a"}}
@@ -156,7 +156,7 @@ func TestPodSubnet(t *testing.T) {
 		return device + "\t" + to + "\t00000000\t0001\t0\t0\t0\t" + mask + "\t0\t0\t0\n"
 	}
 	for name, c := range map[string]struct{ routes, want string }{
-		"none":                              {"", "10.87.0.0/24"},
+		"no routes":                         {"", "10.87.0.0/24"},
 		"default route":                     {heading + route("eth0", "00000000", "00000000"), "10.87.0.0/24"},
 		"split default route":               {heading + route("tun0", "00000000", "00000080") + route("tun0", "00000080", "00000080"), "10.87.0.0/24"},
 		"first candidate taken":             {heading + route("eth0", "0000570A", "0000FFFF"), "10.88.0.0/24"},
@@ -164,7 +164,7 @@ func TestPodSubnet(t *testing.T) {
 		"all of 10.0.0.0/8":                 {heading + route("tun0", "0000000A", "000000FF"), "172.31.87.0/24"},
 		"all but 192.168.0.0/16":            {heading + route("tun0", "0000000A", "000000FF") + route("tun1", "000010AC", "0000F0FF"), "192.168.87.0/24"},
 		"existing bridge":                   {heading + route("nodelet0", "0000590A", "00FFFFFF"), "10.89.0.0/24"},
-		"all":                               {heading + route("a", "0000000A", "000000FF") + route("a", "000010AC", "0000F0FF") + route("a", "0000A8C0", "0000FFFF"), ""},
+		"all private ranges":                {heading + route("a", "0000000A", "000000FF") + route("a", "000010AC", "0000F0FF") + route("a", "0000A8C0", "0000FFFF"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := files{"/proc/net/route": c.routes + " "}.machine(t)

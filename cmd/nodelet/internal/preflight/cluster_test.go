@@ -62,9 +62,9 @@ func TestAPIServer(t *testing.T) {
 	}))
 	defer server.Close()
 	restConfig := &rest.Config{Host: server.URL}
-	ask := func(now time.Time) []Result { return checkAPIServer(t.Context(), now, restConfig, "edge") }
+	check := func(now time.Time) []Result { return checkAPIServer(t.Context(), now, restConfig, "edge") }
 
-	list := ask(time.Now())
+	list := check(time.Now())
 	require.Len(t, list, 1)
 	require.Contains(t, list[0].Message, "certificate signed by unknown authority")
 	require.Equal(t, "correct certificate-authority in the kubeconfig", list[0].Fix)
@@ -72,15 +72,15 @@ func TestAPIServer(t *testing.T) {
 	restConfig.CAData = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	for c, status := range map[int]Status{200: OK, 404: OK, 401: Fail, 403: Fail, 500: Fail} {
 		code = c
-		list = ask(time.Now())
+		list = check(time.Now())
 		require.Len(t, list, 1)
 		require.Equal(t, status, list[0].Status, c)
 	}
-	list = ask(time.Now().Add(-time.Hour))
+	list = check(time.Now().Add(-time.Hour))
 	require.Len(t, list, 2)
 	// The Date header has a resolution of one second.
 	require.Regexp(t, "^the clock of this machine is -(1h0m0s|59m59s) from that of the API server", list[1].Message)
 
 	server.Close()
-	require.Contains(t, ask(time.Now())[0].Message, "cannot reach "+restConfig.Host)
+	require.Contains(t, check(time.Now())[0].Message, "cannot reach "+restConfig.Host)
 }

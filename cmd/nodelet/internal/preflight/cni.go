@@ -59,7 +59,7 @@ func (r *runtimeInfo) checkNetwork(m Machine) []Result {
 // checkCNIConfig checks the network configuration that the runtime uses: the first file by name.
 func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	const name = "cni config"
-	write := fmt.Sprintf("write one: %s/10-bridge.conflist with the plugins bridge and portmap, or install a network add-on", dir)
+	missingFix := fmt.Sprintf("write one: %s/10-bridge.conflist with the plugins bridge and portmap, or install a network add-on", dir)
 	entries, err := os.ReadDir(m.path(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fail(name, "run it with sudo", "cannot read %s: %v", dir, readlimit.Cause(err)), cniNetwork{}
@@ -71,7 +71,7 @@ func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 		}
 	}
 	if len(files) == 0 {
-		return newNetwork(m, dir, fail(name, write, "no network configuration in %s", dir))
+		return newNetwork(m, dir, fail(name, missingFix, "no network configuration in %s", dir))
 	}
 	file := files[0]
 	text, err := readlimit.File(m.path(file), readlimit.System)
@@ -80,14 +80,14 @@ func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	}
 	var network cniNetwork
 	err = json.Unmarshal(text, &network)
-	correct := "correct the file; the runtime uses only the first file by name"
+	invalidFix := "correct the file; the runtime uses only the first file by name"
 	switch {
 	case err != nil:
-		return fail(name, correct, "cannot use %s: %v", errorPosition(file, text, err), err), network
+		return fail(name, invalidFix, "cannot use %s: %v", errorPosition(file, text, err), err), network
 	case filepath.Ext(file) == ".conflist" && len(network.Plugins) == 0:
-		return fail(name, correct, "cannot use %s: it has no plugins", file), network
+		return fail(name, invalidFix, "cannot use %s: it has no plugins", file), network
 	case filepath.Ext(file) != ".conflist" && network.Type == "":
-		return fail(name, correct, "cannot use %s: the type field is missing", file), network
+		return fail(name, invalidFix, "cannot use %s: the type field is missing", file), network
 	}
 	message := fmt.Sprintf("network %s from %s", cmp.Or(network.Name, "without a name"), file)
 	if more := len(files) - 1; more > 0 {

@@ -20,7 +20,7 @@ const (
 func checkDisk(m Machine, paths []string) Result {
 	const name = "disk"
 	var systems []host.FileSystem
-	users := map[string][]string{} // by mount
+	pathsByMount := map[string][]string{} // by mount
 	for _, path := range paths {
 		if path == "" {
 			continue
@@ -29,10 +29,10 @@ func checkDisk(m Machine, paths []string) Result {
 		if err != nil {
 			return fail(name, "make sure that its file system is mounted and responding", "%v", err)
 		}
-		if users[fs.Mount] == nil {
+		if pathsByMount[fs.Mount] == nil {
 			systems = append(systems, fs)
 		}
-		users[fs.Mount] = append(users[fs.Mount], path)
+		pathsByMount[fs.Mount] = append(pathsByMount[fs.Mount], path)
 	}
 	worst := OK
 	var texts, full []string
@@ -44,7 +44,7 @@ func checkDisk(m Machine, paths []string) Result {
 		if status == Fail || worst == OK {
 			worst = status
 		}
-		texts = append(texts, fmt.Sprintf("%s on %s for %s", text, fs.Mount, strings.Join(users[fs.Mount], ", ")))
+		texts = append(texts, fmt.Sprintf("%s on %s for %s", text, fs.Mount, strings.Join(pathsByMount[fs.Mount], ", ")))
 	}
 	r := Result{Name: name, Status: worst, Message: strings.Join(texts, "; ")}
 	if worst != OK {

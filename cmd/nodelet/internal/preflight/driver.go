@@ -94,7 +94,7 @@ func checkSandboxImage(ctx context.Context, m Machine, cri Runtime, r runtimeInf
 	const name = "sandbox image"
 	image := r.config.SandboxImage
 	if image == "" && r.name == "containerd" {
-		image = pinnedSandbox(m.Config(ctx, r.pid, r.configFile)) // since 2.0
+		image = pinnedSandbox(m.Config(ctx, r.pid, r.configFile)) // containerd 2.0 and later do not report it through CRI
 	}
 	if image == "" {
 		return warn(name, "check that the pause image is present, or that the runtime can pull it: crictl images",
@@ -109,7 +109,7 @@ func checkSandboxImage(ctx context.Context, m Machine, cri Runtime, r runtimeInf
 	case response.GetImage() == nil:
 		missing := warn(name, fmt.Sprintf("pull it: ctr -n k8s.io images pull %s; or without a network: nodelet images import ARCHIVE", image),
 			"%s is not on this machine: the first pod pulls it, or fails where there is no network", image)
-		if r.name == "containerd" { // others cannot import one
+		if r.name == "containerd" { // setup can import images only into containerd
 			missing = missing.withChanges(Change{Image: image})
 		}
 		return missing

@@ -11,7 +11,7 @@ import (
 func TestConfiguredDriver(t *testing.T) {
 	for name, c := range map[string]struct {
 		configured string
-		silent     bool
+		unreported bool
 		want       []string
 	}{
 		"matching driver": {"systemd", false, nil},
@@ -24,14 +24,14 @@ func TestConfiguredDriver(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, f, s := healthyHost().machine(t), newRuntime(), defaultConfig()
-			if c.silent {
+			if c.unreported {
 				f.driver, f.info["config"] = nil, "{}"
 			}
 			m.Runtime = func(string, string) (Runtime, error) { return f, nil }
 			s.CgroupDriver = c.configured
 			results := Run(t.Context(), m, s)
 			require.Equal(t, c.want, problems(results))
-			if c.silent {
+			if c.unreported {
 				require.Contains(t, lines(results...), "ok cgroup driver: systemd, from cgroupDriver; containerd does not report its driver")
 			}
 		})

@@ -20,7 +20,8 @@ const (
 	manualForwardingFix = "allow forwarding for the pod network in the firewall; see nodelet help services"
 )
 
-// forwardUnitText lacks only the commands. The unit starts after the services that load a whole ruleset.
+// forwardUnitText is the unit template; its argument is the Exec lines. The unit starts after the services that load a
+// whole ruleset.
 const forwardUnitText = `# Written by nodelet setup; nodelet setup --undo removes it.
 [Unit]
 Description=Allow forwarding for the pods of nodelet
@@ -38,7 +39,7 @@ WantedBy=multi-user.target
 // checkFirewall checks the packet filter. It returns nothing if that does not affect pods, or cannot be read.
 func (r *runtimeInfo) checkFirewall(ctx context.Context, m Machine) []Result {
 	if m.Root != "" {
-		return nil // the running kernel belongs to another machine
+		return nil // the running kernel's rules do not apply to an alternate root
 	}
 	_, network := checkCNIConfig(m, r.config.CNIConfDir())
 	return slices.Concat(checkForwardPolicy(ctx, m, network.bridge()), checkNFTablesPolicy(), r.checkPodRules(ctx))
@@ -84,7 +85,7 @@ func forwardCommands(program, bridge string) string {
 	return b.String()
 }
 
-// verdict is the fate of the pods' traffic in an iptables chain.
+// verdict is the result of an iptables chain for pod traffic.
 type verdict int
 
 const (
@@ -152,7 +153,8 @@ func checkForwardPolicy(ctx context.Context, m Machine, bridge string) []Result 
 	return []Result{fail(name, manualForwardingFix, problem).withChanges(Change{File: forwardUnit, Edit: replaceWith(unit)})}
 }
 
-// checkNFTablesPolicy finds native forward chains that drop by default. Their rules are the administrator's.
+// checkNFTablesPolicy warns about native nftables forward chains that drop by default. It neither evaluates nor changes
+// their rules.
 func checkNFTablesPolicy() (results []Result) {
 	chains, _ := new(nftables.Conn).ListChains() // no nftables, or not root
 	for _, c := range chains {

@@ -30,13 +30,13 @@ func checkKernel(m Machine) Result {
 	return ok("kernel", "%s", m.Kernel)
 }
 
-// firstYear is before nodelet existed: an earlier clock was never set.
-const firstYear = 2020
+// minPlausibleYear predates nodelet, so a clock that shows an earlier year was never set.
+const minPlausibleYear = 2020
 
 func checkClock(m Machine) Result {
 	const name = "clock"
 	now := m.Now.UTC().Format(time.DateTime) + " UTC"
-	if m.Now.UTC().Year() < firstYear {
+	if m.Now.UTC().Year() < minPlausibleYear {
 		return fail(name, "set the clock: timedatectl set-ntp true, or date -s; until then, registry certificates are rejected",
 			"the clock shows %s and was never set", now)
 	}
@@ -59,10 +59,10 @@ func checkForwarding(m Machine) Result {
 	case "":
 		return warn(name, "check that IPv4 forwarding is on: sysctl net.ipv4.ip_forward", "cannot read %s", path)
 	default:
-		const keep = "/etc/sysctl.d/99-nodelet.conf"
-		return fail(name, "sysctl -w net.ipv4.ip_forward=1, and the same setting in "+keep+" to keep it",
+		const sysctlFile = "/etc/sysctl.d/99-nodelet.conf"
+		return fail(name, "sysctl -w net.ipv4.ip_forward=1, and the same setting in "+sysctlFile+" to keep it",
 			"net.ipv4.ip_forward is %s: pods cannot reach other hosts", value).
-			withChanges(Change{File: keep, Edit: replaceWith("net.ipv4.ip_forward = 1\n")}, Change{File: path, Edit: replaceWith("1\n")})
+			withChanges(Change{File: sysctlFile, Edit: replaceWith("net.ipv4.ip_forward = 1\n")}, Change{File: path, Edit: replaceWith("1\n")})
 	}
 }
 

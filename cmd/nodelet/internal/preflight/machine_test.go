@@ -228,8 +228,8 @@ func sandbox(namespace, name string, ours bool) *runtimeapi.PodSandbox {
 	return &runtimeapi.PodSandbox{Metadata: &runtimeapi.PodSandboxMetadata{Namespace: namespace, Name: name}, Labels: labels}
 }
 
-// locked makes a process hold the lock of the root directory.
-func locked(t *testing.T, m Machine, pid string, sameDevice bool) {
+// lockRootDir makes a process hold the lock of the root directory.
+func lockRootDir(t *testing.T, m Machine, pid string, sameDevice bool) {
 	t.Helper()
 	path := m.path("/var/lib/nodelet/lock")
 	require.NoError(t, os.WriteFile(path, []byte(pid+"\n"), 0o600))

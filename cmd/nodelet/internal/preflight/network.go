@@ -74,9 +74,10 @@ type route struct {
 	to     netip.Prefix
 }
 
-// routes returns the main routing table without default routes, including the halves that VPNs install.
+// routes returns the main routing table. It omits default routes, including the split ones (0.0.0.0/1 and 128.0.0.0/1)
+// of VPNs.
 func routes(m Machine) []route {
-	const shortest = 3
+	const minPrefixLength = 3
 	var list []route
 	for line := range strings.Lines(m.readFile("/proc/net/route")) {
 		// Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
@@ -87,10 +88,10 @@ func routes(m Machine) []route {
 		to, err := hex.DecodeString(f[1])
 		mask, maskErr := hex.DecodeString(f[7])
 		if err != nil || maskErr != nil || len(to) != 4 || len(mask) != 4 {
-			continue // the heading
+			continue // the header line
 		}
 		slices.Reverse(to)
-		if length := bits.OnesCount32(binary.BigEndian.Uint32(mask)); length >= shortest {
+		if length := bits.OnesCount32(binary.BigEndian.Uint32(mask)); length >= minPrefixLength {
 			list = append(list, route{f[0], netip.PrefixFrom(netip.AddrFrom4([4]byte(to)), length)})
 		}
 	}

@@ -24,7 +24,7 @@ import (
 const (
 	// runcShim is the runtime type that runs runc and compatible binaries.
 	runcShim = "io.containerd.runc.v2"
-	// trialName names the trial sandbox and its temporary runtime handler.
+	// trialName names the sandbox that tests a new OCI runtime, and its temporary runtime handler.
 	trialName = "nodelet-trial"
 	// trialTimeout bounds each step of a trial: containerd's startup, and the sandbox's start and removal.
 	trialTimeout = time.Minute

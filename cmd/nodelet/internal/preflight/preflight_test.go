@@ -59,15 +59,15 @@ func TestHealthyHost(t *testing.T) {
 	require.Len(t, Run(t.Context(), m, nil), 5, "without a configuration only the host checks run")
 }
 
-func TestShuttingDown(t *testing.T) {
+func TestShutdownCheck(t *testing.T) {
 	for name, c := range map[string]struct {
 		need, delay time.Duration
 		err         error
 		want        string
 	}{
-		"off":       {0, 0, errors.New("x"), "ok shutdown: shutdownGracePeriod is 0s: pods are not stopped gracefully at shutdown"},
-		"enough":    {time.Minute, time.Minute, nil, "ok shutdown: systemd-logind waits 1m0s for pods, which need 1m0s"},
-		"too short": {time.Minute, time.Second, nil, "ok shutdown: systemd-logind waits 1s for pods; nodelet run raises this to the 1m0s that they need"},
+		"disabled":         {0, 0, errors.New("x"), "ok shutdown: shutdownGracePeriod is 0s: pods are not stopped gracefully at shutdown"},
+		"sufficient delay": {time.Minute, time.Minute, nil, "ok shutdown: systemd-logind waits 1m0s for pods, which need 1m0s"},
+		"delay too short":  {time.Minute, time.Second, nil, "ok shutdown: systemd-logind waits 1s for pods; nodelet run raises this to the 1m0s that they need"},
 		"no logind": {
 			time.Minute, 0, errors.New("cannot reach the system bus: it is not there"),
 			"warn shutdown: cannot reach the system bus: it is not there: pods are not stopped gracefully at shutdown | " +
@@ -104,11 +104,11 @@ func TestHostFileProblems(t *testing.T) {
 			files{"/sys/fs/cgroup/cgroup.controllers": "cpuset cpu io\n"},
 			[]string{"fail cgroup: version 2 lacks memory, pids, so pod limits cannot be enforced | boot with cgroup_enable=memory on the kernel's command line (on a Raspberry Pi: in /boot/firmware/cmdline.txt)"},
 		},
-		"cgroup v2 of a container": {
+		"cgroup v2 in a container without delegation": {
 			files{"/sys/fs/cgroup/cgroup.type": "domain\n", "/sys/fs/cgroup/cgroup.procs": "1\n", "/sys/fs/cgroup/cgroup.subtree_control": "cpu\n"},
 			[]string{"fail cgroup: version 2, but the root cgroup (/sys/fs/cgroup) cannot delegate memory, pids while it contains processes | before starting nodelet, move the processes into a child cgroup, such as /sys/fs/cgroup/init"},
 		},
-		"cgroup v2 of a container that is ready": {
+		"cgroup v2 in a container with delegation": {
 			files{"/sys/fs/cgroup/cgroup.type": "domain\n", "/sys/fs/cgroup/cgroup.procs": "1\n", "/sys/fs/cgroup/cgroup.subtree_control": "cpu memory pids\n"}, nil,
 		},
 		"cgroup v2 of a container without processes": {files{"/sys/fs/cgroup/cgroup.type": "domain\n", "/sys/fs/cgroup/cgroup.procs": "\n"}, nil},
@@ -149,11 +149,11 @@ func TestHostFileProblems(t *testing.T) {
 			files{conflist: "{\n  \"name\": \"pods\",\n  \"plugins\": [}\n"},
 			[]string{"fail cni config: cannot use /etc/cni/net.d/10-bridge.conflist:3:15: invalid character '}' looking for beginning of value | " + correct},
 		},
-		"broken json, before a good one": {
+		"invalid JSON file sorts before a valid one": {
 			files{"/etc/cni/net.d/00-first.json": "not json"},
 			[]string{"fail cni config: cannot use /etc/cni/net.d/00-first.json:1:2: invalid character 'o' in literal null (expecting 'u') | " + correct},
 		},
-		"conf of the wrong kind": {
+		"plugin list in a .conf file": {
 			files{"/etc/cni/net.d/00-first.conf": `{"name": "n", "plugins": [{"type": "bridge"}]}`},
 			[]string{"fail cni config: cannot use /etc/cni/net.d/00-first.conf: the type field is missing | " + correct},
 		},
@@ -202,7 +202,7 @@ func TestHostFileProblems(t *testing.T) {
 			files{"/run/containerd/containerd.sock": ""},
 			[]string{"fail runtime socket: no socket at /run/containerd/containerd.sock | start the runtime: systemctl start containerd; or name its socket with --runtime-endpoint"},
 		},
-		"a file for a socket": {
+		"socket path is a regular file": {
 			files{"/run/containerd/containerd.sock": "a file"},
 			[]string{"fail runtime socket: /run/containerd/containerd.sock is not a socket | name the runtime's socket with --runtime-endpoint"},
 		},
@@ -214,7 +214,7 @@ func TestHostFileProblems(t *testing.T) {
 	}
 }
 
-func TestSystem(t *testing.T) {
+func TestHostStateProblems(t *testing.T) {
 	const disks = "free up space on / and /data: remove unused images and logs (nodelet images ls, journalctl --vacuum-size=100M), or enlarge it"
 	for name, c := range map[string]struct {
 		change func(*Machine)
@@ -293,7 +293,7 @@ func TestSystem(t *testing.T) {
 	}
 }
 
-func TestRuntimes(t *testing.T) {
+func TestRuntimeProblems(t *testing.T) {
 	const log = "check the runtime's log: journalctl -u containerd"
 	cgroupfs := runtimeapi.CgroupDriver_CGROUPFS
 	for name, c := range map[string]struct {
@@ -306,11 +306,11 @@ func TestRuntimes(t *testing.T) {
 			},
 			[]string{"fail runtime: containerd is running but has no CRI service | remove cri from disabled_plugins in /etc/containerd/config.toml, then: systemctl restart containerd; if it is not listed, journalctl -u containerd shows the cause"},
 		},
-		"an error": {
+		"Version fails": {
 			func(f *fakeRuntime) { f.fails = map[string]error{"Version": status.Error(codes.Internal, "no")} },
 			[]string{"fail runtime: cannot get its version: no | check the runtime's log and restart it: journalctl -u containerd; systemctl restart containerd"},
 		},
-		"CRI of the past": {
+		"CRI v1alpha2": {
 			func(f *fakeRuntime) { f.version.RuntimeApiVersion, f.version.RuntimeVersion = "v1alpha2", "1.5.1" },
 			[]string{"fail runtime: containerd 1.5.1, CRI v1alpha2: nodelet needs CRI v1 | install containerd 1.6 or newer, or another runtime with CRI v1"},
 		},
@@ -329,11 +329,11 @@ func TestRuntimes(t *testing.T) {
 				"fail network: containerd reports that the network is not ready: cni config load failed: failed to load CNI config file | check the runtime's log and restart it: journalctl -u containerd; systemctl restart containerd",
 			},
 		},
-		"no status": {
+		"Status fails": {
 			func(f *fakeRuntime) { f.fails = map[string]error{"Status": status.Error(codes.Internal, "no")} },
 			[]string{"fail runtime status: cannot get the status: no | " + log},
 		},
-		"no sandboxes": {
+		"ListPodSandbox fails": {
 			func(f *fakeRuntime) { f.fails = map[string]error{"Sandboxes": status.Error(codes.Internal, "no")} },
 			[]string{"fail sandboxes: cannot list the sandboxes: no | " + log},
 		},
@@ -349,7 +349,7 @@ func TestRuntimes(t *testing.T) {
 			[]string{"fail cgroup driver: containerd uses cgroupfs (SystemdCgroup = false in /etc/containerd/config.toml), but systemd manages the cgroups of this machine (/run/systemd/system): pod limits may be reset | " +
 				`set SystemdCgroup = true in /etc/containerd/config.toml under [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options], then: systemctl restart containerd`},
 		},
-		"cgroupfs beside systemd, in CRI-O": {
+		"cgroupfs under systemd, CRI-O": {
 			func(f *fakeRuntime) {
 				f.version.RuntimeName, f.version.RuntimeVersion, f.driver = "cri-o", "1.34.0", &cgroupfs
 			},
@@ -363,7 +363,7 @@ func TestRuntimes(t *testing.T) {
 			func(f *fakeRuntime) { f.driver, f.info["config"] = nil, "{}" },
 			[]string{"warn cgroup driver: containerd does not report which one it uses | set cgroupDriver to the runtime's driver, which should be systemd on a systemd host"},
 		},
-		"no driver": {
+		"RuntimeConfig fails": {
 			func(f *fakeRuntime) { f.fails = map[string]error{"RuntimeConfig": status.Error(codes.Internal, "no")} },
 			[]string{"fail cgroup driver: cannot get the cgroup driver from containerd: no | " + log},
 		},
@@ -457,13 +457,13 @@ func TestLock(t *testing.T) {
 	running := files{"/proc/812/comm": "nodelet\n", "/proc/812/cmdline": "nodelet\x00run\x00"}
 	for _, sameDevice := range []bool{true, false} {
 		m := healthyHost().with(running).machine(t)
-		locked(t, m, "812", sameDevice)
+		lockRootDir(t, m, "812", sameDevice)
 		results := Run(t.Context(), m, defaultConfig())
 		require.Contains(t, lines(results...), held)
 		require.Empty(t, problems(results), "the host's own agent is not a problem")
 	}
 	m := healthyHost().machine(t)
-	locked(t, m, "0", true)
+	lockRootDir(t, m, "0", true)
 	require.Equal(t, "/var/lib/nodelet/lock is locked by a process in another container", checkRootDir(m, "/var/lib/nodelet").result.Message)
 	require.NoError(t, os.WriteFile(m.path("/proc/locks"), []byte("1: FLOCK  ADVISORY  WRITE 812 fe:00:1 0 EOF\n1: -> FLOCK\n"), 0o600))
 	require.Equal(t, "ok root directory: /var/lib/nodelet, not in use", lines(checkRootDir(m, "/var/lib/nodelet").result)[0])

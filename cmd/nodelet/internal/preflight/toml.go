@@ -62,9 +62,9 @@ func lookUp(table map[string]any, key []string) any {
 
 // tomlPosition locates the value of a key, or the place to insert it.
 type tomlPosition struct {
-	from, to int    // the value, if there is one
-	line     int    // after the header of its table; 0 if there is none
-	indent   string // of the keys of the table
+	from, to int    // byte offsets of the value, if the key exists
+	line     int    // byte offset of the line after the table header; 0 if the table is missing
+	indent   string // indentation of the table's keys
 }
 
 // findTOMLKey locates a key and its table.

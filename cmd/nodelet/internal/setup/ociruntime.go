@@ -22,7 +22,7 @@ type RuntimeSwitch interface {
 	Verify(ctx context.Context) error
 }
 
-// PlanSwitch returns the plan that changes the OCI runtime if its trial succeeds.
+// PlanSwitch returns the plan that changes the OCI runtime if a trial sandbox starts with it.
 func (m Machine) PlanSwitch(s RuntimeSwitch) (Plan, error) {
 	trial, final := s.Changes()
 	var p, temporary Plan

@@ -13,7 +13,7 @@ import (
 type fakeSwitch struct{ step func(name string) error }
 
 func (fakeSwitch) Changes() (trial, final preflight.Change) {
-	return appends("/config.toml", "trial\n"), appends("/config.toml", "crun\n")
+	return appendChange("/config.toml", "trial\n"), appendChange("/config.toml", "crun\n")
 }
 func (s fakeSwitch) Try(context.Context) error    { return s.step("try") }
 func (s fakeSwitch) Verify(context.Context) error { return s.step("verify") }
@@ -22,7 +22,7 @@ func TestFailedSwitchIsRolledBack(t *testing.T) {
 	for _, fault := range []string{"restart", "try", "verify", "interrupt"} {
 		t.Run(fault, func(t *testing.T) {
 			m := newMachine(t, t.TempDir())
-			require.NoError(t, m.apply(m.Plan(results(appends("/config.toml", "driver\n")))))
+			require.NoError(t, m.apply(m.Plan(results(appendChange("/config.toml", "driver\n")))))
 			files := m.files()
 			undo, err := m.Undo()
 			require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestUndoOfSwitch(t *testing.T) {
 		m := newMachine(t, t.TempDir())
 		m.put("/config.toml", "mine\n")
 		if otherChange {
-			require.NoError(t, m.apply(m.Plan(results(appends("/config.toml", "driver\n")))))
+			require.NoError(t, m.apply(m.Plan(results(appendChange("/config.toml", "driver\n")))))
 		}
 		// An undo must work after a crash at each step.
 		require.NoError(t, m.apply(m.PlanSwitch(fakeSwitch{func(string) error {
@@ -73,7 +73,7 @@ func TestUndoOfSwitch(t *testing.T) {
 
 func TestUndoOfEditedFileNamesTheOCIRuntime(t *testing.T) {
 	m := newMachine(t, t.TempDir())
-	require.NoError(t, m.apply(m.Plan(results(appends("/config.toml", "BinaryName = 'crun'\n")))))
+	require.NoError(t, m.apply(m.Plan(results(appendChange("/config.toml", "BinaryName = 'crun'\n")))))
 	m.put("/config.toml", "BinaryName = 'crun' # mine\n")
 	undo, err := m.Undo()
 	require.NoError(t, err)

@@ -70,11 +70,11 @@ func results(changes ...preflight.Change) []preflight.Result {
 	return []preflight.Result{{Name: "fine"}, {Name: "bad", Changes: changes}}
 }
 
-func sets(path, text string) preflight.Change {
+func writeChange(path, text string) preflight.Change {
 	return preflight.Change{File: path, Edit: func(string) (string, error) { return text, nil }}
 }
 
-func appends(path, text string) preflight.Change {
+func appendChange(path, text string) preflight.Change {
 	return preflight.Change{File: path, Restart: true, Edit: func(old string) (string, error) { return strings.TrimSuffix(old, text) + text, nil }}
 }
 
@@ -89,8 +89,8 @@ func TestApplyAndUndo(t *testing.T) {
 	m.put("/etc/containerd/config.toml", "a\nb\n")
 	m.put("/proc/ip_forward", "0\n")
 	before := m.files()
-	wanted := results(sets("/etc/cni/new", "{}\n"), appends("/etc/containerd/config.toml", "c\n"), appends("/etc/containerd/config.toml", "d\n"),
-		sets("/proc/ip_forward", "1\n"), sets("/proc/ip_forward", "1\n"), preflight.Change{Image: "pause"})
+	wanted := results(writeChange("/etc/cni/new", "{}\n"), appendChange("/etc/containerd/config.toml", "c\n"), appendChange("/etc/containerd/config.toml", "d\n"),
+		writeChange("/proc/ip_forward", "1\n"), writeChange("/proc/ip_forward", "1\n"), preflight.Change{Image: "pause"})
 
 	plan, err := m.Plan(wanted)
 	require.NoError(t, err)
@@ -117,10 +117,10 @@ pull the image pause, or build it locally if the registry is unreachable
 	require.Equal(t, os.FileMode(0o600), info.Mode(), "a file keeps its mode")
 
 	// Setup is idempotent, and a second change keeps the original content for undo.
-	again, err := m.Plan(results(sets("/etc/cni/new", "{}\n")))
+	again, err := m.Plan(results(writeChange("/etc/cni/new", "{}\n")))
 	require.NoError(t, err)
 	require.True(t, again.Empty())
-	require.NoError(t, m.apply(m.Plan(results(sets("/etc/cni/new", "{x}\n")))))
+	require.NoError(t, m.apply(m.Plan(results(writeChange("/etc/cni/new", "{x}\n")))))
 
 	m.calls = nil
 	plan, err = m.Undo()
@@ -149,7 +149,7 @@ remove the image pause
 
 func TestUndoSkipsModifiedFiles(t *testing.T) {
 	m := newMachine(t, t.TempDir())
-	require.NoError(t, m.apply(m.Plan(results(sets("/a", "1"), sets("/b", "1")))))
+	require.NoError(t, m.apply(m.Plan(results(writeChange("/a", "1"), writeChange("/b", "1")))))
 	m.put("/a", "mine")
 	plan, err := m.Undo()
 	require.NoError(t, err)
@@ -158,7 +158,7 @@ func TestUndoSkipsModifiedFiles(t *testing.T) {
 	require.Equal(t, map[string]string{"/a": "mine"}, m.files())
 
 	// Setup warns before it overwrites the file, and undo then restores the external edit.
-	plan, err = m.Plan(results(sets("/a", "2")))
+	plan, err = m.Plan(results(writeChange("/a", "2")))
 	require.NoError(t, err)
 	require.Contains(t, plan.String(), "note: /a was modified after the last setup\n")
 	require.NoError(t, m.apply(plan, nil))
@@ -171,19 +171,19 @@ func TestInterrupted(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.put("/a", "0")
 	m.failure = errors.New("it broke")
-	require.EqualError(t, m.apply(m.Plan(results(appends("/a", "1"), preflight.Change{Image: "pause"}))), "it broke")
+	require.EqualError(t, m.apply(m.Plan(results(appendChange("/a", "1"), preflight.Change{Image: "pause"}))), "it broke")
 	require.Equal(t, "01", m.files()["/a"])
 	m.failure = nil
 	require.NoError(t, m.apply(m.Undo()))
 	require.Equal(t, map[string]string{"/a": "0"}, m.files())
-	require.NotContains(t, m.calls, "remove pause", "it never came")
+	require.NotContains(t, m.calls, "remove pause", "the image was never added")
 }
 
 // A file that cannot be edited is reported, and the other changes are still planned.
 func TestUneditableFile(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	bad := preflight.Change{File: "/a", Edit: func(string) (string, error) { return "", errors.New("it has version 1") }}
-	plan, err := m.Plan(results(bad, sets("/b", "1")))
+	plan, err := m.Plan(results(bad, writeChange("/b", "1")))
 	require.NoError(t, err)
 	require.Equal(t, "create /b\n    1\nnote: cannot change /a: it has version 1\n", plan.String())
 	m.put("/var/lib/nodelet/setup.json", "x")
@@ -192,21 +192,21 @@ func TestUneditableFile(t *testing.T) {
 }
 
 // A full or read-only disk is reported, and no file is lost.
-func TestDisks(t *testing.T) {
+func TestFullOrReadOnlyDisk(t *testing.T) {
 	root := t.TempDir()
 	if err := unix.Mount("none", root, "tmpfs", 0, "size=64k"); err != nil {
-		t.Skipf("mounting needs more rights: %v", err)
+		t.Skipf("mounting requires root: %v", err)
 	}
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(root, unix.MNT_DETACH)) })
 	m := newMachine(t, root)
 	m.put("/etc/a", "precious")
 	m.put("/var/lib/nodelet/filler", "")
 	require.ErrorIs(t, os.WriteFile(filepath.Join(root, "filler"), make([]byte, 100<<10), 0o600), unix.ENOSPC)
-	require.EqualError(t, m.apply(m.Plan(results(sets("/etc/a", "new")))), "cannot write /var/lib/nodelet/setup.json: no space left on device")
+	require.EqualError(t, m.apply(m.Plan(results(writeChange("/etc/a", "new")))), "cannot write /var/lib/nodelet/setup.json: no space left on device")
 	require.Equal(t, "precious", m.files()["/etc/a"])
 	require.NoError(t, os.Remove(filepath.Join(root, "filler")))
 
 	require.NoError(t, unix.Mount("none", root, "tmpfs", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
-	require.EqualError(t, m.apply(m.Plan(results(sets("/etc/a", "new")))), "cannot write /var/lib/nodelet/setup.json: read-only file system")
+	require.EqualError(t, m.apply(m.Plan(results(writeChange("/etc/a", "new")))), "cannot write /var/lib/nodelet/setup.json: read-only file system")
 	require.Equal(t, "precious", m.files()["/etc/a"])
 }

@@ -28,7 +28,8 @@ const pingPeriod = 5 * time.Second
 // messageMax limits an error message of the agent or the runtime.
 const messageMax = 4096
 
-// upgrader is a SPDY round tripper for one connection. It keeps what client-go discards or buries in its own errors.
+// upgrader is a SPDY round tripper for one connection. It captures the final status and error messages, which client-go
+// discards or wraps.
 type upgrader struct {
 	*spdy.SpdyRoundTripper
 

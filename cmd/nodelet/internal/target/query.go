@@ -1,5 +1,5 @@
 // Package target resolves the arguments and flags of a command to pods. It does no I/O: Parse builds a Query, and the
-// caller resolves it against an Inventory from the agent.
+// caller resolves it against the Objects that it fetched from the agent.
 package target
 
 import (

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Inventory is the part of the agent's state that a query needs.
-type Inventory struct {
+// Objects is the part of the agent's state that a query needs.
+type Objects struct {
 	Pods      []corev1.Pod
 	Workloads []agentapi.WorkloadState
 	// Service is the one that the query names, or nil.
@@ -30,10 +30,10 @@ type Inventory struct {
 	Rollouts []agentapi.Rollout
 }
 
-// Target is a resolved query. Its Inventory holds only the selected objects.
+// Target is a resolved query. Its Objects are only the selected ones.
 type Target struct {
 	Query
-	Inventory
+	Objects
 
 	allPods []corev1.Pod
 }
@@ -48,7 +48,7 @@ func notFound(format string, args ...any) error { return &NotFoundError{fmt.Spri
 
 // Resolve returns the selected objects. A workload, a Service or a selector may have no pods. Every error is a
 // *NotFoundError, and the Target that comes with it can still match events.
-func (q Query) Resolve(in Inventory) (Target, error) {
+func (q Query) Resolve(in Objects) (Target, error) {
 	t := Target{Query: q, allPods: in.Pods}
 	selectFrom := t.selectFrom
 	if q.IsSidecarSet() {
@@ -64,7 +64,7 @@ func (q Query) Resolve(in Inventory) (Target, error) {
 	return t, err
 }
 
-func (t *Target) selectFrom(in Inventory) error {
+func (t *Target) selectFrom(in Objects) error {
 	key := t.Key()
 	switch {
 	case t.Kind == "":
@@ -127,7 +127,8 @@ func KeyOf(w *agentapi.WorkloadState) apps.Key {
 	return apps.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
 }
 
-// Owners returns the workloads of a pod, outermost first. Those of a cluster are known only from the pod's metadata.
+// Owners returns the workloads of a pod, top-level owner first. For a pod from the API server, they are inferred from
+// its metadata.
 func Owners(p *corev1.Pod) (owners []apps.Key) {
 	add := func(kind, name string) {
 		key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}

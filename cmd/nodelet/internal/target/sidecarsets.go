@@ -14,7 +14,7 @@ import (
 )
 
 // selectSidecarSet selects a SidecarSet and the pods that it is injected into, in all namespaces unless one was given.
-func (t *Target) selectSidecarSet(in Inventory) error {
+func (t *Target) selectSidecarSet(in Objects) error {
 	t.SidecarSets = filter(in.SidecarSets, func(s *agentapi.SidecarSetState) bool { return s.Name == t.Name })
 	t.Rollouts = filter(in.Rollouts, func(r *agentapi.Rollout) bool { return r.Kind == t.Kind && r.Name == t.Name })
 	if len(t.SidecarSets) == 0 {

@@ -24,13 +24,13 @@ func newPod(namespace, name, app, owner string) corev1.Pod {
 	return p
 }
 
-func inventory() Inventory {
+func testObjects() Objects {
 	run := newPod("default", "backup-29-0", "backup", "CronJob/backup")
 	run.OwnerReferences = []metav1.OwnerReference{{Kind: "Job", Name: "backup-29"}}
 	clustered := newPod("default", "dns-5d4-x7k", "dns", "")
 	clustered.Labels["pod-template-hash"] = "5d4"
 	clustered.OwnerReferences = []metav1.OwnerReference{{Kind: "ReplicaSet", Name: "dns-5d4"}}
-	return Inventory{
+	return Objects{
 		Pods: []corev1.Pod{
 			newPod("default", "web-0", "web", "Deployment/web"), newPod("default", "web-1", "web", "Deployment/web"),
 			newPod("default", "web-7", "other", ""), newPod("shop", "db-0", "web", "StatefulSet/db"), run, clustered,
@@ -44,7 +44,7 @@ func resolve(t *testing.T, arg string, o Options) (Target, error) {
 	t.Helper()
 	q, err := Parse(strings.Fields(arg), o)
 	require.NoError(t, err, arg)
-	in := inventory()
+	in := testObjects()
 	if q.Name == "web" {
 		in.Service = &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}}
 	}
@@ -96,12 +96,12 @@ func TestPreferWorkloadAppliesOnlyToWorkloadsThatExist(t *testing.T) {
 		q, err := Parse([]string{arg}, Options{})
 		require.NoError(t, err)
 		q.PreferWorkload = true
-		in := inventory()
+		in := testObjects()
 		in.Service = &corev1.Service{}
 		got, err := q.Resolve(in)
 		require.NoError(t, err)
 		require.Equal(t, kind, got.Kind)
-		got, err = q.Resolve(Inventory{Pods: in.Pods})
+		got, err = q.Resolve(Objects{Pods: in.Pods})
 		require.NoError(t, err)
 		require.True(t, got.IsPod())
 	}
@@ -118,7 +118,7 @@ func TestParseRejectsInvalidNames(t *testing.T) {
 	require.ErrorContains(t, err, "is a kind")
 }
 
-func TestCoversEventsOfDeletedPods(t *testing.T) {
+func TestMatchesEventsOfDeletedPods(t *testing.T) {
 	for arg, byPod := range map[string]map[string]bool{
 		"deploy/web": {
 			"default/web-0": true, "default/web-5": true, "default/web-surge": true,

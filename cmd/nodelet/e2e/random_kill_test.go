@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fleetPods is one group of test pods. A container's name selects its program in fleetPrograms.
-const fleetPods = `apiVersion: v1
+// podGroup is one group of test pods. A container's name selects its simulated program in podGroupPrograms.
+const podGroup = `apiVersion: v1
 kind: Pod
 metadata: {name: plain-N}
 spec:
@@ -50,7 +50,7 @@ spec:
   containers: [{name: fails, image: "app:1"}]
 `
 
-func fleetPrograms() map[string]fakecri.Program {
+func podGroupPrograms() map[string]fakecri.Program {
 	return map[string]fakecri.Program{
 		"once":  func(_ context.Context, p *fakecri.Process) int { p.Sleep(200 * time.Millisecond); return 0 },
 		"last":  func(_ context.Context, p *fakecri.Process) int { p.Sleep(400 * time.Millisecond); return 0 },
@@ -58,8 +58,8 @@ func fleetPrograms() map[string]fakecri.Program {
 	}
 }
 
-// fleetMismatch describes a deviation from the expected pod count and phases, or returns "".
-func fleetMismatch(pods map[string]corev1.Pod, want int) string {
+// phaseMismatch describes a deviation from the expected pod count and phases, or returns "".
+func phaseMismatch(pods map[string]corev1.Pod, want int) string {
 	if len(pods) != want {
 		return fmt.Sprintf("%d pods", len(pods))
 	}
@@ -74,20 +74,20 @@ func fleetMismatch(pods map[string]corev1.Pod, want int) string {
 	return ""
 }
 
-// TestFleetOfKilledAgents kills the agent at random times while the runtime injects faults. Every pod must reach its
+// TestPodsConvergeAfterRandomKills kills the agent at random times while the runtime injects faults. Every pod must reach its
 // expected phase, and no container may run twice.
-func TestFleetOfKilledAgents(t *testing.T) {
+func TestPodsConvergeAfterRandomKills(t *testing.T) {
 	bin := binary(t)
 	for _, seed := range []uint64{1, 2} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			n, random := newBareNode(t, bin), rand.New(rand.NewPCG(seed, 7))
-			cri := fakecri.New(fakecri.Options{PullAny: true, Programs: fleetPrograms()})
+			n, random := newNodeWithoutRuntime(t, bin), rand.New(rand.NewPCG(seed, 7))
+			cri := fakecri.New(fakecri.Options{PullAny: true, Programs: podGroupPrograms()})
 			require.NoError(t, cri.Listen(strings.TrimPrefix(n.endpoint, "unix://")))
 			t.Cleanup(cri.Close)
 			const groups = 8
 			for i := range groups {
-				n.apply(fmt.Sprint("group", i), strings.ReplaceAll(fleetPods, "-N", fmt.Sprint("-", i)))
+				n.apply(fmt.Sprint("group", i), strings.ReplaceAll(podGroup, "-N", fmt.Sprint("-", i)))
 			}
 			calls := []string{"RunPodSandbox", "CreateContainer", "StartContainer", "StopContainer", "RemoveContainer", "ListContainers", "ContainerStatus", "Event"}
 			for range 10 {
@@ -98,7 +98,7 @@ func TestFleetOfKilledAgents(t *testing.T) {
 			}
 			cri.ClearFaults()
 			n.start()
-			n.eventually("all pods converge", func() bool { return fleetMismatch(n.pods(), 4*groups) == "" })
+			n.eventually("all pods converge", func() bool { return phaseMismatch(n.pods(), 4*groups) == "" })
 			ids := map[string]string{}
 			for name, p := range n.pods() {
 				ids[name] = string(p.UID)
@@ -110,7 +110,7 @@ func TestFleetOfKilledAgents(t *testing.T) {
 				n.kill()
 				n.start()
 			}
-			n.eventually("the remaining pods converge", func() bool { return fleetMismatch(n.pods(), 4*(groups-1)) == "" })
+			n.eventually("the remaining pods converge", func() bool { return phaseMismatch(n.pods(), 4*(groups-1)) == "" })
 			for name, p := range n.pods() {
 				require.Equal(t, ids[name], string(p.UID), "%s keeps its UID", name)
 			}

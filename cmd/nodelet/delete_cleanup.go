@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// forgetTimeout is how long the agent has to notice that the manifest of a Job is gone.
+// forgetTimeout limits the wait for the agent to notice that a Job's manifest was deleted.
 const forgetTimeout = 30 * time.Second
 
 // afterDelete drops the stored results of deleted Jobs, and prints which volume data is retained.
@@ -85,8 +85,8 @@ func declaresClaim(o objects.Object, c *agentapi.ClaimState) bool {
 	return false
 }
 
-// forgetJob drops the result of a Job whose manifest is gone, so that the Job runs when it is applied again.
-func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, err error) {
+// forgetJob deletes the stored result of a Job whose manifest is gone, so that the Job runs when it is applied again.
+func forgetJob(cmd *cobra.Command, key types.NamespacedName) (hadResult bool, err error) {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return false, err
