@@ -92,7 +92,7 @@ func TestAdmissionIsFinal(t *testing.T) {
 }
 
 // A running pod is not terminated for a version that can never start on this node.
-func TestChangedForAnotherNode(t *testing.T) {
+func TestUnschedulableUpdateKeepsPodRunning(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.limitToThreeCPUs()
 		a := podWithCPU("a", "1")

@@ -56,7 +56,7 @@ func countMutatingCalls(s *testAgent) int {
 	return n
 }
 
-// Losing the state file loses history, but never a pod.
+// Losing the state file loses the pods' status history, but the pods keep running.
 func TestLostState(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
@@ -125,7 +125,7 @@ func TestReplacementSurvivesRestart(t *testing.T) {
 	})
 }
 
-// An orphaned pod is terminated with its own grace period, once its source has delivered.
+// An orphaned pod is terminated with its own grace period, once its source has synced.
 func TestOrphanedPods(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		ignoresTerm := editedPod(newPod("a"), func(p *corev1.Pod) {
@@ -139,7 +139,7 @@ func TestOrphanedPods(t *testing.T) {
 		s.start()
 		s.send("http")
 		s.advance(time.Hour)
-		require.Equal(s, []string{"a main", "b main"}, s.running(), "the file source has not delivered")
+		require.Equal(s, []string{"a main", "b main"}, s.running(), "the file source has not synced")
 		s.send("file", newPod("b"))
 		s.advance(39 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
@@ -152,8 +152,9 @@ func TestOrphanedPods(t *testing.T) {
 	})
 }
 
-// INV-25 also holds without the pod's record, because the sandbox carries the pod's origin.
-func TestOrphanOfUnknownOrigin(t *testing.T) {
+// A pod whose manifest is unreadable keeps running (INV-25) even after state loss, because its sandbox records the
+// manifest path.
+func TestUnreadableManifestAfterStateLoss(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
 		s.stop()
@@ -224,7 +225,7 @@ func TestTwoStoredInstances(t *testing.T) {
 }
 
 // A pod that cannot be inspected does not block other pods, and is not considered dead (INV-23).
-func TestInventoryWithAHungPod(t *testing.T) {
+func TestInitialRelistWithHungPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("stuck"), newPod("fine"))
 		stuck := string(s.uid("stuck"))
@@ -249,10 +250,10 @@ func TestInventoryWithAHungPod(t *testing.T) {
 // duplicateSandbox creates a second sandbox for a pod, with a different UID.
 func (s *testAgent) duplicateSandbox(name, uid string) {
 	s.Helper()
-	again := proto.CloneOf(s.calls("RunPodSandbox", name)[0].Request.(*runtimeapi.RunPodSandboxRequest))
-	again.Config.Metadata.Uid = uid
-	again.Config.Labels["io.kubernetes.pod.uid"] = uid
-	_, err := s.cri.RunPodSandbox(s.Context(), again)
+	request := proto.CloneOf(s.calls("RunPodSandbox", name)[0].Request.(*runtimeapi.RunPodSandboxRequest))
+	request.Config.Metadata.Uid = uid
+	request.Config.Labels["io.kubernetes.pod.uid"] = uid
+	_, err := s.cri.RunPodSandbox(s.Context(), request)
 	require.NoError(s, err)
 }
 
@@ -276,7 +277,8 @@ func TestLateSandbox(t *testing.T) {
 	})
 }
 
-// A desired pod without a record keeps running while its stored predecessor terminates, and is adopted afterwards.
+// A desired pod without stored state keeps running while an older pod with the same name terminates, and is adopted
+// afterwards.
 func TestAdoptionWaitsForPredecessor(t *testing.T) {
 	withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"StopPodSandbox": 5 * time.Second}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))

@@ -131,7 +131,7 @@ func (a *Agent) start(loaded func()) {
 	stored := executor.Recover(a.store, a.storedPods, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
 	loop.Handle(stored)
-	loop.publishSources() // stored objects apply until all sources have delivered
+	loop.publishSources() // stored objects apply until every source has sent its first update
 	loaded()
 	if loop.shutdown.Watcher != nil {
 		backends.run("shutdown", loop.shutdown.Watcher.Run)

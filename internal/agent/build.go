@@ -53,20 +53,20 @@ type hostOverrides struct {
 }
 
 // build is New with a replaceable host.
-func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, error) {
+func build(cfg config.Configuration, version string, overrides hostOverrides) (*Agent, error) {
 	nodeInfo, err := readNodeInfo(cfg)
 	if err != nil {
 		return nil, err
 	}
-	if m.allocatable != nil {
-		nodeInfo.Allocatable = m.allocatable
+	if overrides.allocatable != nil {
+		nodeInfo.Allocatable = overrides.allocatable
 	}
-	if m.clock == nil {
+	if overrides.clock == nil {
 		clock, err := node.NewClock(nodeInfo.BootID)
 		if err != nil {
 			return nil, err
 		}
-		m.clock = &clock
+		overrides.clock = &clock
 	}
 	guard, err := admission.NewGuard()
 	if err != nil {
@@ -98,15 +98,16 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
 	a.components = newComponents(a.controlLoops.ctx, commonDeps{
-		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), NodeInfo: nodeInfo, Now: m.clock.Now, Store: db, Events: a.events,
+		Version: version, StartupConfig: cfg, Current: config.NewCurrent(cfg), NodeInfo: nodeInfo, Now: overrides.clock.Now,
+		Store: db, Events: a.events,
 		Metrics: agentMetrics, Pods: cache.New(), Objects: objects.NewCache(),
 		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
-	}, m)
-	if !m.noNetfilter {
+	}, overrides)
+	if !overrides.noNetfilter {
 		a.ruleWatcher = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
-	a.noPlugins, a.noInotify = m.noPlugins, m.noInotify
-	if err := a.buildLoop(m, guard); err != nil {
+	a.noPlugins, a.noInotify = overrides.noPlugins, overrides.noInotify
+	if err := a.buildLoop(overrides, guard); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	if newState {
@@ -116,7 +117,7 @@ func build(cfg config.Configuration, version string, m hostOverrides) (*Agent, e
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
+func (a *Agent) buildLoop(overrides hostOverrides, guard *admission.Guard) error {
 	r := a.components
 	statsSource := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.NodeInfo.MemoryBytes,
@@ -125,18 +126,18 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	a.membership = newMembership(r.commonDeps, statsSource)
 	checkpoints := checkpoint.Open(a.store, r.Objects)
 	checkpoints.RedactSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
-	if m.sources == nil {
-		m.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods))
+	if overrides.sources == nil {
+		overrides.sources = newSources(a.cfg, checkpoints.LastGood(a.storedPods))
 		if s, joins := a.membership.Source(); joins {
-			m.sources = append(m.sources, podSource{Source: s, run: a.membership.RunSource})
+			overrides.sources = append(overrides.sources, podSource{Source: s, run: a.membership.RunSource})
 		}
 	}
-	if !m.noLogind {
-		m.shutdownWatcher = newShutdownWatcher(a.cfg, a.events)
+	if !overrides.noLogind {
+		overrides.shutdownWatcher = newShutdownWatcher(a.cfg, a.events)
 	}
 	var disk *pressure.DiskRecovery
-	if !m.noHostStats {
-		m.statsSource = statsSource
+	if !overrides.noHostStats {
+		overrides.statsSource = statsSource
 		disk = &pressure.DiskRecovery{
 			Root: a.cfg.RootDirectory, Runtime: r.Client, Pods: r.Pods, Volumes: r.Volumes, Store: a.store, Events: a.events, Now: r.Now,
 		}
@@ -145,7 +146,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		Endpoint: a.cfg.ContainerRuntimeEndpoint, CallTimeout: a.cfg.RuntimeRequestTimeout.Duration,
 		Runtime: r.Client, PLEG: r.PLEG, Store: a.store, Cache: r.Pods,
 	})
-	for _, s := range m.sources {
+	for _, s := range overrides.sources {
 		health.Sources = append(health.Sources, s.Source)
 	}
 	view := introspection.NewView(health, introspection.ViewOptions{
@@ -154,7 +155,7 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 	})
 	r.Metrics.Watch(view.Scrape)
 	shutdown := shutdownHandler{
-		Watcher: m.shutdownWatcher, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
+		Watcher: overrides.shutdownWatcher, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
@@ -165,20 +166,20 @@ func (a *Agent) buildLoop(m hostOverrides, guard *admission.Guard) error {
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.NodeInfo.Name, Sources: sourceNames(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
+		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
 		ConfigHash: func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") }, CheckObjects: r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		SetConditions: host.publishPressures, Stats: m.statsSource, RemoveDead: r.RemoveDead,
+		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDead: r.RemoveDead,
 		PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
 		Disk: disk,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, nodeStats: statsSource, logs: r.Logs}
 	a.reloader = &reloader{
-		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: m.sources,
+		startupConfig: a.cfg, current: r.Current, nodeInfo: r.NodeInfo, runtime: r.Client, sources: overrides.sources,
 		events: a.events, metrics: r.Metrics,
 		view: view,
 	}

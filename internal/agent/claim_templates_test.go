@@ -23,7 +23,7 @@ func TestRenamedClaimTemplateIsRefused(t *testing.T) {
 	for _, from := range []string{objects.FileSource, source.HTTPName} {
 		t.Run(from, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, []string{from}, func(s *testAgent) {
-				deliver := func(template string) {
+				applyTemplate := func(template string) {
 					set := &appsv1.StatefulSet{ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 						Selector: &metav1.LabelSelector{}, Template: corev1.PodTemplateSpec{Spec: newPod("").Spec},
 						VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: template}}},
@@ -34,28 +34,28 @@ func TestRenamedClaimTemplateIsRefused(t *testing.T) {
 					s.advance(time.Minute)
 				}
 				problems := func() []string { return s.a.Status(s.Context()).Sources[0].Problems }
-				refused := func() {
+				requireRenameRejected := func() {
 					s.Helper()
-					deliver("pgdata")
+					applyTemplate("pgdata")
 					require.Len(s, problems(), 1)
 					require.Contains(s, problems()[0], `StatefulSet shop/db: spec.volumeClaimTemplates: Forbidden: template "data" is replaced by "pgdata"`)
 					require.Equal(s, map[string]string{"data-db-0": agentapi.ClaimBound}, claimStates(s))
 					require.Equal(s, []string{"db-0 main"}, s.running())
 					require.Len(s, s.calls("CreateContainer", ""), 1)
 				}
-				deliver("data")
-				refused()
-				refused()
+				applyTemplate("data")
+				requireRenameRejected()
+				requireRenameRejected()
 				s.restart()
-				refused()
-				deliver("data")
+				requireRenameRejected()
+				applyTemplate("data")
 				require.Empty(s, problems())
 				s.restart() // the edit is made while the agent is down
-				refused()
+				requireRenameRejected()
 
 				s.sendSet(objects.Set{Source: from})
 				s.advance(time.Minute)
-				deliver("pgdata")
+				applyTemplate("pgdata")
 				require.Empty(s, problems())
 				require.Equal(s, agentapi.ClaimBound, claimStates(s)["pgdata-db-0"])
 			})

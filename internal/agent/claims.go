@@ -26,7 +26,8 @@ const (
 	measureOneTimeout = 5 * time.Second
 )
 
-// bindClaims assigns storage to the declared claims, records what changed and returns it.
+// bindClaims assigns storage to the declared PersistentVolumeClaims. It returns the claims that changed, and records
+// events for them.
 func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 	store, superseded := l.claims, needed.SupersededClaims()
 	l.hasRetainedClaims = len(superseded) > 0

@@ -20,11 +20,11 @@ var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
 
 // podWithClaim returns a set with pod a and its claim.
 func podWithClaim(name string) objects.Set {
-	user := newPod("a")
-	user.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+	consumer := newPod("a")
+	consumer.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 	}}}
-	return objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
+	return objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
 }
 
 func claimStates(s *testAgent) map[string]string {
@@ -90,7 +90,7 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 }
 
 func TestClaimsSurviveStateLoss(t *testing.T) {
-	for name, lose := range map[string]func(string) error{
+	for name, damage := range map[string]func(string) error{
 		"deleted":   os.Remove,
 		"emptied":   func(path string) error { return os.Truncate(path, 0) },
 		"truncated": func(path string) error { return os.Truncate(path, 5000) },
@@ -98,14 +98,14 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 				s.sendSet(podWithClaim("data"))
-				rows := writeClaimFile(s, "data/rows")
+				dataFile := writeClaimFile(s, "data/rows")
 				s.stop()
-				require.NoError(s, lose(filepath.Join(s.cfg.RootDirectory, stateFile)))
+				require.NoError(s, damage(filepath.Join(s.cfg.RootDirectory, stateFile)))
 				s.start()
 				require.ErrorContains(s, s.a.DeleteClaim(s.Context(), dataKey), "has not identified all running pods")
 				s.send("file")
 				s.advance(time.Minute)
-				require.FileExists(s, rows)
+				require.FileExists(s, dataFile)
 				require.Equal(s, 1, s.eventCounts("edge")["StateLost"])
 			})
 		})

@@ -14,11 +14,11 @@ import (
 )
 
 // waitForNode waits until the Node object satisfies a condition, and returns it.
-func (m *clusterNode) waitForNode(what string, holds func(*corev1.Node) bool) *corev1.Node {
+func (m *clusterNode) waitForNode(what string, condition func(*corev1.Node) bool) *corev1.Node {
 	m.Helper()
 	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}}
 	m.eventually(what, func() string {
-		if m.api.Get(n) && holds(n) {
+		if m.api.Get(n) && condition(n) {
 			return ""
 		}
 		return fmt.Sprint(n.Status.Conditions)
@@ -32,7 +32,7 @@ func nodeReady(n *corev1.Node) bool {
 	})
 }
 
-func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
+func TestClusterNodeKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 	m := newClusterNode(t)
 	m.start()
 	n := m.waitForNode("the node is ready", nodeReady)
@@ -55,7 +55,7 @@ func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
 	m.eventually("the pod runs again", func() string { return m.statusMismatch(map[string]string{"web": "app:1"}) })
 }
 
-func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
+func TestClusterNodePassesPodCIDRsToRuntime(t *testing.T) {
 	m := newClusterNode(t)
 	m.api.Create(&corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},
@@ -77,7 +77,7 @@ func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
 	require.Equal(t, []string{"10.244.1.0/24,fd00:1::/64"}, sent)
 }
 
-func TestMemberReportsDrainAtOnce(t *testing.T) {
+func TestClusterNodeReportsDrainImmediately(t *testing.T) {
 	m := newClusterNode(t)
 	m.start()
 	defer m.stop()

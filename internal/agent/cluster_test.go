@@ -106,7 +106,7 @@ func (m *clusterNode) fetchedPod(p *corev1.Pod, after int) bool {
 }
 
 // Cluster pods start and terminate on the node, and local pods get mirror pods.
-func TestMember(t *testing.T) {
+func TestClusterNodePodLifecycle(t *testing.T) {
 	m := newClusterNode(t)
 	m.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}})
 	web := newPod("web")

@@ -86,12 +86,12 @@ type components struct {
 }
 
 // newComponents constructs the components. Probes stop when ctx is done.
-func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *components {
+func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *components {
 	o.NodeChanged = make(chan struct{}, 1)
 	o.Names = workerdeps.PodNamer{
 		Node: o.NodeInfo.Name, Cluster: o.StartupConfig.JoinsCluster(), LogsDir: o.StartupConfig.PodLogsDir, Pods: o.Pods,
 	}
-	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
+	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !overrides.noPlugins)
 	r := &components{
 		commonDeps: o, UserNamespaces: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
 		configHashKey: loadConfigHashKey(o.Store), tracer: newTracer(o.StartupConfig, o.NodeInfo.Name, o.Version),
@@ -102,16 +102,16 @@ func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *componen
 	if o.StartupConfig.PodAPIAccess && !o.StartupConfig.JoinsCluster() {
 		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
 	}
-	r.Services = r.newServices(m)
+	r.Services = r.newServices(overrides)
 	sources := images.NewSources(images.Options{
-		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
+		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: overrides.noContainerdAPI,
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
 	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
 	cgroupOpts := cgroupOptions(o.StartupConfig, o.NodeInfo, driver, o.Events)
-	cgroupOpts.Disabled = cgroupOpts.Disabled || m.noCgroups
+	cgroupOpts.Disabled = cgroupOpts.Disabled || overrides.noCgroups
 	r.Cgroups = cgroups.New(cgroupOpts)
-	r.Client = r.newClient(m, sources)
+	r.Client = r.newClient(overrides, sources)
 	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.ProbeMetrics)
@@ -121,15 +121,15 @@ func newComponents(ctx context.Context, o commonDeps, m hostOverrides) *componen
 		OnError: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
-	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
+	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, overrides.noInotify)
 	r.Logs.NodeName = o.NodeInfo.Name
 	return r
 }
 
-func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtime.Client {
+func (r *components) newClient(overrides hostOverrides, sources *images.Sources) *runtime.Client {
 	o := runtimeOptions(r.StartupConfig, r.NodeInfo)
 	o.Node.HostIPs = r.Network.NodeIPs() // watchAddresses updates them
-	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
+	o.Dialer, o.CgroupParent = overrides.dial, r.Cgroups.Parent
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.AwaitImport, sources, sources.BeginPull
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.UserNamespaces, r.configHashKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
@@ -140,7 +140,7 @@ func (r *components) newClient(m hostOverrides, sources *images.Sources) *runtim
 	return runtime.New(o)
 }
 
-func (r *components) newServices(m hostOverrides) *proxy.Proxy {
+func (r *components) newServices(overrides hostOverrides) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: r.StartupConfig.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
@@ -158,7 +158,7 @@ func (r *components) newServices(m hostOverrides) *proxy.Proxy {
 		o.DisabledReason = "Services are off: services.enabled is false in the configuration"
 	}
 	o.ClusterIPs, _ = netip.ParsePrefix(r.StartupConfig.Services.ClusterIPRange) // it was validated
-	if !m.noNetfilter {
+	if !overrides.noNetfilter {
 		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
 		table := strings.TrimPrefix(cgroups.DefaultRoot(r.StartupConfig.RootDirectory, config.Default().RootDirectory), "/")
 		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.StartupConfig, r.NodeInfo, table)

@@ -14,7 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// readNodeInfo reads the machine's facts and applies the configured root directory and reservations.
+// readNodeInfo reads the node's capacity and system information, and applies the configured root directory and
+// reservations.
 func readNodeInfo(cfg config.Configuration) (node.Info, error) {
 	nodeInfo, err := node.ReadInfo(cfg.NodeName)
 	if err != nil {

@@ -124,14 +124,14 @@ func TestInPlace(t *testing.T) {
 	})
 }
 
-// No pod is terminated before its source has delivered, and an unavailable source delays only its own pods (INV-6).
+// No pod is terminated before its source has synced, and an unavailable source delays only its own pods (INV-6).
 func TestColdStart(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"))
 		s.send("http", newPod("c"))
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
 		s.restart()
-		s.advance(time.Hour) // no source delivers
+		s.advance(time.Hour) // no source sends an update
 		require.Equal(s, []string{"a main", "b main", "c main"}, s.running())
 		require.ErrorContains(s, s.check("sources"), "source file (/file) has not delivered yet; source http (/http) has not delivered yet")
 		s.send("file", newPod("b"))
@@ -171,7 +171,7 @@ func TestSameNameInTwoSources(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		uid := s.uid("a")
-		second := editedPod(newPod("a"), func(p *corev1.Pod) { p.Labels = map[string]string{"from": "afar"} })
+		second := editedPod(newPod("a"), func(p *corev1.Pod) { p.Labels = map[string]string{"from": "http"} })
 		for range 5 {
 			s.send("http", second)
 		}
@@ -185,7 +185,7 @@ func TestSameNameInTwoSources(t *testing.T) {
 		s.send("file")
 		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
-		require.Equal(s, map[string]string{"from": "afar"}, s.getPod("a").Labels)
+		require.Equal(s, map[string]string{"from": "http"}, s.getPod("a").Labels)
 		require.Empty(s, s.stopTimeouts("a"))
 		s.send("http")
 		s.advance(time.Minute)
@@ -193,7 +193,8 @@ func TestSameNameInTwoSources(t *testing.T) {
 	})
 }
 
-// A pod that moves between sources keeps running if the new source delivers first. Otherwise it is recreated.
+// A pod that moves between sources keeps running if the new source adds it before the old one drops it. Otherwise it is
+// recreated.
 func TestMoveBetweenSources(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("http")
@@ -210,7 +211,7 @@ func TestMoveBetweenSources(t *testing.T) {
 		s.restart()
 		s.send("file", newPod("a"))
 		s.advance(time.Minute)
-		require.Equal(s, "/http/a", pod.Origin(s.getPod("a")), "the owning source has not delivered")
+		require.Equal(s, "/http/a", pod.Origin(s.getPod("a")), "the owning source has not synced")
 		s.send("http")
 		s.advance(time.Minute)
 		require.Equal(s, uid, s.uid("a"))
@@ -220,7 +221,7 @@ func TestMoveBetweenSources(t *testing.T) {
 }
 
 // A pod that may come from an unreadable file is neither terminated nor taken over by another source (INV-25).
-func TestUnknownOrigin(t *testing.T) {
+func TestUnreadableManifestKeepsPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
 		s.send("http")
 		s.send("file", newPod("a"), newPod("b"))

@@ -35,7 +35,8 @@ import (
 
 const gpu = "example.com/gpu"
 
-// connectPlugin starts an in-memory plug-in and registers it with an agent.
+// connectPlugin starts an in-memory device plug-in and registers it with an agent. An ID that ends in "!" is an
+// unhealthy device.
 func connectPlugin(tb testing.TB, a *Agent, name string, options *pluginapi.DevicePluginOptions, ids ...string) *fakedevice.Plugin {
 	tb.Helper()
 	l := bufconn.Listen(1 << 16)
@@ -94,7 +95,7 @@ func (s *testAgent) handle(e podmanager.Event) {
 	s.advance(time.Minute)
 }
 
-func TestContainerGetsThePluginsEdits(t *testing.T) {
+func TestAllocateResponseIsAppliedToContainer(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", gpuPod("a"))
 		require.Equal(s, pod.ReasonNoDevicePlugin, s.getPod("a").Status.Reason)
@@ -178,7 +179,7 @@ func TestLostStateDoesNotFreeDevicesInUse(t *testing.T) {
 	})
 }
 
-func TestPodsTakeTurnsWithOneDevice(t *testing.T) {
+func TestReleasedDeviceGoesToPendingPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x")
 		job := jobOf("once", "app:1").(*batchv1.Job)
@@ -231,7 +232,7 @@ func TestDeploymentRollsOutWithOneDevice(t *testing.T) {
 	}
 }
 
-func TestInitContainersPassOnTheirDevices(t *testing.T) {
+func TestInitContainerDevicesAreReused(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y", "z")
 		p := gpuPod("a")
@@ -246,11 +247,11 @@ func TestInitContainersPassOnTheirDevices(t *testing.T) {
 	})
 }
 
-func TestHotUpgradeKeepsTheDevicesOfBothSlots(t *testing.T) {
+func TestHotUpgradeSlotsKeepTheirDevices(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		plugin := s.plugin("x", "y")
 		deliver := func(image string) {
-			set := s.newSidecarSet("mesh", hotSet(image))
+			set := s.newSidecarSet("mesh", hotUpgradeSpec(image))
 			set.Spec.Containers[0].Resources = gpus(1)
 			s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("a"))
 			s.advance(5 * time.Minute)
@@ -265,11 +266,11 @@ func TestHotUpgradeKeepsTheDevicesOfBothSlots(t *testing.T) {
 	})
 }
 
-func TestEmptySlotWithoutDevicesReleasesThem(t *testing.T) {
+func TestIdleHotUpgradeSlotReleasesDevices(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y")
 		deliver := func(image string, pods ...*corev1.Pod) {
-			set := s.newSidecarSet("mesh", hotSet(image))
+			set := s.newSidecarSet("mesh", hotUpgradeSpec(image))
 			set.Annotations["nodelet.dev/empty-slot"] = `{"mesh": {"resources": {}}}`
 			set.Spec.Containers[0].Resources = gpus(1)
 			s.sendWithSets([]*kruise.SidecarSet{set}, append(pods, selectedPod("a"))...)
@@ -308,7 +309,7 @@ func TestFaultyPluginDelaysOnlyItsOwnPods(t *testing.T) {
 	})
 }
 
-func TestMemberAdvertisesDevicesAndWaitsForTheirPlugin(t *testing.T) {
+func TestClusterNodeAdvertisesDevicesAndWaitsForPlugin(t *testing.T) {
 	m := newClusterNode(t)
 	m.start()
 	defer m.stop()
@@ -380,11 +381,11 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		s.advance(time.Minute)
 		require.Equal(s, []string{"PreStartContainer x,y", "PreStartContainer x"}, plugin.Calls()[2:])
 
-		repair := s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Mode: fakecri.FailAfter, Times: -1, Err: errors.New("CNI DEL failed")})
+		clearFault := s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Mode: fakecri.FailAfter, Times: -1, Err: errors.New("CNI DEL failed")})
 		s.handle(podmanager.Stop{Key: pod.KeyOf(p)})
 		require.Empty(s, s.running())
 		require.Len(s, s.a.components.Devices.PodsWithDevices(), 1)
-		repair()
+		clearFault()
 		s.advance(time.Minute)
 		require.Empty(s, s.a.components.Devices.PodsWithDevices())
 	})

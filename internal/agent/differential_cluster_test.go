@@ -70,7 +70,7 @@ type clusterRun struct {
 	namespace string
 	step      int
 	deadline  time.Time
-	observed  string // when the controllers were last idle in this step
+	observed  string // the observation when the controllers were last idle in this step
 
 	events   <-chan watch.Event
 	revision int                  // counts events
@@ -87,14 +87,15 @@ func (c *clusterRun) run() {
 	defer w.Stop()
 	c.events, c.watched, c.spans = w.ResultChan(), map[types.UID]string{}, map[types.UID]*lifespan{}
 
-	// Instead of waiting for the clock, a CronJob gets a last run in the past and then ever later times to catch up on.
+	// To avoid waiting for the clock, backdate a CronJob's lastScheduleTime. Each step then schedules a later run that
+	// is already overdue.
 	lastRun, due := time.Now().Add(-30*time.Minute), time.Now().Add(12*time.Hour)
 	for i, step := range c.sc.Steps {
 		since := time.Now()
 		c.step, c.deadline, c.observed = i, since.Add(stepTimeout), ""
 		if step.Due || step.Missed {
 			due = lastRun.Add(time.Duration(i) * time.Minute)
-			// A new schedule alone triggers no sync; the end of a suspension does.
+			// Changing the schedule triggers no controller sync, but resuming a suspended CronJob does.
 			require.NoError(c, c.apply(bytes.Replace(c.sc.manifest(c, i, due, false), []byte("suspend: false"), []byte("suspend: true"), 1)))
 		}
 		rejection := c.apply(c.sc.manifest(c, i, due, false))
@@ -141,7 +142,7 @@ func (c *clusterRun) do(r *rest.Request) {
 	require.NoError(c, r.Do(c.Context()).Error())
 }
 
-// pause separates two checks of a condition, and fails the scenario once the step is out of time.
+// pause sleeps between polls, and fails the scenario after the step's deadline.
 func (c *clusterRun) pause(awaited string) {
 	c.Helper()
 	if time.Now().After(c.deadline) {
@@ -157,7 +158,7 @@ func (c *clusterRun) patchStatus(kind string, o metav1.ObjectMeta, status any) e
 	return c.api.Patch(types.MergePatchType).AbsPath(c.path(kind), o.Name, "status").Body(patch).Do(c.Context()).Error()
 }
 
-// pods returns the current pods, once the history has every event that led to them.
+// pods lists the pods, and records watch events until the watch has caught up with the list.
 func (c *clusterRun) pods() []corev1.Pod {
 	var list corev1.PodList
 	require.NoError(c, c.api.Get().AbsPath(c.path("Pod")).Do(c.Context()).Into(&list))
@@ -323,7 +324,7 @@ func (c *clusterRun) caughtUp(pods []corev1.Pod) bool {
 	}
 	for _, kind := range kinds {
 		for _, o := range c.list(kind) {
-			if !o.reflects(kind, pods) {
+			if !o.statusMatches(kind, pods) {
 				return false
 			}
 		}
@@ -331,8 +332,9 @@ func (c *clusterRun) caughtUp(pods []corev1.Pod) bool {
 	return true
 }
 
-// reflects expects ready pods to be available, so minReadySeconds has passed when it returns true.
-func (o *workloadObject) reflects(kind string, pods []corev1.Pod) bool {
+// statusMatches reports whether the workload's status counts match the pods. Ready pods must count as available, so true
+// implies that minReadySeconds has passed.
+func (o *workloadObject) statusMatches(kind string, pods []corev1.Pod) bool {
 	active, ready := 0, 0
 	for _, p := range pods {
 		countsTerminating := kind == "StatefulSet" || kind == "DaemonSet"
@@ -358,17 +360,17 @@ func (o *workloadObject) reflects(kind string, pods []corev1.Pod) bool {
 	return s.Replicas == active && s.AvailableReplicas == ready
 }
 
-// resync falsifies the workload's status and waits until its controller has corrected it, which is the last act of a
-// sync. That proves that the controller had its chance to act. It returns false if the workload changed meanwhile.
+// resync forces a full controller sync: it writes a wrong status and waits for the controller to correct it, which is
+// the last step of a sync. It returns false if the workload changed meanwhile.
 func (c *clusterRun) resync() bool {
 	list := c.list(c.sc.Kind)
 	if len(list) == 0 || c.sc.Kind == "Job" && list[0].result() != "" {
 		return true
 	}
-	patch, falsified := map[string]any{"observedGeneration": 0}, func(o workloadObject) bool { return o.Status.ObservedGeneration == 0 }
+	patch, stillWrong := map[string]any{"observedGeneration": 0}, func(o workloadObject) bool { return o.Status.ObservedGeneration == 0 }
 	switch c.sc.Kind {
 	case "Job":
-		patch, falsified = map[string]any{"terminating": 99}, func(o workloadObject) bool { return o.Status.Terminating == 99 }
+		patch, stillWrong = map[string]any{"terminating": 99}, func(o workloadObject) bool { return o.Status.Terminating == 99 }
 	case "CronJob":
 		active, _ := list[0].Status.Active.([]any)
 		if !strings.Contains(c.sc.Steps[c.step].Kubernetes, "started=0") {
@@ -378,14 +380,14 @@ func (c *clusterRun) resync() bool {
 			})
 		}
 		patch = map[string]any{"active": append(active, corev1.ObjectReference{Namespace: c.namespace, Name: "ghost", UID: "ghost"})}
-		falsified = func(o workloadObject) bool { return strings.Contains(fmt.Sprint(o.Status.Active), "ghost") }
+		stillWrong = func(o workloadObject) bool { return strings.Contains(fmt.Sprint(o.Status.Active), "ghost") }
 	}
 	err := c.patchStatus(c.sc.Kind, list[0].ObjectMeta, patch)
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 		return false
 	}
 	require.NoError(c, err)
-	for slices.ContainsFunc(c.list(c.sc.Kind), falsified) {
+	for slices.ContainsFunc(c.list(c.sc.Kind), stillWrong) {
 		c.pause("a sync")
 	}
 	return true

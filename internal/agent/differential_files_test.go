@@ -67,7 +67,7 @@ func runFromFiles(t *testing.T, sc *scenario, annotate bool) {
 			if !step.SkipTerminationWait {
 				s.advance(90 * time.Second)
 			}
-			got := sc.observe(since, historyOf(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
+			got := sc.observe(since, lifespansFromCalls(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
 			if want := cmp.Or(step.Nodelet, step.Kubernetes); got != want {
 				s.Errorf("step %d: got %q, want %q", i, got, want)
 			}
@@ -79,7 +79,7 @@ func runFromFiles(t *testing.T, sc *scenario, annotate bool) {
 // writes the manifest and returns what the source has read.
 func manifestDirectory(t *testing.T) func(testing.TB, []byte) objects.Set {
 	t.Helper()
-	dir, draft := t.TempDir(), filepath.Join(t.TempDir(), "draft")
+	dir, tempFile := t.TempDir(), filepath.Join(t.TempDir(), "draft")
 	sets, done := make(chan objects.Set), make(chan error)
 	go func() { done <- (&source.File{Path: dir}).Run(t.Context(), sets) }()
 	t.Cleanup(func() { assert.NoError(t, <-done) })
@@ -90,8 +90,8 @@ func manifestDirectory(t *testing.T) func(testing.TB, []byte) objects.Set {
 			return set
 		}
 		last = manifest
-		require.NoError(tb, os.WriteFile(draft, manifest, 0o600))
-		require.NoError(tb, os.Rename(draft, filepath.Join(dir, "app.yaml")))
+		require.NoError(tb, os.WriteFile(tempFile, manifest, 0o600))
+		require.NoError(tb, os.Rename(tempFile, filepath.Join(dir, "app.yaml")))
 		select {
 		case set = <-sets:
 		case <-timeout:
@@ -120,8 +120,8 @@ func scenarioRuntime() fakecri.Options {
 	}
 }
 
-// historyOf reads the history of all pods from the runtime's journal.
-func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
+// lifespansFromCalls reconstructs the lifespans of all pods from the recorded CRI calls.
+func lifespansFromCalls(calls []fakecri.Call, minReady time.Duration) []*lifespan {
 	var history []*lifespan
 	current, versions := map[string]*lifespan{}, map[string]string{}
 	for _, c := range calls {

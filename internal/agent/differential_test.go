@@ -51,7 +51,7 @@ type scenarioStep struct {
 	Exit *int32
 	// Delete deletes the first pod.
 	Delete bool
-	// Due lets a scheduled time of a CronJob pass, and Missed does so during ten minutes or more of downtime.
+	// Due passes a CronJob's next scheduled time. Missed does so while the controller is down for at least ten minutes.
 	Due, Missed bool
 	// SkipTerminationWait ends the step while pods are still terminating.
 	SkipTerminationWait bool
@@ -152,7 +152,8 @@ func (sc *scenario) manifest(tb testing.TB, step int, due time.Time, annotate bo
 	return data
 }
 
-// lifespan is the history of one version in one pod. A zero time means not yet.
+// lifespan holds the lifecycle timestamps of one image version in one pod. A zero time means that the transition has
+// not happened.
 type lifespan struct {
 	pod, version                       string
 	started, available, stopping, gone time.Time
@@ -239,7 +240,8 @@ func (sc *scenario) observe(since time.Time, history []*lifespan, pods []corev1.
 	return strings.TrimSpace(text + " " + result)
 }
 
-// changeOrder groups pods into waves. A wave ends when the first of its pods has finished changing.
+// changeOrder returns the pod ordinals in update order, grouped into concurrent batches. A batch ends when its first
+// pod finishes.
 func changeOrder(since time.Time, history []*lifespan) string {
 	began, finished := map[string]time.Time{}, map[string]time.Time{}
 	for _, l := range history {

@@ -12,7 +12,7 @@ import (
 
 // A drain stops regular pods first, each with its own grace period, and then critical pods. New pods stay pending,
 // across agent restarts, until the node is undrained.
-func TestDrainLevels(t *testing.T) {
+func TestDrainStopsCriticalPodsLast(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
 		critical := slowStoppingPod("vital", 2_000_000_000)
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), critical}
@@ -69,7 +69,7 @@ func TestDrainLevels(t *testing.T) {
 
 // A node shutdown during a drain shortens the grace periods, and the node is still drained after the reboot.
 func TestDrainAndShutdown(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+	withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
 		require.NoError(s, s.a.Drain(s.Context()))

@@ -26,7 +26,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 		require.Zero(t, s.eventCounts("edge")["Rebooted"])
 
 		s.stop()
-		s.a.components.NodeInfo.BootID = "the one before"
+		s.a.components.NodeInfo.BootID = "previous-boot"
 		require.NoError(t, os.Rename(filepath.Join(s.cfg.RootDirectory, stateFile), filepath.Join(s.cfg.RootDirectory, "kept")))
 		s.start()
 		require.Equal(t, 1, s.eventCounts("edge")["Starting"], "a new state file starts a new event log")
@@ -36,7 +36,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 // A reboot causes exactly one event.
 func TestRebooted(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
-		require.NoError(t, s.a.store.PutMeta(bootIDKey, []byte("the boot before")))
+		require.NoError(t, s.a.store.PutMeta(bootIDKey, []byte("previous-boot")))
 		s.restart()
 		require.Equal(t, 1, s.eventCounts("edge")["Rebooted"])
 		s.restart()
@@ -86,10 +86,10 @@ func TestNodeReadiness(t *testing.T) {
 // A week of container crashes and agent restarts, after an initial pull failure, does not grow the event log, state
 // file, goroutine count or memory.
 func TestWeekOfRestarts(t *testing.T) {
-	t.Setenv("TMPDIR", "/dev/shm") // thousands of records are synced
+	t.Setenv("TMPDIR", "/dev/shm") // avoids thousands of disk fsyncs
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"crash": crash}, JournalSize: 1000}, []string{"file"}, func(s *testAgent) {
-		loop, missingImage := newPod("loop"), newPod("lacking")
+		loop, missingImage := newPod("loop"), newPod("missing-image")
 		loop.Spec.Containers[0].Name = "crash"
 		missingImage.Spec.Containers[0].Image = "missing:1"
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "missing:1", Times: -1})
@@ -106,7 +106,7 @@ func TestWeekOfRestarts(t *testing.T) {
 		}
 		s.send("file", loop, missingImage)
 		s.advance(12 * time.Hour)
-		require.Greater(t, s.eventCounts("lacking")["Failed"], 5)
+		require.Greater(t, s.eventCounts("missing-image")["Failed"], 5)
 		sizeBefore, heapBefore, routines := size(), heap(), goruntime.NumGoroutine()
 		for range 2*weekDays - 1 {
 			s.restart()

@@ -175,13 +175,13 @@ func TestEvictionAdmission(t *testing.T) {
 		g.setAvailable(eviction.Memory, 1<<20)
 		s.advance(11 * time.Second)
 		g.setAvailable(eviction.Memory, gibi)
-		s.send("file", running, newPod("late"), withMemoryRequest(newPod("asks"), "1Mi"), withPriority(newPod("critical"), pod.CriticalPriority))
-		require.Equal(s, []string{"asks main", "critical main"}, s.running())
+		s.send("file", running, newPod("late"), withMemoryRequest(newPod("burstable"), "1Mi"), withPriority(newPod("critical"), pod.CriticalPriority))
+		require.Equal(s, []string{"burstable main", "critical main"}, s.running())
 		late := s.getPod("late").Status
 		require.Equal(s, "Evicted", late.Reason)
 		require.Equal(s, "The node had condition: [MemoryPressure].", late.Message)
 		s.advance(6 * time.Minute)
-		require.Equal(s, []string{"asks main", "critical main", "late main", "running main"}, s.running())
+		require.Equal(s, []string{"burstable main", "critical main", "late main", "running main"}, s.running())
 	})
 }
 
@@ -204,7 +204,7 @@ func TestEvictionSoft(t *testing.T) {
 }
 
 // An evicted pod with restartPolicy Never fails and is not resumed.
-func TestEvictionNever(t *testing.T) {
+func TestEvictionWithRestartPolicyNever(t *testing.T) {
 	withPressure(t, func(s *testAgent, g *fakeStats) {
 		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
 		s.send("file", job)
@@ -250,7 +250,7 @@ func TestEvictionDisk(t *testing.T) {
 		kept := s.writeToVolume("a")
 		g.setUsage("a", eviction.Pod{Volumes: map[string]eviction.Usage{"scratch": {Bytes: gibi, Inodes: 1}}})
 		polls := 0
-		script := func(low ...bool) { // the results of the next polls; the last one repeats
+		setDiskLow := func(low ...bool) { // the results of the next polls; the last one repeats
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			polls = 0
@@ -263,18 +263,18 @@ func TestEvictionDisk(t *testing.T) {
 				return eviction.Readings{eviction.NodeFS: {Available: n, Capacity: 10 * gibi}}
 			}
 		}
-		script(true, false)
+		setDiskLow(true, false)
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"a main", "b main"}, s.running(), "garbage collection was enough")
 		require.Equal(s, 1, s.eventCounts("edge")["EvictionThresholdMet"])
 
-		script(true, true, false) // evicting the pod is enough
+		setDiskLow(true, true, false) // evicting the pod is enough
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 		require.FileExists(s, kept)
 		require.Empty(s, s.cri.Snapshot().Containers[1:], "the evicted pod's dead containers are removed")
 
-		script(true, true, false) // clearing its emptyDirs is enough
+		setDiskLow(true, true, false) // clearing its emptyDirs is enough
 		s.advance(10 * time.Second)
 		require.NoFileExists(s, kept)
 		require.Equal(s, []string{"b main"}, s.running(), "no other pod was evicted")
@@ -299,17 +299,17 @@ func TestEvictionLimits(t *testing.T) {
 		} {
 			g.setUsage(name, m)
 		}
-		gone, kept := s.writeToVolume("fills"), s.writeToVolume("within")
+		overLimitFile, kept := s.writeToVolume("fills"), s.writeToVolume("within")
 		s.advance(11 * time.Second)
 		require.Equal(s, []string{"critical main", "within main"}, s.running())
 		require.Equal(s, `Usage of EmptyDir volume "scratch" exceeds the limit "1Mi".`, s.getPod("fills").Status.Message)
 		require.Equal(s, "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", s.getPod("writes").Status.Message)
 		require.Empty(s, s.a.Status(s.Context()).Pressures)
-		require.FileExists(s, gone, "the data stays available for inspection")
+		require.FileExists(s, overLimitFile, "the data stays available for inspection")
 		g.setUsage("fills", eviction.Pod{})
 		g.setUsage("writes", eviction.Pod{})
 
-		// A new instance does not inherit its predecessor's eviction.
+		// A replacement pod does not inherit the old pod's eviction.
 		pods[1] = editedPod(pods[1], func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "A", Value: "b"}} })
 		s.send("file", pods...)
 		s.advance(2 * time.Second)
@@ -318,10 +318,10 @@ func TestEvictionLimits(t *testing.T) {
 		s.restart()
 		s.send("file", pods...)
 		s.advance(4 * time.Minute)
-		require.FileExists(s, gone)
+		require.FileExists(s, overLimitFile)
 		s.advance(80 * time.Second)
 		require.Equal(s, []string{"critical main", "fills main", "within main", "writes main"}, s.running())
-		require.NoFileExists(s, gone)
+		require.NoFileExists(s, overLimitFile)
 		require.FileExists(s, kept)
 		require.Equal(s, 1, s.eventCounts("fills")["VolumesEmptied"])
 	})
@@ -336,9 +336,9 @@ func TestDeletingEvictedPod(t *testing.T) {
 		s.send("file")
 		s.advance(2 * time.Second)
 		require.Empty(s, s.a.Pods(s.Context()).Items)
-		notes, err := s.a.store.LoadNotes(podmanager.ReasonEvicted)
+		entries, err := s.a.store.LoadNotes(podmanager.ReasonEvicted)
 		require.NoError(s, err)
-		require.Empty(s, notes)
+		require.Empty(s, entries)
 		g.setAvailable(eviction.Memory, gibi)
 		s.advance(6 * time.Minute)
 		s.send("file", newPod("a"))

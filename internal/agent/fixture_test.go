@@ -42,7 +42,7 @@ type testAgent struct {
 	a     *Agent
 }
 
-// withAgent runs a test against a started agent whose sources have not delivered yet.
+// withAgent runs a test against a started agent whose sources have not sent an update yet.
 func withAgent(t *testing.T, cri fakecri.Options, sources []string, test func(s *testAgent)) {
 	t.Helper()
 	dir := t.TempDir()

@@ -35,14 +35,14 @@ func TestPodSecurityLabels(t *testing.T) {
 		require.Equal(s, 1, s.eventCounts("old")["PodSecurity"])
 		s.sendWith(namespace("baseline"), editedPod(old, func(p *corev1.Pod) { p.Spec.HostPID = true }))
 		s.sendWith(namespace("baseline"), editedPod(old, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
-		require.Empty(s, s.stopTimeouts(""), "a refused version stops nothing")
+		require.Empty(s, s.stopTimeouts(""), "a rejected update must not stop the running pod")
 		s.powerCycle()
 		s.sendWith(namespace("typo"), old, newPod("plain"))
 		s.advance(time.Minute)
 		require.Equal(s, []string{"old main"}, s.running(), "an invalid level is treated as restricted")
 		s.reloadWith(enforce("baseline"))
 		s.sendWith(namespace("privileged"), old, later, newPod("plain"))
-		require.Equal(s, []string{"old main", "plain main"}, s.running(), "a label cannot weaken the setting")
+		require.Equal(s, []string{"old main", "plain main"}, s.running(), "a namespace label cannot weaken the configured level")
 	})
 }
 

@@ -131,7 +131,7 @@ func TestHousekeeping(t *testing.T) {
 		{"only orphaned pod directories are removed", func(s *testAgent) {
 			s.send("file", newPod("a"))
 			s.settle()
-			kept, orphaned := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
+			kept, orphaned := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("orphaned-uid")
 			require.NoError(s, os.MkdirAll(filepath.Join(orphaned, "volumes"), 0o700))
 			s.advance(15 * time.Second)
 			require.NoDirExists(s, orphaned)
@@ -147,10 +147,10 @@ func podIgnoringTerm(name string) *corev1.Pod {
 	return editedPod(newPod(name), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 100000"} })
 }
 
-// Nothing is cleaned up before all sources have delivered.
+// Nothing is cleaned up before all sources have synced.
 func TestHousekeepingWaits(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileAndHTTPSources, func(s *testAgent) {
-		orphaned := s.a.components.Volumes.PodDir("of-somebody")
+		orphaned := s.a.components.Volumes.PodDir("orphaned-uid")
 		require.NoError(s, os.MkdirAll(orphaned, 0o700))
 		s.send("file")
 		s.advance(time.Hour)
@@ -245,7 +245,7 @@ func TestReboot(t *testing.T) {
 }
 
 // An unusable state file is left untouched, and the error explains why it is unusable.
-func TestNewRefuses(t *testing.T) {
+func TestUnusableStateFile(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		_, err := New(s.cfg, "v0")
 		locked := &store.LockedError{}
@@ -275,9 +275,9 @@ func TestNewRefuses(t *testing.T) {
 		s.advance(time.Minute)
 		require.Len(s, s.calls("StartContainer", "a"), 1)
 		require.Equal(s, 1, s.eventCounts("a")["Adopted"])
-		aside, err := filepath.Glob(path + ".*")
+		backups, err := filepath.Glob(path + ".*")
 		require.NoError(s, err)
-		require.Len(s, aside, 1)
+		require.Len(s, backups, 1)
 	})
 }
 

@@ -13,7 +13,7 @@ import (
 
 // Image GC removes nothing from a nearly empty disk, regardless of the test host's disk. If the capacity is unknown, it
 // reports that and removes nothing.
-func TestImageCollectionByDefault(t *testing.T) {
+func TestImageGCDefaults(t *testing.T) {
 	spare := []fakecri.Image{{Ref: "spare:1", Present: true}}
 	for dir, wantEvents := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
 		withAgent(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, fileSource, func(s *testAgent) {

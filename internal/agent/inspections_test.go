@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// listCalls counts the container lists of single pods and of all pods.
+// listCalls counts the ListContainers calls that are filtered to one pod, and the unfiltered ones.
 func (s *testAgent) listCalls() (single, full int) {
 	for _, c := range s.calls("ListContainers", "") {
 		if r, _ := c.Request.(*runtimeapi.ListContainersRequest); r.GetFilter().GetLabelSelector()[convert.LabelPodUID] != "" {
@@ -24,7 +24,7 @@ func (s *testAgent) listCalls() (single, full int) {
 }
 
 func TestAdoptionInspectsOnce(t *testing.T) {
-	// The latency orders the workers' start before the inventory.
+	// The latency makes the workers start before the initial relist.
 	withAgent(t, fakecri.Options{Latency: map[string]time.Duration{"Status": time.Millisecond}}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"), newPod("b"), newPod("c"))
 		s.advance(time.Minute)
@@ -45,7 +45,7 @@ func TestIdleAgentOnlyRelists(t *testing.T) {
 		s.send("file", newPod("a"))
 		s.advance(5*time.Minute + 30*time.Second)
 		single, full := s.listCalls()
-		s.advance(4 * time.Minute) // between two image collections
+		s.advance(4 * time.Minute) // between two image GC runs
 		singleAfter, fullAfter := s.listCalls()
 		require.Equal(s, single, singleAfter)
 		require.Equal(s, full+4, fullAfter)

@@ -20,7 +20,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (agentapi
 	key := apps.Key{Kind: "Job", NamespacedName: name}
 	var out agentapi.ForgottenJob
 	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
-		if out.Declared = m.Workload(key) != nil; out.Declared { // forgetting it now would run it again
+		if out.Declared = m.Workload(key) != nil; out.Declared { // deleting its result now would rerun the Job
 			return nil, nil
 		}
 		out.Forgotten = m.HasWorkloadState(key)

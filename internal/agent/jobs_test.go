@@ -17,12 +17,12 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		const day = 24 * time.Hour
 		job := jobOf("fill", "app:1")
-		runsAfterReturn := func() int {
+		applyAndCountRuns := func() int {
 			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{job}})
 			s.advance(time.Minute)
 			return len(s.calls("CreateContainer", ""))
 		}
-		absentFor := func(d time.Duration) {
+		removeManifestFor := func(d time.Duration) {
 			s.send("file")
 			s.stop()
 			s.advance(d)
@@ -34,27 +34,27 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 			require.NoError(s, err)
 			return response
 		}
-		require.Equal(s, 1, runsAfterReturn())
-		s.send("file") // for half a second
-		require.Equal(s, 1, runsAfterReturn())
+		require.Equal(s, 1, applyAndCountRuns())
+		s.send("file") // removes the Job for half a second
+		require.Equal(s, 1, applyAndCountRuns())
 		for range 2 { // each absence is timed separately
-			absentFor(7*day - time.Hour)
-			require.Equal(s, 1, runsAfterReturn())
+			removeManifestFor(7*day - time.Hour)
+			require.Equal(s, 1, applyAndCountRuns())
 		}
-		absentFor(7 * day)
-		require.Equal(s, 2, runsAfterReturn())
+		removeManifestFor(7 * day)
+		require.Equal(s, 2, applyAndCountRuns())
 
 		require.Equal(s, agentapi.ForgottenJob{Declared: true}, forget())
-		require.Equal(s, 2, runsAfterReturn())
+		require.Equal(s, 2, applyAndCountRuns())
 		s.send("file")
 		require.Equal(s, agentapi.ForgottenJob{Forgotten: true}, forget())
-		require.Equal(s, 3, runsAfterReturn())
+		require.Equal(s, 3, applyAndCountRuns())
 
 		s.stop()
 		forgotten, err := ForgetStoredJob(s.cfg.RootDirectory, pod.KeyOf(job))
 		require.NoError(s, err)
 		require.True(s, forgotten)
 		s.start()
-		require.Equal(s, 4, runsAfterReturn())
+		require.Equal(s, 4, applyAndCountRuns())
 	})
 }

@@ -28,7 +28,7 @@ func (a *Agent) openKubeAPI() {
 	})
 	if gate := a.components.PodAPI; gate != nil {
 		a.backends.run("pod API", func(ctx context.Context) error {
-			// The node's addresses change, so the listener binds all and checks the client's instead.
+			// The node's IPs can change, so the server listens on all interfaces and filters by client address.
 			gate.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
 				a.listenerEventRecorder("PodAPI", "The Kubernetes API is served to pods"))
 			return nil

@@ -25,7 +25,7 @@ type kubectlFixture struct {
 	dir, manifest, kubectl, url string
 }
 
-func newKubectlRig(t *testing.T) *kubectlFixture {
+func newKubectlFixture(t *testing.T) *kubectlFixture {
 	t.Helper()
 	r := &kubectlFixture{dir: t.TempDir(), kubectl: filepath.Join(controlplane.FindForTest(t, "../.."), "kubectl")}
 	cfg := config.Default()
@@ -73,7 +73,7 @@ func (r *kubectlFixture) run(t *testing.T, args string) (string, error) {
 }
 
 func TestKubectlReadsTheAgent(t *testing.T) {
-	r := newKubectlRig(t)
+	r := newKubectlFixture(t)
 	check := func(args string, fails bool, patterns ...string) {
 		t.Helper()
 		out, err := r.run(t, args)
@@ -82,50 +82,50 @@ func TestKubectlReadsTheAgent(t *testing.T) {
 			require.Regexp(t, "(?m)"+strings.ReplaceAll(p, " ", `\s+`), out, "kubectl %s", args)
 		}
 	}
-	prints := func(args string, patterns ...string) { t.Helper(); check(args, false, patterns...) }
-	refuses := func(args string, patterns ...string) { t.Helper(); check(args, true, patterns...) }
+	requireOutput := func(args string, patterns ...string) { t.Helper(); check(args, false, patterns...) }
+	requireFailure := func(args string, patterns ...string) { t.Helper(); check(args, true, patterns...) }
 
-	prints("rollout status deploy/web sts/db", "successfully rolled out", "roll out complete: 1 new")
-	prints("wait --for=condition=complete job/fill", "condition met")
-	prints("wait --for=jsonpath={.status.readyReplicas}=1 rs/set rc/old", "set condition met", "old condition met")
-	prints("rollout status -n system ds/agent", "successfully rolled out")
-	prints("get all -A -o wide",
+	requireOutput("rollout status deploy/web sts/db", "successfully rolled out", "roll out complete: 1 new")
+	requireOutput("wait --for=condition=complete job/fill", "condition met")
+	requireOutput("wait --for=jsonpath={.status.readyReplicas}=1 rs/set rc/old", "set condition met", "old condition met")
+	requireOutput("rollout status -n system ds/agent", "successfully rolled out")
+	requireOutput("get all -A -o wide",
 		`^default pod/db-0 2/2 Running 0 \w+ 10\.\S+ edge <none> <none>$`, `^default pod/large 0/1 OutOfcpu 0`,
 		`service/web ClusterIP 10\.\S+ <none> 80/TCP \w+ app=web$`, `daemonset.apps/agent 1 1 1 1 1 <none>`,
 		`deployment.apps/web 2/2 2 2 \w+ main app:1 app=web$`, `statefulset.apps/db 1/1 \w+ main db:1$`, `replicaset.apps/set 1 1 1`,
 		`replicationcontroller/old 1 1 1`, `cronjob.batch/nightly 0 3 29 2 \* <none> False 0 <none>`, `job.batch/fill Complete 1/1`)
-	prints("get no,ns,cm,secret,pvc,sidecarsets,endpointslices",
+	requireOutput("get no,ns,cm,secret,pvc,sidecarsets,endpointslices",
 		`node/edge Ready <none> \w+ v1\.`, `namespace/system Active`, `configmap/settings 1`, `secret/token Opaque 1`,
 		`files Bound disk 5Gi RWO manual`, `data-db-0 Bound 1Gi`,
 		`logs 1 1 1`, `web-nodelet-0 IPv4 8080 10\.\S+,10\.`, `outside-nodelet-0 IPv4 80 192.0.2.7`)
-	prints("describe deploy,job,sts,cj,rs,rc,svc,pvc,no,ns,cm,secret,sidecarsets,endpointslices,pods",
+	requireOutput("describe deploy,job,sts,cj,rs,rc,svc,pvc,no,ns,cm,secret,sidecarsets,endpointslices,pods",
 		`2 desired \| 2 updated \| 2 total`, `Completed \w+ nodelet Job completed`, `Pods Status: 1 Running`, `Endpoints: 10\.\S+:8080,10`,
 		`ClaimBound`, `Starting \w+ nodelet`, `Non-terminated Pods: \(6 in total\)`, `No resource quota`, `Controlled By: Deployment/web`,
 		`Warning OutOfcpu`)
-	prints("get ep,pv", `endpoints/web 10\.\S+:8080,10\.\S+:8080`, `outside 192.0.2.7:80`, `disk 5Gi Bound default/files`)
-	prints("get --raw /api/v1/nodes/edge/proxy/metrics/cadvisor", `^container_cpu_usage_seconds_total\{.*pod="web-1"`)
-	prints("events --for job/fill", `Normal Completed Job/fill`)
-	prints("logs deploy/web --tail=1", `\ntwo\n\z`)
-	prints("logs job/fill", `^filled$`)
-	refuses("logs large", `BadRequest.*waiting to start: OutOfcpu`)
-	prints("exec deploy/web -- echo hi", `^hi$`)
-	refuses("exec web-0 -- false", `exit code 1`)
-	prints("top pod -l app=web", `^web-1 \d+m \d+Mi`)
-	prints("top node", `^edge \d+m`)
-	prints("explain pod", "nodelet explain-support")
+	requireOutput("get ep,pv", `endpoints/web 10\.\S+:8080,10\.\S+:8080`, `outside 192.0.2.7:80`, `disk 5Gi Bound default/files`)
+	requireOutput("get --raw /api/v1/nodes/edge/proxy/metrics/cadvisor", `^container_cpu_usage_seconds_total\{.*pod="web-1"`)
+	requireOutput("events --for job/fill", `Normal Completed Job/fill`)
+	requireOutput("logs deploy/web --tail=1", `\ntwo\n\z`)
+	requireOutput("logs job/fill", `^filled$`)
+	requireFailure("logs large", `BadRequest.*waiting to start: OutOfcpu`)
+	requireOutput("exec deploy/web -- echo hi", `^hi$`)
+	requireFailure("exec web-0 -- false", `exit code 1`)
+	requireOutput("top pod -l app=web", `^web-1 \d+m \d+Mi`)
+	requireOutput("top node", `^edge \d+m`)
+	requireOutput("explain pod", "nodelet explain-support")
 
-	refuses("apply -f "+r.manifest, "deployment/web comes from "+r.manifest+"; change the manifest and run `nodelet apply")
-	refuses("delete pod web-0", "belongs to deployment/web, which comes from "+r.manifest, "`nodelet delete pod/web-0 -n default`")
-	refuses("scale deploy/web --replicas=3", r.manifest, "nodelet apply")
-	refuses("rollout restart deploy/web", "`nodelet restart deployment/web -n default`")
-	refuses("debug web-0 --image=busybox", "`nodelet debug pod/web-0 -n default --image IMAGE`")
-	refuses("drain edge", "`nodelet drain`")
-	refuses("create configmap other", "nodelet apply")
+	requireFailure("apply -f "+r.manifest, "deployment/web comes from "+r.manifest+"; change the manifest and run `nodelet apply")
+	requireFailure("delete pod web-0", "belongs to deployment/web, which comes from "+r.manifest, "`nodelet delete pod/web-0 -n default`")
+	requireFailure("scale deploy/web --replicas=3", r.manifest, "nodelet apply")
+	requireFailure("rollout restart deploy/web", "`nodelet restart deployment/web -n default`")
+	requireFailure("debug web-0 --image=busybox", "`nodelet debug pod/web-0 -n default --image IMAGE`")
+	requireFailure("drain edge", "`nodelet drain`")
+	requireFailure("create configmap other", "nodelet apply")
 
-	prints("auth can-i create pods --subresource=exec", "^yes")
-	refuses("--token=view auth can-i create pods --subresource=exec", "^no")
-	refuses("--token=view exec web-0 -- echo hi", "Forbidden")
-	prints("--token=view auth can-i --list", `^pods/log .*\[get\]`)
+	requireOutput("auth can-i create pods --subresource=exec", "^yes")
+	requireFailure("--token=view auth can-i create pods --subresource=exec", "^no")
+	requireFailure("--token=view exec web-0 -- echo hi", "Forbidden")
+	requireOutput("--token=view auth can-i --list", `^pods/log .*\[get\]`)
 	all, err := r.run(t, "--token=view get -A -o yaml all,cm,ev,pvc,no,ns,sidecarsets")
 	require.NoError(t, err, all)
 	require.NotContains(t, all, "hunter2")
@@ -134,5 +134,5 @@ func TestKubectlReadsTheAgent(t *testing.T) {
 	text, err := os.ReadFile(r.manifest)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(r.manifest, []byte(strings.Replace(string(text), "replicas: 2", "replicas: 3", 1)), 0o600))
-	prints("get deploy/web -o jsonpath={.metadata.generation},{.status.observedGeneration},{.spec.replicas}", "^2,2,3$")
+	requireOutput("get deploy/web -o jsonpath={.metadata.generation},{.status.observedGeneration},{.spec.replicas}", "^2,2,3$")
 }

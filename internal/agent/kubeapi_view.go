@@ -45,7 +45,7 @@ type kubeView struct {
 	created         metav1.Time
 }
 
-// newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
+// newKubeAPI returns the handler of the read-only Kubernetes API. It does no background work between requests.
 func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
 	created, _ := fileTimes(a.cfg.RootDirectory)

@@ -31,7 +31,7 @@ func apiGet[T any](s *testAgent, api http.Handler, path string) (out T) {
 	return out
 }
 
-func TestKubeAPIReportsRolloutCompleteOnlyWhenItIs(t *testing.T) {
+func TestKubeAPIDoesNotReportRolloutCompleteEarly(t *testing.T) {
 	template := func(image string) corev1.PodTemplateSpec { return *apis.TemplateOf(deploymentOf(1, image)) }
 	const prefix = "/apis/apps/v1/namespaces/shop/"
 	// The conditions are those of kubectl rollout status.
@@ -98,7 +98,7 @@ func TestKubeAPIReportsMissedProgressDeadline(t *testing.T) {
 		before := get()
 		r.apply()
 		require.Equal(r, before, get(), "the same manifest changes nothing")
-		r.main().Image = "app:bad"
+		r.mainContainer().Image = "app:bad"
 		r.apply()
 		after := get()
 		require.Equal(r, []any{before.UID, before.CreationTimestamp, int64(2)}, []any{after.UID, after.CreationTimestamp, after.Generation})
@@ -108,7 +108,7 @@ func TestKubeAPIReportsMissedProgressDeadline(t *testing.T) {
 		r.restart()
 		api = r.a.newKubeAPI(r.Context())
 		go func() { time.Sleep(2 * time.Second); r.apply() }()
-		require.Equal(r, before.UID, get().UID, "a read waits for the manifests of a new agent")
+		require.Equal(r, before.UID, get().UID, "a read blocks until the restarted agent has loaded its manifests")
 		r.advance(time.Minute)
 	})
 }

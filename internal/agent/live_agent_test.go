@@ -131,7 +131,7 @@ func (f *liveAgent) eventually(what string, mismatch func() string) {
 
 // samplePods returns a variety of pods; %d in a name stands for a number.
 func samplePods() []*corev1.Pod {
-	long := func(names ...string) []corev1.Container {
+	containers := func(names ...string) []corev1.Container {
 		var list []corev1.Container
 		for _, name := range names {
 			list = append(list, corev1.Container{Name: name, Image: "app:1"})
@@ -144,17 +144,17 @@ func samplePods() []*corev1.Pod {
 		p.Spec.TerminationGracePeriodSeconds = new(int64(2))
 		return p
 	}
-	sidecar := long("proxy")
+	sidecar := containers("proxy")
 	sidecar[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways)
 	return []*corev1.Pod{
-		buildPod("plain", corev1.RestartPolicyAlways, nil, long("main")),
-		buildPod("pair", corev1.RestartPolicyAlways, nil, long("main", "side")),
-		buildPod("init", corev1.RestartPolicyAlways, long("once"), long("main")),
-		buildPod("sidecar", corev1.RestartPolicyAlways, append(sidecar, long("once")...), long("main")),
-		buildPod("job", corev1.RestartPolicyNever, nil, long("once")),
-		buildPod("lost", corev1.RestartPolicyNever, nil, long("fails")),
-		buildPod("sidejob", corev1.RestartPolicyOnFailure, sidecar, long("once")),
-		buildPod("flaky", corev1.RestartPolicyAlways, nil, long("flaky")),
+		buildPod("plain", corev1.RestartPolicyAlways, nil, containers("main")),
+		buildPod("pair", corev1.RestartPolicyAlways, nil, containers("main", "side")),
+		buildPod("init", corev1.RestartPolicyAlways, containers("once"), containers("main")),
+		buildPod("sidecar", corev1.RestartPolicyAlways, append(sidecar, containers("once")...), containers("main")),
+		buildPod("job", corev1.RestartPolicyNever, nil, containers("once")),
+		buildPod("failing", corev1.RestartPolicyNever, nil, containers("fails")),
+		buildPod("sidejob", corev1.RestartPolicyOnFailure, sidecar, containers("once")),
+		buildPod("flaky", corev1.RestartPolicyAlways, nil, containers("flaky")),
 	}
 }
 
@@ -163,7 +163,7 @@ func expectedPhase(name string) corev1.PodPhase {
 	switch kind, _, _ := strings.Cut(name, "-"); kind {
 	case "job", "sidejob":
 		return corev1.PodSucceeded
-	case "lost":
+	case "failing":
 		return corev1.PodFailed
 	}
 	return corev1.PodRunning

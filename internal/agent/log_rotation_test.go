@@ -154,7 +154,7 @@ func TestNoLogIsWrittenTwice(t *testing.T) {
 }
 
 // The logs of nodelet's orphaned pods are removed; other logs are kept.
-func TestLogsOfVanishedPods(t *testing.T) {
+func TestOrphanedPodLogsAreRemoved(t *testing.T) {
 	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		dir := filepath.Dir(s.logDir("a"))

@@ -45,17 +45,17 @@ func (s *testAgent) log(q agentapi.LogRequest) (string, error) {
 func (s *testAgent) requireLogError(code int, text string, q agentapi.LogRequest) {
 	s.Helper()
 	_, err := s.log(q)
-	refusal, ok := errors.AsType[*agentapi.StatusError](err)
+	statusErr, ok := errors.AsType[*agentapi.StatusError](err)
 	require.True(s, ok, err)
-	require.Equal(s, text, refusal.Message)
-	require.Equal(s, code, refusal.Code)
+	require.Equal(s, text, statusErr.Message)
+	require.Equal(s, code, statusErr.Code)
 }
 
 func withScript(script string) func(*corev1.Pod) {
 	return func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", script} }
 }
 
-func TestLogsRefused(t *testing.T) {
+func TestLogRequestErrors(t *testing.T) {
 	withAgent(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"PullImage": time.Hour}}, fileSource, func(s *testAgent) {
 		s.requireLogError(http.StatusNotFound, `pod "a" does not exist in namespace "shop"`, logRequest("a"))
 		s.send("file", newPod("a"))
@@ -66,7 +66,7 @@ func TestLogsRefused(t *testing.T) {
 	})
 }
 
-func TestLogsOfInstances(t *testing.T) {
+func TestCurrentAndPreviousLogs(t *testing.T) {
 	withAgent(t, fakecri.Options{LogFiles: true}, fileSource, func(s *testAgent) {
 		s.send("file", editedPod(newPod("a"), withScript("echo began; sleep 300; echo ended; exit 1")))
 		s.advance(10 * time.Second)

@@ -57,8 +57,8 @@ func TestHostPortSurvivesLostRecord(t *testing.T) {
 	})
 }
 
-// TestAdoptionAfterEarlyCleanup: a pod that is cleaned up during the first listing must not hide another one, whose
-// record was lost in a crash.
+// Cleaning up one pod during the initial relist must not prevent the adoption of another whose stored state was lost in
+// a crash.
 func TestAdoptionAfterEarlyCleanup(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("old"))
@@ -82,7 +82,7 @@ func TestAdoptionAfterEarlyCleanup(t *testing.T) {
 	})
 }
 
-// TestOutdatedRecordIsDropped: a running pod without a record takes precedence over a stored pod of its name (INV-4).
+// A running pod that is missing from the state file takes precedence over a stored pod with the same name (INV-4).
 func TestOutdatedRecordIsDropped(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("web"))
@@ -104,7 +104,7 @@ func TestOutdatedRecordIsDropped(t *testing.T) {
 	})
 }
 
-// A pod that terminates during the initial list holds no host port, although the list includes it.
+// A pod that terminates during the initial relist releases its host port, although the relist still includes it.
 func TestHostPortFreedDuringInitialList(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		first, stuck := editedPod(newPod("first"), withPort), newPod("stuck")

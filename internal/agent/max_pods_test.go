@@ -54,7 +54,7 @@ func TestMaxPods(t *testing.T) {
 	})
 }
 
-// A replacement inherits its predecessor's place under maxPods.
+// A replacement pod takes the old pod's place under maxPods, ahead of pending pods.
 func TestMaxPodsReplace(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))

@@ -37,7 +37,8 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 	}
 }
 
-// discardClusterState deletes what the node must not keep. It runs before any state is loaded.
+// discardClusterState deletes a previous cluster's state, and cached Secrets if caching is off. It runs before any
+// state is loaded.
 func discardClusterState(db *store.Store, c *config.Configuration, node string) error {
 	if config.IsOff(c.CacheClusterSecrets) {
 		if err := errors.Join(checkpoint.RedactSecrets(db), db.Compact()); errors.Is(err, syscall.ENOSPC) {

@@ -77,7 +77,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	require.NoFileExists(t, oldKey)
 }
 
-func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
+func TestPodWaitsForUncachedOptionalSecret(t *testing.T) {
 	m := newClusterNode(t)
 	m.createSecret()
 	m.createPodWithSecret("web", true)

@@ -71,15 +71,15 @@ func TestPodLifecycleMetrics(t *testing.T) {
 		require.NotZero(s, early[`nodelet_pod_waits{reason="PodInitializing"}`])
 
 		s.advance(2 * time.Minute)
-		ran := s.scrape()
-		require.InDelta(s, 1, ran["kubelet_pod_start_duration_seconds_count"], 0)
-		require.Greater(s, ran["kubelet_pod_start_duration_seconds_sum"], 70.0)
-		require.InDelta(s, 1, ran["kubelet_pod_start_sli_duration_seconds_count"], 0)
-		require.Less(s, ran["kubelet_pod_start_sli_duration_seconds_sum"], 5.0, "the SLI excludes the pull and the init container, which overlap")
-		require.InDelta(s, 1, ran[`kubelet_image_pull_duration_seconds_count{image_size_in_bytes="500MB-1GB"}`], 0)
-		require.InDelta(s, 40, ran[`kubelet_image_pull_duration_seconds_sum{image_size_in_bytes="500MB-1GB"}`], 0)
-		require.NotZero(s, ran[`kubelet_pod_worker_duration_seconds_count{operation_type="create"}`])
-		require.Zero(s, ran[`kubelet_pod_worker_duration_seconds_count{operation_type="sync"}`])
+		afterStart := s.scrape()
+		require.InDelta(s, 1, afterStart["kubelet_pod_start_duration_seconds_count"], 0)
+		require.Greater(s, afterStart["kubelet_pod_start_duration_seconds_sum"], 70.0)
+		require.InDelta(s, 1, afterStart["kubelet_pod_start_sli_duration_seconds_count"], 0)
+		require.Less(s, afterStart["kubelet_pod_start_sli_duration_seconds_sum"], 5.0, "the SLI excludes the pull and the init container, which overlap")
+		require.InDelta(s, 1, afterStart[`kubelet_image_pull_duration_seconds_count{image_size_in_bytes="500MB-1GB"}`], 0)
+		require.InDelta(s, 40, afterStart[`kubelet_image_pull_duration_seconds_sum{image_size_in_bytes="500MB-1GB"}`], 0)
+		require.NotZero(s, afterStart[`kubelet_pod_worker_duration_seconds_count{operation_type="create"}`])
+		require.Zero(s, afterStart[`kubelet_pod_worker_duration_seconds_count{operation_type="sync"}`])
 
 		require.NoError(s, s.cri.ExitNamed(containerKey(s, "web", "main"), 3, ""))
 		s.advance(30 * time.Second)
@@ -121,7 +121,7 @@ func TestPodLifecycleMetrics(t *testing.T) {
 }
 
 // An adopted pod does not count as a pod start.
-func TestMetricsOfAdopted(t *testing.T) {
+func TestAdoptedPodMetrics(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("web"))
 		s.advance(10 * time.Second)
@@ -139,7 +139,7 @@ func TestMetricsOfAdopted(t *testing.T) {
 }
 
 // The metrics distinguish pods that wait for resources from terminating pods.
-func TestMetricsOfWaiting(t *testing.T) {
+func TestPendingPodMetrics(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.reloadWith(maxPods(1))
 		slow := editedPod(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Command = []string{"sh", "-c", "trap '' TERM; sleep 9999"} })
@@ -155,7 +155,7 @@ func TestMetricsOfWaiting(t *testing.T) {
 }
 
 // Probes are counted by result, with the kubelet's labels. The series of deleted and replaced pods are removed.
-func TestMetricsOfProbes(t *testing.T) {
+func TestProbeMetrics(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", probedPod("a"), probedPod("b"))
 		s.advance(9 * time.Second)
@@ -173,11 +173,11 @@ func TestMetricsOfProbes(t *testing.T) {
 		require.NotZero(s, all[series("b", "Startup", "failed")])
 		require.InDelta(s, s.execs("a", "/up"), all[`prober_probe_duration_seconds_count{container="main",namespace="shop",pod="a",probe_type="Startup"}`], 0)
 
-		was := series("a", "Startup", "failed")
+		oldSeries := series("a", "Startup", "failed")
 		s.send("file", editedPod(probedPod("a"), func(p *corev1.Pod) { p.Spec.HostNetwork = true }))
 		s.advance(time.Minute)
 		all = s.scrapeHandler(s.a.ProbeMetrics())
-		require.NotContains(s, all, was)
+		require.NotContains(s, all, oldSeries)
 		require.InDelta(s, all[series("a", "Startup", "failed")],
 			all[`prober_probe_duration_seconds_count{container="main",namespace="shop",pod="a",probe_type="Startup"}`], 0, "only the current instance is counted")
 		require.NotZero(s, all[series("a", "Startup", "failed")])

@@ -15,7 +15,7 @@ import (
 
 func TestSidecarsFollowNamespaceManifests(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource, "http"}, func(s *testAgent) {
-		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {mesh: joined, team: red}}\n"+coldSet("log:1"),
+		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {mesh: joined, team: red}}\n"+coldUpgradeSpec("log:1"),
 			"nodelet.dev/on-delete: Remove", "nodelet.dev/existing-pods: Inject")}
 		deliver := func(labelsByFile ...string) string {
 			set := objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{selectedPod("web")}, SidecarSets: sets}
@@ -33,7 +33,7 @@ func TestSidecarsFollowNamespaceManifests(t *testing.T) {
 		s.advance(time.Minute)
 		s.send("http")
 		s.advance(time.Minute)
-		require.Equal(t, with, s.images("web"), "stored labels apply until their source delivers")
+		require.Equal(t, with, s.images("web"), "stored labels apply until their source syncs")
 		require.Empty(t, s.calls("StopContainer", ""))
 		require.Equal(t, without, deliver("mesh: left", "team: red"))
 		s.cfg.NamespaceLabels = map[string]map[string]string{"shop": {"mesh": "joined"}}

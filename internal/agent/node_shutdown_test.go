@@ -67,8 +67,8 @@ func withShutdownAndSource(t *testing.T, source string, prepare func(c *config.C
 }
 
 // Cluster pods resume after a node shutdown, even if the API server is unavailable.
-func TestShutdownOfMember(t *testing.T) {
-	withShutdownAndSource(t, pod.ClusterSource, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+func TestShutdownOfClusterNode(t *testing.T) {
+	withShutdownAndSource(t, pod.ClusterSource, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send(pod.ClusterSource, fromSource(pod.ClusterSource, newPod("web")))
 		require.Equal(t, []string{"web main"}, s.running())
 		logind.beginShutdown(time.Minute)
@@ -85,7 +85,7 @@ func TestShutdownOfMember(t *testing.T) {
 	})
 }
 
-func periods(total, critical time.Duration) func(*config.Configuration) {
+func shutdownGracePeriods(total, critical time.Duration) func(*config.Configuration) {
 	return func(c *config.Configuration) {
 		c.ShutdownGracePeriod, c.ShutdownGracePeriodCriticalPods = &metav1.Duration{Duration: total}, &metav1.Duration{Duration: critical}
 	}
@@ -102,10 +102,10 @@ func (s *testAgent) notReady() []string {
 	return list
 }
 
-// Regular pods stop before critical ones, each level within its own grace period. No pod starts during the shutdown,
-// and all resume after the reboot.
+// Regular pods stop before critical ones, each priority group within its own grace period. No pod starts during the
+// shutdown, and all resume after the reboot.
 func TestShutdownLevels(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+	withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		critical := slowStoppingPod("vital", 2_000_000_000)
 		job := editedPod(newPod("job"), func(p *corev1.Pod) { p.Spec.RestartPolicy = corev1.RestartPolicyNever })
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), critical, job}
@@ -116,7 +116,7 @@ func TestShutdownLevels(t *testing.T) {
 		logind.beginShutdown(time.Minute)
 		s.settle()
 		require.Equal(t, []string{"slow main", "vital main"}, s.running(), "critical pods wait until slow has stopped")
-		require.Equal(t, []int64{20}, s.stopTimeouts("slow"), "capped at the level's grace period")
+		require.Equal(t, []int64{20}, s.stopTimeouts("slow"), "capped at the priority group's grace period")
 		require.Equal(t, []string{"shutdown: node is shutting down"}, s.notReady())
 		require.Contains(t, s.a.Status(s.Context()).Suspended, "The node is shutting down")
 		web := s.getPod("web")
@@ -173,7 +173,7 @@ func TestShutdownByPriority(t *testing.T) {
 		require.Len(t, s.running(), 4)
 		logind.beginShutdown(0)
 		s.settle()
-		require.Equal(t, []int64{3}, s.stopTimeouts("brief"), "the lower level finished at once, and the pod's own grace period is shorter")
+		require.Equal(t, []int64{3}, s.stopTimeouts("brief"), "the lower priority group finished at once, and the pod's own grace period is shorter")
 		require.Equal(t, []int64{8}, s.stopTimeouts("middle"))
 		require.Empty(t, s.calls("StopContainer", "last"))
 		s.advance(9 * time.Second)
@@ -187,7 +187,7 @@ func TestShutdownByPriority(t *testing.T) {
 // After a canceled shutdown all pods run again, whether or not they had been stopped. A second shutdown works like the
 // first.
 func TestShutdownCanceled(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+	withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000))
 		before := s.uid("web")
 		logind.beginShutdown(0)
@@ -213,7 +213,7 @@ func TestShutdownCanceled(t *testing.T) {
 
 // An agent that starts during a shutdown starts no pods, and continues to stop the running ones.
 func TestShutdownAndRestart(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+	withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		pods := []*corev1.Pod{newPod("web"), slowStoppingPod("slow", 0), slowStoppingPod("vital", 2_000_000_000)}
 		s.send("file", pods...)
 		logind.beginShutdown(0)
@@ -241,12 +241,12 @@ func TestShutdownAndRestart(t *testing.T) {
 }
 
 // A pod that cannot be stopped does not block the shutdown, and pending pods report the shutdown as their reason.
-func TestShutdownOutOfTime(t *testing.T) {
-	one := func(c *config.Configuration) {
-		periods(30*time.Second, 10*time.Second)(c)
+func TestShutdownTimeout(t *testing.T) {
+	configure := func(c *config.Configuration) {
+		shutdownGracePeriods(30*time.Second, 10*time.Second)(c)
 		c.MaxPods = 1
 	}
-	withShutdown(t, one, func(s *testAgent, logind *fakeLogind) {
+	withShutdown(t, configure, func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("a-stuck"), newPod("b-waits"))
 		require.Equal(t, []string{"a-stuck main"}, s.running())
 		require.Equal(t, "OutOfpods", s.getPod("b-waits").Status.Reason)
@@ -264,8 +264,8 @@ func TestShutdownOutOfTime(t *testing.T) {
 }
 
 // A pod that the user stopped is not stopped again, and stays stopped after the reboot.
-func TestShutdownOfStopped(t *testing.T) {
-	withShutdown(t, periods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
+func TestShutdownWithStoppedPods(t *testing.T) {
+	withShutdown(t, shutdownGracePeriods(30*time.Second, 10*time.Second), func(s *testAgent, logind *fakeLogind) {
 		s.send("file", newPod("web"), slowStoppingPod("slow", 0))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "web", nil))
 		require.NoError(t, s.a.StopPod(s.Context(), "shop", "slow", nil))

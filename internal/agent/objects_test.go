@@ -15,13 +15,13 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// Deleting a pod together with its objects causes no warning.
+// Deleting a pod together with its ConfigMap causes no warning.
 func TestObjectsDeletedWithTheirPod(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
+		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings", Annotations: map[string]string{pod.SourceAnnotation: "file"}}}
 		consumer := editedPod(newPod("web"), func(p *corev1.Pod) {
-			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
-			p.Spec.Volumes = []corev1.Volume{{Name: "words", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}}
+			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
+			p.Spec.Volumes = []corev1.Volume{{Name: "settings", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}}
 		})
 		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}})
 		require.Equal(s, []string{"web main"}, s.running())
@@ -32,15 +32,15 @@ func TestObjectsDeletedWithTheirPod(t *testing.T) {
 	})
 }
 
-// Running pods keep their stored objects until the cluster source has fetched them.
-func TestObjectsOfUnknownPods(t *testing.T) {
+// Running pods keep their cached ConfigMaps until the cluster source has fetched them again.
+func TestCachedConfigMapIsKeptUntilFetched(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
 		configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "words", Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
+			Namespace: "shop", Name: "settings", Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
 		}}
 		consumer := fromSource(pod.ClusterSource, apis.Default(editedPod(newPod("web"), func(p *corev1.Pod) {
 			p.UID = "web-1"
-			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
+			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}}}
 		})))
 		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{consumer}, Objects: []objects.Object{configMap}}
 		s.sendSet(known)

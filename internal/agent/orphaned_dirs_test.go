@@ -40,7 +40,7 @@ func TestStuckDirectory(t *testing.T) {
 
 // Cleaning up many orphaned directories does not block the sync loop. Those left at the deadline are removed later,
 // without an error.
-func TestManyLeftovers(t *testing.T) {
+func TestOrphanCleanupResumesAfterDeadline(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file")
 		s.advance(time.Minute)

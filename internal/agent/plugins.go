@@ -53,10 +53,10 @@ func (r *components) watchPlugins(ctx context.Context) error {
 		watchers.Go(func() { w.Run(ctx) })
 	}
 	agentRoot, kubeletRoot := r.StartupConfig.RootDirectory, config.PluginRoot(r.StartupConfig.RootDirectory)
-	if agentRoot == kubeletRoot || r.StartupConfig.JoinsCluster() { // a driver's chart has one setting for its socket and its mounts
+	if agentRoot == kubeletRoot || r.StartupConfig.JoinsCluster() { // CSI Helm charts use one root for the socket and the mounts
 		watch(agentRoot)
 	}
-	if agentRoot != kubeletRoot && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal
+	if agentRoot != kubeletRoot && r.Devices.Serves(ctx) { // otherwise the drivers may be a running kubelet's, and exit if rejected
 		watch(kubeletRoot)
 	}
 	watchers.Wait()

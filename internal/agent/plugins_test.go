@@ -13,7 +13,7 @@ import (
 )
 
 // The first status of a restarted agent must list a staged volume, although its driver has not registered.
-func TestMemberKeepsVolumesInUseAfterRestart(t *testing.T) {
+func TestClusterNodeKeepsVolumesInUseAfterRestart(t *testing.T) {
 	const name = "kubernetes.io/csi/d^h"
 	m := newClusterNode(t)
 	record := filepath.Join(m.cfg.RootDirectory, "csi-volumes", fmt.Sprintf("%x.json", sha256.Sum256([]byte(name))))

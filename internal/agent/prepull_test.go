@@ -55,14 +55,14 @@ func TestPrepull(t *testing.T) {
 		require.Equal(s, []string{`ImagePrepulled Pre-pulled image "ahead:1"`}, s.eventsWithReason("edge", "ImagePrepulled"))
 		require.Regexp(s, `^FailedImagePrepull Failed to pre-pull image "gone:1": cannot pull image "gone:1": .*; retrying within 5 minutes$`, s.eventsWithReason("edge", "FailedImagePrepull")[0])
 
-		wanted, known := s.a.components.Images.NeededImages(s.Context())
+		needed, known := s.a.components.Images.NeededImages(s.Context())
 		require.True(s, known)
-		require.Contains(s, wanted, "ahead:1")
+		require.Contains(s, needed, "ahead:1")
 		prepull("other:1")
 		s.advance(2 * time.Minute)
 		require.Equal(s, []agentapi.PrepullState{{Image: "other:1", State: "pulled"}}, s.a.Status(s.Context()).Prepull)
-		wanted, _ = s.a.components.Images.NeededImages(s.Context())
-		require.NotContains(s, wanted, "ahead:1")
+		needed, _ = s.a.components.Images.NeededImages(s.Context())
+		require.NotContains(s, needed, "ahead:1")
 		s.send("file", newPod("a"), editedPod(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "other:1" }))
 		s.advance(time.Second)
 		require.Equal(s, corev1.PodRunning, s.getPod("b").Status.Phase, "the image was pre-pulled")
@@ -76,7 +76,7 @@ func TestPrepullSecrets(t *testing.T) {
 		set := func(image string) objects.Set {
 			return objects.Set{
 				Source: objects.FileSource, Pods: []*corev1.Pod{selectedPod("a")},
-				SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
+				SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Objects: []objects.Object{&corev1.Secret{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,
 					Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths": {"r.example.com": {"username": "bob", "password": "right"}}}`)},

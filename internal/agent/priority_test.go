@@ -123,7 +123,7 @@ func TestPriorityClass(t *testing.T) {
 }
 
 // A class may come from a different source than its pods, which are reevaluated when it arrives.
-func TestPriorityClassElsewhere(t *testing.T) {
+func TestPriorityClassFromAnotherSource(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{"file", "http"}, func(s *testAgent) {
 		a := podWithClass("a", "gold")
 		classes := func(list ...*schedulingv1.PriorityClass) {
@@ -147,9 +147,9 @@ func TestPriorityClassElsewhere(t *testing.T) {
 // Pods without a class or priority get the default class. Of two defaults the lower wins, and the other gets an event.
 func TestDefaultPriority(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		number := editedPod(newPod("number"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(3)) })
+		explicit := editedPod(newPod("number"), func(p *corev1.Pod) { p.Spec.Priority = new(int32(3)) })
 		gold := newPriorityClass("gold", 1000)
-		s.sendWithClasses(priorityClasses{defaultClass("high", 70), defaultClass("low", 7), gold}, newPod("plain"), number, podWithClass("a", "gold"))
+		s.sendWithClasses(priorityClasses{defaultClass("high", 70), defaultClass("low", 7), gold}, newPod("plain"), explicit, podWithClass("a", "gold"))
 		require.Equal(s, []string{"a main", "number main", "plain main"}, s.running())
 		s.requirePriority("plain", "low", 7)
 		s.requirePriority("a", "gold", 1000)
@@ -157,15 +157,15 @@ func TestDefaultPriority(t *testing.T) {
 		require.Empty(s, s.getPod("number").Spec.PriorityClassName)
 		require.Equal(s, []string{"Duplicate /file/high: PriorityClass high is not the default: low also sets globalDefault and has the lowest value"}, s.events("high"))
 		require.Empty(s, s.events("low"))
-		s.sendWithClasses(priorityClasses{defaultClass("high", 70), gold}, newPod("plain"), number, podWithClass("a", "gold"), newPod("next"))
+		s.sendWithClasses(priorityClasses{defaultClass("high", 70), gold}, newPod("plain"), explicit, podWithClass("a", "gold"), newPod("next"))
 		s.requirePriority("plain", "low", 7)
 		s.requirePriority("next", "high", 70)
 		require.Len(s, s.events("high"), 1)
 
-		// Stored classes apply until their source delivers.
+		// Stored classes apply until their source syncs.
 		s.restart()
 		require.Len(s, s.a.components.Objects.PriorityClasses(), 2)
-		s.sendWithClasses(priorityClasses{gold}, newPod("plain"), number, podWithClass("a", "gold"), newPod("next"), newPod("last"))
+		s.sendWithClasses(priorityClasses{gold}, newPod("plain"), explicit, podWithClass("a", "gold"), newPod("next"), newPod("last"))
 		require.Nil(s, s.getPod("last").Spec.Priority)
 		require.Len(s, s.a.components.Objects.PriorityClasses(), 1)
 	})
@@ -188,7 +188,7 @@ func TestPriorityOrder(t *testing.T) {
 		s.advance(5 * time.Second)
 		require.Equal(s, []string{"b main"}, s.running())
 	})
-	byPriority := periods(30*time.Second, 10*time.Second)
+	byPriority := shutdownGracePeriods(30*time.Second, 10*time.Second)
 	withShutdown(t, byPriority, func(s *testAgent, logind *fakeLogind) {
 		s.stop()
 		s.cfg.ShutdownGracePeriod, s.cfg.ShutdownGracePeriodCriticalPods = nil, nil
@@ -206,7 +206,7 @@ func TestPriorityOrder(t *testing.T) {
 	})
 }
 
-// A pod adopted without a record gets the priority of its class, and keeps running if the class is missing.
+// A pod adopted after state loss gets the priority of its class, and keeps running if the class is missing.
 func TestPriorityAdopted(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		gold := priorityClasses{newPriorityClass("gold", 1000), newPriorityClass("gone", 5)}

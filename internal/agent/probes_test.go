@@ -122,28 +122,28 @@ func TestProbes(t *testing.T) {
 // failures that began while it was down (INV-10).
 func TestProbesAcrossRestarts(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		pods := []*corev1.Pod{probedPod("well"), probedPod("sick"), probedPod("young")}
+		pods := []*corev1.Pod{probedPod("healthy"), probedPod("unready"), probedPod("starting")}
 		s.send("file", pods...)
-		for _, name := range []string{"well", "sick"} {
+		for _, name := range []string{"healthy", "unready"} {
 			s.touch(name, "main", "/up", "/alive")
 		}
-		s.touch("well", "main", "/ready")
-		s.touch("young", "main", "/alive", "/ready")
+		s.touch("healthy", "main", "/ready")
+		s.touch("starting", "main", "/alive", "/ready")
 		s.advance(30 * time.Second)
 		ids := map[string]string{}
 		for _, p := range pods {
 			ids[p.Name] = s.containerID(p.Name, "main")
 		}
 		checkStatus := func() {
-			require.True(s, s.ready("well"))
-			require.False(s, s.ready("sick"), "readiness never flaps")
-			require.False(s, s.ready("young"))
-			require.True(s, *s.getPod("well").Status.ContainerStatuses[0].Started)
-			require.False(s, *s.getPod("young").Status.ContainerStatuses[0].Started)
+			require.True(s, s.ready("healthy"))
+			require.False(s, s.ready("unready"), "readiness never flaps")
+			require.False(s, s.ready("starting"))
+			require.True(s, *s.getPod("healthy").Status.ContainerStatuses[0].Started)
+			require.False(s, *s.getPod("starting").Status.ContainerStatuses[0].Started)
 		}
 		checkStatus()
 		for range 3 {
-			startupProbes := s.execs("well", "/up")
+			startupProbes := s.execs("healthy", "/up")
 			s.stop()
 			time.Sleep(time.Minute)
 			s.start()
@@ -153,15 +153,15 @@ func TestProbesAcrossRestarts(t *testing.T) {
 			}
 			s.send("file", pods...)
 			checkStatus()
-			require.Equal(s, startupProbes, s.execs("well", "/up"))
-			require.Equal(s, ids["well"], s.containerID("well", "main"))
-			require.Zero(s, s.getPod("well").Status.ContainerStatuses[0].RestartCount)
+			require.Equal(s, startupProbes, s.execs("healthy", "/up"))
+			require.Equal(s, ids["healthy"], s.containerID("healthy", "main"))
+			require.Zero(s, s.getPod("healthy").Status.ContainerStatuses[0].RestartCount)
 		}
 		s.stop()
 		s.start()
-		s.remove("well", "main", "/alive")
+		s.remove("healthy", "main", "/alive")
 		s.advance(21 * time.Second)
-		require.NotEqual(s, ids["well"], s.containerID("well", "main"), "liveness is still probed")
+		require.NotEqual(s, ids["healthy"], s.containerID("healthy", "main"), "liveness is still probed")
 	})
 }
 
@@ -211,8 +211,8 @@ func TestStuckProbe(t *testing.T) {
 			last = c.Ended
 		}
 		require.Contains(s, s.events("a"), `Unhealthy Readiness probe failed: command timed out: "sleep 100000" timed out after 3s`)
-		late := `nodelet_probe_timeouts_total{container="main",namespace="shop",pod="a",pod_uid="` + string(s.uid("a")) + `",probe_type="Readiness"}`
-		require.InDelta(s, len(calls), s.scrapeHandler(s.a.ProbeMetrics())[late], 1)
+		timeoutSeries := `nodelet_probe_timeouts_total{container="main",namespace="shop",pod="a",pod_uid="` + string(s.uid("a")) + `",probe_type="Readiness"}`
+		require.InDelta(s, len(calls), s.scrapeHandler(s.a.ProbeMetrics())[timeoutSeries], 1)
 	})
 }
 

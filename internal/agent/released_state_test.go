@@ -102,9 +102,9 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 				case "meta":
 					kind = key
 				default:
-					notes, err := db.LoadNotes(kind)
+					entries, err := db.LoadNotes(kind)
 					require.NoError(t, err)
-					raw = notes[key]
+					raw = entries[key]
 				}
 				kinds.Insert(kind)
 				if into := storedType(kind); into != nil {
@@ -121,9 +121,9 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 
 func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
 	db, _, _ := openReleased(t, "1873f70", "standalone")
-	held := objects.NewCache()
-	checkpoint.Open(db, held)
-	settings, found := held.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
+	objectCache := objects.NewCache()
+	checkpoint.Open(db, objectCache)
+	settings, found := objectCache.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
 	require.True(t, found, "the old pods of Deployment surging need it")
 	require.Equal(t, map[string]string{"color": "blue"}, settings.Data)
 }
@@ -142,22 +142,22 @@ func storedType(kind string) any {
 }
 
 // requireSameFields compares two JSON values. The second may have more fields.
-func requireSameFields(t *testing.T, path string, old, now json.RawMessage) {
+func requireSameFields(t *testing.T, path string, old, current json.RawMessage) {
 	t.Helper()
-	var oldFields, nowFields map[string]json.RawMessage
-	var oldItems, nowItems []json.RawMessage
+	var oldFields, currentFields map[string]json.RawMessage
+	var oldItems, currentItems []json.RawMessage
 	switch {
-	case bytes.Equal(old, now):
-	case json.Unmarshal(old, &oldFields) == nil && json.Unmarshal(now, &nowFields) == nil:
+	case bytes.Equal(old, current):
+	case json.Unmarshal(old, &oldFields) == nil && json.Unmarshal(current, &currentFields) == nil:
 		for name := range oldFields {
-			requireSameFields(t, path+"."+name, oldFields[name], nowFields[name])
+			requireSameFields(t, path+"."+name, oldFields[name], currentFields[name])
 		}
-	case json.Unmarshal(old, &oldItems) == nil && json.Unmarshal(now, &nowItems) == nil && len(oldItems) == len(nowItems):
+	case json.Unmarshal(old, &oldItems) == nil && json.Unmarshal(current, &currentItems) == nil && len(oldItems) == len(currentItems):
 		for i := range oldItems {
-			requireSameFields(t, fmt.Sprintf("%s[%d]", path, i), oldItems[i], nowItems[i])
+			requireSameFields(t, fmt.Sprintf("%s[%d]", path, i), oldItems[i], currentItems[i])
 		}
 	default:
-		t.Fatalf("%s was stored as %s and is read as %s", path, old, now)
+		t.Fatalf("%s was stored as %s and is read as %s", path, old, current)
 	}
 }
 

@@ -28,7 +28,7 @@ func TestReloadRefused(t *testing.T) {
 		for _, c := range s.a.Checks(s.Context()) {
 			require.NotContains(s, c.Name, "config")
 			if c.Name == "sources" {
-				continue // the sources have not delivered in this test
+				continue // the sources have not synced in this test
 			}
 			require.NoError(s, c.Err, c.Name)
 		}

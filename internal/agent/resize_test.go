@@ -75,18 +75,18 @@ func (s *testAgent) resourceUpdates(name string) []string {
 
 // With CFS quota disabled or a custom period, the runtime's status does not reveal the CPU limit. A resize must still
 // be applied only once.
-func TestResizeByPolicy(t *testing.T) {
+func TestResizeWithCustomCFSQuota(t *testing.T) {
 	for _, tt := range []struct {
-		on      bool
-		period  time.Duration
-		updates []string
+		cfsQuota bool
+		period   time.Duration
+		updates  []string
 	}{
 		{false, 100 * time.Millisecond, []string{"0 -1 51"}},
 		{true, 10 * time.Millisecond, []string{"0 1000 51"}},
 	} {
 		withSizedNode(t, fakecri.Options{}, func(s *testAgent) {
 			s.send("file", podWithResources("a", "100m/200m", "64Mi/128Mi"))
-			s.cfg.CPUCFSQuota, s.cfg.CPUCFSQuotaPeriod = &tt.on, &metav1.Duration{Duration: tt.period}
+			s.cfg.CPUCFSQuota, s.cfg.CPUCFSQuotaPeriod = &tt.cfsQuota, &metav1.Duration{Duration: tt.period}
 			s.restart()
 			s.send("file", podWithResources("a", "50m/60m", "64Mi/128Mi"))
 			s.advance(time.Minute)
@@ -228,7 +228,7 @@ func TestResizeDeferred(t *testing.T) {
 }
 
 // A memory limit below the current usage is applied only once usage drops.
-func TestResizeInUse(t *testing.T) {
+func TestResizeBelowMemoryUsage(t *testing.T) {
 	withSizedNode(t, fakecri.Options{}, func(s *testAgent) {
 		s.send("file", podWithResources("a", "100m/200m", "64Mi/128Mi"))
 		id := strings.TrimPrefix(s.getPod("a").Status.ContainerStatuses[0].ContainerID, "containerd://")

@@ -20,21 +20,21 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func TestImageCollectionKeepsNamedImages(t *testing.T) {
-	named := []string{"cronjob:1", "scaled:1", "suspended:1", "mesh:1", "empty:1"}
+func TestImageGCKeepsReferencedImages(t *testing.T) {
+	referenced := []string{"cronjob:1", "scaled:1", "suspended:1", "mesh:1", "empty:1"}
 	present := []fakecri.Image{{Ref: "pause:1", Present: true, Pinned: true}} // nothing is removed while the sandbox image is unknown
-	for _, ref := range slices.Concat(named, []string{"unused:1"}) {
+	for _, ref := range slices.Concat(referenced, []string{"unused:1"}) {
 		present = append(present, fakecri.Image{Ref: ref, Present: true})
 	}
 	for name, collect := range map[string]func(s *testAgent){
 		"periodic":      func(s *testAgent) { s.advance(3 * images.GCPeriod) },
-		"disk pressure": func(s *testAgent) { _ = s.a.components.Images.Purge(s.Context()) }, // it fails while the list is incomplete
+		"disk pressure": func(s *testAgent) { _ = s.a.components.Images.Purge(s.Context()) }, // fails until the source has synced
 	} {
 		t.Run(name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{Images: present}, fileSource, func(s *testAgent) {
-				left := func() []string {
+				remaining := func() []string {
 					collect(s)
-					return slices.DeleteFunc(slices.Concat(named, []string{"unused:1"}), func(image string) bool {
+					return slices.DeleteFunc(slices.Concat(referenced, []string{"unused:1"}), func(image string) bool {
 						ref, err := s.a.components.Client.ImageRef(s.Context(), image)
 						require.NoError(s, err)
 						return ref == ""
@@ -51,26 +51,26 @@ func TestImageCollectionKeepsNamedImages(t *testing.T) {
 				}})
 				set := objects.Set{
 					Source: "file", Workloads: []apps.Object{cron, deploymentOf(0, "scaled:1"), suspended},
-					SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))},
+					SidecarSets: []*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:1"))},
 				}
-				for _, before := range []int{len(named) + 1, len(named)} {
+				for _, before := range []int{len(referenced) + 1, len(referenced)} {
 					s.restart()
-					require.Len(s, left(), before, "nothing is removed before the source delivers")
+					require.Len(s, remaining(), before, "nothing is removed before the source syncs")
 					s.sendSet(set)
-					require.Equal(s, named, left())
+					require.Equal(s, referenced, remaining())
 				}
 				s.send("file")
-				require.Empty(s, left())
+				require.Empty(s, remaining())
 			})
 		})
 	}
 }
 
-// mountClaim makes a claim the only object of the manifests, and mounts it.
+// mountClaim replaces the fixture's other objects with one PersistentVolumeClaim, and mounts it in the pod template.
 func (r *rolloutFixture) mountClaim(name string) {
 	set := podWithClaim(name)
 	r.set.Objects, r.web.Spec.Template.Spec.Volumes = set.Objects, set.Pods[0].Spec.Volumes
-	r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+	r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 }
 
 func TestRollbackMountsReleasedClaim(t *testing.T) {
@@ -88,7 +88,7 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 					r.restart()
 				}
 				r.mountClaim("data2")
-				require.Equal(r, "-web-0", r.image("bad"))
+				require.Equal(r, "-web-0", r.applyImage("bad"))
 				list, err := r.a.Claims(r.Context(), false)
 				require.NoError(r, err)
 				require.Equal(r, agentapi.ClaimReleased, list.Items[0].State)
@@ -103,14 +103,14 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 				require.Empty(r, r.apply(), "another pod waits for the released claim")
 
 				r.set.Pods = nil
-				require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+				require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 				require.NoError(r, r.a.DeleteClaim(r.Context(), dataKey))
 			})
 		})
 	}
 }
 
-func TestRemovedClaimOfCurrentTemplateHoldsNewPods(t *testing.T) {
+func TestDeletedClaimBlocksNewPods(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.mountClaim("data")
 		r.apply()
@@ -121,7 +121,8 @@ func TestRemovedClaimOfCurrentTemplateHoldsNewPods(t *testing.T) {
 	})
 }
 
-// An old version that keeps running restarts with its Secret, which is forgotten when that version is gone.
+// A pod on an old spec can still restart after its Secret's manifest is deleted. The Secret is dropped when the pod is
+// removed.
 func TestOldVersionKeepsItsSecret(t *testing.T) {
 	for name, versions := range map[string]func(s *testAgent) (before, after objects.Set){
 		"postponed update of a bare pod": func(*testAgent) (before, after objects.Set) {
@@ -160,9 +161,9 @@ func TestOldVersionKeepsItsSecret(t *testing.T) {
 				s.send("file")
 				s.advance(time.Minute)
 				require.Nil(s, s.a.components.Objects.Get(objects.Secret, pod.ObjectKey{NamespacedName: pod.KeyOf(secret)}))
-				left, err := s.a.store.LoadNotes("RetiredObject")
+				remaining, err := s.a.store.LoadNotes("RetiredObject")
 				require.NoError(s, err)
-				require.Empty(s, left)
+				require.Empty(s, remaining)
 			})
 		})
 	}

@@ -26,9 +26,9 @@ type rolloutFixture struct {
 	web *appsv1.Deployment
 	set objects.Set // the other objects
 
-	mu      sync.Mutex
-	serving map[string]string // version by pod
-	history []string          // "+POD=VERSION" for a start, "-POD" for an exit
+	mu            sync.Mutex
+	serving       map[string]string // version by pod
+	processEvents []string          // "+POD=VERSION" for a start, "-POD" for an exit
 }
 
 // program simulates a container without probes. Its version is the image tag followed by $VALUE. A version containing
@@ -41,7 +41,7 @@ func (r *rolloutFixture) program(tag string) fakecri.Program {
 			return 1
 		}
 		r.mu.Lock()
-		r.serving[p.Pod], r.history = version, append(r.history, "+"+p.Pod+"="+version)
+		r.serving[p.Pod], r.processEvents = version, append(r.processEvents, "+"+p.Pod+"="+version)
 		r.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -53,7 +53,7 @@ func (r *rolloutFixture) program(tag string) fakecri.Program {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		delete(r.serving, p.Pod)
-		r.history = append(r.history, "-"+p.Pod)
+		r.processEvents = append(r.processEvents, "-"+p.Pod)
 		return 0
 	}
 }
@@ -65,7 +65,9 @@ func withRollouts(t *testing.T, replicas int32, test func(r *rolloutFixture)) {
 	withAgent(t, fakecri.Options{Programs: programs}, fileSource, func(s *testAgent) { r.testAgent = s; test(r) })
 }
 
-func (r *rolloutFixture) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
+func (r *rolloutFixture) mainContainer() *corev1.Container {
+	return &r.web.Spec.Template.Spec.Containers[0]
+}
 
 func (r *rolloutFixture) setMaxUnavailable(n int32) {
 	r.web.Spec.Strategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(n))
@@ -79,23 +81,23 @@ func (r *rolloutFixture) apply() string {
 	r.advance(30 * time.Second)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	history := strings.Join(r.history, " ")
-	r.history = nil
+	history := strings.Join(r.processEvents, " ")
+	r.processEvents = nil
 	return history
 }
 
-func (r *rolloutFixture) image(tag string) string {
-	r.main().Image = "app:" + tag
+func (r *rolloutFixture) applyImage(tag string) string {
+	r.mainContainer().Image = "app:" + tag
 	return r.apply()
 }
 
-func (r *rolloutFixture) config(name, value string) {
+func (r *rolloutFixture) setConfig(name, value string) {
 	r.set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}, &corev1.Secret{ObjectMeta: metaOf(name)}}
 }
 
 func (r *rolloutFixture) setEnvFrom(name string) {
 	ref := corev1.LocalObjectReference{Name: name}
-	r.main().EnvFrom = []corev1.EnvFromSource{
+	r.mainContainer().EnvFrom = []corev1.EnvFromSource{
 		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref}},
 	}
 }
@@ -126,11 +128,11 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
-		require.Equal(r, "-web-1", r.image("bad"))
+		require.Equal(r, "-web-1", r.applyImage("bad"))
 		r.reboot()
 		r.advance(11 * time.Minute)
 		r.expect(apps.ReasonStuck, "web-0=1")
-		require.Equal(r, "+web-1=1", r.image("1"), "a revert does not wait for the back-off")
+		require.Equal(r, "+web-1=1", r.applyImage("1"), "a revert does not wait for the back-off")
 		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
 	})
 }
@@ -138,7 +140,7 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 // Without a probe, a crashing program is ready for a moment. That must not end `apply --wait`.
 func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
-		r.web.Spec.ProgressDeadlineSeconds, r.main().Image = new(int32(20)), "app:bad"
+		r.web.Spec.ProgressDeadlineSeconds, r.mainContainer().Image = new(int32(20)), "app:bad"
 		r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{r.web}})
 		for range 100 {
 			list, err := r.a.Rollouts(r.Context(), false)
@@ -170,12 +172,12 @@ func TestSurge(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.apply()
 		uid := r.uid("web-0")
-		require.Equal(r, "+web-surge=2 -web-0 +web-0=2 -web-surge", r.image("2"))
+		require.Equal(r, "+web-surge=2 -web-0 +web-0=2 -web-surge", r.applyImage("2"))
 		require.Equal(r, uid, r.uid("web-0"), "updated in place")
-		require.Empty(r, r.image("bad"))
+		require.Empty(r, r.applyImage("bad"))
 		r.reboot()
 		r.expect(apps.ReasonUpdating, "web-0=2")
-		require.Empty(r, r.image("2"))
+		require.Empty(r, r.applyImage("2"))
 		r.expect(apps.ReasonAvailable, "web-0=2")
 		require.Len(r, r.a.Pods(r.Context()).Items, 1)
 	})
@@ -184,11 +186,13 @@ func TestSurge(t *testing.T) {
 func TestRollbackWithoutSurge(t *testing.T) {
 	mount := func(r *rolloutFixture, from corev1.VolumeSource) {
 		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: from}}
-		r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+		r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 	}
 	for why, prepare := range map[string]func(r *rolloutFixture){
 		"host network": func(r *rolloutFixture) { r.web.Spec.Template.Spec.HostNetwork = true },
-		"host port":    func(r *rolloutFixture) { r.main().Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}} },
+		"host port": func(r *rolloutFixture) {
+			r.mainContainer().Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}}
+		},
 		"writable hostPath": func(r *rolloutFixture) {
 			mount(r, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}})
 		},
@@ -199,7 +203,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 		"does not fit": func(r *rolloutFixture) {
 			r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
 			r.restart()
-			r.main().Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600m")}
+			r.mainContainer().Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600m")}
 		},
 	} {
 		t.Run(why, func(t *testing.T) {
@@ -207,13 +211,13 @@ func TestRollbackWithoutSurge(t *testing.T) {
 				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
 				prepare(r)
 				r.apply()
-				require.Equal(r, "-web-0", r.image("bad"))
+				require.Equal(r, "-web-0", r.applyImage("bad"))
 				require.Contains(r, r.eventsWithReason("web", "SurgeSkipped")[0], why)
 				r.restart()
 				require.Equal(r, "+web-0=1", r.apply())
 				r.reboot()
 				r.expect(apps.ReasonRolledBack, "web-0=1")
-				require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+				require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 				r.expect(apps.ReasonAvailable, "web-0=2")
 			})
 		})
@@ -225,7 +229,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: []string{"true"}}}
 		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b"} {
-			r.config("env", value)
+			r.setConfig("env", value)
 			r.web.Spec.Template.Annotations = map[string]string{"checksum/config": value}
 			r.apply()
 			r.expect(apps.ReasonAvailable, "web-0=1"+value)
@@ -247,9 +251,9 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 	})
 }
 
-func TestRestartOnChangeKeepsBudget(t *testing.T) {
+func TestRestartOnChangeRespectsMaxUnavailable(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutFixture) {
-		value := func(v string) string { r.config("env", v); return r.apply() }
+		value := func(v string) string { r.setConfig("env", v); return r.apply() }
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 		r.setEnvFrom("env")
 		value("a")
@@ -269,10 +273,10 @@ func TestRestartOnChangeKeepsBudget(t *testing.T) {
 func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
-		r.main().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
 		r.setEnvFrom("env")
 		for _, value := range []string{"a", "b", "c"} {
-			r.config("env", value)
+			r.setConfig("env", value)
 			require.Contains(r, r.apply(), "+web-0=1"+value)
 		}
 	})
@@ -282,10 +286,10 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 	for _, order := range []string{"together", "objects first", "agent stopped"} {
 		t.Run(order, func(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
-				r.config("env-a", "a")
+				r.setConfig("env-a", "a")
 				r.setEnvFrom("env-a")
 				r.apply()
-				r.config("env-b", "bad")
+				r.setConfig("env-b", "bad")
 				switch order {
 				case "objects first":
 					r.apply()
@@ -299,7 +303,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				r.reboot()
 				r.expect(apps.ReasonUpdating, "web-0=1a")
 
-				r.config("env-c", "c")
+				r.setConfig("env-c", "c")
 				r.setEnvFrom("env-c")
 				r.apply()
 				r.expect(apps.ReasonAvailable, "web-0=1c")
@@ -316,13 +320,13 @@ func TestRecreateStopsAllPodsFirst(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 		r.apply()
-		r.main().ImagePullPolicy = corev1.PullNever
-		require.Empty(r, r.image("2"), "nothing stops for a missing image")
-		r.main().ImagePullPolicy = ""
-		require.Empty(r, r.image("1"))
+		r.mainContainer().ImagePullPolicy = corev1.PullNever
+		require.Empty(r, r.applyImage("2"), "nothing stops for a missing image")
+		r.mainContainer().ImagePullPolicy = ""
+		require.Empty(r, r.applyImage("1"))
 		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
 		r.web.Spec.Replicas = new(int32(3))
-		require.Equal(r, []string{"-web-1", "-web-0"}, strings.Fields(r.image("2"))[:2])
+		require.Equal(r, []string{"-web-1", "-web-0"}, strings.Fields(r.applyImage("2"))[:2])
 		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// At most one instance of a name runs at a time, and only the latest version waits to replace it (INV-4).
+// At most one pod with a given name runs at a time, and only the latest version waits to replace it (INV-4).
 func TestSameName(t *testing.T) {
 	version := func(n string) *corev1.Pod {
 		return editedPod(podIgnoringTerm("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "V", Value: n}} })
@@ -29,8 +29,8 @@ func TestSameName(t *testing.T) {
 		want      string
 		sandboxes int // total created
 	}{
-		{"first instance starts immediately", func(s *testAgent) { s.send("file", version("1")) }, "1", 1},
-		{"successor waits for the terminating instance", func(s *testAgent) {
+		{"first pod starts immediately", func(s *testAgent) { s.send("file", version("1")) }, "1", 1},
+		{"replacement waits for the terminating pod", func(s *testAgent) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.advance(15 * time.Second)
@@ -46,7 +46,7 @@ func TestSameName(t *testing.T) {
 			s.send("file", version("2"))
 			s.send("file")
 		}, "none", 1},
-		{"revert creates a new instance", func(s *testAgent) {
+		{"revert creates a new pod", func(s *testAgent) {
 			s.send("file", version("1"))
 			s.send("file", version("2"))
 			s.send("file", version("1"))
@@ -57,7 +57,7 @@ func TestSameName(t *testing.T) {
 			s.restart()
 			s.send("file", version("2"))
 		}, "2", 2},
-		{"unstarted predecessor causes no long wait", func(s *testAgent) {
+		{"pod that never started is replaced immediately", func(s *testAgent) {
 			remove := s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1})
 			s.send("file", version("1"))
 			s.advance(time.Minute)
@@ -66,7 +66,7 @@ func TestSameName(t *testing.T) {
 			s.advance(time.Second)
 			require.Equal(s, "2", value(s))
 		}, "2", 1},
-		{"finished predecessor is replaced immediately", func(s *testAgent) {
+		{"completed pod is replaced immediately", func(s *testAgent) {
 			s.send("file", editedPod(version("1"), func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
 				p.Spec.Containers[0].Command = []string{"true"}

@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
+func TestSurgePodKeepsFSGroupOfSharedClaim(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		page := writeClaimFile(r.testAgent, "data/index.html")
 		requireGroup := func(want uint32) {
@@ -29,15 +29,15 @@ func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
 			}
 		}
 		r.mountClaim("data")
-		r.main().VolumeMounts[0].ReadOnly = true
+		r.mainContainer().VolumeMounts[0].ReadOnly = true
 		r.web.Spec.Template.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(1000))}
 		r.apply()
 		r.web.Spec.Template.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(2000))}
-		require.Empty(r, r.image("bad"))
+		require.Empty(r, r.applyImage("bad"))
 		requireGroup(1000)
 		surge := r.calls("CreateContainer", "web-surge")[0].Request.(*runtimeapi.CreateContainerRequest).GetConfig()
 		require.ElementsMatch(r, []int64{1000, 2000}, surge.GetLinux().GetSecurityContext().GetSupplementalGroups())
-		r.image("2")
+		r.applyImage("2")
 		r.expect(apps.ReasonAvailable, "web-0=2")
 		requireGroup(2000)
 	})
@@ -45,27 +45,27 @@ func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
 
 func TestScaleDownKeepsServingPod(t *testing.T) {
 	withRollouts(t, 4, func(r *rolloutFixture) {
-		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
-		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.apply()
-		r.touch("web-0", "main", "/sick")
+		r.touch("web-0", "main", "/unhealthy")
 		r.advance(10 * time.Second)
-		require.Equal(r, "-web-0", r.image("bad"), "the unready pod is updated first")
+		require.Equal(r, "-web-0", r.applyImage("bad"), "the unready pod is updated first")
 		r.web.Spec.Replicas = new(int32(1))
 		r.apply()
 		r.expect(apps.ReasonUpdating, "web-1=1")
-		require.Equal(r, "+web-0=1 -web-1", r.image("1"))
+		require.Equal(r, "+web-0=1 -web-1", r.applyImage("1"))
 	})
 }
 
 // After a power failure, the runtime may have forgotten a container whose in-place update waits for its image.
 func TestLostContainerRestartsWithOldImage(t *testing.T) {
 	withRollouts(t, 0, func(r *rolloutFixture) {
-		r.neighbor("bare", "1m").Image = "app:1"
+		r.addBarePod("bare", "1m").Image = "app:1"
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
 		r.set.Pods = nil
-		r.neighbor("bare", "1m").Image = "app:2"
+		r.addBarePod("bare", "1m").Image = "app:2"
 		require.Empty(r, r.apply())
 		id := r.containerID("bare", "main")
 		r.stop()
@@ -85,13 +85,13 @@ func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
-		r.image("2")
+		r.applyImage("2")
 		uid := r.uid("web-0")
-		heal := r.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1, Err: status.Error(codes.Unknown, "no network")})
+		clearFault := r.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1, Err: status.Error(codes.Unknown, "no network")})
 		r.reboot()
-		r.setValue("x")
+		r.setEnvValue("x")
 		r.apply()
-		heal()
+		clearFault()
 		r.advance(5 * time.Minute)
 		require.Equal(r, uid, r.uid("web-0"))
 		require.Equal(r, "main=app:1", r.images("web-0"))
@@ -105,7 +105,7 @@ func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
 		r.setEnvFrom("late")
 		require.Empty(r, r.apply())
 		r.expect(apps.ReasonStuck, "web-0=1")
-		r.config("late", "x")
+		r.setConfig("late", "x")
 		require.Equal(r, "-web-0 +web-0=1x", r.apply())
 		r.expect(apps.ReasonAvailable, "web-0=1x")
 	})
@@ -130,33 +130,33 @@ func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.setMaxUnavailable(1)
-		requestCPU(r.main(), "500m")
+		requestCPU(r.mainContainer(), "500m")
 		r.apply()
 		r.stop()
 		r.loseState()
 		r.start()
-		requestCPU(r.main(), "10")
-		r.neighbor("other", "1")
+		requestCPU(r.mainContainer(), "10")
+		r.addBarePod("other", "1")
 		require.Empty(r, r.apply())
 		require.Equal(r, []string{"other main", "web-0 main"}, r.running())
 		require.NotNil(r, r.condition("web-0", corev1.PodResizePending))
-		requestCPU(r.main(), "1")
+		requestCPU(r.mainContainer(), "1")
 		require.Empty(r, r.apply())
 		r.expect(apps.ReasonAvailable, "web-0=1")
 	})
 }
 
-func TestRelabelingKeepsUnreadyPodsProven(t *testing.T) {
+func TestMaxUnavailableAppliesToRelabeledUnreadyPods(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
-		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
-		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /unhealthy"}}
+		r.mainContainer().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
 		r.setMaxUnavailable(1)
 		r.apply()
-		r.touch("web-0", "main", "/sick")
-		r.touch("web-1", "main", "/sick")
+		r.touch("web-0", "main", "/unhealthy")
+		r.touch("web-1", "main", "/unhealthy")
 		r.advance(10 * time.Second)
 		r.web.Spec.Template.Labels = map[string]string{"team": "shop"}
 		require.Empty(r, r.apply())
-		require.Equal(r, "-web-1", r.image("bad"))
+		require.Equal(r, "-web-1", r.applyImage("bad"))
 	})
 }

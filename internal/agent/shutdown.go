@@ -106,8 +106,8 @@ func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
 	h.Watcher.Release()
 }
 
-// shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
-// Otherwise the most important pods, which stop last, would get no time.
+// shutdownLevels returns the grace period of each priority group, scaled down proportionally if logind allows less than
+// their total. Otherwise the highest-priority pods, which stop last, would get no time.
 func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.PriorityGroup {
 	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.PriorityGroup, 0, len(configured))

@@ -43,39 +43,39 @@ func TestShutdownOrder(t *testing.T) {
 		want          map[string]string
 		releasedAfter int // seconds until the inhibitor lock is released
 	}{
-		{name: "no pods", configure: periods(30*time.Second, 10*time.Second), want: map[string]string{}, releasedAfter: 0},
+		{name: "no pods", configure: shutdownGracePeriods(30*time.Second, 10*time.Second), want: map[string]string{}, releasedAfter: 0},
 		{
-			name: "regular and critical pods", configure: periods(30*time.Second, 10*time.Second),
+			name: "regular and critical pods", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{slowStoppingPod("a", 0), slowStoppingPod("b", critical)},
 			want: map[string]string{"a": "0, 20", "b": "20, 10"}, releasedAfter: 30,
 		},
 		{
-			name: "only regular pods", configure: periods(30*time.Second, 10*time.Second),
+			name: "only regular pods", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{slowStoppingPod("a", 0), slowStoppingPod("b", critical-1), slowStoppingPod("c", -5)},
 			want: map[string]string{"a": "0, 20", "b": "0, 20", "c": "0, 20"}, releasedAfter: 20,
 		},
 		{
-			name: "only critical pods", configure: periods(30*time.Second, 10*time.Second),
+			name: "only critical pods", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{slowStoppingPod("a", critical), slowStoppingPod("b", critical+1000)},
 			want: map[string]string{"a": "0, 10", "b": "0, 10"}, releasedAfter: 10,
 		},
 		{
-			name: "pod grace period below the level's", configure: periods(30*time.Second, 10*time.Second),
+			name: "pod grace period below the level's", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{podWithGrace("a", 0, 10), podWithGrace("b", critical, 5)},
 			want: map[string]string{"a": "0, 10", "b": "10, 5"}, releasedAfter: 15,
 		},
 		{
-			name: "quick exit ends the level early", configure: periods(30*time.Second, 10*time.Second),
+			name: "quick exit ends the level early", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{quickPod("a", 0), quickPod("b", critical)},
 			want: map[string]string{"a": "0, 20", "b": "0, 10"}, releasedAfter: 0,
 		},
 		{
-			name: "one slow pod", configure: periods(30*time.Second, 10*time.Second),
+			name: "one slow pod", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{quickPod("a", 0), podWithGrace("b", 0, 7), quickPod("c", critical)},
 			want: map[string]string{"a": "0, 20", "b": "0, 7", "c": "7, 10"}, releasedAfter: 7,
 		},
 		{
-			name: "whole period reserved for critical pods", configure: periods(30*time.Second, 30*time.Second),
+			name: "whole period reserved for critical pods", configure: shutdownGracePeriods(30*time.Second, 30*time.Second),
 			pods: []*corev1.Pod{slowStoppingPod("a", 0), slowStoppingPod("b", critical)},
 			want: map[string]string{"a": "0, 2", "b": "1, 30"}, releasedAfter: 31,
 		},
@@ -85,7 +85,7 @@ func TestShutdownOrder(t *testing.T) {
 			want: map[string]string{"a": "0, 20", "b": "20, 10"}, releasedAfter: 30,
 		},
 		{
-			name: "priority from the class name", configure: periods(30*time.Second, 10*time.Second),
+			name: "priority from the class name", configure: shutdownGracePeriods(30*time.Second, 10*time.Second),
 			pods: []*corev1.Pod{slowStoppingPod("a", 0), slowPodWithClass("b", "system-cluster-critical"), slowPodWithClass("c", "system-node-critical")},
 			want: map[string]string{"a": "0, 20", "b": "20, 10", "c": "20, 10"}, releasedAfter: 30,
 		},
@@ -100,7 +100,7 @@ func TestShutdownOrder(t *testing.T) {
 			want: map[string]string{"a": "0, 9", "b": "0, 9"}, releasedAfter: 9,
 		},
 		{
-			name: "logind allows half the period", configure: periods(30*time.Second, 10*time.Second), maxDelay: 17 * time.Second,
+			name: "logind allows half the period", configure: shutdownGracePeriods(30*time.Second, 10*time.Second), maxDelay: 17 * time.Second,
 			pods: []*corev1.Pod{slowStoppingPod("a", 0), slowStoppingPod("b", critical)},
 			want: map[string]string{"a": "0, 10", "b": "10, 5"}, releasedAfter: 15,
 		},

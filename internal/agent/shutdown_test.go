@@ -12,13 +12,13 @@ import (
 )
 
 // If logind allows less time than configured, the grace periods shrink proportionally.
-func TestShutdownGraces(t *testing.T) {
+func TestShutdownGracePeriodScaling(t *testing.T) {
 	configured := []config.ShutdownLevel{{Below: 10, Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second}}
 	require.Equal(t, 32*time.Second, config.ShutdownDelay(configured))
-	for within, want := range map[time.Duration][2]time.Duration{
+	for maxDelay, want := range map[time.Duration][2]time.Duration{
 		0: {20 * time.Second, 10 * time.Second}, 32 * time.Second: {20 * time.Second, 10 * time.Second}, time.Hour: {20 * time.Second, 10 * time.Second},
 		17 * time.Second: {10 * time.Second, 5 * time.Second}, 5 * time.Second: {2 * time.Second, time.Second}, time.Second: {time.Second, time.Second},
 	} {
-		require.Equal(t, []podmanager.PriorityGroup{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, shutdownLevels(configured, within), within)
+		require.Equal(t, []podmanager.PriorityGroup{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, shutdownLevels(configured, maxDelay), maxDelay)
 	}
 }

@@ -21,8 +21,8 @@ import (
 
 // crashInjector simulates an agent crash at one step: it freezes the state file and blocks all further runtime calls.
 type crashInjector struct {
-	s  *testAgent
-	at string // the step to crash at; empty for no crash
+	s         *testAgent
+	crashStep string // the step to crash at; empty for no crash
 
 	mu    sync.Mutex // guards the fields below
 	armed bool
@@ -41,7 +41,7 @@ func (r *crashInjector) step(what string) bool {
 	r.seen[what]++
 	name := fmt.Sprintf("%s #%d", what, r.seen[what])
 	r.steps = append(r.steps, name)
-	if name == r.at {
+	if name == r.crashStep {
 		r.dead, r.hit = true, true
 	}
 	return r.dead
@@ -63,7 +63,7 @@ func (r *crashInjector) committed() {
 }
 
 func (r *crashInjector) watch() {
-	changing := []string{"CreateContainer", "StartContainer", "StopContainer", "RemoveContainer", "PullImage", "RunPodSandbox", "StopPodSandbox"}
+	mutatingRPCs := []string{"CreateContainer", "StartContainer", "StopContainer", "RemoveContainer", "PullImage", "RunPodSandbox", "StopPodSandbox"}
 	crashesAt := func(stage string) func(fakecri.Call) bool {
 		return func(c fakecri.Call) bool {
 			r.mu.Lock()
@@ -71,7 +71,7 @@ func (r *crashInjector) watch() {
 			if r.dead {
 				return stage == "before"
 			}
-			return slices.Contains(changing, c.RPC) && r.step(fmt.Sprintf("%s %s %s/%s%s", stage, c.RPC, c.Pod, c.Container, c.Image))
+			return slices.Contains(mutatingRPCs, c.RPC) && r.step(fmt.Sprintf("%s %s %s/%s%s", stage, c.RPC, c.Pod, c.Container, c.Image))
 		}
 	}
 	r.s.cri.Inject(fakecri.Fault{Times: -1, Match: crashesAt("before")})
@@ -97,14 +97,14 @@ func (r *crashInjector) restartIfCrashed() (restarted bool) {
 
 // upgradeWithCrash runs a cold and a hot upgrade of two pods, and crashes the agent at a step. It returns the final state,
 // and the injector with the steps before the crash.
-func upgradeWithCrash(t *testing.T, at string) (end string, r *crashInjector) {
+func upgradeWithCrash(t *testing.T, crashStep string) (finalState string, r *crashInjector) {
 	t.Helper()
 	withAgent(t, fakecri.Options{}, []string{"file"}, func(s *testAgent) {
-		r = &crashInjector{s: s, at: at, seen: map[string]int{}}
+		r = &crashInjector{s: s, crashStep: crashStep, seen: map[string]int{}}
 		r.watch()
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
 		sets := func(version string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:"+version)), s.newSidecarSet("mesh", hotSet("mesh:"+version))}
+			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:"+version)), s.newSidecarSet("mesh", hotUpgradeSpec("mesh:"+version))}
 		}
 		s.sendWithSets(sets("1"), pods...)
 		s.advance(2 * time.Minute)
@@ -119,14 +119,14 @@ func upgradeWithCrash(t *testing.T, at string) (end string, r *crashInjector) {
 			}
 			s.advance(10 * time.Second)
 		}
-		end = s.finalUpgradeState()
+		finalState = s.finalUpgradeState()
 	})
-	return end, r
+	return finalState, r
 }
 
 var (
-	slotNumber = regexp.MustCompile(`"version(alt)?\.sidecarset\.kruise\.io/[^"]*":"(\d{2,})"`)
-	timestamps = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
+	hotUpgradeVersion = regexp.MustCompile(`"version(alt)?\.sidecarset\.kruise\.io/[^"]*":"(\d{2,})"`)
+	timestamps        = regexp.MustCompile(`\d{4}-\d\d-\d\dT[^"\\]*Z`)
 )
 
 // finalUpgradeState renders the final state, which must not depend on crashes.
@@ -145,7 +145,7 @@ func (s *testAgent) finalUpgradeState() string {
 		require.NoError(s, err)
 		text := timestamps.ReplaceAllString(string(raw), "TIME")
 		var numbers []string
-		for _, m := range slotNumber.FindAllStringSubmatch(text, -1) {
+		for _, m := range hotUpgradeVersion.FindAllStringSubmatch(text, -1) {
 			numbers = append(numbers, m[2])
 		}
 		slices.Sort(numbers)
@@ -156,7 +156,7 @@ func (s *testAgent) finalUpgradeState() string {
 	}
 	for _, name := range []string{"logs", "mesh"} {
 		set := s.sidecarSetState(name)
-		fmt.Fprintf(&out, "%s: %s", name, counts(set.Status))
+		fmt.Fprintf(&out, "%s: %s", name, podCounts(set.Status))
 		for _, p := range set.Pods {
 			fmt.Fprintf(&out, " %s=%s%v%s", p.Name, p.State, p.Slots, p.Error)
 		}
@@ -173,15 +173,15 @@ func TestUpgradeKilledAtEveryStep(t *testing.T) {
 	require.Contains(t, want, "mesh-2: started 2 times, at most 1 at once")
 	require.Contains(t, want, "main: started 1 times")
 	kinds := map[string]int{}
-	for i, at := range undisturbed.steps {
+	for i, crashStep := range undisturbed.steps {
 		if i%killEvery != 0 {
 			continue // covered by the run without the race detector
 		}
-		end, r := upgradeWithCrash(t, at)
-		require.Equal(t, want, end, "killed at: %s", at)
+		finalState, r := upgradeWithCrash(t, crashStep)
+		require.Equal(t, want, finalState, "killed at: %s", crashStep)
 		// Concurrent writes share a transaction, so this run may have fewer write steps.
-		require.True(t, r.hit || strings.HasPrefix(at, "a write"), at)
-		kinds[strings.Join(strings.Fields(at)[:2], " ")]++
+		require.True(t, r.hit || strings.HasPrefix(crashStep, "a write"), crashStep)
+		kinds[strings.Join(strings.Fields(crashStep)[:2], " ")]++
 	}
 	t.Logf("killed at %d steps: %v", len(undisturbed.steps), kinds)
 	for _, rpc := range []string{"StopContainer", "CreateContainer", "StartContainer"} {

@@ -79,7 +79,7 @@ func TestKruiseNative(t *testing.T) {
 		require.Equal(t, "main=app:1 proxy=proxy:1", s.images("web"))
 		started := s.calls("StartContainer", "web")
 		require.Equal(t, "proxy", started[0].Container)
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("native").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("native").Status))
 	})
 }
 
@@ -87,8 +87,8 @@ func TestKruiseNative(t *testing.T) {
 func TestKruiseNamespaces(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := []*kruise.SidecarSet{
-			s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldSet("log:1")),
-			s.newSidecarSet("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldSet("log:2"), "name: log,", "name: own,", 1)),
+			s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldUpgradeSpec("log:1")),
+			s.newSidecarSet("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldUpgradeSpec("log:2"), "name: log,", "name: own,", 1)),
 		}
 		s.sendWithSets(sets, selectedPod("old"))
 		require.Equal(t, "main=app:1", s.images("old"))
@@ -101,22 +101,22 @@ func TestKruiseNamespaces(t *testing.T) {
 		require.Equal(t, "main=app:1", s.images("old"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("new"))
 		require.Equal(t, "main=app:1 own=log:2", s.images("far"))
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("logs").Status))
 	})
 }
 
 // A pod that matches both a canary set and its base gets only the canary.
 func TestKruiseCanary(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		base := s.newSidecarSet("base", coldSet("log:1"))
+		base := s.newSidecarSet("base", coldUpgradeSpec("log:1"))
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {app: web, canary: \"yes\"}}\ncontainers: [{name: log, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
-		one := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, one)
+		canaryPod := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
+		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
-		require.Equal(t, "0/0/0/0", counts(s.sidecarSetState("base").Status))
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("canary").Status))
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, one, selectedPod("b"))
+		require.Equal(t, "0/0/0/0", podCounts(s.sidecarSetState("base").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("canary").Status))
+		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))
 	})
 }
@@ -126,10 +126,10 @@ func TestKruiseCanary(t *testing.T) {
 func TestKruiseTwoSets(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		other := func(image string) *kruise.SidecarSet {
-			return s.newSidecarSet("other", strings.Replace(coldSet(image), "name: log,", "name: other,", 1))
+			return s.newSidecarSet("other", strings.Replace(coldUpgradeSpec(image), "name: log,", "name: other,", 1))
 		}
-		edited := strings.Replace(coldSet("log:2"), "name: log,", "name: log, args: [x],", 1)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1")), other("o:1")}, selectedPod("web"))
+		edited := strings.Replace(coldUpgradeSpec("log:2"), "name: log,", "name: log, args: [x],", 1)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1")), other("o:1")}, selectedPod("web"))
 		s.advance(time.Minute)
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", edited), other("o:2")}, selectedPod("web"))
 		s.advance(time.Minute)
@@ -137,7 +137,7 @@ func TestKruiseTwoSets(t *testing.T) {
 		cond := s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.JSONEq(t, `{"logs":false,"other":true}`, cond.Message)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2")), other("o:2")}, selectedPod("web"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2")), other("o:2")}, selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1 other=o:2", s.images("web"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable).Status)
@@ -148,14 +148,14 @@ func TestKruiseTwoSets(t *testing.T) {
 func TestKruiseCustomVersion(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image, more string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image)+"\n"+more)}
+			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image)+"\n"+more)}
 		}
 		s.sendWithSets(set("log:1", "customVersion: stable"))
 		pinned := "customVersion: next\ninjectionStrategy: {revision: {customVersion: stable}}\n"
 		s.sendWithSets(set("log:2", pinned+"updateStrategy: {paused: true}"), selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
-		require.Equal(t, "1/0/1/0", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "1/0/1/0", podCounts(s.sidecarSetState("logs").Status))
 		s.sendWithSets(set("log:2", pinned), selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("web"))
@@ -169,15 +169,15 @@ func TestKruiseCustomVersion(t *testing.T) {
 func TestKruisePatches(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		patched := func(key string) *kruise.SidecarSet {
-			return s.newSidecarSet("patch-"+key, strings.Replace(coldSet("log:1"), "name: log,", "name: log-"+key+",", 1)+
+			return s.newSidecarSet("patch-"+key, strings.Replace(coldUpgradeSpec("log:1"), "name: log,", "name: log-"+key+",", 1)+
 				"\npatchPodMetadata: [{annotations: {"+key+": '{\"b\":2}'}, patchPolicy: MergePatchJson}]")
 		}
 		list := &corev1.ConfigMap{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileSource}},
 			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
-		user := editedPod(selectedPod("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
-		s.sendSet(objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{user}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
+		webPod := editedPod(selectedPod("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
+		s.sendSet(objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{webPod}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
 		require.JSONEq(t, `{"a":1,"b":2}`, s.getPod("web").Annotations["mine"])
 		require.Empty(t, s.getPod("web").Annotations["other"])
 		require.NotEmpty(t, s.eventsWithReason("patch-other", "FailedValidation"))
@@ -193,10 +193,10 @@ containers:
 - name: log
   image: log:1
   resourcesPolicy: {targetContainersMode: sum, resourcesExpr: {requests: {cpu: "max(cpu * 50%, 10m)"}}}`)
-		user := editedPod(selectedPod("web"), func(p *corev1.Pod) {
+		webPod := editedPod(selectedPod("web"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("200m")}
 		})
-		s.sendWithSets([]*kruise.SidecarSet{set}, user)
+		s.sendWithSets([]*kruise.SidecarSet{set}, webPod)
 		require.Equal(t, "100m", s.getPod("web").Spec.Containers[0].Resources.Requests.Cpu().String())
 	})
 }
@@ -220,12 +220,12 @@ containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shar
 // A pod with a canary set never gets the base set, at creation or by live injection.
 func TestCanaryOfExistingPods(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		base := s.newSidecarSet("base", coldSet("log:1"), "nodelet.dev/existing-pods: Inject")
+		base := s.newSidecarSet("base", coldUpgradeSpec("log:1"), "nodelet.dev/existing-pods: Inject")
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {canary: 'yes'}}\ncontainers: [{name: new, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
-		chosen := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
+		canaryPod := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
 		s.sendWithSets(nil, selectedPod("b"))
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, chosen, selectedPod("b"))
+		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
 		s.advance(5 * time.Minute)
 		require.Equal(t, "main=app:1 new=log:2", s.images("a"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))

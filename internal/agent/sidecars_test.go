@@ -90,7 +90,8 @@ func (s *testAgent) sidecarSetState(name string) agentapi.SidecarSetState {
 	return agentapi.SidecarSetState{}
 }
 
-func counts(st kruise.Status) string {
+// podCounts formats a SidecarSet's pod counts as "matched/updated/ready/updatedReady".
+func podCounts(st kruise.Status) string {
 	return fmt.Sprintf("%d/%d/%d/%d", st.MatchedPods, st.UpdatedPods, st.ReadyPods, st.UpdatedReadyPods)
 }
 
@@ -99,18 +100,18 @@ func (s *testAgent) sendWithSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod)
 	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, SidecarSets: sets})
 }
 
-func coldSet(image string) string {
+func coldUpgradeSpec(image string) string {
 	return "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: \"" + image + "\"}]"
 }
 
-func hotSet(image string) string {
+func hotUpgradeSpec(image string) string {
 	return "selector: {matchLabels: {app: web}}\ncontainers: [{name: mesh, image: \"" + image + "\", upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: \"empty:1\"}}]"
 }
 
 // Only selected pods get sidecars, and an agent restart does not repeat the injection.
 func TestInjection(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}
+		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}
 		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Equal(t, "main=app:1", s.images("other"))
@@ -121,11 +122,11 @@ func TestInjection(t *testing.T) {
 		require.Equal(t, pod.ConditionSidecarSetUpgradable, cond.Type)
 		require.Equal(t, corev1.ConditionTrue, cond.Status)
 		require.JSONEq(t, `{"logs":true}`, cond.Message)
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("logs").Status))
 		require.NotContains(t, s.eventCounts("logs"), "WithoutEffect", "the agent set the generation itself")
 		before := len(s.calls("CreateContainer", ""))
 		s.restart()
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("logs").Status), "stored sets apply until the sources deliver")
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("logs").Status), "stored sets apply until the sources sync")
 		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
 		s.advance(time.Minute)
 		require.Len(t, s.calls("CreateContainer", ""), before)
@@ -143,18 +144,18 @@ func TestInjectionFails(t *testing.T) {
 		require.Equal(t, "InjectionFailed", p.Status.Reason)
 		require.Contains(t, p.Status.Message, `cannot inject SidecarSet logs: spec.containers[0] of the pod has the same name as sidecar "main"`)
 		require.Len(t, s.eventsWithReason("web", "InjectionFailed"), 1)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("other", coldSet("log:1"))}, selectedPod("web"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("other", coldUpgradeSpec("log:1"))}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
 
 // A pod from another source waits until the local manifests, which may declare SidecarSets, are read.
-func TestSetsBeforePods(t *testing.T) {
+func TestPodWaitsForSidecarSetSource(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource, source.HTTPName}, func(s *testAgent) {
 		s.send(source.HTTPName, selectedPod("web"))
 		require.Empty(t, s.images("web"))
 		require.Equal(t, "SourcesNotReady", s.getPod("web").Status.Reason)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))})
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))})
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -164,21 +165,21 @@ func TestSetsBeforePods(t *testing.T) {
 func TestColdUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
 		s.advance(time.Minute)
-		uid, restarts := s.uid("a"), s.getPod("a").Status.ContainerStatuses
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, pods...)
+		uid, oldStatuses := s.uid("a"), s.getPod("a").Status.ContainerStatuses
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, pods...)
 		s.advance(2 * time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("b"))
 		require.Equal(t, uid, s.uid("a"))
 		for _, st := range s.getPod("a").Status.ContainerStatuses {
-			at := slices.IndexFunc(restarts, func(o corev1.ContainerStatus) bool { return o.Name == st.Name })
-			require.Equal(t, st.Name == "main", st.ContainerID == restarts[at].ContainerID)
+			at := slices.IndexFunc(oldStatuses, func(o corev1.ContainerStatus) bool { return o.Name == st.Name })
+			require.Equal(t, st.Name == "main", st.ContainerID == oldStatuses[at].ContainerID)
 		}
-		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "2/2/2/2", podCounts(s.sidecarSetState("logs").Status))
 		require.Equal(t, []string{"SidecarUpdate"}, reasons(s.eventsWithReason("a", "SidecarUpdate")))
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))},
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))},
 			editedPod(pods[0], func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }), pods[1])
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:2", s.images("a"))
@@ -199,20 +200,20 @@ func reasons(events []string) []string {
 func TestColdUpgradeFails(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, pods...)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
 		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:bad", Times: -1, Err: status.Error(codes.NotFound, "no such tag")})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:bad"))}, pods...)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:bad"))}, pods...)
 		s.advance(5 * time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old sidecar keeps running")
 		set := s.sidecarSetState("logs")
-		require.Equal(t, "2/0/2/0", counts(set.Status))
+		require.Equal(t, "2/0/2/0", podCounts(set.Status))
 		require.Equal(t, "Old", set.Pods[0].State)
 		require.Contains(t, set.Pods[0].Error, "log: ErrImagePull: ")
 		require.Equal(t, "Old", set.Pods[1].State)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:3"))}, pods...)
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:3"))}, pods...)
 		s.advance(5 * time.Minute)
-		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "2/2/2/2", podCounts(s.sidecarSetState("logs").Status))
 		require.Equal(t, "log=log:3 main=app:1", s.images("a"))
 	})
 }
@@ -220,9 +221,9 @@ func TestColdUpgradeFails(t *testing.T) {
 // A change that cannot be applied in place causes a condition and an event. Reverting it clears the condition.
 func TestNotUpgradableShown(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
-		other := strings.Replace(coldSet("log:1"), "name: log,", "name: log, args: [x],", 1)
+		other := strings.Replace(coldUpgradeSpec("log:1"), "name: log,", "name: log, args: [x],", 1)
 		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", other)}, selectedPod("a"))
 		cond := s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
@@ -234,7 +235,7 @@ func TestNotUpgradableShown(t *testing.T) {
 		require.Equal(t, "spec.containers[log].args", s.sidecarSetState("logs").Pods[0].Error)
 		require.Contains(t, s.eventsWithReason("a", "NotUpgradablePods")[0], "spec.containers[log].args cannot change")
 		require.Contains(t, s.eventsWithReason("logs", "NotUpgradablePods")[0], "Pod shop/a: SidecarSet logs cannot update")
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable).Status)
 		require.Empty(t, s.sidecarCondition("a", pod.ConditionSidecarSetOutdated))
 	})
@@ -253,25 +254,25 @@ func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) 
 // ready, even across an agent restart.
 func TestHotUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:1"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "StartContainer", Container: "mesh-2"})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:2"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
 		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new slot does not start")
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", corev1.PodReady).Status)
 		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.sidecarSetState("mesh").Pods[0].Slots)
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:2"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
 		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		require.Equal(t, map[string]string{"mesh": "mesh-2"}, s.sidecarSetState("mesh").Pods[0].Slots)
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("mesh").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("mesh").Status))
 		started := s.getPod("a")
 		require.JSONEq(t, `{"mesh":"mesh-2"}`, started.Annotations[sidecarset.AnnotationWorking])
 		version := started.Annotations["version.sidecarset.kruise.io/mesh-2"]
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet("mesh:3"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:3"))}, selectedPod("a"))
 		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:3 mesh-2=empty:1", s.images("a"))
 		require.Greater(t, s.getPod("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "version numbers are never reused")
@@ -282,7 +283,7 @@ func TestHotUpgrade(t *testing.T) {
 // removal.
 func TestSidecarSetDeleted(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		keep, remove := s.newSidecarSet("keep", coldSet("log:1")), s.newSidecarSet("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
+		keep, remove := s.newSidecarSet("keep", coldUpgradeSpec("log:1")), s.newSidecarSet("remove", hotUpgradeSpec("mesh:1"), "nodelet.dev/on-delete: Remove")
 		s.sendWithSets([]*kruise.SidecarSet{keep, remove}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
@@ -297,9 +298,9 @@ func TestSidecarSetDeleted(t *testing.T) {
 		s.sendWithSets(nil, selectedPod("b"))
 		s.advance(time.Minute)
 		s.sendWithSets(nil, selectedPod("b"))
-		notes, err := s.a.store.LoadNotes(executor.NoteRevision)
+		revisions, err := s.a.store.LoadNotes(executor.NoteRevision)
 		require.NoError(t, err)
-		require.Empty(t, notes, "unused revisions are deleted")
+		require.Empty(t, revisions, "unused revisions are deleted")
 	})
 }
 
@@ -307,7 +308,7 @@ func TestSidecarSetDeleted(t *testing.T) {
 func TestSidecarsWithoutState(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := func(image string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image))}
+			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec(image))}
 		}
 		s.sendWithSets(sets("mesh:1"), selectedPod("a"))
 		s.advance(time.Minute)
@@ -327,9 +328,9 @@ func TestSidecarsWithoutState(t *testing.T) {
 }
 
 // A set that conflicts with another is reported, and takes effect when the other is deleted.
-func TestSetRefused(t *testing.T) {
+func TestConflictingSidecarSetIsRejected(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		a, b := s.newSidecarSet("a", coldSet("log:1")), s.newSidecarSet("b", coldSet("log:2"))
+		a, b := s.newSidecarSet("a", coldUpgradeSpec("log:1")), s.newSidecarSet("b", coldUpgradeSpec("log:2"))
 		s.sendWithSets([]*kruise.SidecarSet{a, b}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Len(t, s.a.SidecarSets(), 1)
@@ -344,18 +345,18 @@ func TestSidecarImagesArePrePulled(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
 	withAgent(t, o, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"), selectedPod("b"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"), selectedPod("b"))
 		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, selectedPod("a"), selectedPod("b"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"), selectedPod("b"))
 		s.advance(30 * time.Second)
 		set := s.sidecarSetState("logs")
-		require.Equal(t, "2/0/2/0", counts(set.Status))
+		require.Equal(t, "2/0/2/0", podCounts(set.Status))
 		require.Equal(t, []string{"Old", "Old"}, []string{set.Pods[0].State, set.Pods[1].State})
 		require.Equal(t, "pulling the images of revision "+set.Status.LatestRevision, set.Pods[0].Error)
 		require.Empty(t, s.eventsWithReason("a", "SidecarUpdate"))
 		s.advance(2 * time.Minute)
-		require.Equal(t, "2/2/2/2", counts(s.sidecarSetState("logs").Status))
+		require.Equal(t, "2/2/2/2", podCounts(s.sidecarSetState("logs").Status))
 		require.Len(t, s.calls("PullImage", ""), 3, "the pods use the pre-pulled image")
 		var object kruise.SidecarSet
 		require.NoError(t, json.Unmarshal(s.sidecarSetState("logs").Object, &object))
@@ -364,14 +365,14 @@ func TestSidecarImagesArePrePulled(t *testing.T) {
 	})
 }
 
-// A remote source that has not delivered since startup does not block updates of running pods.
-func TestSilentSource(t *testing.T) {
+// A remote source that has not synced since startup does not block updates of running pods.
+func TestUnsyncedSourceDoesNotBlockSidecarUpdate(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource, source.HTTPName}, func(s *testAgent) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:1"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet("log:2"))}, selectedPod("a"))
+		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.NotContains(t, s.pulled(), "ahead:1", "pre-pulls wait for the source's pods")

@@ -106,7 +106,7 @@ func TestSnapshotIsNotServedToWaitersWhileLoopIsBusy(t *testing.T) {
 }
 
 func TestSidecarSetWithFailedPrePullFailsAtDeadline(t *testing.T) {
-	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+	withProxies(t, &proxyFixture{}, func(f *proxyFixture) {
 		f.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 		f.apply("2", "good", time.Second)
 		f.advance(kruise.ExtensionOf(f.a.Snapshot().SidecarSets[0].Set).Deadline - 3*time.Second)

@@ -208,7 +208,7 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 func (l *syncLoop) referencedObjects(ctx context.Context) (objects.Needed, error) {
 	var needed objects.Needed
 	err := l.call(ctx, func() error {
-		l.HandleReports() // they have the images that workers pulled
+		l.HandleReports() // the reports list the images that workers have pulled
 		needed = l.manager.Needed()
 		return nil
 	})

@@ -12,7 +12,8 @@ import (
 // endpointsOf converts the EndpointSlices of a Service for clients that read Endpoints.
 func endpointsOf(s *corev1.Service, list []*discoveryv1.EndpointSlice) *corev1.Endpoints {
 	out := &corev1.Endpoints{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.Name, CreationTimestamp: s.CreationTimestamp}}
-	out.Labels = map[string]string{"endpoints.kubernetes.io/managed-by": "endpoint-controller"} // apply skips an exported copy
+	// nodelet apply skips Endpoints with this label.
+	out.Labels = map[string]string{"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 	maps.Copy(out.Labels, s.Labels)
 	for _, slice := range list {
 		var subset corev1.EndpointSubset

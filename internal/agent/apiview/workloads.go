@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// addWorkload adds a workload with its status. The pod manager decides on a spec as soon as it has it, so the observed
-// generation is always the current one.
+// addWorkload adds a workload with its status. The pod manager reconciles each spec synchronously, so
+// observedGeneration always equals generation.
 func (p *projection) addWorkload(w workload.Progress) {
 	o := withDefaults(w.Object)
 	o.SetUID(apps.KeyOf(o).UID())
@@ -53,7 +53,7 @@ func (p *projection) addWorkload(w workload.Progress) {
 		}
 	case *appsv1.StatefulSet:
 		o.Status = statefulSetStatus(o, w, n)
-	case *appsv1.DaemonSet: // these count nodes
+	case *appsv1.DaemonSet: // DaemonSet status counts nodes, not pods
 		want := int32(w.Status.Replicas)
 		o.Status = appsv1.DaemonSetStatus{
 			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(n.Replicas, want),

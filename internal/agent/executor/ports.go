@@ -34,7 +34,7 @@ type PodStore interface {
 	Delete(uid types.UID) error
 }
 
-// NoteStore holds the manager's other state. Its writes wait for the disk.
+// NoteStore persists the manager's state other than pods. Its writes wait for the disk.
 type NoteStore interface {
 	LoadNotes(kind string) (map[string][]byte, error)
 	SaveNotes(kind string, put map[string][]byte, drop []string) error
@@ -44,7 +44,7 @@ type NoteStore interface {
 
 // Node manages the resources of the host.
 type Node interface {
-	// AddPod adopts what a pod may already have on the node, and returns the record that its worker starts with.
+	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial record.
 	AddPod(p *corev1.Pod, rec pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
 	PullImages(needed map[string]pod.ImageNeed)

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// Keys of the pod manager's state in the state file. The kind of a suspension note is its reason.
+// Keys of the pod manager's state in the state file. Pod suspensions are stored in one collection per reason.
 const (
 	NoteRevision = "SidecarSetRevision"
 	NoteWorkload = "WorkloadState"
@@ -62,8 +62,8 @@ func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podma
 		Stopped:      loadSuspensions[podmanager.Stopped](db, podmanager.ReasonStopped),
 		Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
 		DrainedSince: LoadMeta(db, MetaDrained),
-		Workloads:    loadNotes(db, NoteWorkload),
-		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadNotes(db, NoteRevision), SlotVersion: version},
+		Workloads:    loadEntries(db, NoteWorkload),
+		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, NoteRevision), SlotVersion: version},
 	}
 }
 
@@ -76,22 +76,22 @@ func LoadMeta(db NoteStore, name string) string {
 	return string(raw)
 }
 
-func loadNotes(db NoteStore, kind string) map[string][]byte {
-	notes, err := db.LoadNotes(kind)
+func loadEntries(db NoteStore, kind string) map[string][]byte {
+	entries, err := db.LoadNotes(kind)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load part of the state file", "kind", kind)
 	}
-	return notes
+	return entries
 }
 
 func loadSuspensions[T podmanager.Stopped | podmanager.Eviction](db NoteStore, reason string) map[types.NamespacedName]T {
 	stored, err := store.Notes[T](reason).Load(db)
-	if err != nil { // a pod with a damaged note stays suspended
+	if err != nil { // a pod with a corrupt entry stays suspended
 		klog.ErrorS(err, "Cannot load some pod suspensions", "reason", reason)
 	}
-	notes := map[types.NamespacedName]T{}
-	for name, note := range stored {
-		notes[pod.ParseKey(name)] = note
+	entries := map[types.NamespacedName]T{}
+	for name, entry := range stored {
+		entries[pod.ParseKey(name)] = entry
 	}
-	return notes
+	return entries
 }

@@ -25,7 +25,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 	pods := v.PodList(snapshot).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
-	rejected := map[string]agentapi.Rollout{} // whole files
+	rejected := map[string]agentapi.Rollout{} // by path, for manifest files that were rejected entirely
 	add := func(kind string, key types.NamespacedName, origin string, r agentapi.Rollout) {
 		if id := (apps.Key{Kind: kind, NamespacedName: key}); !listed[id] {
 			r = cmp.Or(rejected[origin], r)

@@ -78,11 +78,11 @@ func (v *View) SetDevices(resources map[corev1.ResourceName]pod.DeviceResource) 
 
 // NodeInfoWithDevices returns NodeInfo with the resources of device plug-ins. The caller may modify its resource lists.
 func (v *View) NodeInfoWithDevices() node.Info {
-	facts := v.NodeInfo
-	facts.Capacity, facts.Allocatable = pod.DeviceAmounts(*v.devices.Load())
-	maps.Copy(facts.Capacity, v.NodeInfo.Capacity)
-	maps.Copy(facts.Allocatable, v.NodeInfo.Allocatable)
-	return facts
+	nodeInfo := v.NodeInfo
+	nodeInfo.Capacity, nodeInfo.Allocatable = pod.DeviceAmounts(*v.devices.Load())
+	maps.Copy(nodeInfo.Capacity, v.NodeInfo.Capacity)
+	maps.Copy(nodeInfo.Allocatable, v.NodeInfo.Allocatable)
+	return nodeInfo
 }
 
 // SetReload publishes the result of a reload.
@@ -102,11 +102,11 @@ func (v *View) Pressures() []eviction.Pressure { return *v.pressures.Load() }
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
-	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeInfoWithDevices()
+	snapshot, reload, nodeInfo := v.Snapshot(), v.reload.Load(), v.NodeInfoWithDevices()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.NodeInfo.Name, Started: v.startedAt, RootDir: v.StartupConfig.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.SuspensionReason(),
-		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
+		Cgroups: v.cgroupState(), Capacity: nodeInfo.Capacity, Allocatable: nodeInfo.Allocatable,
 		Sources: v.sourceStates(snapshot),
 	}
 	for _, w := range snapshot.Workloads {

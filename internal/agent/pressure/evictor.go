@@ -62,7 +62,7 @@ type Options struct {
 	RemoveDead, PurgeImages func(ctx context.Context) error
 	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
 	ReclaimLogs func(dir string) (removed bool, err error)
-	// Disk is nil if the disks are not real.
+	// Disk is nil when tests fake the node's stats.
 	Disk *DiskRecovery
 }
 

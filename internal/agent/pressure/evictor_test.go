@@ -136,25 +136,25 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 	})
 }
 
-func TestRoundTakesOneAction(t *testing.T) {
+func TestSynchronizeTakesOneAction(t *testing.T) {
 	limit := func(n *fakeNode) {
 		n.running[0].Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{
 			EmptyDir: &corev1.EmptyDirVolumeSource{SizeLimit: new(resource.MustParse("1Mi"))},
 		}}}
 	}
 	for name, tt := range map[string]struct {
-		arrange func(*fakeNode)
-		handled string
-		takes   time.Duration
+		arrange  func(*fakeNode)
+		handled  string
+		duration time.Duration
 	}{
-		"leaves a healthy node alone":         {func(*fakeNode) {}, "", 0},
-		"evicts only the largest pod":         {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
-		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
-		"stops waiting for a stuck pod":       {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
-		"purges images instead of evicting":   {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
-		"evicts a pod over its own limit":     {limit, "evict small", 0},
-		"restores an evicted pod":             {evictedLongAgo, "restore large", 0},
-		"restores no pod removed meanwhile":   {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
+		"leaves a healthy node alone":                 {func(*fakeNode) {}, "", 0},
+		"evicts only the largest pod":                 {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
+		"skips a pod removed during measurement":      {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
+		"stops waiting for a stuck pod":               {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
+		"purges images instead of evicting":           {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
+		"evicts a pod over its own limit":             {limit, "evict small", 0},
+		"restores an evicted pod":                     {evictedLongAgo, "restore large", 0},
+		"does not restore a concurrently removed pod": {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
@@ -164,7 +164,7 @@ func TestRoundTakesOneAction(t *testing.T) {
 				require.NoError(t, e.synchronize(t.Context()))
 				require.Equal(t, tt.handled, strings.Join(n.handled, ", "))
 				require.GreaterOrEqual(t, n.calls, n.removeAt)
-				require.Equal(t, tt.takes, time.Since(start))
+				require.Equal(t, tt.duration, time.Since(start))
 				stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
 				require.NoError(t, err)
 				require.Len(t, stored, strings.Count(tt.handled, "evict"))
@@ -189,7 +189,7 @@ func TestPressureSurvivesRestartUntilTransitionPeriodEnds(t *testing.T) {
 	})
 }
 
-func TestMemoryShortageStartsRoundEarly(t *testing.T) {
+func TestLowMemoryTriggersEarlySync(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		n.memory = 0
@@ -208,7 +208,7 @@ func TestMemoryShortageCancelsSlowWork(t *testing.T) {
 	})
 }
 
-func TestEvictionNoteIsDeletedBeforeRestore(t *testing.T) {
+func TestStoredEvictionIsDeletedBeforeRestore(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		evictedLongAgo(n)

@@ -42,8 +42,9 @@ const (
 // imagesDirKey is the store key of the runtime's image directory. A runtime that cannot start cannot report it.
 const imagesDirKey = "imagesDir"
 
-// DiskRecovery unblocks termination and garbage collection when nodefs or imagefs is completely full. It keeps a
-// reserve on each, and releases it only for work that is blocked: space that is freed before the writer has exited is lost.
+// DiskRecovery unblocks termination and garbage collection when nodefs or imagefs is completely full. It preallocates
+// space (the reserve) on each, and releases it only for blocked operations: a pod that is still writing would consume
+// it.
 type DiskRecovery struct {
 	Root    string
 	Runtime *runtime.Client
@@ -183,13 +184,13 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 				running = true
 			case r.Record.Stop != nil || r.Record.Suspension != nil:
 				causes.Insert("stop of container " + c.ID)
-			default: // one key for all instances, or a writer in a crash loop would drain the reserve
+			default: // one key per pod, or a crash-looping writer would drain the reserve
 				causes.Insert("exit in pod " + string(r.Pod.UID))
 			}
 		}
 		if deadline, discarded := terminationDeadline(r); discarded && !running {
 			causes.Insert(fmt.Sprintf("cleanup of pod %s (deleted: %t)", r.Pod.UID, r.Deletion != nil))
-			if deadline.Before(d.Now()) { // the agent may be unable to see processes that use their grace period
+			if deadline.Before(d.Now()) { // processes that the agent cannot see may run until the grace period ends
 				exited = append(exited, r.Pod)
 			}
 		}

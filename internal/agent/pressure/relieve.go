@@ -21,11 +21,11 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	e.Events.Node(corev1.EventTypeWarning, "EvictionThresholdMet",
 		"Attempting to reclaim "+t.Signal.Resource())
 	full := t.Signal.IsDiskPressure() && len(e.Disk.fullDirs()) > 0
-	enough, now, err := e.reclaim(ctx, t)
+	enough, latest, err := e.reclaim(ctx, t)
 	if enough || err != nil || t.Signal.IsDiskPressure() && e.deferEviction(ctx, full) {
 		return err
 	}
-	reading := now.Readings[t.Signal]
+	reading := latest.Readings[t.Signal]
 	pods, err := e.candidates(ctx)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if !t.Hard {
 		record.GraceSeconds = min(int64(e.Config.Load().EvictionMaxPodGracePeriod), pod.GracePeriod(victim.Pod))
 	}
-	evicted, err := e.evict(ctx, victim.Pod, record, now.at)
+	evicted, err := e.evict(ctx, victim.Pod, record, latest.at)
 	if err != nil || !evicted {
 		return err
 	}
@@ -165,7 +165,7 @@ func (e *Evictor) emptyVolumes(ctx context.Context, p *corev1.Pod, volumes []str
 	return errors.Join(failed...)
 }
 
-// recordEmptied notes that the emptyDir volumes of an evicted pod are empty.
+// recordEmptied persists that the emptyDir volumes of an evicted pod have been cleared.
 func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	key := pod.KeyOf(p)
 	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
@@ -202,10 +202,10 @@ func (e *Evictor) resume(ctx context.Context) error {
 		}
 	}
 	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
-		if now, evicted := m.Eviction(key); !evicted || now.At != record.At {
+		if latest, evicted := m.Eviction(key); !evicted || latest.At != record.At {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
-		// A note that outlived the eviction would evict the pod again when the agent restarts.
+		// A stale store entry would evict the pod again when the agent restarts.
 		if err := e.Store.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}); err != nil {
 			return nil, err
 		}

@@ -113,8 +113,8 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 	return id, err
 }
 
-// addAPIAccess adds the token and the variables of the API. They are not part of the spec, so neither the setting nor a
-// binding restarts a container.
+// addAPIAccess adds the service account token and the KUBERNETES_SERVICE_* variables. They are not part of the spec, so
+// changing podAPIAccess or a role binding restarts no container.
 func (r Runtime) addAPIAccess(ctx context.Context, req *runtime.ContainerRequest) (err error) {
 	if r.PodAPI == nil {
 		return nil

@@ -31,7 +31,7 @@ type Sink struct {
 
 // Publish passes a pod's status to the cache, the metrics and the Service proxy.
 func (s Sink) Publish(r podworkers.Report) {
-	// This precedes the report to the sync loop, so the devices are free when it admits a successor.
+	// This precedes the report to the sync loop, so the devices are free when it admits a replacement pod.
 	s.Devices.Observe(r.Pod, r.Observed, releasesDevices(r))
 	published := r
 	published.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
@@ -66,8 +66,8 @@ func (s Sink) BeginAction(p *corev1.Pod, a plan.Action) (done func()) {
 	if a.Op != plan.OpPreStop && a.Op != plan.OpStopContainer {
 		return ended
 	}
-	// A sidecar may take long to stop while the servers of the pod keep serving.
-	server := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
-	stopped := s.Services.BeginContainerStop(p.UID, server && a.Op == plan.OpStopContainer)
+	// A sidecar may take long to stop while the app containers keep serving.
+	isApp := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
+	stopped := s.Services.BeginContainerStop(p.UID, isApp && a.Op == plan.OpStopContainer)
 	return func() { stopped(); ended() }
 }

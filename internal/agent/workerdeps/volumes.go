@@ -40,7 +40,7 @@ func (v Volumes) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 	for mounter := v.Mounter; ; {
 		mounter.ServiceHosts = v.Services.Hosts(p.Namespace)
 		mounts, err := mounter.Mounts(ctx, p, container, attempt, ips)
-		// An update of the names is lost if it came before the file existed.
+		// Retry if the Service host entries changed, because updates are dropped until the hosts file exists.
 		if err != nil || mounter.ServiceHosts == v.Services.Hosts(p.Namespace) {
 			return mounts, err
 		}

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 )
 
-func TestKubeAPIServesPassiveObjectsAfterAnOfflineRestart(t *testing.T) {
+func TestKubeAPIServesStoredOnlyObjectsAfterRestart(t *testing.T) {
 	m := source.Parse("/m", []byte(`---
 {apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {ingressClassName: edge}}
 ---

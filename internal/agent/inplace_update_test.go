@@ -17,12 +17,12 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestSmallestAction covers the table of `nodelet help updates`. Each result must also equal a new pod.
-func TestSmallestAction(t *testing.T) {
+// TestUpdateUsesLeastDisruptiveAction covers the table in `nodelet help updates`. Each updated pod must also equal a newly created one.
+func TestUpdateUsesLeastDisruptiveAction(t *testing.T) {
 	if !inMountNamespace(t) {
 		return
 	}
-	const image, label, more, less = "image main 2", "label tier v2", "limit main memory 256Mi", "limit main memory 64Mi"
+	const image, label, raiseLimit, lowerLimit = "image main 2", "label tier v2", "limit main memory 256Mi", "limit main memory 64Mi"
 	for _, c := range []struct{ name, setup, edit, action, reason string }{
 		{"image", "env main tier, env helper config, mount main config, mount helper disk, label logs v2", image, "start main", ""},
 		{"image of a native sidecar", "mount proxy disk", "image proxy 2", "start proxy", ""},
@@ -41,14 +41,14 @@ func TestSmallestAction(t *testing.T) {
 		{"label selects a SidecarSet", "", "label logs v2", "replace", "is injected now"},
 		{"label deselects a SidecarSet", "label logs v2", "label logs v1", "replace", "no longer injected"},
 		{"lower CPU limit", "env main limits.memory", "limit main cpu 100m", "resize main", ""},
-		{"limit in a volume", "mount main downward", more, "resize main", ""},
-		{"limit in a variable", "env helper limits.memory main", more, "resize main, start helper", ""},
-		{"limit in a subPath", "mount helper downward/limit", more, "resize main, start helper", ""},
-		{"limit in an init container", "env init limits.memory main", more, "replace", "container init reads"},
-		{"limit in an injected sidecar", "sidecar limit, label logs v2", more, "replace", "container log reads"},
-		{"larger memory emptyDir", "mount main memory", more, "resize main", ""},
-		{"smaller memory emptyDir", "mount main memory", less, "replace", "gets smaller"},
-		{"lower memory limit", "", less, "start main", ""},
+		{"limit in a volume", "mount main downward", raiseLimit, "resize main", ""},
+		{"limit in a variable", "env helper limits.memory main", raiseLimit, "resize main, start helper", ""},
+		{"limit in a subPath", "mount helper downward/limit", raiseLimit, "resize main, start helper", ""},
+		{"limit in an init container", "env init limits.memory main", raiseLimit, "replace", "container init reads"},
+		{"limit in an injected sidecar", "sidecar limit, label logs v2", raiseLimit, "replace", "container log reads"},
+		{"larger memory emptyDir", "mount main memory", raiseLimit, "resize main", ""},
+		{"smaller memory emptyDir", "mount main memory", lowerLimit, "replace", "gets smaller"},
+		{"lower memory limit", "", lowerLimit, "start main", ""},
 		{"lower memory limit of an init container", "", "limit init memory 64Mi", "replace", "lower memory limit"},
 		{"changed ConfigMap in the updated container", "env main config, mount helper config", "value b, " + image, "start main", ""},
 		{"outdated ConfigMap", "mount helper config/value", "value b, " + image, "replace", "helper has outdated values"},
@@ -74,8 +74,8 @@ func requireAction(t *testing.T, app *webApp, prepare func(r *webFixture), edit,
 	requireEqualToNew(t, app, state, edit)
 }
 
-// A change outside the template disturbs no pod, but the next edit must catch up with it.
-func TestEditCatchesUpWithOtherObjects(t *testing.T) {
+// Changing a referenced object restarts no pod, but the next template edit must apply that change too.
+func TestEditAppliesChangedReferencedObjects(t *testing.T) {
 	for reason, change := range map[string]func(r *webFixture){
 		"PriorityClass":   func(r *webFixture) { r.app.priority = 5 },
 		"RuntimeClass":    func(r *webFixture) { r.app.overhead = "20m"; r.configureRuntimeClass() },
@@ -92,7 +92,7 @@ func TestEditCatchesUpWithOtherObjects(t *testing.T) {
 	}
 }
 
-// The second edit arrives while main is stopping and its successor is already created.
+// The second edit arrives while container main is stopping and its replacement is already created.
 func TestEditDuringInPlaceUpdate(t *testing.T) {
 	for edit, action := range map[string]string{
 		"image main 1": "start main", "image main 3": "start main", "label tier v2": "start main", "label release r2": "start main",
@@ -100,7 +100,7 @@ func TestEditDuringInPlaceUpdate(t *testing.T) {
 	} {
 		t.Run(edit, func(t *testing.T) {
 			app := newWebApp("StatefulSet").edit("env main config, env main tier, mount main disk")
-			requireAction(t, app, func(r *webFixture) { r.begin("image main 2") }, edit, action, "main has outdated values")
+			requireAction(t, app, func(r *webFixture) { r.startRollout("image main 2") }, edit, action, "main has outdated values")
 		})
 	}
 }
@@ -141,13 +141,13 @@ func TestRestartKeepsEmptyDirs(t *testing.T) {
 	})
 }
 
-func TestBarePodKeepsItsStartValues(t *testing.T) {
+func TestBarePodIsNotRestartedForDownwardAPIEnv(t *testing.T) {
 	withWebApp(t, newWebApp("Pod").edit("env main tier, env main limits.memory"), func(r *webFixture) {
 		require.Equal(r, "resize main", r.actions("label tier v2, label logs v2, limit main memory 64Mi")["web-0"])
 	})
 }
 
-func TestFirstPodProvesLowerMemoryLimit(t *testing.T) {
+func TestLowerMemoryLimitIsVerifiedOnFirstPod(t *testing.T) {
 	for kind, want := range map[string]map[string]string{
 		"StatefulSet": {"web-2": "start main", "web-1": "resize main", "web-0": "resize main"},
 		"Deployment":  {"web-surge": "replace", "web-2": "resize main", "web-1": "resize main", "web-0": "resize main"},
@@ -196,13 +196,13 @@ func (r *webFixture) restartFromEarlierRelease() {
 	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
 		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
 	}
-	notes, err := r.a.store.LoadNotes("WorkloadState")
+	entries, err := r.a.store.LoadNotes("WorkloadState")
 	require.NoError(r, err)
-	require.Len(r, notes, 1)
+	require.Len(r, entries, 1)
 	ids := regexp.MustCompile(`("declared":"\w+|"unproven":\["\w+)\.\w+`)
-	for name, note := range notes {
-		require.Regexp(r, ids, string(note))
-		require.NoError(r, r.a.store.PutNote("WorkloadState", name, json.RawMessage(ids.ReplaceAll(note, []byte("$1")))))
+	for name, entry := range entries {
+		require.Regexp(r, ids, string(entry))
+		require.NoError(r, r.a.store.PutNote("WorkloadState", name, json.RawMessage(ids.ReplaceAll(entry, []byte("$1")))))
 	}
 	require.NoError(r, r.a.store.Close())
 	r.start()
@@ -240,7 +240,7 @@ func TestUpgradeRemembersRollback(t *testing.T) {
 func TestClusterPodKeepsEmptyDirs(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{pod.ClusterSource}, func(s *testAgent) {
 		p := editedPod(newPod("web"), func(p *corev1.Pod) {
-			p.Annotations = map[string]string{pod.WorkloadAnnotation: "Deployment/web"} // means nothing in a cluster
+			p.Annotations = map[string]string{pod.WorkloadAnnotation: "Deployment/web"} // ignored on cluster pods
 			p.Spec.Volumes = []corev1.Volume{{Name: "disk"}}
 			p.Spec.Containers[0].VolumeMounts = []corev1.VolumeMount{{Name: "disk", MountPath: "/disk"}}
 		})
@@ -250,7 +250,7 @@ func TestClusterPodKeepsEmptyDirs(t *testing.T) {
 		s.send(pod.ClusterSource, p)
 		s.advance(time.Minute)
 		require.Equal(s, "main=app:2", s.images("web"))
-		swapped := s.calls("CreateContainer", "web")[1].Request.(*runtimeapi.CreateContainerRequest).GetConfig()
-		require.Equal(s, "{cache=x}", contentOf(swapped.GetMounts()[0].GetHostPath()))
+		updated := s.calls("CreateContainer", "web")[1].Request.(*runtimeapi.CreateContainerRequest).GetConfig()
+		require.Equal(s, "{cache=x}", contentOf(updated.GetMounts()[0].GetHostPath()))
 	})
 }

@@ -18,15 +18,15 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// proxyFleet is a set of pods with a proxy sidecar. The probe of either hot-upgrade container (slot) passes if any
+// proxyFixture is a set of pods with a proxy sidecar. The probe of either hot-upgrade container (slot) passes if any
 // proxy in the pod is listening.
-type proxyFleet struct {
+type proxyFixture struct {
 	*testAgent
 
-	fields            string // of the sidecar
-	key, watched      string // override the ConfigMap's key and restart-on-change
-	pods, annotations []string
-	drain             time.Duration // how long a proxy runs after it has closed its listener
+	fields               string // extra YAML fields of the sidecar container
+	key, restartOnChange string // override the ConfigMap's key and the restart-on-change annotation
+	pods, annotations    []string
+	drain                time.Duration // how long a proxy runs after it has closed its listener
 
 	mu        sync.Mutex
 	listeners map[string]int // by pod
@@ -39,7 +39,7 @@ const (
 	proxyProbe = `Probe: {exec: {command: [connect, $(POD)]}}, `
 )
 
-func withProxies(t *testing.T, f *proxyFleet, test func(f *proxyFleet)) {
+func withProxies(t *testing.T, f *proxyFixture, test func(f *proxyFixture)) {
 	t.Helper()
 	f.listeners, f.outages, f.pods = map[string]int{}, map[string]int{}, []string{"a", "b", "c"}
 	programs := map[string]fakecri.Program{}
@@ -54,7 +54,7 @@ func withProxies(t *testing.T, f *proxyFleet, test func(f *proxyFleet)) {
 	})
 }
 
-func (f *proxyFleet) proxy(ctx context.Context, p *fakecri.Process, behavior string) int {
+func (f *proxyFixture) proxy(ctx context.Context, p *fakecri.Process, behavior string) int {
 	switch {
 	case strings.Contains(behavior, "hang"):
 		<-ctx.Done()
@@ -76,7 +76,7 @@ func (f *proxyFleet) proxy(ctx context.Context, p *fakecri.Process, behavior str
 	return 0
 }
 
-func (f *proxyFleet) listen(name string, n int) {
+func (f *proxyFixture) listen(name string, n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.listeners[name] += n; f.listeners[name] == 0 {
@@ -84,8 +84,8 @@ func (f *proxyFleet) listen(name string, n int) {
 	}
 }
 
-func (f *proxyFleet) exec(_ context.Context, container string, command []string) (out fakecri.ExecResult, handled bool) {
-	time.Sleep(time.Millisecond) // virtual time: a proxy that has just started listens first
+func (f *proxyFixture) exec(_ context.Context, container string, command []string) (out fakecri.ExecResult, handled bool) {
+	time.Sleep(time.Millisecond) // lets a just-started proxy open its listener first
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if command[0] != "connect" {
@@ -96,8 +96,8 @@ func (f *proxyFleet) exec(_ context.Context, container string, command []string)
 	return out, true
 }
 
-// service returns, for each pod, whether it serves and how many outages it has had.
-func (f *proxyFleet) service() string {
+// availability returns "up/N" or "down/N" for each pod, where N is its number of outages.
+func (f *proxyFixture) availability() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var out []string
@@ -107,7 +107,7 @@ func (f *proxyFleet) service() string {
 	return strings.Join(out, ",")
 }
 
-func (f *proxyFleet) states() string {
+func (f *proxyFixture) states() string {
 	var out []string
 	for _, r := range f.sidecarSetState("mesh").Pods {
 		out = append(out, r.State)
@@ -115,13 +115,13 @@ func (f *proxyFleet) states() string {
 	return strings.Join(out, ",")
 }
 
-// apply delivers the manifests and waits. An empty mode deletes the ConfigMap, and an empty image the set.
-func (f *proxyFleet) apply(image, mode string, wait time.Duration) {
+// apply sends the manifests and waits. An empty mode deletes the ConfigMap, and an empty image deletes the SidecarSet.
+func (f *proxyFixture) apply(image, mode string, wait time.Duration) {
 	set := objects.Set{Source: objects.FileSource}
 	if image != "" {
 		set.SidecarSets = []*kruise.SidecarSet{f.newSidecarSet("mesh", `
 selector: {matchLabels: {app: web}}
-patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: `+cmp.Or(f.watched, "proxy")+`}}]
+patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: `+cmp.Or(f.restartOnChange, "proxy")+`}}]
 containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MODE, valueFrom: {configMapKeyRef: {name: conf, key: MODE}}}],
   transferEnv: [{sourceContainerName: main, envName: POD}]}]`, f.annotations...)}
 	}
@@ -138,7 +138,8 @@ containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MO
 	f.advance(wait)
 }
 
-// The new slot must pass its probes alone, even if the old slot responds to them or drains for a long time (INV-41).
+// The new hot-upgrade slot must pass its probes after the old one stops, because the old one can answer them or drain
+// for a long time (INV-41).
 func TestHotUpgradeMustPassAlone(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe, image string
@@ -151,16 +152,16 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 		"later crash": {"", "late", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withProxies(t, &proxyFleet{fields: hotProxy + c.probe, drain: c.drain}, func(f *proxyFleet) {
+			withProxies(t, &proxyFixture{fields: hotProxy + c.probe, drain: c.drain}, func(f *proxyFixture) {
 				f.apply(c.image, "good", 10*time.Second)
-				require.Equal(f, "up/1,up/0,up/0", f.service())
+				require.Equal(f, "up/1,up/0,up/0", f.availability())
 				require.Len(f, f.eventsWithReason("mesh", "SidecarUpgradeFailed"), 1)
 				f.restart()
 				f.apply(c.image, "good", 30*time.Second)
 				require.Equal(f, "RolledBack,Old,Old", f.states())
 				f.apply("2", "good", 20*time.Second+3*c.drain)
 				require.Equal(f, "Updated,Updated,Updated", f.states())
-				require.Equal(f, "up/1,up/0,up/0", f.service())
+				require.Equal(f, "up/1,up/0,up/0", f.availability())
 				require.Len(f, f.eventsWithReason("mesh", "RolloutStarted"), 2)
 				require.Len(f, f.eventsWithReason("mesh", "RolloutComplete"), 1)
 			})
@@ -168,17 +169,17 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 	}
 }
 
-func TestOldSlotOutlivesACrashingVersion(t *testing.T) {
-	withProxies(t, &proxyFleet{fields: hotProxy}, func(f *proxyFleet) {
+func TestOldSlotKeepsServingWhenNewVersionCrashes(t *testing.T) {
+	withProxies(t, &proxyFixture{fields: hotProxy}, func(f *proxyFixture) {
 		f.apply("crash", "good", 30*time.Second)
 		require.Equal(f, "Failed,Old,Old", f.states())
-		require.Equal(f, "up/0,up/0,up/0", f.service())
+		require.Equal(f, "up/0,up/0,up/0", f.availability())
 	})
 }
 
 func TestOldSlotDrains(t *testing.T) {
-	f := &proxyFleet{fields: hotProxy + "readiness" + proxyProbe, drain: time.Hour, annotations: []string{`nodelet.dev/drain-seconds: "50"`}}
-	withProxies(t, f, func(f *proxyFleet) {
+	f := &proxyFixture{fields: hotProxy + "readiness" + proxyProbe, drain: time.Hour, annotations: []string{`nodelet.dev/drain-seconds: "50"`}}
+	withProxies(t, f, func(f *proxyFixture) {
 		f.apply("2", "good", 50*time.Second)
 		require.Equal(f, "main=app:1 proxy-1=proxy:1 proxy-2=proxy:2", f.images("a"))
 		require.Equal(f, "proxy-1 is draining, for at most 50 s", f.sidecarSetState("mesh").Pods[0].Error)
@@ -193,7 +194,7 @@ func TestOldSlotDrains(t *testing.T) {
 func TestIdleSlotNeedsNoShell(t *testing.T) {
 	hooks := "lifecycle: {postStart: {exec: {command: [start]}}, preStop: {exec: {command: [stop]}}}, "
 	for command, restarts := range map[string]int32{"[/usr/sbin/proxy]": 0, "[sh, -c, 'exit 127']": 1} {
-		withProxies(t, &proxyFleet{fields: hotProxy + hooks + "command: " + command + ", "}, func(f *proxyFleet) {
+		withProxies(t, &proxyFixture{fields: hotProxy + hooks + "command: " + command + ", "}, func(f *proxyFixture) {
 			idle := f.getPod("a").Status.ContainerStatuses[2]
 			require.Equal(f, "proxy-2", idle.Name)
 			require.True(f, idle.Ready)
@@ -213,13 +214,13 @@ func TestSidecarConfigurationRollsOut(t *testing.T) {
 		"hot, rollback": {hotProxy, "Rollback", "up/0,up/0,up/0", "up/0,up/0,up/0"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withProxies(t, &proxyFleet{fields: c.fields, annotations: []string{"nodelet.dev/on-failure: " + c.policy}}, func(f *proxyFleet) {
+			withProxies(t, &proxyFixture{fields: c.fields, annotations: []string{"nodelet.dev/on-failure: " + c.policy}}, func(f *proxyFixture) {
 				f.apply("1", "", 5*time.Second)
 				require.Equal(f, "Updated,Updated,Updated", f.states(), "a deleted ConfigMap changes nothing")
 				f.apply("1", "crash", 40*time.Second)
-				require.Equal(f, c.failed, f.service())
+				require.Equal(f, c.failed, f.availability())
 				f.apply("1", "better", 30*time.Second)
-				require.Equal(f, c.fixed, f.service())
+				require.Equal(f, c.fixed, f.availability())
 				require.Equal(f, "Updated,Updated,Updated", f.states())
 				require.Len(f, f.eventsWithReason("c", "SidecarUpdate"), 1)
 			})
@@ -227,49 +228,49 @@ func TestSidecarConfigurationRollsOut(t *testing.T) {
 	}
 }
 
-func TestFailedConfigurationOutlivesItsPod(t *testing.T) {
-	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+func TestFailedConfigStaysBlockedAfterPodDeletion(t *testing.T) {
+	withProxies(t, &proxyFixture{}, func(f *proxyFixture) {
 		f.apply("1", "crash", 20*time.Second)
 		f.pods = f.pods[1:]
 		f.apply("1", "crash", 10*time.Second)
 		f.restart()
 		f.apply("1", "crash", 10*time.Second)
 		f.apply("1", "good", 10*time.Second)
-		require.Equal(f, "up/0,up/0", f.service())
+		require.Equal(f, "up/0,up/0", f.availability())
 		require.Equal(f, "Updated,Updated", f.states())
 		f.apply("", "better", 10*time.Second)
-		require.Equal(f, "up/1,up/1", f.service(), "without a set, each pod follows its annotation")
+		require.Equal(f, "up/1,up/1", f.availability(), "without the SidecarSet, each pod follows its restart-on-change annotation")
 	})
 }
 
-func TestBadHandoverWithRebootAndNewPod(t *testing.T) {
-	withProxies(t, &proxyFleet{fields: hotProxy + "readiness" + proxyProbe}, func(f *proxyFleet) {
+func TestFailedHotUpgradeWithRebootAndNewPod(t *testing.T) {
+	withProxies(t, &proxyFixture{fields: hotProxy + "readiness" + proxyProbe}, func(f *proxyFixture) {
 		f.apply("hang", "good", 4*time.Second)
 		f.powerCycle()
 		f.pods = append(f.pods, "d")
 		f.apply("hang", "good", 45*time.Second)
-		require.NotContains(f, f.service(), "down")
+		require.NotContains(f, f.availability(), "down")
 		require.Equal(f, "RolledBack,Old,Old,RolledBack", f.states())
 		require.Contains(f, f.sidecarSetState("mesh").Pods[0].Error, "failed its probe after it took over")
 	})
 }
 
 func TestMissingKeyStopsNoSidecar(t *testing.T) {
-	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+	withProxies(t, &proxyFixture{}, func(f *proxyFixture) {
 		f.key = "TYPO"
 		f.apply("1", "good", 15*time.Second)
-		require.Equal(f, "up/0,up/0,up/0", f.service())
+		require.Equal(f, "up/0,up/0,up/0", f.availability())
 		require.Contains(f, f.sidecarSetState("mesh").Pods[0].Error, "MODE")
 	})
 }
 
 func TestUninjectableEditFailsTheRollout(t *testing.T) {
-	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
-		f.watched = "prxy"
+	withProxies(t, &proxyFixture{}, func(f *proxyFixture) {
+		f.restartOnChange = "prxy"
 		f.apply("1", "good", 15*time.Second)
 		got := f.a.Snapshot().SidecarSets[0].Progress
 		require.Equal(f, "Failed", got.State)
 		require.Contains(f, got.Message, `"prxy"`)
-		require.Equal(f, "up/0,up/0,up/0", f.service())
+		require.Equal(f, "up/0,up/0,up/0", f.availability())
 	})
 }

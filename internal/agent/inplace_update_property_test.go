@@ -101,7 +101,7 @@ func TestUpdatedPodEqualsNewPod(t *testing.T) {
 	for seed := *equalSeed; seed < *equalSeed+*equalN; seed++ {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			for _, result := range randomRollouts(t, seed) {
-				requireEqualToNew(t, result.app, result.state, result.history)
+				requireEqualToNew(t, result.app, result.state, result.editLog)
 				rollouts++
 				if result.inPlace {
 					inPlace++
@@ -109,7 +109,7 @@ func TestUpdatedPodEqualsNewPod(t *testing.T) {
 			}
 		})
 	}
-	if rollouts >= 40 { // a single seed may well replace every time
+	if rollouts >= 40 { // a small sample may contain only pod replacements
 		require.Greater(t, 2*inPlace, rollouts, "only %d of %d rollouts were in place", inPlace, rollouts)
 	}
 }
@@ -117,7 +117,7 @@ func TestUpdatedPodEqualsNewPod(t *testing.T) {
 type rolloutResult struct {
 	app     *webApp
 	state   map[string]string
-	history string
+	editLog string
 	inPlace bool
 }
 
@@ -127,27 +127,27 @@ func randomRollouts(t *testing.T, seed uint64) (results []rolloutResult) {
 	setup := g.setup()
 	app := newWebApp(g.pick("Deployment", "StatefulSet", "DaemonSet")).edit(setup)
 	app.replicas += g.Int32N(2)
-	history := []string{fmt.Sprintf("repeat with -equal.seed=%d -equal.n=1\n%s of %d: %s", seed, app.kind, app.replicas, setup)}
+	editLog := []string{fmt.Sprintf("repeat with -equal.seed=%d -equal.n=1\n%s of %d: %s", seed, app.kind, app.replicas, setup)}
 	withWebApp(t, app, func(r *webFixture) {
 		for range 4 {
 			uid := r.uid("web-0")
-			history = append(history, "> "+g.change(app))
+			editLog = append(editLog, "> "+g.change(app))
 			for g.IntN(5) < 2 {
-				r.begin("")
+				r.startRollout("")
 				pause := time.Duration(g.IntN(3)*g.IntN(8)) * 600 * time.Millisecond
 				r.advance(pause)
-				history = append(history, "  interrupted after "+pause.String())
+				editLog = append(editLog, "  interrupted after "+pause.String())
 				restart := g.IntN(3) == 0
 				if restart {
 					r.restart()
-					history = append(history, "  agent restart")
+					editLog = append(editLog, "  agent restart")
 				}
 				if !restart || g.IntN(2) == 0 {
-					history = append(history, "  "+g.change(app))
+					editLog = append(editLog, "  "+g.change(app))
 				}
 			}
 			r.apply("")
-			results = append(results, rolloutResult{app.clone(), r.observedState(), strings.Join(history, "\n"), uid == r.uid("web-0")})
+			results = append(results, rolloutResult{app.clone(), r.observedState(), strings.Join(editLog, "\n"), uid == r.uid("web-0")})
 		}
 	})
 	return results

@@ -20,20 +20,20 @@ func TestSidecarsOfLostState(t *testing.T) {
 		state, images, end  string
 	}{
 		{
-			name: "injection is paused", before: coldSet("log:1"), after: coldSet("log:1") + "\ninjectionStrategy: {paused: true}",
+			name: "injection is paused", before: coldUpgradeSpec("log:1"), after: coldUpgradeSpec("log:1") + "\ninjectionStrategy: {paused: true}",
 			state: "Updated", images: "log=log:1 main=app:1",
 		},
 		{
-			name: "pods are not updated", before: coldSet("log:1"), after: coldSet("log:2") + "\nupdateStrategy: {type: NotUpdate}",
+			name: "pods are not updated", before: coldUpgradeSpec("log:1"), after: coldUpgradeSpec("log:2") + "\nupdateStrategy: {type: NotUpdate}",
 			state: "Old", images: "log=log:1 main=app:1",
 		},
 		{
-			name: "pinned revision was lost", before: coldSet("log:1") + "\ncustomVersion: one",
-			after: coldSet("log:2") + "\ncustomVersion: two\nupdateStrategy: {paused: true}\ninjectionStrategy: {revision: {customVersion: one}}",
+			name: "pinned revision was lost", before: coldUpgradeSpec("log:1") + "\ncustomVersion: one",
+			after: coldUpgradeSpec("log:2") + "\ncustomVersion: two\nupdateStrategy: {paused: true}\ninjectionStrategy: {revision: {customVersion: one}}",
 			state: "Old", images: "log=log:1 main=app:1",
 		},
 		{
-			name: "pod is not updated yet", before: hotSet("mesh:1"), after: hotSet("mesh:2") + "\nupdateStrategy: {paused: true}",
+			name: "pod is not updated yet", before: hotUpgradeSpec("mesh:1"), after: hotUpgradeSpec("mesh:2") + "\nupdateStrategy: {paused: true}",
 			state: "Old", images: "main=app:1 mesh-1=mesh:1 mesh-2=empty:1",
 		},
 	}
@@ -69,7 +69,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 func TestUpgradeOfLostState(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
-			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
+			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}
 		s.sendWithSets(set("mesh:1"), selectedPod("a"))
 		s.advance(10 * time.Minute)
@@ -86,6 +86,6 @@ func TestUpgradeOfLostState(t *testing.T) {
 		require.Len(t, s.calls("CreateContainer", ""), created)
 		s.advance(10 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
-		require.Equal(t, "1/1/1/1", counts(s.sidecarSetState("mesh").Status))
+		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("mesh").Status))
 	})
 }

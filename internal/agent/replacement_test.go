@@ -29,8 +29,8 @@ func requestCPU(c *corev1.Container, cpu string) {
 	c.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 }
 
-// neighbor adds a bare pod to the manifests.
-func (r *rolloutFixture) neighbor(name, cpu string) *corev1.Container {
+// addBarePod adds a bare pod to the manifests.
+func (r *rolloutFixture) addBarePod(name, cpu string) *corev1.Container {
 	p := fromSource("file", newPod(name))
 	p.Spec.Containers[0].Image = "other:1"
 	requestCPU(&p.Spec.Containers[0], cpu)
@@ -38,14 +38,14 @@ func (r *rolloutFixture) neighbor(name, cpu string) *corev1.Container {
 	return &p.Spec.Containers[0]
 }
 
-// withCPUs restarts the agent on a node of that size.
+// withCPUs restarts the agent with the given allocatable CPU.
 func (r *rolloutFixture) withCPUs(cpu string) {
 	r.allocatable = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 	r.restart()
 }
 
-func (r *rolloutFixture) setValue(value string) {
-	r.main().Env = []corev1.EnvVar{{Name: "VALUE", Value: value}}
+func (r *rolloutFixture) setEnvValue(value string) {
+	r.mainContainer().Env = []corev1.EnvVar{{Name: "VALUE", Value: value}}
 }
 
 func (r *rolloutFixture) updatePending(name string) string {
@@ -58,28 +58,28 @@ func (r *rolloutFixture) updatePending(name string) string {
 }
 
 // A running pod is not stopped until its replacement can start (INV-38).
-func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
+func TestUpdateWaitsUntilReplacementCanStart(t *testing.T) {
 	unreachable := func(r *rolloutFixture, present bool) (fix func()) {
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
-		r.setValue("x")
+		r.setEnvValue("x")
 		return func() { r.cri.SetImage(fakecri.Image{Ref: "app:2"}); r.advance(6 * time.Minute) }
 	}
-	noNeighbor := func(r *rolloutFixture) func() { return func() { r.set.Pods = nil } }
+	removeBarePods := func(r *rolloutFixture) func() { return func() { r.set.Pods = nil } }
 	for name, c := range map[string]struct {
 		reason string
 		edit   func(r *rolloutFixture) (fix func())
 	}{
 		"CPU for a replacement": {"OutOfcpu", func(r *rolloutFixture) func() {
-			requestCPU(r.main(), "1500m")
-			r.setValue("x")
-			return noNeighbor(r)
+			requestCPU(r.mainContainer(), "1500m")
+			r.setEnvValue("x")
+			return removeBarePods(r)
 		}},
-		"CPU for an in-place update": {"ResizeDeferred", func(r *rolloutFixture) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
+		"CPU for an in-place update": {"ResizeDeferred", func(r *rolloutFixture) func() { requestCPU(r.mainContainer(), "1500m"); return removeBarePods(r) }},
 		"host port": {"NodePorts", func(r *rolloutFixture) func() {
-			r.main().Ports = r.set.Pods[0].Spec.Containers[0].Ports
-			return noNeighbor(r)
+			r.mainContainer().Ports = r.set.Pods[0].Spec.Containers[0].Ports
+			return removeBarePods(r)
 		}},
-		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutFixture) func() { r.setEnvFrom("late"); return func() { r.config("late", "x") } }},
+		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutFixture) func() { r.setEnvFrom("late"); return func() { r.setConfig("late", "x") } }},
 		"claim": {"FailedMount", func(r *rolloutFixture) func() {
 			r.mountClaim("data")
 			r.set.Objects = nil
@@ -100,7 +100,7 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 		}},
 		"image": {"ErrImagePull", func(r *rolloutFixture) func() { return unreachable(r, false) }},
 		"policy Always": {"ErrImagePull", func(r *rolloutFixture) func() {
-			r.main().ImagePullPolicy = corev1.PullAlways
+			r.mainContainer().ImagePullPolicy = corev1.PullAlways
 			return unreachable(r, true)
 		}},
 	} {
@@ -108,11 +108,11 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 			withRollouts(t, 1, func(r *rolloutFixture) {
 				r.withCPUs("2")
 				r.setMaxUnavailable(1)
-				requestCPU(r.main(), "500m")
-				r.neighbor("other", "1").Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18081}}
+				requestCPU(r.mainContainer(), "500m")
+				r.addBarePod("other", "1").Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18081}}
 				r.apply()
 				fix := c.edit(r)
-				require.Empty(r, r.image("2"))
+				require.Empty(r, r.applyImage("2"))
 				require.Equal(r, c.reason, r.updatePending("web-0"))
 				r.reboot()
 				r.expect(apps.ReasonUpdating, "web-0=1")
@@ -131,34 +131,34 @@ func TestRecreateNeedsResourcesForAllReplicas(t *testing.T) {
 	withRollouts(t, 2, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
-		requestCPU(r.main(), "500m")
+		requestCPU(r.mainContainer(), "500m")
 		r.apply()
-		requestCPU(r.main(), "1200m")
-		require.Empty(r, r.image("2"))
-		requestCPU(r.main(), "1")
+		requestCPU(r.mainContainer(), "1200m")
+		require.Empty(r, r.applyImage("2"))
+		requestCPU(r.mainContainer(), "1")
 		r.apply()
 		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2")
 	})
 }
 
-func TestSuccessorKeepsItsReservation(t *testing.T) {
+func TestReplacementKeepsReservedResources(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.setMaxUnavailable(1)
-		requestCPU(r.main(), "500m")
+		requestCPU(r.mainContainer(), "500m")
 		r.apply()
-		requestCPU(r.main(), "1500m")
-		r.setValue("x")
-		r.neighbor("newcomer", "1") // it fits while web-0 takes 7 s to stop
+		requestCPU(r.mainContainer(), "1500m")
+		r.setEnvValue("x")
+		r.addBarePod("newcomer", "1") // it fits while web-0 takes 7 s to stop
 		require.Equal(r, "-web-0 +web-0=1x", r.apply())
 		require.Equal(r, "OutOfcpu", r.getPod("newcomer").Status.Reason)
 	})
 }
 
 // A runtime outage does not count toward minReadySeconds (INV-32).
-func TestRuntimeOutageProvesNothing(t *testing.T) {
-	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
-	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": late}}, fileSource, func(s *testAgent) {
+func TestRuntimeOutageDoesNotCountAsReadyTime(t *testing.T) {
+	delayedCrash := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
+	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": delayedCrash}}, fileSource, func(s *testAgent) {
 		apply := func(image string) {
 			web := deploymentOf(1, image).(*appsv1.Deployment)
 			web.Spec.MinReadySeconds = 12
@@ -178,11 +178,11 @@ func TestRuntimeOutageProvesNothing(t *testing.T) {
 	})
 }
 
-func TestFailedRevisionOutlivesItsPod(t *testing.T) {
+func TestFailedRevisionStaysBlockedAfterScaleDown(t *testing.T) {
 	withRollouts(t, 3, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
-		require.Equal(r, "-web-2", r.image("bad"))
+		require.Equal(r, "-web-2", r.applyImage("bad"))
 		r.web.Spec.Replicas = new(int32(2))
 		require.Empty(r, r.apply())
 		r.reboot()
@@ -192,7 +192,7 @@ func TestFailedRevisionOutlivesItsPod(t *testing.T) {
 			r.apply()
 		}
 		r.expect(apps.ReasonStuck, "web-0=1")
-		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+		require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 	})
 }
 
@@ -210,18 +210,18 @@ func TestProgressCountsSurgePod(t *testing.T) {
 	})
 }
 
-func TestRevertHealsEvictedPod(t *testing.T) {
+func TestRevertRestartsEvictedPod(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
 		r.apply()
-		r.image("2")
+		r.applyImage("2")
 		evicted := r.getPod("web-0")
 		require.NoError(r, r.a.loop.Do(r.Context(), func(*podmanager.Manager) (podmanager.Event, error) {
 			why := podmanager.Eviction{UID: evicted.UID, Signal: eviction.EmptyDirLimit, At: r.a.loop.Now(), Message: "too big"}
 			return podmanager.Evict{Key: pod.KeyOf(evicted), Eviction: why}, nil
 		}))
 		r.advance(time.Second)
-		require.Equal(r, "-web-0 +web-0=1", r.image("1"))
+		require.Equal(r, "-web-0 +web-0=1", r.applyImage("1"))
 	})
 }
 
@@ -235,7 +235,7 @@ func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
 		old, err := os.ReadFile(path)
 		require.NoError(r, err)
 		r.start()
-		r.setValue("x")
+		r.setEnvValue("x")
 		require.Equal(r, "-web-0 +web-0=1x", r.apply())
 		uid := r.uid("web-0")
 
@@ -259,7 +259,7 @@ func TestOldStateFileRevertsNoImage(t *testing.T) {
 		require.NoError(r, err)
 		r.start()
 		r.web.Spec.Replicas = new(int32(3))
-		r.image("2")
+		r.applyImage("2")
 		r.stop()
 		require.NoError(r, os.WriteFile(path, old, 0o600))
 		r.start()
@@ -274,29 +274,29 @@ func TestAbandonedPullNeitherUpdatesNorDelays(t *testing.T) {
 		r.setMaxUnavailable(1)
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:bad", PullLatency: 100 * time.Second})
-		require.Empty(r, r.image("bad"))
+		require.Empty(r, r.applyImage("bad"))
 		r.setEnvFrom("late")
-		require.Empty(r, r.image("2"))
+		require.Empty(r, r.applyImage("2"))
 		r.advance(5 * time.Minute)
 		require.Empty(r, r.apply())
 
-		r.main().EnvFrom = nil
-		require.Empty(r, r.image("bad"))
-		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+		r.mainContainer().EnvFrom = nil
+		require.Empty(r, r.applyImage("bad"))
+		require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 	})
 }
 
 func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.setMaxUnavailable(1)
-		r.neighbor("other", "1m")
+		r.addBarePod("other", "1m")
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "a-large:1", PullLatency: time.Hour})
 		r.set.Pods = nil
-		c := r.neighbor("other", "1m")
+		c := r.addBarePod("other", "1m")
 		c.Image, c.WorkingDir = "a-large:1", "/new"
 		r.apply()
-		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+		require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 		require.Equal(r, "Pulling", r.updatePending("other"))
 	})
 }
@@ -307,7 +307,7 @@ func TestImportEndsBackOffOfUpdate(t *testing.T) {
 		r.apply()
 		image := fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")}
 		r.cri.SetImage(image)
-		require.Empty(r, r.image("2"))
+		require.Empty(r, r.applyImage("2"))
 		r.advance(5 * time.Minute)
 		image.Present = true
 		r.cri.SetImage(image)
@@ -319,14 +319,14 @@ func TestImportEndsBackOffOfUpdate(t *testing.T) {
 func TestResizeThatDoesNotFitKeepsOldRevision(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
-		requestCPU(r.main(), "500m")
-		r.neighbor("other", "1")
+		requestCPU(r.mainContainer(), "500m")
+		r.addBarePod("other", "1")
 		r.apply()
-		requestCPU(r.main(), "1500m")
+		requestCPU(r.mainContainer(), "1500m")
 		require.Empty(r, r.apply())
 		require.Equal(r, "ResizeDeferred", r.updatePending("web-0"))
-		requestCPU(r.main(), "500m")
-		require.Empty(r, r.image("bad"))
+		requestCPU(r.mainContainer(), "500m")
+		require.Empty(r, r.applyImage("bad"))
 	})
 }
 
@@ -334,12 +334,12 @@ func TestSurgePodYieldsItsResources(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.withCPUs("2")
 		r.web.Spec.MinReadySeconds = 45
-		requestCPU(r.main(), "500m")
+		requestCPU(r.mainContainer(), "500m")
 		r.apply()
 		r.advance(time.Minute)
-		requestCPU(r.main(), "1")
-		require.Equal(r, "+web-surge=2", r.image("2"))
-		r.neighbor("newcomer", "500m")
+		requestCPU(r.mainContainer(), "1")
+		require.Equal(r, "+web-surge=2", r.applyImage("2"))
+		r.addBarePod("newcomer", "500m")
 		r.apply()
 		r.advance(2 * time.Minute)
 		r.expect(apps.ReasonAvailable, "web-0=2")
@@ -350,8 +350,8 @@ func TestRollbackAfterSecondBadEdit(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutFixture) {
 		r.web.Spec.Template.Spec.HostNetwork = true
 		r.apply()
-		require.Equal(r, "-web-0", r.image("bad"))
-		r.setValue("x")
+		require.Equal(r, "-web-0", r.applyImage("bad"))
+		r.setEnvValue("x")
 		r.apply()
 		r.advance(11 * time.Minute)
 		r.expect(apps.ReasonRolledBack, "web-0=1")
@@ -362,7 +362,7 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": crash}}, fileSource, func(s *testAgent) {
 		apply := func(image string, pods ...*corev1.Pod) {
-			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldSet(image))}, pods...)
+			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image))}, pods...)
 			s.advance(30 * time.Second)
 		}
 		apply("log:1", selectedPod("a"), selectedPod("b"))
@@ -374,7 +374,7 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 	})
 }
 
-func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
+func TestSidecarUpdateWaitsUntilReplacementCanStart(t *testing.T) {
 	for why, next := range map[string]string{
 		"no route": `image: "log:late"`,
 		"Secret":   `image: "log:2", envFrom: [{secretRef: {name: late}}]`,
@@ -398,9 +398,9 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 				require.True(r, slices.ContainsFunc(rollouts.Items, func(o agentapi.Rollout) bool { return o.Phase == apps.RolloutFailed }))
 
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", Present: true})
-				r.config("late", "x")
+				r.setConfig("late", "x")
 				r.apply()
-				require.Equal(r, "1/1/1/1", counts(r.testAgent.sidecarSetState("logs").Status))
+				require.Equal(r, "1/1/1/1", podCounts(r.testAgent.sidecarSetState("logs").Status))
 			})
 		})
 	}
@@ -414,7 +414,7 @@ func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
 				r.web.Spec.Strategy.Type = strategy
 				r.apply()
 				r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
-				r.image("2")
+				r.applyImage("2")
 				r.handle(podmanager.DeletePod{Key: pod.KeyOf(r.getPod("web-0"))})
 				require.Equal(r, "-web-0 +web-0=1", r.apply())
 				r.web.Spec.Replicas = new(int32(2))

@@ -13,35 +13,35 @@ import (
 
 // Flash storage is slow and wears out, and each commit syncs twice. The agent must commit rarely per pod, and never
 // while idle.
-func TestFewFlushes(t *testing.T) {
+func TestStateCommitCount(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		var commits atomic.Int64
-		count := func(most int64, what string) {
+		requireCommits := func(limit int64, what string) {
 			s.Helper()
 			s.advance(5 * time.Minute)
 			n := commits.Swap(0)
 			s.Logf("%s: %d", what, n)
-			require.LessOrEqual(s, n, most+9, what)
+			require.LessOrEqual(s, n, limit+9, what)
 		}
 		first, second := newPod("first"), newPod("second")
 		s.send("file", first)
 		s.advance(5 * time.Minute)
 		s.a.store.Observe(func(time.Duration, error) { commits.Add(1) })
-		count(0, "idle")
+		requireCommits(0, "idle")
 		s.send("file", first, second)
-		count(2, "a start")
+		requireCommits(2, "pod start")
 		probed := newPod("probed")
 		probed.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"true"}}}, PeriodSeconds: 1}
 		s.send("file", first, second, probed)
-		count(2, "a start with a probe")
+		requireCommits(2, "pod start with a probe")
 		fresh := newPod("fresh")
 		fresh.Spec.Containers[0].Image = "example.com/fresh:1"
 		s.send("file", first, second, probed, fresh)
-		count(2, "a start with a pull")
+		requireCommits(2, "pod start with an image pull")
 		require.NoError(s, s.cri.Exit(s.containerID("first", "main"), 1, "Error"))
-		count(3, "a restart")
+		requireCommits(3, "container restart")
 		s.send("file", first, probed, fresh)
-		count(4, "a termination")
+		requireCommits(4, "pod termination")
 	})
 }
 

@@ -54,8 +54,8 @@ type webApp struct {
 	sidecarSet string // spec of the SidecarSet logs
 }
 
-// logSet returns a SidecarSet for pods with the label logs=v2. fields are added to its container.
-func logSet(fields string) string {
+// logSidecarSet returns a SidecarSet for pods with the label logs=v2. fields are added to its container.
+func logSidecarSet(fields string) string {
 	return "selector: {matchLabels: {logs: v2}}\ncontainers: [{name: log, image: 'log:1', " + fields + "}]"
 }
 
@@ -63,7 +63,7 @@ const logReadsLabel = `env: [{name: TIER, valueFrom: {fieldRef: {fieldPath: "met
 
 // newWebApp has the init container init, the native sidecar proxy, and the containers main and helper.
 func newWebApp(kind string) *webApp {
-	w := &webApp{kind: kind, replicas: 1, value: "a", overhead: "10m", sidecarSet: logSet("")}
+	w := &webApp{kind: kind, replicas: 1, value: "a", overhead: "10m", sidecarSet: logSidecarSet("")}
 	w.Labels, w.Annotations = map[string]string{"app": "web", "tier": "v1", "logs": "v1"}, map[string]string{}
 	container := func(name string) corev1.Container {
 		return corev1.Container{Name: name, Image: name + ":1", Resources: corev1.ResourceRequirements{
@@ -118,7 +118,7 @@ func (w *webApp) edit(edits string) *webApp {
 		case "mount":
 			w.mount(c, f[2], f[3] == "ro")
 		case "sidecar":
-			w.sidecarSet = logSet(map[string]string{
+			w.sidecarSet = logSidecarSet(map[string]string{
 				"label":    logReadsLabel,
 				"transfer": "transferEnv: [{sourceContainerName: main, envName: tier}]",
 				"limit":    "env: [{name: LIMIT, valueFrom: {resourceFieldRef: {containerName: main, resource: limits.memory}}}]",
@@ -151,7 +151,7 @@ func variableSource(name, container string) *corev1.EnvVarSource {
 	return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.labels['" + name + "']"}}
 }
 
-// mount mounts VOLUME or VOLUME/SUBPATH. The beginning of the name selects the type of the volume.
+// mount mounts VOLUME or VOLUME/SUBPATH. The name's prefix selects the volume type.
 func (w *webApp) mount(c *corev1.Container, path string, readOnly bool) {
 	name, sub, _ := strings.Cut(path, "/")
 	v := corev1.Volume{Name: name}
@@ -231,11 +231,11 @@ func (r *webFixture) configureRuntimeClass() {
 	r.restart()
 }
 
-// begin delivers edits without waiting for the rollout.
-func (r *webFixture) begin(edits string) { r.sendSet(r.app.edit(edits).manifests(r.testAgent)) }
+// startRollout delivers edits without waiting for the rollout.
+func (r *webFixture) startRollout(edits string) { r.sendSet(r.app.edit(edits).manifests(r.testAgent)) }
 
 func (r *webFixture) apply(edits string) {
-	r.begin(edits)
+	r.startRollout(edits)
 	r.advance(90 * time.Second)
 }
 
@@ -283,7 +283,7 @@ func (r *webFixture) created(uid, name string, attempt uint32) *runtimeapi.Conta
 	return nil
 }
 
-// contentOf renders a file or a tree, without the bookkeeping of atomically updated volumes.
+// contentOf renders a file or directory tree, skipping the atomic writer's ".." entries.
 func contentOf(path string) string {
 	if text, err := os.ReadFile(path); err == nil {
 		return string(text)
@@ -311,13 +311,13 @@ func (r *webFixture) observedState() map[string]string {
 		if c.State == runtimeapi.ContainerState_CONTAINER_EXITED && c.Name != "init" {
 			continue
 		}
-		at, created := c.Labels[convert.LabelPodName]+" "+c.Name+" ", proto.CloneOf(r.created(c.UID, c.Name, c.Attempt))
-		state[at+"state"] += c.State.String()
+		keyPrefix, created := c.Labels[convert.LabelPodName]+" "+c.Name+" ", proto.CloneOf(r.created(c.UID, c.Name, c.Attempt))
+		state[keyPrefix+"state"] += c.State.String()
 		for _, e := range created.GetEnvs() {
-			state[at+"$"+e.GetKey()] = string(e.GetValue())
+			state[keyPrefix+"$"+e.GetKey()] = string(e.GetValue())
 		}
 		for _, m := range created.GetMounts() {
-			r.addMountState(state, at, m)
+			r.addMountState(state, keyPrefix, m)
 			m.HostPath = ""
 		}
 		if c.Name != "init" {
@@ -327,40 +327,40 @@ func (r *webFixture) observedState() map[string]string {
 			effective.OomScoreAdj = 0 // follows the memory request, but CRI cannot change it in a running container
 			// containerd reads a missing swap limit as the memory limit.
 			effective.MemorySwapLimitInBytes = cmp.Or(effective.GetMemorySwapLimitInBytes(), effective.GetMemoryLimitInBytes())
-			state[at+"resources"] = effective.String()
+			state[keyPrefix+"resources"] = effective.String()
 		}
 		created.Envs, created.Linux.Resources, created.Metadata.Attempt, created.LogPath = nil, nil, 0, ""
 		delete(created.Labels, convert.LabelPodUID)
-		// The agent's own bookkeeping must not decide the comparison.
+		// Exclude the agent's internal annotations from the comparison.
 		for _, name := range []string{convert.AnnotationRestartCount, convert.AnnotationSizes, convert.AnnotationUses, convert.AnnotationHash} {
 			delete(created.Annotations, name)
 		}
-		state[at+"config"] = created.String()
+		state[keyPrefix+"config"] = created.String()
 	}
 	return state
 }
 
-func (r *webFixture) addMountState(state map[string]string, at string, m *runtimeapi.Mount) {
+func (r *webFixture) addMountState(state map[string]string, keyPrefix string, m *runtimeapi.Mount) {
 	path := m.GetContainerPath()
 	if path == "/etc/hosts" { // contains the IP address
 		return
 	}
 	info, err := os.Stat(m.GetHostPath())
 	require.NoError(r, err)
-	state[at+path] = info.Mode().String() + " " + contentOf(m.GetHostPath())
+	state[keyPrefix+path] = info.Mode().String() + " " + contentOf(m.GetHostPath())
 	if strings.HasPrefix(path, "/memory") {
 		var stat unix.Statfs_t
 		require.NoError(r, unix.Statfs(m.GetHostPath(), &stat))
-		state[at+path+" size"] = fmt.Sprintf("%d blocks", stat.Blocks)
+		state[keyPrefix+path+" size"] = fmt.Sprintf("%d blocks", stat.Blocks)
 	}
 }
 
 // requireEqualToNew compares the observed state with that of a fresh agent that runs only this version of the app.
-func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history string) {
+func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, editLog string) {
 	t.Helper()
 	var want map[string]string
 	withWebApp(t, app, func(r *webFixture) { want = r.observedState() })
-	require.Equal(t, "CONTAINER_RUNNING", want["web-0 main state"], history)
+	require.Equal(t, "CONTAINER_RUNNING", want["web-0 main state"], editLog)
 	all := maps.Clone(want)
 	maps.Copy(all, got)
 	var differences []string
@@ -370,11 +370,11 @@ func requireEqualToNew(t *testing.T, app *webApp, got map[string]string, history
 		}
 	}
 	if len(differences) > 0 {
-		t.Fatalf("%s\n%d differences:\n%s", history, len(differences), strings.Join(differences[:min(len(differences), 8)], "\n"))
+		t.Fatalf("%s\n%d differences:\n%s", editLog, len(differences), strings.Join(differences[:min(len(differences), 8)], "\n"))
 	}
 }
 
-// actions applies edits, and returns for each disturbed pod "replace", or the containers that were started or resized.
+// actions applies edits, and returns for each affected pod "replace", or the containers that were started or resized.
 func (r *webFixture) actions(edits string) map[string]string {
 	before := len(r.cri.Calls())
 	r.apply(edits)
