@@ -24,7 +24,7 @@ const claimRetry = 3 * time.Second
 // volumeRetry is the polling period for an invalid PersistentVolume, which an administrator may correct.
 const volumeRetry = 30 * time.Second
 
-// claimsOf returns the requests for the claims of a pod, by pod.ResolvedClaimName.
+// claimsOf returns the fetch functions for a pod's PersistentVolumeClaims, keyed by pod.ResolvedClaimName.
 func claimsOf(client *kubeclient.Client, p *corev1.Pod) fetchFuncs[*corev1.PersistentVolumeClaim] {
 	out := fetchFuncs[*corev1.PersistentVolumeClaim]{}
 	for i := range p.Spec.Volumes {
@@ -52,8 +52,8 @@ func resolveClaim(
 	}
 	claim, volume, err := readClaim(ctx, client, types.NamespacedName{Namespace: p.Namespace, Name: name})
 	if err == nil && mustOwn {
-		if foreign := ephemeral.VolumeIsForPod(p, claim); foreign != nil {
-			err = unboundError(foreign.Error())
+		if ownerErr := ephemeral.VolumeIsForPod(p, claim); ownerErr != nil {
+			err = unboundError(ownerErr.Error())
 		}
 	}
 	if unbound, is := errors.AsType[unboundError](err); is {

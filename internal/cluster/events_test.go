@@ -30,13 +30,13 @@ func TestEvents(t *testing.T) {
 	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.events.Pod(web, "main", corev1.EventTypeNormal, "Started", "Started container main")
-		s.events.Node(corev1.EventTypeNormal, "Starting", "The agent starts")
+		s.events.Node(corev1.EventTypeNormal, "Starting", "Starting nodelet")
 		s.settle()
 		require.ElementsMatch(s, []string{"Started web", "Starting edge"}, s.apiEvents())
 
 		s.api.Stop()
 		for _, reason := range []string{"Pulling", "Failed", "BackOff", "Failed", "Failed"} {
-			s.events.Pod(web, "main", corev1.EventTypeWarning, reason, "It is so")
+			s.events.Pod(web, "main", corev1.EventTypeWarning, reason, "test message")
 			s.settle()
 		}
 		before := len(s.api.Requests())
@@ -46,7 +46,7 @@ func TestEvents(t *testing.T) {
 		require.Len(s, s.requests(before, "events", http.MethodPost), 3, "one request per distinct event")
 
 		before = len(s.api.Requests())
-		s.events.Pod(web, "main", corev1.EventTypeWarning, "Failed", "It is so")
+		s.events.Pod(web, "main", corev1.EventTypeWarning, "Failed", "test message")
 		s.settle()
 		require.Len(s, s.requests(before, "", http.MethodPatch), 1)
 		require.Empty(s, s.requests(before, "", http.MethodPost))
@@ -63,12 +63,12 @@ func TestRefusedEvent(t *testing.T) {
 	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", Code: http.StatusForbidden, Times: 1})
-		s.events.Pod(web, "", corev1.EventTypeNormal, "Refused", "Its namespace ends")
+		s.events.Pod(web, "", corev1.EventTypeNormal, "Refused", "The namespace is terminating")
 		s.settle()
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", DropAfter: true, Times: 1})
-		s.events.Pod(web, "", corev1.EventTypeNormal, "Taken", "The reply is lost")
+		s.events.Pod(web, "", corev1.EventTypeNormal, "Accepted", "The reply is lost")
 		s.settle()
-		require.Equal(s, []string{"Taken web"}, s.apiEvents())
+		require.Equal(s, []string{"Accepted web"}, s.apiEvents())
 		_, newest, _ := s.events.Since(0)
 		require.Equal(s, newest, s.sent.Load())
 	})
@@ -78,10 +78,10 @@ func TestRefusedEvent(t *testing.T) {
 func TestLocalEvents(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		proxy := staticPod("proxy")
-		s.put(proxy, corev1.PodRunning)
-		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Started", "Before the cluster has a pod for it")
+		s.reportPhase(proxy, corev1.PodRunning)
+		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Started", "Before the mirror pod exists")
 		s.settle()
-		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Killing", "With one")
+		s.events.Add(events.PodReference(proxy, ""), corev1.EventTypeNormal, "Killing", "After the mirror pod exists")
 		s.settle()
 		require.Equal(s, []string{"Started proxy-edge", "Killing proxy-edge"}, s.apiEvents())
 		var list corev1.EventList

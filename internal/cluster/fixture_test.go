@@ -26,12 +26,12 @@ import (
 // fixture is a Source, a Reporter and a fake API server under synctest.
 type fixture struct {
 	testing.TB
-	api      *fakeapi.Server
-	source   *Source
-	reporter *Reporter
-	events   *events.Log
-	sent     atomic.Uint64 // the revision of the newest event that the API server has
-	complete atomic.Bool   // all static pods are known
+	api             *fakeapi.Server
+	source          *Source
+	reporter        *Reporter
+	events          *events.Log
+	sent            atomic.Uint64 // the revision of the newest event that the API server has
+	staticPodsKnown atomic.Bool   // all static pods are known
 
 	mu        sync.Mutex // guards the rest
 	delivered []objects.Set
@@ -46,7 +46,7 @@ func withFixture(t *testing.T, prepare, test func(s *fixture)) {
 		client, err := kubeclient.New(s.api.Config(), "nodelet/test")
 		require.NoError(t, err)
 		s.source = NewSource("edge")
-		s.reporter = NewReporter(s.source, s.complete.Load)
+		s.reporter = NewReporter(s.source, s.staticPodsKnown.Load)
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 		s.api.Create(node)
 		s.reporter.SetNode(node)
@@ -54,10 +54,10 @@ func withFixture(t *testing.T, prepare, test func(s *fixture)) {
 			prepare(s)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		out, ended := make(chan objects.Set), make(chan error)
-		go func() { ended <- s.source.Run(ctx, client, out) }()
+		out, done := make(chan objects.Set), make(chan error)
+		go func() { done <- s.source.Run(ctx, client, out) }()
 		go func() {
-			ended <- s.reporter.Run(ctx, client, s.events, 0, func(revision uint64) { s.sent.Store(revision) })
+			done <- s.reporter.Run(ctx, client, s.events, 0, func(revision uint64) { s.sent.Store(revision) })
 		}()
 		go func() {
 			for set := range out {
@@ -70,7 +70,7 @@ func withFixture(t *testing.T, prepare, test func(s *fixture)) {
 			began := time.Now()
 			cancel()
 			for range 2 {
-				require.NoError(t, <-ended)
+				require.NoError(t, <-done)
 			}
 			require.Less(t, time.Since(began), time.Second, "shutdown is prompt")
 			close(out)
@@ -113,7 +113,7 @@ func requireSource[T metav1.Object](s *fixture, objects []T) {
 	}
 }
 
-// names lists the pods of a set, and its unknown origins with a question mark.
+// names lists the pod names in an update. Pods with unresolved references have a "?" prefix.
 func names(set objects.Set) string {
 	var out []string
 	for _, p := range set.Pods {
@@ -160,8 +160,8 @@ func staticPod(name string) *corev1.Pod {
 	return p
 }
 
-// put reports a pod's phase and Ready condition.
-func (s *fixture) put(p *corev1.Pod, phase corev1.PodPhase) {
+// reportPhase reports a pod's phase and Ready condition.
+func (s *fixture) reportPhase(p *corev1.Pod, phase corev1.PodPhase) {
 	ready := corev1.ConditionFalse
 	if phase == corev1.PodRunning {
 		ready = corev1.ConditionTrue
@@ -171,8 +171,8 @@ func (s *fixture) put(p *corev1.Pod, phase corev1.PodPhase) {
 	}})
 }
 
-// stored returns a pod as the API server has it.
-func (s *fixture) stored(name string) *corev1.Pod {
+// apiPod returns a pod as the API server has it.
+func (s *fixture) apiPod(name string) *corev1.Pod {
 	s.Helper()
 	p := newPod(name)
 	require.True(s, s.api.Get(p), "the API server has no pod %s", name)
@@ -181,7 +181,7 @@ func (s *fixture) stored(name string) *corev1.Pod {
 
 // restartedReporter returns a new Reporter, as after a restart, without running it.
 func (s *fixture) restartedReporter() *Reporter {
-	r := NewReporter(s.source, s.complete.Load)
+	r := NewReporter(s.source, s.staticPodsKnown.Load)
 	r.client = s.source.client
 	return r
 }

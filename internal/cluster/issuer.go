@@ -15,7 +15,7 @@ import (
 )
 
 // issuer requests the content of projected volumes that only an API server has: service account tokens, trust bundles
-// and pod certificates. Each is delivered as a Secret. The map belongs to the goroutine of the Source.
+// and pod certificates. Each is delivered as a Secret. Only the Source's goroutine may access the map.
 type issuer struct {
 	client       *kubeclient.Client
 	certificates map[types.NamespacedName]*podCertificate

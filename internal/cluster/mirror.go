@@ -67,8 +67,8 @@ func priorityClass(p *corev1.Pod) string {
 	return p.Spec.PriorityClassName
 }
 
-// withCurrentImages returns a pod with the images that its containers were created from. updating is true while one of
-// them has no instance of the image in the spec.
+// withCurrentImages returns a pod with the images that its containers were created from. updating is true until every
+// container has been created with the image in the spec.
 func withCurrentImages(p *corev1.Pod, status *corev1.PodStatus) (current *corev1.Pod, updating bool) {
 	if status == nil || status.Phase != corev1.PodRunning {
 		return p, false
@@ -79,7 +79,7 @@ func withCurrentImages(p *corev1.Pod, status *corev1.PodStatus) (current *corev1
 		if kind != pod.KindNormal && kind != pod.KindSidecar {
 			continue // an init container does not run again
 		}
-		// Without an instance, the status repeats the image of the spec.
+		// If the container does not exist, its status repeats the image in the spec.
 		removed := s.ContainerID == "" && s.LastTerminationState.Terminated != nil
 		if s.Image != c.Image || removed {
 			c.Image, updating = s.Image, true

@@ -16,7 +16,7 @@ import (
 // requireMirror returns the mirror pod of the static pod "proxy".
 func (s *fixture) requireMirror() *corev1.Pod {
 	s.Helper()
-	m := s.stored("proxy-edge")
+	m := s.apiPod("proxy-edge")
 	require.Equal(s, "uid-of-proxy", m.Annotations[corev1.MirrorPodAnnotationKey])
 	require.Equal(s, "edge", m.OwnerReferences[0].Name)
 	require.Equal(s, corev1.PodRunning, m.Status.Phase)
@@ -27,9 +27,9 @@ func (s *fixture) requireMirror() *corev1.Pod {
 // TestMirror checks that a mirror pod exists for as long as its static pod, even if it is deleted.
 func TestMirror(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
-		s.complete.Store(true)
+		s.staticPodsKnown.Store(true)
 		proxy := staticPod("proxy")
-		s.put(proxy, corev1.PodRunning)
+		s.reportPhase(proxy, corev1.PodRunning)
 		s.settle()
 		first := s.requireMirror()
 		require.Empty(s, names(s.lastUpdate()), "a mirror pod is not delivered as a pod to run")
@@ -41,7 +41,7 @@ func TestMirror(t *testing.T) {
 
 		s.api.DeleteNow(second)
 		synctest.Wait()
-		s.put(proxy, corev1.PodRunning)
+		s.reportPhase(proxy, corev1.PodRunning)
 		s.settle()
 		third := s.requireMirror()
 
@@ -67,12 +67,12 @@ func TestMirror(t *testing.T) {
 // TestMirrorChanges checks that a mirror pod follows its manifest, including in-place updates.
 func TestMirrorChanges(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
-		s.put(staticPod("proxy"), corev1.PodRunning)
+		s.reportPhase(staticPod("proxy"), corev1.PodRunning)
 		s.settle()
 		require.Equal(s, "app:1", s.requireMirror().Spec.Containers[0].Image)
 		next := staticPod("proxy")
 		next.Spec.Containers[0].Image = "app:2"
-		s.put(next, corev1.PodRunning)
+		s.reportPhase(next, corev1.PodRunning)
 		s.settle()
 		require.Equal(s, "app:2", s.requireMirror().Spec.Containers[0].Image)
 		s.requireIdle()
@@ -90,9 +90,9 @@ func TestOrphanedMirrors(t *testing.T) {
 		s.api.Create(mirrorOf("proxy"))
 		s.api.Create(mirrorOf("gone"))
 	}, func(s *fixture) {
-		s.stored("gone-edge")
-		s.put(staticPod("proxy"), corev1.PodRunning)
-		s.complete.Store(true)
+		s.apiPod("gone-edge")
+		s.reportPhase(staticPod("proxy"), corev1.PodRunning)
+		s.staticPodsKnown.Store(true)
 		s.settle()
 		require.False(s, s.api.Get(newPod("gone-edge")))
 		s.requireMirror()
@@ -114,7 +114,7 @@ func TestLateLocalPod(t *testing.T) {
 			return true
 		}
 		late.checkMirrors(s.Context())
-		require.Equal(s, types.UID("uid-of-proxy"), types.UID(s.stored("proxy-edge").Annotations[corev1.MirrorPodAnnotationKey]))
+		require.Equal(s, types.UID("uid-of-proxy"), types.UID(s.apiPod("proxy-edge").Annotations[corev1.MirrorPodAnnotationKey]))
 	})
 }
 
@@ -173,7 +173,7 @@ func TestMirrorPriority(t *testing.T) {
 				}
 				proxy := staticPod("proxy")
 				proxy.Spec.PriorityClassName, proxy.Spec.Priority = c.class, c.priority
-				s.put(proxy, corev1.PodRunning)
+				s.reportPhase(proxy, corev1.PodRunning)
 				s.settle()
 				require.Equal(s, c.want, s.requireMirror().Spec.PriorityClassName)
 				require.Nil(s, s.requireMirror().Spec.Priority, "the API server rejects a value that differs from the class")

@@ -37,7 +37,7 @@ const (
 	minRenewal = time.Minute
 )
 
-// podCertificate is the state of one podCertificate projection. It belongs to the one attempt that is in progress.
+// podCertificate is the state of one podCertificate projection. Only the in-flight fetch accesses it.
 type podCertificate struct {
 	request string            // the name of the pending PodCertificateRequest
 	key     []byte            // of that request, in PEM

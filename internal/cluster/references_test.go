@@ -50,9 +50,9 @@ func TestUnresolvedReferences(t *testing.T) {
 		{"persistentvolumeclaims/missing", fromClaim("missing")},
 	} {
 		t.Run(strings.ReplaceAll(c.resource, "/", " "), func(t *testing.T) {
-			var heal func()
+			var clearFault func()
 			withFixture(t, func(s *fixture) {
-				heal = s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})
+				clearFault = s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})
 				s.api.Create(podWithVolume("web", c.volume))
 				s.api.Create(newPod("db"))
 			}, func(s *fixture) {
@@ -60,7 +60,7 @@ func TestUnresolvedReferences(t *testing.T) {
 				require.Len(s, s.source.Problems(), 1)
 				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web is waiting: ")
 				require.Contains(s, s.source.Problems()[0].Message, "injected fault")
-				heal()
+				clearFault()
 				s.settle()
 				require.Equal(s, "db web", names(s.lastUpdate()))
 				require.Empty(s, s.source.Problems())
@@ -180,7 +180,7 @@ func TestClaims(t *testing.T) {
 		require.Equal(s, "PersistentVolumeClaim shop/csi is not bound yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
 		count := len(s.updates())
 		s.settle()
-		require.Equal(s, count, len(s.updates()), "a claim that stays unbound causes no new set")
+		require.Equal(s, count, len(s.updates()), "a claim that stays unbound causes no update")
 		for name := range volumes {
 			c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
 			s.api.Update(c, func() { c.Spec.VolumeName, c.Status.Phase = "volume-"+name, corev1.ClaimBound })

@@ -192,8 +192,8 @@ func (r *Reporter) checkMirrors(ctx context.Context) {
 
 func (r *Reporter) work(ctx context.Context) {
 	for {
-		uid, ended := r.queue.Get()
-		if ended {
+		uid, shutdown := r.queue.Get()
+		if shutdown {
 			return
 		}
 		err := r.syncPod(ctx, uid)

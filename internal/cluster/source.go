@@ -71,8 +71,8 @@ func (s *Source) wakeUp() {
 	host.Notify(s.wake)
 }
 
-// Run sends the set after each change until ctx is done. It sends nothing before the watches have synced, so running
-// pods are unaffected by an unreachable API server.
+// Run sends the desired pods and their referenced objects after each change until ctx is done. It sends nothing before
+// the watches have synced, so running pods are unaffected by an unreachable API server.
 func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- objects.Set) error {
 	s.client = client
 	ctx, cancel := context.WithCancel(ctx)
@@ -132,7 +132,7 @@ type setBuilder struct {
 	known                       map[types.UID]convertedPod
 }
 
-// convertedPod is a pod's API object and its delivered form.
+// convertedPod pairs a pod's API object with the copy that is sent to the sync loop.
 type convertedPod struct {
 	from, pod *corev1.Pod
 	started   bool // a container had started when the pod was first seen
@@ -252,7 +252,7 @@ func (r *setBuilder) publish(list []object, synced bool, failure error) {
 	}
 }
 
-// convertPods converts the API pods, except mirror pods, to their delivered form. Unchanged pods keep their pointer.
+// convertPods applies convertPod to all API pods except mirror pods. Unchanged pods keep their pointer.
 func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
 	next := map[types.UID]convertedPod{}
 	var out []*corev1.Pod
@@ -262,7 +262,7 @@ func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
 			continue
 		}
 		k, seen := r.known[p.UID]
-		if !seen { // later, the status is this agent's own
+		if !seen { // afterwards, the status was written by this agent
 			k.started = hasStartedContainer(p)
 		}
 		if k.from != p || p.Spec.RuntimeClassName != nil { // its RuntimeClass may have been created since

@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// TestFirstSet checks that no set is sent before the watches sync, and that the cause is reported.
-func TestFirstSet(t *testing.T) {
+// TestFirstUpdateWaitsForSync checks that no update is sent before the watches sync, and that the cause is reported.
+func TestFirstUpdateWaitsForSync(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("web"))
 		s.api.Stop()
@@ -26,12 +26,12 @@ func TestFirstSet(t *testing.T) {
 		require.Len(s, s.source.Problems(), 1)
 		require.Contains(s, s.source.Problems()[0].Message, "cannot reach the API server https://127.0.0.1:6443: ")
 
-		heal := s.api.Fail(fakeapi.Fault{Path: "/services$", Code: http.StatusForbidden})
+		clearFault := s.api.Fail(fakeapi.Fault{Path: "/services$", Code: http.StatusForbidden})
 		s.api.Start()
 		s.settle()
 		require.False(s, s.source.AwaitingSync())
-		require.Empty(s, s.updates(), "no set is delivered until Services are synced")
-		heal()
+		require.Empty(s, s.updates(), "no update is sent until Services are synced")
+		clearFault()
 		s.settle()
 		require.Len(s, s.updates(), 1)
 		require.Equal(s, "web", names(s.lastUpdate()))
@@ -40,9 +40,9 @@ func TestFirstSet(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatChanged checks that unchanged pods keep their pointer, and that the node's own status updates cause no
-// new set.
-func TestOnlyWhatChanged(t *testing.T) {
+// TestUnchangedPodsCauseNoUpdate checks that unchanged pods keep their pointer, and that the node's own status writes cause no
+// source update.
+func TestUnchangedPodsCauseNoUpdate(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("web"))
 		s.api.Create(newPod("db"))
@@ -59,13 +59,13 @@ func TestOnlyWhatChanged(t *testing.T) {
 		require.True(s, pod.FromCluster(web))
 
 		count := len(s.updates())
-		s.put(web, corev1.PodRunning)
+		s.reportPhase(web, corev1.PodRunning)
 		s.settle()
-		require.Equal(s, corev1.PodRunning, s.stored("web").Status.Phase)
+		require.Equal(s, corev1.PodRunning, s.apiPod("web").Status.Phase)
 		require.Len(s, s.updates(), count)
 
-		s.api.Update(s.stored("web"), func() {})
-		p := s.stored("web")
+		s.api.Update(s.apiPod("web"), func() {})
+		p := s.apiPod("web")
 		s.api.Update(p, func() { p.Labels = map[string]string{"app": "web"} })
 		s.settle()
 		require.Len(s, s.updates(), count+1)
@@ -82,7 +82,7 @@ func TestForeignStatusFields(t *testing.T) {
 		p.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "example.com/traffic"}}
 		s.api.Create(p)
 	}, func(s *fixture) {
-		p := s.stored("web")
+		p := s.apiPod("web")
 		gate := corev1.PodCondition{Type: "example.com/traffic", Status: corev1.ConditionTrue}
 		s.api.Update(p, func() { p.Status.Conditions = append(p.Status.Conditions, gate) })
 		s.settle()
@@ -105,8 +105,8 @@ func TestLostWatches(t *testing.T) {
 	}, func(s *fixture) {
 		steady, before := s.pod("steady"), len(s.updates())
 		for _, fault := range []struct {
-			name        string
-			begin, heal func()
+			name              string
+			begin, clearFault func()
 		}{
 			{"dropped", s.api.DropWatches, func() {}},
 			{"compacted", func() { s.api.Stop(); s.api.Compact() }, s.api.Start},
@@ -118,7 +118,7 @@ func TestLostWatches(t *testing.T) {
 			fault.begin()
 			s.api.DeleteNow(newPod("old"))
 			s.api.Create(newPod("new"))
-			fault.heal()
+			fault.clearFault()
 			s.settle()
 			require.Equal(s, "new steady", names(s.lastUpdate()), fault.name)
 			s.api.DeleteNow(newPod("new"))
@@ -148,12 +148,12 @@ func TestOutage(t *testing.T) {
 // TestShortWatches checks the back-off when the server closes each watch at once.
 func TestShortWatches(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
-		heal := s.api.Fail(fakeapi.Fault{Path: "/pods$", Code: http.StatusOK}) // an empty watch
+		clearFault := s.api.Fail(fakeapi.Fault{Path: "/pods$", Code: http.StatusOK}) // an empty watch
 		before := len(s.api.Requests())
 		s.api.DropWatches()
 		s.settle()
 		require.Less(s, len(s.requests(before, "/pods", http.MethodGet)), 100)
-		heal()
+		clearFault()
 		s.api.Create(newPod("web"))
 		s.settle()
 		require.Equal(s, "web", names(s.lastUpdate()))
@@ -177,7 +177,7 @@ func TestRuntimeClass(t *testing.T) {
 		s.settle()
 		require.Equal(s, "runsc", s.pod("web").Annotations[pod.RuntimeHandlerAnnotation])
 		count := len(s.updates())
-		s.put(s.pod("web"), corev1.PodRunning)
+		s.reportPhase(s.pod("web"), corev1.PodRunning)
 		s.settle()
 		require.Len(s, s.updates(), count)
 	})
@@ -188,19 +188,19 @@ func TestNodeIsReadAfterPodsArrive(t *testing.T) {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 		require.True(s, s.api.Get(node))
 		s.api.Update(node, func() { node.Labels = map[string]string{"disk": "ssd"} })
-		heal := s.api.Fail(fakeapi.Fault{Path: "/nodes/edge$", Code: http.StatusInternalServerError})
+		clearFault := s.api.Fail(fakeapi.Fault{Path: "/nodes/edge$", Code: http.StatusInternalServerError})
 		s.api.Create(newPod("web"))
 		s.settle()
 		require.Equal(s, "old ?web", names(s.lastUpdate()))
 		require.Contains(s, s.lastUpdate().Blocked[0].Why.Message, "cannot read Node edge: ")
 
-		heal()
+		clearFault()
 		s.settle()
 		require.Equal(s, "old web", names(s.lastUpdate()))
 		require.Equal(s, "ssd", s.lastUpdate().Node.Labels["disk"])
 
 		before := len(s.api.Requests())
-		s.put(s.pod("web"), corev1.PodRunning)
+		s.reportPhase(s.pod("web"), corev1.PodRunning)
 		s.settle()
 		require.Empty(s, s.requests(before, "/nodes/edge", http.MethodGet), "only new pods cause a read")
 
@@ -223,7 +223,7 @@ func TestFailingWatchIsAProblem(t *testing.T) {
 
 func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
 	start := func(s *fixture, name string) {
-		p := s.stored(name)
+		p := s.apiPod(name)
 		s.api.Update(p, func() {
 			p.Status.InitContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}
 		})

@@ -45,25 +45,25 @@ func (r *Reporter) updateStatus(ctx context.Context, t podState, apiPod *corev1.
 		return fmt.Errorf("cannot update the status of pod %s: %w", pod.KeyOf(t.pod), err)
 	}
 	r.mu.Lock()
-	if now, known := r.pods[t.pod.UID]; known {
-		now.sent, now.sentTo, now.version = t.status, apiPod.UID, existing.ResourceVersion
-		r.pods[t.pod.UID] = now
+	if state, known := r.pods[t.pod.UID]; known {
+		state.sent, state.sentTo, state.version = t.status, apiPod.UID, existing.ResourceVersion
+		r.pods[t.pod.UID] = state
 	}
 	r.mu.Unlock()
 	return nil
 }
 
-// waitingStatus returns the current status of a pod, not ready and with the phase and reason of why. It keeps the
-// container statuses, which may be the only evidence that an earlier agent started the pod.
-func waitingStatus(existing *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus {
+// waitingStatus returns a pod's current status, marked not ready and with the given phase, reason and message. It keeps
+// the container statuses, which may be the only evidence that an earlier agent started the pod.
+func waitingStatus(existing *corev1.Pod, pending *corev1.PodStatus) corev1.PodStatus {
 	out := *existing.Status.DeepCopy()
 	if status.Terminal(out.Phase) {
 		return out
 	}
-	out.Phase, out.Reason, out.Message = why.Phase, why.Reason, why.Message
+	out.Phase, out.Reason, out.Message = pending.Phase, pending.Reason, pending.Message
 	for i := range out.Conditions {
 		if c := &out.Conditions[i]; (c.Type == corev1.PodReady || c.Type == corev1.ContainersReady) && c.Status != corev1.ConditionFalse {
-			c.Status, c.Reason, c.LastTransitionTime = corev1.ConditionFalse, why.Reason, metav1.Now()
+			c.Status, c.Reason, c.LastTransitionTime = corev1.ConditionFalse, pending.Reason, metav1.Now()
 		}
 	}
 	return out
@@ -82,15 +82,15 @@ func nodeOwnedStatus(p *corev1.Pod, s *corev1.PodStatus) corev1.PodStatus {
 // those of other controllers are kept. Server-side apply is not used, because an older API server would reject unknown
 // fields.
 func statusPatch(existing *corev1.Pod, desired corev1.PodStatus) ([]byte, error) {
-	has := existing.Status
-	conditions, err := changedConditions(has.Conditions, desired.Conditions)
+	current := existing.Status
+	conditions, err := changedConditions(current.Conditions, desired.Conditions)
 	if err != nil {
 		return nil, err
 	}
-	desired.NominatedNodeName, desired.ResourceClaimStatuses = has.NominatedNodeName, has.ResourceClaimStatuses
-	desired.ExtendedResourceClaimStatus = has.ExtendedResourceClaimStatus
-	has.Conditions, desired.Conditions = nil, nil
-	fields, err := kubeclient.MergePatch(has, desired)
+	desired.NominatedNodeName, desired.ResourceClaimStatuses = current.NominatedNodeName, current.ResourceClaimStatuses
+	desired.ExtendedResourceClaimStatus = current.ExtendedResourceClaimStatus
+	current.Conditions, desired.Conditions = nil, nil
+	fields, err := kubeclient.MergePatch(current, desired)
 	if err != nil {
 		return nil, err
 	}
@@ -107,11 +107,11 @@ func statusPatch(existing *corev1.Pod, desired corev1.PodStatus) ([]byte, error)
 }
 
 // changedConditions returns the patch items for the conditions.
-func changedConditions(has, desired []corev1.PodCondition) (items []any, err error) {
+func changedConditions(current, desired []corev1.PodCondition) (items []any, err error) {
 	for _, c := range desired {
 		var before corev1.PodCondition
-		if i := slices.IndexFunc(has, ofType(c.Type)); i >= 0 {
-			before = has[i]
+		if i := slices.IndexFunc(current, ofType(c.Type)); i >= 0 {
+			before = current[i]
 		}
 		fields, err := kubeclient.MergePatch(before, c)
 		if err != nil {
@@ -122,7 +122,7 @@ func changedConditions(has, desired []corev1.PodCondition) (items []any, err err
 			items = append(items, fields)
 		}
 	}
-	for _, c := range has {
+	for _, c := range current {
 		// The eviction API also sets DisruptionTarget.
 		if status.OwnedByNode(c.Type) && c.Type != corev1.DisruptionTarget && !slices.ContainsFunc(desired, ofType(c.Type)) {
 			items = append(items, map[string]any{"$patch": "delete", "type": c.Type})

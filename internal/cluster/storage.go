@@ -42,7 +42,7 @@ func (s *Storage) Connect(client *kubeclient.Client) {
 	close(s.connected)
 }
 
-// SetNode stores the Node after each update, before its flushes return.
+// SetNode caches the Node. It is called after each status update, before pending Flush requests complete.
 func (s *Storage) SetNode(node *corev1.Node) { s.node.Store(node) }
 
 // Node returns the argument of the last SetNode, or nil.
@@ -64,9 +64,10 @@ func (s *Storage) call(ctx context.Context, requests func(context.Context) error
 	return err
 }
 
-// unreachable counts expired credentials too: a machine that was switched off for long has them.
+// unreachable reports whether err indicates an API server outage. That includes 401, because credentials expire during
+// a long power-off.
 func unreachable(err error) bool {
-	if status, answered := errors.AsType[*apierrors.StatusError](err); answered {
+	if status, isStatus := errors.AsType[*apierrors.StatusError](err); isStatus {
 		code := status.ErrStatus.Code
 		return code >= http.StatusInternalServerError || code == http.StatusUnauthorized || code == http.StatusTooManyRequests
 	}

@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
+func TestStorageDistinguishesOutagesFromRejections(t *testing.T) {
 	withFixture(t, nil, func(s *fixture) {
 		storage, key := NewStorage("edge"), types.NamespacedName{Namespace: "shop", Name: "data"}
 		_, err := storage.Driver(s.Context(), "disks")
@@ -30,12 +30,12 @@ func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
 			{Hang: true}: true, {Drop: true}: true, {Code: http.StatusServiceUnavailable}: true, {Code: http.StatusUnauthorized}: true,
 			{Code: http.StatusForbidden}: false,
 		} {
-			heal := s.api.Fail(fault)
+			clearFault := s.api.Fail(fault)
 			_, err := storage.Secret(s.Context(), key)
 			require.Error(s, err)
 			require.Equal(s, offline, errors.Is(err, csi.ErrOffline), "%+v: %v", fault, err)
 			require.ErrorContains(s, err, "cannot read Secret "+key.String())
-			heal()
+			clearFault()
 		}
 	})
 }

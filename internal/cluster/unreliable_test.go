@@ -43,7 +43,7 @@ func TestUnreliable(t *testing.T) {
 				time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
 				synctest.Wait()
 				for _, p := range s.lastUpdate().Pods {
-					s.put(p, corev1.PodRunning)
+					s.reportPhase(p, corev1.PodRunning)
 				}
 				if old := newPod(fmt.Sprint("pod-", random.IntN(i+1))); random.IntN(3) == 0 {
 					s.api.DeleteNow(old)
@@ -59,7 +59,7 @@ func TestUnreliable(t *testing.T) {
 			}
 			require.Equal(s, strings.Join(want, " "), names(s.lastUpdate()), "seed %d", seed)
 			for _, p := range s.lastUpdate().Pods {
-				s.put(p, corev1.PodSucceeded)
+				s.reportPhase(p, corev1.PodSucceeded)
 			}
 			s.settle()
 			s.api.List(&list)

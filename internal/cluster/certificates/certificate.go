@@ -34,7 +34,7 @@ const (
 // Certificate is a node certificate that the cluster signs. It is stored with its key in one file, so that readers such
 // as client-go can reload both atomically.
 type Certificate struct {
-	// Failed, if set before Run, is called for each failed renewal.
+	// OnRenewalFailure, if set before Run, is called for each failed renewal.
 	OnRenewalFailure func()
 
 	node        string

@@ -93,8 +93,8 @@ func TestBootstrap(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// TestRefused checks that a denial is reported, and that the next request uses a new key.
-func TestRefused(t *testing.T) {
+// TestDeniedCSR checks that a denial is reported, and that the next request uses a new key.
+func TestDeniedCSR(t *testing.T) {
 	s := fakeapi.New(t)
 	dir := t.TempDir()
 	ended, _ := startObtain(t, filepath.Join(dir, "kubeconfig"), s.Kubeconfig(), dir)
@@ -126,7 +126,7 @@ func TestRun(t *testing.T) {
 	client := newClient(t, s.Kubeconfig()).Certificates
 	go func() { c.Run(ctx, client); close(ended) }()
 	defer func() { cancel(); <-ended }()
-	signed := func(lifetime time.Duration, hosts ...string) {
+	signAndWait := func(lifetime time.Duration, hosts ...string) {
 		t.Helper()
 		s.WaitFor(func() bool { return s.Sign(lifetime) == 1 })
 		s.WaitFor(func() bool {
@@ -134,10 +134,10 @@ func TestRun(t *testing.T) {
 			return err == nil && slices.Equal(hostsOf(got.Leaf), hosts) && got.Leaf.NotAfter.Sub(got.Leaf.NotBefore) == lifetime
 		})
 	}
-	signed(2*time.Second, "10.0.0.1", "edge.lan")
-	signed(time.Hour, "10.0.0.1", "edge.lan")
+	signAndWait(2*time.Second, "10.0.0.1", "edge.lan")
+	signAndWait(time.Hour, "10.0.0.1", "edge.lan")
 	address.Store("fd00::1")
-	signed(2*time.Hour, "edge.lan", "fd00::1")
+	signAndWait(2*time.Hour, "edge.lan", "fd00::1")
 	require.Len(t, requests(s), 3)
 
 	kept, err := NewServing(dir, "edge", c.hosts).GetCertificate(nil)

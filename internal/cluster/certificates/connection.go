@@ -91,9 +91,9 @@ func (c *Connection) switchCredentials(restConfig *rest.Config) error {
 	return nil
 }
 
-// Run follows the kubeconfig and the client certificate until ctx is done, and bootstraps again if the certificate
-// expires. It passes the result of each check to report; after an error the previous credentials stay in use.
-// It returns an error only if the kubeconfig names another server or cluster, which takes a restart.
+// Run reloads the kubeconfig and the client certificate until ctx is done, and bootstraps again if the certificate
+// expires. It passes the result of each check to report; after an error the previous credentials stay in use. It
+// returns an error only if the kubeconfig names another server or cluster, which requires a restart.
 func (c *Connection) Run(ctx context.Context, report func(error)) error {
 	for host.Sleep(ctx, c.reloadPeriod) {
 		current := c.current.Load().restConfig

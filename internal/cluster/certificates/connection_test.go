@@ -17,8 +17,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// embed writes a kubeconfig with a new certificate in it, as kubeadm init does.
-func embed(t *testing.T, s *fakeapi.Server, kubeconfig string, lifetime time.Duration) {
+// writeEmbeddedKubeconfig writes a kubeconfig with a new certificate in it, as kubeadm init does.
+func writeEmbeddedKubeconfig(t *testing.T, s *fakeapi.Server, kubeconfig string, lifetime time.Duration) {
 	t.Helper()
 	dir := t.TempDir()
 	issued := filepath.Join(dir, "kubeconfig")
@@ -33,8 +33,9 @@ func embed(t *testing.T, s *fakeapi.Server, kubeconfig string, lifetime time.Dur
 	require.NoError(t, atomicfile.Replace(kubeconfig, data, 0o600))
 }
 
-// follow connects, and runs the Connection until the test ends. user makes a request and returns who the server saw.
-func follow(t *testing.T, s *fakeapi.Server, c Credentials) (conn *Connection, user func() string, ended <-chan error) {
+// startConnection connects, and runs the Connection until the test ends. user sends a request and returns the authenticated user
+// name.
+func startConnection(t *testing.T, s *fakeapi.Server, c Credentials) (conn *Connection, user func() string, ended <-chan error) {
 	t.Helper()
 	conn, err := c.Connect(t.Context())
 	require.NoError(t, err)
@@ -62,8 +63,8 @@ func newCredentials(t *testing.T) Credentials {
 
 func TestEmbeddedCertificateIsRenewed(t *testing.T) {
 	s, c := fakeapi.New(t), newCredentials(t)
-	embed(t, s, c.Kubeconfig, time.Hour)
-	conn, user, _ := follow(t, s, c)
+	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Hour)
+	conn, user, _ := startConnection(t, s, c)
 	require.FileExists(t, filepath.Join(c.Dir, "kubelet-client-current.pem"), "kubeadm looks for it")
 	require.Equal(t, "system:node:edge", user())
 
@@ -79,9 +80,9 @@ func TestEmbeddedCertificateIsRenewed(t *testing.T) {
 
 	restarted, err := c.Connect(t.Context())
 	require.NoError(t, err)
-	require.Greater(t, time.Until(restarted.Renewable().NotAfter()), 24*time.Hour, "the embedded certificate must not replace its successor")
+	require.Greater(t, time.Until(restarted.Renewable().NotAfter()), 24*time.Hour, "the embedded certificate must not replace the renewed one")
 
-	embed(t, fakeapi.New(t), c.Kubeconfig, time.Hour)
+	writeEmbeddedKubeconfig(t, fakeapi.New(t), c.Kubeconfig, time.Hour)
 	restarted, err = c.Connect(t.Context())
 	require.NoError(t, err)
 	require.Less(t, time.Until(restarted.Renewable().NotAfter()), 2*time.Hour, "a certificate from another cluster replaces the stored one")
@@ -90,19 +91,19 @@ func TestEmbeddedCertificateIsRenewed(t *testing.T) {
 func TestExpiredCertificateIsBootstrappedAgain(t *testing.T) {
 	s, c := fakeapi.New(t), newCredentials(t)
 	c.Bootstrap = s.Kubeconfig()
-	embed(t, s, c.Kubeconfig, time.Hour)
-	conn, user, _ := follow(t, s, c)
-	embed(t, s, c.Kubeconfig, time.Second)
+	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Hour)
+	conn, user, _ := startConnection(t, s, c)
+	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Second)
 	s.WaitFor(func() bool { return s.Sign(48*time.Hour) == 1 })
 	s.WaitFor(func() bool {
 		return time.Until(conn.Renewable().NotAfter()) > 24*time.Hour && user() == "system:node:edge"
 	})
 }
 
-func TestReplacedKubeconfigIsFollowed(t *testing.T) {
+func TestReplacedKubeconfigIsReloaded(t *testing.T) {
 	s, c := fakeapi.New(t), newCredentials(t)
 	c.Kubeconfig = s.Kubeconfig()
-	conn, user, ended := follow(t, s, c)
+	conn, user, ended := startConnection(t, s, c)
 	require.Equal(t, "test", user())
 	require.Nil(t, conn.Renewable())
 
@@ -110,10 +111,10 @@ func TestReplacedKubeconfigIsFollowed(t *testing.T) {
 	time.Sleep(5 * conn.reloadPeriod)
 	require.Equal(t, "test", user(), "the previous credentials stay in use")
 
-	embed(t, s, c.Kubeconfig, time.Hour)
+	writeEmbeddedKubeconfig(t, s, c.Kubeconfig, time.Hour)
 	s.WaitFor(func() bool { return user() == "system:node:edge" })
 
-	embed(t, fakeapi.New(t), c.Kubeconfig, time.Hour)
+	writeEmbeddedKubeconfig(t, fakeapi.New(t), c.Kubeconfig, time.Hour)
 	require.ErrorContains(t, <-ended, "now names another API server or CA")
 }
 

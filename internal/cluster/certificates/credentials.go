@@ -48,8 +48,9 @@ func (c Credentials) load() (*rest.Config, error) {
 	return restConfig, nil
 }
 
-// useCertificate checks the client certificate. If it is to be renewed but is not in the file that renewals replace, it is
-// copied there. kubeadm init embeds the first node's certificate, and looks for that file to finish its work.
+// useCertificate validates the client certificate. With rotation enabled, it copies a certificate from elsewhere to
+// kubelet-client-current.pem. kubeadm init embeds the first node's certificate in the kubeconfig, and later checks for
+// that file.
 func (c Credentials) useCertificate(restConfig *rest.Config) error {
 	c.UseRenewed(restConfig)
 	pair, err := tls.X509KeyPair(restConfig.CertData, restConfig.KeyData)
@@ -70,7 +71,7 @@ func (c Credentials) useCertificate(restConfig *rest.Config) error {
 
 func (c Credentials) clientFile() string { return filepath.Join(c.Dir, clientName+currentSuffix) }
 
-// UseRenewed switches access from the certificate of a kubeconfig to its renewable copy, if there is one. It writes nothing.
+// UseRenewed points restConfig at the rotated copy of its client certificate, if there is one. It writes no files.
 func (c Credentials) UseRenewed(restConfig *rest.Config) {
 	if !c.Rotate || clientDir(restConfig) != "" || rest.LoadTLSFiles(restConfig) != nil {
 		return

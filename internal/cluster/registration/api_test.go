@@ -49,8 +49,8 @@ type apiServer struct {
 	node     *corev1.Node
 	lease    *coordinationv1.Lease
 	calls    []string
-	// old drops status.declaredFeatures, as Kubernetes 1.34 does.
-	old bool
+	// dropsDeclaredFeatures drops status.declaredFeatures, as Kubernetes 1.34 does.
+	dropsDeclaredFeatures bool
 	// fault is called before each request. A status error becomes the response; any other breaks the connection.
 	fault func(call string, r *http.Request) error
 }
@@ -117,7 +117,7 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 		return a.node, nil
 	case createNode:
 		a.node = decode[*corev1.Node](a, body)
-		a.stamp(&a.node.ObjectMeta)
+		a.setServerMetadata(&a.node.ObjectMeta)
 		return a.node, nil
 	case patchNode, patchStatus:
 		a.patch(call, r.Header.Get("Content-Type"), body)
@@ -126,7 +126,7 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 		return a.lease, nil
 	case createLease:
 		a.lease = decode[*coordinationv1.Lease](a, body)
-		a.stamp(&a.lease.ObjectMeta)
+		a.setServerMetadata(&a.lease.ObjectMeta)
 		return a.lease, nil
 	case updateLease:
 		next := decode[*coordinationv1.Lease](a, body)
@@ -134,7 +134,7 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 			return nil, apierrors.NewConflict(schema.GroupResource{Resource: "leases"}, "edge", io.EOF)
 		}
 		a.lease = next
-		a.stamp(&a.lease.ObjectMeta)
+		a.setServerMetadata(&a.lease.ObjectMeta)
 		return a.lease, nil
 	}
 	require.Fail(a.t, "unexpected request", call)
@@ -149,9 +149,9 @@ func decode[T runtime.Object](a *apiServer, body []byte) T {
 	return typed
 }
 
-// stamp sets the server-managed metadata.
-func (a *apiServer) stamp(m *metav1.ObjectMeta) {
-	if a.old && a.node != nil {
+// setServerMetadata sets the server-managed metadata.
+func (a *apiServer) setServerMetadata(m *metav1.ObjectMeta) {
+	if a.dropsDeclaredFeatures && a.node != nil {
 		a.node.Status.DeclaredFeatures = nil
 	}
 	a.revision++
@@ -185,7 +185,7 @@ func (a *apiServer) patch(call, kind string, body []byte) {
 		next.Spec = a.node.Spec
 	}
 	a.node = next
-	a.stamp(&a.node.ObjectMeta)
+	a.setServerMetadata(&a.node.ObjectMeta)
 }
 
 // strategicMerge is a merge patch in which two lists are merged by type. The strategicpatch package would add 15
@@ -238,10 +238,10 @@ func (a *apiServer) change(f func()) {
 	defer a.mu.Unlock()
 	f()
 	if a.node != nil {
-		a.stamp(&a.node.ObjectMeta)
+		a.setServerMetadata(&a.node.ObjectMeta)
 	}
 	if a.lease != nil {
-		a.stamp(&a.lease.ObjectMeta)
+		a.setServerMetadata(&a.lease.ObjectMeta)
 	}
 }
 
@@ -264,8 +264,8 @@ func (a *apiServer) takeCounts() map[string]int {
 	return out
 }
 
-// breakFor injects a fault for a duration.
-func (a *apiServer) breakFor(d time.Duration, fault func(call string, r *http.Request) error) {
+// injectFault injects a fault for a duration.
+func (a *apiServer) injectFault(d time.Duration, fault func(call string, r *http.Request) error) {
 	until := time.Now().Add(d)
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -85,13 +85,13 @@ type Controller struct {
 
 // New returns a Controller.
 func New(o Options) *Controller {
-	on := target{events: o.Events, host: o.Client.Host, name: o.Name}
+	eventTarget := target{events: o.Events, host: o.Client.Host, name: o.Name}
 	return &Controller{
 		o: o, registered: make(chan struct{}),
-		statusFailures:   failureReporter{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
-		metadataFailures: failureReporter{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
+		statusFailures:   failureReporter{target: eventTarget, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
+		metadataFailures: failureReporter{target: eventTarget, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
 		csiNode: csiNode{
-			failureReporter: failureReporter{target: on, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
+			failureReporter: failureReporter{target: eventTarget, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
 			started:         time.Now(), seen: map[string]bool{},
 		},
 	}
@@ -117,7 +117,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		}
 	})
 	began, wasReady := time.Now(), false
-	failing, starting := newBackoff(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
+	errorBackoff, startupBackoff := newBackoff(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
 	var flushes []chan<- error
 	for {
 		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -144,12 +144,12 @@ func (c *Controller) Run(ctx context.Context) error {
 		pause := updatePeriod
 		switch {
 		case err != nil:
-			pause = failing.Step()
+			pause = errorBackoff.Step()
 		case !wasReady && time.Since(began) < startupPeriod:
-			pause = starting.Step()
+			pause = startupBackoff.Step()
 		}
 		if err == nil {
-			failing = newBackoff()
+			errorBackoff = newBackoff()
 		}
 		if flushes = c.wait(ctx, pause); ctx.Err() != nil {
 			return nil
@@ -157,7 +157,7 @@ func (c *Controller) Run(ctx context.Context) error {
 	}
 }
 
-// wait returns when the next update is due, with all flushes that it serves.
+// wait blocks until the next update is due, and returns the pending Flush requests.
 func (c *Controller) wait(ctx context.Context, pause time.Duration) (flushes []chan<- error) {
 	select {
 	case <-ctx.Done():

@@ -191,18 +191,18 @@ func TestExistingNode(t *testing.T) {
 // TestChanges checks that removed values are deleted, and that Changed triggers an immediate update.
 func TestChanges(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
-		now := newDescription(nil, "node is shutting down")
-		now.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "10.0.0.2"}, {Type: corev1.NodeHostName, Address: "edge"}}
-		now.Status.Images, now.Status.Features = nil, nil
-		delete(now.Status.Capacity, "hugepages-2Mi")
+		updated := newDescription(nil, "node is shutting down")
+		updated.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "10.0.0.2"}, {Type: corev1.NodeHostName, Address: "edge"}}
+		updated.Status.Images, updated.Status.Features = nil, nil
+		delete(updated.Status.Capacity, "hugepages-2Mi")
 		c.change(func() { c.node.Labels["rack"] = "4" })
-		c.description.Store(now)
+		c.description.Store(updated)
 		time.Sleep(time.Second)
 		before := time.Now()
 		c.changed <- struct{}{}
 		synctest.Wait()
 		node, _ := c.snapshot()
-		require.Equal(c, now.Status.Addresses, node.Status.Addresses)
+		require.Equal(c, updated.Status.Addresses, node.Status.Addresses)
 		require.Empty(c, node.Status.Images)
 		require.Nil(c, node.Status.Features)
 		require.Len(c, node.Status.Capacity, 1)
@@ -263,9 +263,9 @@ func TestFaults(t *testing.T) {
 		fault       func(call string, r *http.Request) error
 		wantMessage string
 	}{
-		"refused": {func(string, *http.Request) error { return errors.New("connection refused") }, `: Get "http://api/api/v1/nodes/edge": connection refused; check the network and the API server at http://api`},
-		"broken":  {func(string, *http.Request) error { return apierrors.NewInternalError(errors.New("no leader")) }, ": Internal error occurred: no leader"},
-		"slow": {func(_ string, r *http.Request) error {
+		"refused":        {func(string, *http.Request) error { return errors.New("connection refused") }, `: Get "http://api/api/v1/nodes/edge": connection refused; check the network and the API server at http://api`},
+		"internal error": {func(string, *http.Request) error { return apierrors.NewInternalError(errors.New("no leader")) }, ": Internal error occurred: no leader"},
+		"timeout": {func(_ string, r *http.Request) error {
 			<-r.Context().Done()
 			return r.Context().Err()
 		}, `: Get "http://api/api/v1/nodes/edge": context deadline exceeded; check the network and the API server at http://api`},
@@ -276,7 +276,7 @@ func TestFaults(t *testing.T) {
 		"conflict": {func(string, *http.Request) error { return apierrors.NewConflict(nodes, "edge", errors.New("changed")) }, `: Operation cannot be fulfilled on nodes "edge": changed`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, func(c *cluster) { c.breakFor(time.Minute, test.fault) }, func(c *cluster) {
+			inCluster(t, func(c *cluster) { c.injectFault(time.Minute, test.fault) }, func(c *cluster) {
 				time.Sleep(time.Minute)
 				require.Less(c, c.takeCounts()[getNode], 20)
 				require.Equal(c, "Cannot update the status of Node edge"+test.wantMessage, c.message("NodeStatusUpdateFailed"))
@@ -286,7 +286,7 @@ func TestFaults(t *testing.T) {
 				require.NotNil(c, node)
 				require.NotNil(c, lease)
 
-				c.breakFor(time.Minute, test.fault)
+				c.injectFault(time.Minute, test.fault)
 				time.Sleep(time.Minute)
 				require.Equal(c, 2, c.reasons()["NodeStatusUpdateFailed"])
 				require.Equal(c, 1, c.reasons()["NodeLeaseRenewalFailed"])
@@ -302,7 +302,7 @@ func TestFaults(t *testing.T) {
 func TestLabelsForbidden(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
-		c.breakFor(time.Minute, func(call string, _ *http.Request) error {
+		c.injectFault(time.Minute, func(call string, _ *http.Request) error {
 			if call == patchNode {
 				return apierrors.NewForbidden(schema.GroupResource{Resource: "nodes"}, "edge", errors.New("is not allowed to modify labels: site"))
 			}
@@ -320,7 +320,8 @@ func TestLabelsForbidden(t *testing.T) {
 	})
 }
 
-// TestReservedLabels: the API server would refuse the whole Node for one of them.
+// TestReservedLabels checks that labels forbidden by NodeRestriction are omitted, because the API server would reject
+// the Node.
 func TestReservedLabels(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.description.Store(newDescription(map[string]string{
@@ -345,9 +346,9 @@ func TestShutdown(t *testing.T) {
 		<-r.Context().Done()
 		return r.Context().Err()
 	}
-	inCluster(t, func(c *cluster) { c.breakFor(time.Hour, hang) }, func(*cluster) {})
+	inCluster(t, func(c *cluster) { c.injectFault(time.Hour, hang) }, func(*cluster) {})
 	inCluster(t, nil, func(c *cluster) {
-		c.breakFor(time.Hour, hang)
+		c.injectFault(time.Hour, hang)
 		time.Sleep(12 * time.Second)
 	})
 	inCluster(t, func(c *cluster) {

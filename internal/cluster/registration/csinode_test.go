@@ -22,21 +22,21 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// csiRig is a Controller with CSI drivers, and a fake API server.
-type csiRig struct {
+// csiFixture is a Controller with CSI drivers, and a fake API server.
+type csiFixture struct {
 	*testing.T
-	api   *fakeapi.Server
-	log   *events.Log
-	self  atomic.Pointer[Description]
-	flush chan chan<- error
-	stop  func()
+	api         *fakeapi.Server
+	log         *events.Log
+	description atomic.Pointer[Description]
+	flush       chan chan<- error
+	stop        func()
 }
 
-func withDrivers(t *testing.T, test func(r *csiRig)) {
+func withDrivers(t *testing.T, test func(r *csiFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		r := &csiRig{T: t, api: fakeapi.InMemory(t), log: events.NewLog("nodelet", "edge"), flush: make(chan chan<- error), stop: func() {}}
+		r := &csiFixture{T: t, api: fakeapi.InMemory(t), log: events.NewLog("nodelet", "edge"), flush: make(chan chan<- error), stop: func() {}}
 		r.restart()
 		defer func() { r.stop(); time.Sleep(time.Minute) }()
 		test(r)
@@ -44,14 +44,14 @@ func withDrivers(t *testing.T, test func(r *csiRig)) {
 }
 
 // restart starts a new Controller, which has no drivers yet.
-func (r *csiRig) restart() {
+func (r *csiFixture) restart() {
 	r.stop()
-	r.self.Store(newDescription(map[string]string{"site": "north"}))
+	r.description.Store(newDescription(map[string]string{"site": "north"}))
 	client, err := kubeclient.New(r.api.Config(), "nodelet/test")
 	require.NoError(r, err)
 	c := New(Options{
 		Client: client, Events: r.log, Name: "edge", LeaseSeconds: 40, ReportPeriod: 5 * time.Minute, Flush: r.flush,
-		Describe: func(context.Context) Description { return *r.self.Load() }, Observe: func(context.Context, *corev1.Node) {},
+		Describe: func(context.Context) Description { return *r.description.Load() }, Observe: func(context.Context, *corev1.Node) {},
 	})
 	ctx, cancel := context.WithCancel(r.Context())
 	var running sync.WaitGroup
@@ -60,49 +60,49 @@ func (r *csiRig) restart() {
 	synctest.Wait()
 }
 
-func (r *csiRig) change(f func(*Description)) error {
-	next := *r.self.Load()
+func (r *csiFixture) change(f func(*Description)) error {
+	next := *r.description.Load()
 	f(&next)
-	r.self.Store(&next)
+	r.description.Store(&next)
 	result := make(chan error, 1)
 	r.flush <- result
 	defer synctest.Wait()
 	return <-result
 }
 
-func (r *csiRig) register(drivers ...csi.DriverInfo) {
+func (r *csiFixture) register(drivers ...csi.DriverInfo) {
 	require.NoError(r, r.change(func(d *Description) { d.Drivers = drivers }))
 }
 
-func (r *csiRig) objects() (*corev1.Node, *storagev1.CSINode) {
+func (r *csiFixture) objects() (*corev1.Node, *storagev1.CSINode) {
 	node, csiNode := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}, &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 	r.api.Get(node)
 	r.api.Get(csiNode)
 	return node, csiNode
 }
 
-// requireIDs checks the drivers of both objects.
-func (r *csiRig) requireIDs(want string) {
+// requireIDs checks the driver node IDs in the Node's annotation and in the CSINode.
+func (r *csiFixture) requireIDs(want string) {
 	r.Helper()
 	node, csiNode := r.objects()
 	require.Equal(r, want, node.Annotations[nodeIDAnnotation])
 	require.Equal(r, want, nodeIDs(csiNode.Spec.Drivers))
 }
 
-func (r *csiRig) csiNodeRequests() int {
+func (r *csiFixture) csiNodeRequests() int {
 	return len(slices.DeleteFunc(r.api.Requests(), func(q fakeapi.Request) bool { return !strings.Contains(q.Path, "csinodes") }))
 }
 
-func disks() csi.DriverInfo {
+func diskDriver() csi.DriverInfo {
 	return csi.DriverInfo{Name: "disks", NodeID: "i-1", MaxVolumes: 1 << 40, Topology: map[string]string{"disks/zone": "a", "site": "north"}}
 }
 
 func TestDriverIsPublishedAndRemoved(t *testing.T) {
-	withDrivers(t, func(r *csiRig) {
+	withDrivers(t, func(r *csiFixture) {
 		time.Sleep(time.Hour)
 		require.Zero(r, r.csiNodeRequests())
 
-		r.register(disks())
+		r.register(diskDriver())
 		r.requireIDs(`{"disks":"i-1"}`)
 		node, csiNode := r.objects()
 		require.Equal(r, "a", node.Labels["disks/zone"])
@@ -114,10 +114,10 @@ func TestDriverIsPublishedAndRemoved(t *testing.T) {
 		time.Sleep(csiNodeMaxAge + updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
 
-		heal := r.api.Fail(fakeapi.Fault{Path: "csinodes", Code: http.StatusInternalServerError})
+		clearFault := r.api.Fail(fakeapi.Fault{Path: "csinodes", Code: http.StatusInternalServerError})
 		r.register()
 		time.Sleep(time.Minute)
-		heal()
+		clearFault()
 		time.Sleep(updatePeriod)
 		r.requireIDs("")
 		before := r.csiNodeRequests()
@@ -127,12 +127,12 @@ func TestDriverIsPublishedAndRemoved(t *testing.T) {
 }
 
 func TestRestartKeepsDriversForGracePeriod(t *testing.T) {
-	withDrivers(t, func(r *csiRig) {
+	withDrivers(t, func(r *csiFixture) {
 		files := csi.DriverInfo{Name: "files", NodeID: "edge"}
-		r.register(disks(), files, csi.DriverInfo{Name: "tapes", NodeID: "t"})
+		r.register(diskDriver(), files, csi.DriverInfo{Name: "tapes", NodeID: "t"})
 		r.restart()
-		r.register(disks(), files)
-		r.register(disks())
+		r.register(diskDriver(), files)
+		r.register(diskDriver())
 		r.requireIDs(`{"disks":"i-1","tapes":"t"}`)
 		time.Sleep(driverGrace + updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
@@ -140,8 +140,8 @@ func TestRestartKeepsDriversForGracePeriod(t *testing.T) {
 }
 
 func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
-	withDrivers(t, func(r *csiRig) {
-		r.register(disks())
+	withDrivers(t, func(r *csiFixture) {
+		r.register(diskDriver())
 		old, _ := r.objects()
 		r.api.DeleteNow(old)
 		r.api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
@@ -155,8 +155,8 @@ func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
 }
 
 func TestTopologyCollisionAffectsOneDriver(t *testing.T) {
-	withDrivers(t, func(r *csiRig) {
-		r.register(disks(), csi.DriverInfo{Name: "other", NodeID: "o", Topology: map[string]string{"disks/zone": "b"}})
+	withDrivers(t, func(r *csiFixture) {
+		r.register(diskDriver(), csi.DriverInfo{Name: "other", NodeID: "o", Topology: map[string]string{"disks/zone": "b"}})
 		r.requireIDs(`{"disks":"i-1"}`)
 		node, _ := r.objects()
 		r.api.Update(node, func() { node.Labels["disks/zone"] = "c" })
@@ -171,7 +171,7 @@ func TestTopologyCollisionAffectsOneDriver(t *testing.T) {
 }
 
 func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
-	withDrivers(t, func(r *csiRig) {
+	withDrivers(t, func(r *csiFixture) {
 		inUse := []corev1.UniqueVolumeName{"a", "b"}
 		require.NoError(r, r.change(func(d *Description) { d.Status.VolumesInUse = inUse }))
 		node, _ := r.objects()
@@ -180,9 +180,9 @@ func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
 		node, _ = r.objects()
 		require.Equal(r, inUse, node.Status.VolumesInUse)
 
-		heal := r.api.Fail(fakeapi.Fault{Path: "status", Code: http.StatusInternalServerError})
+		clearFault := r.api.Fail(fakeapi.Fault{Path: "status", Code: http.StatusInternalServerError})
 		require.Error(r, r.change(func(d *Description) { d.Status.VolumesInUse = nil }))
-		heal()
+		clearFault()
 		time.Sleep(updatePeriod)
 		node, _ = r.objects()
 		require.Empty(r, node.Status.VolumesInUse)
@@ -191,12 +191,12 @@ func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
 }
 
 func TestChangedEntryIsRemovedFirst(t *testing.T) {
-	has := []storagev1.CSINodeDriver{{Name: "a", NodeID: "1"}, {Name: "b", NodeID: "1"}}
+	current := []storagev1.CSINodeDriver{{Name: "a", NodeID: "1"}, {Name: "b", NodeID: "1"}}
 	desired := []storagev1.CSINodeDriver{{Name: "a", NodeID: "2"}, {Name: "b", NodeID: "1"}}
 	keep := func(string) bool { return true }
-	next, final := nextEntries(has, desired, keep)
+	next, final := nextEntries(current, desired, keep)
 	require.False(t, final)
-	require.Equal(t, has[1:], next)
+	require.Equal(t, current[1:], next)
 	next, final = nextEntries(next, desired, keep)
 	require.True(t, final)
 	require.ElementsMatch(t, desired, next)

@@ -45,10 +45,10 @@ func CheckDriver(d csi.DriverInfo, node *corev1.Node) error {
 	for _, key := range slices.Sorted(maps.Keys(d.Topology)) {
 		value := d.Topology[key]
 		why := strings.Join(append(validation.IsQualifiedName(key), validation.IsValidLabelValue(value)...), "; ")
-		switch has, exists := labels[key]; {
+		switch current, exists := labels[key]; {
 		case why != "":
-		case exists && has != value:
-			why = fmt.Sprintf("it collides with the Node's label %s=%s", key, has)
+		case exists && current != value:
+			why = fmt.Sprintf("it collides with the Node's label %s=%s", key, current)
 		case !exists && node != nil && isRestrictedLabel(key):
 			why = "Kubernetes does not let a node set this label; an administrator can"
 		default:
@@ -93,10 +93,10 @@ func planDrivers(node *corev1.Node, drivers []csi.DriverInfo) driverPlan {
 
 // nextEntries returns the drivers of the next write to a CSINode. Entries are immutable, so a changed one is first
 // removed and final is false. keep selects the entries that stay although they are not wanted.
-func nextEntries(has, desired []storagev1.CSINodeDriver, keep func(name string) bool) (next []storagev1.CSINodeDriver, final bool) {
+func nextEntries(current, desired []storagev1.CSINodeDriver, keep func(name string) bool) (next []storagev1.CSINodeDriver, final bool) {
 	missing := slices.Clone(desired)
 	final = true
-	for _, entry := range has {
+	for _, entry := range current {
 		i := slices.IndexFunc(missing, func(d storagev1.CSINodeDriver) bool { return d.Name == entry.Name })
 		if i >= 0 && apiequality.Semantic.DeepEqual(entry, missing[i]) || i < 0 && keep(entry.Name) {
 			next = append(next, entry)

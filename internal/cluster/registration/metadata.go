@@ -50,13 +50,13 @@ func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labe
 func metadataPatch(node *corev1.Node, applied, labels, annotations map[string]string, providerID string) map[string]any {
 	changed := map[string]any{}
 	for name, value := range labels {
-		if has, ok := node.Labels[name]; !ok || has != value {
+		if current, ok := node.Labels[name]; !ok || current != value {
 			changed[name] = value
 		}
 	}
 	for name, value := range applied {
 		_, desired := labels[name]
-		if has, ok := node.Labels[name]; !desired && ok && has == value {
+		if current, ok := node.Labels[name]; !desired && ok && current == value {
 			changed[name] = nil
 		}
 	}
@@ -119,8 +119,8 @@ func isRestrictedLabel(name string) bool {
 	if !found {
 		return false
 	}
-	for _, of := range []string{"kubernetes.io", "k8s.io"} {
-		if domain == of || strings.HasSuffix(domain, "."+of) {
+	for _, reserved := range []string{"kubernetes.io", "k8s.io"} {
+		if domain == reserved || strings.HasSuffix(domain, "."+reserved) {
 			return !kubeletapis.IsKubeletLabel(name)
 		}
 	}

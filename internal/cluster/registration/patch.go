@@ -13,11 +13,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// statusChanges returns the status fields that differ from the wanted ones, except the conditions.
-func statusChanges(has, desired corev1.NodeStatus) (map[string]any, error) {
-	desired = withUnmanagedFields(has, desired)
-	has.Conditions, desired.Conditions = nil, nil
-	fields, err := kubeclient.MergePatch(has, desired)
+// statusChanges returns the status fields that differ from the desired ones, except the conditions.
+func statusChanges(current, desired corev1.NodeStatus) (map[string]any, error) {
+	desired = withUnmanagedFields(current, desired)
+	current.Conditions, desired.Conditions = nil, nil
+	fields, err := kubeclient.MergePatch(current, desired)
 	if err != nil {
 		return nil, fmt.Errorf("cannot compare the status of the Node: %w", err)
 	}
@@ -36,15 +36,15 @@ func statusPatch(fields map[string]any, conditions []corev1.NodeCondition) ([]by
 
 // withUnmanagedFields adds the fields that the control plane owns, and manually added extended resources, which are fully
 // allocatable.
-func withUnmanagedFields(has, desired corev1.NodeStatus) corev1.NodeStatus {
-	desired.Phase, desired.Config, desired.VolumesAttached = has.Phase, has.Config, has.VolumesAttached
-	foreign := corev1.ResourceList{}
-	for name, quantity := range has.Capacity {
+func withUnmanagedFields(current, desired corev1.NodeStatus) corev1.NodeStatus {
+	desired.Phase, desired.Config, desired.VolumesAttached = current.Phase, current.Config, current.VolumesAttached
+	extended := corev1.ResourceList{}
+	for name, quantity := range current.Capacity {
 		if _, ours := desired.Capacity[name]; !ours && pod.ExtendedResource(name) {
-			foreign[name] = quantity
+			extended[name] = quantity
 		}
 	}
-	desired.Capacity, desired.Allocatable = mergeResources(foreign, desired.Capacity), mergeResources(foreign, desired.Allocatable)
+	desired.Capacity, desired.Allocatable = mergeResources(extended, desired.Capacity), mergeResources(extended, desired.Allocatable)
 	return desired
 }
 
@@ -55,12 +55,12 @@ func mergeResources(a, b corev1.ResourceList) corev1.ResourceList {
 }
 
 // mergeConditions sets the timestamps of the desired conditions, and reports whether any has changed.
-func mergeConditions(has, desired []corev1.NodeCondition, now metav1.Time) (merged []corev1.NodeCondition, changed bool) {
+func mergeConditions(current, desired []corev1.NodeCondition, now metav1.Time) (merged []corev1.NodeCondition, changed bool) {
 	for _, c := range desired {
 		c.LastHeartbeatTime, c.LastTransitionTime = now, now
 		var old corev1.NodeCondition
-		if i := slices.IndexFunc(has, ofType(c.Type)); i >= 0 {
-			old = has[i]
+		if i := slices.IndexFunc(current, ofType(c.Type)); i >= 0 {
+			old = current[i]
 		}
 		if old.Status == c.Status {
 			c.LastTransitionTime = old.LastTransitionTime

@@ -19,12 +19,12 @@ import (
 
 func TestStatus(t *testing.T) {
 	memory := resource.MustParse("2Gi")
-	facts := node.Info{
+	nodeInfo := node.Info{
 		Name:     "edge",
 		Capacity: corev1.ResourceList{corev1.ResourceMemory: memory}, Allocatable: corev1.ResourceList{corev1.ResourceMemory: memory},
 	}
 	got := Status(Input{
-		NodeInfo: facts, HostIPs: []string{"10.0.0.1", "fd00::1"}, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
+		NodeInfo: nodeInfo, HostIPs: []string{"10.0.0.1", "fd00::1"}, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
 		Runtime: runtime.Status{
 			Name: "containerd", Version: "2.4.2", SupplementalGroupsPolicy: true,
 			Handlers: []runtime.Handler{{UserNamespaces: true}, {Name: "kata", RecursiveReadOnlyMounts: true}},
@@ -33,7 +33,7 @@ func TestStatus(t *testing.T) {
 	})
 	yes, no := true, false
 	pods := resource.MustParse("110")
-	require.Len(t, facts.Capacity, 1, "the input is not modified")
+	require.Len(t, nodeInfo.Capacity, 1, "the input is not modified")
 	require.True(t, got.Capacity.Pods().Equal(pods))
 	require.True(t, got.Allocatable.Pods().Equal(pods))
 	require.True(t, got.Capacity.Memory().Equal(memory))
@@ -93,17 +93,17 @@ func TestSystemInfo(t *testing.T) {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 	}
-	facts := node.Info{BootID: "b", Kernel: "6.1"}
+	nodeInfo := node.Info{BootID: "b", Kernel: "6.1"}
 	want := corev1.NodeSystemInfo{
 		BootID: "b", KernelVersion: "6.1", OSImage: "Linux", KubeletVersion: "v1.2.3", OperatingSystem: "linux", Architecture: goruntime.GOARCH,
 	}
-	require.Equal(t, want, SystemInfo(root, facts, "v1.2.3"))
+	require.Equal(t, want, SystemInfo(root, nodeInfo, "v1.2.3"))
 	write("etc/machine-id", "m\n")
 	write("usr/lib/os-release", "NAME=Debian\nPRETTY_NAME=\"Debian GNU/Linux 12 (bookworm)\"\n")
 	want.MachineID, want.SystemUUID, want.OSImage = "m", "m", "Debian GNU/Linux 12 (bookworm)"
-	require.Equal(t, want, SystemInfo(root, facts, "v1.2.3"))
+	require.Equal(t, want, SystemInfo(root, nodeInfo, "v1.2.3"))
 	write("sys/class/dmi/id/product_uuid", "u\n")
-	facts.SwapBytes = 1 << 30
-	want.SystemUUID, want.Swap = "u", &corev1.NodeSwapStatus{Capacity: &facts.SwapBytes}
-	require.Equal(t, want, SystemInfo(root, facts, "v1.2.3"))
+	nodeInfo.SwapBytes = 1 << 30
+	want.SystemUUID, want.Swap = "u", &corev1.NodeSwapStatus{Capacity: &nodeInfo.SwapBytes}
+	require.Equal(t, want, SystemInfo(root, nodeInfo, "v1.2.3"))
 }

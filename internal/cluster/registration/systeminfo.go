@@ -14,20 +14,20 @@ import (
 
 // SystemInfo returns the static part of status.nodeInfo. root is "/" except in tests. Missing files, as in many
 // containers and VMs, leave their fields empty.
-func SystemInfo(root string, facts node.Info, kubeletVersion string) corev1.NodeSystemInfo {
+func SystemInfo(root string, nodeInfo node.Info, kubeletVersion string) corev1.NodeSystemInfo {
 	machineID := readLine(root, "etc/machine-id")
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,
 		SystemUUID:      cmp.Or(readLine(root, "sys/class/dmi/id/product_uuid"), machineID),
-		BootID:          facts.BootID,
-		KernelVersion:   facts.Kernel,
+		BootID:          nodeInfo.BootID,
+		KernelVersion:   nodeInfo.Kernel,
 		OSImage:         cmp.Or(prettyName(root, "etc/os-release"), prettyName(root, "usr/lib/os-release"), "Linux"),
 		KubeletVersion:  kubeletVersion,
 		OperatingSystem: goruntime.GOOS,
 		Architecture:    goruntime.GOARCH,
 	}
-	if facts.SwapBytes > 0 {
-		info.Swap = &corev1.NodeSwapStatus{Capacity: &facts.SwapBytes}
+	if nodeInfo.SwapBytes > 0 {
+		info.Swap = &corev1.NodeSwapStatus{Capacity: &nodeInfo.SwapBytes}
 	}
 	return info
 }

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// createByHand creates an empty Node, and checks that the Controller takes it over.
-func (c *cluster) createByHand() {
+// createNodeAsAdmin creates an empty Node, and checks that the Controller takes it over.
+func (c *cluster) createNodeAsAdmin() {
 	c.Helper()
 	c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
 	time.Sleep(25 * time.Second)
@@ -31,7 +31,7 @@ func TestDeletedNodeStaysDeleted(t *testing.T) {
 		require.Nil(c, lease)
 		require.Contains(c, c.message("NodeStatusUpdateFailed"), "the Node was deleted; restart nodelet to register it again")
 		require.Equal(c, 1, c.reasons()["NodeStatusUpdateFailed"])
-		c.createByHand()
+		c.createNodeAsAdmin()
 	})
 }
 
@@ -49,17 +49,17 @@ func TestAwaitNodeCreatesNothing(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Zero(c, c.takeCounts()[createNode])
 		require.Contains(c, c.message("NodeStatusUpdateFailed"), "registerNode is false")
-		c.createByHand()
+		c.createNodeAsAdmin()
 	})
 }
 
-func TestDroppedFieldsAreNoChange(t *testing.T) {
+func TestFieldsDroppedByServerCauseNoPatch(t *testing.T) {
 	declare := func(c *cluster, features ...string) {
 		d := newDescription(nil)
 		d.Status.DeclaredFeatures = features
 		c.description.Store(d)
 	}
-	inCluster(t, func(c *cluster) { c.old = true; declare(c, "A") }, func(c *cluster) {
+	inCluster(t, func(c *cluster) { c.dropsDeclaredFeatures = true; declare(c, "A") }, func(c *cluster) {
 		time.Sleep(4 * time.Minute)
 		require.Zero(c, c.takeCounts()[patchStatus])
 
@@ -67,7 +67,7 @@ func TestDroppedFieldsAreNoChange(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(c, 1, c.takeCounts()[patchStatus], "other fields are still corrected")
 
-		c.change(func() { c.old = false })
+		c.change(func() { c.dropsDeclaredFeatures = false })
 		time.Sleep(6 * time.Minute)
 		node, _ := c.snapshot()
 		require.Equal(c, []string{"A"}, node.Status.DeclaredFeatures, "an upgraded API server gets the field with the next report")

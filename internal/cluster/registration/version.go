@@ -61,8 +61,8 @@ func StandaloneVersion(nodelet string) string {
 // String returns a semantic version such as v1.34.3+nodelet-1.2.3.
 func (v *Version) String() string {
 	lower := version.MustParseGeneric(kubernetesVersion)
-	if theirs, err := version.ParseGeneric(*v.cluster.Load()); err == nil && theirs.LessThan(lower) {
-		lower = theirs
+	if clusterVersion, err := version.ParseGeneric(*v.cluster.Load()); err == nil && clusterVersion.LessThan(lower) {
+		lower = clusterVersion
 	}
 	allowed := func(r rune) rune {
 		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '.' || r == '-' {
@@ -96,16 +96,16 @@ func (v *Version) Refresh(ctx context.Context, client rest.Interface) bool {
 	return true
 }
 
-// Run repeats Refresh until ctx is done. answered is the result of the previous call.
-func (v *Version) Run(ctx context.Context, client rest.Interface, answered bool) {
+// Run repeats Refresh until ctx is done. refreshed is the result of the previous call.
+func (v *Version) Run(ctx context.Context, client rest.Interface, refreshed bool) {
 	for {
 		pause := updatePeriod
-		if answered {
+		if refreshed {
 			pause = versionPeriod
 		}
 		if !host.Sleep(ctx, pause) {
 			return
 		}
-		answered = v.Refresh(ctx, client)
+		refreshed = v.Refresh(ctx, client)
 	}
 }

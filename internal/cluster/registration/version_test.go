@@ -17,8 +17,8 @@ import (
 
 func TestVersionIsSemanticAndFollowsGoMod(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
-	for _, ours := range []string{"v1.2.3", "v0.0.0-dev", "v1.2.3-rc.1+dirty", "1.2.3~git"} {
-		v, err := version.ParseSemantic(LoadVersion(t.Context(), t.TempDir(), ours).String())
+	for _, nodeletVersion := range []string{"v1.2.3", "v0.0.0-dev", "v1.2.3-rc.1+dirty", "1.2.3~git"} {
+		v, err := version.ParseSemantic(LoadVersion(t.Context(), t.TempDir(), nodeletVersion).String())
 		require.NoError(t, err)
 		require.Equal(t, kubernetesVersion, fmt.Sprintf("v%d.%d.%d", v.Major(), v.Minor(), v.Patch()))
 		require.Empty(t, v.PreRelease())
@@ -35,15 +35,15 @@ func TestVersionIsNeverNewerThanKubeadmOrTheCluster(t *testing.T) {
 	v := LoadVersion(t.Context(), root, "v2.0.0")
 	require.Equal(t, "v1.35.1+nodelet-2.0.0", v.String())
 
-	for _, c := range []struct{ answer, want string }{
+	for _, c := range []struct{ response, want string }{
 		{`{"gitVersion":"v1.99.0"}`, kubernetesVersion},
 		{`{"gitVersion":"v1.34.3-eks-4096722"}`, "v1.34.3"},
 		{"<html>", "v1.34.3"},
 	} {
-		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, c.answer) }))
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, c.response) }))
 		client, err := kubeclient.New(&rest.Config{Host: s.URL}, "test")
 		require.NoError(t, err)
-		require.Equal(t, c.answer != "<html>", v.Refresh(t.Context(), client.Core))
+		require.Equal(t, c.response != "<html>", v.Refresh(t.Context(), client.Core))
 		s.Close()
 		require.Equal(t, c.want+"+nodelet-2.0.0", v.String())
 		require.Equal(t, v.String(), LoadVersion(t.Context(), root, "v2.0.0").String(), "after a restart")
