@@ -75,7 +75,7 @@ func TestVariablesWithoutEffect(t *testing.T) {
 		inits, containers []corev1.Container
 		want              []string
 	}{
-		"a job": {"Never", nil, []corev1.Container{with("log", sidecar, ignoreExit), with("main")}, nil},
+		"valid Job sidecar": {"Never", nil, []corev1.Container{with("log", sidecar, ignoreExit), with("main")}, nil},
 		"restartPolicy Always": {"Always", nil, []corev1.Container{with("log", sidecar), with("main")}, []string{
 			"spec.containers[0].env[" + sidecar + "] has no effect: with the restart policy Always the other containers never complete",
 		}},
@@ -96,7 +96,7 @@ func TestVariablesWithoutEffect(t *testing.T) {
 }
 
 // Annotations that nodelet interprets are validated like fields.
-func TestOwnAnnotations(t *testing.T) {
+func TestNodeletAnnotations(t *testing.T) {
 	for _, tc := range []struct{ name, value, want string }{
 		{"nodelet.dev/swap-order", "serial", ""},
 		{"nodelet.dev/swap-order", "parallel", `metadata.annotations[nodelet.dev/swap-order]: Unsupported value: "parallel": supported values: "serial"`},

@@ -16,7 +16,8 @@ const (
 	ReasonNeedsCluster = "NeedsCluster"
 	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
 	ReasonSkipped = "Skipped"
-	// ReasonStoredOnly marks a stored-only object whose effect depends on the other objects.
+	// ReasonStoredOnly marks a StoredOnlyObject whose effect depends on other objects, as an Ingress needs a
+	// controller.
 	ReasonStoredOnly = "Passive"
 	// ReasonMalformed marks a stored-only object that is ignored because of a mistake in it.
 	ReasonMalformed = "Malformed"

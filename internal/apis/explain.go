@@ -106,10 +106,10 @@ func (k kind) explain() []FieldSupport {
 	return all
 }
 
-// templateSupport stands for all fields of a pod template.
+// templateSupport returns the single row that represents all fields of a pod template.
 func (k kind) templateSupport(r rule) FieldSupport {
 	row := FieldSupport{Kind: k.name, Field: k.template, Support: SupportHonoured, Reason: "its fields are those of a Pod"}
-	if r.reason != "" && k.name != "CronJob" { // the rule is a Job's, but the template of a run never changes
+	if r.reason != "" && k.name != "CronJob" { // the reason is about updating a Job, and the Jobs of a CronJob are never updated
 		row.Reason += "; " + r.reason
 	}
 	return row

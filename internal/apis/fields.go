@@ -18,7 +18,7 @@ type jsonField struct {
 	index []int
 }
 
-// podFields has the largest types of a pod, because reflecting on them for each object took a third of parsing.
+// podFields caches the fields of the largest pod types. Without it, reflection takes a third of the parse time.
 var podFields = fieldTable( //nolint:gochecknoglobals // read-only
 	reflect.TypeFor[corev1.Pod](), reflect.TypeFor[metav1.ObjectMeta](), reflect.TypeFor[corev1.PodSpec](),
 	reflect.TypeFor[corev1.Container](), reflect.TypeFor[corev1.Volume](),

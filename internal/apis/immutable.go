@@ -62,7 +62,7 @@ func validateClaimTemplateUpdate(before, after *appsv1.StatefulSet) field.ErrorL
 		}
 	}
 	for _, v := range before.Spec.Template.Spec.Volumes {
-		persistent := v.HostPath != nil || v.NFS != nil || v.PersistentVolumeClaim != nil && !isOnlyClaim(before, &v)
+		persistent := v.HostPath != nil || v.NFS != nil || v.PersistentVolumeClaim != nil && !isSingleReplicaClaim(before, &v)
 		if persistent && slices.Contains(added, v.Name) {
 			forbid(fmt.Sprintf("new template %q replaces the volume of that name", v.Name))
 		}
@@ -90,8 +90,9 @@ func mountsVolume(spec *corev1.PodSpec, name string) bool {
 	})
 }
 
-// isOnlyClaim reports whether a volume names the claim that a template of its name would give to the only pod.
-func isOnlyClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
+// isSingleReplicaClaim reports whether the set has at most one replica and v refers to the claim that a claim template with v's
+// name would generate for it.
+func isSingleReplicaClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
 	first := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
 	return apps.CountOrDefault(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+apps.PodName(set.Name, int(first))
 }

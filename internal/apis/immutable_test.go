@@ -30,7 +30,7 @@ func TestValidateUpdate(t *testing.T) {
 		{name: "unchanged", before: configMap(new(true), "1"), after: configMap(new(true), "1")},
 		{name: "labels", before: configMap(new(true), "1"), after: labelled},
 		{name: "data", before: configMap(new(true), "1"), after: configMap(new(true), "2"), want: []string{"data"}},
-		{name: "both", before: configMap(new(true), "1"), after: configMap(nil, "2"), want: []string{"immutable", "data"}},
+		{name: "data and immutable flag", before: configMap(new(true), "1"), after: configMap(nil, "2"), want: []string{"immutable", "data"}},
 		{name: "binary data", before: configMap(new(true), "1"), after: &corev1.ConfigMap{Immutable: new(true), Data: map[string]string{"k": "1"}, BinaryData: map[string][]byte{"b": {1}}}, want: []string{"binaryData"}},
 		{name: "secret", before: secret(new(true), "a/b"), after: secret(new(true), "a/c"), want: []string{"type"}},
 		{name: "mutable secret", before: secret(nil, "a/b"), after: secret(nil, "a/c")},
@@ -56,18 +56,18 @@ func TestValidateClaimTemplateUpdate(t *testing.T) {
 		return "volumeClaimTemplates: [" + templates + "], template: {spec: {" + pod + "}}"
 	}
 	volume := func(source string) string { return mount + ", volumes: [{name: data, " + source + "}]" }
-	const shadows = `new template "data" replaces the volume of that name`
-	own := volume("persistentVolumeClaim: {claimName: data-db-0}")
+	const replacesVolume = `new template "data" replaces the volume of that name`
+	ordinalClaim := volume("persistentVolumeClaim: {claimName: data-db-0}")
 	for _, tt := range []struct{ name, before, after, want string }{
 		{"renamed", spec(data, mount), spec(logs, ""), `template "data" is replaced by "logs"`},
-		{"renamed, for a sidecar", spec(data, ""), spec(logs, ""), `template "data" is replaced by "logs"`},
+		{"renamed while only an injected sidecar could mount it", spec(data, ""), spec(logs, ""), `template "data" is replaced by "logs"`},
 		{"renamed without pods", "replicas: 0, " + spec(data, mount), spec(logs, ""), `template "data" is replaced by "logs"`},
 		{"becomes an emptyDir", spec(data, mount), spec("", volume("emptyDir: {}")), `template "data" is removed`},
 		{"removed from an init container", spec(data, "initContainers: [{volumeMounts: [{name: data}]}]"), spec("", ""), `template "data" is removed`},
-		{"replaces a claim", spec("", volume("persistentVolumeClaim: {claimName: x}")), spec(data, mount), shadows},
-		{"replaces a hostPath", spec("", volume("hostPath: {path: /x}")), spec(data, mount), shadows},
-		{"replaces a shared claim", "replicas: 2, " + spec("", own), spec(data, mount), shadows},
-		{"resolves to the same claim", spec("", own), spec(data, mount), ""},
+		{"replaces a claim", spec("", volume("persistentVolumeClaim: {claimName: x}")), spec(data, mount), replacesVolume},
+		{"replaces a hostPath", spec("", volume("hostPath: {path: /x}")), spec(data, mount), replacesVolume},
+		{"replaces a shared claim", "replicas: 2, " + spec("", ordinalClaim), spec(data, mount), replacesVolume},
+		{"resolves to the same claim", spec("", ordinalClaim), spec(data, mount), ""},
 		{"replaces an emptyDir", spec("", volume("emptyDir: {}")), spec(data, mount), ""},
 		{"added", spec(data, mount), spec(logs+","+data, mount), ""},
 		{"removed when unmounted", spec(data+","+logs, mount), spec(data, mount), ""},

@@ -11,7 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Upstream fixes the policy at its first use, so the test needs a process in which no pod was validated.
+// Upstream initializes its global allow-privileged setting once, so the test needs a process that has not validated a
+// pod.
 func TestPrivilegedWorkloadInFreshProcess(t *testing.T) {
 	const child = "APIS_TEST_CHILD"
 	if os.Getenv(child) == "" {
@@ -31,7 +32,7 @@ func TestPrivilegedWorkloadInFreshProcess(t *testing.T) {
 func TestMetadataOfEveryKindIsValidated(t *testing.T) {
 	for _, kind := range Kinds() {
 		if kind == KindPod {
-			continue // TestValidate
+			continue // covered by TestValidate
 		}
 		object := New(kind)
 		meta := as[metav1.Object](t, object)
@@ -46,7 +47,7 @@ func TestMetadataOfEveryKindIsValidated(t *testing.T) {
 	}
 }
 
-func TestErrorsNameTheCharacter(t *testing.T) {
+func TestSyntaxErrorsIdentifyInvalidCharacter(t *testing.T) {
 	good := fmt.Sprintf(minimalPod, "a")
 	edit := func(from, to string) string { return strings.Replace(good, from, to, 1) }
 	for _, tt := range []struct{ text, want string }{

@@ -108,7 +108,7 @@ func findKind(name string) kind {
 }
 
 // KindOf returns the kind of an object from Decode, whose TypeMeta may be empty. Each Go type has the name of its kind.
-// The kind of a Passive is qualified by its group, as in Role.rbac.authorization.k8s.io.
+// The kind of a StoredOnlyObject is qualified by its group, as in Role.rbac.authorization.k8s.io.
 func KindOf(o runtime.Object) string {
 	if p, ok := o.(*StoredOnlyObject); ok {
 		return p.GroupKind().String()

@@ -28,7 +28,7 @@ type Part struct {
 	value map[string]any // nil if the object has no JSON form
 }
 
-// Parts cuts a manifest into its objects. If a document cannot be identified, it returns the others and an error.
+// Parts splits a manifest into its objects. If a document cannot be identified, it returns the others and an error.
 func Parts(data []byte) (parts []Part, err error) {
 	d := decoder{bytes: len(data), yield: func(_ Document, e *Error) bool {
 		err = cmp.Or(err, error(e))
@@ -134,7 +134,7 @@ func (p *Part) SetNamespace(namespace string) error {
 		return fmt.Errorf("cannot set the namespace of %s %q: it is not a valid Kubernetes object", p.Kind, p.Name)
 	}
 	p.Namespace = namespace
-	// Editing the text preserves comments. Join discards the text if the edit missed.
+	// Editing the text preserves comments. Join discards the text if it does not decode to p.value.
 	field := "namespace: " + string(quoted(namespace))
 	if at := blockMetadata.FindSubmatchIndex(p.text); at != nil {
 		p.text = slices.Concat(p.text[:at[1]], []byte(field), p.text[at[2]:])
@@ -144,7 +144,7 @@ func (p *Part) SetNamespace(namespace string) error {
 	return nil
 }
 
-// Join writes parts as one manifest. Each keeps its text if that still reads as the same object.
+// Join serializes parts as one manifest. A part keeps its original text if that still decodes to the same object.
 func Join(parts []Part) ([]byte, error) {
 	var out []byte
 	for i := range parts {
@@ -160,7 +160,7 @@ func Join(parts []Part) ([]byte, error) {
 // unprintable matches the characters that JSON allows unescaped and YAML does not.
 var unprintable = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
-// document returns the first form of the part that reads back unchanged: as written, YAML or JSON.
+// document returns the first encoding of the part that survives a round trip: the original text, YAML or JSON.
 func (p *Part) document() ([]byte, bool) {
 	if text, ok := p.roundTrips(p.text); ok || p.Kind == "" {
 		return text, true
@@ -178,7 +178,7 @@ func (p *Part) document() ([]byte, bool) {
 	return p.roundTrips(raw)
 }
 
-// roundTrips returns text as a document that can stand between others, if it reads as the part.
+// roundTrips adds a start marker and a final newline to text, and returns it if it decodes to the part.
 func (p *Part) roundTrips(text []byte) ([]byte, bool) {
 	if !isMarker(text, "---") {
 		text = slices.Concat([]byte("---\n"), text)

@@ -8,7 +8,7 @@ import (
 )
 
 // Unsupported scheduling fields are reported as ignored or rejected, never dropped silently.
-func TestPlacementRows(t *testing.T) {
+func TestSchedulingFieldSupport(t *testing.T) {
 	const notScheduled = " has no effect: local pods are not scheduled"
 	for _, tt := range []struct {
 		name, spec string

@@ -73,7 +73,8 @@ func validateSet(s *kruise.SidecarSet) field.ErrorList {
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
-// validateEmptySlots applies the pod rules to the containers with the overrides of their empty hot-upgrade slots.
+// validateEmptySlots validates the containers with the overrides applied that they get in the idle hot-upgrade slot,
+// which runs hotUpgradeEmptyImage.
 func validateEmptySlots(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)
@@ -83,8 +84,8 @@ func validateEmptySlots(s *kruise.SidecarSet) field.ErrorList {
 	return all
 }
 
-// ValidateInjectable returns why no pod would be valid with a set. It is not part of ValidateObject, because a
-// stored set that fails there is dropped, and earlier releases stored such sets.
+// ValidateInjectable returns the errors that injecting the set would cause in every pod. It is not part of
+// ValidateObject, because a stored set that fails there is dropped, and earlier releases stored such sets.
 func ValidateInjectable(s *kruise.SidecarSet) (all field.ErrorList) {
 	for path, c := range kruise.ContainerPaths(s) {
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {

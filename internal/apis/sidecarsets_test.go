@@ -64,7 +64,7 @@ func TestSidecarSets(t *testing.T) {
 }
 
 // Making a default explicit does not change the revision.
-func TestDefaultsBeforeTheHash(t *testing.T) {
+func TestExplicitDefaultsDoNotChangeHash(t *testing.T) {
 	_, a := loadSidecarSet(t, "cold-v1beta1.yaml")
 	text, err := os.ReadFile(filepath.Join("testdata", "sidecarsets", "cold-v1beta1.yaml"))
 	require.NoError(t, err)
@@ -167,7 +167,7 @@ upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]}}`)) {
 	}
 }
 
-func TestPatchMayDependOnThePod(t *testing.T) {
+func TestPodDependentAnnotationPatchIsInjectable(t *testing.T) {
 	_, set := loadSidecarSet(t, "hot-v1alpha1.yaml")
 	set.Spec.PatchPodMetadata = []kruise.MetadataPatch{{
 		Annotations: map[string]string{pod.RestartOnChangeAnnotation: "proxy", pod.InPlaceGraceAnnotation: "5"},

@@ -11,8 +11,8 @@ const (
 	BytesMax = 10 << 20
 	// objectBytesMax is the size limit of one decoded object, and the API server's request limit.
 	objectBytesMax = 3 << 20
-	// nodeBytes is charged for each key and value in addition to its text. It stands for indentation and
-	// punctuation, and keeps empty values, which decode to large structs, from being free.
+	// nodeBytes is added to the text length of each key and value. It approximates indentation and punctuation, and
+	// makes empty values, which decode to large structs, count toward the limit.
 	nodeBytes = 16
 )
 

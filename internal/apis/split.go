@@ -26,10 +26,10 @@ func split(data []byte) iter.Seq[chunk] {
 	data = toUTF8(data)
 	return func(yield func(chunk) bool) {
 		start, startLine, line := 0, 1, 0
-		open := false // the chunk has more than comments and directives
+		hasContent := false // the chunk has more than comments and directives
 		flush := func(end int) bool {
 			c := chunk{text: data[start:end], line: startLine}
-			start, open = end, false
+			start, hasContent = end, false
 			return len(bytes.TrimSpace(c.text)) == 0 || splitJSON(c, yield)
 		}
 		for offset := 0; offset < len(data); {
@@ -41,20 +41,20 @@ func split(data []byte) iter.Seq[chunk] {
 			next := offset + len(text)
 			switch {
 			case isMarker(text, "---"):
-				if open {
+				if hasContent {
 					if !flush(offset) {
 						return
 					}
 					startLine = line
 				}
-				open = true
+				hasContent = true
 			case isMarker(text, "..."):
 				if !flush(next) {
 					return
 				}
 				startLine = line + 1
 			default:
-				open = open || !yamldoc.IsPreamble(text)
+				hasContent = hasContent || !yamldoc.IsPreamble(text)
 			}
 			offset = next
 		}

@@ -155,9 +155,9 @@ func childType(t reflect.Type, name string) (reflect.Type, bool) {
 }
 
 func shorten(raw []byte) string {
-	const most = 60
-	if len(raw) > most {
-		return string(raw[:most]) + "…"
+	const maxLength = 60
+	if len(raw) > maxLength {
+		return string(raw[:maxLength]) + "…"
 	}
 	return string(raw)
 }

@@ -32,7 +32,7 @@ type rule struct {
 	accepts valueFilter
 	// clusterOnly is set if the field is supported in cluster pods and rejected in others.
 	clusterOnly bool
-	// warns, if set, selects the values of an ignored field that would have changed behavior in a cluster.
+	// warnIf, if set, selects the values of an ignored field that would have changed behavior in a cluster.
 	warnIf func(parent, value reflect.Value) bool
 }
 
@@ -73,19 +73,19 @@ func rejectedFields(object reflect.Value, applies func(rule) bool) field.ErrorLi
 
 // NoEffectMessages returns a message for each field that is set but has no effect on a single node.
 func NoEffectMessages(object runtime.Object) []string {
-	var notes []string
+	var messages []string
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
 		if r.support == fieldIgnored {
-			notes = append(notes, fmt.Sprintf("%s has no effect: %s", path, r.reason))
+			messages = append(messages, fmt.Sprintf("%s has no effect: %s", path, r.reason))
 		}
 	})
 	switch o := object.(type) {
 	case *corev1.Pod:
-		notes = append(notes, variablesWithoutEffect(o)...)
+		messages = append(messages, variablesWithoutEffect(o)...)
 	case *kruise.SidecarSet:
-		notes = append(notes, variablesWithoutEffect(setAsPod(o))...)
+		messages = append(messages, variablesWithoutEffect(setAsPod(o))...)
 	}
-	return notes
+	return messages
 }
 
 // ReasonUnknownAnnotation is the reason of the warning about a misspelled or misplaced annotation.
@@ -139,12 +139,12 @@ func walk(table map[string]rules, v reflect.Value, path *field.Path, report func
 			walk(table, v.Index(i), path.Index(i), report)
 		}
 	case reflect.Struct:
-		of, ok := table[tableName(v.Type())]
+		typeRules, ok := table[tableName(v.Type())]
 		if !ok {
 			return // a leaf, such as a quantity
 		}
 		for _, f := range fieldsOf(v.Type()) {
-			walkField(table, v, f, of[f.name], path.Child(f.name), report)
+			walkField(table, v, f, typeRules[f.name], path.Child(f.name), report)
 		}
 	default: // walkField has already checked scalars
 	}

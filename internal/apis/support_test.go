@@ -32,7 +32,7 @@ func TestSupportTableIsComplete(t *testing.T) {
 			reached[name] = true
 			rules, ok := table[name]
 			if !ok {
-				t.Errorf("type %s is honoured and has no table", typ.Name())
+				t.Errorf("supported type %s has no entry in the support table", typ.Name())
 				return
 			}
 			names := map[string]bool{}
@@ -163,7 +163,7 @@ ephemeralContainers: [{name: d, image: e, targetContainerName: a, volumeMounts: 
 	}
 }
 
-func TestWithoutEffect(t *testing.T) {
+func TestNoEffectMessages(t *testing.T) {
 	pod := decodePod(t, `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: other, serviceAccountName: robot, priorityClassName: gold, nodeSelector: {a: b}, priority: 3, containers: [{name: a, image: b}]}}`)
 	require.Equal(t, []string{
 		"spec.nodeName has no effect: local pods are not scheduled",

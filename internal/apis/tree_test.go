@@ -143,8 +143,8 @@ func TestErrorsOmitSecretValues(t *testing.T) {
 }
 
 // Nested aliases cannot exhaust memory.
-func TestReferencesAreBounded(t *testing.T) {
-	laughs := func(line string) string {
+func TestAliasExpansionIsBounded(t *testing.T) {
+	billionLaughs := func(line string) string {
 		var b strings.Builder
 		b.WriteString("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\nl0: &l0 {lol: lol}\n")
 		for i := range 30 {
@@ -153,8 +153,8 @@ func TestReferencesAreBounded(t *testing.T) {
 		return b.String()
 	}
 	const tooLarge = "with its aliases (*) expanded, the file is larger than 10 MiB"
-	require.Contains(t, summarize([]byte(laughs("NEXT: &NEXT [*LAST, *LAST, *LAST]\n"))), tooLarge)
-	require.Contains(t, summarize([]byte(laughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), tooLarge)
+	require.Contains(t, summarize([]byte(billionLaughs("NEXT: &NEXT [*LAST, *LAST, *LAST]\n"))), tooLarge)
+	require.Contains(t, summarize([]byte(billionLaughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), tooLarge)
 	const nested = "the fields are nested more than 100 deep, or an alias (*) refers to itself"
 	require.Contains(t, summarize([]byte("apiVersion: v1\nkind: Pod\na: &a [*a]\n")), tooLarge)
 	require.Contains(t, summarize([]byte("apiVersion: v1\nkind: Pod\na: &a {<<: *a}\n")), tooLarge)

@@ -33,14 +33,14 @@ func validateVariables(p *corev1.Pod) field.ErrorList {
 
 // variablesWithoutEffect returns a message for each of those variables that has no effect where it is set.
 func variablesWithoutEffect(p *corev1.Pod) []string {
-	var notes []string
-	note := func(list string, i int, name, reason string) {
-		notes = append(notes, fmt.Sprintf("%s has no effect: %s", envPath(list, i, name), reason))
+	var messages []string
+	report := func(list string, i int, name, reason string) {
+		messages = append(messages, fmt.Sprintf("%s has no effect: %s", envPath(list, i, name), reason))
 	}
 	for i := range p.Spec.InitContainers {
 		for _, name := range []string{pod.LaunchEnv, pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.JobImageEnv} {
 			if _, given := pod.Env(&p.Spec.InitContainers[i], name); given {
-				note("initContainers", i, name, "it applies only to regular containers")
+				report("initContainers", i, name, "it applies only to regular containers")
 			}
 		}
 	}
@@ -51,16 +51,16 @@ func variablesWithoutEffect(p *corev1.Pod) []string {
 		switch {
 		case value != pod.VariableTrue || sidecars[c.Name]:
 		case p.Spec.RestartPolicy == corev1.RestartPolicyAlways || p.Spec.RestartPolicy == "":
-			note("containers", i, pod.JobSidecarEnv, "with the restart policy Always the other containers never complete")
+			report("containers", i, pod.JobSidecarEnv, "with the restart policy Always the other containers never complete")
 		default:
-			note("containers", i, pod.JobSidecarEnv, "the pod has no other containers to wait for")
+			report("containers", i, pod.JobSidecarEnv, "the pod has no other containers to wait for")
 		}
 		if pod.IgnoresExitCode(c) && !sidecars[c.Name] {
-			note("containers", i, pod.JobIgnoreExitCodeEnv, "it applies only to a job sidecar, marked with "+pod.JobSidecarEnv)
+			report("containers", i, pod.JobIgnoreExitCodeEnv, "it applies only to a job sidecar, marked with "+pod.JobSidecarEnv)
 		}
 		if _, given := pod.Env(c, pod.JobImageEnv); given {
-			note("containers", i, pod.JobImageEnv, "nodelet stops sidecars directly and needs no exit image")
+			report("containers", i, pod.JobImageEnv, "nodelet stops sidecars directly and needs no exit image")
 		}
 	}
-	return notes
+	return messages
 }

@@ -78,7 +78,7 @@ type SidecarPodState struct {
 type RolloutList struct {
 	// Pending is why there are no items yet.
 	Pending string `json:"pending,omitempty"`
-	// Partial means that a remote source has not delivered its objects.
+	// Partial means that a remote source has not synced yet.
 	Partial     bool      `json:"partial,omitempty"`
 	ManifestDir string    `json:"manifestDir,omitempty"`
 	Items       []Rollout `json:"items,omitempty"`
@@ -101,10 +101,10 @@ type Rollout struct {
 type RolloutPod struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
-	// Status and Why are the columns of the status command.
+	// Status and Why are the STATUS and WHY columns of `nodelet status`.
 	Status string `json:"status"`
 	Why    string `json:"why,omitempty"`
-	// Container has crashed or is not ready.
+	// Container names a container that has crashed or is not ready.
 	Container string `json:"container,omitempty"`
 	// LastExit is the exit code and reason of Container, if it has failed and is not running.
 	LastExit string `json:"lastExit,omitempty"`
@@ -140,7 +140,7 @@ type ClaimState struct {
 	Message string `json:"message,omitempty"`
 }
 
-// ForgottenJob is the response of POST /forget/job.
+// ForgottenJob is the response of POST /forget/job, which discards the stored result of a deleted Job.
 type ForgottenJob struct {
 	// Declared means that a source still has the Job, so nothing changed.
 	Declared bool `json:"declared"`

@@ -35,7 +35,7 @@ type Status struct {
 	Cgroups CgroupState   `json:"cgroups,omitzero"`
 	Runtime RuntimeState  `json:"runtime"`
 	Sources []SourceState `json:"sources"`
-	// KubeAPI and PodAPI are the listeners of the Kubernetes API for kubeconfigs and for pods. They are zero while off.
+	// KubeAPI and PodAPI are the Kubernetes API listeners for external clients and for pods. They are zero if disabled.
 	KubeAPI ListenerState `json:"kubeAPI,omitzero"`
 	PodAPI  ListenerState `json:"podAPI,omitzero"`
 	// Warnings report lost state, and claims that do not have the storage that they request.
@@ -126,7 +126,7 @@ type WatchEvent struct {
 	Object corev1.Event    `json:"object"`
 }
 
-// DrainState is the progress of a drain. Left lists the pods that are still stopping, as namespace/name.
+// DrainState is the progress of a drain. RemainingPods lists the pods that are still stopping, as namespace/name.
 type DrainState struct {
 	Drained       bool     `json:"drained"`
 	RemainingPods []string `json:"left,omitempty"`

@@ -20,7 +20,7 @@ type Status struct {
 	Active    int `json:"active,omitempty"`
 	Succeeded int `json:"succeeded,omitempty"`
 	Failed    int `json:"failed,omitempty"`
-	// LastScheduleTime and Next are the previous and next schedule times of a CronJob.
+	// LastScheduleTime and NextScheduleTime are the previous and next schedule times of a CronJob.
 	LastScheduleTime time.Time `json:"lastScheduleTime,omitzero"`
 	NextScheduleTime time.Time `json:"nextScheduleTime,omitzero"`
 	// Reason is the state in one word; Message describes what the workload is waiting for.

@@ -38,7 +38,7 @@ type Input struct {
 // Binding is the storage of one claim. The zero value is the claim's own directory.
 type Binding struct {
 	Volume Volume
-	// Pending is the reason why the claim has no storage yet.
+	// Pending, if set, is the reason why the claim has no storage yet.
 	Pending string
 	// Warning describes how the binding differs from what the manifests request.
 	Warning string
@@ -74,7 +74,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 type binder struct {
 	Input
 	byName map[string]*corev1.PersistentVolume
-	// boundTo maps the name of a volume to its claim, and requested to a claim that names it in volumeName.
+	// boundTo maps the name of a volume to its claim, and requestedBy to a claim that names it in volumeName.
 	boundTo, requestedBy map[string]types.NamespacedName
 }
 
@@ -140,23 +140,23 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 	if len(b.Volumes) > VolumesMax {
 		return Binding{Pending: fmt.Sprintf("the manifests declare %d PersistentVolumes; the limit is %d", len(b.Volumes), VolumesMax)}
 	}
-	v, why := b.match(c)
+	v, reason := b.match(c)
 	if v != nil {
 		return Binding{Volume: VolumeOf(v)}
 	}
 	for _, r := range b.Refused {
-		if why == "" && mayReferTo(c, r) {
-			why = fmt.Sprintf("PersistentVolume %s in %s is refused; correct or remove it", r.Name, r.Origin)
+		if reason == "" && mayReferTo(c, r) {
+			reason = fmt.Sprintf("PersistentVolume %s in %s is refused; correct or remove it", r.Name, r.Origin)
 		}
 	}
 	switch {
-	case why != "":
+	case reason != "":
 	case c.Spec.VolumeName != "":
-		why = fmt.Sprintf("spec.volumeName: no manifest declares PersistentVolume %s", c.Spec.VolumeName)
+		reason = fmt.Sprintf("spec.volumeName: no manifest declares PersistentVolume %s", c.Spec.VolumeName)
 	case c.Spec.Selector != nil:
-		why = "spec.selector: no available PersistentVolume matches"
+		reason = "spec.selector: no available PersistentVolume matches"
 	}
-	return Binding{Pending: why}
+	return Binding{Pending: reason}
 }
 
 // mayReferTo reports whether a claim may be meant for a volume of which only the name and the file are known.
@@ -164,5 +164,5 @@ func mayReferTo(c *corev1.PersistentVolumeClaim, r RejectedVolume) bool {
 	if c.Spec.VolumeName != "" {
 		return c.Spec.VolumeName == r.Name
 	}
-	return namesClass(c) || c.Annotations[pod.OriginAnnotation] == r.Origin
+	return requestsNonDefaultClass(c) || c.Annotations[pod.OriginAnnotation] == r.Origin
 }

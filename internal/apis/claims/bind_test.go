@@ -40,7 +40,7 @@ func keyOf(name string) types.NamespacedName {
 func TestBind(t *testing.T) {
 	const ssd, ref = "storageClassName: ssd", "claimRef: {namespace: default, name: db}"
 	const affinity = ssd + ", nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: zone, operator: In, values: [%s]}]}]}}"
-	onA := Volume{Name: "a", Path: "/mnt/a"}
+	volumeA := Volume{Name: "a", Path: "/mnt/a"}
 	for name, test := range map[string]struct {
 		claim    string
 		volumes  []string // named a, b, ...
@@ -50,33 +50,33 @@ func TestBind(t *testing.T) {
 
 		path, pending, warning string
 	}{
-		"no volumes":                          {claim: ssd},
-		"another class":                       {claim: ssd, volumes: []string{"storageClassName: hdd"}},
-		"class":                               {claim: ssd, volumes: []string{"", ssd}, path: "/mnt/b"},
-		"no class":                            {volumes: []string{ssd, ""}, path: "/mnt/b"},
-		"no class and no fit":                 {volumes: []string{"capacity: {storage: 1Gi}"}},
-		"smallest":                            {volumes: []string{"capacity: {storage: 9Gi}", "capacity: {storage: 3Gi}"}, path: "/mnt/b"},
-		"too small":                           {claim: ssd, volumes: []string{ssd + ", capacity: {storage: 1Gi}"}, pending: "a has a capacity of 1Gi, less than the requested 2Gi"},
-		"access mode":                         {claim: ssd + ", accessModes: [ReadWriteMany]", volumes: []string{ssd}, pending: "lacks access mode ReadWriteMany"},
-		"selector":                            {claim: "selector: {matchLabels: {disk: b}}", volumes: []string{"", ""}, path: "/mnt/b"},
-		"selector without volume":             {claim: "selector: {matchLabels: {disk: b}}", pending: "spec.selector"},
-		"volumeName":                          {claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/b"},
-		"volumeName missing":                  {claim: "volumeName: b", volumes: []string{""}, pending: "no manifest declares PersistentVolume b"},
-		"claimRef":                            {volumes: []string{"", ssd + ", " + ref}, path: "/mnt/b"},
-		"claimRef to another":                 {claim: ssd, volumes: []string{ssd + ", claimRef: {namespace: shop, name: db}"}, pending: `reserved for claim "shop/db"`},
-		"this node":                           {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "here")}, path: "/mnt/a"},
-		"another node":                        {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "there")}, pending: "nodeAffinity"},
-		"volume rejected in the claim's file": {refused: []RejectedVolume{{"nfs", "app.yaml"}}, pending: "nfs in app.yaml is refused"},
-		"volume rejected in another file":     {refused: []RejectedVolume{{"nfs", "other.yaml"}}},
-		"has data":                            {occupied: true},
-		"has data and a volume":               {occupied: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
-		"has data and a volumeName":           {occupied: true, claim: "volumeName: a", warning: "keeps its own directory"},
-		"a better volume appears":             {bound: map[string]Volume{"db": onA}, volumes: []string{ssd, ref}, path: "/mnt/a"},
-		"volume vanishes":                     {bound: map[string]Volume{"db": onA}, path: "/mnt/a", warning: "no manifest declares"},
-		"volumeName changes":                  {bound: map[string]Volume{"db": onA}, claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/a", warning: "cannot change"},
-		"path changes":                        {bound: map[string]Volume{"db": onA}, volumes: []string{"hostPath: {path: /new}"}, path: "/new"},
-		"volume bound to a released claim":    {bound: map[string]Volume{"old": onA}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
-		"bound volume is renamed":             {bound: map[string]Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
+		"no volumes":                             {claim: ssd},
+		"another class":                          {claim: ssd, volumes: []string{"storageClassName: hdd"}},
+		"class":                                  {claim: ssd, volumes: []string{"", ssd}, path: "/mnt/b"},
+		"no class":                               {volumes: []string{ssd, ""}, path: "/mnt/b"},
+		"no class and no volume is large enough": {volumes: []string{"capacity: {storage: 1Gi}"}},
+		"smallest":                               {volumes: []string{"capacity: {storage: 9Gi}", "capacity: {storage: 3Gi}"}, path: "/mnt/b"},
+		"too small":                              {claim: ssd, volumes: []string{ssd + ", capacity: {storage: 1Gi}"}, pending: "a has a capacity of 1Gi, less than the requested 2Gi"},
+		"access mode":                            {claim: ssd + ", accessModes: [ReadWriteMany]", volumes: []string{ssd}, pending: "lacks access mode ReadWriteMany"},
+		"selector":                               {claim: "selector: {matchLabels: {disk: b}}", volumes: []string{"", ""}, path: "/mnt/b"},
+		"selector without volume":                {claim: "selector: {matchLabels: {disk: b}}", pending: "spec.selector"},
+		"volumeName":                             {claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/b"},
+		"volumeName missing":                     {claim: "volumeName: b", volumes: []string{""}, pending: "no manifest declares PersistentVolume b"},
+		"claimRef":                               {volumes: []string{"", ssd + ", " + ref}, path: "/mnt/b"},
+		"claimRef to another claim":              {claim: ssd, volumes: []string{ssd + ", claimRef: {namespace: shop, name: db}"}, pending: `reserved for claim "shop/db"`},
+		"node affinity matches":                  {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "here")}, path: "/mnt/a"},
+		"node affinity does not match":           {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "there")}, pending: "nodeAffinity"},
+		"volume rejected in the claim's file":    {refused: []RejectedVolume{{"nfs", "app.yaml"}}, pending: "nfs in app.yaml is refused"},
+		"volume rejected in another file":        {refused: []RejectedVolume{{"nfs", "other.yaml"}}},
+		"claim directory has data":               {occupied: true},
+		"claim directory has data and a volume matches":  {occupied: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
+		"claim directory has data and volumeName is set": {occupied: true, claim: "volumeName: a", warning: "keeps its own directory"},
+		"a better volume appears":                        {bound: map[string]Volume{"db": volumeA}, volumes: []string{ssd, ref}, path: "/mnt/a"},
+		"bound volume is deleted":                        {bound: map[string]Volume{"db": volumeA}, path: "/mnt/a", warning: "no manifest declares"},
+		"volumeName changes":                             {bound: map[string]Volume{"db": volumeA}, claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/a", warning: "cannot change"},
+		"path changes":                                   {bound: map[string]Volume{"db": volumeA}, volumes: []string{"hostPath: {path: /new}"}, path: "/new"},
+		"volume bound to a released claim":               {bound: map[string]Volume{"old": volumeA}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
+		"bound volume is renamed":                        {bound: map[string]Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, Occupied: map[types.NamespacedName]bool{keyOf("db"): test.occupied}}

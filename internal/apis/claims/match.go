@@ -24,12 +24,12 @@ func (b *binder) match(c *corev1.PersistentVolumeClaim) (*corev1.PersistentVolum
 	candidates, required := b.candidates(c)
 	var reasons []string
 	for _, v := range candidates {
-		why := cmp.Or(b.unavailableReason(c, v), mismatchReason(c, v))
-		if why == "" {
+		reason := cmp.Or(b.unavailableReason(c, v), mismatchReason(c, v))
+		if reason == "" {
 			return v, ""
 		}
 		if required && len(reasons) < reasonsMax {
-			reasons = append(reasons, "PersistentVolume "+v.Name+" "+why)
+			reasons = append(reasons, "PersistentVolume "+v.Name+" "+reason)
 		}
 	}
 	return nil, strings.Join(reasons, "; ")
@@ -50,7 +50,7 @@ func (b *binder) candidates(c *corev1.PersistentVolumeClaim) (list []*corev1.Per
 	// Kubernetes prefers the fewest access modes, then a claimRef, then the smallest capacity.
 	list = slices.Concat(named, ofClass)
 	slices.SortStableFunc(list, func(a, b *corev1.PersistentVolume) int { return len(a.Spec.AccessModes) - len(b.Spec.AccessModes) })
-	return list, len(named) > 0 || namesClass(c) || c.Spec.Selector != nil
+	return list, len(named) > 0 || requestsNonDefaultClass(c) || c.Spec.Selector != nil
 }
 
 // unavailableReason returns why a volume belongs to another claim or node, or "".
@@ -115,8 +115,10 @@ func volumeClass(v *corev1.PersistentVolume) string {
 	return cmp.Or(v.Annotations[corev1.BetaStorageClassAnnotation], v.Spec.StorageClassName)
 }
 
-// namesClass reports whether a claim requests a class other than the default; "" requests a volume without a class.
-func namesClass(c *corev1.PersistentVolumeClaim) bool { return claimClass(c) != apis.ClaimClass }
+// requestsNonDefaultClass reports whether a claim requests a class other than the default; "" requests a volume without a class.
+func requestsNonDefaultClass(c *corev1.PersistentVolumeClaim) bool {
+	return claimClass(c) != apis.ClaimClass
+}
 
 // sameClass treats the default class as no class, like a cluster without a default StorageClass.
 func sameClass(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) bool {

@@ -66,22 +66,22 @@ func TestRealControllerBindsAlike(t *testing.T) {
 	for _, c := range m.Claims {
 		require.NoError(t, client.Core.Post().Namespace(c.Namespace).Resource("persistentvolumeclaims").Body(c).Do(t.Context()).Error())
 	}
-	ours, theirs := map[string]string{}, map[string]string{}
+	got, want := map[string]string{}, map[string]string{}
 	for key, b := range Bind(Input{Manifests: m}) {
 		if b.Volume.Name != "" {
-			ours[key.String()] = b.Volume.Name
+			got[key.String()] = b.Volume.Name
 		}
 	}
 	var list corev1.PersistentVolumeClaimList
 	await("persistentvolumeclaims", &list, func() bool {
 		for i := range list.Items {
 			if c := &list.Items[i]; c.Status.Phase == corev1.ClaimBound {
-				theirs[pod.KeyOf(c).String()] = c.Spec.VolumeName
+				want[pod.KeyOf(c).String()] = c.Spec.VolumeName
 			}
 		}
-		return theirs["default/last"] != "" && len(theirs) >= len(ours) // it retries a binding after a conflict
+		return want["default/last"] != "" && len(want) >= len(got) // it retries a binding after a conflict
 	})
-	require.Equal(t, theirs, ours)
-	require.Greater(t, len(ours), 20)
-	require.Less(t, len(ours), 45, "some claims stay pending")
+	require.Equal(t, want, got)
+	require.Greater(t, len(got), 20)
+	require.Less(t, len(got), 45, "some claims stay pending")
 }

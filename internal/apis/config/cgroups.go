@@ -60,8 +60,8 @@ func (c *Configuration) checkCgroups(l *errorList) {
 
 // Values of enforceNodeAllocatable.
 const (
-	enforcePods    = "pods"
-	enforceNothing = "none"
+	enforcePods = "pods"
+	enforceNone = "none"
 )
 
 // Reserved returns kubeReserved and systemReserved.
@@ -86,21 +86,21 @@ func (c *Configuration) EnforcesPods() bool {
 }
 
 func (c *Configuration) checkNode(l *errorList) {
-	for _, of := range []struct {
+	for _, setting := range []struct {
 		field    string
 		reserved map[string]string
 	}{{"kubeReserved", c.KubeReserved}, {"systemReserved", c.SystemReserved}} {
-		for _, name := range slices.Sorted(maps.Keys(of.reserved)) {
-			field := of.field + "." + name
+		for _, name := range slices.Sorted(maps.Keys(setting.reserved)) {
+			field := setting.field + "." + name
 			known := name == string(corev1.ResourceCPU) || name == string(corev1.ResourceMemory) || name == string(corev1.ResourceEphemeralStorage)
 			l.check(known, field, "must be cpu, memory or ephemeral-storage")
-			q, err := resource.ParseQuantity(of.reserved[name])
-			l.check(!known || (err == nil && q.Sign() >= 0), field, "%q is not a quantity, such as 500m or 1Gi", of.reserved[name])
+			q, err := resource.ParseQuantity(setting.reserved[name])
+			l.check(!known || (err == nil && q.Sign() >= 0), field, "%q is not a quantity, such as 500m or 1Gi", setting.reserved[name])
 		}
 	}
-	for i, what := range c.EnforceNodeAllocatable {
-		l.check(what == enforcePods || what == enforceNothing, fmt.Sprintf("enforceNodeAllocatable[%d]", i),
-			"%q is neither %s nor %s: nodelet enforces limits only on pods", what, enforcePods, enforceNothing)
+	for i, target := range c.EnforceNodeAllocatable {
+		l.check(target == enforcePods || target == enforceNone, fmt.Sprintf("enforceNodeAllocatable[%d]", i),
+			"%q is neither %s nor %s: nodelet enforces limits only on pods", target, enforcePods, enforceNone)
 	}
 	l.check(!c.EnforcesPods() || c.CgroupsPerQOS == nil || *c.CgroupsPerQOS, "enforceNodeAllocatable",
 		"pods cannot be limited while cgroupsPerQOS is false")

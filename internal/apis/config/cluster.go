@@ -16,7 +16,9 @@ import (
 
 // Taint is a taint with which the node registers.
 type Taint struct {
-	Key   string `json:"key"`
+	// Key is the taint key, a qualified name such as example.com/dedicated. It is required.
+	Key string `json:"key"`
+	// Value is the taint value, with the syntax of a label value. It may be empty.
 	Value string `json:"value,omitempty"`
 	// Effect is NoSchedule, PreferNoSchedule or NoExecute.
 	Effect string `json:"effect"`
@@ -24,6 +26,7 @@ type Taint struct {
 
 // Authentication configures how clients of the kubelet API authenticate.
 type Authentication struct {
+	// X509 configures authentication with client certificates.
 	X509 X509 `json:"x509,omitzero"`
 	// Webhook configures token authentication by the API server.
 	Webhook WebhookAuthentication `json:"webhook,omitzero"`
@@ -31,7 +34,8 @@ type Authentication struct {
 
 // X509 configures client certificates.
 type X509 struct {
-	// ClientCAFile is the CA bundle that verifies client certificates; empty accepts none.
+	// ClientCAFile is the absolute path of the CA bundle that verifies client certificates. Empty accepts no client
+	// certificate.
 	ClientCAFile string `json:"clientCAFile,omitempty"`
 }
 
@@ -39,14 +43,14 @@ type X509 struct {
 type WebhookAuthentication struct {
 	// Enabled accepts bearer tokens; unset means true.
 	Enabled *bool `json:"enabled,omitempty"`
-	// CacheTTL is how long token reviews are cached; unset means 2m.
+	// CacheTTL is how long a successful token review is cached. Unset means 2m, and 0s disables caching.
 	CacheTTL *metav1.Duration `json:"cacheTTL,omitempty"`
 }
 
 // CloudExternal is the only cloud provider: a cloud controller manager in the cluster.
 const CloudExternal = "external"
 
-// JoinsCluster reports whether the machine is, or becomes, a node of a cluster.
+// JoinsCluster reports whether the node is configured to join a cluster.
 func (c *Configuration) JoinsCluster() bool { return c.Kubeconfig != "" }
 
 // CertDir returns the directory of the node's certificates.
@@ -54,7 +58,7 @@ func (c *Configuration) CertDir() string {
 	return cmp.Or(c.CertDirectory, filepath.Join(c.RootDirectory, "pki"))
 }
 
-// IsOff reports whether a switch that is on by default was turned off.
+// IsOff reports whether a setting that defaults to true is explicitly false.
 func IsOff(setting *bool) bool { return setting != nil && !*setting }
 
 // NodeIPs returns the addresses in nodeIP, or nil if it is unset.

@@ -21,69 +21,76 @@ type Configuration struct {
 	// ClaimsDirectory holds the data of local PersistentVolumeClaims; empty means rootDirectory/claims.
 	// Changing it moves no data.
 	ClaimsDirectory string `json:"claimsDirectory,omitempty"`
-	// RunDirectory holds the socket.
+	// RunDirectory holds the agent's Unix socket and state dumps. It must be an absolute path.
 	RunDirectory string `json:"runDirectory,omitempty"`
-	// NodeName is the name of this node; empty means the host name.
+	// NodeName is the name of this node, converted to lower case. Empty means the host name.
 	NodeName string `json:"nodeName,omitempty"`
-	// StaticPodPath is a directory of manifests, or one manifest.
+	// StaticPodPath is the absolute path of a manifest directory or of one manifest. Empty disables this source.
 	StaticPodPath string `json:"staticPodPath,omitempty"`
-	// StaticPodURL is a URL to fetch manifests from; empty disables this source.
+	// StaticPodURL is an http:// or https:// URL to fetch manifests from. Empty disables this source.
 	StaticPodURL string `json:"staticPodURL,omitempty"`
 	// StaticPodURLHeader holds the HTTP headers for requests to StaticPodURL.
 	StaticPodURLHeader map[string][]string `json:"staticPodURLHeader,omitempty" live:"true"`
-	// FileCheckFrequency and HTTPCheckFrequency are the polling intervals of the manifest directory and
-	// the URL.
+	// FileCheckFrequency is the interval between full scans of staticPodPath, which find the changes that inotify
+	// misses. It must be positive.
 	FileCheckFrequency metav1.Duration `json:"fileCheckFrequency,omitzero" live:"true"`
+	// HTTPCheckFrequency is the interval between requests to staticPodURL. It must be positive.
 	HTTPCheckFrequency metav1.Duration `json:"httpCheckFrequency,omitzero" live:"true"`
-	// ContainerRuntimeEndpoint is the socket of the CRI runtime.
+	// ContainerRuntimeEndpoint is the socket of the CRI runtime. It must not be empty.
 	ContainerRuntimeEndpoint string `json:"containerRuntimeEndpoint,omitempty"`
-	// ImageServiceEndpoint is the socket of the image service; empty means the
-	// runtime's.
+	// ImageServiceEndpoint is the socket of the CRI image service. Empty means containerRuntimeEndpoint.
 	ImageServiceEndpoint string `json:"imageServiceEndpoint,omitempty"`
-	// RuntimeRequestTimeout is the timeout of runtime calls, except long-running ones.
+	// RuntimeRequestTimeout is the timeout of CRI calls, except long-running ones such as image pulls. It must be
+	// positive.
 	RuntimeRequestTimeout metav1.Duration `json:"runtimeRequestTimeout,omitzero"`
-	// PodLogsDir holds the logs of all pods.
+	// PodLogsDir holds the container logs of all pods. It must be an absolute path.
 	PodLogsDir string `json:"podLogsDir,omitempty"`
-	// ContainerLogMaxSize is the size at which a container log is rotated; a negative size disables
-	// rotation. ContainerLogMaxFiles is the number of files kept per log, including the current one; at
-	// least 2.
-	ContainerLogMaxSize  string `json:"containerLogMaxSize,omitempty" live:"true"`
-	ContainerLogMaxFiles int32  `json:"containerLogMaxFiles,omitempty" live:"true"`
-	// ContainerLogMaxWorkers limits concurrent log rotations. ContainerLogMonitorInterval is how often log
-	// sizes are checked.
-	ContainerLogMaxWorkers      int32           `json:"containerLogMaxWorkers,omitempty" live:"true"`
+	// ContainerLogMaxSize is the size, as a quantity, at which a container log is rotated. A negative size disables
+	// rotation, and zero is invalid.
+	ContainerLogMaxSize string `json:"containerLogMaxSize,omitempty" live:"true"`
+	// ContainerLogMaxFiles is the number of files kept per container log, including the current one. The minimum is
+	// 2.
+	ContainerLogMaxFiles int32 `json:"containerLogMaxFiles,omitempty" live:"true"`
+	// ContainerLogMaxWorkers limits concurrent log rotations. The minimum is 1.
+	ContainerLogMaxWorkers int32 `json:"containerLogMaxWorkers,omitempty" live:"true"`
+	// ContainerLogMonitorInterval is how often container log sizes are checked. The minimum is 1s.
 	ContainerLogMonitorInterval metav1.Duration `json:"containerLogMonitorInterval,omitzero" live:"true"`
-	// ResolvConf is the resolver configuration that pods inherit.
+	// ResolvConf is the absolute path of the resolver configuration that pods inherit. With "", they inherit no DNS
+	// settings from the host.
 	ResolvConf *string `json:"resolvConf,omitempty"`
-	// ClusterDNS and ClusterDomain are for pods with dnsPolicy ClusterFirst. Without ClusterDNS, a
+	// ClusterDNS lists the nameserver IP addresses for pods with dnsPolicy ClusterFirst. If it is empty, a
 	// standalone node serves DNS itself.
-	ClusterDNS    []string `json:"clusterDNS,omitempty"`
-	ClusterDomain string   `json:"clusterDomain,omitempty"`
-	// MaxPods limits the number of running pods. Further pods wait. Lowering it stops no pod.
+	ClusterDNS []string `json:"clusterDNS,omitempty"`
+	// ClusterDomain is the DNS suffix of Service names and of the pods' search domains. Empty disables the built-in
+	// DNS server.
+	ClusterDomain string `json:"clusterDomain,omitempty"`
+	// MaxPods limits the number of running pods; further pods wait. The minimum is 1. Lowering it does not stop
+	// running pods.
 	MaxPods int32 `json:"maxPods,omitempty" live:"true"`
-	// CgroupRoot is the parent cgroup of all pods. Empty means /nodelet, or a name derived from a
-	// non-default rootDirectory. Two agents cannot share it.
+	// CgroupRoot is the parent cgroup of all pods, as an absolute path other than /. Empty means /nodelet, or a name
+	// derived from a non-default rootDirectory. Two agents cannot share it. When nodelet is invoked as kubelet,
+	// /kubepods is appended.
 	CgroupRoot string `json:"cgroupRoot,omitempty"`
-	// CgroupDriver is cgroupfs or systemd, for a runtime that does not report its driver. Empty reads it
-	// from the runtime's configuration.
+	// CgroupDriver is cgroupfs or systemd. It applies only if the runtime's driver cannot be detected. Empty then
+	// means cgroupfs.
 	CgroupDriver string `json:"cgroupDriver,omitempty"`
-	// CgroupsPerQOS gives each pod a cgroup with pod-level limits. If cgroups cannot be created, pods wait
-	// when it is true, and run without them, with a warning, when it is unset.
+	// CgroupsPerQOS gives each pod a cgroup with pod-level limits, unless it is false. If cgroups cannot be created,
+	// pods wait when it is true, and run without them, with a warning, when it is unset.
 	CgroupsPerQOS *bool `json:"cgroupsPerQOS,omitempty"`
-	// PodPidsLimit limits the number of processes per pod; -1 means no limit.
+	// PodPidsLimit limits the number of processes per pod. It must be positive, or -1 for no limit.
 	PodPidsLimit int32 `json:"podPidsLimit,omitempty"`
-	// CPUCFSQuota enforces CPU limits unless it is false. Requests are guaranteed either way. A change
-	// applies to new pods.
+	// CPUCFSQuota enforces CPU limits. Unset means true. CPU requests apply either way. A change applies to new
+	// pods.
 	CPUCFSQuota *bool `json:"cpuCFSQuota,omitempty"`
 	// CPUCFSQuotaPeriod is the period over which CPU limits are enforced, from 1ms to 1s; unset means
 	// 100ms. A shorter period shortens the pauses of throttled containers.
 	CPUCFSQuotaPeriod *metav1.Duration `json:"cpuCFSQuotaPeriod,omitempty"`
-	// SingleProcessOOMKill makes the kernel kill one process of an out-of-memory container instead of all.
-	// With cgroup v1 it always kills one.
+	// SingleProcessOOMKill makes the kernel kill one process of an out-of-memory container instead of all. Unset
+	// means false. With cgroup v1 the kernel always kills one.
 	SingleProcessOOMKill *bool `json:"singleProcessOOMKill,omitempty"`
-	// MemoryThrottlingFactor, from 0 to 1, throttles a container above request + factor * (limit -
-	// request). Without a limit, the node's allocatable memory is used. Unset disables throttling.
-	// Requires cgroup v2.
+	// MemoryThrottlingFactor throttles a container whose memory usage exceeds request + factor * (limit - request).
+	// It must be above 0 and at most 1. Without a limit, the node's allocatable memory is used. Unset disables
+	// throttling. Requires cgroup v2.
 	MemoryThrottlingFactor *float64 `json:"memoryThrottlingFactor,omitempty"`
 	// MemoryReservationPolicy is None (the default) or TieredReservation, which never reclaims the
 	// requested memory of Guaranteed pods, and reclaims that of Burstable pods last. Requires cgroup v2.
@@ -96,98 +103,116 @@ type Configuration struct {
 	// NamespaceLabels maps namespaces to labels for the namespaceSelector of SidecarSets. Every namespace
 	// also has its name in the label kubernetes.io/metadata.name.
 	NamespaceLabels map[string]map[string]string `json:"namespaceLabels,omitempty" live:"true"`
-	// KubeReserved reserves cpu, memory and ephemeral-storage for nodelet and the container runtime.
-	// SystemReserved reserves them for the rest of the system.
-	KubeReserved   map[string]string `json:"kubeReserved,omitempty"`
+	// KubeReserved maps cpu, memory and ephemeral-storage to the quantities reserved for nodelet and the container
+	// runtime. They are subtracted from node allocatable. Empty reserves nothing.
+	KubeReserved map[string]string `json:"kubeReserved,omitempty"`
+	// SystemReserved maps cpu, memory and ephemeral-storage to the quantities reserved for the operating system and
+	// other daemons. They are subtracted from node allocatable. Empty reserves nothing.
 	SystemReserved map[string]string `json:"systemReserved,omitempty"`
-	// EnforceNodeAllocatable set to [pods] limits the total usage of all pods to the unreserved resources.
-	// Empty or [none] limits only their requests.
+	// EnforceNodeAllocatable set to [pods] limits the total usage of all pods to the unreserved resources;
+	// cgroupsPerQOS must not be false. Empty or [none] limits only their requests.
 	EnforceNodeAllocatable []string `json:"enforceNodeAllocatable,omitempty"`
-	// RuntimeClasses defines the valid values of spec.runtimeClassName.
+	// RuntimeClasses defines the valid values of spec.runtimeClassName. Each entry has a name, a CRI handler and an
+	// optional overhead.podFixed with cpu and memory.
 	RuntimeClasses []RuntimeClass `json:"runtimeClasses,omitempty"`
-	// Kubeconfig is the path of a kubeconfig file, which makes this machine a node of that cluster. Empty
-	// means standalone.
+	// Kubeconfig is the absolute path of the kubeconfig file of the cluster to join. Empty means standalone.
 	Kubeconfig string `json:"kubeconfig,omitempty"`
-	// BootstrapKubeconfig is the path of a kubeconfig with a token for requesting the node's client
-	// certificate. The result is written to Kubeconfig if that file does not exist.
+	// BootstrapKubeconfig is the absolute path of a kubeconfig with a token for requesting the node's client
+	// certificate. It requires kubeconfig, which is written if that file does not exist. Empty disables TLS
+	// bootstrapping.
 	BootstrapKubeconfig string `json:"bootstrapKubeconfig,omitempty"`
 	// CertDirectory holds the node's certificates and keys; empty means rootDirectory/pki.
 	CertDirectory string `json:"certDirectory,omitempty"`
 	// CacheClusterSecrets stores the Secrets and service account tokens of cluster pods in the state file, so
 	// that these pods start after a reboot without the API server. Unset means true.
 	CacheClusterSecrets *bool `json:"cacheClusterSecrets,omitempty"`
-	// NodeIP is the node's address, or an IPv4 and an IPv6 address separated by a comma.
-	// Empty follows the address of the default route's interface.
+	// NodeIP is the node's address, or an IPv4 and an IPv6 address separated by a comma. Empty means the current
+	// address of the default route's interface.
 	NodeIP string `json:"nodeIP,omitempty"`
-	// ProviderID identifies the machine to its cloud provider.
+	// ProviderID is written to the Node's spec.providerID if that is not set yet. Empty leaves the field unset.
 	ProviderID string `json:"providerID,omitempty"`
-	// CloudProvider set to external leaves the Node's addresses and initialization to a cloud controller
-	// manager.
+	// CloudProvider is empty or external. With external, a cloud controller manager initializes the Node and sets
+	// its addresses.
 	CloudProvider string `json:"cloudProvider,omitempty"`
-	// RegisterNode set to false waits for an administrator to create the Node object. Unset means true.
+	// RegisterNode creates the Node object in the cluster. Unset means true. If false, nodelet waits for an
+	// administrator to create it.
 	RegisterNode *bool `json:"registerNode,omitempty"`
-	// RegisterWithTaints are added to the node when it joins a cluster.
+	// RegisterWithTaints are added to the Node when nodelet creates it. Each has a key, an optional value and an
+	// effect: NoSchedule, PreferNoSchedule or NoExecute.
 	RegisterWithTaints []Taint `json:"registerWithTaints,omitempty"`
-	// NodeStatusReportFrequency is how often an unchanged node status is reported.
-	// NodeLeaseDurationSeconds is the duration of the node's Lease.
+	// NodeStatusReportFrequency is how often an unchanged node status is reported to the cluster. The minimum is 1s.
 	NodeStatusReportFrequency metav1.Duration `json:"nodeStatusReportFrequency,omitzero"`
-	NodeLeaseDurationSeconds  int32           `json:"nodeLeaseDurationSeconds,omitempty"`
-	// EnableServer set to false turns off the kubelet API. EnableDebuggingHandlers set to false limits it to
-	// health, pods, statistics and metrics: no logs, exec, attach or port-forward.
-	EnableServer            *bool `json:"enableServer,omitempty"`
+	// NodeLeaseDurationSeconds is the duration of the node's Lease, which also determines how often it is renewed.
+	// The minimum is 1.
+	NodeLeaseDurationSeconds int32 `json:"nodeLeaseDurationSeconds,omitempty"`
+	// EnableServer serves the kubelet API on a cluster node. Unset means true.
+	EnableServer *bool `json:"enableServer,omitempty"`
+	// EnableDebuggingHandlers serves logs, exec, attach and port-forward in the kubelet API. Unset means true. If
+	// false, only health, pods, statistics and metrics are served.
 	EnableDebuggingHandlers *bool `json:"enableDebuggingHandlers,omitempty"`
-	// Address and Port are where a cluster node serves the kubelet API: logs, exec, port-forward and
-	// metrics. With podAPIAccess, a standalone node serves its pods on Port.
+	// Address is the IP address on which a cluster node serves the kubelet API. 0.0.0.0 means all interfaces.
 	Address string `json:"address,omitempty"`
-	Port    int32  `json:"port,omitempty"`
-	// TLSCertFile and TLSPrivateKeyFile hold the serving certificate of the kubelet API. If unset, nodelet
-	// requests one from the cluster when serverTLSBootstrap is true, and otherwise generates one.
-	TLSCertFile       string `json:"tlsCertFile,omitempty"`
+	// Port is the TCP port of the kubelet API, from 1 to 65535. With podAPIAccess, a standalone node serves its pods
+	// on this port.
+	Port int32 `json:"port,omitempty"`
+	// TLSCertFile is the absolute path of the kubelet API's serving certificate, and requires tlsPrivateKeyFile. If
+	// it is empty, nodelet requests a certificate from the cluster when serverTLSBootstrap is true, and otherwise
+	// generates one.
+	TLSCertFile string `json:"tlsCertFile,omitempty"`
+	// TLSPrivateKeyFile is the absolute path of the private key for tlsCertFile. Set both or neither.
 	TLSPrivateKeyFile string `json:"tlsPrivateKeyFile,omitempty"`
-	// TLSMinVersion is the oldest TLS version that the kubelet API accepts, such as VersionTLS13; empty means
-	// VersionTLS12.
+	// TLSMinVersion is the oldest TLS version that the kubelet API accepts: VersionTLS10, VersionTLS11, VersionTLS12
+	// or VersionTLS13. Empty means VersionTLS12.
 	TLSMinVersion string `json:"tlsMinVersion,omitempty"`
-	// TLSCipherSuites restricts the cipher suites of TLS 1.2 and older, by IANA name. TLSCurvePreferences
-	// restricts the key exchanges, by IANA number. Empty means the defaults of Go.
-	TLSCipherSuites     []string `json:"tlsCipherSuites,omitempty"`
-	TLSCurvePreferences []int32  `json:"tlsCurvePreferences,omitempty"`
-	// RotateCertificates renews the client certificate before it expires. ServerTLSBootstrap requests the
-	// serving certificate from the cluster.
+	// TLSCipherSuites restricts the kubelet API's cipher suites for TLS 1.2 and older, by IANA name. Empty means
+	// Go's defaults.
+	TLSCipherSuites []string `json:"tlsCipherSuites,omitempty"`
+	// TLSCurvePreferences restricts the kubelet API's key exchanges, by IANA number, such as 29 for X25519. Empty
+	// means Go's defaults.
+	TLSCurvePreferences []int32 `json:"tlsCurvePreferences,omitempty"`
+	// RotateCertificates renews the node's client certificate before it expires. Unset means false.
 	RotateCertificates bool `json:"rotateCertificates,omitempty"`
+	// ServerTLSBootstrap requests the kubelet API's serving certificate from the cluster, unless tlsCertFile is set.
+	// Unset means false.
 	ServerTLSBootstrap bool `json:"serverTLSBootstrap,omitempty"`
 	// Authentication configures access to the kubelet API. Clients need a certificate signed by
 	// clientCAFile or a valid token, and the cluster authorizes their requests.
 	Authentication Authentication `json:"authentication,omitzero"`
-	// Authorization configures how long the cluster's decisions are cached.
+	// Authorization configures how long the API server's authorization decisions for the kubelet API are cached.
 	Authorization Authorization `json:"authorization,omitzero"`
-	// HealthzPort serves /healthz without authentication on HealthzBindAddress; 0 disables it. An empty
-	// address means 127.0.0.1.
-	HealthzPort        int32  `json:"healthzPort,omitempty"`
+	// HealthzPort is the TCP port that serves /healthz without authentication, up to 65535. 0 disables it.
+	HealthzPort int32 `json:"healthzPort,omitempty"`
+	// HealthzBindAddress is the IP address for healthzPort. Empty means 127.0.0.1.
 	HealthzBindAddress string `json:"healthzBindAddress,omitempty"`
-	// ShutdownGracePeriod is the total time for stopping pods when the machine shuts down; 0s disables
-	// this. Unlike in the kubelet, unset means 30s, because nothing else drains a standalone machine.
-	// Requires systemd-logind, whose InhibitDelayMaxSec is raised in /etc/systemd/logind.conf.d.
+	// ShutdownGracePeriod is the total time for stopping pods when the host shuts down: at least 1s, or 0s to
+	// disable graceful shutdown. Unset means 30s, because nothing else drains a standalone node, or 0s when nodelet
+	// is invoked as kubelet. Requires systemd-logind, whose InhibitDelayMaxSec is raised in
+	// /etc/systemd/logind.conf.d.
 	ShutdownGracePeriod *metav1.Duration `json:"shutdownGracePeriod,omitempty"`
-	// ShutdownGracePeriodCriticalPods is the final part of ShutdownGracePeriod, reserved for pods with a
-	// priority of at least 2000000000. Unset means one third.
+	// ShutdownGracePeriodCriticalPods is the final part of shutdownGracePeriod, reserved for pods with a priority of
+	// at least 2000000000. It is from 1s to shutdownGracePeriod, or 0s, which counts as 1s. Unset means one third.
 	ShutdownGracePeriodCriticalPods *metav1.Duration `json:"shutdownGracePeriodCriticalPods,omitempty"`
-	// ShutdownGracePeriodByPodPriority replaces both periods: pods stop in groups, lowest priority first.
-	// An entry {priority, shutdownGracePeriodSeconds} covers priorities from its own up to the next
-	// entry's. The first entry also covers lower priorities.
+	// ShutdownGracePeriodByPodPriority stops pods in groups, lowest priority first. An entry {priority,
+	// shutdownGracePeriodSeconds} covers priorities from its own up to the next higher entry's, and the lowest entry
+	// also covers all lower ones. If it is not empty, shutdownGracePeriod and shutdownGracePeriodCriticalPods must
+	// be unset or 0s.
 	ShutdownGracePeriodByPodPriority []ShutdownPriority `json:"shutdownGracePeriodByPodPriority,omitempty"`
 	// SerializeImagePulls pulls one image at a time, overriding maxParallelImagePulls. Unlike in the
 	// kubelet, the default is false.
 	SerializeImagePulls bool `json:"serializeImagePulls,omitempty"`
-	// MaxParallelImagePulls limits concurrent pulls.
+	// MaxParallelImagePulls limits concurrent image pulls. The minimum is 1.
 	MaxParallelImagePulls *int32 `json:"maxParallelImagePulls,omitempty"`
-	// RegistryPullQPS and RegistryBurst limit the rate at which pulls start; further pulls wait. A rate of
-	// 0 means no limit.
+	// RegistryPullQPS limits how many image pulls start per second; further pulls wait. 0 means no limit.
 	RegistryPullQPS *int32 `json:"registryPullQPS,omitempty" live:"true"`
-	RegistryBurst   int32  `json:"registryBurst,omitempty" live:"true"`
-	// ImageCredentialProviderConfigFile and ImageCredentialProviderBinDir are the paths of the
-	// CredentialProviderConfig and its plugins, as in the kubelet's flags. Set both or neither.
+	// RegistryBurst is how many image pulls may start at once before registryPullQPS applies. 0 means twice
+	// registryPullQPS.
+	RegistryBurst int32 `json:"registryBurst,omitempty" live:"true"`
+	// ImageCredentialProviderConfigFile is the absolute path of a CredentialProviderConfig, and requires
+	// imageCredentialProviderBinDir. Empty disables credential provider plugins.
 	ImageCredentialProviderConfigFile string `json:"imageCredentialProviderConfigFile,omitempty"`
-	ImageCredentialProviderBinDir     string `json:"imageCredentialProviderBinDir,omitempty"`
+	// ImageCredentialProviderBinDir is the absolute path of the directory with the credential provider plugins. It
+	// must be set together with imageCredentialProviderConfigFile.
+	ImageCredentialProviderBinDir string `json:"imageCredentialProviderBinDir,omitempty"`
 	// RegistryConfigFiles hold registry credentials in the format of Docker's config.json. Empty means
 	// rootDirectory/config.json and /root/.docker/config.json. Missing files are skipped.
 	RegistryConfigFiles []string `json:"registryConfigFiles,omitempty"`
@@ -202,53 +227,64 @@ type Configuration struct {
 	// already present: NeverVerify, NeverVerifyPreloadedImages (only for pulled images),
 	// NeverVerifyAllowlistedImages or AlwaysVerify.
 	ImagePullCredentialsVerificationPolicy string `json:"imagePullCredentialsVerificationPolicy,omitempty" live:"true"`
-	// PreloadedImagesVerificationAllowlist lists the images for NeverVerifyAllowlistedImages, without tag
-	// or digest. A trailing /* matches a prefix.
+	// PreloadedImagesVerificationAllowlist lists the preloaded images that pods may use without credentials, by name
+	// without tag or digest. A trailing /* matches a prefix. The policy NeverVerifyAllowlistedImages requires it,
+	// and other policies reject it.
 	PreloadedImagesVerificationAllowlist []string `json:"preloadedImagesVerificationAllowlist,omitempty" live:"true"`
-	// ImageGCHighThresholdPercent is the disk usage at which unused images are removed, until usage falls
-	// to ImageGCLowThresholdPercent. A high threshold of 100 disables this.
+	// ImageGCHighThresholdPercent is the disk usage at which unused images are removed. It must be above
+	// imageGCLowThresholdPercent and at most 100, which disables garbage collection by disk usage.
 	ImageGCHighThresholdPercent *int32 `json:"imageGCHighThresholdPercent,omitempty" live:"true"`
-	ImageGCLowThresholdPercent  *int32 `json:"imageGCLowThresholdPercent,omitempty" live:"true"`
-	// ImageMinimumGCAge is how long a new image is protected from garbage collection.
+	// ImageGCLowThresholdPercent is the disk usage at which image garbage collection stops. It must be at least 0
+	// and below imageGCHighThresholdPercent.
+	ImageGCLowThresholdPercent *int32 `json:"imageGCLowThresholdPercent,omitempty" live:"true"`
+	// ImageMinimumGCAge is how long a new image is protected from garbage collection. 0s means no protection.
 	ImageMinimumGCAge metav1.Duration `json:"imageMinimumGCAge,omitzero" live:"true"`
-	// ImageMaximumGCAge is how long an unused image is kept, counted while the agent runs; 0 means no
-	// limit.
+	// ImageMaximumGCAge is how long an unused image is kept, counted while the agent runs. It must be longer than
+	// imageMinimumGCAge, or 0s for no limit.
 	ImageMaximumGCAge metav1.Duration `json:"imageMaximumGCAge,omitzero" live:"true"`
-	// EvictionHard and EvictionSoft map signals to thresholds, as quantities or percentages. The signals
-	// are memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree and
-	// pid.available. Hard thresholds evict immediately, and soft ones after the signal's
-	// EvictionSoftGracePeriod. The hard defaults are 100Mi of memory, 10% of nodefs, 15% of imagefs and 5%
-	// of inodes. A map disables the signals that it omits, so {} disables eviction.
-	EvictionHard            map[string]string `json:"evictionHard,omitzero" live:"true"`
-	EvictionSoft            map[string]string `json:"evictionSoft,omitempty" live:"true"`
+	// EvictionHard maps signals to the quantities or percentages below which pods are evicted immediately. The
+	// signals are memory.available, nodefs.available, nodefs.inodesFree, imagefs.available, imagefs.inodesFree and
+	// pid.available. Unset means 100Mi of memory, 10% of nodefs, 15% of imagefs and 5% of inodes. A signal that is
+	// omitted, 0 or 100% is disabled, so {} disables hard eviction.
+	EvictionHard map[string]string `json:"evictionHard,omitzero" live:"true"`
+	// EvictionSoft maps signals to thresholds like evictionHard, but evicts pods only after the signal's
+	// evictionSoftGracePeriod. Empty disables soft eviction.
+	EvictionSoft map[string]string `json:"evictionSoft,omitempty" live:"true"`
+	// EvictionSoftGracePeriod maps signals to how long they must stay below their soft threshold before pods are
+	// evicted, such as 1m30s. Each signal in evictionSoft needs an entry. 0s means no delay.
 	EvictionSoftGracePeriod map[string]string `json:"evictionSoftGracePeriod,omitempty" live:"true"`
-	// MergeDefaultEvictionSettings keeps the defaults of the signals that evictionHard omits.
+	// MergeDefaultEvictionSettings keeps the defaults of the signals that evictionHard omits. Unset means false.
 	MergeDefaultEvictionSettings bool `json:"mergeDefaultEvictionSettings,omitempty" live:"true"`
-	// EvictionMinimumReclaim is how far a signal must recover beyond its threshold before eviction stops.
+	// EvictionMinimumReclaim maps signals to the quantity or percentage by which they must recover beyond their
+	// threshold before eviction stops. An omitted signal means 0.
 	EvictionMinimumReclaim map[string]string `json:"evictionMinimumReclaim,omitempty" live:"true"`
-	// EvictionMaxPodGracePeriod is the maximum grace period of a soft eviction, in seconds.
+	// EvictionMaxPodGracePeriod caps a pod's termination grace period in a soft eviction, in seconds. With 0, the
+	// default, containers get only the minimum of 2s to stop.
 	EvictionMaxPodGracePeriod int32 `json:"evictionMaxPodGracePeriod,omitempty" live:"true"`
-	// EvictionPressureTransitionPeriod is how long a signal must stay above its threshold before the
-	// pressure condition clears. Evicted pods then restart one at a time.
+	// EvictionPressureTransitionPeriod is how long a signal must stay above its threshold before the pressure
+	// condition clears; 0s means no delay. Evicted pods then restart one at a time.
 	EvictionPressureTransitionPeriod metav1.Duration `json:"evictionPressureTransitionPeriod,omitzero" live:"true"`
 	// LocalStorageCapacityIsolation evicts pods that exceed an ephemeral-storage or emptyDir limit. Unset
 	// means true.
 	LocalStorageCapacityIsolation *bool `json:"localStorageCapacityIsolation,omitempty" live:"true"`
-	// SeccompDefault applies the RuntimeDefault profile to new containers that specify no seccomp profile.
+	// SeccompDefault applies the RuntimeDefault profile to new containers that specify no seccomp profile. Unset
+	// means false.
 	SeccompDefault bool `json:"seccompDefault,omitempty" live:"true"`
-	// AllowedUnsafeSysctls lists the unsafe sysctls that pods may set, as names or patterns such as
-	// net.core.*. They must be namespaced.
+	// AllowedUnsafeSysctls lists the unsafe sysctls that pods may set, as names or patterns such as net.core.*. They
+	// must be namespaced. Empty allows only safe sysctls.
 	AllowedUnsafeSysctls []string `json:"allowedUnsafeSysctls,omitempty" live:"true"`
 	// PodSecurity configures the Pod Security Standards.
 	PodSecurity PodSecurity `json:"podSecurity,omitzero"`
 	// Services configures Service addresses, names and routing.
 	Services Services `json:"services,omitzero"`
-	// RoutedAccess is what other machines can reach by adding a route to this one: None, Pods (pod addresses) or
-	// All (ClusterIPs too). Node ports and host ports are always open, and so are pod addresses in a cluster.
+	// RoutedAccess selects the addresses that other hosts can reach with a route to this node: None, Pods (pod IPs)
+	// or All (pod IPs and ClusterIPs). Node ports and host ports are always reachable, and so are pod IPs in a
+	// cluster.
 	RoutedAccess string `json:"routedAccess,omitempty" live:"true"`
-	// PodAPIAccess gives pods whose ServiceAccount has an RBAC binding a token for the read-only Kubernetes API.
+	// PodAPIAccess gives pods whose ServiceAccount has an RBAC binding a token for the read-only Kubernetes API. It
+	// applies only to a standalone node. Unset means false.
 	PodAPIAccess bool `json:"podAPIAccess,omitempty"`
-	// CrashLoopBackOff sets the longest restart delay.
+	// CrashLoopBackOff configures the delay between container restarts.
 	CrashLoopBackOff CrashLoopBackOff `json:"crashLoopBackOff,omitzero"`
 	// Logging configures the agent's log.
 	Logging Logging `json:"logging,omitzero"`
@@ -260,7 +296,8 @@ type Configuration struct {
 	// EnableProfilingHandler serves /debug/pprof. Its default is false, unlike the
 	// kubelet's.
 	EnableProfilingHandler bool `json:"enableProfilingHandler,omitempty"`
-	// EnableStateDump serves /debug/state and lets SIGUSR1 write the state to a file in RunDirectory.
+	// EnableStateDump serves /debug/state and lets SIGUSR1 write the agent's state to a file in runDirectory. Unset
+	// means false.
 	EnableStateDump bool `json:"enableStateDump,omitempty"`
 }
 
@@ -272,9 +309,9 @@ const (
 
 // Logging configures the log.
 type Logging struct {
-	// Format is text or json.
+	// Format is the log format: text or json.
 	Format string `json:"format,omitempty"`
-	// Verbosity is 0 to 10.
+	// Verbosity is the klog level, from 0 (the default) to 10. Higher levels log more.
 	Verbosity int32 `json:"verbosity,omitempty" live:"true"`
 }
 
@@ -289,8 +326,8 @@ type Tracing struct {
 	// Endpoint is the host:port of an OTLP collector over gRPC; empty means
 	// localhost:4317, as for the kubelet.
 	Endpoint string `json:"endpoint,omitempty"`
-	// SamplingRatePerMillion is the number of traces sampled per million. If unset, traces that nodelet
-	// starts are not sampled.
+	// SamplingRatePerMillion is the number of traces sampled per million, up to 1000000. Unset or 0 disables
+	// tracing.
 	SamplingRatePerMillion *int32 `json:"samplingRatePerMillion,omitempty"`
 }
 
@@ -306,14 +343,15 @@ type PodSecurity struct {
 	// Enforce is the level that new pods must meet: privileged (the default), baseline or restricted. A
 	// pod that violates it waits. Running pods are not affected.
 	Enforce string `json:"enforce,omitempty" live:"true"`
-	// Warn is the level whose violations are reported as events.
+	// Warn is the level whose violations are reported as events: privileged, baseline or restricted. Empty means
+	// privileged, which reports nothing.
 	Warn string `json:"warn,omitempty" live:"true"`
 }
 
 // CrashLoopBackOff configures the delay of restarts.
 type CrashLoopBackOff struct {
-	// MaxContainerRestartPeriod is the longest delay before a container is
-	// started again, 1s to 300s; empty means 300s.
+	// MaxContainerRestartPeriod is the longest delay before a container is restarted, from 1s to 300s. Unset means
+	// 300s.
 	MaxContainerRestartPeriod *metav1.Duration `json:"maxContainerRestartPeriod,omitempty" live:"true"`
 }
 

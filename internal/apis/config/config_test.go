@@ -78,7 +78,7 @@ crashLoopBackOff: {maxContainerRestartPeriod: 30s}
 }
 
 // Errors name the file, field and reason.
-func TestRefused(t *testing.T) {
+func TestInvalidConfigurationIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		want       []string
@@ -91,7 +91,7 @@ func TestRefused(t *testing.T) {
 		{"a wrong type", head + "registryBurst: many\n", []string{`config.yaml:3:16: registryBurst: "many" is not a whole number`}},
 		{"a number without a unit", head + "fileCheckFrequency: 20\n", []string{"config.yaml:3:21: fileCheckFrequency: 20 has no unit; a duration is expected, such as 20s"}},
 		{"relative paths", head + "rootDirectory: var\nstaticPodPath: pods\n", []string{`rootDirectory: "var" is not an absolute path`, `staticPodPath: "pods" is not an absolute path`}},
-		{"an empty root", head + `rootDirectory: ""` + "\n", []string{`rootDirectory: "" is not an absolute path`}},
+		{"empty rootDirectory", head + `rootDirectory: ""` + "\n", []string{`rootDirectory: "" is not an absolute path`}},
 		{"zero duration", head + "fileCheckFrequency: 0s\nhttpCheckFrequency: -1s\nruntimeRequestTimeout: 0s\n", []string{
 			"fileCheckFrequency: 0s is not a positive duration", "httpCheckFrequency: -1s is not a positive duration", "runtimeRequestTimeout: 0s is not a positive duration",
 		}},
@@ -133,7 +133,7 @@ func TestRefused(t *testing.T) {
 		{"invalid logging", head + "logging: {format: xml, verbosity: 11}\n", []string{`logging.format: "xml" is neither text nor json`, "logging.verbosity: 11 is not between 0 and 10"}},
 		{"non-loopback metrics", head + "metricsBindAddress: 0.0.0.0:9101\n", []string{`metricsBindAddress: "0.0.0.0:9101" is not the host:port of a loopback address`}},
 		{"metrics without a port", head + "metricsBindAddress: 127.0.0.1\n", []string{`metricsBindAddress: "127.0.0.1" is not the host:port`}},
-		{"metrics on any port", head + "metricsBindAddress: 127.0.0.1:0\n", []string{`metricsBindAddress: "127.0.0.1:0" is not the host:port`}},
+		{"metrics on port 0", head + "metricsBindAddress: 127.0.0.1:0\n", []string{`metricsBindAddress: "127.0.0.1:0" is not the host:port`}},
 		{"tracing", head + "tracing: {endpoint: collector, samplingRatePerMillion: 1000001}\n", []string{
 			`tracing.endpoint: "collector" is not a host:port`, "tracing.samplingRatePerMillion: 1000001 is not between 0 and 1000000",
 		}},
@@ -142,9 +142,9 @@ func TestRefused(t *testing.T) {
 		{"a relative registry file", head + "registryConfigFiles: [/a, b]\n", []string{`registryConfigFiles[1]: "b" is not an absolute path`}},
 		{"invalid prepull image", head + "prepullImages: [busybox, Web:1, ok:1]\n", []string{`prepullImages[1]: "Web:1" is not the name of an image`}},
 		{"duplicate prepull image", head + "prepullImages: [busybox, ok:1, 'docker.io/library/busybox:latest']\n", []string{`prepullImages[2]: "docker.io/library/busybox:latest" is the same image as prepullImages[0]`}},
-		{"a name as DNS server", head + "clusterDNS: [10.0.0.10, dns]\n", []string{`clusterDNS[1]: "dns" is not an IP address`}},
+		{"clusterDNS is a host name", head + "clusterDNS: [10.0.0.10, dns]\n", []string{`clusterDNS[1]: "dns" is not an IP address`}},
 		{"URL without scheme", head + "staticPodURL: example.com/pods\n", []string{"staticPodURL: it is not an http:// or https:// URL"}},
-		{"a relative resolver", head + "resolvConf: resolv.conf\n", []string{`resolvConf: "resolv.conf" is not an absolute path`}},
+		{"relative resolvConf", head + "resolvConf: resolv.conf\n", []string{`resolvConf: "resolv.conf" is not an absolute path`}},
 		{"image GC thresholds", head + "imageGCHighThresholdPercent: 80\n", []string{"imageGCHighThresholdPercent: 80 is not more than imageGCLowThresholdPercent, which is 80"}},
 		{"low threshold equals high threshold", head + "imageGCLowThresholdPercent: 85\n", []string{"imageGCLowThresholdPercent: 85 is not less than imageGCHighThresholdPercent, which is 85"}},
 		{"percentages out of range", head + "imageGCHighThresholdPercent: 101\nimageGCLowThresholdPercent: -1\n", []string{
@@ -188,7 +188,7 @@ func TestNoStaticPods(t *testing.T) {
 }
 
 // serializeImagePulls overrides maxParallelImagePulls.
-func TestPulls(t *testing.T) {
+func TestParallelPulls(t *testing.T) {
 	c, err := load(t, head+"serializeImagePulls: true\nmaxParallelImagePulls: 7\n")
 	require.NoError(t, err)
 	require.Equal(t, 1, c.ParallelPulls())

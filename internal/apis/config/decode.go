@@ -122,7 +122,7 @@ func (d *decoder) checkTypeMeta(root *yaml3.Node) (upstream *schema, ok bool) {
 	explicit := map[string]string{}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		key, n := root.Content[i].Value, root.Content[i+1]
-		if _, counts := found[key]; counts && n.Kind == yaml3.ScalarNode && n.Tag == "!!str" {
+		if _, isTypeMeta := found[key]; isTypeMeta && n.Kind == yaml3.ScalarNode && n.Tag == "!!str" {
 			found[key], explicit[key] = n, n.Value
 		}
 	}
@@ -160,14 +160,14 @@ func (d *decoder) object(n *yaml3.Node, nodeletSchema, upstream *schema, path st
 		case field == nil:
 			d.ignore(key, n, upstream.fields[name], full)
 		default:
-			var below *schema
+			var child *schema
 			if upstream != nil {
-				below = upstream.fields[name]
+				child = upstream.fields[name]
 				if n = d.supportedPart(key, n, field, full); n == nil {
 					return
 				}
 			}
-			if v := d.value(n, field, below, full); v != nil {
+			if v := d.value(n, field, child, full); v != nil {
 				v.origin = d.origin(key)
 				out.fields[name] = v
 			}

@@ -140,13 +140,13 @@ func (c *Configuration) checkEviction(l *errorList) {
 		c.EvictionPressureTransitionPeriod.Duration)
 }
 
-func checkSignals(l *errorList, name string, of map[string]string) {
-	for _, signal := range slices.Sorted(maps.Keys(of)) {
+func checkSignals(l *errorList, name string, thresholds map[string]string) {
+	for _, signal := range slices.Sorted(maps.Keys(thresholds)) {
 		field := join(name, signal)
 		if !checkSignal(l, field, signal) {
 			continue
 		}
-		_, err := parseEvictionAmount(of[signal])
+		_, err := parseEvictionAmount(thresholds[signal])
 		l.check(err == nil, field, "%v", err)
 	}
 }

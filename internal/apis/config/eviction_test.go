@@ -28,10 +28,10 @@ func TestEvictionThresholds(t *testing.T) {
 		want       []config.EvictionThreshold
 	}{
 		{"defaults", "", standard},
-		{"none", "evictionHard: {}\n", nil},
+		{"empty map disables eviction", "evictionHard: {}\n", nil},
 		{"one signal disables the defaults", "evictionHard: {memory.available: 1Gi}\n", []config.EvictionThreshold{hard("memory.available", quantity(1<<30))}},
 		{"merged with the defaults", "evictionHard: {memory.available: 1Gi}\nmergeDefaultEvictionSettings: true\n", append([]config.EvictionThreshold{hard("memory.available", quantity(1<<30))}, standard[1:]...)},
-		{"zero", "evictionHard: {memory.available: \"0\", nodefs.available: 0%, imagefs.available: 100%}\n", nil},
+		{"0 and 100% disable a signal", "evictionHard: {memory.available: \"0\", nodefs.available: 0%, imagefs.available: 100%}\n", nil},
 		{"fractional percentage", "evictionHard: {pid.available: 0.5%}\n", []config.EvictionThreshold{hard("pid.available", percent(0.5))}},
 		{"inode count and percentage", "evictionHard: {nodefs.inodesFree: 150Ki, imagefs.inodesFree: 10%}\n", []config.EvictionThreshold{
 			hard("nodefs.inodesFree", quantity(150<<10)), hard("imagefs.inodesFree", percent(10)),
@@ -59,7 +59,7 @@ func TestEvictionThresholds(t *testing.T) {
 }
 
 // Each error names the field and the valid values.
-func TestEvictionRefused(t *testing.T) {
+func TestInvalidEvictionSettings(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"evictionHard: {memory.availble: 1Gi}\n", `evictionHard["memory.availble"]: "memory.availble" is not one of memory.available, nodefs.available`},
 		{"evictionHard: {containerfs.available: 1Gi}\n", `evictionHard["containerfs.available"]: thresholds of containerfs are taken from imagefs`},

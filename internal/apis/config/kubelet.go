@@ -79,12 +79,12 @@ func selectsDefault(path string, n *yaml3.Node) bool {
 
 // kubeletBool returns true or false for the spellings of YAML 1.1, which the kubelet reads, and otherwise n.
 func kubeletBool(n *yaml3.Node) *yaml3.Node {
-	var is bool
-	if n.Kind != yaml3.ScalarNode || n.Style != 0 || n.Tag == "!!null" || n.Decode(&is) != nil {
+	var parsed bool
+	if n.Kind != yaml3.ScalarNode || n.Style != 0 || n.Tag == "!!null" || n.Decode(&parsed) != nil {
 		return n
 	}
 	canonical := *n
-	canonical.Tag, canonical.Value = "!!bool", strconv.FormatBool(is)
+	canonical.Tag, canonical.Value = "!!bool", strconv.FormatBool(parsed)
 	return &canonical
 }
 
@@ -134,7 +134,7 @@ type settingPolicy struct {
 	// equivalent is the value that matches nodelet's behavior, and needs no warning.
 	equivalent string
 	reason     string
-	// rejected is set for security settings, and for those whose absence would do harm.
+	// rejected makes the setting an error in kubelet mode, because ignoring it would affect security or do harm.
 	rejected bool
 }
 

@@ -79,11 +79,11 @@ func (d *decoder) kubeletFlags(explicit *value, given map[string]string) *value 
 func flagNode(f KubeletFlag, s *schema, text string) (*yaml3.Node, error) {
 	switch {
 	case f.Bool:
-		is, err := strconv.ParseBool(text)
+		parsed, err := strconv.ParseBool(text)
 		if err != nil {
 			return nil, fmt.Errorf("%q is not %s", text, kindBool.description())
 		}
-		return &yaml3.Node{Kind: yaml3.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(is)}, nil
+		return &yaml3.Node{Kind: yaml3.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(parsed)}, nil
 	case s == nil:
 		return textNode(text), nil
 	case f.List:

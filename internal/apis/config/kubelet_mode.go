@@ -16,8 +16,8 @@ const (
 	KubeletDropInDir = "/etc/nodelet/kubelet.d"
 )
 
-// PluginRoot returns the parent of the directories in which plug-ins and the agent find each other's sockets. With the
-// default root directory it is the kubelet's, which plug-ins hard-code. Any other agent stays within its own root.
+// PluginRoot returns the parent of the plugin socket directories. With the default root directory it is the kubelet's
+// root, which plugins hard-code. Otherwise it is root itself.
 func PluginRoot(root string) string {
 	if filepath.Clean(root) == Default().RootDirectory {
 		return KubeletRoot
@@ -25,7 +25,7 @@ func PluginRoot(root string) string {
 	return root
 }
 
-// KubeletSources are the sources that only the kubelet has.
+// KubeletSources are the additional configuration sources when nodelet is invoked as kubelet.
 type KubeletSources struct {
 	// Dir holds drop-ins, *.conf at any depth. It may be empty.
 	Dir string
@@ -38,7 +38,7 @@ func FindKubelet(flags map[string]string) Sources {
 	}
 }
 
-// kubeletDefault returns the defaults where the kubelet's paths and ports apply.
+// kubeletDefault returns the defaults when nodelet is invoked as kubelet, which include the kubelet's paths and ports.
 func kubeletDefault() Configuration {
 	c := Default()
 	c.ClaimsDirectory = filepath.Join(c.RootDirectory, "claims")
@@ -51,7 +51,7 @@ func kubeletDefault() Configuration {
 // kubepods is the cgroup below the kubelet's cgroupRoot that holds all pods.
 const kubepods = "kubepods"
 
-// nestCgroupRoot turns the kubelet's cgroupRoot into nodelet's, which is the parent of the pods itself.
+// nestCgroupRoot appends /kubepods to cgroupRoot. The kubelet adds that level implicitly, and nodelet does not.
 func nestCgroupRoot(explicit *value) {
 	if v := explicit.fields["cgroupRoot"]; v != nil {
 		root, _ := v.scalar.(string)

@@ -19,7 +19,7 @@ func asKubelet(flags map[string]string) (config.Loaded, error) {
 	return config.Load(s)
 }
 
-func TestKubeadmConfigurationIsHonouredWhole(t *testing.T) {
+func TestKubeadmConfigurationIsFullySupported(t *testing.T) {
 	l, err := asKubelet(map[string]string{
 		"config": "testdata/kubeadm.yaml", "kubeconfig": "/etc/kubernetes/kubelet.conf", "hostname-override": "edge",
 		"bootstrap-kubeconfig": "/etc/kubernetes/bootstrap-kubelet.conf", "container-runtime-endpoint": "unix:///run/c.sock",
@@ -96,7 +96,7 @@ func TestKubeletFlagErrorsNameTheFlag(t *testing.T) {
 	}
 }
 
-// Released versions started with these settings, so only the new mode may refuse them.
+// Earlier releases accepted these settings, so they are rejected only when nodelet is invoked as kubelet.
 func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 	file := filepath.Join(writeFiles(t, map[string]string{
 		"k.yaml": kubeletHead + "readOnlyPort: 10255\ndefaultPodSysctls: {a: b}\nprotectKernelDefaults: true\n",

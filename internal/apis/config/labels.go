@@ -28,7 +28,8 @@ func (c *Configuration) checkNamespaces(l *errorList) {
 		}
 		labels := c.NamespaceLabels[name]
 		l.checkLabels(field, labels)
-		is, given := labels[corev1.LabelMetadataName]
-		l.check(!given || is == name, field+"."+corev1.LabelMetadataName, "%q is not the name of the namespace; leave the label out", is)
+		nameLabel, given := labels[corev1.LabelMetadataName]
+		l.check(!given || nameLabel == name, field+"."+corev1.LabelMetadataName,
+			"%q is not the name of the namespace; leave the label out", nameLabel)
 	}
 }

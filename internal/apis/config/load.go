@@ -150,7 +150,7 @@ func read(path string) ([]byte, error) {
 // them instead would change the configuration of existing nodes on upgrade. Hidden files and backups are not reported.
 func (s Sources) misnamedFileWarnings(loaded []file) (warnings []string) {
 	scan := func(dir, onlyStem, required string) {
-		entries, _ := os.ReadDir(dir) // files reports unreadable sources
+		entries, _ := os.ReadDir(dir) // Sources.files reports unreadable directories
 		for _, e := range entries {
 			path, name := filepath.Join(dir, e.Name()), strings.TrimSuffix(e.Name(), ".txt") // Notepad appends .txt
 			ext := filepath.Ext(name)

@@ -50,13 +50,13 @@ func TestOrigins(t *testing.T) {
 		}},
 	}
 	values := []string{"unix:///run/containerd/containerd.sock", "unix:///file", "unix:///ten", "unix:///twenty", "unix:///crictl", "unix:///env", "unix:///flag"}
-	ten := head + "# of the ten\ncontainerRuntimeEndpoint: unix:///ten\n"
+	dropIn10 := head + "# comment\ncontainerRuntimeEndpoint: unix:///ten\n"
 	dir := writeFiles(t, map[string]string{
 		"config.yaml":     head + "containerRuntimeEndpoint: unix:///file\n",
-		"one.d/10.yaml":   ten,
-		"one.d/.30.yaml":  "neither",
-		"one.d/40.yaml.~": "neither",
-		"two.d/10.yaml":   ten,
+		"one.d/10.yaml":   dropIn10,
+		"one.d/.30.yaml":  "ignored",
+		"one.d/40.yaml.~": "ignored",
+		"two.d/10.yaml":   dropIn10,
 		"two.d/20.yaml":   head + "containerRuntimeEndpoint: unix:///twenty\n",
 	})
 	var s config.Sources
@@ -210,7 +210,7 @@ flag --v: "-" is not a whole number`, shorten(err.Error(), dir))
 }
 
 // Input that is not a single YAML mapping gets a specific error.
-func TestNoDocument(t *testing.T) {
+func TestMalformedFileErrors(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"only a comment", "# later\n", ":1:1: the file is empty; it must have"},
 		{"only a separator", "---\n", ":1:1: the file is empty"},

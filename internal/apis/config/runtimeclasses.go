@@ -12,9 +12,9 @@ import (
 
 // RuntimeClass is the standalone equivalent of a cluster's RuntimeClass object.
 type RuntimeClass struct {
-	// Name is the value of spec.runtimeClassName.
+	// Name is the value of spec.runtimeClassName that selects this class. It must be a unique DNS subdomain.
 	Name string `json:"name"`
-	// Handler is the CRI runtime handler.
+	// Handler is the CRI runtime handler, such as runsc. It must be a DNS label.
 	Handler string `json:"handler"`
 	// Overhead is the resource usage of a pod in addition to that of its containers.
 	Overhead RuntimeOverhead `json:"overhead,omitzero"`
@@ -22,7 +22,7 @@ type RuntimeClass struct {
 
 // RuntimeOverhead is the resource overhead of a pod sandbox.
 type RuntimeOverhead struct {
-	// PodFixed are amounts of cpu and memory.
+	// PodFixed maps cpu and memory to the quantities added to each pod. Empty means no overhead.
 	PodFixed map[string]string `json:"podFixed,omitempty"`
 }
 

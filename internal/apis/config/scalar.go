@@ -27,9 +27,9 @@ func decodeScalar(n *yaml3.Node, k kind) (value any, reason string) {
 	case k == kindFloat && (n.Tag == "!!float" || n.Tag == "!!int"):
 		return parseText(n.Value, k)
 	case k == kindBool && n.Tag == "!!bool":
-		var is bool
-		if err := n.Decode(&is); err == nil {
-			return is, ""
+		var parsed bool
+		if err := n.Decode(&parsed); err == nil {
+			return parsed, ""
 		}
 	}
 	return nil, fmt.Sprintf("%q is not %s", n.Value, k.description())

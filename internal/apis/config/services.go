@@ -7,11 +7,11 @@ import (
 
 // Services configures how Services work.
 type Services struct {
-	// Enabled set to false disables Service addresses, names, rules and DNS. Unset enables them,
-	// unless kube-proxy runs on this machine.
+	// Enabled provides Service addresses, routing rules and DNS names. Unset means true. Even then, nodelet writes
+	// no rules or names while another Service proxy, such as kube-proxy, runs on the host.
 	Enabled *bool `json:"enabled,omitempty"`
-	// ClusterIPRange is the IPv4 range for Service addresses. It must not overlap a network that pods need
-	// to reach.
+	// ClusterIPRange is the IPv4 CIDR for Service addresses, from /8 to /29. It must not overlap a network that pods
+	// need to reach.
 	ClusterIPRange string `json:"clusterIPRange,omitempty"`
 }
 

@@ -21,9 +21,11 @@ type Authorization struct {
 
 // WebhookAuthorization configures the cache of the API server's decisions.
 type WebhookAuthorization struct {
-	// CacheAuthorizedTTL is how long a permission is cached; unset means 5m.
+	// CacheAuthorizedTTL is how long a decision to allow a request is cached. Unset means 5m, and 0s disables
+	// caching.
 	CacheAuthorizedTTL *metav1.Duration `json:"cacheAuthorizedTTL,omitempty"`
-	// CacheUnauthorizedTTL is how long a denial is cached; unset means 30s.
+	// CacheUnauthorizedTTL is how long a decision to deny a request is cached. Unset means 30s, and 0s disables
+	// caching.
 	CacheUnauthorizedTTL *metav1.Duration `json:"cacheUnauthorizedTTL,omitempty"`
 }
 

@@ -66,7 +66,7 @@ func EnvVar(flag string) string {
 // endpointVariable is crictl's variable. NODELET_RUNTIME_ENDPOINT overrides it.
 const endpointVariable = "CONTAINER_RUNTIME_ENDPOINT"
 
-// Sources says where a configuration is read from.
+// Sources lists the files, environment variables and flags that a configuration is loaded from.
 type Sources struct {
 	// File is the path of the main file. One that is not required may be missing.
 	File         string

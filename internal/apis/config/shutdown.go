@@ -19,7 +19,10 @@ const criticalPriority = 2_000_000_000
 
 // ShutdownPriority is the shutdown grace period of pods from this priority up to that of the next entry.
 type ShutdownPriority struct {
-	Priority                   int32 `json:"priority"`
+	// Priority is the lowest pod priority that this entry covers. It must be unique in the list.
+	Priority int32 `json:"priority"`
+	// ShutdownGracePeriodSeconds is the time that these pods get to stop. It must not be negative, and 0 counts as
+	// 1.
 	ShutdownGracePeriodSeconds int32 `json:"shutdownGracePeriodSeconds"`
 }
 

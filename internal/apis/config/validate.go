@@ -44,7 +44,7 @@ func (c *Configuration) errs() []*FieldError {
 	c.checkNumbers(&all)
 	c.checkPulls(&all)
 	c.checkContainerLogs(&all)
-	c.checkImageCollection(&all)
+	c.checkImageGC(&all)
 	c.checkImageAccess(&all)
 	c.checkPrepull(&all)
 	c.checkCgroups(&all)
@@ -218,7 +218,7 @@ func (c *Configuration) checkPrepull(l *errorList) {
 	}
 }
 
-func (c *Configuration) checkImageCollection(l *errorList) {
+func (c *Configuration) checkImageGC(l *errorList) {
 	high, low := c.ImageThresholds()
 	l.check(high >= 0 && high <= 100, "imageGCHighThresholdPercent", "%d is not between 0 and 100", high)
 	l.check(low >= 0 && low <= 100, "imageGCLowThresholdPercent", "%d is not between 0 and 100", low)

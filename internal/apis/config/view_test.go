@@ -132,7 +132,7 @@ crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 }
 
 // A reload applies exactly the fields tagged live.
-func TestApplied(t *testing.T) {
+func TestReloadAppliesOnlyLiveFields(t *testing.T) {
 	before, after := config.Default(), config.Default()
 	after.RootDirectory, after.RunDirectory, after.NodeName, after.StaticPodPath, after.StaticPodURL = "/a", "/b", "c", "/d", "http://e/"
 	after.StaticPodURLHeader = map[string][]string{"f": {"g"}}
@@ -184,12 +184,12 @@ func TestApplied(t *testing.T) {
 
 	all, err := config.Changes(before, after)
 	require.NoError(t, err)
-	changed := map[string]bool{} // whether it is live
+	changed := map[string]bool{} // field -> whether it applies without a restart
 	for _, c := range all {
 		changed[c.Field] = c.Live
 	}
-	kinds := reflect.TypeFor[config.Configuration]()
-	for f := range kinds.Fields() {
+	configType := reflect.TypeFor[config.Configuration]()
+	for f := range configType.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		found := name == "" || slices.ContainsFunc(all, func(c config.Change) bool { return c.Field == name || strings.HasPrefix(c.Field, name+".") })
 		require.True(t, found, "a new field %s must be changed here", name)
@@ -200,8 +200,8 @@ func TestApplied(t *testing.T) {
 	for _, c := range applied {
 		live[c.Field] = true
 	}
-	for field, is := range changed {
-		require.Equal(t, is, live[field], field)
+	for field, wantLive := range changed {
+		require.Equal(t, wantLive, live[field], field)
 	}
 	rest, err := config.Changes(config.WithLiveFields(before, after), after)
 	require.NoError(t, err)

@@ -13,11 +13,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ReasonOverridden is the reason of the warning that copies of an object disagree.
+// ReasonOverridden is the warning reason for conflicting definitions of one object.
 const ReasonOverridden = "Overridden"
 
-// NamespaceLabels merges the labels of the Namespaces in a list, by name. Applications often repeat a Namespace. If
-// its copies disagree, the first origin by name wins, and there is a warning.
+// NamespaceLabels merges the labels of the Namespaces in a list, by name. Several manifests often define the same
+// Namespace. On a conflict, the first file or URL by name wins, and there is a warning.
 func NamespaceLabels(list []Object) (labels map[string]map[string]string, warnings []Problem) {
 	origin := func(n *corev1.Namespace) string { return n.Annotations[pod.OriginAnnotation] }
 	copies := OfType[*corev1.Namespace](list)

@@ -12,17 +12,17 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Needed lists the images, claims, ConfigMaps and Secrets that the node still needs, and their users. Whatever removes
-// one of them asks this list first. Users are sorted by owner.
+// Needed lists the images, claims, ConfigMaps and Secrets that are still in use, with their users sorted by owner.
+// Garbage collection and deletion check it first.
 type Needed struct {
 	// Images are keyed by the name or ID as it is written, not normalized.
 	Images map[string][]User
-	// Objects omits those of a cluster, whose lifetime the cluster decides.
+	// Objects omits objects from the API server, which manages their lifetime.
 	Objects map[Ref][]User
 
 	// UnsyncedSources names the sources that have not delivered yet.
 	UnsyncedSources []string
-	// RuntimeListed reports whether the runtime has been listed.
+	// RuntimeListed reports whether the initial relist has completed.
 	RuntimeListed bool
 	// HasUnknownPods reports whether pods may be running whose specs are unknown.
 	HasUnknownPods bool
@@ -39,18 +39,19 @@ type User struct {
 	Superseded bool
 }
 
-// Use is the way in which an owner needs something.
+// Use is where an owner references an image or an object.
 type Use int
 
-// The uses.
+// Values of Use.
 const (
-	InManifest Use = iota // the owner's manifest names it
-	InPod                 // a pod that waits, runs, is stopped or terminates names it
-	InRevision            // a revision or a run from which pods may still be created names it
+	InManifest Use = iota // in the owner's manifest
+	InPod                 // in a pending, running, stopped or terminating pod
+	InRevision            // in a revision or a Job run from which pods may still be created
 	Injected              // a sidecar or a debug container added it to a pod
 )
 
-// ImagesComplete reports whether Images is complete. The runtime itself lists the images of unidentified pods.
+// ImagesComplete reports whether Images is complete. Pods with unknown specs do not matter, because the runtime reports
+// their images.
 func (n Needed) ImagesComplete() bool { return n.RuntimeListed && len(n.UnsyncedSources) == 0 }
 
 // ObjectsComplete reports whether Objects is complete. It does not wait for a cluster, whose pods use no local objects.

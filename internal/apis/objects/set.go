@@ -32,16 +32,17 @@ type Set struct {
 	Source string
 	// Pods are not defaulted. They have a namespace and origin annotations, and are sorted by namespace and name.
 	Pods []*corev1.Pod
-	// Objects are the objects of every kind for which IsNonWorkload is true, in a stable order. Of selects one kind.
+	// Objects are the objects of every kind for which IsNonWorkload is true, in a stable order. OfType selects one kind.
 	Objects []Object
-	// SidecarSets are v1beta1 and defaulted, because revisions hash the defaults. Each is valid by itself;
-	// sidecarset.Settle checks for conflicts.
+	// SidecarSets are v1beta1 and defaulted, because revision hashes include the defaults. Each is valid by itself;
+	// sidecarset.Resolve checks for conflicts.
 	SidecarSets []*kruise.SidecarSet
 	// Workloads are defaulted, except for their templates.
 	Workloads []apps.Object
 	// Problems are repeated in each set while they last.
 	Problems []Problem
-	// IncompleteOrigins are origins with unreadable parts. They may declare more pods, so their running pods must stay.
+	// IncompleteOrigins are files or URLs that could not be read in full. They may declare more pods, so their running
+	// pods must not be removed.
 	IncompleteOrigins []string
 	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
 	// bound. It is nil for other sources, and if the Node does not exist.
@@ -126,7 +127,7 @@ func (p Problem) IsInformational() bool {
 	return p.Warning() || p.Reason == apis.ReasonSkipped || p.Reason == apis.ReasonWithoutEffect || p.Reason == ReasonIgnored
 }
 
-// Warning reports whether the problem is a note about something ignored that would have changed behaviour.
+// Warning reports whether the problem is about ignored input that would have changed behavior.
 func (p Problem) Warning() bool {
 	return slices.Contains([]string{apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden}, p.Reason)
 }

@@ -125,7 +125,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "e", Image: "f"})
 		}, Replace},
 		{"renamed container", nil, func(p *corev1.Pod) { p.Spec.Containers[0].Name = "z" }, Replace},
-		{"grace", nil, func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = new(int64(1)) }, Replace},
+		{"termination grace period", nil, func(p *corev1.Pod) { p.Spec.TerminationGracePeriodSeconds = new(int64(1)) }, Replace},
 		{"name", nil, func(p *corev1.Pod) { p.Name = "q" }, Replace},
 	}
 	for _, tt := range tests {

@@ -41,21 +41,21 @@ func (r RunningPod) recreates(next *corev1.Pod, c *corev1.Container) bool {
 	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
 }
 
-// Drift returns a difference from a new pod that an update in place would leave, or "" if there is none. next is the
-// pod after that update, and fresh the pod that would be created now.
+// Drift describes how a pod updated in place (next) would still differ from a newly created one (fresh). It returns ""
+// if they are equivalent.
 func (r RunningPod) Drift(next, fresh *corev1.Pod) string {
-	if why := cmp.Or(podDrift(next, fresh), r.limitsDrift(next)); why != "" {
-		return why
+	if drift := cmp.Or(podDrift(next, fresh), r.limitsDrift(next)); drift != "" {
+		return drift
 	}
 	for c := range pod.Containers(&next.Spec) {
-		if why := r.containerDrift(next, c); why != "" {
-			return why
+		if drift := r.containerDrift(next, c); drift != "" {
+			return drift
 		}
 	}
 	return ""
 }
 
-// podDrift compares what is fixed when a pod is created.
+// podDrift compares the fields that are immutable after pod creation.
 func podDrift(next, fresh *corev1.Pod) string {
 	a, b, same := &next.Spec, &fresh.Spec, apiequality.Semantic.DeepEqual
 	switch {
@@ -72,7 +72,7 @@ func regularInitContainers(spec *corev1.PodSpec) []corev1.Container {
 	return slices.DeleteFunc(slices.Clone(spec.InitContainers), func(c corev1.Container) bool { return pod.IsSidecar(&c) })
 }
 
-// limitsDrift finds what a resize cannot achieve.
+// limitsDrift describes a resource change that an in-place resize cannot apply.
 func (r RunningPod) limitsDrift(next *corev1.Pod) string {
 	if qos.GetPodQOS(r.Pod) != qos.GetPodQOS(next) {
 		return "its QoS class changes"
@@ -100,8 +100,9 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}
-		if prepared, found := r.Observed.Successor(inst); found && prepared.Matches(next, c) { // by an earlier edit
-			return r.configDrift(next, prepared)
+		// An earlier update may already have created the replacement container.
+		if replacement, found := r.Observed.Successor(inst); found && replacement.Matches(next, c) {
+			return r.configDrift(next, replacement)
 		}
 		return ""
 	}
@@ -115,7 +116,7 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 	return r.configDrift(next, inst)
 }
 
-// configDrift compares an instance that outlives the update with the current ConfigMaps and Secrets.
+// configDrift checks whether a container that is not recreated was started with outdated ConfigMaps or Secrets.
 func (r RunningPod) configDrift(next *corev1.Pod, inst pod.Container) string {
 	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.ConfigHash(next, inst.Name)) {
 		return ""

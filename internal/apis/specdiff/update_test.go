@@ -13,9 +13,9 @@ func TestValidateUpdateRejectsSandboxChanges(t *testing.T) {
 	}
 	require.NoError(t, ValidateUpdate(userPod(), with(corev1.Container{Name: "log", Image: "x"})))
 	require.ErrorContains(t, ValidateUpdate(userPod(), with(corev1.Container{Name: "log", Ports: []corev1.ContainerPort{{ContainerPort: 1, HostPort: 8080}}})), "it would need port 8080 of the node")
-	open := with(corev1.Container{Name: "log", Ports: []corev1.ContainerPort{{ContainerPort: 1, HostPort: 8080}}})
-	require.NoError(t, ValidateUpdate(open, open))
-	require.NoError(t, ValidateUpdate(open, userPod()), "an unused host port stays open")
-	best := userPod(func(p *corev1.Pod) { p.Spec.Containers[0].Resources = corev1.ResourceRequirements{} })
-	require.ErrorContains(t, ValidateUpdate(best, userPod()), "its QoS class would change from BestEffort to Burstable")
+	withHostPort := with(corev1.Container{Name: "log", Ports: []corev1.ContainerPort{{ContainerPort: 1, HostPort: 8080}}})
+	require.NoError(t, ValidateUpdate(withHostPort, withHostPort))
+	require.NoError(t, ValidateUpdate(withHostPort, userPod()), "an unused host port stays open")
+	bestEffort := userPod(func(p *corev1.Pod) { p.Spec.Containers[0].Resources = corev1.ResourceRequirements{} })
+	require.ErrorContains(t, ValidateUpdate(bestEffort, userPod()), "its QoS class would change from BestEffort to Burstable")
 }

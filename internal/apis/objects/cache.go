@@ -53,10 +53,10 @@ type Cache struct {
 
 type byKey map[pod.ObjectKey]Object
 
-// NewCache returns an empty holder.
+// NewCache returns an empty Cache.
 func NewCache() *Cache { return &Cache{sources: map[string]map[Kind]byKey{}} }
 
-// Replace is Update with all objects of a source removed.
+// Replace replaces all objects of a source, and returns the changes as Update does.
 func (h *Cache) Replace(source string, all ...Object) (changes []Ref) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -76,7 +76,7 @@ func (h *Cache) Update(source string, removed, added []Object) (changes []Ref) {
 	current := h.sources[source]
 	for kind, list := range before {
 		for key := range list {
-			list[key] = current[kind][key] // has the defaults
+			list[key] = current[kind][key] // compare with the cached copy, which is defaulted
 			delete(current[kind], key)
 		}
 	}

@@ -46,7 +46,7 @@ type storedOnlyHeader struct {
 	Metadata        metav1.ObjectMeta `json:"metadata"`
 }
 
-// newTyped returns an empty value for Passive.Typed.
+// newTyped returns an empty value for StoredOnlyObject.Typed.
 func newTyped(kind schema.GroupKind) runtime.Object {
 	switch kind.String() {
 	case KindServiceAccount:
@@ -100,8 +100,9 @@ func (p *StoredOnlyObject) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// attachStoredOnlyObject adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
-// earlier releases accepted it. It is not kept: a misspelled resourceNames would widen a Role.
+// attachStoredOnlyObject decodes an object of a kind that nodelet does not run into report.StoredOnly. A malformed
+// object is only a warning, because earlier releases accepted it. It is not stored: a misspelled resourceNames would
+// make a Role grant more access.
 func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) Error {
 	kind := schema.FromAPIVersionAndKind(h.apiVersion, h.kind)
 	r, builtin := BuiltinResource(kind.GroupKind())
