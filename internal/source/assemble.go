@@ -34,7 +34,7 @@ func newSetBuilder() setBuilder {
 	}
 }
 
-// buildSet returns the whole set. It visits only the objects that changed, and those that depend on other origins.
+// buildSet returns the whole set. It visits only the objects that changed, and those that depend on other files.
 func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
 	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
@@ -48,7 +48,7 @@ func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 		next[i] = h.resolve(i, &s)
 	}
 	for _, i := range h.budget.enforce(next, &s) {
-		h.changed[i] = true // another change may make room
+		h.changed[i] = true // retry in the next set, when the total may be lower
 	}
 	h.apply(next)
 	s.Pods, s.Objects, s.SidecarSets, s.Workloads = h.last.Pods, h.last.Objects, h.last.SidecarSets, h.last.Workloads
@@ -59,7 +59,7 @@ func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	return s
 }
 
-// resolve returns the copies of an object to deliver, and adds a problem to s for each of the others.
+// resolve returns the definitions of an object to deliver, and adds a problem to s for each skipped or duplicate one.
 func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) {
 	definedIn := h.definedIn[i]
 	if len(definedIn) == 0 {
@@ -80,7 +80,7 @@ func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) 
 			s.Problems = append(s.Problems, h.duplicateProblem(name, it)...)
 		}
 		if len(it.controllers) > 0 || len(s.Problems) > before {
-			h.changed[i] = true // its controller may come or go, and each set repeats its problems
+			h.changed[i] = true // resolve again next time: its controller may be added or removed, and problems are repeated
 		}
 	}
 	return copies
@@ -99,7 +99,7 @@ func (h *lastGoodStore) duplicateProblem(origin string, it item) []objects.Probl
 	}}
 }
 
-// apply replaces the objects of some names.
+// apply updates the last set with the objects in next. An empty entry removes the object.
 func (a *setBuilder) apply(next map[id][]objects.Object) {
 	var removed, added []objects.Object
 	for i, copies := range next {

@@ -13,9 +13,9 @@ import (
 
 // A missing file's objects are removed without delay only if the CLI deleted it, and they cannot have moved to an
 // unread file.
-func TestDeletedFileIsNotAwaited(t *testing.T) {
-	for name, tt := range map[string]struct{ command, unread, forgotten bool }{
-		"deleted": {command: true, forgotten: true}, "vanished": {}, "moved": {command: true, unread: true},
+func TestCLIDeletionSkipsRemovalDelay(t *testing.T) {
+	for name, tt := range map[string]struct{ byCLI, unread, wantRemoved bool }{
+		"deleted by the CLI": {byCLI: true, wantRemoved: true}, "removed externally": {}, "moved to an unread file": {byCLI: true, unread: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, now := t.TempDir(), time.Now()
@@ -24,16 +24,16 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 			s := newScanner(dir, nil)
 			require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled }, testTimeout, minScanInterval)
 			require.NoError(t, os.Rename(path, atomicfile.DeletedName(path)))
-			if tt.command {
-				s.noteDeletion(atomicfile.DeletedName(path))
+			if tt.byCLI {
+				s.recordDeletion(atomicfile.DeletedName(path))
 			}
 			if tt.unread {
-				write(t, filepath.Join(dir, "b"), manifest("p", "i")) // an unusual name is read after a delay
+				write(t, filepath.Join(dir, "b"), manifest("p", "i")) // a file without a manifest extension is read after a delay
 			}
-			s.noteChange(path)
+			s.recordChange(path)
 			_, err := s.scan(now)
 			require.NoError(t, err)
-			require.Equal(t, tt.forgotten, len(s.lastGood.buildSet().Pods) == 0)
+			require.Equal(t, tt.wantRemoved, len(s.lastGood.buildSet().Pods) == 0)
 		})
 	}
 }

@@ -19,7 +19,7 @@ func TestControlledObjects(t *testing.T) {
 	web := deployment("web, namespace: shop", 2, "i")
 	h := newLastGoodStore(objects.FileSource, nil)
 	require.Equal(t, "!Skipped", summary(deliver(h, "/m", exported+web)))
-	require.Len(t, deliver(h, "/m", exported+deployment("web", 2, "i")).Pods, 1, "another namespace")
+	require.Len(t, deliver(h, "/m", exported+deployment("web", 2, "i")).Pods, 1, "a Deployment in another namespace is not the pod's controller")
 	require.Equal(t, "!Skipped", summary(deliver(h, "/other", web)))
 
 	job := document("batch/v1", "Job", "j, ownerReferences: [{apiVersion: batch/v1, kind: CronJob, name: absent, uid: u, controller: true}]", jobTemplate)

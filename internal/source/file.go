@@ -102,9 +102,9 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			delivery.sent()
 			continue
 		case event, ok := <-w.event:
-			s.noteDeletion(event.Name)
+			s.recordDeletion(event.Name)
 			if w.relevant(event, ok) {
-				s.noteChange(event.Name)
+				s.recordChange(event.Name)
 				scheduleScan()
 			}
 			continue
@@ -146,7 +146,7 @@ func (f *File) scan(s *scanner, w *watchSet, d *outbox) time.Duration {
 	case err != nil && !d.offered:
 		// Sending nothing keeps the source unready; an empty set would kill pods.
 	case !settled && !d.offered:
-		// The first set must be complete.
+		// Do not send the first set until every file has been read.
 	default:
 		d.offer(set)
 	}
@@ -159,11 +159,11 @@ func (f *File) scan(s *scanner, w *watchSet, d *outbox) time.Duration {
 	return s.untilRelist(w)
 }
 
-// pathProblems returns the problems that concern no manifest. err is the result of the last scan.
+// pathProblems returns the problems that are not about the content of a manifest. err is the result of the last scan.
 func (s *scanner) pathProblems(w *watchSet, err error, delivered bool) []objects.Problem {
 	var out []objects.Problem
 	for _, name := range s.ignored {
-		out = append(out, ignoredNote(name, ignoreReason(filepath.Base(name))))
+		out = append(out, ignoredFileProblem(name, ignoreReason(filepath.Base(name))))
 	}
 	if p, ok := w.problem(s.path); ok {
 		out = append(out, p)
@@ -193,7 +193,7 @@ func (s *scanner) untilRelist(w *watchSet) time.Duration {
 	if w.lastErr != nil {
 		period = min(period, pollPeriod)
 	}
-	return period + s.listingTook - time.Since(s.listedAt) // from its end, or a slow listing would repeat at once
+	return period + s.listingTook - time.Since(s.listedAt) // measured from the end of the last listing, which may be slow
 }
 
 // outbox holds the latest set until it is received. It is owned by Run's goroutine.

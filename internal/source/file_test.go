@@ -53,7 +53,7 @@ func start(t *testing.T, r runner) chan objects.Set {
 	return out
 }
 
-// summary formats a set as "namespace/name=image" and its problems.
+// summary formats a set as "name=image" for each pod and "!Reason" for each problem. "(kept)" marks KeptLastGood.
 func summary(s objects.Set) string {
 	var b strings.Builder
 	for _, p := range s.Pods {
@@ -146,8 +146,7 @@ func TestDirectory(t *testing.T) {
 	require.Equal(t, filepath.Join(dir, "a.json"), pod.Origin(a))
 }
 
-// TestLastGoodStays: INV-25. A bad edit keeps the last good version until the file is
-// gone.
+// An invalid edit keeps the last valid version until the file is removed (INV-25).
 func TestLastGoodStays(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
@@ -282,7 +281,7 @@ func TestHalfWritten(t *testing.T) {
 }
 
 // The wait for a writer that never closes the file times out.
-func TestOpenForEver(t *testing.T) {
+func TestWriterTimeout(t *testing.T) {
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "a.yaml"))
 	require.NoError(t, err)
@@ -293,7 +292,7 @@ func TestOpenForEver(t *testing.T) {
 }
 
 // A mounted ConfigMap is updated by swapping the symlink ..data.
-func TestDataSwap(t *testing.T) {
+func TestConfigMapSymlinkUpdate(t *testing.T) {
 	dir := t.TempDir()
 	version := func(name, image string) {
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, name), 0o700))
@@ -350,7 +349,7 @@ func TestMissingAncestors(t *testing.T) {
 }
 
 // A symlink that is created later is followed too.
-func TestLaterLink(t *testing.T) {
+func TestSymlinkCreatedAfterStart(t *testing.T) {
 	dir, targetDir := t.TempDir(), t.TempDir()
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	waitForSet(t, out, "")
@@ -410,7 +409,7 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	other := parse(objects.FileSource, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
 	set := filepath.Join(dir, "set.yaml")
 	sets := parse(objects.FileSource, set, []byte(setManifest("mesh", "proxy", "old")))
-	lastOf := func(p parsedManifest) (all []objects.Object) {
+	objectsOf := func(p parsedManifest) (all []objects.Object) {
 		for _, it := range p.items {
 			o, ok := it.value.(objects.Object)
 			require.True(t, ok)
@@ -427,7 +426,7 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	write(t, dataFile, "{{{")
 	write(t, file, "{{{")
 	write(t, set, setManifest("mesh", "proxy", " new"))
-	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), dataFile: lastOf(dataObjects), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
+	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: objectsOf(good), set: objectsOf(sets), dataFile: objectsOf(dataObjects), filepath.Join(dir, "gone.yaml"): objectsOf(other)}})
 	s := <-out
 	require.Equal(t, "p=old !Syntax(kept) !Invalid(kept) !Syntax(kept)", summary(s))
 	require.Len(t, objects.OfType[*corev1.ConfigMap](s.Objects), 1)
@@ -436,17 +435,17 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	require.Equal(t, "old", s.SidecarSets[0].Spec.Containers[0].Image)
 }
 
-type noWatcher struct{ error }
+type stubWatcher struct{ error }
 
-func (n noWatcher) Add(string) error    { return n.error }
-func (n noWatcher) Remove(string) error { return nil }
-func (n noWatcher) Close() error        { return nil }
+func (n stubWatcher) Add(string) error    { return n.error }
+func (n stubWatcher) Remove(string) error { return nil }
+func (n stubWatcher) Close() error        { return nil }
 
 // Without inotify the source polls, and reports a problem.
 func TestInotifyLimits(t *testing.T) {
 	for name, open := range map[string]func() (watcher, error){
 		"instances": func() (watcher, error) { return nil, syscall.EMFILE },
-		"watches":   func() (watcher, error) { return noWatcher{syscall.ENOSPC}, nil },
+		"watches":   func() (watcher, error) { return stubWatcher{syscall.ENOSPC}, nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -41,8 +41,8 @@ func deliver(h *lastGoodStore, origin, text string) objects.Set {
 	return h.buildSet()
 }
 
-// restarted returns the store of an agent that read the workloads and ConfigMaps of origin /m from its state file.
-func restarted(t *testing.T, s objects.Set) *lastGoodStore {
+// storeAfterRestart returns the store of an agent that read the workloads and ConfigMaps of origin /m from its state file.
+func storeAfterRestart(t *testing.T, s objects.Set) *lastGoodStore {
 	t.Helper()
 	var stored []objects.Object
 	add := func(o objects.Object) {

@@ -26,28 +26,29 @@ func (it item) isInstallHook() bool {
 	return ok && apis.IsInstallHook(o.GetAnnotations())
 }
 
-// AppSuffix ends the file name of a named application. apply gives no other input such a name, so --name never selects
-// a file by coincidence.
+// AppSuffix is the file name suffix of a manifest installed with `nodelet apply --name`. No other applied file gets
+// this suffix, so --name cannot match an unrelated file.
 const AppSuffix = ".app.yaml"
 
-// pinInstallHooks reverts the changes to install-only hooks in next, and returns a note for each. Named applications
-// are exempt: apply has pinned their hooks, and unlike the agent it can distinguish an upgrade from a reinstall.
-func (o *origin) pinInstallHooks(name string, next map[id]item) (notes []objects.Problem) {
+// pinInstallHooks reverts changes to install-only Helm hooks in next, and returns an informational problem for each.
+// Files with AppSuffix are exempt: `nodelet apply` has already done this, and unlike the agent it can distinguish an
+// upgrade from a reinstall.
+func (o *origin) pinInstallHooks(name string, next map[id]item) (infos []objects.Problem) {
 	if !strings.Contains(name, "://") && strings.HasSuffix(name, AppSuffix) {
 		return nil
 	}
 	for i, it := range next {
 		if old := o.items[i]; old.isInstallHook() && it.isInstallHook() && old.value != it.value {
 			next[i] = old
-			notes = append(notes, objects.Problem{Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf(
+			infos = append(infos, objects.Problem{Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf(
 				"%s: %s: a Helm install hook keeps its first version; to change it, remove it and add it again", name, i)})
 		}
 	}
-	slices.SortFunc(notes, compareProblems)
-	return notes[:min(len(notes), problemsMax)]
+	slices.SortFunc(infos, compareProblems)
+	return infos[:min(len(infos), problemsMax)]
 }
 
-// activeUpgradeHooks returns the upgrade-only hooks that are in force. A hook that was delivered once is stored
+// activeUpgradeHooks returns the upgrade-only hooks that must be applied. A hook that was delivered once is stored
 // like any object, so the decision survives a restart without extra state.
 func (o *origin) activeUpgradeHooks(content *parsedManifest) []item {
 	if len(content.upgradeHooks) == 0 {

@@ -24,11 +24,11 @@ func TestHelmHooks(t *testing.T) {
 	require.Equal(t, "!Skipped !Skipped", summary(s))
 	require.Contains(t, messages(s.Problems), "ConfigMap pre-delete")
 
-	h = restarted(t, s)
+	h = storeAfterRestart(t, s)
 	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](deliver(h, "/m", "# comment\n"+chart("a:1")).Objects)))
 	s = deliver(h, "/m", chart("a:2"))
 	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](s.Objects)))
-	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](deliver(restarted(t, s), "/m", chart("a:2")).Objects)))
+	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](deliver(storeAfterRestart(t, s), "/m", chart("a:2")).Objects)))
 }
 
 func TestInstallHookKeepsFirstVersion(t *testing.T) {

@@ -14,21 +14,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// page is an HTTP handler whose response a test can change.
-type page struct {
+// fakeHandler is an HTTP handler whose response a test can change.
+type fakeHandler struct {
 	mu     sync.Mutex
 	status int
 	body   string
 	header http.Header
 }
 
-func (p *page) set(status int, body string) {
+func (p *fakeHandler) set(status int, body string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.status, p.body = status, body
 }
 
-func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *fakeHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
 	status, body := p.status, p.body
 	p.header = r.Header.Clone()
@@ -39,7 +39,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // TestHTTP checks that a failed or invalid response is never treated as an empty pod list (INV-6).
 func TestHTTP(t *testing.T) {
-	p := &page{status: http.StatusServiceUnavailable}
+	p := &fakeHandler{status: http.StatusServiceUnavailable}
 	server := httptest.NewServer(p)
 	defer server.Close()
 	h := &HTTP{URL: server.URL, Period: 10 * time.Millisecond, Header: http.Header{"x-token": {"secret"}}}
@@ -81,7 +81,7 @@ func TestHTTPRedacted(t *testing.T) {
 
 // TestHTTPRedirect checks that redirects neither leak headers to another host nor drop TLS.
 func TestHTTPRedirect(t *testing.T) {
-	elsewhere := &page{status: http.StatusOK, body: manifest("a", "one")}
+	elsewhere := &fakeHandler{status: http.StatusOK, body: manifest("a", "one")}
 	plain := httptest.NewServer(elsewhere)
 	defer plain.Close()
 	other := strings.Replace(plain.URL, "127.0.0.1", "localhost", 1)

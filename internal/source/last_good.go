@@ -17,7 +17,7 @@ import (
 type lastGoodStore struct {
 	source  string
 	origins map[string]*origin
-	// withProblems are the origins with problems or notes.
+	// withProblems are the origins that have problems, including informational ones.
 	withProblems map[string]*origin
 	// definedIn are the sorted origins of each object, and skipped counts the origins that skip it.
 	definedIn map[id][]string

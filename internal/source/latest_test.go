@@ -13,7 +13,7 @@ import (
 // TestRescan checks that Rescan triggers a scan and changes the period.
 func TestRescan(t *testing.T) {
 	dir := t.TempDir()
-	f := &File{Path: dir, ScanPeriod: time.Hour, newWatcher: func() (watcher, error) { return noWatcher{}, nil }}
+	f := &File{Path: dir, ScanPeriod: time.Hour, newWatcher: func() (watcher, error) { return stubWatcher{}, nil }}
 	out := start(t, f)
 	require.Equal(t, "", summary(<-out))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("a", "one"))
@@ -27,7 +27,7 @@ func TestRescan(t *testing.T) {
 
 // TestFetch checks that Fetch triggers a request and changes the headers and the period.
 func TestFetch(t *testing.T) {
-	p := &page{status: http.StatusOK, body: manifest("a", "one")}
+	p := &fakeHandler{status: http.StatusOK, body: manifest("a", "one")}
 	server := httptest.NewServer(p)
 	defer server.Close()
 	h := &HTTP{URL: server.URL, Period: time.Hour, Header: http.Header{"X-Token": {"old"}}}

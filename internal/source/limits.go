@@ -27,7 +27,7 @@ func CheckTotal(objects []objects.Object) error {
 type workloadBudget struct {
 	total    apps.Demand
 	admitted map[id]objects.Object
-	// stored are the workloads that the previous agent delivered, until the first set.
+	// stored are the workloads persisted before the agent restarted. It is cleared once the first set is built.
 	stored map[id]objects.Object
 }
 
@@ -62,12 +62,12 @@ func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set
 	sort.Slice(declared, func(i, j int) bool { return declared[i].String() < declared[j].String() })
 	for _, i := range declared {
 		if previous := b.stored[i]; previous != nil {
-			_ = b.admit(i, previous) // the last pass reports errors
+			_ = b.admit(i, previous) // the final loop reports errors
 		}
 	}
 	b.stored = nil
 	for _, i := range declared {
-		_ = b.admit(i, changed[i][0]) // workloads that shrank make room for the last pass
+		_ = b.admit(i, changed[i][0]) // admit scale-downs first, which frees budget for the final loop
 	}
 	for _, i := range declared {
 		if err := b.admit(i, changed[i][0]); err != nil {

@@ -30,7 +30,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 	require.Equal(t, "!TooLarge(kept)", summary(s))
 	require.EqualValues(t, 600, apps.DemandOf(s.Workloads[0]).Pods)
 
-	h = restarted(t, s)
+	h = storeAfterRestart(t, s)
 	require.Equal(t, names(s.Workloads), names(deliver(h, "/a", deployment("a", 1, "i")).Workloads))
 	require.Contains(t, names(deliver(h, "/m", with(1, 1)).Workloads), "a", "admitted once the total is below the limit")
 }
@@ -40,7 +40,7 @@ func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
 	s.Workloads[0].(*appsv1.Deployment).Spec.Replicas = new(int32(math.MaxInt32))
 	s.Workloads[1].SetNamespace("../up")
 	for _, text := range []string{deployment("web", math.MaxInt32, "i"), "{broken"} {
-		got := deliver(restarted(t, s), "/m", text)
+		got := deliver(storeAfterRestart(t, s), "/m", text)
 		require.Empty(t, got.Workloads)
 		require.Equal(t, []string{"/m"}, got.IncompleteOrigins, "running pods are not removed")
 		require.Contains(t, messages(got.Problems), "the limit is 1000")

@@ -137,7 +137,7 @@ func ignoreReason(name string) string {
 	return ""
 }
 
-func ignoredNote(path, why string) objects.Problem {
+func ignoredFileProblem(path, why string) objects.Problem {
 	return objects.Problem{Origin: path, Reason: objects.ReasonIgnored, Message: "ignoring " + path + ": " + why}
 }
 

@@ -37,12 +37,12 @@ func (i id) String() string {
 	return i.kind + " " + i.key.String()
 }
 
-// item is a valid object of an origin.
+// item is a valid object from one origin (a manifest file or URL).
 type item struct {
 	id
 	line  int
 	value runtime.Object
-	// controllers are the workloads that make an exported object redundant.
+	// controllers are the owners that would recreate this object, if it was exported from a cluster.
 	controllers []id
 }
 
@@ -60,7 +60,7 @@ type parsedManifest struct {
 	notManifest bool
 
 	groups                  []skipGroup
-	errors, warnings, notes problemCount
+	errors, warnings, infos problemCount
 }
 
 // parse decodes and validates all objects of an origin, and sets their namespace and source annotations. Only workloads
@@ -152,7 +152,7 @@ func idOf(e *apis.Error) id {
 
 func (p *parsedManifest) reject(origin string, e *apis.Error) {
 	switch {
-	case e.Reason == apis.ReasonStoredOnly: // Review reports it, if need be
+	case e.Reason == apis.ReasonStoredOnly: // CompatibilityWarnings reports it if necessary
 		return
 	case e.Reason == apis.ReasonMalformed:
 		p.report(objects.Problem{Origin: origin, Line: e.Line, Reason: e.Reason, Message: fmt.Sprintf("%s: ignored %s", origin, e)})
@@ -227,7 +227,7 @@ func validateDocument(source, origin string, d apis.Document) (item, []objects.P
 	return it, append(problems, ignoredFields(origin, it.id, d)...)
 }
 
-// ignoredFields returns the warnings and notes about the fields of an object.
+// ignoredFields returns a warning or an informational problem for each ignored field of an object.
 func ignoredFields(origin string, i id, d apis.Document) []objects.Problem {
 	var problems []objects.Problem
 	for _, f := range apis.IgnoredFields(d.Object) {

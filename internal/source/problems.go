@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// problemsMax limits the errors, the warnings and the notes of an origin, each separately so that
-	// notes cannot displace errors. The rest is counted.
+	// problemsMax limits the errors, warnings and informational messages of one file or URL. Each severity has its own
+	// limit, so that the others cannot displace errors. Further problems are only counted.
 	problemsMax = 100
 	// skippedNamesMax is how many skipped objects one message names.
 	skippedNamesMax = 20
@@ -32,9 +32,9 @@ func (p *parsedManifest) report(problems ...objects.Problem) {
 		if problem.Warning() {
 			t = &p.warnings
 		} else if problem.IsInformational() {
-			t = &p.notes
+			t = &p.infos
 		}
-		if t.listed >= problemsMax && !p.refusesAnotherVolume(problem) {
+		if t.listed >= problemsMax && !p.isFirstVolumeError(problem) {
 			t.omitted++
 			continue
 		}
@@ -43,16 +43,16 @@ func (p *parsedManifest) report(problems ...objects.Problem) {
 	}
 }
 
-// refusesAnotherVolume reports whether a problem is the first error of a PersistentVolume. It is exempt
-// from the limit, because it keeps the volume's claim from getting an empty directory.
-func (p *parsedManifest) refusesAnotherVolume(problem objects.Problem) bool {
+// isFirstVolumeError reports whether a problem is the first error of a PersistentVolume. It is exempt from the limit:
+// without it, the volume's claim would bind to an empty local directory instead of staying pending.
+func (p *parsedManifest) isFirstVolumeError(problem objects.Problem) bool {
 	last := p.problems[len(p.problems)-1]
 	return problem.Kind == apis.KindPersistentVolume && !problem.IsInformational() &&
 		(last.Kind != problem.Kind || last.Object != problem.Object)
 }
 
-// skipGroup is the objects of an origin that are skipped for the same cause. They share one message,
-// because an application for a cluster has many.
+// skipGroup lists the objects of one file or URL that are skipped for the same reason. They share one message, because
+// manifests written for a cluster have many such objects.
 type skipGroup struct {
 	reason, detail string
 	line, count    int
@@ -102,7 +102,7 @@ func (p *parsedManifest) summarize(origin string) {
 	}
 	count(p.errors, reasonMore, "problems")
 	count(p.warnings, apis.ReasonNeedsCluster, "warnings")
-	count(p.notes, apis.ReasonWithoutEffect, "notes")
+	count(p.infos, apis.ReasonWithoutEffect, "notes")
 }
 
 func compareProblems(p, other objects.Problem) int {

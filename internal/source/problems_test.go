@@ -28,11 +28,11 @@ func TestSeverities(t *testing.T) {
 		{"error", "fc volumes", volume("fc: {wwids: [d]}")},
 		{"error", "block volumes", volume("hostPath: {path: /d}, volumeMode: Block")},
 		{"error", "absolute path", volume("hostPath: {path: d}")},
-		{"note", "always retained", volume("hostPath: {path: /d}, persistentVolumeReclaimPolicy: Delete")},
+		{"info", "always retained", volume("hostPath: {path: /d}, persistentVolumeReclaimPolicy: Delete")},
 		{"warning", "mountOptions", volume("local: {path: /d}, mountOptions: [ro], nodeAffinity: {required: {nodeSelectorTerms: [{}]}}")},
-		{"note", "always retained", statefulSet("s", "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}, ", "data")},
+		{"info", "always retained", statefulSet("s", "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}, ", "data")},
 
-		{"note", "Namespace a", document("v1", "Namespace", "a", "")},
+		{"info", "Namespace a", document("v1", "Namespace", "a", "")},
 		{"warning", "not enforced", document("networking.k8s.io/v1", "NetworkPolicy", "a", "")},
 		{"warning", "spec: unknown field", document("rbac.authorization.k8s.io/v1", "RoleBinding", "system:a", "")},
 		{"warning", "must have a valid group", document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a", "")},
@@ -74,7 +74,7 @@ func TestSeverities(t *testing.T) {
 			case slices.ContainsFunc(m.Problems, objects.Problem.Warning):
 				severity = "warning"
 			case len(m.Problems) > 0:
-				severity = "note"
+				severity = "info"
 			}
 			require.Equal(t, tt.severity, severity, messages(m.Problems))
 			require.Contains(t, messages(m.Problems), tt.message)
@@ -104,8 +104,8 @@ func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
 }
 
 // An HTTP response that is not a manifest must not remove pods (INV-25).
-func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
-	p := &page{}
+func TestNonManifestResponseKeepsLastGood(t *testing.T) {
+	p := &fakeHandler{}
 	server := httptest.NewServer(p)
 	defer server.Close()
 	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), lastGood: newLastGoodStore(HTTPName, nil)}

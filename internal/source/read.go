@@ -22,7 +22,7 @@ type Manifest struct {
 	StoredOnly []objects.Object
 	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
 	UpgradeHooks []objects.Object
-	// Problems are the errors, warnings and notes.
+	// Problems are the errors, warnings and informational messages.
 	Problems []objects.Problem
 }
 

@@ -47,7 +47,7 @@ type fileState struct {
 	hash             [sha256.Size]byte // of the version that was parsed
 	pendingSince     time.Time
 	missingSince     time.Time
-	// deleted is set if a command removed the file, so that it is not expected back.
+	// deleted is set if the CLI removed the file, so removalDelay does not apply.
 	deleted bool
 	// parseResult receives the parser's result. It is nil unless a parser is running.
 	parseResult chan parsedManifest
@@ -65,7 +65,8 @@ func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
 	return s
 }
 
-// scan reads what has changed, and reports whether all files are settled. The others keep their previous objects.
+// scan reads the changed files, and reports whether all files are settled: not being written, parsed or removed.
+// Unsettled files keep their previous objects.
 func (s *scanner) scan(now time.Time) (settled bool, err error) {
 	names := s.changed
 	s.changed = map[string]bool{}
@@ -92,7 +93,7 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 	return settled, nil
 }
 
-// read applies a listing of the given names. Only a complete listing forgets files; a partial one requests it.
+// read applies a listing of the given names. Only a full listing removes files; a partial one sets relist instead.
 func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settled bool) {
 	s.links, s.absent, s.recentlyModified, s.ignored, s.unsettled = l.links, l.missing, false, l.ignored, map[string]bool{}
 	settled, parsing := true, false
@@ -121,7 +122,7 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 	return settled
 }
 
-// mayReappear notes that a file is missing, and reports whether its objects must stay for now.
+// mayReappear records that a file is missing, and reports whether its objects must stay for now.
 func (f *fileState) mayReappear(now time.Time, othersRead bool) bool {
 	if f.missingSince.IsZero() {
 		f.missingSince = now
@@ -129,8 +130,8 @@ func (f *fileState) mayReappear(now time.Time, othersRead bool) bool {
 	return now.Sub(f.missingSince) < removalDelay && (!f.deleted || !othersRead)
 }
 
-// noteChange records the name of an event for the next scan.
-func (s *scanner) noteChange(name string) {
+// recordChange queues the path of an inotify event for the next scan.
+func (s *scanner) recordChange(name string) {
 	if filepath.Dir(name) != s.path || len(s.changed) >= bulkChangeFiles {
 		s.relist = true
 	} else {
@@ -138,8 +139,8 @@ func (s *scanner) noteChange(name string) {
 	}
 }
 
-// noteDeletion handles the name of an event.
-func (s *scanner) noteDeletion(name string) {
+// recordDeletion marks a file as deleted by the CLI if name is the path that the CLI renames it to.
+func (s *scanner) recordDeletion(name string) {
 	if path, ok := atomicfile.DeletedFile(name); ok && s.files[path] != nil {
 		s.files[path].deleted = true
 	}
@@ -218,7 +219,7 @@ func (s *scanner) awaitParse(name string, state *fileState, timeout time.Duratio
 	case result := <-state.parseResult:
 		state.parseResult = nil
 		if result.notManifest && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
-			result = parsedManifest{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
+			result = parsedManifest{problems: []objects.Problem{ignoredFileProblem(name, "it is not a manifest")}}
 		}
 		s.lastGood.replace(name, result)
 		return true

@@ -31,13 +31,13 @@ func TestEventReadsOnlyItsFile(t *testing.T) {
 
 	write(t, a, manifest("a", "1"))
 	write(t, b, manifest("b", "1")) // its event is lost
-	s.noteChange(a)
+	s.recordChange(a)
 	require.Equal(t, "a=1", settle(t, s))
 	require.EqualValues(t, 1, parses.Load())
 
 	write(t, b, manifest("a", "1"))
 	write(t, a, manifest("c", "1"))
-	s.noteChange(a)
+	s.recordChange(a)
 	require.Equal(t, "a=1 c=1", settle(t, s), "a pod that moves must not be missing from a set")
 }
 
@@ -58,7 +58,7 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 	}
 }
 
-func TestWatchSurvivesDirectoryThatReturns(t *testing.T) {
+func TestWatchSurvivesDirectoryRename(t *testing.T) {
 	dir := t.TempDir()
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	for _, image := range []string{"1", "2", "3"} {

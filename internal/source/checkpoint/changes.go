@@ -15,9 +15,10 @@ import (
 
 // Changes describes the effect of a new set.
 type Changes struct {
-	// Objects are the changes that can affect a pod. A ServiceAccount changes with its pull secrets.
+	// Objects are the changes that can affect a pod. A ServiceAccount counts as changed if one of its pull secrets did.
 	Objects []objects.Ref
-	// Services means that Services or their endpoints may differ, and Storage that claims, volumes or their users may.
+	// Services is set if Services or endpoints may have changed, and Storage if claims, volumes or their users may
+	// have.
 	Services, Storage bool
 }
 
@@ -74,7 +75,8 @@ type savedSet struct {
 	objects []objects.Object
 }
 
-// save writes the objects of a set that changed. Local sources share their keys, so after another one all are compared.
+// save persists the changed objects of a set. The file and HTTP sources share storage keys, so all objects are compared
+// if the previous save came from the other source.
 func (s *Store) save(set objects.Set) {
 	cluster, list := set.Source == pod.ClusterSource, set.Objects
 	if cluster && s.RedactSecrets {

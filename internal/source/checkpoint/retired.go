@@ -12,30 +12,31 @@ import (
 )
 
 const (
-	// retiredSource sorts behind all other sources, so a declared object of the same name wins.
-	retiredSource = "~~retired"
-	noteRetired   = "RetiredObject"
+	// retiredSource is the cache source name of retiredObjects. It sorts last, so a declared object of the same name
+	// wins.
+	retiredSource    = "~~retired"
+	retiredEntryKind = "RetiredObject"
 )
 
 // retiredObject is a ConfigMap or Secret that was removed from the manifests while pods still use it.
 type retiredObject struct {
 	ConfigMap *corev1.ConfigMap `json:"configMap,omitempty"`
 	Secret    *corev1.Secret    `json:"secret,omitempty"`
-	// Served means that a superseded revision needs the object. If its users' manifests still name it, its removal
-	// takes effect as in a cluster. It is kept even so, because the new manifest may arrive a moment later, in another
-	// file.
+	// Served makes the object visible to pods, because an older workload revision needs it. If a current manifest still
+	// references it, it is hidden, as after a deletion in a cluster. It stays stored even then, because the updated
+	// manifest may arrive a moment later, in another file.
 	Served bool `json:"served,omitempty"`
 }
 
-func noteKey(ref objects.Ref) string { return string(ref.Kind) + "/" + ref.String() }
+func retiredEntryKey(ref objects.Ref) string { return string(ref.Kind) + "/" + ref.String() }
 
 func (s *Store) loadRetired() {
 	s.retired = map[objects.Ref]retiredObject{}
-	notes, err := store.Notes[retiredObject](noteRetired).Load(s.disk)
+	entries, err := store.Notes[retiredObject](retiredEntryKind).Load(s.disk)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the objects of old revisions")
 	}
-	for _, r := range notes {
+	for _, r := range entries {
 		switch {
 		case r.ConfigMap != nil:
 			s.retired[objects.Ref{Kind: objects.ConfigMap, NamespacedName: pod.KeyOf(r.ConfigMap)}] = r
@@ -43,7 +44,7 @@ func (s *Store) loadRetired() {
 			s.retired[objects.Ref{Kind: objects.Secret, NamespacedName: pod.KeyOf(r.Secret)}] = r
 		}
 	}
-	s.serveRetired()
+	s.cacheRetired()
 }
 
 // retire keeps the needed objects that a new set no longer has. It must run before the set replaces the previous one.
@@ -60,12 +61,12 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		}
 		if r.Served = visibleToPods(users, r.Served); r != s.retired[ref] {
 			s.retired[ref] = r
-			if err := s.disk.Async().PutNote(noteRetired, noteKey(ref), r); err != nil {
-				klog.ErrorS(err, "Cannot store an object of an old revision", "object", noteKey(ref))
+			if err := s.disk.Async().PutNote(retiredEntryKind, retiredEntryKey(ref), r); err != nil {
+				klog.ErrorS(err, "Cannot store an object of an old revision", "object", retiredEntryKey(ref))
 			}
 		}
 	}
-	return s.serveRetired()
+	return s.cacheRetired()
 }
 
 // removesConfigMapOrSecret reports whether a change removes a ConfigMap or a Secret without replacing it.
@@ -79,7 +80,7 @@ func removesConfigMapOrSecret(removed, added []objects.Object) bool {
 	return false
 }
 
-// cachedFrom returns the object that pods get now, if it came from the source.
+// cachedFrom returns the cached ConfigMap or Secret if it came from the given source.
 func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
 	key := pod.ObjectKey{NamespacedName: ref.NamespacedName}
 	if o, ok := s.cache.ConfigMap(key); ok && ref.Kind == objects.ConfigMap && o.Annotations[pod.SourceAnnotation] == from {
@@ -91,10 +92,11 @@ func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
 	return retiredObject{}
 }
 
-// visibleToPods reports whether pods can use a retired object. While its users have no manifest, the previous result holds.
-func visibleToPods(users []objects.User, was bool) bool {
+// visibleToPods reports whether pods can use a retired object. While its users have no manifest, the previous result
+// applies.
+func visibleToPods(users []objects.User, wasVisible bool) bool {
 	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
-		was && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
+		wasVisible && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
 }
 
 // DropUnused forgets the retired objects that are known not to be needed. It calls list only if there are retired objects.
@@ -111,17 +113,17 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 	var keys []string
 	for ref := range s.retired {
 		if drop(ref) {
-			keys = append(keys, noteKey(ref))
+			keys = append(keys, retiredEntryKey(ref))
 			delete(s.retired, ref)
 		}
 	}
-	if err := s.disk.Async().SaveNotes(noteRetired, nil, keys); err != nil {
+	if err := s.disk.Async().SaveNotes(retiredEntryKind, nil, keys); err != nil {
 		klog.ErrorS(err, "Cannot forget the objects of old revisions")
 	}
-	s.serveRetired()
+	s.cacheRetired()
 }
 
-func (s *Store) serveRetired() (changed []objects.Ref) {
+func (s *Store) cacheRetired() (changed []objects.Ref) {
 	var all []objects.Object
 	for _, r := range s.retired {
 		if r.Served && r.ConfigMap != nil {

@@ -24,7 +24,7 @@ import (
 // deliver. It sorts after all real sources, so they take precedence.
 const storedSource = "~stored"
 
-// Store is not safe for concurrent use.
+// Store caches and persists the non-pod objects of all sources. It is not safe for concurrent use.
 type Store struct {
 	// RedactSecrets keeps the cluster's Secrets off the disk.
 	RedactSecrets bool
@@ -36,7 +36,7 @@ type Store struct {
 	// localSets holds the newest set of each source except the cluster, which binds its own claims.
 	localSets map[string]objects.Set
 	retired   map[objects.Ref]retiredObject
-	// Sources never modify a delivered object, so these find the unchanged ones by their pointers.
+	// Sources never modify a delivered object, so changes are detected by comparing pointers with these.
 	lastObjects map[string][]objects.Object // by source
 	saved       map[bool]savedSet           // by whether the source is the cluster
 }
@@ -175,7 +175,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 	return good
 }
 
-// storedKinds excludes Pod, because pods are stored with their records.
+// storedKinds excludes Pod, because pods are persisted separately with their state.
 func storedKinds() []string {
 	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), storedOnlyKind)
 }

@@ -35,7 +35,7 @@ func newObject(kind, source string) objects.Object {
 	return o
 }
 
-func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
+func TestNonWorkloadKindsSurviveRestartUntilRemoved(t *testing.T) {
 	kinds := slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return !objects.IsNonWorkload(apis.New(kind)) })
 	require.GreaterOrEqual(t, len(kinds), 8)
 	for _, kind := range kinds {
@@ -62,7 +62,7 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 }
 
 // The state file must be the same whether a Store writes differences or compares every object.
-func TestDifferencesGiveTheSameState(t *testing.T) {
+func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	disk, reference := newDisk(t), newDisk(t)
 	s, kinds := Open(disk, objects.NewCache()), []string{apis.KindConfigMap, apis.KindService}

@@ -33,7 +33,7 @@ func TestUpgradeKeepsWhatHelmKeeps(t *testing.T) {
 	}
 }
 
-func TestPasswordIsGuardedWhenItsFileIsDamaged(t *testing.T) {
+func TestSecretChangeWarnsAfterFileIsRemovedOrInvalid(t *testing.T) {
 	dir, first := t.TempDir(), secret("", "stringData: {password: one}")
 	file := filepath.Join(dir, "shop.app.yaml")
 	applyApp(t, dir, first)

@@ -20,7 +20,8 @@ import (
 
 // ApplyOptions select what Apply may replace.
 type ApplyOptions struct {
-	// App, a DNS subdomain, makes all inputs one application in one file.
+	// App, a DNS subdomain, is the value of --name. If set, all inputs are installed in one file as a named
+	// application.
 	App string
 	// PruneApp allows deleting the objects of that file which the inputs lack. Prune allows it for other replaced files.
 	Prune, PruneApp bool
@@ -28,7 +29,7 @@ type ApplyOptions struct {
 	PodAPIAccess bool
 	// Undo means that the input is the previous manifest of App.
 	Undo bool
-	// Failing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
+	// IsHookFailing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
 	IsHookFailing func(Ref) bool
 }
 
@@ -38,8 +39,8 @@ type applier struct {
 
 	dir      *Dir
 	inputs   []*Manifest
-	inputOf  map[Ref]*Manifest         // the input that has each active object
-	versions map[*Manifest][]*Manifest // the installed files that each input is a version of
+	inputOf  map[Ref]*Manifest         // maps each object that the agent acts on to the input that defines it
+	versions map[*Manifest][]*Manifest // maps each input to the installed files that it updates
 	replaced []*Manifest
 }
 
@@ -68,15 +69,15 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := a.prune(plan, kept); err != nil {
 		return nil, err
 	}
-	// A directory that is over the limit already must not block changes that stay clear of workloads.
+	// A directory that already exceeds the limit must not block inputs without workloads.
 	if err := source.CheckTotal(objectsOf(kept)); err != nil && slices.ContainsFunc(objectsOf(a.inputs), isWorkload) {
 		return nil, err
 	}
 	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(a.inputs)
 	plan.Unsupported = Unsupported(inputs)
-	plan.warnOfLabels()
+	plan.warnLabelConflicts()
 	plan.addCompatWarnings(storedOnlyOf(a.inputs), storedOnlyOf(kept[len(a.inputs):]), o.PodAPIAccess)
-	a.warnOfSecrets(plan)
+	a.warnChangedSecrets(plan)
 	a.assignFiles(plan)
 	d.addBackupEdits(plan, a.changesObjects)
 	if o.Undo {
@@ -105,8 +106,8 @@ func (a *applier) changesObjects(path string) bool {
 	return slices.ContainsFunc(a.replaced, func(f *Manifest) bool { return f.name == path && !slices.ContainsFunc(a.inputs, f.equivalent) })
 }
 
-// warnOfLabels warns if another copy of an applied Namespace contradicts it.
-func (p *Plan) warnOfLabels() {
+// warnLabelConflicts warns if another copy of an applied Namespace contradicts it.
+func (p *Plan) warnLabelConflicts() {
 	_, conflicts := objects.NamespaceLabels(slices.Concat(p.Kept, p.Inputs))
 	for _, c := range conflicts {
 		if slices.Contains(p.Applied(), NewRef(c.Kind, "", c.Object.Name)) {
@@ -151,7 +152,7 @@ func objectsOf(all []*Manifest) (objects []objects.Object) {
 
 func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 
-// index finds the supplier of each object, and joins the inputs of a named application.
+// index fills inputOf, and merges the inputs of a named application into one.
 func (a *applier) index() error {
 	a.inputOf = map[Ref]*Manifest{}
 	var parts []apis.Part
@@ -177,7 +178,7 @@ func (a *applier) index() error {
 
 func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.dir.appPath(a.App) }
 
-// match records the inputs that are versions of an installed file, and reports whether the file is replaced.
+// match records the inputs that update an installed file, and reports whether the file is replaced.
 func (a *applier) match(f *Manifest) bool {
 	replaced := a.isApp(f)
 	for _, in := range a.inputs {
@@ -190,8 +191,8 @@ func (a *applier) match(f *Manifest) bool {
 	return replaced
 }
 
-// includesInactiveFile reports whether an input includes all of a file that runs nothing, such as the Ingress that is left after a
-// Deployment was deleted. A separate file with only a Namespace stays.
+// includesInactiveFile reports whether an input has all objects of a file that holds only skipped objects, such as an
+// Ingress whose Deployment was deleted. A separate file with only a Namespace does not count.
 func includesInactiveFile(in, f *Manifest) bool {
 	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
 		!strings.HasSuffix(f.name, source.AppSuffix) &&
@@ -239,7 +240,7 @@ func inOtherNamespaces(in, f *Manifest) bool {
 	})
 }
 
-// hasSuccessor reports whether some input is a version of this file and of no other.
+// hasSuccessor reports whether some input updates this file and no other.
 func (a *applier) hasSuccessor(f *Manifest) bool {
 	return !slices.ContainsFunc(a.replaced, a.isApp) &&
 		slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return slices.Equal(a.versions[in], []*Manifest{f}) })
@@ -264,7 +265,7 @@ func (a *applier) compare(plan *Plan) error {
 					result = "unchanged"
 				}
 			}
-			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref), Served: in.serves(ref)})
+			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref), Served: in.isServedByAPI(ref)})
 		}
 	}
 	return nil
@@ -279,7 +280,7 @@ func equalIgnoringOrigin(a, b objects.Object) bool {
 	return ok && apiequality.Semantic.DeepEqual(a, b)
 }
 
-// assignFiles chooses the file of each input, and removes the replaced files that are left over last.
+// assignFiles chooses the target file of each input. Replaced files that are not overwritten are removed last.
 func (a *applier) assignFiles(plan *Plan) {
 	left, existingPaths := slices.Clone(a.replaced), maps.Clone(a.dir.existingPaths)
 	var changed []*Manifest
@@ -325,7 +326,7 @@ func (a *applier) mayOverwrite(in, f *Manifest) bool {
 		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.isActive(r) && a.inputOf[r] != nil && a.inputOf[r] != in })
 }
 
-// fileName returns the nth choice for the name of a new file. The agent ignores none of them.
+// fileName returns the nth candidate name for a new file. It is never a name that the agent ignores.
 func fileName(input string, n int) string {
 	const stemBytesMax = 200 // leaves room for the name of the staged file
 	stem, ext := filepath.Base(input), ".yaml"

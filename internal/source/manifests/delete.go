@@ -17,7 +17,8 @@ type Selection struct {
 	Inputs         []*Manifest
 	App            string
 	IgnoreNotFound bool
-	// ForgetJob, if set, deletes a finished Job that is in no manifest, and reports whether the agent remembered it.
+	// ForgetJob, if set, deletes the stored result of a finished Job that is in no manifest, and reports whether there
+	// was one.
 	ForgetJob func(types.NamespacedName) (bool, error)
 }
 
@@ -36,8 +37,8 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 		}
 	}
 	d.addBackupEdits(plan, func(string) bool { return false })
-	d.warnOfNamespaces(plan)
-	d.warnOfOrphans(plan)
+	d.warnNonEmptyNamespaces(plan)
+	d.warnOrphanedDependents(plan)
 	if len(missing) > 0 {
 		if err := d.resolveMissing(plan, s, missing); err != nil {
 			return nil, err
@@ -75,11 +76,11 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	jobs := filter(missing, func(r Ref) bool { return r.kind == "Job" })
 	if s.ForgetJob != nil && (s.IgnoreNotFound || len(jobs) == len(missing)) {
 		for _, job := range jobs {
-			remembered, err := s.ForgetJob(types.NamespacedName{Namespace: job.namespace, Name: job.name})
+			hadResult, err := s.ForgetJob(types.NamespacedName{Namespace: job.namespace, Name: job.name})
 			if err != nil {
 				return err
 			}
-			if remembered {
+			if hadResult {
 				plan.recordDeleted(job, nil)
 			}
 		}
@@ -158,8 +159,8 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	return nil
 }
 
-// warnOfNamespaces names the objects that a cluster would have deleted with their Namespace.
-func (d *Dir) warnOfNamespaces(plan *Plan) {
+// warnNonEmptyNamespaces names the objects that a cluster would have deleted with their Namespace.
+func (d *Dir) warnNonEmptyNamespaces(plan *Plan) {
 	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == apis.KindNamespace }) {
 		var kept []Ref
 		for _, f := range d.files {
@@ -171,8 +172,8 @@ func (d *Dir) warnOfNamespaces(plan *Plan) {
 	}
 }
 
-// warnOfOrphans names the exported objects in other files that the agent skips only while their controller is present.
-func (d *Dir) warnOfOrphans(plan *Plan) {
+// warnOrphanedDependents names the exported objects in other files that the agent skips only while their controller is present.
+func (d *Dir) warnOrphanedDependents(plan *Plan) {
 	var orphans []Ref
 	for _, o := range objectsOf(d.files) {
 		owner, ref := metav1.GetControllerOfNoCopy(o), refOf(o)

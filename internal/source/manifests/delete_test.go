@@ -47,7 +47,7 @@ func TestDeleteReportsUpgradeHooks(t *testing.T) {
 	require.Len(t, plan.Deleted, 1)
 }
 
-func TestDeleteRememberedJob(t *testing.T) {
+func TestDeleteStoredJobResult(t *testing.T) {
 	d, job, calls := open(t, t.TempDir()), NewRef("Job", "", "done"), 0
 	forget := func(key types.NamespacedName) (bool, error) {
 		calls++

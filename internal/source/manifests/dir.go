@@ -26,7 +26,7 @@ type Dir struct {
 
 // Open reads a directory. One that does not exist is empty. A caller that will commit a plan calls Lock first.
 func Open(path string) (*Dir, error) {
-	if err := refuseFile(path); err != nil {
+	if err := checkIsDirectory(path); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(path)
@@ -44,7 +44,16 @@ func Open(path string) (*Dir, error) {
 	return d, err
 }
 
-func refuseFile(path string) error {
+// EachObject calls visit for every object in the directory. The namespace is empty for a cluster-scoped kind.
+func (d *Dir) EachObject(visit func(kind, namespace, name string)) {
+	for _, f := range d.files {
+		for _, ref := range f.refs {
+			visit(ref.kind, ref.namespace, ref.name)
+		}
+	}
+}
+
+func checkIsDirectory(path string) error {
 	if info, err := os.Stat(path); err == nil && !info.IsDir() {
 		return fmt.Errorf("cannot change %s: it is a file with all manifests; edit it", path)
 	}
@@ -60,7 +69,7 @@ const LockTimeout = time.Minute
 // Lock creates a directory if needed and locks it against other commands. It calls waiting once if that takes more than
 // a second. The lock is flock(2) on the directory itself, so a killed command leaves nothing behind.
 func Lock(ctx context.Context, path string, waiting func()) (unlock func(), err error) {
-	if err := refuseFile(path); err != nil {
+	if err := checkIsDirectory(path); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(path, 0o755); err != nil {

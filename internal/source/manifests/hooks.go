@@ -7,8 +7,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 )
 
-// pinInstallHooks replaces the install-only Helm hooks of each upgrade with the installed ones, and adds the objects that
-// survive it. The result is written to the file, so it does not depend on the agent's state.
+// pinInstallHooks follows Helm on an upgrade: install-only hooks keep their installed version, and objects that Helm
+// would not delete are added to the input. The result is written to the file, so it does not depend on the agent's
+// state.
 func (a *applier) pinInstallHooks(plan *Plan) error {
 	a.inputs = slices.Clone(a.inputs)
 	for i, in := range a.inputs {

@@ -56,7 +56,7 @@ func (m *Manifest) hasEffect(ref Ref) bool {
 		ref.kind == apis.KindNamespace && slices.ContainsFunc(m.Objects, func(o objects.Object) bool { return refOf(o) == ref })
 }
 
-func (m *Manifest) serves(ref Ref) bool {
+func (m *Manifest) isServedByAPI(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.kind, ".")
 	return !m.isActive(ref) && kind != "NetworkPolicy" && apis.CanTakeEffect(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
 		slices.ContainsFunc(m.StoredOnly, func(o objects.Object) bool { return o.GetName() == ref.name })
@@ -93,8 +93,8 @@ func (m *Manifest) err() error {
 	return errors.Join(errs...)
 }
 
-// errorOutside returns the first error that is not confined to an object which the user named. A file with such an error
-// may hold anything: a duplicate field, for example, can be a second object that lost its "---".
+// errorOutside returns the first error that is not confined to an object for which named is true. The objects of a file
+// with such an error are unknown: a duplicate field, for example, can be a second object whose "---" is missing.
 func (m *Manifest) errorOutside(named func(Ref) bool) error {
 	for _, p := range m.Errors() {
 		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""

@@ -38,7 +38,7 @@ type Plan struct {
 	Unsupported error
 
 	dir         string
-	edits       []edit // after any prefix of these, every object that stays is in some file
+	edits       []edit // ordered so that an interruption never leaves a retained object without a file
 	deletedRefs map[Ref]bool
 }
 
@@ -80,7 +80,7 @@ var ErrUnchanged = errors.New("nothing was changed")
 // Commit changes the files. The caller has held the lock since before Open. All content is staged before the first file
 // is replaced, so a full disk or a cancellation changes nothing.
 func (p *Plan) Commit(ctx context.Context) error {
-	p.removeStaged() // of a command that was killed
+	p.removeStaged() // leftovers from a killed command
 	defer p.removeStaged()
 	staged := make([]string, len(p.edits))
 	for i, e := range p.edits {

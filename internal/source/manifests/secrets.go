@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 )
 
-// warnOfSecrets names the keys of installed Secrets that the inputs change or drop. A chart that is rendered without the
+// warnChangedSecrets names the keys of installed Secrets that the inputs change or drop. A chart that is rendered without the
 // API generates new passwords, which no longer match the stored data.
-func (a *applier) warnOfSecrets(plan *Plan) {
+func (a *applier) warnChangedSecrets(plan *Plan) {
 	if a.App == "" {
 		return
 	}

@@ -28,10 +28,11 @@ func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Pr
 	return newCompatChecker(func() []objects.Object { return all }, podAPIAccess).warnings()
 }
 
-// compatChecker holds the differences from a cluster. Its zero value is that of objects without a stored-only one.
+// compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing, which is
+// correct if there is no apis.StoredOnlyObject.
 type compatChecker struct {
 	policy          rbac.Policy
-	kinds           map[string]bool // built in or defined
+	kinds           map[string]bool // built in, or defined by a CustomResourceDefinition
 	accounts        map[types.NamespacedName]*corev1.ServiceAccount
 	ingressClasses  []string
 	networkPolicies []objects.Object
@@ -70,7 +71,7 @@ func newCompatChecker(all func() []objects.Object, podAPIAccess bool) compatChec
 	return r
 }
 
-// update reviews changed objects. A change to a stored-only object needs a new review instead.
+// update rechecks changed objects. A change to a stored-only object needs a new compatChecker instead.
 func (r compatChecker) update(removed, added []objects.Object) {
 	if r.all == nil || len(removed)+len(added) == 0 {
 		return
@@ -120,7 +121,7 @@ func (r compatChecker) hasClass(ingress *apis.StoredOnlyObject) bool {
 	var spec struct {
 		Class string `json:"ingressClassName"`
 	}
-	_ = json.Unmarshal(ingress.Fields["spec"], &spec) // without a name, any controller may take it
+	_ = json.Unmarshal(ingress.Fields["spec"], &spec) // an Ingress without a class name matches any IngressClass
 	return slices.ContainsFunc(r.ingressClasses, func(name string) bool { return spec.Class == "" || name == spec.Class })
 }
 
@@ -144,7 +145,8 @@ func (r compatChecker) accountDifference(namespace string, spec *corev1.PodSpec)
 	return "ServiceAccount " + account.Name + " " + strings.Join(differences, "; it ")
 }
 
-// writable returns the resources that rules may change. Events and statuses only report, so programs work without them.
+// writable returns the resources that rules allow writing. It omits events and status subresources, because controllers
+// still work if those writes fail.
 func writable(rules []rbacv1.PolicyRule) (resources []string) {
 	writes := []string{rbacv1.VerbAll, "create", "update", "patch", "delete", "deletecollection"}
 	for _, rule := range rules {
@@ -171,8 +173,8 @@ type networkRule struct {
 
 func (n networkRule) allowsAll() bool { return len(n.From)+len(n.To)+len(n.Ports) == 0 }
 
-// opens reports whether any peer may connect to a port.
-func (n networkRule) opens(port corev1.ContainerPort) bool {
+// allowsPort reports whether any peer may connect to a port.
+func (n networkRule) allowsPort(port corev1.ContainerPort) bool {
 	for _, p := range n.Ports {
 		if cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP) &&
 			(p.Port == nil || p.Port.String() == port.Name ||
@@ -203,7 +205,7 @@ func (r compatChecker) restricts(policy *apis.StoredOnlyObject) bool {
 	}
 	ports := r.declaredPorts(policy.Namespace, selector)
 	return len(ports) == 0 || slices.ContainsFunc(ports, func(port corev1.ContainerPort) bool {
-		return !slices.ContainsFunc(spec.Ingress, func(n networkRule) bool { return n.opens(port) })
+		return !slices.ContainsFunc(spec.Ingress, func(n networkRule) bool { return n.allowsPort(port) })
 	})
 }
 

@@ -13,7 +13,7 @@ func role(name, rule string) string {
 	return "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: " + name + "}, rules: [{apiGroups: [''], " + rule + "}]}\n"
 }
 
-func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
+func TestCompatibilityWarnings(t *testing.T) {
 	const binding = "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: b}, " +
 		"roleRef: {kind: Role, name: r}, subjects: [{kind: ServiceAccount, name: default}]}\n"
 	const noAutomount = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}\n"
