@@ -22,30 +22,30 @@ import (
 func TestSpanTree(t *testing.T) {
 	exporter := tracetest.NewInMemoryExporter()
 	tr := newWithExporter(exporter, Options{PerMillion: million, Node: "edge", Version: "v1"})
-	loose, end := tr.Call(t.Context(), "ListContainers")
-	require.Equal(t, t.Context(), loose)
+	parentlessCtx, end := tr.Call(t.Context(), "ListContainers")
+	require.Equal(t, t.Context(), parentlessCtx)
 	end(nil)
-	spanCtx, endWave := tr.Start(t.Context(), "wave", attribute.String("k8s.pod.name", "web"))
+	spanCtx, endBatch := tr.Start(t.Context(), "batch", attribute.String("k8s.pod.name", "web"))
 	call, endCall := tr.Call(spanCtx, "StartContainer")
 	sent, ok := metadata.FromOutgoingContext(call)
 	require.True(t, ok)
 	endCall(errors.New("no such container"))
 	_, endPull := tr.Call(spanCtx, "PullImage")
 	endPull(nil)
-	endWave(nil)
+	endBatch(nil)
 	require.NoError(t, tr.provider.ForceFlush(t.Context()))
 	spans := exporter.GetSpans()
 	require.Len(t, spans, 3)
-	start, pull, wave := spans[0], spans[1], spans[2]
-	require.Equal(t, "wave", wave.Name)
-	require.False(t, wave.Parent.IsValid())
-	require.Contains(t, wave.Attributes, attribute.String("k8s.pod.name", "web"))
-	require.Contains(t, wave.Resource.Attributes(), attribute.String("k8s.node.name", "edge"))
-	require.Contains(t, wave.Resource.Attributes(), attribute.String("service.name", "nodelet"))
-	require.Equal(t, codes.Unset, wave.Status.Code)
+	start, pull, batch := spans[0], spans[1], spans[2]
+	require.Equal(t, "batch", batch.Name)
+	require.False(t, batch.Parent.IsValid())
+	require.Contains(t, batch.Attributes, attribute.String("k8s.pod.name", "web"))
+	require.Contains(t, batch.Resource.Attributes(), attribute.String("k8s.node.name", "edge"))
+	require.Contains(t, batch.Resource.Attributes(), attribute.String("service.name", "nodelet"))
+	require.Equal(t, codes.Unset, batch.Status.Code)
 	require.Equal(t, "runtime.v1.RuntimeService/StartContainer", start.Name)
-	require.Equal(t, wave.SpanContext.SpanID(), start.Parent.SpanID())
-	require.Equal(t, wave.SpanContext.TraceID(), start.SpanContext.TraceID())
+	require.Equal(t, batch.SpanContext.SpanID(), start.Parent.SpanID())
+	require.Equal(t, batch.SpanContext.TraceID(), start.SpanContext.TraceID())
 	require.Equal(t, sdktrace.Status{Code: codes.Error, Description: "no such container"}, start.Status)
 	require.Equal(t, []string{"00-" + start.SpanContext.TraceID().String() + "-" + start.SpanContext.SpanID().String() + "-01"}, sent.Get("traceparent"))
 	require.Equal(t, "runtime.v1.ImageService/PullImage", pull.Name)
@@ -58,7 +58,7 @@ func TestNilTracer(t *testing.T) {
 	require.NoError(t, tr.Connect(t.Context()))
 	ctx := t.Context()
 	require.Zero(t, testing.AllocsPerRun(100, func() {
-		_, end := tr.Start(ctx, "wave")
+		_, end := tr.Start(ctx, "batch")
 		end(nil)
 		_, end = tr.Call(ctx, "Status")
 		end(nil)
@@ -71,7 +71,7 @@ func TestSampling(t *testing.T) {
 	exporter := tracetest.NewInMemoryExporter()
 	tr := newWithExporter(exporter, Options{PerMillion: 500_000})
 	for range 400 {
-		spanCtx, end := tr.Start(t.Context(), "wave")
+		spanCtx, end := tr.Start(t.Context(), "batch")
 		_, endCall := tr.Call(spanCtx, "Status")
 		endCall(nil)
 		end(nil)
@@ -83,15 +83,15 @@ func TestSampling(t *testing.T) {
 	require.NoError(t, tr.Shutdown(t.Context()))
 }
 
-// sink is an OTLP collector.
-type sink struct {
+// fakeCollector is an OTLP collector.
+type fakeCollector struct {
 	collector.UnimplementedTraceServiceServer
 
 	mu    sync.Mutex // guards names
 	names []string
 }
 
-func (s *sink) Export(_ context.Context, r *collector.ExportTraceServiceRequest) (*collector.ExportTraceServiceResponse, error) {
+func (s *fakeCollector) Export(_ context.Context, r *collector.ExportTraceServiceRequest) (*collector.ExportTraceServiceResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, resource := range r.GetResourceSpans() {
@@ -108,17 +108,17 @@ func (s *sink) Export(_ context.Context, r *collector.ExportTraceServiceRequest)
 func TestOTLP(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	server, s := grpc.NewServer(), &sink{}
+	server, s := grpc.NewServer(), &fakeCollector{}
 	collector.RegisterTraceServiceServer(server, s)
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(l) }()
 	tr := New(Options{Endpoint: l.Addr().String(), PerMillion: million})
 	require.NoError(t, tr.Connect(t.Context()))
-	_, end := tr.Start(t.Context(), "wave")
+	_, end := tr.Start(t.Context(), "batch")
 	end(nil)
 	require.NoError(t, tr.Shutdown(t.Context()))
 	s.mu.Lock()
-	require.Equal(t, []string{"wave"}, s.names)
+	require.Equal(t, []string{"batch"}, s.names)
 	s.mu.Unlock()
 	server.Stop()
 	require.NoError(t, <-ended)
@@ -131,7 +131,7 @@ func TestNoCollector(t *testing.T) {
 	require.NoError(t, l.Close())
 	tr := New(Options{Endpoint: l.Addr().String(), PerMillion: million})
 	require.NoError(t, tr.Connect(t.Context()))
-	_, end := tr.Start(t.Context(), "wave")
+	_, end := tr.Start(t.Context(), "batch")
 	end(nil)
 	began := time.Now()
 	require.ErrorIs(t, tr.Shutdown(t.Context()), context.DeadlineExceeded)

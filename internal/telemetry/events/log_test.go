@@ -68,12 +68,12 @@ func TestBounds(t *testing.T) {
 			l.Add(objectRef(strconv.Itoa(i)), corev1.EventTypeNormal, "Step", "one")
 		}
 		require.Len(t, l.List(), maxEvents)
-		require.Equal(t, "10", l.List()[0].InvolvedObject.Name, "the oldest go first")
+		require.Equal(t, "10", l.List()[0].InvolvedObject.Name, "the oldest events are dropped first")
 		time.Sleep(maxAge + time.Minute)
 		require.Empty(t, l.List(), "events expire after an hour")
 		l.Add(PodReference(web, ""), corev1.EventTypeNormal, "Step", "late")
 		require.Len(t, l.List(), 1)
-		require.Len(t, l.byKey, 1, "nor kept")
+		require.Len(t, l.byKey, 1, "expired events are removed from the index")
 		require.Len(t, l.similar, 1)
 	})
 }
@@ -91,7 +91,7 @@ func TestSince(t *testing.T) {
 	require.Equal(t, strconv.FormatUint(revision, 10), list[1].ResourceVersion)
 	select {
 	case <-next:
-		require.Fail(t, "nothing happened since")
+		require.Fail(t, "the watcher was notified without a new event")
 	default:
 	}
 	for range 5 {
@@ -117,16 +117,16 @@ func TestContainerField(t *testing.T) {
 	}
 }
 
-// TestWeek checks that the log stays bounded through a week of crash loops, pull failures, restarts, crashes and disk
+// TestLogStaysBoundedForAWeek checks that the log stays bounded through a week of crash loops, pull failures, restarts, crashes and disk
 // outages.
-func TestWeek(t *testing.T) {
+func TestLogStaysBoundedForAWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newFakeStore()
+		store := newFakeStore()
 		began := time.Now()
 		for day := 0; time.Since(began) < 7*24*time.Hour; day++ {
-			l, stop := startLog(t, k)
+			l, stop := startLog(t, store)
 			for step := range 24 * 2 {
-				k.setFull(day == 2 && step >= 20 && step < 24)
+				store.setFull(day == 2 && step >= 20 && step < 24)
 				for pod := range 20 {
 					l.Add(objectRef(fmt.Sprint("crash-", pod)), corev1.EventTypeWarning, "BackOff", "Back-off restarting failed container")
 					l.Add(objectRef(fmt.Sprint("pull-", pod)), corev1.EventTypeWarning, "Failed", fmt.Sprintf("no route to host, request %d", step))
@@ -139,9 +139,9 @@ func TestWeek(t *testing.T) {
 			require.LessOrEqual(t, len(l.List()), maxEvents)
 			requireBounded(t, l)
 			stop()
-			require.LessOrEqual(t, k.len(), maxEvents, "day %d", day)
+			require.LessOrEqual(t, store.len(), maxEvents, "day %d", day)
 		}
-		require.Greater(t, k.len(), 20, "and not nothing")
+		require.Greater(t, store.len(), 20, "recent events are persisted")
 	})
 }
 

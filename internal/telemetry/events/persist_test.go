@@ -56,13 +56,13 @@ func (m *fakeStore) len() int {
 }
 
 // startLog loads a log and runs it until stop is called.
-func startLog(t *testing.T, k Store) (l *Log, stop func()) {
+func startLog(t *testing.T, store Store) (l *Log, stop func()) {
 	t.Helper()
 	l = NewLog("nodelet", "edge")
-	require.NoError(t, l.Load(k))
+	require.NoError(t, l.Load(store))
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- l.Run(ctx, k) }()
+	go func() { ended <- l.Run(ctx, store) }()
 	return l, func() {
 		cancel()
 		require.NoError(t, <-ended)
@@ -72,8 +72,8 @@ func startLog(t *testing.T, k Store) (l *Log, stop func()) {
 // TestPersistence checks that events and their counts survive a restart.
 func TestPersistence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newFakeStore()
-		l, stop := startLog(t, k)
+		store := newFakeStore()
+		l, stop := startLog(t, store)
 		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
 		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
 		for i := range maxSimilar + 5 {
@@ -82,7 +82,7 @@ func TestPersistence(t *testing.T) {
 		stop()
 		before := l.List()
 
-		l, stop = startLog(t, k)
+		l, stop = startLog(t, store)
 		require.Equal(t, before, l.List())
 		l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
 		l.Add(objectRef("b"), corev1.EventTypeWarning, "Failed", "z")
@@ -95,11 +95,11 @@ func TestPersistence(t *testing.T) {
 	})
 }
 
-// TestSavedSoon checks that events are saved within a second, and that a burst needs few writes.
-func TestSavedSoon(t *testing.T) {
+// TestSavesAreBatched checks that events are saved within a second, and that a burst needs few writes.
+func TestSavesAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newFakeStore()
-		l, stop := startLog(t, k)
+		store := newFakeStore()
+		l, stop := startLog(t, store)
 		defer stop()
 		for range 30 {
 			l.Add(objectRef("a"), corev1.EventTypeWarning, "BackOff", "again")
@@ -107,53 +107,53 @@ func TestSavedSoon(t *testing.T) {
 		}
 		time.Sleep(savePeriod)
 		synctest.Wait()
-		again := NewLog("nodelet", "edge")
-		require.NoError(t, again.Load(k))
-		require.Equal(t, int32(30), again.List()[0].Count)
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		require.LessOrEqual(t, k.saves, 5)
+		reloaded := NewLog("nodelet", "edge")
+		require.NoError(t, reloaded.Load(store))
+		require.Equal(t, int32(30), reloaded.List()[0].Count)
+		store.mu.Lock()
+		defer store.mu.Unlock()
+		require.LessOrEqual(t, store.saves, 5)
 	})
 }
 
 // TestFullDisk checks that a failed save is retried, without the events that were pruned meanwhile.
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newFakeStore()
-		l, stop := startLog(t, k)
+		store := newFakeStore()
+		l, stop := startLog(t, store)
 		l.Add(objectRef("old"), corev1.EventTypeNormal, "Started", "x")
 		time.Sleep(5 * time.Second)
-		require.Equal(t, 1, k.len())
-		k.setFull(true)
+		require.Equal(t, 1, store.len())
+		store.setFull(true)
 		l.Add(objectRef("brief"), corev1.EventTypeNormal, "Started", "x")
 		time.Sleep(maxAge + prunePeriod)
 		synctest.Wait()
 		require.Equal(t, 1, unsavedCount(l), "only the deletion of the stored event is pending")
 		l.Add(objectRef("new"), corev1.EventTypeNormal, "Started", "x")
-		k.setFull(false)
+		store.setFull(false)
 		time.Sleep(2 * retryAfter)
 		synctest.Wait()
-		require.Equal(t, 1, k.len())
+		require.Equal(t, 1, store.len())
 		stop()
-		again := NewLog("nodelet", "edge")
-		require.NoError(t, again.Load(k))
-		require.Equal(t, "new", again.List()[0].InvolvedObject.Name)
+		reloaded := NewLog("nodelet", "edge")
+		require.NoError(t, reloaded.Load(store))
+		require.Equal(t, "new", reloaded.List()[0].InvolvedObject.Name)
 	})
 }
 
-// TestDamage checks that an undecodable event does not affect the others.
-func TestDamage(t *testing.T) {
+// TestCorruptEventIsDropped checks that an undecodable event does not affect the others.
+func TestCorruptEventIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newFakeStore()
-		l, stop := startLog(t, k)
+		store := newFakeStore()
+		l, stop := startLog(t, store)
 		l.Add(objectRef("a"), corev1.EventTypeNormal, "Started", "x")
 		stop()
-		k.events["shop/broken"] = []byte("{")
-		again := NewLog("nodelet", "edge")
-		require.ErrorContains(t, again.Load(k), "cannot read event shop/broken")
-		require.Len(t, again.List(), 1)
-		require.True(t, again.save(k))
-		require.Equal(t, 1, k.len(), "it is gone")
+		store.events["shop/broken"] = []byte("{")
+		reloaded := NewLog("nodelet", "edge")
+		require.ErrorContains(t, reloaded.Load(store), "cannot read event shop/broken")
+		require.Len(t, reloaded.List(), 1)
+		require.True(t, reloaded.save(store))
+		require.Equal(t, 1, store.len(), "the corrupt event is deleted from the store")
 	})
 }
 

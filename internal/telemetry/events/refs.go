@@ -30,7 +30,7 @@ func ContainerFieldPath(spec *corev1.PodSpec, name string) string {
 	return fmt.Sprintf("spec.containers{%s}", name)
 }
 
-// containerOf is the inverse of Container.
+// containerOf is the inverse of ContainerFieldPath.
 func containerOf(field string) string {
 	_, rest, _ := strings.Cut(field, "{")
 	return strings.TrimSuffix(rest, "}")

@@ -30,7 +30,7 @@ func parse(t *testing.T, entry []byte) map[string]string {
 			require.EqualValues(t, '\n', rest[8+size])
 			rest = rest[9+size:]
 		}
-		require.NotContains(t, fields, name, "a field twice")
+		require.NotContains(t, fields, name, "duplicate field")
 		fields[name] = value
 		entry = rest
 	}
@@ -41,7 +41,7 @@ func journald(t *testing.T, socket string) *net.UnixConn {
 	t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close() }) // it may be closed
+	t.Cleanup(func() { _ = conn.Close() }) // the test may have closed it already
 	return conn
 }
 
@@ -79,12 +79,12 @@ func TestJournal(t *testing.T) {
 	require.Equal(t, "main", entry["CONTAINER_NAME"])
 	require.Equal(t, "a\nb", entry["MULTI"])
 	entry = receive(t, conn)
-	require.Equal(t, "old way", entry["MESSAGE"])
+	require.Equal(t, "unstructured warning", entry["MESSAGE"])
 	require.Equal(t, "4", entry["PRIORITY"])
 	entry = receive(t, conn)
 	require.Equal(t, "main", entry["CONTAINER_NAME"])
 	require.Equal(t, "web", entry["POD_NAME"])
-	require.Equal(t, "told", entry["NODELET_MESSAGE"], "reserved names get a prefix")
+	require.Equal(t, "event text", entry["NODELET_MESSAGE"], "reserved names get a prefix")
 	require.Empty(t, out.String())
 }
 
@@ -92,25 +92,25 @@ func TestJournal(t *testing.T) {
 func TestJournalUnavailable(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "journal")
 	out := setup(t, Options{Format: Text, Destination: Destination{Journal: true, JournalSocket: socket}})
-	klog.ErrorS(errors.New("line\nbreak"), "Alone")
+	klog.ErrorS(errors.New("line\nbreak"), "Fallback")
 	slog.Warn("two\nlines")
-	require.Equal(t, "<3>Alone err=\"line\\nbreak\"\n<4>two\n<4>lines\n", out.String())
+	require.Equal(t, "<3>Fallback err=\"line\\nbreak\"\n<4>two\n<4>lines\n", out.String())
 	out.Reset()
 
 	conn := journald(t, socket)
-	klog.InfoS("Back")
-	require.Equal(t, "Back", receive(t, conn)["MESSAGE"])
+	klog.InfoS("Connected")
+	require.Equal(t, "Connected", receive(t, conn)["MESSAGE"])
 	require.NoError(t, conn.Close())
 	require.NoError(t, os.Remove(socket))
 	conn = journald(t, socket)
-	klog.InfoS("Again")
-	require.Equal(t, "Again", receive(t, conn)["MESSAGE"])
+	klog.InfoS("Reconnected")
+	require.Equal(t, "Reconnected", receive(t, conn)["MESSAGE"])
 	require.Empty(t, out.String())
 
 	klog.InfoS(strings.Repeat("x", 1<<20))
 	require.True(t, strings.HasPrefix(out.String(), "<6>xxx"))
-	klog.InfoS("After it")
-	require.Equal(t, "After it", receive(t, conn)["MESSAGE"])
+	klog.InfoS("After oversized entry")
+	require.Equal(t, "After oversized entry", receive(t, conn)["MESSAGE"])
 }
 
 func TestFieldNames(t *testing.T) {

@@ -20,7 +20,7 @@ type limiterFixture struct {
 	lines func() []string // written since the last call
 }
 
-// withLimiter runs a test in a bubble over a limiter that writes into a buffer.
+// withLimiter runs a test in a synctest bubble, with a limiter whose output is recorded.
 func withLimiter(t *testing.T, test func(b *limiterFixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestRepeats(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.Empty(t, lines())
 		handle(t, l, slog.LevelError, "Cannot listen", "err", errors.New("port 1 is taken"), "retry", time.Second, "count", 1, "pod", "a/b")
-		require.Len(t, lines(), 1, "a new minute")
+		require.Len(t, lines(), 1, "the limit resets in a new window")
 	})
 }
 
@@ -92,8 +92,8 @@ func TestDistinctLines(t *testing.T) {
 	})
 }
 
-// TestSteady checks that a constantly repeated line appears every minute.
-func TestSteady(t *testing.T) {
+// TestRepeatedLineAppearsEveryMinute checks that a constantly repeated line appears every minute.
+func TestRepeatedLineAppearsEveryMinute(t *testing.T) {
 	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		last := time.Now()
@@ -147,11 +147,11 @@ func TestStop(t *testing.T) {
 	withLimiter(t, func(b *limiterFixture) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 5 {
-			handle(t, l, slog.LevelError, "last words")
+			handle(t, l, slog.LevelError, "shutting down")
 		}
 		l.stop(t.Context())
-		require.Equal(t, "last words (repeated 2 times in the last minute)", lines()[3])
-		handle(t, l, slog.LevelError, "last words")
+		require.Equal(t, "shutting down (repeated 2 times in the last minute)", lines()[3])
+		handle(t, l, slog.LevelError, "shutting down")
 		require.Len(t, lines(), 1, "nothing is suppressed after stop")
 	})
 }

@@ -34,8 +34,8 @@ func TestLogIsPrintable(t *testing.T) {
 		for _, format := range []string{Text, JSON} {
 			t.Run(fmt.Sprint(format, d), func(t *testing.T) {
 				out := setup(t, Options{Format: format, Destination: d})
-				klog.ErrorS(errors.New("one\n\x1b[2J"), "Failed \x1b[2J", "said", "two\n\x1b[2J")
-				slog.Info("Said", "text", "a\n\x1b[2J")
+				klog.ErrorS(errors.New("one\n\x1b[2J"), "Failed \x1b[2J", "output", "two\n\x1b[2J")
+				slog.Info("Output", "text", "a\n\x1b[2J")
 				require.NotContains(t, out.String(), "\x1b")
 				require.Contains(t, out.String(), "[2J")
 			})

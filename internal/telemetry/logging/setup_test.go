@@ -40,8 +40,8 @@ func logAll() {
 	klog.InfoS("Ready", "node", "edge", "count", 2)
 	klog.V(1).InfoS("Acting", "container", "main", "multi", "a\nb")
 	klog.V(2).InfoS("hidden")
-	klog.Warningf("old %s", "way")
-	slog.Warn("Event", "pod", "dock/web", "object", "Node/edge", "containerName", "main", "message", "told")
+	klog.Warningf("unstructured %s", "warning")
+	slog.Warn("Event", "pod", "dock/web", "object", "Node/edge", "containerName", "main", "message", "event text")
 }
 
 // TestText checks the default format: klog's text, with the caller's location.
@@ -53,7 +53,7 @@ func TestText(t *testing.T) {
 	require.Regexp(t, `^E\d{4} [\d:.]+ +\d+ setup_test.go:\d+\] "Cannot store" err="disk full" pod="dock/web" podUID="1-2"$`, lines[0])
 	require.Regexp(t, `^I.* setup_test.go:\d+\] "Ready" node="edge" count=2$`, lines[1])
 	require.Contains(t, out.String(), `W`)
-	require.Regexp(t, `(?m)^W.*\] "old way"$`, out.String())
+	require.Regexp(t, `(?m)^W.*\] "unstructured warning"$`, out.String())
 	require.Regexp(t, `(?m)^W.* setup_test.go:\d+\] "Event" pod="dock/web"`, out.String())
 	require.NotContains(t, out.String(), "hidden")
 }
@@ -69,7 +69,7 @@ func TestTerminal(t *testing.T) {
 		}
 		require.Regexp(t, `(?m)^`+red+`\d\d:\d\d:\d\d error: Cannot store err="disk full" pod="dock/web" podUID="1-2"`+plain+`$`, out.String())
 		require.Regexp(t, `(?m)^\d\d:\d\d:\d\d Ready node="edge" count=2$`, out.String())
-		require.Contains(t, out.String(), `warning: old way`)
+		require.Contains(t, out.String(), `warning: unstructured warning`)
 		require.Equal(t, color, strings.Contains(out.String(), "\x1b"))
 	}
 }
@@ -91,8 +91,8 @@ func TestJSON(t *testing.T) {
 		{"level": "error", "msg": "Cannot store", "err": "disk full", "pod": "web", "namespace": "dock", "podUID": "1-2"},
 		{"level": "info", "msg": "Ready", "node": "edge", "count": 2.0},
 		{"level": "debug", "v": 1.0, "msg": "Acting", "container": "main", "multi": "a\nb"},
-		{"level": "warning", "msg": "old way"},
-		{"level": "warning", "msg": "Event", "pod": "web", "namespace": "dock", "object": "Node/edge", "container": "main", "message": "told"},
+		{"level": "warning", "msg": "unstructured warning"},
+		{"level": "warning", "msg": "Event", "pod": "web", "namespace": "dock", "object": "Node/edge", "container": "main", "message": "event text"},
 	}, lines)
 }
 

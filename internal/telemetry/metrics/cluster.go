@@ -24,8 +24,8 @@ type Claim struct {
 	Inodes, InodesFree                       uint64
 }
 
-// cluster holds the metrics that only a node of a cluster has. Each Watch method replaces its earlier argument, which is
-// called at every scrape and must be safe for concurrent use.
+// cluster holds the metrics of a node that has joined a cluster. Each Watch method sets a callback, replacing the
+// previous one. Callbacks run at every scrape and must be safe for concurrent use.
 type cluster struct {
 	requests      *prometheus.CounterVec
 	requestTime   *prometheus.HistogramVec

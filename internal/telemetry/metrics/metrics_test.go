@@ -72,8 +72,8 @@ func families(t *testing.T, m *metrics.Metrics) map[string]*dto.MetricFamily {
 	return found
 }
 
-// TestExposed pins the names, types and labels on which dashboards and alerts depend.
-func TestExposed(t *testing.T) {
+// TestMetricNamesAndLabels pins the names, types and labels on which dashboards and alerts depend.
+func TestMetricNamesAndLabels(t *testing.T) {
 	want := []string{
 		"kubelet_active_pods GAUGE static",
 		"kubelet_desired_pods GAUGE static",
@@ -179,8 +179,8 @@ func TestValues(t *testing.T) {
 	require.Regexp(t, `nodelet_build_info\{commit="[^"]+",goversion="go[^"]+",version="v1.2.3"\} 1`, body)
 }
 
-// TestOwnNames lints the metrics that start with nodelet_.
-func TestOwnNames(t *testing.T) {
+// TestNodeletMetricsPassLint lints the metrics that start with nodelet_.
+func TestNodeletMetricsPassLint(t *testing.T) {
 	var own []*dto.MetricFamily
 	for name, family := range families(t, populated()) {
 		if strings.HasPrefix(name, "nodelet_") {
@@ -220,7 +220,7 @@ func TestBoundedReasons(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestImageSizeLabels(t *testing.T) {
 	m := metrics.New(metrics.Options{})
 	for _, size := range []int64{0, 10<<20 - 1, 10 << 20, 1 << 30, 100<<30 - 1, 100 << 30} {
 		m.Pulled(time.Second, size)

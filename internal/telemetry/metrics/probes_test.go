@@ -39,7 +39,7 @@ func scrapeFamilies(t *testing.T, p *metrics.Probes) map[string]*dto.MetricFamil
 	return found
 }
 
-// lines are the series of the counter.
+// lines formats the series of prober_probe_total.
 func lines(found map[string]*dto.MetricFamily) []string {
 	var out []string
 	for _, m := range found["prober_probe_total"].GetMetric() {
@@ -64,16 +64,16 @@ func TestProbesValues(t *testing.T) {
 	p.Observe(webProbe("u1", "Readiness"), "unknown", false, time.Second)
 	found := scrapeFamilies(t, p)
 	require.Len(t, found, 3)
-	late := found["nodelet_probe_timeouts_total"].GetMetric()
-	require.Len(t, late, 1)
-	require.InDelta(t, 1, late[0].GetCounter().GetValue(), 0)
+	timeouts := found["nodelet_probe_timeouts_total"].GetMetric()
+	require.Len(t, timeouts, 1)
+	require.InDelta(t, 1, timeouts[0].GetCounter().GetValue(), 0)
 	require.Equal(t, []string{
 		"container=main namespace=shop pod=web pod_uid=u1 probe_type=Liveness result=successful 2",
 		"container=main namespace=shop pod=web pod_uid=u1 probe_type=Readiness result=failed 1",
 		"container=main namespace=shop pod=web pod_uid=u1 probe_type=Readiness result=unknown 1",
 	}, lines(found))
 	took := found["prober_probe_duration_seconds"].GetMetric()
-	require.Len(t, took, 2, "by type, without results")
+	require.Len(t, took, 2, "one series per probe type, without a result label")
 	for _, m := range took {
 		require.EqualValues(t, 2, m.GetHistogram().GetSampleCount())
 		require.Len(t, m.GetLabel(), 4)
@@ -83,8 +83,8 @@ func TestProbesValues(t *testing.T) {
 	require.Empty(t, problems)
 }
 
-// TestProbesForgotten checks that a removed pod leaves no series, even after a late result.
-func TestProbesForgotten(t *testing.T) {
+// TestForgetDeletesProbeSeries checks that a removed pod leaves no series, even after a late result.
+func TestForgetDeletesProbeSeries(t *testing.T) {
 	pods := podSet{}
 	p := metrics.NewProbes(pods.has)
 	for i := range 1000 {
@@ -102,8 +102,8 @@ func TestProbesForgotten(t *testing.T) {
 	require.Empty(t, scrapeFamilies(t, p))
 }
 
-// TestProbesApart checks that removing a pod leaves the series of others.
-func TestProbesApart(t *testing.T) {
+// TestForgetKeepsOtherPodsSeries checks that removing a pod leaves the series of others.
+func TestForgetKeepsOtherPodsSeries(t *testing.T) {
 	pods := podSet{"u1": true, "u2": true}
 	p := metrics.NewProbes(pods.has)
 	p.Observe(webProbe("u1", "Liveness"), "failed", false, time.Second)

@@ -10,14 +10,13 @@ import (
 type State struct {
 	// Desired counts the pods of all sources. Active excludes finished pods, and counts towards maxPods.
 	Desired, Active int
-	// Cluster is the share of the API server in Desired and Active; nil on a standalone node.
+	// Cluster counts the pods in Desired and Active that come from the API server. It is nil on a standalone node.
 	Cluster *ClusterPods
 	// Volumes counts the volumes of pods that have a worker, by the kubelet's plugin name.
 	Volumes map[string]Volumes
 	// RunningPods are the pods that have a ready sandbox.
 	RunningPods int
-	// Containers are the instances in the runtime, by state: running, exited,
-	// created or unknown.
+	// Containers counts the runtime's containers by state: running, exited, created or unknown.
 	Containers map[string]int
 	// WorkingPods are the pods that have a worker.
 	WorkingPods map[WorkingPodLabels]int
