@@ -13,12 +13,12 @@ import (
 var _ runtime.ImageAccess = &Sources{}
 
 // MayUse implements runtime.ImageAccess, using the verification policy and the pull records.
-func (s *Sources) MayUse(ctx context.Context, image, ref string, own []runtime.Auth) bool {
+func (s *Sources) MayUse(ctx context.Context, image, ref string, podAuths []runtime.Auth) bool {
 	c := s.Config.Load()
 	q := pullrecords.Request{
 		Image: image, Policy: pullrecords.Policy(c.ImagePullCredentialsVerificationPolicy), Allowlist: c.PreloadedImagesVerificationAllowlist,
 	}
-	for _, auth := range own {
+	for _, auth := range podAuths {
 		q.Credentials = append(q.Credentials, s.credential(auth))
 	}
 	if s.records.MayUse(ref, q) {
@@ -50,20 +50,20 @@ func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
 }
 
 // Pulling implements runtime.ImageAccess. A failure to save the pin does not block the pull.
-func (s *Sources) Pulling(ctx context.Context, image, before string) error {
-	if before != "" {
+func (s *Sources) Pulling(ctx context.Context, image, currentRef string) error {
+	if currentRef != "" {
 		s.pins.save(ctx, image)
 	}
-	return s.records.Begin(image, before)
+	return s.records.Begin(image, currentRef)
 }
 
-// Pulled implements runtime.ImageAccess. If the record cannot be stored, the intent remains and the next pod must pull
-// again, which is safe.
-func (s *Sources) Pulled(ctx context.Context, image, ref string, by runtime.Auth) {
+// Pulled implements runtime.ImageAccess. If the record cannot be stored, the pull intent remains and the next pod must
+// pull again, which is safe.
+func (s *Sources) Pulled(ctx context.Context, image, ref string, auth runtime.Auth) {
 	s.pins.restore(ctx, image)
 	var credential *pullrecords.Credential
-	if by.Secret != (runtime.SecretID{}) {
-		c := s.credential(by)
+	if auth.Secret != (runtime.SecretID{}) {
+		c := s.credential(auth)
 		credential = &c
 	}
 	if err := s.records.Done(image, ref, credential); err != nil {

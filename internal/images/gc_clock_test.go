@@ -10,18 +10,18 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-func TestImageUseUnderOldClock(t *testing.T) {
+func TestImageUseWithClockSetBack(t *testing.T) {
 	list := []runtime.StoredImage{{ID: "sha256:a"}}
 	accurate := pod.Timestamp{Wall: time.Unix(1e9, 0), BootID: "a"}
-	seen, _ := updateUse(nil, list, refSet{"sha256:a": true}, accurate)
+	history, _ := updateUse(nil, list, refSet{"sha256:a": true}, accurate)
 
 	now := pod.Timestamp{Wall: time.Unix(3600, 0), Boot: time.Hour, BootID: "b"}
-	seen, _ = updateUse(seen, list, nil, now)
-	require.Equal(t, accurate.Wall, seen["sha256:a"].LastUsed.Wall)
-	require.Equal(t, list, gcSnapshot{Images: list, History: seen, Limits: gcLimits{MinAge: time.Minute}, Now: now}.Removable())
+	history, _ = updateUse(history, list, nil, now)
+	require.Equal(t, accurate.Wall, history["sha256:a"].LastUsed.Wall)
+	require.Equal(t, list, gcSnapshot{Images: list, History: history, Limits: gcLimits{MinAge: time.Minute}, Now: now}.Removable())
 
 	now.Wall = accurate.Wall.Add(24 * time.Hour)
-	seen, changed := updateUse(seen, list, nil, now)
+	history, changed := updateUse(history, list, nil, now)
 	require.True(t, changed)
-	require.Equal(t, ImageUse{Detected: accurate, LastUsed: now}, seen["sha256:a"])
+	require.Equal(t, ImageUse{Detected: accurate, LastUsed: now}, history["sha256:a"])
 }

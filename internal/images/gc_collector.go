@@ -65,9 +65,9 @@ type garbageCollector struct {
 	// result, so its channel must be buffered.
 	Purge <-chan chan<- error
 
-	history  map[string]ImageUse // nil until loaded
-	began    pod.Timestamp       // time of the first pass
-	failures int                 // consecutive
+	history   map[string]ImageUse // nil until loaded
+	startedAt pod.Timestamp       // time of the first pass
+	failures  int                 // consecutive
 }
 
 // Run collects images until ctx is done.
@@ -84,7 +84,7 @@ func (c *garbageCollector) Run(ctx context.Context) error {
 		case <-time.After(wait):
 		}
 		wait = GCPeriod
-		switch err := c.Round(ctx); {
+		switch err := c.Collect(ctx); {
 		case ctx.Err() != nil:
 		case errors.Is(err, errUnknownPods), pod.ClassOf(err) == pod.ClassUnavailable:
 			wait = gcRetry // reported elsewhere
@@ -112,10 +112,10 @@ var (
 			"configuration")
 )
 
-// Round removes images by age and then by disk usage.
-func (c *garbageCollector) Round(ctx context.Context) error {
+// Collect runs one garbage collection pass: it removes images by age and then by disk usage.
+func (c *garbageCollector) Collect(ctx context.Context) error {
 	snapshot, err := c.snapshot(ctx)
-	if err != nil || snapshot.Limits.Off() {
+	if err != nil || snapshot.Limits.Disabled() {
 		return err
 	}
 	removed := &removal{c: c}
@@ -148,8 +148,8 @@ func (c *garbageCollector) load() error {
 // snapshot lists the images and then their users. In that order, an image that becomes needed in between is seen as needed.
 func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	now := c.Now()
-	if c.began.IsZero() {
-		c.began = now
+	if c.startedAt.IsZero() {
+		c.startedAt = now
 	}
 	if err := c.load(); err != nil {
 		return gcSnapshot{}, err
@@ -162,11 +162,11 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	if err != nil {
 		return gcSnapshot{}, err
 	}
-	wanted, known := c.Needed(ctx)
+	neededNames, known := c.Needed(ctx)
 	if !known {
 		return gcSnapshot{}, errUnknownPods
 	}
-	needed := newRefSet(used, wanted)
+	needed := newRefSet(used, neededNames)
 	next, changed := updateUse(c.history, images, needed, now)
 	if changed {
 		if err := c.Store.PutNote(kindImageUse, keyImageUse, next); err != nil {
@@ -182,7 +182,7 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	if c.Prune != nil {
 		c.Prune(present, now.Add(-limits.MinAge))
 	}
-	return gcSnapshot{Images: images, History: next, Needed: needed, Limits: limits, Now: now, Uptime: c.began.Since(now)}, nil
+	return gcSnapshot{Images: images, History: next, Needed: needed, Limits: limits, Now: now, Uptime: c.startedAt.Since(now)}, nil
 }
 
 // protect marks pinned and sandbox images as needed. It takes several calls, so it runs only before a removal.
@@ -208,7 +208,7 @@ func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) erro
 		return err
 	}
 	limits := c.Limits()
-	goal := limits.ToFree(usage)
+	goal := limits.BytesToFree(usage)
 	if goal == 0 {
 		return nil
 	}
@@ -271,7 +271,7 @@ func (r *removal) remove(ctx context.Context, images []runtime.StoredImage, reas
 		if ctx.Err() != nil || !more() {
 			break
 		}
-		if wanted, known := r.c.Needed(ctx); !known || newRefSet(wanted).contains(i) {
+		if neededNames, known := r.c.Needed(ctx); !known || newRefSet(neededNames).contains(i) {
 			continue
 		}
 		if err := r.c.Runtime.RemoveImage(ctx, i.ID); err != nil {
@@ -287,15 +287,15 @@ func (r *removal) remove(ctx context.Context, images []runtime.StoredImage, reas
 	return errors.Join(failed...)
 }
 
-// maxNamed limits the images listed in an event.
-const maxNamed = 10
+// maxImagesPerEvent limits the images listed in an event.
+const maxImagesPerEvent = 10
 
 // recordEvent reports the removed images, if any.
 func (r *removal) recordEvent() {
 	if r.count == 0 {
 		return
 	}
-	names := r.names[:min(len(r.names), maxNamed)]
+	names := r.names[:min(len(r.names), maxImagesPerEvent)]
 	text := fmt.Sprintf("Removed %s: %s", printable.Count(r.count, "unused image"), strings.Join(names, ", "))
 	if more := r.count - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

@@ -106,7 +106,7 @@ func (c *gcFixture) removed() (ids []string) {
 	return ids
 }
 
-func TestImageRound(t *testing.T) {
+func TestCollect(t *testing.T) {
 	nine := []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"}
 	for name, tc := range map[string]struct {
 		images          []string
@@ -151,7 +151,7 @@ func TestImageRound(t *testing.T) {
 			if tc.change != nil {
 				tc.change(c)
 			}
-			err := c.Round(t.Context())
+			err := c.Collect(t.Context())
 			if tc.err == "" {
 				require.NoError(t, err)
 			} else {
@@ -165,25 +165,25 @@ func TestImageRound(t *testing.T) {
 	}
 }
 
-// TestImageRoundRechecksPods checks that a pod added during a collection keeps its image.
-func TestImageRoundRechecksPods(t *testing.T) {
+// TestCollectRechecksPods checks that a pod added during garbage collection keeps its image.
+func TestCollectRechecksPods(t *testing.T) {
 	c := newGCFixture(t, "a", "b", "c", "d", "e", "f", "g", "h", "i")
 	c.Removed = func(string) { c.needed = []string{"r.io/b:1"} }
-	require.NoError(t, c.Round(t.Context()))
+	require.NoError(t, c.Collect(t.Context()))
 	require.Equal(t, []string{"a", "c", "d"}, c.removed())
 }
 
-// TestImageRoundByAge checks that MaxAge applies only after the agent has run that long.
-func TestImageRoundByAge(t *testing.T) {
+// TestCollectByAge checks that MaxAge applies only after the agent has run that long.
+func TestCollectByAge(t *testing.T) {
 	c := newGCFixture(t, "a", "b")
 	c.Limits = func() gcLimits {
 		return gcLimits{HighPercent: 100, MaxAge: 10 * time.Minute, MinAge: 2 * time.Minute}
 	}
-	require.NoError(t, c.Round(t.Context()))
+	require.NoError(t, c.Collect(t.Context()))
 	require.Empty(t, c.removed())
 	c.now = at(111)
 	c.createContainers("b")
-	require.NoError(t, c.Round(t.Context()))
+	require.NoError(t, c.Collect(t.Context()))
 	require.Equal(t, []string{"a"}, c.removed())
 	require.Equal(t, 1, c.counted[removedForAge])
 	require.Zero(t, c.removeDeadCalls, "disk usage is below the threshold")
@@ -194,32 +194,32 @@ func TestImageRunReportsTheSecondFailure(t *testing.T) {
 		c := newGCFixture(t, "a", "b", "c", "d", "e", "f", "g", "h", "i")
 		c.podsUnknown = true
 		c.usageErr = errors.New("statfs failed")
-		kick := make(chan struct{})
-		c.Trigger = kick
-		round := func() {
-			kick <- struct{}{}
+		trigger := make(chan struct{})
+		c.Trigger = trigger
+		collect := func() {
+			trigger <- struct{}{}
 			synctest.Wait()
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- c.Run(ctx) }()
+		errCh := make(chan error, 1)
+		go func() { errCh <- c.Run(ctx) }()
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		require.Empty(t, c.events, "an incomplete pod list is not a failure")
 		c.podsUnknown = false
-		round()
+		collect()
 		require.Empty(t, c.events, "one failure may be transient")
-		round()
+		collect()
 		require.Equal(t, []string{"ImageGCFailed"}, c.events)
 		c.usageErr = nil
-		round()
+		collect()
 		require.Equal(t, []string{"ImageGCFailed", "ImagesRemoved"}, c.events)
-		round() // drops removed images from the history
+		collect() // drops removed images from the history
 		saves := c.commits.Load()
-		round()
+		collect()
 		require.Equal(t, saves, c.commits.Load(), "nothing is written without a change")
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-errCh)
 	})
 }
 
@@ -231,8 +231,8 @@ func TestPurge(t *testing.T) {
 		requests := make(chan chan<- error)
 		c.Purge = requests
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- c.Run(ctx) }()
+		errCh := make(chan error, 1)
+		go func() { errCh <- c.Run(ctx) }()
 		purge := func() error {
 			result := make(chan error, 1)
 			requests <- result
@@ -248,6 +248,6 @@ func TestPurge(t *testing.T) {
 		require.ErrorContains(t, purge(), "not all pods are known")
 		require.Len(t, c.removed(), 2)
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-errCh)
 	})
 }

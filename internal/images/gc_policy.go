@@ -32,11 +32,11 @@ type gcLimits struct {
 	MaxAge time.Duration
 }
 
-// Off reports whether garbage collection is disabled.
-func (l gcLimits) Off() bool { return l.HighPercent >= 100 && l.MaxAge <= 0 }
+// Disabled reports whether garbage collection is disabled.
+func (l gcLimits) Disabled() bool { return l.HighPercent >= 100 && l.MaxAge <= 0 }
 
-// ToFree returns the number of bytes to free, or zero below HighPercent.
-func (l gcLimits) ToFree(fs host.FileSystem) int64 {
+// BytesToFree returns the number of bytes to free, or zero below HighPercent.
+func (l gcLimits) BytesToFree(fs host.FileSystem) int64 {
 	if fs.Total == 0 || l.HighPercent >= 100 || usedPercent(fs) < l.HighPercent {
 		return 0
 	}
@@ -54,7 +54,7 @@ type ImageUse struct {
 	Detected pod.Timestamp `json:"detected"`
 	// LastUsed is when the image was last needed; zero means never. It is stored when the use ends, not continuously.
 	LastUsed pod.Timestamp `json:"lastUsed,omitzero"`
-	// InUse means that the image was needed in the last round.
+	// InUse means that the image was needed in the last garbage collection pass.
 	InUse bool `json:"inUse,omitempty"`
 }
 
@@ -102,11 +102,11 @@ func fullName(name string) string {
 // updateUse returns the usage history updated from a listing, and whether it must be saved. It drops images that
 // no longer exist.
 func updateUse(
-	seen map[string]ImageUse, images []runtime.StoredImage, needed refSet, now pod.Timestamp,
+	history map[string]ImageUse, images []runtime.StoredImage, needed refSet, now pod.Timestamp,
 ) (next map[string]ImageUse, changed bool) {
 	next = make(map[string]ImageUse, len(images))
 	for _, i := range images {
-		before, known := seen[i.ID]
+		before, known := history[i.ID]
 		u := before
 		u.Detected, u.LastUsed = u.Detected.Corrected(now), u.LastUsed.Corrected(now)
 		changed = changed || u != before
@@ -114,13 +114,13 @@ func updateUse(
 			u.Detected = now
 		}
 		u.InUse = needed.contains(i)
-		if u.InUse || before.InUse { // a use may have ended at any time since the last round
+		if u.InUse || before.InUse { // a use may have ended at any time since the last pass
 			u.LastUsed = u.LastUsed.Renew(now)
 		}
 		next[i.ID] = u
 		changed = changed || !known || u.InUse != before.InUse
 	}
-	return next, changed || len(next) != len(seen)
+	return next, changed || len(next) != len(history)
 }
 
 // gcSnapshot is the input for selecting images to remove.
@@ -131,7 +131,7 @@ type gcSnapshot struct {
 	Needed refSet
 	Limits gcLimits
 	Now    pod.Timestamp
-	// Uptime is the time since the first round.
+	// Uptime is the time since the first garbage collection pass.
 	Uptime time.Duration
 }
 
@@ -139,8 +139,8 @@ type gcSnapshot struct {
 func (c gcSnapshot) Removable() []runtime.StoredImage {
 	var out []runtime.StoredImage
 	for _, i := range c.Images {
-		seen, known := c.History[i.ID]
-		if known && !i.Pinned && !c.Needed.contains(i) && seen.Detected.Age(c.Now) >= c.Limits.MinAge {
+		history, known := c.History[i.ID]
+		if known && !i.Pinned && !c.Needed.contains(i) && history.Detected.Age(c.Now) >= c.Limits.MinAge {
 			out = append(out, i)
 		}
 	}

@@ -32,7 +32,7 @@ func ids(images []runtime.StoredImage) []string {
 	return out
 }
 
-func uses(list map[string]ImageUse) map[string]ImageUse {
+func usageByID(list map[string]ImageUse) map[string]ImageUse {
 	out := map[string]ImageUse{}
 	for id, u := range list {
 		out["sha256:"+id] = u
@@ -47,51 +47,51 @@ func TestRemovable(t *testing.T) {
 	pinned.Pinned = true
 	limits := gcLimits{HighPercent: 85, LowPercent: 80, MinAge: 2 * time.Minute}
 	for name, tc := range map[string]struct {
-		images []runtime.StoredImage
-		seen   map[string]ImageUse
-		needed []string
-		expect []string
+		images  []runtime.StoredImage
+		history map[string]ImageUse
+		needed  []string
+		expect  []string
 	}{
 		"no images":                       {expect: []string{}},
-		"unused":                          {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"untagged":                        {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"a container uses its ID":         {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
-		"referenced by tag":               {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
-		"referenced by implicit latest":   {images: []runtime.StoredImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
-		"another tag does not protect it": {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
-		"referenced by digest":            {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
-		"the digest overrides the tag":    {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
-		"one of several names is enough":  {images: []runtime.StoredImage{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
+		"unused":                          {images: []runtime.StoredImage{img("a", "x/a:1")}, history: usageByID(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"untagged":                        {images: []runtime.StoredImage{img("a")}, history: usageByID(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"a container uses its ID":         {images: []runtime.StoredImage{img("a", "x/a:1")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
+		"referenced by tag":               {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
+		"referenced by implicit latest":   {images: []runtime.StoredImage{img("a", "docker.io/library/a:latest")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
+		"another tag does not protect it": {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
+		"referenced by digest":            {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
+		"the digest overrides the tag":    {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
+		"one of several names is enough":  {images: []runtime.StoredImage{img("a", "x.io/a:1", "x.io/a:2")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
 		"an invalid name matches literally": {
-			images: []runtime.StoredImage{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
+			images: []runtime.StoredImage{img("a", "<none>:<none>")}, history: usageByID(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
 		},
-		"pinned":                   {images: []runtime.StoredImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
-		"younger than MinAge":      {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
-		"exactly MinAge":           {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
+		"pinned":                   {images: []runtime.StoredImage{pinned}, history: usageByID(map[string]ImageUse{"a": old}), expect: []string{}},
+		"younger than MinAge":      {images: []runtime.StoredImage{img("a")}, history: usageByID(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
+		"exactly MinAge":           {images: []runtime.StoredImage{img("a")}, history: usageByID(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
 		"no usage history":         {images: []runtime.StoredImage{img("a")}, expect: []string{}},
-		"the clock went backwards": {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
+		"the clock went backwards": {images: []runtime.StoredImage{img("a")}, history: usageByID(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
 		"never-used images are removed first": {
 			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
-			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(1)}, "b": {Detected: at(5)}}),
+			history: usageByID(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(1)}, "b": {Detected: at(5)}}),
 		},
 		"least recently used first": {
 			images: []runtime.StoredImage{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
-			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(4)}, "b": {Detected: at(0), LastUsed: at(7)}, "c": {Detected: at(3), LastUsed: at(3)}}),
+			history: usageByID(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(4)}, "b": {Detected: at(0), LastUsed: at(7)}, "c": {Detected: at(3), LastUsed: at(3)}}),
 		},
 		"ties are broken by detection time": {
 			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
-			seen: uses(map[string]ImageUse{"a": {Detected: at(2), LastUsed: at(4)}, "b": {Detected: at(1), LastUsed: at(4)}}),
+			history: usageByID(map[string]ImageUse{"a": {Detected: at(2), LastUsed: at(4)}, "b": {Detected: at(1), LastUsed: at(4)}}),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := gcSnapshot{Images: tc.images, History: tc.seen, Needed: newRefSet(tc.needed), Limits: limits, Now: at(10)}
+			c := gcSnapshot{Images: tc.images, History: tc.history, Needed: newRefSet(tc.needed), Limits: limits, Now: at(10)}
 			require.Equal(t, tc.expect, ids(c.Removable()))
 		})
 	}
 }
 
 func TestExpired(t *testing.T) {
-	seen := uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(10)}, "b": {Detected: at(0)}, "c": {Detected: at(50)}})
+	history := usageByID(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(10)}, "b": {Detected: at(0)}, "c": {Detected: at(50)}})
 	for name, tc := range map[string]struct {
 		maxAge, uptime time.Duration
 		now            int
@@ -106,7 +106,7 @@ func TestExpired(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := gcSnapshot{
-				Images: []runtime.StoredImage{img("a"), img("b"), img("c")}, History: seen, Needed: newRefSet(tc.needed),
+				Images: []runtime.StoredImage{img("a"), img("b"), img("c")}, History: history, Needed: newRefSet(tc.needed),
 				Limits: gcLimits{HighPercent: 100, MaxAge: tc.maxAge, MinAge: 2 * time.Minute}, Now: at(tc.now), Uptime: tc.uptime,
 			}
 			require.Equal(t, append([]string{}, tc.expect...), ids(c.Expired()))
@@ -131,33 +131,33 @@ func TestImageLimits(t *testing.T) {
 		"zero-size file system": {limits: gcLimits{HighPercent: 85}, usage: host.FileSystem{}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, tc.toFree, tc.limits.ToFree(tc.usage))
-			require.Equal(t, tc.off, tc.limits.Off())
+			require.Equal(t, tc.toFree, tc.limits.BytesToFree(tc.usage))
+			require.Equal(t, tc.off, tc.limits.Disabled())
 		})
 	}
 }
 
 func TestUpdateUse(t *testing.T) {
 	images := []runtime.StoredImage{img("a", "x.io/a:1"), img("b")}
-	seen, changed := updateUse(nil, images, newRefSet([]string{"x.io/a:1"}), at(0))
+	history, changed := updateUse(nil, images, newRefSet([]string{"x.io/a:1"}), at(0))
 	require.True(t, changed)
-	require.Equal(t, uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}}), seen)
+	require.Equal(t, usageByID(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}}), history)
 
-	seen, changed = updateUse(seen, images, newRefSet([]string{"sha256:a"}), at(5))
+	history, changed = updateUse(history, images, newRefSet([]string{"sha256:a"}), at(5))
 	require.False(t, changed, "nothing is written without a change")
-	require.Equal(t, at(5), seen["sha256:a"].LastUsed)
+	require.Equal(t, at(5), history["sha256:a"].LastUsed)
 
 	// After a restart the image is unused, and the end of its use is unknown.
-	stored := uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}})
-	seen, changed = updateUse(stored, images, newRefSet(), at(60))
+	stored := usageByID(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}})
+	history, changed = updateUse(stored, images, newRefSet(), at(60))
 	require.True(t, changed)
-	require.Equal(t, ImageUse{Detected: at(0), LastUsed: at(60)}, seen["sha256:a"])
+	require.Equal(t, ImageUse{Detected: at(0), LastUsed: at(60)}, history["sha256:a"])
 
-	seen, changed = updateUse(seen, images[1:], newRefSet(), at(65))
+	history, changed = updateUse(history, images[1:], newRefSet(), at(65))
 	require.True(t, changed)
-	require.Len(t, seen, 1, "removed images are dropped")
-	seen, _ = updateUse(seen, images, newRefSet(), at(70))
-	require.Equal(t, ImageUse{Detected: at(70)}, seen["sha256:a"], "a re-pulled image is new")
+	require.Len(t, history, 1, "removed images are dropped")
+	history, _ = updateUse(history, images, newRefSet(), at(70))
+	require.Equal(t, ImageUse{Detected: at(70)}, history["sha256:a"], "a re-pulled image is new")
 }
 
 // TestNeededImagesAreNeverRemovable checks random snapshots.

@@ -66,20 +66,21 @@ func New(
 
 // Run imports, pre-pulls and collects images until ctx is done.
 func (m *Manager) Run(ctx context.Context) error {
-	parts, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	if m.archives != nil {
-		parts.Go(func() error { return m.archives.Run(ctx) })
+		group.Go(func() error { return m.archives.Run(ctx) })
 	}
-	parts.Go(func() error { return m.prepuller.Run(ctx) })
-	parts.Go(func() error { return m.collector.Run(ctx) })
-	parts.Go(func() error { m.recoverPulls(ctx); return nil })
-	return parts.Wait()
+	group.Go(func() error { return m.prepuller.Run(ctx) })
+	group.Go(func() error { return m.collector.Run(ctx) })
+	group.Go(func() error { m.recoverPulls(ctx); return nil })
+	return group.Wait()
 }
 
 // RunProgress reports the progress of pulls until ctx is done.
 func (m *Manager) RunProgress(ctx context.Context) error { return m.progress.Run(ctx) }
 
-// recoverPulls resolves the pulls that a restart interrupted. After a failure the intent remains, so pods must pull again.
+// recoverPulls records the results of pulls that a restart interrupted. If that fails, the pull intent remains, so pods
+// must pull again.
 func (m *Manager) recoverPulls(ctx context.Context) {
 	for _, image := range m.records.Interrupted() {
 		if ref, err := m.resolve(ctx, image); err == nil {
@@ -88,8 +89,8 @@ func (m *Manager) recoverPulls(ctx context.Context) {
 			klog.InfoS("Cannot determine the result of an interrupted pull", "image", image, "err", err)
 		}
 	}
-	if left := m.pins.pending(); len(left) > 0 && m.runtime.Connect(ctx) == nil {
-		for _, image := range left {
+	if pending := m.pins.pending(); len(pending) > 0 && m.runtime.Connect(ctx) == nil {
+		for _, image := range pending {
 			m.pins.restore(ctx, image)
 		}
 	}

@@ -77,9 +77,9 @@ func TestRealRepull(t *testing.T) {
 			pull()
 			requireLabels(false, "after pulling new content")
 			pull()
-			requireLabels(false, "the same content again")
+			requireLabels(false, "after pulling unchanged content")
 
-			r.s.pins.save(t.Context(), web) // and the agent dies in the middle of the pull
+			r.s.pins.save(t.Context(), web) // simulates an agent crash during the pull
 			r.stop()
 			_, err = client.Unpin(t.Context(), web)
 			require.NoError(t, err)

@@ -15,7 +15,7 @@ const (
 	prepullBackoffMin = 10 * time.Second // after a failed pull, as for pods
 	prepullBackoffMax = 5 * time.Minute
 	prepullRecheck    = 10 * time.Minute // a pulled image may have been removed
-	prepullYield      = time.Second      // while pods wait for their pulls
+	prepullDeferDelay = time.Second      // while pods wait for their pulls
 )
 
 // Values of PrepullState.State.
@@ -32,7 +32,7 @@ type prepuller struct {
 	Images func() []string
 	// Changed signals a change of the list.
 	Changed <-chan struct{}
-	// Concurrent reports whether a pod's update waits for an image. Such pulls run side by side, the others one at a time.
+	// Concurrent reports whether a pod's update waits for an image. Such pulls run concurrently, the others one at a time.
 	Concurrent func(image string) bool
 	// MayPull reports whether any other image can be pulled now without delaying a pod's pull.
 	MayPull func() bool
@@ -57,13 +57,13 @@ type prepuller struct {
 
 // prepullEntry is one image of the list.
 type prepullEntry struct {
-	image    string
-	known    bool // Pull has succeeded before
-	due      time.Time
-	failures int
-	state    string
-	failure  string
-	cancel   context.CancelFunc // nil unless a pull is running
+	image     string
+	succeeded bool // Pull has succeeded before
+	due       time.Time
+	failures  int
+	state     string
+	failure   string
+	cancel    context.CancelFunc // nil unless a pull is running
 }
 
 type prepullResult struct {
@@ -144,7 +144,7 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 			return e, 0
 		case p.serial:
 		case !p.MayPull():
-			wait = min(wait, prepullYield)
+			wait = min(wait, prepullDeferDelay)
 		case first == nil || e.due.Before(first.due):
 			first = e
 		}
@@ -157,7 +157,7 @@ func (p *prepuller) start(ctx context.Context, e *prepullEntry) {
 		e.state = prepullPulling
 		p.publish()
 	}
-	r, fresh := prepullResult{entry: e, serial: !p.Concurrent(e.image)}, !e.known
+	r, fresh := prepullResult{entry: e, serial: !p.Concurrent(e.image)}, !e.succeeded
 	ctx, e.cancel = context.WithCancel(ctx)
 	p.running++
 	p.serial = p.serial || r.serial
@@ -185,12 +185,11 @@ func (p *prepuller) finish(ctx context.Context, r prepullResult) {
 		if r.pulled {
 			p.OnPulled(e.image)
 		}
-		e.known, e.failures, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
+		e.succeeded, e.failures, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
 	}
 	p.publish()
 }
 
-// publish publishes the states.
 func (p *prepuller) publish() {
 	states := make([]agentapi.PrepullState, 0, len(p.list))
 	for _, e := range p.list {

@@ -57,7 +57,7 @@ func (m *Manager) prepull(ctx context.Context, image string, fresh bool) (pulled
 	auths, _ := m.secretAuths(need.Secrets, image) // the pods report invalid secrets
 	if need.Pod != nil {
 		c := &corev1.Container{Image: image, ImagePullPolicy: corev1.PullIfNotPresent}
-		if need.Always && fresh { // a local copy does not show that the pod can start
+		if need.Always && fresh { // verify registry access, which the pod needs to start even with a local copy
 			c.ImagePullPolicy = corev1.PullAlways
 		}
 		found, err := m.pullWith(ctx, need.Pod, c, auths, func() {
@@ -101,7 +101,7 @@ func (m *Manager) StatesChanged() <-chan struct{} { return m.pulled }
 // Prepulls returns the state of each pre-pulled image.
 func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }
 
-// States is Prepulls for the pod manager.
+// States returns the pre-pull states by image, in the pod manager's format.
 func (m *Manager) States() map[string]pod.ImageState {
 	out := map[string]pod.ImageState{}
 	for _, s := range m.Prepulls() {

@@ -14,10 +14,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// registry is a fake image source for a prepuller.
-type registry struct {
-	t     *testing.T
-	began time.Time
+// fakeRegistry is a fake image source for a prepuller.
+type fakeRegistry struct {
+	t         *testing.T
+	startedAt time.Time
 
 	mu         sync.Mutex // guards the rest
 	list       []string
@@ -30,24 +30,24 @@ type registry struct {
 	inFlight   int
 }
 
-func (r *registry) do(f func()) {
+func (r *fakeRegistry) do(f func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f()
 }
 
-func (r *registry) logf(format string, args ...any) {
-	r.log = append(r.log, fmt.Sprintf("%v ", time.Since(r.began))+fmt.Sprintf(format, args...))
+func (r *fakeRegistry) logf(format string, args ...any) {
+	r.log = append(r.log, fmt.Sprintf("%v ", time.Since(r.startedAt))+fmt.Sprintf(format, args...))
 }
 
 // takeLog returns and clears the log.
-func (r *registry) takeLog() (out []string) {
+func (r *fakeRegistry) takeLog() (out []string) {
 	synctest.Wait()
 	r.do(func() { out, r.log = r.log, nil })
 	return out
 }
 
-func (r *registry) pull(ctx context.Context, image string, fresh bool) (bool, error) {
+func (r *fakeRegistry) pull(ctx context.Context, image string, fresh bool) (bool, error) {
 	var took time.Duration
 	r.do(func() {
 		r.logf("%s %v", image, fresh)
@@ -73,10 +73,10 @@ func (r *registry) pull(ctx context.Context, image string, fresh bool) (bool, er
 	return pulled, nil
 }
 
-func withPrepuller(t *testing.T, r *registry, test func(p *prepuller, change func(...string))) {
+func withPrepuller(t *testing.T, r *fakeRegistry, test func(p *prepuller, change func(...string))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r.t, r.began, r.present = t, time.Now(), map[string]bool{}
+		r.t, r.startedAt, r.present = t, time.Now(), map[string]bool{}
 		changed := make(chan struct{}, 1)
 		var published []agentapi.PrepullState
 		var p *prepuller
@@ -87,26 +87,26 @@ func withPrepuller(t *testing.T, r *registry, test func(p *prepuller, change fun
 			Concurrent:    func(image string) bool { return image == r.update },
 			Pull:          r.pull,
 			OnPulled:      func(image string) { r.do(func() { r.logf("done %s", image) }) },
-			OnFailed:      func(image string, err error) { r.do(func() { r.logf("missed %s: %v", image, err) }) },
+			OnFailed:      func(image string, err error) { r.do(func() { r.logf("failed %s: %v", image, err) }) },
 			OnStateChange: func() { r.do(func() { published = p.States() }) },
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- p.Run(ctx) }()
+		errCh := make(chan error, 1)
+		go func() { errCh <- p.Run(ctx) }()
 		test(p, func(list ...string) {
 			r.do(func() { r.list = list })
 			changed <- struct{}{}
 			synctest.Wait()
 		})
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-errCh)
 		require.Equal(t, p.States(), published, "every state change is signaled")
 	})
 }
 
 // TestPuller checks that images are pulled serially in order, and rechecked periodically.
 func TestPuller(t *testing.T) {
-	r := &registry{list: []string{"a", "b"}, took: 3 * time.Second}
+	r := &fakeRegistry{list: []string{"a", "b"}, took: 3 * time.Second}
 	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
@@ -129,12 +129,12 @@ func TestPuller(t *testing.T) {
 
 // TestPullerBackoff checks that back-off is per image, and that a configuration change resets it.
 func TestPullerBackoff(t *testing.T) {
-	r := &registry{list: []string{"a", "b"}, pullErrors: map[string]error{"a": errors.New("no network")}}
+	r := &fakeRegistry{list: []string{"a", "b"}, pullErrors: map[string]error{"a": errors.New("no network")}}
 	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		change("a", "b")
 		time.Sleep(time.Second)
 		r.takeLog()
-		began := time.Now()
+		startedAt := time.Now()
 		time.Sleep(20 * time.Minute)
 		var tries []string
 		for _, line := range r.takeLog() {
@@ -144,7 +144,7 @@ func TestPullerBackoff(t *testing.T) {
 		}
 		require.Equal(t, []string{"10s a true", "30s a true", "1m10s a true", "2m30s a true", "5m10s a true", "10m10s a true", "15m10s a true"}, tries)
 		state := p.States()[0]
-		require.Equal(t, agentapi.PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
+		require.Equal(t, agentapi.PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: startedAt.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
 		require.Equal(t, prepullPulled, p.States()[1].State)
 		r.do(func() { r.pullErrors["a"] = nil })
 		change("a", "b")
@@ -154,7 +154,7 @@ func TestPullerBackoff(t *testing.T) {
 
 // TestPullerYieldsToPods checks that no pre-pull starts while pods wait for pulls.
 func TestPullerYieldsToPods(t *testing.T) {
-	r := &registry{list: []string{"a"}, busy: true}
+	r := &fakeRegistry{list: []string{"a"}, busy: true}
 	withPrepuller(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Empty(t, r.takeLog())
@@ -167,7 +167,7 @@ func TestPullerYieldsToPods(t *testing.T) {
 
 // TestPullerSkipsDeferredImage checks that a deferred image does not block others.
 func TestPullerSkipsDeferredImage(t *testing.T) {
-	r := &registry{list: []string{"a", "b"}, busy: true, update: "b"}
+	r := &fakeRegistry{list: []string{"a", "b"}, busy: true, update: "b"}
 	withPrepuller(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Equal(t, []string{"0s b true", "0s done b"}, r.takeLog()[:2])

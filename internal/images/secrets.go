@@ -54,8 +54,8 @@ func (m *Manager) secretAuths(keys []pod.ObjectKey, image string) (auths []runti
 			problems = append(problems, fmt.Sprintf("%s is of type %s and holds no credentials for registries", d.Source, secret.Type))
 			continue
 		}
-		found, some := credentials.Lookup(image, []credentials.Document{d})
-		problems = append(problems, some...)
+		found, lookupProblems := credentials.Lookup(image, []credentials.Document{d})
+		problems = append(problems, lookupProblems...)
 		auths = append(auths, runtimeAuths(found, runtime.SecretID{Namespace: secret.Namespace, Name: secret.Name, UID: string(secret.UID)})...)
 	}
 	return auths, problems

@@ -119,11 +119,12 @@ func (s *Sources) Credentials(ctx context.Context, image string) ([]runtime.Auth
 	return runtimeAuths(found, runtime.SecretID{}), err
 }
 
-func runtimeAuths(found []credentials.Auth, of runtime.SecretID) []runtime.Auth {
+func runtimeAuths(found []credentials.Auth, secret runtime.SecretID) []runtime.Auth {
 	out := make([]runtime.Auth, 0, len(found))
 	for _, a := range found {
 		out = append(out, runtime.Auth{
-			Username: a.Username, Password: a.Password, IdentityToken: a.IdentityToken, RegistryToken: a.RegistryToken, Source: a.Source, Secret: of,
+			Username: a.Username, Password: a.Password, IdentityToken: a.IdentityToken, RegistryToken: a.RegistryToken,
+			Source: a.Source, Secret: secret,
 		})
 	}
 	return out

@@ -96,22 +96,22 @@ func (m *Manager) pullOnce(ctx context.Context, p *corev1.Pod, c *corev1.Contain
 func (m *Manager) ResolveMounts(ctx context.Context, p *corev1.Pod, container string, mounts []pod.Mount) ([]pod.Mount, error) {
 	mounts = slices.Clone(mounts)
 	for i := range mounts {
-		to := &mounts[i]
-		if to.Image == "" {
+		mount := &mounts[i]
+		if mount.Image == "" {
 			continue
 		}
 		image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
-			Pod: p, Container: &corev1.Container{Name: container, Image: to.Image, ImagePullPolicy: corev1.PullNever},
-			Auths: m.podAuths(p, to.Image),
+			Pod: p, Container: &corev1.Container{Name: container, Image: mount.Image, ImagePullPolicy: corev1.PullNever},
+			Auths: m.podAuths(p, mount.Image),
 		})
 		if pod.ReasonOf(err, "") == runtime.ReasonNeverPull {
 			return nil, pod.Errorf(pod.ClassNotFound, runtime.ReasonCreateContainer,
-				"cannot mount image %q at %s: it is not on this machine any more, or this pod may not use it", to.Image, to.ContainerPath)
+				"cannot mount image %q at %s: it is not on this machine any more, or this pod may not use it", mount.Image, mount.ContainerPath)
 		}
 		if err != nil {
 			return nil, err
 		}
-		to.ImageRef = image.Ref
+		mount.ImageRef = image.Ref
 	}
 	return mounts, nil
 }

@@ -16,10 +16,10 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// maxFile bounds a file of credentials.
-const maxFile = 10 << 20
+// maxFileBytes is the size limit of a credentials file.
+const maxFileBytes = 10 << 20
 
-// stamp identifies a version of a file that may be missing or inaccessible.
+// stamp identifies a file version by its metadata. The file may be missing or inaccessible.
 type stamp struct {
 	host.FileStamp
 
@@ -50,7 +50,7 @@ type dockerEntry struct {
 // readDocker returns the entries of a docker config file, sorted by key. problems concern single entries, and err the
 // whole file.
 func readDocker(path string) (entries []entry, problems []string, err error) {
-	text, err := readlimit.File(path, maxFile)
+	text, err := readlimit.File(path, maxFileBytes)
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot read the registry credentials: %w", err)
 	}

@@ -15,7 +15,7 @@ const (
 	ReasonProviders   = "CredentialProviderInvalid"
 )
 
-// Options configure a Keyring. The zero value knows no credentials.
+// Options configure a Keyring. The zero value provides no credentials.
 type Options struct {
 	// Files are docker config files. Missing ones are ignored.
 	Files []string
@@ -109,12 +109,12 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 	var warnings []warning
 	changed := old.matcher == nil
 	for i, path := range k.o.Files {
-		at := stampOf(path)
-		if at == old.files[i].stamp {
+		fileStamp := stampOf(path)
+		if fileStamp == old.files[i].stamp {
 			continue
 		}
 		changed = true
-		state, more := readFile(path, at, old.files[i])
+		state, more := readFile(path, fileStamp, old.files[i])
 		next.files[i], warnings = state, append(warnings, more...)
 	}
 	if changed {
@@ -125,9 +125,9 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 		next.matcher = newMatcher(all)
 	}
 	if path := k.o.ProviderConfigFile; path != "" {
-		if at := stampOf(path); at != old.providers.stamp || old.matcher == nil {
+		if fileStamp := stampOf(path); fileStamp != old.providers.stamp || old.matcher == nil {
 			changed = true
-			next.providers = readProviders(path, k.o.ProviderBinDir, at, old.providers)
+			next.providers = readProviders(path, k.o.ProviderBinDir, fileStamp, old.providers)
 			if err := next.providers.err; err != nil {
 				warnings = append(warnings, warning{ReasonProviders, err.Error()})
 			}
@@ -145,15 +145,15 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 }
 
 // readFile keeps the previous entries if the file is unreadable, because it may be half written.
-func readFile(path string, at stamp, old fileState) (fileState, []warning) {
-	state := fileState{stamp: at}
-	if !at.exists {
+func readFile(path string, fileStamp stamp, old fileState) (fileState, []warning) {
+	state := fileState{stamp: fileStamp}
+	if !fileStamp.exists {
 		return state, nil
 	}
 	var warnings []warning
-	if at.Mode.Perm()&0o077 != 0 {
+	if fileStamp.Mode.Perm()&0o077 != 0 {
 		warnings = append(warnings, warning{ReasonMode, fmt.Sprintf(
-			"the registry credentials of %s can be read by others (mode %04o): chmod 600 %s", path, at.Mode.Perm(), path)})
+			"the registry credentials of %s can be read by others (mode %04o): chmod 600 %s", path, fileStamp.Mode.Perm(), path)})
 	}
 	var problems []string
 	var err error

@@ -30,7 +30,7 @@ const globalKey = "*"
 // provider is a plugin with its response cache.
 type provider struct {
 	config  kubeletconfig.CredentialProvider
-	path    string // of the program
+	path    string // the plugin executable
 	timeout time.Duration
 	flights singleflight.Group
 
@@ -62,7 +62,7 @@ func readProviders(path, binDir string, at stamp, old providerState) providerSta
 }
 
 func readProviderConfig(path string) (*kubeletconfig.CredentialProviderConfig, error) {
-	text, err := readlimit.File(path, maxFile)
+	text, err := readlimit.File(path, maxFileBytes)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the configuration of credential providers: %w", err)
 	}

@@ -14,26 +14,26 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// plugins is a directory of programs, with the configuration that names them.
-type plugins struct {
+// pluginFixture is a directory of plugin executables and their CredentialProviderConfig.
+type pluginFixture struct {
 	*testing.T
 	dir, config string
 }
 
-func newPlugins(t *testing.T) plugins {
+func newPluginFixture(t *testing.T) pluginFixture {
 	t.Helper()
 	dir := t.TempDir()
-	return plugins{T: t, dir: dir, config: filepath.Join(dir, "providers.yaml")}
+	return pluginFixture{T: t, dir: dir, config: filepath.Join(dir, "providers.yaml")}
 }
 
-// program writes a plugin script that logs its invocations.
-func (p plugins) program(name, script string) {
+// writePlugin writes a plugin script that logs its invocations.
+func (p pluginFixture) writePlugin(name, script string) {
 	p.Helper()
 	text := fmt.Sprintf("#!/bin/sh\necho run >> %s/%s.runs\n%s\n", p.dir, name, script)
 	require.NoError(p, os.WriteFile(filepath.Join(p.dir, name), []byte(text), 0o700))
 }
 
-func (p plugins) runs(name string) int {
+func (p pluginFixture) runs(name string) int {
 	text, err := os.ReadFile(filepath.Join(p.dir, name+".runs"))
 	if err != nil {
 		return 0
@@ -52,7 +52,7 @@ func responseScript(cacheKeyType, cacheDuration, key, password string) string {
 EOF`, cacheKeyType, cacheDuration, key, password)
 }
 
-func (p plugins) configure(providers string) {
+func (p pluginFixture) configure(providers string) {
 	p.Helper()
 	write(p.T, p.config, "apiVersion: kubelet.config.k8s.io/v1\nkind: CredentialProviderConfig\nproviders:\n"+providers)
 }
@@ -64,15 +64,15 @@ const oneProvider = `
   defaultCacheDuration: 10m
 `
 
-func (p plugins) keyring(files ...string) (*Keyring, *warningLog) {
+func (p pluginFixture) keyring(files ...string) (*Keyring, *warningLog) {
 	w := &warningLog{}
 	return New(Options{Files: files, ProviderConfigFile: p.config, ProviderBinDir: p.dir, Warn: w.warn}), w
 }
 
 // TestPluginProtocol checks the plugin's request, arguments and environment, and that files take precedence.
 func TestPluginProtocol(t *testing.T) {
-	p := newPlugins(t)
-	p.program("helper", `cat > "$OUT"; echo "$@" >> "$OUT"`+"\n"+responseScript("Image", "", "*.example.com", "plugin"))
+	p := newPluginFixture(t)
+	p.writePlugin("helper", `cat > "$OUT"; echo "$@" >> "$OUT"`+"\n"+responseScript("Image", "", "*.example.com", "plugin"))
 	p.configure(oneProvider + fmt.Sprintf("  args: [get, now]\n  env: [{name: OUT, value: %s/request}]\n", p.dir))
 	file := filepath.Join(p.dir, "config.json")
 	write(t, file, auths(t, map[string]string{"a.example.com": "u:file"}))
@@ -96,19 +96,19 @@ func TestPluginProtocol(t *testing.T) {
 func TestPluginCache(t *testing.T) {
 	for _, test := range []struct {
 		name, keyType, duration, fallback string
-		runs                              int // for a/x twice, a/y, b/x
+		runs                              int // expected invocations for lookups of a/x (twice), a/y and b/x
 	}{
 		{"image", "Image", "1h", "0s", 3},
 		{"registry", "Registry", "1h", "0s", 2},
 		{"global", "Global", "1h", "0s", 1},
-		{"default", "Global", "", "1h", 1},
-		{"no default", "Global", "", "0s", 4},
+		{"default duration", "Global", "", "1h", 1},
+		{"default duration is zero", "Global", "", "0s", 4},
 		{"caching disabled", "Global", "0s", "1h", 4},
 		{"expires immediately", "Global", "1ns", "1h", 4},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := newPlugins(t)
-			p.program("helper", responseScript(test.keyType, test.duration, "*.example.com", "plugin"))
+			p := newPluginFixture(t)
+			p.writePlugin("helper", responseScript(test.keyType, test.duration, "*.example.com", "plugin"))
 			p.configure(strings.ReplaceAll(oneProvider, "10m", test.fallback))
 			k, _ := p.keyring()
 			for _, image := range []string{"a.example.com/x", "a.example.com/x", "a.example.com/y", "b.example.com/x"} {
@@ -134,9 +134,9 @@ func TestPluginCacheIsBounded(t *testing.T) {
 
 // TestPluginRunsOnce checks that concurrent lookups share an invocation, and survive the first caller's cancellation.
 func TestPluginRunsOnce(t *testing.T) {
-	p := newPlugins(t)
+	p := newPluginFixture(t)
 	gate := filepath.Join(p.dir, "gate")
-	p.program("helper", fmt.Sprintf("while [ ! -e %s ]; do sleep 0.02; done\n", gate)+responseScript("Image", "1h", "a.example.com", "plugin"))
+	p.writePlugin("helper", fmt.Sprintf("while [ ! -e %s ]; do sleep 0.02; done\n", gate)+responseScript("Image", "1h", "a.example.com", "plugin"))
 	p.configure(oneProvider)
 	k, _ := p.keyring()
 	firstCtx, cancelFirst := context.WithCancel(t.Context())
@@ -166,20 +166,20 @@ func TestPluginRunsOnce(t *testing.T) {
 // TestPluginFailures checks that errors name the plugin, leak no secret, and do not hide other credentials.
 func TestPluginFailures(t *testing.T) {
 	for _, test := range []struct{ name, script, want string }{
-		{"exit", "echo the vault is sealed >&2; exit 3", "for a.example.com/x: exit status 3: the vault is sealed"},
+		{"nonzero exit code", "echo the vault is sealed >&2; exit 3", "for a.example.com/x: exit status 3: the vault is sealed"},
 		{"invalid JSON", "echo hunter2", "it is not a CredentialProviderResponse in JSON"},
 		{"wrong type", `echo '{"auth": "hunter2"}'`, "it is not a CredentialProviderResponse in JSON"},
 		{"wrong version", `echo '{"apiVersion": "credentialprovider.kubelet.k8s.io/v1beta1", "kind": "CredentialProviderResponse", "auth": {"a": {"password": "hunter2"}}}'`, "must be a CredentialProviderResponse of credentialprovider.kubelet.k8s.io/v1, and it is"},
 		{"wrong key type", responseScript("Planet", "1h", "a.example.com", "hunter2"), `cacheKeyType: "Planet" is not Image, Registry or Global`},
-		{"negative", responseScript("Image", "-1h", "a.example.com", "hunter2"), "cacheDuration: -1h0m0s is negative"},
+		{"negative cacheDuration", responseScript("Image", "-1h", "a.example.com", "hunter2"), "cacheDuration: -1h0m0s is negative"},
 		{"oversized response", "head -c 2000000 /dev/zero", "it is larger than 1.0 MiB"},
 		{"too slow", "echo thinking >&2; exec sleep 1000", "it timed out after 300ms: thinking"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			p := newPlugins(t)
-			p.program("helper", test.script)
-			p.program("other", responseScript("Image", "", "a.example.com", "other"))
+			p := newPluginFixture(t)
+			p.writePlugin("helper", test.script)
+			p.writePlugin("other", responseScript("Image", "", "a.example.com", "other"))
 			require.NoError(t, os.WriteFile(p.config, []byte("apiVersion: kubelet.config.k8s.io/v1\nkind: CredentialProviderConfig\nproviders:\n"+
 				oneProvider+strings.ReplaceAll(oneProvider, "helper", "other")), 0o600))
 			k, _ := p.keyring()
@@ -203,21 +203,21 @@ func TestProviderConfig(t *testing.T) {
 	for _, test := range []struct{ name, text, want string }{
 		{"no providers", head + "providers: []\n", "providers: Required value"},
 		{"unknown field", head + "providers:\n" + oneProvider + "  arguments: []\n", `unknown field "providers[0].arguments"`},
-		{"kind", "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: CredentialProviderConfig\nproviders: []\n", "it must be a CredentialProviderConfig of kubelet.config.k8s.io/v1"},
+		{"wrong config apiVersion", "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: CredentialProviderConfig\nproviders: []\n", "it must be a CredentialProviderConfig of kubelet.config.k8s.io/v1"},
 		{"invalid YAML", "{", "cannot use the configuration of credential providers"},
-		{"name", head + "providers:\n" + strings.ReplaceAll(oneProvider, "name: helper", "name: ../helper"), `providers[0].name: Invalid value: "../helper"`},
+		{"invalid name", head + "providers:\n" + strings.ReplaceAll(oneProvider, "name: helper", "name: ../helper"), `providers[0].name: Invalid value: "../helper"`},
 		{"no name", head + "providers:\n" + strings.ReplaceAll(oneProvider, "name: helper", "name: ''"), "providers[0].name: Required value"},
 		{"duplicate name", head + "providers:\n" + oneProvider + oneProvider, `providers[1].name: Duplicate value: "helper"`},
-		{"version", head + "providers:\n" + strings.ReplaceAll(oneProvider, "k8s.io/v1\n", "k8s.io/v1alpha1\n"), `providers[0].apiVersion: Unsupported value: "credentialprovider.kubelet.k8s.io/v1alpha1"`},
-		{"match", head + "providers:\n" + strings.ReplaceAll(oneProvider, "r.io/team", "%zz"), `providers[0].matchImages[1]: Invalid value: "%zz"`},
-		{"no match", head + "providers:\n" + strings.ReplaceAll(oneProvider, `["*.example.com", "r.io/team"]`, "[]"), "providers[0].matchImages: Required value"},
+		{"unsupported apiVersion", head + "providers:\n" + strings.ReplaceAll(oneProvider, "k8s.io/v1\n", "k8s.io/v1alpha1\n"), `providers[0].apiVersion: Unsupported value: "credentialprovider.kubelet.k8s.io/v1alpha1"`},
+		{"invalid matchImages", head + "providers:\n" + strings.ReplaceAll(oneProvider, "r.io/team", "%zz"), `providers[0].matchImages[1]: Invalid value: "%zz"`},
+		{"empty matchImages", head + "providers:\n" + strings.ReplaceAll(oneProvider, `["*.example.com", "r.io/team"]`, "[]"), "providers[0].matchImages: Required value"},
 		{"no duration", head + "providers:\n" + strings.ReplaceAll(oneProvider, "  defaultCacheDuration: 10m\n", ""), "providers[0].defaultCacheDuration: Required value"},
-		{"duration", head + "providers:\n" + strings.ReplaceAll(oneProvider, "10m", "-1s"), `providers[0].defaultCacheDuration: Invalid value: "-1s"`},
-		{"token", head + "providers:\n" + oneProvider + "  tokenAttributes: {serviceAccountTokenAudience: x}\n", "providers[0].tokenAttributes: Forbidden: this node has no service accounts"},
+		{"negative duration", head + "providers:\n" + strings.ReplaceAll(oneProvider, "10m", "-1s"), `providers[0].defaultCacheDuration: Invalid value: "-1s"`},
+		{"tokenAttributes", head + "providers:\n" + oneProvider + "  tokenAttributes: {serviceAccountTokenAudience: x}\n", "providers[0].tokenAttributes: Forbidden: this node has no service accounts"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			p := newPlugins(t)
-			p.program("helper", "")
+			p := newPluginFixture(t)
+			p.writePlugin("helper", "")
 			write(t, p.config, test.text)
 			k, w := p.keyring()
 			warnings := w.take()
@@ -232,7 +232,7 @@ func TestProviderConfig(t *testing.T) {
 
 // TestProvidersChange checks that an invalid edit keeps the last good version, and that a fix needs no restart.
 func TestProvidersChange(t *testing.T) {
-	p := newPlugins(t)
+	p := newPluginFixture(t)
 	k, w := p.keyring()
 	require.Contains(t, w.take()[0], "cannot read the configuration of credential providers")
 	p.configure(oneProvider)
@@ -241,7 +241,7 @@ func TestProvidersChange(t *testing.T) {
 	warnings := w.take()
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], "cannot run credential provider helper at "+p.dir+"/helper: ")
-	p.program("helper", responseScript("Image", "", "a.example.com", "plugin"))
+	p.writePlugin("helper", responseScript("Image", "", "a.example.com", "plugin"))
 	require.Equal(t, []string{"u:plugin"}, passwords(t, k, "a.example.com/x"))
 	p.configure("- {}\n")
 	found, err := k.Lookup(t.Context(), "a.example.com/x")

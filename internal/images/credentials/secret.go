@@ -31,8 +31,8 @@ func Lookup(image string, documents []Document) (auths []Auth, problems []string
 			}
 			text = wrapped
 		}
-		entries, some, err := parseDocker(d.Source, text)
-		problems = append(problems, some...)
+		entries, entryProblems, err := parseDocker(d.Source, text)
+		problems = append(problems, entryProblems...)
 		if err != nil {
 			problems = append(problems, err.Error())
 			continue

@@ -24,7 +24,7 @@ func (a Archive) label() string {
 	return labelArchive + hex.EncodeToString(sum[:8])
 }
 
-// value fits containerd's limit of 4096 bytes, because a file name has at most 255.
+// value returns the label value. It fits containerd's limit of 4096 bytes, because a file name has at most 255.
 func (a Archive) value(images int) string {
 	return fmt.Sprintf("%d,%d,%d,%s", images, a.Size, a.ModTime.UnixNano(), a.Name)
 }
@@ -61,8 +61,8 @@ func (c *Client) Archives(ctx context.Context) (map[string]int, error) {
 func archiveNames(labels map[string]string) []string {
 	var names []string
 	for key, value := range labels {
-		if blobs := strings.SplitN(value, ",", 4); strings.HasPrefix(key, labelArchive) && len(blobs) == 4 {
-			names = append(names, blobs[3])
+		if fields := strings.SplitN(value, ",", 4); strings.HasPrefix(key, labelArchive) && len(fields) == 4 {
+			names = append(names, fields[3])
 		}
 	}
 	return names

@@ -21,8 +21,8 @@ type Changed struct {
 }
 
 // Pin protects an image from garbage collection. It pins the given name, or all names if given an ID.
-func (c *Client) Pin(ctx context.Context, given string) (Changed, error) {
-	image, name, err := c.find(ctx, given)
+func (c *Client) Pin(ctx context.Context, nameOrID string) (Changed, error) {
+	image, name, err := c.find(ctx, nameOrID)
 	if err != nil {
 		return Changed{}, err
 	}
@@ -40,8 +40,8 @@ func (c *Client) Pin(ctx context.Context, given string) (Changed, error) {
 }
 
 // Unpin removes the pins from all names of an image.
-func (c *Client) Unpin(ctx context.Context, given string) (Changed, error) {
-	image, _, err := c.find(ctx, given)
+func (c *Client) Unpin(ctx context.Context, nameOrID string) (Changed, error) {
+	image, _, err := c.find(ctx, nameOrID)
 	if err != nil {
 		return Changed{}, err
 	}
@@ -66,13 +66,13 @@ func (c *Client) label(ctx context.Context, r images.Image, value string) error 
 
 // Remove removes a name, or all names if given an ID, and the image with its last name. A pinned or used image requires
 // force.
-func (c *Client) Remove(ctx context.Context, given string, force bool) (Changed, error) {
-	image, name, err := c.find(ctx, given)
+func (c *Client) Remove(ctx context.Context, nameOrID string, force bool) (Changed, error) {
+	image, name, err := c.find(ctx, nameOrID)
 	if err != nil {
 		return Changed{}, err
 	}
 	if !force {
-		if err := image.removable(given); err != nil {
+		if err := image.removable(nameOrID); err != nil {
 			return Changed{}, err
 		}
 	}
@@ -93,16 +93,16 @@ func (c *Client) Remove(ctx context.Context, given string, force bool) (Changed,
 	return changed, nil
 }
 
-func (i *Image) removable(given string) error {
+func (i *Image) removable(nameOrID string) error {
 	var pods []string
 	for _, u := range i.UsedBy {
 		pods = append(pods, u.String())
 	}
 	switch pods = slices.Compact(pods); {
 	case len(pods) > 0:
-		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force", given, strings.Join(pods, ", "))
+		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force", nameOrID, strings.Join(pods, ", "))
 	case i.Pinned:
-		return fmt.Errorf("cannot remove image %q: it is pinned; unpin it first (nodelet images unpin %s), or use --force", given, given)
+		return fmt.Errorf("cannot remove image %q: it is pinned; unpin it first (nodelet images unpin %s), or use --force", nameOrID, nameOrID)
 	}
 	return nil
 }
@@ -139,10 +139,10 @@ func (i *Image) recordsToDelete(name string) (toDelete []string, gone bool) {
 	return toDelete, len(left) == 0
 }
 
-func (c *Client) find(ctx context.Context, given string) (*Image, string, error) {
+func (c *Client) find(ctx context.Context, nameOrID string) (*Image, string, error) {
 	list, err := c.List(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	return resolve(list, given)
+	return resolve(list, nameOrID)
 }

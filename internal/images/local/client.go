@@ -25,8 +25,8 @@ const namespace = "k8s.io"
 const (
 	labelPinned           = "io.cri-containerd.pinned"
 	valuePinned           = "pinned"
-	labelImported         = "nodelet.dev/imported" // with the digest, since a pull may keep labels
-	labelArchive          = "nodelet.dev/archive." // and a hash of the archive's name
+	labelImported         = "nodelet.dev/imported" // the value is the digest, since a pull may keep labels
+	labelArchive          = "nodelet.dev/archive." // followed by a hash of the archive's name
 	labelSandbox          = `labels."io.cri-containerd.kind"==sandbox`
 	annotationAttestation = "vnd.docker.reference.type"
 	snapshotterID         = "io.containerd.snapshotter.v1."
@@ -46,7 +46,7 @@ type Client struct {
 	runtime     runtimeapi.RuntimeServiceClient
 	images      runtimeapi.ImageServiceClient
 	platform    platforms.MatchComparer
-	snapshotter string // CRI's
+	snapshotter string // the snapshotter that CRI uses
 }
 
 // Connect connects to containerd at a socket path or unix:// URL. It returns an *UnavailableError if containerd is

@@ -28,8 +28,8 @@ const (
 	maxArchives  = 1000
 )
 
-// noStore is the key in attempts for a runtime that does not support imports.
-const noStore = ""
+// unsupportedRuntimeKey is the key in attempts for a runtime that does not support imports.
+const unsupportedRuntimeKey = ""
 
 // Store is the subset of Client that a Directory uses.
 type Store interface {
@@ -49,9 +49,9 @@ type Directory struct {
 
 	attempts map[string]attempt // by archive name
 
-	mu      sync.Mutex
-	arrival chan struct{} // closed after each import and each scan
-	busy    bool          // an import may be pending
+	mu         sync.Mutex
+	progressed chan struct{} // closed after each import and each scan
+	busy       bool          // an import may be pending
 }
 
 // attempt is a failure to import one version of an archive.
@@ -69,7 +69,7 @@ func NewDirectory(
 ) *Directory {
 	return &Directory{
 		path: path, connect: connect, done: done, failed: failed,
-		attempts: map[string]attempt{}, arrival: make(chan struct{}), busy: true,
+		attempts: map[string]attempt{}, progressed: make(chan struct{}), busy: true,
 	}
 }
 
@@ -77,13 +77,13 @@ func NewDirectory(
 // pending.
 func (d *Directory) Await(ctx context.Context) bool {
 	d.mu.Lock()
-	arrival, busy := d.arrival, d.busy
+	progressed, busy := d.progressed, d.busy
 	d.mu.Unlock()
 	if !busy {
 		return false
 	}
 	select {
-	case <-arrival:
+	case <-progressed:
 		return true
 	case <-ctx.Done():
 		return false
@@ -99,8 +99,8 @@ func (d *Directory) setBusy(busy bool) {
 func (d *Directory) notifyWaiters() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	close(d.arrival)
-	d.arrival = make(chan struct{})
+	close(d.progressed)
+	d.progressed = make(chan struct{})
 }
 
 // Run imports archives until ctx is done. It also rescans periodically, in case the directory cannot be watched.
@@ -125,7 +125,7 @@ func (d *Directory) Run(ctx context.Context) error {
 			klog.V(2).InfoS("Cannot import image archives yet", "dir", d.path, "err", err, "retry", next)
 		default:
 			failures = 0
-			d.setBusy(next <= settleTime) // a file is about to settle
+			d.setBusy(next <= settleTime) // a recently modified file will be imported shortly
 			d.notifyWaiters()
 		}
 		select {
@@ -151,13 +151,13 @@ func (d *Directory) scan(ctx context.Context) (time.Duration, error) {
 	}
 	store, err := d.connect(ctx)
 	if err != nil && !isUnavailable(err) {
-		d.fail(Archive{Name: noStore}, err, time.Now())
+		d.fail(Archive{Name: unsupportedRuntimeKey}, err, time.Now())
 		return next, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	delete(d.attempts, noStore)
+	delete(d.attempts, unsupportedRuntimeKey)
 	defer func() { _ = store.Close() }()
 	counts, err := store.Archives(ctx)
 	if err != nil {
@@ -192,7 +192,7 @@ func (d *Directory) list() ([]Archive, error) {
 		return nil, err
 	}
 	var archives []Archive
-	present := map[string]bool{noStore: true}
+	present := map[string]bool{unsupportedRuntimeKey: true}
 	for _, e := range entries {
 		if !isArchive(e.Name()) || len(archives) >= maxArchives {
 			continue

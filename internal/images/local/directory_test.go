@@ -33,7 +33,7 @@ func (s *fakeStore) connect(context.Context) (Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.unavailable {
-		return nil, &UnavailableError{Endpoint: "here", Err: errors.New("away")}
+		return nil, &UnavailableError{Endpoint: "fake", Err: errors.New("connection refused")}
 	}
 	if s.connectErr != nil {
 		return nil, s.connectErr
@@ -138,11 +138,11 @@ func (d *testDirectory) put(name, text string) {
 
 func (d *testDirectory) run() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- d.Run(ctx) }()
+	errCh := make(chan error, 1)
+	go func() { errCh <- d.Run(ctx) }()
 	return sync.OnceFunc(func() {
 		cancel()
-		require.NoError(d.t, <-ended)
+		require.NoError(d.t, <-errCh)
 	})
 }
 
@@ -168,20 +168,20 @@ func TestDirectoryOrder(t *testing.T) {
 	require.Equal(t, []string{"10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "30.tar.zst: c:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.recorded())
 }
 
-// TestDirectoryRemembers checks that only new or changed archives and removed images cause an import, even after a
+// TestDirectorySkipsImportedArchives checks that only new or changed archives and removed images cause an import, even after a
 // restart.
-func TestDirectoryRemembers(t *testing.T) {
+func TestDirectorySkipsImportedArchives(t *testing.T) {
 	d := newTestDirectory(t)
 	d.put("a.tar", "a:1 a:2")
 	stop := d.run()
-	d.await("a", func() bool { return len(d.store.order()) == 1 })
+	d.await("a.tar is imported", func() bool { return len(d.store.order()) == 1 })
 	d.put("b.tar", "b:1")
 	d.await("the added b.tar is imported", func() bool { return len(d.store.order()) == 2 })
 	stop()
 
 	stop = d.run()
 	d.put("c.tar", "c:1")
-	d.await("c", func() bool { return len(d.store.order()) == 3 })
+	d.await("c.tar is imported", func() bool { return len(d.store.order()) == 3 })
 	require.Equal(t, []string{"a.tar", "b.tar", "c.tar"}, d.store.order())
 	d.put("b.tar", "b:1 b:2")
 	d.await("the changed b.tar is imported again", func() bool { return len(d.store.order()) == 4 })
@@ -271,7 +271,7 @@ func TestDirectoryWithoutContainerd(t *testing.T) {
 	d.store.mu.Lock()
 	d.store.unavailable = false
 	d.store.mu.Unlock()
-	d.await("the import", func() bool { return len(d.recorded()) == 1 })
+	d.await("a.tar is imported", func() bool { return len(d.recorded()) == 1 })
 }
 
 // TestDirectoryWithOtherRuntime checks that an unsupported runtime is reported once and does not block Await.

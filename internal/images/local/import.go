@@ -107,7 +107,7 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 	if err := json.Unmarshal(text, &list); err != nil {
 		return nil, badArchive("cannot import: the archive's index.json is not valid: %w", err)
 	}
-	named, err := c.choose(ctx, list.Manifests, name)
+	named, err := c.selectImages(ctx, list.Manifests, name)
 	if err != nil {
 		return nil, err
 	}
@@ -122,22 +122,22 @@ func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]
 	return named, nil
 }
 
-// choose names the images that match this platform.
-func (c *Client) choose(ctx context.Context, manifests []ocispec.Descriptor, base string) ([]images.Image, error) {
+// selectImages returns the images that match this platform, with their names.
+func (c *Client) selectImages(ctx context.Context, manifests []ocispec.Descriptor, base string) ([]images.Image, error) {
 	store := c.client.ContentStore()
 	var out []images.Image
-	var others []string
+	var otherPlatforms []string
 	for _, m := range manifests {
 		if m.Annotations[annotationAttestation] != "" {
 			continue // an attestation
 		}
-		has, err := images.Platforms(ctx, store, m)
+		imagePlatforms, err := images.Platforms(ctx, store, m)
 		if err != nil {
 			return nil, importFailed(fmt.Errorf("image %s: %w", m.Digest, err), &trackedReader{})
 		}
-		if !slices.ContainsFunc(has, c.platform.Match) && len(has) > 0 {
-			for _, p := range has {
-				others = append(others, platforms.Format(p))
+		if !slices.ContainsFunc(imagePlatforms, c.platform.Match) && len(imagePlatforms) > 0 {
+			for _, p := range imagePlatforms {
+				otherPlatforms = append(otherPlatforms, platforms.Format(p))
 			}
 			continue
 		}
@@ -151,13 +151,13 @@ func (c *Client) choose(ctx context.Context, manifests []ocispec.Descriptor, bas
 			out = append(out, images.Image{Name: name, Target: m})
 		}
 	}
-	if len(out) == 0 && len(others) == 0 {
+	if len(out) == 0 && len(otherPlatforms) == 0 {
 		return nil, badArchive("cannot import: there is no image in the archive")
 	}
 	if len(out) == 0 {
-		slices.Sort(others)
+		slices.Sort(otherPlatforms)
 		return nil, badArchive("cannot import: this machine is %s, and the archive has only images for %s",
-			platforms.Format(platforms.DefaultSpec()), strings.Join(slices.Compact(others), ", "))
+			platforms.Format(platforms.DefaultSpec()), strings.Join(slices.Compact(otherPlatforms), ", "))
 	}
 	return out, nil
 }
@@ -237,8 +237,8 @@ func (c *Client) waitForCRI(ctx context.Context, named []images.Image) error {
 	defer cancel()
 	for i := range named {
 		for {
-			shown, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: named[i].Name}})
-			if err == nil && shown.GetImage() != nil {
+			status, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: named[i].Name}})
+			if err == nil && status.GetImage() != nil {
 				break
 			}
 			if !host.Sleep(ctx, criSyncPeriod) {

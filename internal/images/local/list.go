@@ -41,7 +41,7 @@ type User struct {
 	Container string `json:"container"`
 }
 
-// String is the pod, as namespace/name.
+// String returns the pod's namespace/name.
 func (u User) String() string {
 	if u.Pod == "" {
 		return "a container outside any pod"
@@ -58,9 +58,9 @@ func (c *Client) List(ctx context.Context) ([]Image, error) {
 	byID := map[string]*Image{}
 	idOf := map[string]string{} // by name
 	for i := range records {
-		id, size, err := c.measure(ctx, records[i])
+		id, size, err := c.idAndSize(ctx, records[i])
 		if errdefs.IsNotFound(err) {
-			continue // its content is not here, or only for other platforms
+			continue // its content is missing, or exists only for other platforms
 		}
 		if err != nil {
 			return nil, fmt.Errorf("cannot read image %s: %w", records[i].Name, err)
@@ -86,7 +86,7 @@ func (c *Client) List(ctx context.Context) ([]Image, error) {
 	return out, nil
 }
 
-func (c *Client) measure(ctx context.Context, record images.Image) (id string, size int64, err error) {
+func (c *Client) idAndSize(ctx context.Context, record images.Image) (id string, size int64, err error) {
 	image := containerd.NewImageWithPlatform(c.client, record, c.platform)
 	config, err := image.Config(ctx)
 	if err != nil {

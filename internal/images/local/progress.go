@@ -41,18 +41,18 @@ type Pulls struct {
 
 // download is a pull whose manifest is known.
 type download struct {
-	manifest digest.Digest
-	began    time.Time
-	blobs    []ocispec.Descriptor
-	complete map[digest.Digest]bool // complete blobs
-	shared   bool                   // the manifest is another pull's, so the search is repeated
+	manifest  digest.Digest
+	startedAt time.Time
+	blobs     []ocispec.Descriptor
+	complete  map[digest.Digest]bool // complete blobs
+	shared    bool                   // the manifest is another pull's, so the search is repeated
 }
 
 // Pulls returns a progress source that owns the client.
 func (c *Client) Pulls() *Pulls { return &Pulls{c: c, known: map[string]*download{}} }
 
 // Poll returns the progress of pulls by image name, given their start times.
-func (p *Pulls) Poll(ctx context.Context, since map[string]time.Time) (map[string]pullprogress.Sample, error) {
+func (p *Pulls) Poll(ctx context.Context, startTimes map[string]time.Time) (map[string]pullprogress.Sample, error) {
 	list, err := p.c.client.ContentStore().ListStatuses(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list containerd's active downloads: %w", err)
@@ -64,11 +64,13 @@ func (p *Pulls) Poll(ctx context.Context, since map[string]time.Time) (map[strin
 		}
 	}
 	out := map[string]pullprogress.Sample{}
-	names := slices.SortedFunc(maps.Keys(since), func(a, b string) int { return cmp.Or(since[a].Compare(since[b]), cmp.Compare(a, b)) })
+	names := slices.SortedFunc(maps.Keys(startTimes), func(a, b string) int {
+		return cmp.Or(startTimes[a].Compare(startTimes[b]), cmp.Compare(a, b))
+	})
 	for _, name := range names {
-		began := since[name]
-		if known := p.known[name]; known == nil || !known.began.Equal(began) {
-			found, err := p.find(ctx, name, began, active)
+		startedAt := startTimes[name]
+		if known := p.known[name]; known == nil || !known.startedAt.Equal(startedAt) {
+			found, err := p.find(ctx, name, startedAt, active)
 			if err != nil {
 				return nil, err
 			}
@@ -87,7 +89,7 @@ func (p *Pulls) Poll(ctx context.Context, since map[string]time.Time) (map[strin
 		}
 	}
 	for name := range p.known {
-		if _, still := since[name]; !still {
+		if _, still := startTimes[name]; !still {
 			delete(p.known, name)
 		}
 	}
@@ -111,7 +113,7 @@ func digestIn(ref string) (digest.Digest, bool) {
 // find guesses the manifest of a running pull, because containerd does not link the two. A pull creates or updates its
 // manifest, whose labels name the repository and the blobs. Only two tags of one repository whose pulls start together
 // can be confused.
-func (p *Pulls) find(ctx context.Context, name string, began time.Time, active map[digest.Digest]int64) (*download, error) {
+func (p *Pulls) find(ctx context.Context, name string, startedAt time.Time, active map[digest.Digest]int64) (*download, error) {
 	named, err := reference.ParseDockerRef(name)
 	if err != nil {
 		return nil, nil //nolint:nilerr,nilnil // such a name is never pulled
@@ -120,8 +122,8 @@ func (p *Pulls) find(ctx context.Context, name string, began time.Time, active m
 	store := p.c.client.ContentStore()
 	var candidates []content.Info
 	err = store.Walk(ctx, func(i content.Info) error {
-		ours := i.Labels[labelConfig] != "" && slices.Contains(strings.Split(i.Labels[label], ","), reference.Path(named))
-		if ours && (modTime(i).After(began) || activeBlobs(i, active) > 0) {
+		sameRepository := i.Labels[labelConfig] != "" && slices.Contains(strings.Split(i.Labels[label], ","), reference.Path(named))
+		if sameRepository && (modTime(i).After(startedAt) || activeBlobs(i, active) > 0) {
 			candidates = append(candidates, i)
 		}
 		return nil
@@ -133,15 +135,17 @@ func (p *Pulls) find(ctx context.Context, name string, began time.Time, active m
 		a, b := candidates[i], candidates[j]
 		return cmp.Or(cmp.Compare(min(1, activeBlobs(b, active)), min(1, activeBlobs(a, active))), modTime(a).Compare(modTime(b))) < 0
 	})
-	at := slices.IndexFunc(candidates, func(i content.Info) bool { return !p.taken(name, i.Digest) })
+	at := slices.IndexFunc(candidates, func(i content.Info) bool { return !p.usedByOtherPull(name, i.Digest) })
 	shared := at < 0
 	if shared { // two tags may refer to one image
-		at = slices.IndexFunc(candidates, func(i content.Info) bool { return modTime(i).After(began) || time.Since(began) > sharedManifestDelay })
+		at = slices.IndexFunc(candidates, func(i content.Info) bool {
+			return modTime(i).After(startedAt) || time.Since(startedAt) > sharedManifestDelay
+		})
 	}
 	if at < 0 {
 		return nil, nil //nolint:nilnil // none yet
 	}
-	found, err := p.read(ctx, candidates[at], began)
+	found, err := p.read(ctx, candidates[at], startedAt)
 	if found != nil {
 		found.shared = shared
 	}
@@ -166,8 +170,8 @@ func activeBlobs(i content.Info, active map[digest.Digest]int64) (blobs int) {
 	return blobs
 }
 
-// taken reports whether a manifest is that of another pull.
-func (p *Pulls) taken(name string, manifest digest.Digest) bool {
+// usedByOtherPull reports whether a manifest is already attributed to another pull.
+func (p *Pulls) usedByOtherPull(name string, manifest digest.Digest) bool {
 	for other, a := range p.known {
 		if other != name && a.manifest == manifest {
 			return true
@@ -176,7 +180,7 @@ func (p *Pulls) taken(name string, manifest digest.Digest) bool {
 	return false
 }
 
-func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*download, error) {
+func (p *Pulls) read(ctx context.Context, i content.Info, startedAt time.Time) (*download, error) {
 	text, err := content.ReadBlob(ctx, p.c.client.ContentStore(), ocispec.Descriptor{Digest: i.Digest, Size: i.Size})
 	if errdefs.IsNotFound(err) {
 		return nil, nil //nolint:nilnil // it was collected meanwhile
@@ -188,10 +192,10 @@ func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*dow
 	if err := json.Unmarshal(text, &m); err != nil {
 		return nil, fmt.Errorf("cannot read manifest %s in the content store of containerd: %w", i.Digest, err)
 	}
-	found := &download{manifest: i.Digest, began: began, complete: map[digest.Digest]bool{}}
-	for _, part := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
-		if !slices.ContainsFunc(found.blobs, func(d ocispec.Descriptor) bool { return d.Digest == part.Digest }) {
-			found.blobs = append(found.blobs, part) // a repeated layer is downloaded once
+	found := &download{manifest: i.Digest, startedAt: startedAt, complete: map[digest.Digest]bool{}}
+	for _, blob := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
+		if !slices.ContainsFunc(found.blobs, func(d ocispec.Descriptor) bool { return d.Digest == blob.Digest }) {
+			found.blobs = append(found.blobs, blob) // a repeated layer is downloaded once
 		}
 	}
 	return found, nil
@@ -199,24 +203,24 @@ func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*dow
 
 func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Digest]int64) (pullprogress.Sample, error) {
 	var s pullprogress.Sample
-	for _, part := range a.blobs {
-		s.TotalBytes += part.Size
-		offset, downloading := active[part.Digest]
+	for _, blob := range a.blobs {
+		s.TotalBytes += blob.Size
+		offset, downloading := active[blob.Digest]
 		switch {
-		case a.complete[part.Digest]:
-			s.DoneBytes += part.Size
+		case a.complete[blob.Digest]:
+			s.DoneBytes += blob.Size
 			continue
 		case downloading:
-			s.DoneBytes += min(offset, part.Size)
+			s.DoneBytes += min(offset, blob.Size)
 			s.Receiving = true
 			continue
 		}
-		_, err := p.c.client.ContentStore().Info(ctx, part.Digest)
+		_, err := p.c.client.ContentStore().Info(ctx, blob.Digest)
 		if err != nil && !errdefs.IsNotFound(err) {
-			return pullprogress.Sample{}, fmt.Errorf("cannot look up %s in the content store of containerd: %w", part.Digest, err)
+			return pullprogress.Sample{}, fmt.Errorf("cannot look up %s in the content store of containerd: %w", blob.Digest, err)
 		}
-		if a.complete[part.Digest] = err == nil; a.complete[part.Digest] {
-			s.DoneBytes += part.Size
+		if a.complete[blob.Digest] = err == nil; a.complete[blob.Digest] {
+			s.DoneBytes += blob.Size
 		}
 	}
 	return s, nil

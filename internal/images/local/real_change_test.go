@@ -87,7 +87,7 @@ func TestRealRemove(t *testing.T) {
 		require.Equal(t, []string{"site.local/a:1"}, changed.Names)
 		require.False(t, changed.Gone)
 		r.awaitGone("site.local/a:1")
-		require.NoError(t, r.use("site.local/b:1"))
+		require.NoError(t, r.checkUsable("site.local/b:1"))
 		changed, err = r.Remove(ctx, "site.local/b:1", false)
 		require.NoError(t, err)
 		require.True(t, changed.Gone)

@@ -41,12 +41,12 @@ func TestRealPullProgress(t *testing.T) {
 		registry.Throttle("shop/big", 2<<20)
 		pulls := r.Pulls()
 		since := map[string]time.Time{}
-		ended := make(chan error, len(names))
+		errCh := make(chan error, len(names))
 		pull := func(name string) {
 			since[name] = time.Now()
 			go func() {
 				_, err := r.cri.PullImage(context.Background(), &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: name}})
-				ended <- err
+				errCh <- err
 			}()
 		}
 		seen := map[string]pullprogress.Sample{}
@@ -90,9 +90,9 @@ func TestRealPullProgress(t *testing.T) {
 		registry.Throttle("shop/big", 0)
 		registry.Resume("shop/big")
 		resumed = true
-		watch(func() bool { return len(ended) == len(names) })
+		watch(func() bool { return len(errCh) == len(names) })
 		for range names {
-			require.NoError(t, <-ended)
+			require.NoError(t, <-errCh)
 		}
 		states, err := pulls.Poll(t.Context(), since)
 		require.NoError(t, err)

@@ -67,11 +67,11 @@ func newFixture(t *testing.T, flavor testenv.Flavor) *fixture {
 		RuntimeEndpoint: r.containerd.Address(), Node: convert.Node{PodLogsDir: t.TempDir(), Name: "node-1", HostIPs: []string{"192.0.2.1"}, MinOOMScoreAdj: 1000},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- r.runtime.Run(ctx) }()
+	errCh := make(chan error, 1)
+	go func() { errCh <- r.runtime.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-errCh)
 	})
 	require.NoError(t, r.runtime.Connect(t.Context()))
 	return r
@@ -101,8 +101,8 @@ func (r *fixture) image(name string) local.Image {
 	return local.Image{}
 }
 
-// use looks an image up as a container with pull policy Never does.
-func (r *fixture) use(name string) error {
+// checkUsable looks an image up as a container with pull policy Never does.
+func (r *fixture) checkUsable(name string) error {
 	c := corev1.Container{Name: "main", Image: name, ImagePullPolicy: corev1.PullNever}
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "default"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
 	_, err := r.runtime.PullImage(r.t.Context(), runtime.ImageRequest{Pod: p, Container: &c})
@@ -209,7 +209,7 @@ func TestRealImport(t *testing.T) {
 			{"docker gzip", gzipped(t, docker(t, map[string]v1.Image{"site.local/gz:1": build(t, "g1")})), local.ImportOptions{}, []string{"site.local/gz:1"}},
 			{"oci", oci(t, build(t, "o1"), map[string]string{refName: "site.local/oci:1"}), local.ImportOptions{}, []string{"site.local/oci:1"}},
 			{"oci zstd", zstded(t, oci(t, build(t, "o2"), map[string]string{refName: "site.local/zst:1"})), local.ImportOptions{}, []string{"site.local/zst:1"}},
-			{"oci of containerd", oci(t, build(t, "o3"), map[string]string{refName: "1", "io.containerd.image.name": "site.local/ctr:1"}), local.ImportOptions{}, []string{"site.local/ctr:1"}},
+			{"oci with containerd's name annotation", oci(t, build(t, "o3"), map[string]string{refName: "1", "io.containerd.image.name": "site.local/ctr:1"}), local.ImportOptions{}, []string{"site.local/ctr:1"}},
 			{"oci with a tag", oci(t, build(t, "o4"), map[string]string{refName: "7"}), local.ImportOptions{Name: "site.local/tag"}, []string{"site.local/tag:7"}},
 			{"oci without a name", oci(t, build(t, "o5"), nil), local.ImportOptions{Name: "site.local/given:3"}, []string{"site.local/given:3"}},
 		} {
@@ -225,7 +225,7 @@ func TestRealImport(t *testing.T) {
 			slices.Sort(names)
 			require.Equal(t, test.want, names, test.name)
 			for _, n := range names {
-				require.NoError(t, r.use(n), "CRI lists the image when Import returns")
+				require.NoError(t, r.checkUsable(n), "CRI lists the image when Import returns")
 				require.Equal(t, r.criImage(n).GetId(), r.image(n).ID)
 				require.EqualValues(t, r.criImage(n).GetSize(), r.image(n).SizeBytes)
 			}
@@ -233,14 +233,14 @@ func TestRealImport(t *testing.T) {
 		r.run("web", "site.local/docker:2")
 		require.Equal(t, []local.User{{Namespace: "shop", Pod: "web", Container: "main"}}, r.image("site.local/docker:2").UsedBy)
 		require.Empty(t, r.image("site.local/docker:1").UsedBy)
-		require.Equal(t, []local.User{{Namespace: "shop", Pod: "web"}}, r.image(testenv.PauseImage).UsedBy, "the sandbox")
+		require.Equal(t, []local.User{{Namespace: "shop", Pod: "web"}}, r.image(testenv.PauseImage).UsedBy, "the sandbox uses the pause image")
 		// containerd 2 keeps a lease for each sandbox.
 		require.LessOrEqual(t, len(strings.Fields(ctr(t, r.containerd, "leases", "ls", "-q"))), 1, "leases are released")
 	})
 }
 
-// TestRealImportKeeps checks that a second import replaces the content and keeps the pin.
-func TestRealImportKeeps(t *testing.T) {
+// TestRealImportKeepsPin checks that a second import replaces the content and keeps the pin.
+func TestRealImportKeepsPin(t *testing.T) {
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		first := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
@@ -270,7 +270,7 @@ func TestRealImportFaults(t *testing.T) {
 		require.NoError(t, err)
 
 		next := build(t, "two")
-		whole := docker(t, map[string]v1.Image{"site.local/app:1": next})
+		validArchive := docker(t, map[string]v1.Image{"site.local/app:1": next})
 		// Each needs a unique layer, or blobs left by an earlier import would complete it.
 		versions := 0
 		layoutOf := func(change func(dir, blob string)) []byte {
@@ -287,14 +287,14 @@ func TestRealImportFaults(t *testing.T) {
 			change(dir, filepath.Join(dir, "blobs", "sha256", digest.Hex))
 			return pack(t, dir)
 		}
-		foreign := next
-		config, err := foreign.ConfigFile()
+		otherPlatform := next
+		config, err := otherPlatform.ConfigFile()
 		require.NoError(t, err)
 		config = config.DeepCopy()
 		config.Architecture = "s390x"
-		foreign, err = mutate.ConfigFile(foreign, config)
+		otherPlatform, err = mutate.ConfigFile(otherPlatform, config)
 		require.NoError(t, err)
-		packed := gzipped(t, whole)
+		packed := gzipped(t, validArchive)
 
 		for _, test := range []struct {
 			name    string
@@ -303,21 +303,21 @@ func TestRealImportFaults(t *testing.T) {
 		}{
 			{"empty", nil, "this is not an image archive"},
 			{"text", []byte("hello\n"), "cannot import: "},
-			{"other file", bytes.Repeat([]byte("hello world\n"), 1000), "this is not an image archive"},
-			{"other tar", pack(t, textDir(t)), "this is not an image archive"},
-			{"truncated", whole[:len(whole)/2], "the archive is truncated"},
+			{"not a tar file", bytes.Repeat([]byte("hello world\n"), 1000), "this is not an image archive"},
+			{"tar without an image", pack(t, textDir(t)), "this is not an image archive"},
+			{"truncated", validArchive[:len(validArchive)/2], "the archive is truncated"},
 			{"truncated gzip", packed[:len(packed)/2], "the archive is truncated"},
-			{"corrupt gzip", flipped(packed), "the archive is"},
+			{"corrupt gzip", corrupted(packed), "the archive is"},
 			{"blob changed", layoutOf(func(_, blob string) { require.NoError(t, os.WriteFile(blob, []byte("other"), 0o600)) }), "the archive is damaged or incomplete"},
 			{"blob missing", layoutOf(func(_, blob string) { require.NoError(t, os.Remove(blob)) }), "the archive is damaged or incomplete"},
 			{"invalid index JSON", layoutOf(func(dir, _ string) {
 				require.NoError(t, os.WriteFile(filepath.Join(dir, "index.json"), []byte("{"), 0o600))
 			}), "index.json is not valid"},
 			{"no index", layoutOf(func(dir, _ string) { require.NoError(t, os.Remove(filepath.Join(dir, "index.json"))) }), "the archive is not valid"},
-			{"docker layer changed", swapLayer(t, build(t, "swapped"), build(t, "three")), "the archive is damaged"},
+			{"docker layer changed", replaceLayer(t, build(t, "swapped"), build(t, "three")), "the archive is damaged"},
 			{"no name", oci(t, next, nil), "of the archive has no name; name it with --name REPOSITORY:TAG"},
 			{"tag only", oci(t, next, map[string]string{refName: "7"}), `has a tag, "7", and no repository`},
-			{"platform", docker(t, map[string]v1.Image{"site.local/app:1": foreign}), "the archive has only images for linux/s390x"},
+			{"wrong platform", docker(t, map[string]v1.Image{"site.local/app:1": otherPlatform}), "the archive has only images for linux/s390x"},
 			{"attestation only", oci(t, next, map[string]string{"vnd.docker.reference.type": "attestation-manifest"}), "there is no image in the archive"},
 		} {
 			imported, err := r.Import(t.Context(), bytes.NewReader(test.archive), local.ImportOptions{})
@@ -331,7 +331,7 @@ func TestRealImportFaults(t *testing.T) {
 		require.Equal(t, before, after, "a damaged archive changes nothing")
 		require.Empty(t, ctr(t, r.containerd, "leases", "ls", "-q"))
 
-		_, err = r.Import(t.Context(), io.MultiReader(bytes.NewReader(whole[:1000]), broken{}), local.ImportOptions{})
+		_, err = r.Import(t.Context(), io.MultiReader(bytes.NewReader(validArchive[:1000]), failingReader{}), local.ImportOptions{})
 		require.ErrorIs(t, err, os.ErrPermission)
 		require.ErrorContains(t, err, "cannot read the archive")
 		_, err = r.Import(t.Context(), bytes.NewReader(oci(t, next, nil)), local.ImportOptions{Name: "Not//valid"})
@@ -343,13 +343,13 @@ func TestRealImportFaults(t *testing.T) {
 func TestRealImportWithoutContainerd(t *testing.T) {
 	forEachContainerd(t, func(t *testing.T, r *fixture) {
 		t.Helper()
-		whole := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "away")})
+		validArchive := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "interrupted")})
 		in, out := io.Pipe()
 		killed := make(chan error, 1)
 		go func() {
-			_, err := out.Write(whole[:len(whole)/2])
+			_, err := out.Write(validArchive[:len(validArchive)/2])
 			killed <- errors.Join(err, r.containerd.Kill9(t.Context()))
-			_, err = out.Write(whole[len(whole)/2:])
+			_, err = out.Write(validArchive[len(validArchive)/2:])
 			_ = out.CloseWithError(err)
 		}()
 		_, err := r.Import(t.Context(), in, local.ImportOptions{})
@@ -360,18 +360,18 @@ func TestRealImportWithoutContainerd(t *testing.T) {
 		require.NotErrorAs(t, err, &bad)
 		require.ErrorContains(t, err, "cannot import: containerd became unavailable")
 		require.NoError(t, r.containerd.Restart(t.Context()))
-		_, err = r.Import(t.Context(), bytes.NewReader(whole), local.ImportOptions{})
+		_, err = r.Import(t.Context(), bytes.NewReader(validArchive), local.ImportOptions{})
 		require.NoError(t, err)
-		require.NoError(t, r.use("site.local/app:1"))
+		require.NoError(t, r.checkUsable("site.local/app:1"))
 	})
 }
 
-// broken is a reader whose disk failed.
-type broken struct{}
+// failingReader always returns a read error.
+type failingReader struct{}
 
-func (broken) Read([]byte) (int, error) { return 0, os.ErrPermission }
+func (failingReader) Read([]byte) (int, error) { return 0, os.ErrPermission }
 
-func flipped(text []byte) []byte {
+func corrupted(text []byte) []byte {
 	text = slices.Clone(text)
 	for i := range 64 {
 		text[len(text)/2+i] ^= 0xff
@@ -386,8 +386,8 @@ func textDir(t *testing.T) string {
 	return dir
 }
 
-// swapLayer returns a docker save archive in which one layer has another image's content.
-func swapLayer(t *testing.T, i, other v1.Image) []byte {
+// replaceLayer returns a docker save archive in which one layer has another image's content.
+func replaceLayer(t *testing.T, i, other v1.Image) []byte {
 	t.Helper()
 	layers, err := i.Layers()
 	require.NoError(t, err)

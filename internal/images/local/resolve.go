@@ -34,21 +34,21 @@ const minID = 12
 var isID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+$`)
 
 // resolve finds an image by name, ID or ID prefix. For an ID, name is empty.
-func resolve(list []Image, given string) (image *Image, name string, err error) {
-	if image, name := byName(list, given); image != nil {
+func resolve(list []Image, nameOrID string) (image *Image, name string, err error) {
+	if image, name := byName(list, nameOrID); image != nil {
 		return image, name, nil
 	}
-	if isID.MatchString(given) {
-		return byPrefix(list, strings.TrimPrefix(given, "sha256:"), given)
+	if isID.MatchString(nameOrID) {
+		return byPrefix(list, strings.TrimPrefix(nameOrID, "sha256:"), nameOrID)
 	}
-	full, err := reference.ParseDockerRef(given)
+	full, err := reference.ParseDockerRef(nameOrID)
 	if err != nil {
-		return nil, "", fmt.Errorf("cannot find image %q: the name is not valid: %w", given, err)
+		return nil, "", fmt.Errorf("cannot find image %q: the name is not valid: %w", nameOrID, err)
 	}
 	if image, name := byName(list, full.String()); image != nil {
 		return image, name, nil
 	}
-	return nil, "", &NotFoundError{Name: given, Near: suggest(list, full.String())}
+	return nil, "", &NotFoundError{Name: nameOrID, Near: suggest(list, full.String())}
 }
 
 func byName(list []Image, name string) (*Image, string) {
@@ -61,14 +61,14 @@ func byName(list []Image, name string) (*Image, string) {
 }
 
 // byPrefix prefers a name that resembles an ID, such as cafe.
-func byPrefix(list []Image, prefix, given string) (*Image, string, error) {
+func byPrefix(list []Image, prefix, nameOrID string) (*Image, string, error) {
 	var found []*Image
 	for i := range list {
 		if strings.HasPrefix(strings.TrimPrefix(list[i].ID, "sha256:"), prefix) {
 			found = append(found, &list[i])
 		}
 	}
-	full, err := reference.ParseDockerRef(given)
+	full, err := reference.ParseDockerRef(nameOrID)
 	if err == nil {
 		if image, name := byName(list, full.String()); image != nil {
 			return image, name, nil
@@ -76,12 +76,12 @@ func byPrefix(list []Image, prefix, given string) (*Image, string, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return nil, "", &NotFoundError{Name: given}
+		return nil, "", &NotFoundError{Name: nameOrID}
 	case len(prefix) < minID:
 		return nil, "", fmt.Errorf("cannot find image %q: give at least %d characters of an ID; did you mean %s?",
-			given, minID, shortID(found[0].ID))
+			nameOrID, minID, shortID(found[0].ID))
 	case len(found) > 1:
-		return nil, "", fmt.Errorf("cannot choose an image: %d have an ID that begins with %q", len(found), given)
+		return nil, "", fmt.Errorf("cannot choose an image: %d have an ID that begins with %q", len(found), nameOrID)
 	}
 	return found[0], "", nil
 }

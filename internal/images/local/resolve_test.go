@@ -23,10 +23,10 @@ func TestResolve(t *testing.T) {
 		{ID: "sha256:" + strings.Repeat("d", 20) + strings.Repeat("2", 44), Names: []string{"docker.io/library/cafe:latest"}},
 	}
 	for _, test := range []struct {
-		given string
-		want  int // index, or -1
-		name  string
-		err   string
+		nameOrID string
+		want     int // index, or -1
+		name     string
+		err      string
 	}{
 		{"busybox", 0, "docker.io/library/busybox:latest", ""},
 		{"busybox:1.36", 0, "docker.io/library/busybox:1.36", ""},
@@ -47,14 +47,14 @@ func TestResolve(t *testing.T) {
 		{"nothing/like:it", -1, "", `cannot find image "nothing/like:it" on this machine`},
 		{"Not//valid", -1, "", "the name is not valid"},
 	} {
-		image, name, err := resolve(list, test.given)
+		image, name, err := resolve(list, test.nameOrID)
 		if test.want < 0 {
-			require.ErrorContains(t, err, test.err, test.given)
+			require.ErrorContains(t, err, test.err, test.nameOrID)
 			continue
 		}
-		require.NoError(t, err, test.given)
-		require.Equal(t, list[test.want].ID, image.ID, test.given)
-		require.Equal(t, test.name, name, test.given)
+		require.NoError(t, err, test.nameOrID)
+		require.Equal(t, list[test.want].ID, image.ID, test.nameOrID)
+		require.Equal(t, test.name, name, test.nameOrID)
 	}
 	_, _, err := resolve(list, "nothing/like:it")
 	require.NotContains(t, err.Error(), "did you mean")
@@ -99,14 +99,14 @@ func TestConnectFaults(t *testing.T) {
 	var unavailable *UnavailableError
 	require.ErrorAs(t, err, &unavailable)
 
-	left := filepath.Join(dir, "left.sock")
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", left)
+	staleSocket := filepath.Join(dir, "left.sock")
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", staleSocket)
 	require.NoError(t, err)
 	listener.(*net.UnixListener).SetUnlinkOnClose(false)
 	require.NoError(t, listener.Close())
-	_, err = Connect(t.Context(), left)
+	_, err = Connect(t.Context(), staleSocket)
 	require.ErrorIs(t, err, syscall.ECONNREFUSED)
-	require.ErrorContains(t, err, "connection refused at "+left)
+	require.ErrorContains(t, err, "connection refused at "+staleSocket)
 
 	_, err = Connect(t.Context(), "tcp://127.0.0.1:1")
 	require.EqualError(t, err, `cannot reach containerd at "tcp://127.0.0.1:1": only unix sockets are supported`)

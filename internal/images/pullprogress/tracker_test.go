@@ -18,7 +18,7 @@ type step struct {
 }
 
 func TestTracker(t *testing.T) {
-	began := time.Unix(1000, 0)
+	startedAt := time.Unix(1000, 0)
 	for name, polls := range map[string][]step{
 		"the interval doubles, and speed is measured per interval": {
 			{2 * time.Second, Sample{0, 980 * mib, true}, nil},
@@ -62,10 +62,10 @@ func TestTracker(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := Begin(began)
+			c := Begin(startedAt)
 			for _, l := range polls {
 				var got []Notice
-				c, got = c.Next(l.s, began.Add(l.at))
+				c, got = c.Next(l.s, startedAt.Add(l.at))
 				require.Equal(t, l.want, got, "at %v", l.at)
 			}
 		})

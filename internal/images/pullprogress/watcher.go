@@ -25,7 +25,7 @@ var ErrUnsupported = errors.New("the runtime does not report pull progress")
 // Source reads a runtime's content store.
 type Source interface {
 	// Poll returns the progress of pulls by image name, given their start times.
-	Poll(ctx context.Context, since map[string]time.Time) (map[string]Sample, error)
+	Poll(ctx context.Context, startTimes map[string]time.Time) (map[string]Sample, error)
 	Close() error
 }
 
@@ -44,10 +44,10 @@ type Watcher struct {
 
 // activePull is the running pulls of one image.
 type activePull struct {
-	began   time.Time
-	refs    int
-	stalled []func() // called after StallAfter without data
-	tracker Tracker
+	startedAt time.Time
+	refs      int
+	stalled   []func() // called after StallAfter without data
+	tracker   Tracker
 }
 
 type subscriber struct {
@@ -71,7 +71,7 @@ func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 	f := w.pulls[name]
 	if f == nil {
 		now := time.Now()
-		f = &activePull{began: now, tracker: Begin(now)}
+		f = &activePull{startedAt: now, tracker: Begin(now)}
 		w.pulls[name] = f
 	}
 	f.refs++
@@ -166,11 +166,11 @@ func (w *Watcher) pollWhileActive(ctx context.Context) (err error) {
 			return nil
 		case <-ticker.C:
 		}
-		since := w.startTimes()
-		if len(since) == 0 {
+		startTimes := w.startTimes()
+		if len(startTimes) == 0 {
 			return nil
 		}
-		switch samples, err := w.poll(ctx, &source, since); {
+		switch samples, err := w.poll(ctx, &source, startTimes); {
 		case errors.Is(err, ErrUnsupported):
 			return err
 		case err != nil: // the runtime is down, so the pulls will fail too
@@ -182,7 +182,7 @@ func (w *Watcher) pollWhileActive(ctx context.Context) (err error) {
 }
 
 // poll connects to the source on first use.
-func (w *Watcher) poll(ctx context.Context, source *Source, since map[string]time.Time) (map[string]Sample, error) {
+func (w *Watcher) poll(ctx context.Context, source *Source, startTimes map[string]time.Time) (map[string]Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	if *source == nil {
@@ -192,7 +192,7 @@ func (w *Watcher) poll(ctx context.Context, source *Source, since map[string]tim
 		}
 		*source = connected
 	}
-	return (*source).Poll(ctx, since)
+	return (*source).Poll(ctx, startTimes)
 }
 
 func (w *Watcher) startTimes() map[string]time.Time {
@@ -200,7 +200,7 @@ func (w *Watcher) startTimes() map[string]time.Time {
 	defer w.mu.Unlock()
 	out := map[string]time.Time{}
 	for name, f := range w.pulls {
-		out[name] = f.began
+		out[name] = f.startedAt
 	}
 	return out
 }

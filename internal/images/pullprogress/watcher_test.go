@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// store is a Source in memory.
-type store struct {
+// fakeSource is a Source in memory.
+type fakeSource struct {
 	sync.Mutex // guards the rest
 
 	samples                map[string]Sample
@@ -21,35 +21,35 @@ type store struct {
 	connects, polls, close int
 }
 
-func (s *store) Poll(_ context.Context, since map[string]time.Time) (map[string]Sample, error) {
+func (s *fakeSource) Poll(_ context.Context, startTimes map[string]time.Time) (map[string]Sample, error) {
 	s.Lock()
 	defer s.Unlock()
 	s.polls++
 	out := map[string]Sample{}
-	for name := range since {
+	for name := range startTimes {
 		out[name] = s.samples[name]
 	}
 	return out, s.pollErr
 }
 
-func (s *store) Close() error {
+func (s *fakeSource) Close() error {
 	s.change(func() { s.close++ })
 	return nil
 }
 
-func (s *store) change(by func()) {
+func (s *fakeSource) change(mutate func()) {
 	s.Lock()
 	defer s.Unlock()
-	by()
+	mutate()
 }
 
 // calls returns the number of connects, polls and closes.
-func (s *store) calls() (out [3]int) {
+func (s *fakeSource) calls() (out [3]int) {
 	s.change(func() { out = [3]int{s.connects, s.polls, s.close} })
 	return out
 }
 
-func (s *store) connect(context.Context) (Source, error) {
+func (s *fakeSource) connect(context.Context) (Source, error) {
 	s.Lock()
 	defer s.Unlock()
 	s.connects++
@@ -60,23 +60,23 @@ func (s *store) connect(context.Context) (Source, error) {
 }
 
 // withWatcher runs a test under synctest with a running Watcher.
-func withWatcher(t *testing.T, s *store, test func(w *Watcher, advance func(time.Duration))) {
+func withWatcher(t *testing.T, s *fakeSource, test func(w *Watcher, advance func(time.Duration))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := New(s.connect)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- w.Run(ctx) }()
+		errCh := make(chan error, 1)
+		go func() { errCh <- w.Run(ctx) }()
 		test(w, func(d time.Duration) { time.Sleep(d); synctest.Wait() })
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-errCh)
 	})
 }
 
 // TestWatcher checks that it polls during pulls, notifies all subscribers, and disconnects after the last pull.
 func TestWatcher(t *testing.T) {
 	const image = "docker.io/library/app:1"
-	s := &store{samples: map[string]Sample{image: {mib, 10 * mib, true}}}
+	s := &fakeSource{samples: map[string]Sample{image: {mib, 10 * mib, true}}}
 	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		advance(time.Hour)
 		require.Zero(t, s.calls(), "no polling without a pull")
@@ -136,7 +136,7 @@ func TestWatcher(t *testing.T) {
 
 // TestWatcherFaults checks that an unavailable runtime is retried, and an unsupported one is not.
 func TestWatcherFaults(t *testing.T) {
-	s := &store{connectErr: errors.New("nobody answers"), samples: map[string]Sample{"docker.io/library/app:1": {1, 2, true}}}
+	s := &fakeSource{connectErr: errors.New("connection refused"), samples: map[string]Sample{"docker.io/library/app:1": {1, 2, true}}}
 	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		defer w.Begin("app:1", func() {})()
 		advance(11 * time.Second)
@@ -144,12 +144,12 @@ func TestWatcherFaults(t *testing.T) {
 		s.change(func() { s.connectErr = nil })
 		advance(2 * time.Second)
 		require.Len(t, w.Samples(), 1)
-		s.change(func() { s.pollErr = errors.New("it hangs") })
+		s.change(func() { s.pollErr = errors.New("poll timed out") })
 		advance(10 * time.Second)
 		require.Len(t, w.Samples(), 1, "the last sample is kept after a failed poll")
 		require.Equal(t, 6, s.calls()[0])
 	})
-	s = &store{connectErr: ErrUnsupported}
+	s = &fakeSource{connectErr: ErrUnsupported}
 	withWatcher(t, s, func(w *Watcher, advance func(time.Duration)) {
 		defer w.Begin("app:1", func() {})()
 		advance(time.Hour)

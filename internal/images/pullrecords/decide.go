@@ -92,8 +92,8 @@ func Decide(q Request) Decision {
 	if access.NodeAccessible {
 		return Decision{Use: true}
 	}
-	for _, have := range q.Credentials {
-		if use, toRecord := access.admits(have); use {
+	for _, podCredential := range q.Credentials {
+		if use, toRecord := access.admits(podCredential); use {
 			return Decision{Use: true, ToRecord: toRecord}
 		}
 	}
@@ -115,11 +115,11 @@ func (q Request) requiresVerification() bool {
 	}
 }
 
-func (a Access) admits(have Credential) (use bool, toRecord []Credential) {
+func (a Access) admits(podCredential Credential) (use bool, toRecord []Credential) {
 	full := len(a.Credentials) >= maxCredentials
 	var secretMatches, hashMatches bool
 	for _, c := range a.Credentials {
-		same, hash := c.sameSecret(have), c.Hash != "" && c.Hash == have.Hash
+		same, hash := c.sameSecret(podCredential), c.Hash != "" && c.Hash == podCredential.Hash
 		if same && hash {
 			return true, nil
 		}
@@ -129,23 +129,23 @@ func (a Access) admits(have Credential) (use bool, toRecord []Credential) {
 	case hashMatches && full:
 		return true, nil
 	case hashMatches || secretMatches && !full: // a copied or rotated Secret
-		return true, []Credential{have}
+		return true, []Credential{podCredential}
 	}
 	return false, nil
 }
 
 // With returns the record with a credential added. A nil credential makes the image accessible to all pods.
-func (r Record) With(image string, by *Credential, now pod.Timestamp) Record {
+func (r Record) With(image string, pulledWith *Credential, now pod.Timestamp) Record {
 	next := Record{Updated: now, Names: map[string]Access{}}
 	maps.Copy(next.Names, r.Names)
 	name := Repository(image)
 	access := next.Names[name]
 	switch {
-	case by == nil:
+	case pulledWith == nil:
 		access = Access{NodeAccessible: true}
 	case !access.NodeAccessible:
-		kept := slices.DeleteFunc(slices.Clone(access.Credentials), by.sameSecret)
-		access.Credentials = slices.Concat(kept[max(0, len(kept)-maxCredentials+1):], []Credential{*by})
+		kept := slices.DeleteFunc(slices.Clone(access.Credentials), pulledWith.sameSecret)
+		access.Credentials = slices.Concat(kept[max(0, len(kept)-maxCredentials+1):], []Credential{*pulledWith})
 	}
 	next.Names[name] = access
 	return next

@@ -13,8 +13,8 @@ func secret(name, uid, hash string) Credential {
 	return Credential{Kind: KindSecret, Namespace: "shop", Name: name, UID: uid, Hash: hash}
 }
 
-func recorded(by ...Credential) *Record {
-	return &Record{Names: map[string]Access{"r.io/shop/web": {Credentials: by}}}
+func recorded(pulledWith ...Credential) *Record {
+	return &Record{Names: map[string]Access{"r.io/shop/web": {Credentials: pulledWith}}}
 }
 
 func paddedRecord(n int, more ...Credential) *Record {

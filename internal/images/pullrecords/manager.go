@@ -127,8 +127,8 @@ func (k *Manager) Begin(image, before string) error {
 
 // Done records a successful pull. by is nil for an anonymous pull or the node's credentials. If the write fails, the
 // intent remains.
-func (k *Manager) Done(image, ref string, by *Credential) error {
-	if err := k.put(ref, image, by); err != nil {
+func (k *Manager) Done(image, ref string, pulledWith *Credential) error {
+	if err := k.put(ref, image, pulledWith); err != nil {
 		return err
 	}
 	return k.end(image)
@@ -202,10 +202,10 @@ func (k *Manager) lockWrites() func() {
 	return func() { <-k.writeLock }
 }
 
-func (k *Manager) put(ref, image string, by *Credential) error {
+func (k *Manager) put(ref, image string, pulledWith *Credential) error {
 	defer k.lockWrites()()
 	k.mu.Lock()
-	r := k.records[ref].With(image, by, k.now())
+	r := k.records[ref].With(image, pulledWith, k.now())
 	k.mu.Unlock()
 	if err := k.write(k.async, kindRecord, ref, r); err != nil {
 		return err

@@ -19,37 +19,37 @@ const (
 	ref   = "sha256:one"
 )
 
-// disk is a store that can fail and be reopened.
-type disk struct {
+// faultyStore is a store that can fail and be reopened.
+type faultyStore struct {
 	*store.Store
 
 	path string
 	full bool
 }
 
-func newDisk(t *testing.T) *disk {
+func newFaultyStore(t *testing.T) *faultyStore {
 	t.Helper()
-	d := &disk{path: filepath.Join(t.TempDir(), "state.db")}
+	d := &faultyStore{path: filepath.Join(t.TempDir(), "state.db")}
 	d.open(t)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })
 	return d
 }
 
-func (d *disk) open(t *testing.T) {
+func (d *faultyStore) open(t *testing.T) {
 	t.Helper()
 	s, err := store.Open(d.path)
 	require.NoError(t, err)
 	d.Store = s
 }
 
-func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) error {
+func (d *faultyStore) SaveNotes(kind string, put map[string][]byte, drop []string) error {
 	if d.full {
 		return errors.New("no space left on device")
 	}
 	return d.Store.SaveNotes(kind, put, drop)
 }
 
-func (d *disk) manager(t *testing.T) *Manager {
+func (d *faultyStore) manager(t *testing.T) *Manager {
 	t.Helper()
 	k, err := Open(d, d, now(0))
 	require.NoError(t, err)
@@ -57,7 +57,7 @@ func (d *disk) manager(t *testing.T) *Manager {
 }
 
 // restart simulates an agent restart.
-func (d *disk) restart(t *testing.T) *Manager {
+func (d *faultyStore) restart(t *testing.T) *Manager {
 	t.Helper()
 	require.NoError(t, d.Close())
 	d.open(t)
@@ -76,7 +76,7 @@ func mayUse(k *Manager, creds ...Credential) bool {
 }
 
 func TestRecordsSurviveRestart(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	k := d.manager(t)
 	require.True(t, mayUse(k), "an image without a record counts as preloaded")
 	podSecret := secret("mine", "1", k.Hash("user", "password"))
@@ -97,12 +97,12 @@ func TestRecordsSurviveRestart(t *testing.T) {
 	require.True(t, mayUse(k, secret("copy", "3", "rotated")))
 
 	require.NotEqual(t, k.Hash("ab", "c"), k.Hash("a", "bc"))
-	require.NotEqual(t, podSecret.Hash, newDisk(t).manager(t).Hash("user", "password"), "hashes are specific to a store")
+	require.NotEqual(t, podSecret.Hash, newFaultyStore(t).manager(t).Hash("user", "password"), "hashes are specific to a store")
 }
 
 // TestInterruptedPull checks that an image from a pull interrupted by a restart is not treated as preloaded (INV-18).
 func TestInterruptedPull(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	podSecret := secret("mine", "1", "hash")
 	for name, tc := range map[string]struct {
 		before, after string
@@ -130,8 +130,9 @@ func TestInterruptedPull(t *testing.T) {
 	}
 }
 
-// TestIntentCoversOtherSpellings checks INV-18: an intent covers all spellings of its name, and no other name.
-func TestIntentCoversOtherSpellings(t *testing.T) {
+// TestIntentCoversEquivalentNames checks INV-18: a pull intent applies to all equivalent image references, and to no
+// other.
+func TestIntentCoversEquivalentNames(t *testing.T) {
 	const digest, other = "sha256:1111111111111111111111111111111111111111111111111111111111111111", "sha256:2222222222222222222222222222222222222222222222222222222222222222"
 	for _, c := range []struct {
 		pulled, requested string
@@ -146,7 +147,7 @@ func TestIntentCoversOtherSpellings(t *testing.T) {
 		{"shop/web:1", "shop/web:2", true},
 		{"shop/web:1", "r.io/shop/web:1", true},
 	} {
-		d := newDisk(t)
+		d := newFaultyStore(t)
 		k := d.manager(t)
 		require.NoError(t, k.Begin(c.pulled, ""))
 		for range 2 {
@@ -156,9 +157,9 @@ func TestIntentCoversOtherSpellings(t *testing.T) {
 	}
 }
 
-// TestIntentCountsPulls: an intent lasts as long as one pull of the name does.
+// TestIntentCountsPulls checks that a pull intent remains until the last concurrent pull of the image finishes.
 func TestIntentCountsPulls(t *testing.T) {
-	k := newDisk(t).manager(t)
+	k := newFaultyStore(t).manager(t)
 	podSecret := secret("mine", "1", "hash")
 	require.NoError(t, k.Begin(image, ""))
 	require.NoError(t, k.Begin(image, ""))
@@ -171,7 +172,7 @@ func TestIntentCountsPulls(t *testing.T) {
 }
 
 func TestFullDisk(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	k := d.manager(t)
 	d.full = true
 	require.ErrorContains(t, k.Begin(image, ""), "no space left")
@@ -185,7 +186,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestPrune(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	k := d.manager(t)
 	podSecret := secret("mine", "1", "hash")
 	for i, name := range []string{"a", "b", "c"} {
@@ -200,7 +201,7 @@ func TestPrune(t *testing.T) {
 
 // TestUnreadableRecords checks that an unreadable record denies access.
 func TestUnreadableRecords(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	require.NoError(t, d.Store.SaveNotes(kindRecord, map[string][]byte{ref: []byte("?")}, nil))
 	k, err := Open(d, d, now(0))
 	require.ErrorContains(t, err, `cannot load ImagePullRecord "`+ref)
@@ -210,13 +211,13 @@ func TestUnreadableRecords(t *testing.T) {
 	require.False(t, k.MayUse("sha256:other", Request{Image: "r.io/x:1", Policy: NeverVerifyPreloadedImages}))
 }
 
-type unreadable struct{ *disk }
+type unreadable struct{ *faultyStore }
 
 func (unreadable) LoadNotes(string) (map[string][]byte, error) { return nil, errors.New("bad sector") }
 
 // TestConcurrentPulls checks that concurrent pulls lose no record.
 func TestConcurrentPulls(t *testing.T) {
-	d := newDisk(t)
+	d := newFaultyStore(t)
 	k := d.manager(t)
 	var all sync.WaitGroup
 	for i := range 20 {
