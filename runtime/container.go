@@ -26,7 +26,7 @@ type ContainerRequest struct {
 	// ImageRef is the Ref of the image that PullImage returned.
 	ImageRef string
 	Mounts   []Mount
-	// Devices are the additions of device plug-ins.
+	// Devices are the container edits that device plug-ins request.
 	Devices DeviceEdits
 	// ServiceEnv holds the Service environment variables. The container's own take precedence.
 	ServiceEnv []corev1.EnvVar

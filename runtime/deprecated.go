@@ -151,7 +151,7 @@ func (c *Client) pushWhenVisible(ctx context.Context, hint Hint, queue *hintQueu
 			}
 			c.cache.setOwner(hint.ID, hint.UID)
 		}
-		if view.shows(hint.What) {
+		if view.reflects(hint.What) {
 			break
 		}
 		select {
@@ -167,17 +167,17 @@ type criView struct {
 	known   bool // false if the call failed
 	exists  bool
 	running bool
-	ended   bool
+	exited  bool
 	labels  map[string]string
 }
 
-// shows reports whether the view reflects the event.
-func (v criView) shows(what string) bool {
+// reflects reports whether the view reflects the event.
+func (v criView) reflects(what string) bool {
 	switch what {
 	case HintStarted:
-		return v.running || v.ended
+		return v.running || v.exited
 	case HintStopped:
-		return v.ended || v.known && !v.exists
+		return v.exited || v.known && !v.exists
 	case HintDeleted:
 		return v.known && !v.exists
 	}
@@ -189,7 +189,7 @@ func (c *Client) view(ctx context.Context, id string) criView {
 	if err == nil {
 		v := criView{known: true, exists: true}
 		v.running = container.GetState() == runtimeapi.ContainerState_CONTAINER_RUNNING
-		v.ended = container.GetState() == runtimeapi.ContainerState_CONTAINER_EXITED
+		v.exited = container.GetState() == runtimeapi.ContainerState_CONTAINER_EXITED
 		v.labels = container.GetLabels()
 		return v
 	}
@@ -202,7 +202,7 @@ func (c *Client) view(ctx context.Context, id string) criView {
 	}
 	v := criView{known: true, exists: true}
 	v.running = sandbox.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
-	v.ended = !v.running
+	v.exited = !v.running
 	v.labels = sandbox.GetLabels()
 	return v
 }

@@ -85,7 +85,7 @@ func inheritedResolvConf(conf hostnet.ResolvConf, r SandboxRequest, podIPs []str
 		config.Servers = routable // a secondary interface may reach them
 	}
 	if conf.Uplinks != "" {
-		// The stub's options include trust-ad, which is unsafe with a remote server.
+		// The options of systemd-resolved's stub file include trust-ad, which is unsafe with a remote server.
 		config.Options = slices.DeleteFunc(config.Options, func(o string) bool { return o == "trust-ad" })
 	}
 	return convert.FormatResolvConf(config)

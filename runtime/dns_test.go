@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-func TestClusterDNSOfARequestCountsAgainstTheLimits(t *testing.T) {
+func TestClusterDNSCountsTowardNameserverLimit(t *testing.T) {
 	c := runtime.New(runtime.Options{RuntimeEndpoint: "fake"})
 	p := &corev1.Pod{}
 	require.Equal(t, convert.ReasonMissingClusterDNS, c.SandboxWarnings(p)[0].Reason)

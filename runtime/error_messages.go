@@ -99,7 +99,7 @@ func registryFailure(err error) (pod.Class, string) {
 	return classOf(err), ReasonPull
 }
 
-// registryUnreachableError has the advice for an image that is not on the node.
+// registryUnreachableError adds advice to a failed pull of an image that is not on the node.
 type registryUnreachableError struct {
 	registry string
 	cause    error

@@ -24,7 +24,7 @@ func TestCRIDisabled(t *testing.T) {
 	require.EqualError(t, wrapError(noMethod, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 }
 
-func TestUnreachable(t *testing.T) {
+func TestExplainDialError(t *testing.T) {
 	for text, err := range map[string]error{
 		criDisabledMessage: fmt.Errorf("validate: %w", status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")),
 		"no socket at /x; start the container runtime, or correct containerRuntimeEndpoint": status.Error(codes.Unavailable, "dial unix /x: connect: no such file or directory"),
@@ -32,7 +32,7 @@ func TestUnreachable(t *testing.T) {
 		"cannot open /x: permission denied":                                                 status.Error(codes.Unavailable, "dial unix /x: connect: permission denied"),
 		"timed out connecting to /x":                                                        context.DeadlineExceeded,
 	} {
-		require.EqualError(t, explainDialError("unix:///x", wrapError(err, "", "connect to the container runtime at /x")), explainDialError("unix:///x", err).Error(), "also when it is wrapped")
+		require.EqualError(t, explainDialError("unix:///x", wrapError(err, "", "connect to the container runtime at /x")), explainDialError("unix:///x", err).Error(), "a wrapped error gets the same message")
 		require.EqualError(t, explainDialError("unix:///x", err), text)
 	}
 }
@@ -45,7 +45,7 @@ func TestNetworkProblem(t *testing.T) {
 }
 
 // Each kind of pull failure gets its own advice.
-func TestPullProblem(t *testing.T) {
+func TestExplainPullError(t *testing.T) {
 	cause := errors.New("registry error")
 	for _, c := range []struct {
 		class  pod.Class

@@ -15,7 +15,7 @@ import (
 )
 
 // A full queue drops the oldest events and reports the overflow first. The writer never blocks.
-func TestHintOverflow(t *testing.T) {
+func TestEventQueueOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := newHintQueue()
 		for i := range maxHints + 3 {
@@ -36,7 +36,7 @@ func TestHintOverflow(t *testing.T) {
 	})
 }
 
-func TestContainerdHint(t *testing.T) {
+func TestDecodeContainerdEvent(t *testing.T) {
 	for name, test := range map[string]struct {
 		topic string
 		event proto.Message
@@ -64,20 +64,20 @@ func TestContainerdHint(t *testing.T) {
 }
 
 // An event is delayed until the CRI status reflects it.
-func TestCriViews(t *testing.T) {
+func TestCRIStatusReflectsEvent(t *testing.T) {
 	running := criView{known: true, exists: true, running: true}
-	ended := criView{known: true, exists: true, ended: true}
+	exited := criView{known: true, exists: true, exited: true}
 	created := criView{known: true, exists: true}
 	gone := criView{known: true}
 	unreachable := criView{}
-	for what, want := range map[string][5]bool{ // running, ended, created, gone, unreachable
+	for eventType, want := range map[string][5]bool{ // running, exited, created, gone, unreachable
 		HintStarted: {true, true, false, false, false},
 		HintStopped: {false, true, false, true, false},
 		HintDeleted: {false, false, false, true, false},
 		HintOOM:     {true, true, true, true, true},
 	} {
-		for i, view := range []criView{running, ended, created, gone, unreachable} {
-			require.Equal(t, want[i], view.shows(what), "%s %d", what, i)
+		for i, view := range []criView{running, exited, created, gone, unreachable} {
+			require.Equal(t, want[i], view.reflects(eventType), "%s %d", eventType, i)
 		}
 	}
 }

@@ -108,7 +108,8 @@ func (s *execSession) abort(runCtx context.Context, results <-chan execResult) {
 	}
 }
 
-// killOverdue kills a command that the runtime failed to time out, and determines which of the two hung.
+// killOverdue kills a command that the runtime failed to time out, and determines whether the command or the runtime
+// hung.
 func (s *execSession) killOverdue(
 	ctx context.Context, results <-chan execResult, cancel context.CancelFunc, timeout time.Duration,
 ) (output string, exitCode int, err error) {

@@ -94,8 +94,8 @@ func TestRealExec(t *testing.T) {
 			_, _, err = run(time.Minute, "/no/such/program")
 			require.Equal(t, pod.ClassUnknown, pod.ClassOf(err), "the command must fail to start: %v", err)
 
-			// left counts the container's processes, excluding the main shell and its sleep.
-			left := func() int {
+			// countExecProcesses counts the container's processes, excluding the main shell and its sleep.
+			countExecProcesses := func() int {
 				n := 0
 				for _, cmdline := range processesOf(t, id) {
 					if strings.Contains(cmdline, "sleep") && cmdline != "sleep 0.5 " && !strings.Contains(cmdline, "while :; do sleep 0.5; done") {
@@ -104,7 +104,7 @@ func TestRealExec(t *testing.T) {
 				}
 				return n
 			}
-			require.Zero(t, left())
+			require.Zero(t, countExecProcesses())
 			shim := 0
 			for pid, cmdline := range processesOf(t, id) {
 				if strings.HasPrefix(cmdline, "sh ") {
@@ -135,19 +135,19 @@ func TestRealExec(t *testing.T) {
 				both.Go(func() {
 					_, _, err := run(time.Second, "sh", "-c", "if mkdir /first; then (sleep 1007 &); exec sleep 1008; fi; sleep 1009; true")
 					if pod.ClassOf(err) != pod.ClassDeadline {
-						t.Errorf("equal commands: %v", err)
+						t.Errorf("identical commands: %v", err)
 					}
 				})
-				require.Eventually(t, func() bool { return left() > 0 }, time.Minute, 5*time.Millisecond)
+				require.Eventually(t, func() bool { return countExecProcesses() > 0 }, time.Minute, 5*time.Millisecond)
 			}
 			both.Wait()
-			require.Zero(t, left(), "%v", processesOf(t, id))
+			require.Zero(t, countExecProcesses(), "%v", processesOf(t, id))
 			// The main process exits in time, so its exit code is returned despite the orphan.
 			output, code, err = run(3*time.Second, "sh", "-c", "echo said; sleep 1006 & exit 7")
 			require.NoError(t, err)
 			require.Equal(t, "said\n", output)
 			require.Equal(t, 7, code)
-			require.Zero(t, left(), "%v", processesOf(t, id))
+			require.Zero(t, countExecProcesses(), "%v", processesOf(t, id))
 			require.Eventually(t, func() bool { return len(processesOf(t, id)) <= 2 }, time.Minute, 50*time.Millisecond, "zombies must be reaped too: %v", processesOf(t, id))
 			require.Eventually(t, func() bool { return openFiles(t, shim) <= shimFiles+2 && openFiles(t, daemon) <= daemonFiles+5 }, time.Minute, 50*time.Millisecond,
 				"descriptor leak: shim %d -> %d, containerd %d -> %d", shimFiles, openFiles(t, shim), daemonFiles, openFiles(t, daemon))
@@ -158,19 +158,19 @@ func TestRealExec(t *testing.T) {
 			require.Zero(t, code)
 			_, _, err = run(time.Second, "sleep", "1000")
 			require.Equal(t, pod.ClassDeadline, pod.ClassOf(err))
-			require.Eventually(t, func() bool { return left() == 1 }, time.Minute, 50*time.Millisecond)
+			require.Eventually(t, func() bool { return countExecProcesses() == 1 }, time.Minute, 50*time.Millisecond)
 
 			// A canceled command is killed too.
 			execCtx, abort := context.WithCancel(ctx)
-			ended := make(chan error, 1)
+			execErr := make(chan error, 1)
 			go func() {
 				_, _, err := r.ExecSync(execCtx, id, []string{"sleep", "3000"}, time.Hour, 100)
-				ended <- err
+				execErr <- err
 			}()
-			require.Eventually(t, func() bool { return left() == 2 }, time.Minute, 50*time.Millisecond)
+			require.Eventually(t, func() bool { return countExecProcesses() == 2 }, time.Minute, 50*time.Millisecond)
 			abort()
-			require.Equal(t, pod.ClassCancelled, pod.ClassOf(<-ended))
-			require.Eventually(t, func() bool { return left() == 1 }, time.Minute, 50*time.Millisecond)
+			require.Equal(t, pod.ClassCancelled, pod.ClassOf(<-execErr))
+			require.Eventually(t, func() bool { return countExecProcesses() == 1 }, time.Minute, 50*time.Millisecond)
 
 			// A runtime outage is not a command failure.
 			require.NoError(t, r.containerd.Kill9(ctx))

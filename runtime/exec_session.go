@@ -69,12 +69,12 @@ func (s *execSession) scan(ctx context.Context) {
 	if at < 0 {
 		return
 	}
-	same, other := s.candidates(all, all[at].parent)
+	matching, other := s.candidates(all, all[at].parent)
 	switch {
-	case len(same) > 0 && !s.argsMatched:
-		s.leaders, s.argsMatched = same, true
-	case len(same) > 0:
-		maps.Copy(s.leaders, same)
+	case len(matching) > 0 && !s.argsMatched:
+		s.leaders, s.argsMatched = matching, true
+	case len(matching) > 0:
+		maps.Copy(s.leaders, matching)
 	case len(s.leaders) == 0:
 		s.leaders = other
 	}
@@ -113,21 +113,21 @@ func (s *execSession) findOrphans(all []process, shim int) map[int]time.Duration
 
 // candidates returns the start times of the possible main processes, split by whether their arguments match. A program
 // can rewrite its arguments, so the others count too, unless they started after the cancellation.
-func (s *execSession) candidates(all []process, shim int) (same, other map[int]time.Duration) {
+func (s *execSession) candidates(all []process, shim int) (matching, other map[int]time.Duration) {
 	startedAt := sinceBoot() - time.Since(s.startedAt) - clockTick
-	same, other = map[int]time.Duration{}, map[int]time.Duration{}
+	matching, other = map[int]time.Duration{}, map[int]time.Duration{}
 	for _, p := range all {
 		if p.parent != shim || p.pid == s.initPID || p.session != p.pid || p.zombie || p.started < startedAt ||
 			!inContainer(p.pid, s.containerID) {
 			continue
 		}
 		if s.matches(readlimit.CommandLine("/proc", p.pid)) {
-			same[p.pid] = p.started
+			matching[p.pid] = p.started
 		} else if s.abortedAt == 0 || p.started < s.abortedAt {
 			other[p.pid] = p.started
 		}
 	}
-	return same, other
+	return matching, other
 }
 
 // matches reports whether a NUL-terminated command line is the command's. A script's is prefixed with its interpreter

@@ -155,10 +155,10 @@ func TestOrphans(t *testing.T) {
 
 func TestCommandLineMatching(t *testing.T) {
 	s := &execSession{command: []string{"probe.sh", "-v"}}
-	for text, is := range map[string]bool{
+	for text, want := range map[string]bool{
 		"probe.sh\x00-v\x00": true, "/bin/sh\x00/usr/bin/probe.sh\x00-v\x00": true, "/bin/sh\x00probe.sh\x00-v\x00": true,
 		"probe.sh\x00": false, "myprobe.sh\x00-v\x00": false, "": false,
 	} {
-		require.Equal(t, is, s.matches(text), "%q", text)
+		require.Equal(t, want, s.matches(text), "%q", text)
 	}
 }

@@ -37,9 +37,9 @@ func TestExec(t *testing.T) {
 	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
 		id := f.startOne("exec")
 		run := func(timeout time.Duration, command ...string) (output string, code int, class pod.Class, took time.Duration) {
-			began := time.Now()
+			startedAt := time.Now()
 			output, code, err := f.ExecSync(f.Context(), id, command, timeout, 10)
-			return output, code, pod.ClassOf(err), time.Since(began)
+			return output, code, pod.ClassOf(err), time.Since(startedAt)
 		}
 		output, code, class, _ := run(time.Second, "sh", "-c", "echo out; echo err >&2; exit 5")
 		require.Equal(f, []any{"out\nerr\n", 5, pod.ClassNone}, []any{output, code, class})

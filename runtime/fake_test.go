@@ -36,12 +36,12 @@ func withFake(t *testing.T, server fakecri.Options, client runtime.Options, test
 		client.RuntimeEndpoint, client.Dialer = "fake", s.Bufconn()
 		c := runtime.New(client)
 		ctx, cancel := context.WithCancel(context.Background())
-		ended := make(chan error, 1)
-		go func() { ended <- c.Run(ctx) }()
+		runErr := make(chan error, 1)
+		go func() { runErr <- c.Run(ctx) }()
 		require.NoError(t, c.Connect(t.Context()))
 		test(fake{TB: t, Client: c, server: s})
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-runErr)
 		s.Close()
 	})
 }
@@ -62,7 +62,7 @@ func (f fake) pull(ctx context.Context, image string) (runtime.Image, error) {
 }
 
 // Pending pulls fail immediately when Run returns.
-func TestPullEndsWithRun(t *testing.T) {
+func TestPullCanceledOnShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := fakecri.New(fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Hour}}})
 		c := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: s.Bufconn()})
@@ -90,16 +90,16 @@ func TestPullFailures(t *testing.T) {
 		class  pod.Class
 		reason string
 	}{
-		"NotFound code":     {rpcErr(codes.NotFound, "failed to resolve: x: not found"), pod.ClassNotFound, "ErrImagePull"},
-		"denied and absent": {rpcErr(codes.NotFound, "pull access denied, repository does not exist or may require authorization: authorization failed"), pod.ClassUnauthorized, "ErrImagePull"},
-		"forbidden":         {rpcErr(codes.Unknown, "unexpected status from HEAD request: 403 Forbidden"), pod.ClassUnauthorized, "ErrImagePull"},
-		"refused":           {rpcErr(codes.Unknown, "dial tcp 192.0.2.1:443: connect: connection refused"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"server error":      {rpcErr(codes.Unknown, "unexpected status: 503 Service Unavailable"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"CRI error string":  {rpcErr(codes.Unknown, "RegistryUnavailable: pull of x failed"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"signature":         {rpcErr(codes.Unknown, "SignatureValidationFailed: x"), pod.ClassInvalid, "SignatureValidationFailed"},
-		"runtime gone":      {rpcErr(codes.Unavailable, "error reading from server: EOF"), pod.ClassUnavailable, "ErrImagePull"},
-		"stalled":           {rpcErr(codes.Canceled, "context canceled"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"anything else":     {rpcErr(codes.Unknown, "no space left on device"), pod.ClassUnknown, "ErrImagePull"},
+		"NotFound code":       {rpcErr(codes.NotFound, "failed to resolve: x: not found"), pod.ClassNotFound, "ErrImagePull"},
+		"access denied":       {rpcErr(codes.NotFound, "pull access denied, repository does not exist or may require authorization: authorization failed"), pod.ClassUnauthorized, "ErrImagePull"},
+		"forbidden":           {rpcErr(codes.Unknown, "unexpected status from HEAD request: 403 Forbidden"), pod.ClassUnauthorized, "ErrImagePull"},
+		"connection refused":  {rpcErr(codes.Unknown, "dial tcp 192.0.2.1:443: connect: connection refused"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"server error":        {rpcErr(codes.Unknown, "unexpected status: 503 Service Unavailable"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"CRI error string":    {rpcErr(codes.Unknown, "RegistryUnavailable: pull of x failed"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"signature":           {rpcErr(codes.Unknown, "SignatureValidationFailed: x"), pod.ClassInvalid, "SignatureValidationFailed"},
+		"runtime unavailable": {rpcErr(codes.Unavailable, "error reading from server: EOF"), pod.ClassUnavailable, "ErrImagePull"},
+		"stalled":             {rpcErr(codes.Canceled, "context canceled"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"unrecognized error":  {rpcErr(codes.Unknown, "no space left on device"), pod.ClassUnknown, "ErrImagePull"},
 	} {
 		test.image.Ref = "example/a:1"
 		t.Run(name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestInspectImageFails(t *testing.T) {
 func TestSandboxStarts(t *testing.T) {
 	server := fakecri.Options{Latency: map[string]time.Duration{"RunPodSandbox": time.Second}}
 	withFake(t, server, runtime.Options{MaxSandboxStarts: 3}, func(f fake) {
-		began := time.Now()
+		startedAt := time.Now()
 		var creators sync.WaitGroup
 		for i := range 9 {
 			creators.Go(func() {
@@ -135,7 +135,7 @@ func TestSandboxStarts(t *testing.T) {
 			})
 		}
 		creators.Wait()
-		require.Equal(f, 3*time.Second, time.Since(began))
+		require.Equal(f, 3*time.Second, time.Since(startedAt))
 	})
 }
 
@@ -155,7 +155,7 @@ func TestNetworkNotReady(t *testing.T) {
 }
 
 // The error class depends on the gRPC code, not the message.
-func TestClasses(t *testing.T) {
+func TestErrorClasses(t *testing.T) {
 	for code, want := range map[codes.Code]pod.Class{
 		codes.NotFound: pod.ClassNotFound, codes.AlreadyExists: pod.ClassExists, codes.Unavailable: pod.ClassUnavailable,
 		codes.DeadlineExceeded: pod.ClassDeadline, codes.Canceled: pod.ClassCancelled, codes.InvalidArgument: pod.ClassInvalid,
@@ -187,10 +187,10 @@ func TestHungNetwork(t *testing.T) {
 		time.Sleep(time.Second)
 		agent := newPod("agent")
 		agent.UID, agent.Spec.HostNetwork = "uid-agent", true
-		began := time.Now()
+		startedAt := time.Now()
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: agent})
 		require.NoError(f, err)
-		require.Zero(f, time.Since(began))
+		require.Zero(f, time.Since(startedAt))
 		others.Wait()
 	})
 }
@@ -208,16 +208,16 @@ func TestHungRuntime(t *testing.T) {
 			"kill":       {2 * time.Minute, func(ctx context.Context) error { return f.KillContainer(ctx, "c") }},
 			"zero grace": {2*time.Minute + 2*time.Second, func(ctx context.Context) error { return f.StopContainer(ctx, "c", 0) }},
 		} {
-			began := time.Now()
+			startedAt := time.Now()
 			err := test.call(f.Context())
 			require.Equal(f, pod.ClassDeadline, pod.ClassOf(err), name)
-			require.Equal(f, test.want, time.Since(began), name)
+			require.Equal(f, test.want, time.Since(startedAt), name)
 		}
 		ctx, cancel := context.WithTimeout(f.Context(), time.Second)
 		defer cancel()
-		began := time.Now()
+		startedAt := time.Now()
 		require.Equal(f, pod.ClassDeadline, pod.ClassOf(f.StopContainer(ctx, "c", time.Minute)))
-		require.Equal(f, time.Second, time.Since(began))
+		require.Equal(f, time.Second, time.Since(startedAt))
 	})
 }
 
@@ -242,7 +242,7 @@ func TestRemovedDuringInspect(t *testing.T) {
 }
 
 // Containers from before a power failure count as stopped, even if the runtime's metadata is corrupt.
-func TestEarlierBoot(t *testing.T) {
+func TestContainersFromPreviousBoot(t *testing.T) {
 	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{Node: convert.Node{BootID: "first"}}, func(f fake) {
 		const uid = "uid-a"
 		f.startOne("a")
@@ -272,7 +272,7 @@ func TestEarlierBoot(t *testing.T) {
 }
 
 // Another agent's sandboxes are listed as foreign and not as pods.
-func TestForeign(t *testing.T) {
+func TestOtherAgentsSandboxes(t *testing.T) {
 	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		p := newPod("mine")
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
@@ -314,7 +314,7 @@ func TestEphemeralTarget(t *testing.T) {
 	})
 }
 
-// Events delivers only those of nodelet's pods, and returns an error when the stream breaks.
+// Client.Events delivers only the events of nodelet's pods, and returns an error when the stream breaks.
 func TestEvents(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
 	withFake(t, server, runtime.Options{}, func(f fake) {
@@ -367,8 +367,8 @@ func TestConnectWaits(t *testing.T) {
 		s.Crash()
 		c := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: dialer, ResolvConf: "/etc/resolv.conf"})
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- c.Run(ctx) }()
+		runErr := make(chan error, 1)
+		go func() { runErr <- c.Run(ctx) }()
 		_, err := c.List(ctx)
 		require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 		time.Sleep(time.Hour)
@@ -381,7 +381,7 @@ func TestConnectWaits(t *testing.T) {
 		require.NoError(t, err)
 		require.Error(t, c.Run(ctx), "a client runs once")
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-runErr)
 		s.Close()
 	})
 }

@@ -95,12 +95,12 @@ func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
 	if err != nil {
 		return err
 	}
-	machine := c.options.MachineSecurity()
+	security := c.options.MachineSecurity()
 	a := convert.Abilities{
 		Runtime:        strings.TrimSpace(version.GetRuntimeName() + " " + version.GetRuntimeVersion()),
 		StrictGroups:   status.GetFeatures().GetSupplementalGroupsPolicy(),
 		UserNamespaces: handlerFeatures(status, handler).GetUserNamespaces(),
-		AppArmor:       machine.AppArmor, Profiles: machine.AppArmorProfiles,
+		AppArmor:       security.AppArmor, Profiles: security.AppArmorProfiles,
 	}
 	if handler != "" {
 		a.Runtime += " with its runtime handler " + handler

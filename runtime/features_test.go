@@ -49,7 +49,7 @@ func TestUserNamespaces(t *testing.T) {
 }
 
 // No sandbox is created if the runtime would silently ignore a required feature.
-func TestAbilitiesMissing(t *testing.T) {
+func TestUnsupportedFeatures(t *testing.T) {
 	strict := corev1.SupplementalGroupsPolicyStrict
 	for name, tc := range map[string]struct {
 		flavor fakecri.Flavor
@@ -69,7 +69,7 @@ func TestAbilitiesMissing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			off := func() runtime.MachineSecurity { return runtime.MachineSecurity{} }
 			withFake(t, fakecri.Options{Flavor: tc.flavor}, runtime.Options{MachineSecurity: off}, func(f fake) {
-				p := newPod("asks")
+				p := newPod("features")
 				p.Spec = tc.spec
 				_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 				if tc.want == "" {
@@ -118,7 +118,7 @@ func TestSeccompProfiles(t *testing.T) {
 }
 
 // Features are checked for the pod's runtime handler.
-func TestAbilitiesOfHandlers(t *testing.T) {
+func TestRuntimeHandlerFeatures(t *testing.T) {
 	handler := ""
 	options := runtime.Options{
 		Users:          fixedRange(pod.IDRange{First: 3 << 16, Length: 1 << 16}),

@@ -29,7 +29,7 @@ func invalidAuth(source string) runtime.Auth {
 // The pod's credentials are tried before the node's. The error lists the rejected ones without their secrets.
 func TestPullCredentials(t *testing.T) {
 	const image = "r.example.com/shop/web:1"
-	plugin := errors.New("cannot ask credential provider helper: exit status 1")
+	pluginErr := errors.New("cannot ask credential provider helper: exit status 1")
 	for _, test := range []struct {
 		name  string
 		pod   []runtime.Auth
@@ -42,13 +42,13 @@ func TestPullCredentials(t *testing.T) {
 		{name: "pod credentials", pod: []runtime.Auth{validAuth("a")}, node: []runtime.Auth{invalidAuth("b")}, calls: 1},
 		{name: "node credentials", node: []runtime.Auth{validAuth("b")}, calls: 1},
 		{name: "second credentials", pod: []runtime.Auth{invalidAuth("a")}, node: []runtime.Auth{validAuth("b")}, calls: 2},
-		{name: "partial lookup error", node: []runtime.Auth{validAuth("b")}, err: plugin, calls: 1},
+		{name: "partial lookup error", node: []runtime.Auth{validAuth("b")}, err: pluginErr, calls: 1},
 		{
-			name: "none", calls: 1, class: pod.ClassUnauthorized,
+			name: "no credentials", calls: 1, class: pod.ClassUnauthorized,
 			want: "; no credentials for registry r.example.com are configured",
 		},
 		{
-			name: "lookup error", err: plugin, calls: 1, class: pod.ClassUnauthorized,
+			name: "lookup error", err: pluginErr, calls: 1, class: pod.ClassUnauthorized,
 			want: "; no credentials for registry r.example.com are configured; cannot ask credential provider helper: exit status 1",
 		},
 		{
@@ -90,7 +90,7 @@ func TestPullCredentialRetries(t *testing.T) {
 		{codes.NotFound, pod.ClassNotFound, 2},
 		{codes.Unavailable, pod.ClassUnavailable, 1},
 	} {
-		image := fakecri.Image{Ref: "r.example.com/web:1", PullError: status.Error(test.code, "so it is")}
+		image := fakecri.Image{Ref: "r.example.com/web:1", PullError: status.Error(test.code, "injected error")}
 		withFake(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{
 			Credentials: func(context.Context, string) ([]runtime.Auth, error) {
 				return []runtime.Auth{invalidAuth("a"), invalidAuth("b")}, nil
@@ -123,33 +123,33 @@ func TestPullCredentialsCanceled(t *testing.T) {
 // A missing image waits up to a minute for pending imports. A present one does not wait.
 func TestPullWaitsForImport(t *testing.T) {
 	var server *fakecri.Server
-	rounds := 0
+	waitCalls := 0
 	waitForImport := func(ctx context.Context) bool {
-		rounds++
+		waitCalls++
 		select {
 		case <-time.After(10 * time.Second):
 		case <-ctx.Done():
 			return false
 		}
-		if rounds == 2 {
+		if waitCalls == 2 {
 			server.SetImage(fakecri.Image{Ref: "app:1", Present: true})
 		}
 		return true
 	}
-	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "there:1", Present: true}}}, runtime.Options{Arriving: waitForImport}, func(f fake) {
+	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "present:1", Present: true}}}, runtime.Options{WaitForImport: waitForImport}, func(f fake) {
 		server = f.server
 		get := func(image string, policy corev1.PullPolicy) error {
 			p := newPod("pulls", corev1.Container{Name: "main", Image: image, ImagePullPolicy: policy})
 			_, err := f.PullImage(f.Context(), runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})
 			return err
 		}
-		began := time.Now()
-		require.NoError(f, get("there:1", corev1.PullIfNotPresent))
-		require.Zero(f, rounds)
+		startedAt := time.Now()
+		require.NoError(f, get("present:1", corev1.PullIfNotPresent))
+		require.Zero(f, waitCalls)
 		require.NoError(f, get("app:1", corev1.PullNever))
-		require.Equal(f, 20*time.Second, time.Since(began))
+		require.Equal(f, 20*time.Second, time.Since(startedAt))
 		require.Equal(f, runtime.ReasonNeverPull, pod.ReasonOf(get("other:1", corev1.PullNever), ""))
-		require.Equal(f, 80*time.Second, time.Since(began))
+		require.Equal(f, 80*time.Second, time.Since(startedAt))
 		require.Zero(f, f.count("PullImage"))
 	})
 }

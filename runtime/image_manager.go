@@ -147,8 +147,8 @@ func (m *imageManager) awaitImage(ctx context.Context, name string) (Image, bool
 	return image, found, err
 }
 
-// recordedPull records the intent before a pull and the result after it. ctx outlives pullCtx, so a cancelled pull is
-// recorded too. If the result cannot be determined, the intent remains.
+// recordedPull stores a pull intent before the pull and the result after it. ctx outlives pullCtx, so a cancelled pull
+// is recorded too. If the result cannot be determined, the pull intent remains.
 func (m *imageManager) recordedPull(ctx, pullCtx context.Context, shared *sharedPull) (Image, error) {
 	key := shared.key
 	before, _, err := m.imageStatus(pullCtx, key.image)

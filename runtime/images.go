@@ -31,7 +31,7 @@ type Image struct {
 	Took, Waited time.Duration
 	// Present reports that the image was already on the node.
 	Present bool
-	// Instead is the pull error if FallbackLocal took effect.
+	// Instead is the pull error that caused the fallback to the local image. See ImageRequest.FallbackLocal.
 	Instead error
 	// UserUID or else Username is the image's user. If neither is set, it runs as root.
 	UserUID  *int64

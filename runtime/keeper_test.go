@@ -11,7 +11,7 @@ import (
 )
 
 // The keeper process holds a connection open after its owner dies, and is killed by Close.
-func TestKeptConnection(t *testing.T) {
+func TestKeeperHoldsConnectionOpen(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	require.NoError(t, err)

@@ -49,8 +49,8 @@ type leakedContainers struct {
 // epoch changes whenever containers may have leaked.
 func (d *leakedContainers) epoch() int64 { return d.transport.dials.Load() + d.failedCreations.Load() }
 
-// kill kills all leaked containers, so that none runs beside its replacement or after its pod has stopped. It fails
-// if one of the given pod may have survived.
+// kill kills all leaked containers, so that none runs alongside its replacement or after its pod has stopped. It fails
+// if a container of the given pod may have survived.
 func (d *leakedContainers) kill(ctx context.Context, uid types.UID) error {
 	var podErrs []error
 	err := d.each(ctx, &d.killedEpoch, func(ctx context.Context, conn *grpc.ClientConn, c *containersapi.Container) bool {

@@ -46,7 +46,7 @@ type Options struct {
 	// MachineSecurity, if set, replaces the detection of AppArmor and SELinux.
 	MachineSecurity func() MachineSecurity
 	// Credentials, if set, returns the node's credentials for an image, in the order to try them. Partial results are
-	// used, and the error is reported only if the registry denies the pull.
+	// used, and the lookup error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
 	// Objects, if set, provides the ConfigMaps and Secrets that containers refer to.
 	Objects convert.Objects

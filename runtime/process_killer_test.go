@@ -29,7 +29,7 @@ func TestPidOf(t *testing.T) {
 		"host init":  {map[string]string{"info": `{"pid":1}`}, 0},
 		"negative":   {map[string]string{"info": `{"pid":-1}`}, 0},
 		"not JSON":   {map[string]string{"info": `pid=4711`}, 0},
-		"nothing":    {nil, 0},
+		"no info":    {nil, 0},
 	} {
 		got, err := pidOf(test.info)
 		require.Equal(t, test.pid, got, name)

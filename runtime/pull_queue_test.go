@@ -24,7 +24,7 @@ func TestPullQueue(t *testing.T) {
 		images = append(images, fakecri.Image{Ref: fmt.Sprintf("example/%d:1", i), PullLatency: 10 * time.Second})
 	}
 	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 2, PullQPS: 1, PullBurst: 1}, func(f fake) {
-		began := time.Now()
+		startedAt := time.Now()
 		var pullers sync.WaitGroup
 		for i := range images {
 			pullers.Go(func() {
@@ -36,11 +36,11 @@ func TestPullQueue(t *testing.T) {
 		}
 		pullers.Wait()
 		// Two pulls of ten seconds run at a time, and the rate limit staggers them by one second.
-		require.Equal(f, 31*time.Second, time.Since(began))
+		require.Equal(f, 31*time.Second, time.Since(startedAt))
 		var starts []time.Duration
 		for _, call := range f.server.Calls() {
 			if call.RPC == "PullImage" {
-				starts = append(starts, call.Began.Sub(began))
+				starts = append(starts, call.Began.Sub(startedAt))
 			}
 		}
 		slices.Sort(starts)
@@ -55,19 +55,19 @@ func TestStalledPull(t *testing.T) {
 		go func() { time.Sleep(time.Minute); stalled() }()
 		return func() {}
 	}
-	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1, Flying: pullStarted}, func(f fake) {
+	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1, PullStarted: pullStarted}, func(f fake) {
 		var first sync.WaitGroup
 		first.Go(func() {
 			_, err := f.pull(f.Context(), images[0].Ref)
 			require.NoError(f, err)
 		})
 		time.Sleep(time.Second)
-		began := time.Now()
+		startedAt := time.Now()
 		for range 2 { // releasing the slot is idempotent
 			_, err := f.pull(f.Context(), images[1].Ref)
 			require.NoError(f, err)
 		}
-		require.Equal(f, 79*time.Second, time.Since(began))
+		require.Equal(f, 79*time.Second, time.Since(startedAt))
 		first.Wait()
 	})
 }
@@ -88,7 +88,7 @@ func TestPullShared(t *testing.T) {
 			}
 			request := runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]}
 			if i == 5 {
-				request.Auths = []runtime.Auth{{Username: "somebody"}}
+				request.Auths = []runtime.Auth{{Username: "other-user"}}
 			}
 			pullers.Go(func() { _, results[i] = f.PullImage(ctx, request) })
 			synctest.Wait()
@@ -103,11 +103,11 @@ func TestPullShared(t *testing.T) {
 		// Once all callers cancel, the RPC is canceled and the next caller starts a new pull.
 		ctx, cancel := context.WithTimeout(f.Context(), time.Second)
 		defer cancel()
-		began := time.Now()
+		startedAt := time.Now()
 		_, err := f.pull(ctx, "example/a:1")
 		require.Equal(f, pod.ClassDeadline, pod.ClassOf(err))
 		_, err = f.pull(f.Context(), "example/a:1")
 		require.NoError(f, err)
-		require.Equal(f, time.Minute+time.Second, time.Since(began))
+		require.Equal(f, time.Minute+time.Second, time.Since(startedAt))
 	})
 }

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// lines waits for a container to exit and returns its log lines.
-func (r realClient) lines(t *testing.T, p *corev1.Pod, name string) []string {
+// logLines waits for a container to exit and returns its log lines.
+func (r realClient) logLines(t *testing.T, p *corev1.Pod, name string) []string {
 	t.Helper()
 	o := r.eventually(t, p.UID, exited(name))
 	c, _ := o.Latest(name)
@@ -40,18 +40,18 @@ func TestRealConfig(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
-			t.Run("host namespaces", func(t *testing.T) { hostNamespaces(t, r) })
-			t.Run("shared processes", func(t *testing.T) { sharedProcesses(t, r) })
-			t.Run("target", func(t *testing.T) { targetProcesses(t, r) })
-			t.Run("users", func(t *testing.T) { users(t, r) })
-			t.Run("resource limits", func(t *testing.T) { limits(t, r) })
-			t.Run("host ports", func(t *testing.T) { hostPorts(t, r) })
-			t.Run("hostname and DNS", func(t *testing.T) { names(t, r) })
+			t.Run("host namespaces", func(t *testing.T) { checkHostNamespaces(t, r) })
+			t.Run("shared PID namespace", func(t *testing.T) { checkSharedPIDNamespace(t, r) })
+			t.Run("ephemeral container target", func(t *testing.T) { checkEphemeralTarget(t, r) })
+			t.Run("security context", func(t *testing.T) { checkSecurityContext(t, r) })
+			t.Run("resource limits", func(t *testing.T) { checkResourceLimits(t, r) })
+			t.Run("host ports", func(t *testing.T) { checkHostPorts(t, r) })
+			t.Run("hostname and DNS", func(t *testing.T) { checkHostnameAndDNS(t, r) })
 		})
 	}
 }
 
-func hostNamespaces(t *testing.T, r realClient) {
+func checkHostNamespaces(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("host", shell("main", `for n in net pid ipc mnt; do readlink /proc/self/ns/$n; done; grep CapEff /proc/self/status; echo $IP`))
 	p.Spec.HostNetwork, p.Spec.HostPID, p.Spec.HostIPC = true, true, true
@@ -61,30 +61,30 @@ func hostNamespaces(t *testing.T, r realClient) {
 	sandbox, _ := r.start(t, p)
 	require.True(t, sandbox.HostNetwork)
 	require.Empty(t, sandbox.IPs)
-	got := r.lines(t, p, "main")
+	got := r.logLines(t, p, "main")
 	for i, name := range []string{"net", "pid", "ipc"} {
 		want, err := os.Readlink("/proc/self/ns/" + name)
 		require.NoError(t, err)
 		require.Equal(t, want, got[i])
 	}
-	mine, err := os.Readlink("/proc/self/ns/mnt")
+	hostMountNS, err := os.Readlink("/proc/self/ns/mnt")
 	require.NoError(t, err)
-	require.NotEqual(t, mine, got[3])
+	require.NotEqual(t, hostMountNS, got[3])
 	require.NotContains(t, got[4], "0000000000000000")
-	require.Equal(t, "192.0.2.1", got[5], "the node's address")
+	require.Equal(t, "192.0.2.1", got[5], "a host network pod has the node's IP")
 }
 
-func sharedProcesses(t *testing.T, r realClient) {
+func checkSharedPIDNamespace(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("shared", shell("server", "sleep 4711"), shell("main", "ps -o args; echo first $(tr '\\0' ' ' </proc/1/cmdline)"))
 	p.Spec.ShareProcessNamespace = new(true)
 	r.start(t, p)
-	text := strings.Join(r.lines(t, p, "main"), "\n")
+	text := strings.Join(r.logLines(t, p, "main"), "\n")
 	require.Contains(t, text, "sleep 4711")
 	require.Contains(t, text, "trap") // the pause process is PID 1
 }
 
-func targetProcesses(t *testing.T, r realClient) {
+func checkEphemeralTarget(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("target", shell("server", "sleep 4712"))
 	debug := shell("debug", "ps -o args")
@@ -99,10 +99,10 @@ func targetProcesses(t *testing.T, r realClient) {
 	id, err := r.CreateContainer(t.Context(), runtime.ContainerRequest{Pod: p, Name: "debug", Sandbox: sandbox, ImageRef: server.ImageID})
 	require.NoError(t, err)
 	require.NoError(t, r.StartContainer(t.Context(), id))
-	require.Contains(t, strings.Join(r.lines(t, p, "debug"), "\n"), "sleep 4712")
+	require.Contains(t, strings.Join(r.logLines(t, p, "debug"), "\n"), "sleep 4712")
 }
 
-func users(t *testing.T, r realClient) {
+func checkSecurityContext(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("users",
 		shell("main", `id -u; id -g; id -G; touch /x 2>/dev/null && echo writable || echo readonly; grep -E '^(NoNewPrivs|CapEff|Seccomp):' /proc/self/status | tr -d '\t'`),
@@ -115,13 +115,13 @@ func users(t *testing.T, r realClient) {
 		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
 	r.start(t, p)
-	got := r.lines(t, p, "main")
+	got := r.logLines(t, p, "main")
 	require.Equal(t, []string{"1000", "2000"}, got[:2])
 	for _, group := range []string{"2000", "3000", "4000"} {
 		require.Contains(t, strings.Fields(got[2]), group)
 	}
 	require.Equal(t, []string{"readonly", "CapEff:0000000000000000", "NoNewPrivs:1", "Seccomp:2"}, got[3:])
-	require.Equal(t, []string{"0", "NoNewPrivs:0", "Seccomp:0", "0"}, r.lines(t, p, "root"))
+	require.Equal(t, []string{"0", "NoNewPrivs:0", "Seccomp:0", "0"}, r.logLines(t, p, "root"))
 	// A root image is rejected before the container is created.
 	p.Spec.SecurityContext.RunAsNonRoot = new(true)
 	o, err := r.Inspect(t.Context(), p.UID)
@@ -132,7 +132,7 @@ func users(t *testing.T, r realClient) {
 	require.Equal(t, "CreateContainerConfigError", pod.ReasonOf(err, ""))
 }
 
-func limits(t *testing.T, r realClient) {
+func checkResourceLimits(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("limits", shell("main", `cat /proc/self/oom_score_adj
 		cat /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null || cat /sys/fs/cgroup/memory.max
@@ -141,10 +141,10 @@ func limits(t *testing.T, r realClient) {
 		corev1.ResourceCPU: resource.MustParse("500m"), corev1.ResourceMemory: resource.MustParse("64Mi"),
 	}
 	r.start(t, p)
-	require.Equal(t, []string{"1000", "67108864", "50000"}, r.lines(t, p, "main"))
+	require.Equal(t, []string{"1000", "67108864", "50000"}, r.logLines(t, p, "main"))
 }
 
-func names(t *testing.T, r realClient) {
+func checkHostnameAndDNS(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("names", shell("main", "hostname; cat /etc/resolv.conf"))
 	p.Spec.Hostname, p.Spec.Subdomain, p.Spec.SetHostnameAsFQDN = "box", "cellar", new(true)
@@ -156,11 +156,11 @@ func names(t *testing.T, r realClient) {
 	r.start(t, p)
 	require.Equal(t, []string{
 		"box.cellar.shop.svc", "search one.example two.example", "nameserver 192.0.2.53", "options ndots:3 edns0",
-	}, r.lines(t, p, "main"))
+	}, r.logLines(t, p, "main"))
 }
 
-// hostPorts checks that a sidecar's host port is reachable.
-func hostPorts(t *testing.T, r realClient) {
+// checkHostPorts checks that a sidecar's host port is reachable.
+func checkHostPorts(t *testing.T, r realClient) {
 	t.Helper()
 	var listen net.ListenConfig
 	free, err := listen.Listen(t.Context(), "tcp", "127.0.0.1:0")

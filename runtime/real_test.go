@@ -74,11 +74,11 @@ func connect(t *testing.T, containerd *testenv.Containerd) realClient {
 func run(t *testing.T, c *runtime.Client) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- c.Run(ctx) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- c.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, <-runErr)
 	})
 	wait, done := context.WithTimeout(t.Context(), waitTimeout)
 	defer done()
@@ -142,7 +142,7 @@ func exited(name string) func(pod.Observation) bool {
 	}
 }
 
-func TestRealPodLife(t *testing.T) {
+func TestRealPodLifecycle(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
@@ -256,24 +256,24 @@ func TestRealListing(t *testing.T) {
 	}
 }
 
-// hints records the events from Client.Events.
-type hints struct {
+// eventRecorder records the events from Client.Events.
+type eventRecorder struct {
 	mu   sync.Mutex
 	seen []runtime.Hint
 }
 
-func (h *hints) has(wanted runtime.Hint) bool {
+func (h *eventRecorder) has(want runtime.Hint) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return slices.Contains(h.seen, wanted)
+	return slices.Contains(h.seen, want)
 }
 
-func watchEvents(t *testing.T, c *runtime.Client) (*hints, <-chan error) {
+func watchEvents(t *testing.T, c *runtime.Client) (*eventRecorder, <-chan error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	out := make(chan runtime.Hint)
 	streamErr := make(chan error, 1)
-	seen := &hints{}
+	seen := &eventRecorder{}
 	var tasks sync.WaitGroup
 	tasks.Go(func() {
 		streamErr <- c.Events(ctx, out)
@@ -306,11 +306,11 @@ func TestRealEvents(t *testing.T) {
 
 			p := newPod("events", shell("main", "sleep 0.3; exit 4"))
 			sandbox, ids := r.start(t, p)
-			for _, wanted := range []runtime.Hint{
+			for _, want := range []runtime.Hint{
 				{UID: p.UID, ID: ids["main"], What: runtime.HintStarted},
 				{UID: p.UID, ID: ids["main"], What: runtime.HintStopped},
 			} {
-				require.Eventually(t, func() bool { return seen.has(wanted) }, waitTimeout, time.Millisecond, "%+v in %+v", wanted, seen)
+				require.Eventually(t, func() bool { return seen.has(want) }, waitTimeout, time.Millisecond, "%+v in %+v", want, seen)
 			}
 			// By the time an event is delivered, the status reflects it.
 			o, err := r.Inspect(t.Context(), p.UID)
@@ -339,7 +339,7 @@ func TestRealReconnect(t *testing.T) {
 		t.Run(string(flavor), func(t *testing.T) {
 			r := newRealClient(t, flavor)
 			ctx := t.Context()
-			p := newPod("stays", shell("main", "sleep 1000"))
+			p := newPod("reconnect", shell("main", "sleep 1000"))
 			_, ids := r.start(t, p)
 			before, err := r.Inspect(ctx, p.UID)
 			require.NoError(t, err)
@@ -363,14 +363,14 @@ func TestRealReconnect(t *testing.T) {
 	}
 }
 
-// TestRealLateRuntime: the client may start before the runtime.
+// TestRealLateRuntime checks that the client may start before the runtime.
 func TestRealLateRuntime(t *testing.T) {
 	containerd := testenv.ForTest(t, testenv.V2)
 	require.NoError(t, containerd.Kill9(t.Context()))
 	c := runtime.New(runtime.Options{RuntimeEndpoint: containerd.Endpoint()})
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- c.Run(ctx) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- c.Run(ctx) }()
 	_, err := c.List(ctx)
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 	require.True(t, strings.HasPrefix(err.Error(), "cannot "), err)
@@ -381,7 +381,7 @@ func TestRealLateRuntime(t *testing.T) {
 	_, err = c.List(ctx)
 	require.NoError(t, err)
 	cancel()
-	require.NoError(t, <-ended)
+	require.NoError(t, <-runErr)
 	_, err = c.List(t.Context())
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 }

@@ -35,7 +35,7 @@ func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 	node := c.node()
 	resources := filterResources(convert.ContainerResources(r.Pod, container, kind, node), r.Resource)
 	if c.options.Node.CPU.Unlimited && r.Resource != corev1.ResourceMemory {
-		resources.CpuQuota = -1 // the container may be older than the policy
+		resources.CpuQuota = -1 // clears a quota that was set before CFS quotas were disabled
 	}
 	if limit := resources.GetMemoryLimitInBytes(); r.Shrinks && limit > 0 {
 		if err := c.checkMemoryUsage(ctx, r, limit); err != nil {
@@ -72,7 +72,7 @@ func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit in
 			"cannot lower the memory limit of container %s of pod %s: the runtime does not report its usage", r.Name, pod.KeyOf(r.Pod))
 	}
 	if n := used.GetValue(); n >= uint64(limit) { //nolint:gosec // it is above zero
-		return pod.Errorf(pod.ClassUnknown, ReasonResize, // tools match the kubelet's wording in the middle
+		return pod.Errorf(pod.ClassUnknown, ReasonResize, // tools match the kubelet's "below current usage" wording
 			"cannot lower the memory limit of container %s of pod %s to %s: memory limit (%d) below current usage (%d); will retry",
 			r.Name, pod.KeyOf(r.Pod), resource.NewQuantity(limit, resource.BinarySI), limit, n)
 	}

@@ -25,7 +25,8 @@ type SandboxRequest struct {
 	SpecHash string
 	// ClusterDNS, if set, is the nameserver that replaces Node.ClusterDNS for this sandbox.
 	ClusterDNS string
-	// Forwarder, if set, is a nameserver that forwards to the host's. It replaces them if the pod can reach none.
+	// Forwarder, if set, is a DNS forwarder on the node. It replaces the host's nameservers if the pod can reach none
+	// of them.
 	Forwarder string
 	// MirrorName, if set, replaces the pod's name in the sandbox and its containers. CNI plug-ins and log collectors
 	// look that name up in the API server, where a static pod is represented by its mirror pod.

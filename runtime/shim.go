@@ -42,8 +42,8 @@ func (k *processKiller) killOrphanedShims() {
 
 // removedSandboxes holds the removed sandboxes that have yet to be checked for leaked shims.
 type removedSandboxes struct {
-	mu             sync.Mutex
-	recent, before sets.Set[string]
+	mu               sync.Mutex
+	recent, previous sets.Set[string]
 }
 
 func (r *removedSandboxes) add(id string) {
@@ -59,8 +59,8 @@ func (r *removedSandboxes) add(id string) {
 // shim takes a moment to exit.
 func (r *removedSandboxes) shims() map[int]string {
 	r.mu.Lock()
-	ids := r.before
-	r.recent, r.before = nil, r.recent
+	ids := r.previous
+	r.recent, r.previous = nil, r.recent
 	r.mu.Unlock()
 	if len(ids) == 0 {
 		return nil // avoid scanning /proc

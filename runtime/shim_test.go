@@ -47,14 +47,14 @@ func TestLeakedShims(t *testing.T) {
 	c := New(Options{})
 	c.processes.removed.add("gone")
 	c.processes.removed.add("other")
-	c.EndLeftShims()
+	c.KillOrphanedShims()
 	require.Equal(t, "gone", shimSandboxID(shim.Process.Pid))
-	c.EndLeftShims()
+	c.EndLeftShims() // the deprecated alias of KillOrphanedShims
 	require.ErrorContains(t, shim.Wait(), "killed")
 	require.Empty(t, c.processes.removed.shims())
 }
 
-func TestShimIsInNoContainer(t *testing.T) {
+func TestContainerCgroupPattern(t *testing.T) {
 	id := strings.Repeat("0123456789abcdef", 4)
 	for _, in := range []string{
 		"0::/nodelet/burstable/pod1-2/" + id + "\n",

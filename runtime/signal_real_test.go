@@ -31,16 +31,16 @@ func TestRealStopSignal(t *testing.T) {
 			c, _ := o.Latest("main")
 			require.Equal(t, "SIGUSR1", c.Signal)
 			require.Equal(t, strings.Contains(string(flavor), "2"), c.KnowsSignal)
-			began := time.Now()
+			startedAt := time.Now()
 			if !c.KnowsSignal {
 				require.NoError(t, r.SignalContainer(t.Context(), ids["main"], c.Signal, time.Minute))
 			}
 			require.NoError(t, r.StopContainer(t.Context(), ids["main"], time.Minute))
-			require.Less(t, time.Since(began), 30*time.Second)
+			require.Less(t, time.Since(startedAt), 30*time.Second)
 			o = r.eventually(t, p.UID, exited("main"))
 			c, _ = o.Latest("main")
 			require.EqualValues(t, 9, c.ExitCode)
-			require.NoError(t, r.SignalContainer(t.Context(), "nobody", "SIGUSR1", time.Second), "a missing container is not an error")
+			require.NoError(t, r.SignalContainer(t.Context(), "missing", "SIGUSR1", time.Second), "a missing container is not an error")
 		})
 	}
 }

@@ -51,7 +51,7 @@ func TestStreamedLists(t *testing.T) {
 	runtimeapi.RegisterRuntimeServiceServer(server, streamingRuntime{})
 	go func() { _ = server.Serve(l) }() // until it is stopped
 	defer server.Stop()
-	c := runtime.New(runtime.Options{RuntimeEndpoint: "parts", Dialer: func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }})
+	c := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- c.Run(ctx) }()

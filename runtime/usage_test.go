@@ -15,7 +15,7 @@ import (
 )
 
 // One hung shim must not hide the usage of other pods, which eviction ranking depends on.
-func TestUsageBesideStuckShim(t *testing.T) {
+func TestUsageWithHungShim(t *testing.T) {
 	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
 		var uids []types.UID
 		for _, name := range []string{"a", "b", "stuck"} {
@@ -30,12 +30,12 @@ func TestUsageBesideStuckShim(t *testing.T) {
 			podUID := c.Request.(*runtimeapi.ListContainerStatsRequest).GetFilter().GetLabelSelector()[convert.LabelPodUID]
 			return podUID == "" || podUID == string(uids[2])
 		}})()
-		began := time.Now()
+		startedAt := time.Now()
 		all, err = f.Usage(f.Context(), uids)
 		require.Equal(f, pod.ClassDeadline, pod.ClassOf(err))
 		require.Len(f, all, 2)
 		require.NotZero(f, all[uids[0]][0].MemoryBytes)
-		require.LessOrEqual(f, time.Since(began), 10*time.Second)
+		require.LessOrEqual(f, time.Since(startedAt), 10*time.Second)
 		one, err := f.Usage(f.Context(), uids[:1])
 		require.NoError(f, err)
 		before, now := all[uids[0]][0], one[uids[0]][0]

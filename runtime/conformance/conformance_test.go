@@ -25,17 +25,17 @@ func TestFake16(t *testing.T) {
 }
 
 func TestReal(t *testing.T) {
-	as := map[testenv.Flavor]conformance.Flavor{testenv.Debian: conformance.Containerd16, testenv.V2: conformance.Containerd24}
+	expectedFlavor := map[testenv.Flavor]conformance.Flavor{testenv.Debian: conformance.Containerd16, testenv.V2: conformance.Containerd24}
 	for _, flavor := range testenv.Flavors(t) {
-		t.Run(string(flavor), func(t *testing.T) { conformance.Run(t, openReal(flavor, as[flavor])) })
+		t.Run(string(flavor), func(t *testing.T) { conformance.Run(t, openReal(flavor, expectedFlavor[flavor])) })
 	}
 }
 
-func openFake(flavor fakecri.Flavor, as conformance.Flavor) func(*testing.T) conformance.Target {
+func openFake(flavor fakecri.Flavor, expectedFlavor conformance.Flavor) func(*testing.T) conformance.Target {
 	return func(t *testing.T) conformance.Target {
 		t.Helper()
 		target := conformance.Target{
-			Flavor:           as,
+			Flavor:           expectedFlavor,
 			Image:            testenv.BusyboxImage,
 			PullImage:        "127.0.0.1:5000/pull:1",
 			SecretImage:      "127.0.0.1:5000/secret:1",
@@ -68,7 +68,7 @@ func openFake(flavor fakecri.Flavor, as conformance.Flavor) func(*testing.T) con
 	}
 }
 
-func openReal(flavor testenv.Flavor, as conformance.Flavor) func(*testing.T) conformance.Target {
+func openReal(flavor testenv.Flavor, expectedFlavor conformance.Flavor) func(*testing.T) conformance.Target {
 	return func(t *testing.T) conformance.Target {
 		t.Helper()
 		c := testenv.ForTest(t, flavor)
@@ -84,7 +84,7 @@ func openReal(flavor testenv.Flavor, as conformance.Flavor) func(*testing.T) con
 		}
 		target := conformance.Target{
 			Conn:             dial(t, c.Endpoint()),
-			Flavor:           as,
+			Flavor:           expectedFlavor,
 			Image:            testenv.BusyboxImage,
 			PullImage:        push("pull:1"),
 			SecretImage:      push("secret:1"),

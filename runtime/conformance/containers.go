@@ -49,7 +49,7 @@ func versionAndStatus(s *suite) {
 }
 
 func lifecycle(s *suite) {
-	p := s.runPod("whole-life")
+	p := s.runPod("lifecycle")
 	sandbox := s.podStatus(p.id)
 	require.Equal(s, runtimeapi.PodSandboxState_SANDBOX_READY, sandbox.GetState())
 	require.NotZero(s, sandbox.GetCreatedAt())
@@ -92,7 +92,7 @@ func exitCodes(s *suite) {
 		"one":     {[]string{"false"}, 1, "Error"},
 		"seven":   {[]string{"sh", "-c", "exit 7"}, 7, "Error"},
 		"unknown": {[]string{"sh", "-c", "nosuchtool"}, 127, "Error"},
-		"later":   {[]string{"sh", "-c", "sleep 0.3; exit 200"}, 200, "Error"},
+		"delayed": {[]string{"sh", "-c", "sleep 0.3; exit 200"}, 200, "Error"},
 	} {
 		got := s.waitExited(s.run(p, name, c.command...))
 		require.Equal(s, c.code, got.GetExitCode(), name)
@@ -162,7 +162,7 @@ func stopKills(s *suite) {
 }
 
 func stopCanceled(s *suite) {
-	p := s.runPod("abandoned")
+	p := s.runPod("canceled-stop")
 	id := s.run(p, "main", "sh", "-c", `trap "sleep 3; exit 9" TERM; echo armed; sleep 1000 & wait`)
 	s.waitLog(p, "main", "armed")
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)

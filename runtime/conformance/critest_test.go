@@ -74,7 +74,7 @@ func TestRealCritestOnFake(t *testing.T) {
 			states[s.State]++
 		}
 	}
-	t.Logf("specs: %v (skipped: the suite found that runtime or machine lack an optional feature)", states)
+	t.Logf("specs: %v (skipped: the runtime or host lacks an optional feature)", states)
 	require.Empty(t, needProcess, "testdata/critest.txt names specs that the suite does not have")
 	require.Greater(t, states["passed"], 50)
 }

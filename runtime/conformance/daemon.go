@@ -143,12 +143,12 @@ func restart(s *suite) {
 	if s.Restart == nil {
 		s.Fatal("cannot test a restart: the target has no Restart")
 	}
-	p := s.runPod("survivor")
-	runningID := s.run(p, "runs", "sh", "-c", waitForTERM)
-	s.waitLog(p, "runs", "armed")
-	exitedID := s.run(p, "ends", "sh", "-c", "exit 4")
+	p := s.runPod("restart")
+	runningID := s.run(p, "running", "sh", "-c", waitForTERM)
+	s.waitLog(p, "running", "armed")
+	exitedID := s.run(p, "exited", "sh", "-c", "exit 4")
 	s.waitExited(exitedID)
-	createdID := s.create(p, s.containerConfig("waits", "true"))
+	createdID := s.create(p, s.containerConfig("created", "true"))
 	before, ip := s.status(runningID), s.podStatus(p.id).GetNetwork().GetIp()
 
 	require.NoError(s, s.Restart(s.ctx))
@@ -165,7 +165,7 @@ func restart(s *suite) {
 	require.Equal(s, exited, got.GetState())
 	require.Equal(s, int32(4), got.GetExitCode())
 	require.Equal(s, created, s.status(createdID).GetState())
-	_, err := s.tryCreate(p, s.containerConfig("runs", "true"))
+	_, err := s.tryCreate(p, s.containerConfig("running", "true"))
 	s.requireNameConflict(err)
 	_, err = s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: p.config})
 	s.requireNameConflict(err)

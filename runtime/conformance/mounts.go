@@ -41,26 +41,26 @@ func mounts(s *suite) {
 	require.Empty(s, read("empty"))
 	require.NoFileExists(s, filepath.Join(dir, "old"))
 	require.Zero(s, runScript("second", "test -e /ro/new && test -e /ro && test ! -e /data/old && ls /data/new && cat /data/inner/existing"))
-	require.Equal(s, int32(1), runScript("refused", "echo three > /ro/new"))
-	require.Equal(s, int32(1), runScript("removes", "rm /ro/new"))
-	require.Equal(s, int32(1), runScript("nowhere", "echo three > /data/no/such/directory"))
+	require.Equal(s, int32(1), runScript("write-readonly", "echo three > /ro/new"))
+	require.Equal(s, int32(1), runScript("remove-readonly", "rm /ro/new"))
+	require.Equal(s, int32(1), runScript("missing-directory", "echo three > /data/no/such/directory"))
 	require.Equal(s, "one\ntwo\n", read("new"))
 }
 
 // imageMounts checks that image volumes are read-only. A runtime that does not support them rejects the container.
 func imageMounts(s *suite) {
 	p := s.runPod("images")
-	names := 0
+	count := 0
 	create := func(script string, m *runtimeapi.Mount) (string, error) {
-		names++
-		config := s.containerConfig("c"+string(rune('0'+names)), "sh", "-c", script)
+		count++
+		config := s.containerConfig("c"+string(rune('0'+count)), "sh", "-c", script)
 		m.ContainerPath = "/files"
 		config.Mounts = []*runtimeapi.Mount{m}
 		return s.tryCreate(p, config)
 	}
 	image := func(name string) *runtimeapi.ImageSpec { return &runtimeapi.ImageSpec{Image: name} }
 	_, err := create("true", &runtimeapi.Mount{Image: image(s.Image)})
-	require.Equal(s, codes.Unknown, s.code(err), "writable: %v", err)
+	require.Equal(s, codes.Unknown, s.code(err), "a writable image mount is rejected: %v", err)
 	id, err := create("test -e /files || exit 3; echo new > /files/new",
 		&runtimeapi.Mount{Image: image(s.image(s.Image).GetId()), Readonly: true})
 	if s.Flavor == Containerd16 {
@@ -71,7 +71,7 @@ func imageMounts(s *suite) {
 	require.NoError(s, s.tryStart(id))
 	require.Equal(s, int32(1), s.waitExited(id).GetExitCode(), "the mount is read-only")
 	_, err = create("true", &runtimeapi.Mount{Image: image(s.Image), HostPath: s.TempDir(), Readonly: true})
-	require.Equal(s, codes.Unknown, s.code(err), "both: %v", err)
+	require.Equal(s, codes.Unknown, s.code(err), "a mount with both an image and a host path is rejected: %v", err)
 	_, err = create("true", &runtimeapi.Mount{Image: image(s.MissingImage), Readonly: true})
-	require.Equal(s, codes.NotFound, s.code(err), "missing: %v", err)
+	require.Equal(s, codes.NotFound, s.code(err), "a missing image is rejected: %v", err)
 }

@@ -31,9 +31,9 @@ func sandboxNames(s *suite) {
 
 func stopSandbox(s *suite) {
 	p := s.runPod("stopped")
-	runningID := s.run(p, "ran", "sh", "-c", waitForTERM)
-	s.waitLog(p, "ran", "armed")
-	createdID := s.create(p, s.containerConfig("waits", "true"))
+	runningID := s.run(p, "running", "sh", "-c", waitForTERM)
+	s.waitLog(p, "running", "armed")
+	createdID := s.create(p, s.containerConfig("created", "true"))
 	for range 2 {
 		_, err := s.StopPodSandbox(s.ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: p.id})
 		require.NoError(s, err)
@@ -96,10 +96,10 @@ func (s *suite) list(filter *runtimeapi.ContainerFilter) []*runtimeapi.Container
 
 func containerFilters(s *suite) {
 	p, other := s.runPod("filters"), s.runPod("other")
-	runningID := s.run(p, "runs", "sleep", "1000")
-	exitedID := s.run(p, "ended", "true")
+	runningID := s.run(p, "running", "sleep", "1000")
+	exitedID := s.run(p, "exited", "true")
 	s.waitExited(exitedID)
-	createdID := s.create(other, s.containerConfig("waits", "true"))
+	createdID := s.create(other, s.containerConfig("created", "true"))
 
 	ids := func(filter *runtimeapi.ContainerFilter) (ids []string) {
 		for _, c := range s.list(filter) {
@@ -112,15 +112,15 @@ func containerFilters(s *suite) {
 		maps.Copy(selector, more)
 		return selector
 	}
-	in := func(state runtimeapi.ContainerState) *runtimeapi.ContainerStateValue {
+	stateFilter := func(state runtimeapi.ContainerState) *runtimeapi.ContainerStateValue {
 		return &runtimeapi.ContainerStateValue{State: state}
 	}
 	require.ElementsMatch(s, []string{runningID, exitedID, createdID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(nil)}))
 	require.ElementsMatch(s, []string{runningID, exitedID}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id}))
 	require.Equal(s, []string{createdID}, ids(&runtimeapi.ContainerFilter{Id: createdID}))
-	require.Equal(s, []string{createdID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(nil), State: in(created)}))
-	require.Equal(s, []string{runningID}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id, State: in(running)}))
-	require.Equal(s, []string{exitedID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(map[string]string{"name": "ended"})}))
+	require.Equal(s, []string{createdID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(nil), State: stateFilter(created)}))
+	require.Equal(s, []string{runningID}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id, State: stateFilter(running)}))
+	require.Equal(s, []string{exitedID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(map[string]string{"name": "exited"})}))
 	require.Empty(s, ids(&runtimeapi.ContainerFilter{Id: createdID, PodSandboxId: p.id}))
 	require.Empty(s, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(map[string]string{"no": "such"})}))
 	require.Subset(s, ids(nil), []string{runningID, exitedID, createdID})
@@ -139,24 +139,24 @@ func sandboxFilters(s *suite) {
 		return ids
 	}
 	caseLabels := map[string]string{caseLabel: s.caseID}
-	in := func(state runtimeapi.PodSandboxState) *runtimeapi.PodSandboxStateValue {
+	stateFilter := func(state runtimeapi.PodSandboxState) *runtimeapi.PodSandboxStateValue {
 		return &runtimeapi.PodSandboxStateValue{State: state}
 	}
 	require.ElementsMatch(s, []string{ready.id, stopped.id}, ids(&runtimeapi.PodSandboxFilter{LabelSelector: caseLabels}))
 	require.Equal(s, []string{ready.id}, ids(&runtimeapi.PodSandboxFilter{Id: ready.id}))
 	require.Equal(s, []string{ready.id}, ids(&runtimeapi.PodSandboxFilter{
 		LabelSelector: caseLabels,
-		State:         in(runtimeapi.PodSandboxState_SANDBOX_READY),
+		State:         stateFilter(runtimeapi.PodSandboxState_SANDBOX_READY),
 	}))
 	require.Equal(s, []string{stopped.id}, ids(&runtimeapi.PodSandboxFilter{
 		LabelSelector: caseLabels,
-		State:         in(runtimeapi.PodSandboxState_SANDBOX_NOTREADY),
+		State:         stateFilter(runtimeapi.PodSandboxState_SANDBOX_NOTREADY),
 	}))
 	require.Empty(s, ids(&runtimeapi.PodSandboxFilter{Id: noSuchID}))
 	require.Subset(s, ids(nil), []string{ready.id, stopped.id})
 }
 
-func addresses(s *suite) {
+func podIPs(s *suite) {
 	first, second := s.runPod("first"), s.runPod("second")
 	one, two := s.podStatus(first.id).GetNetwork().GetIp(), s.podStatus(second.id).GetNetwork().GetIp()
 	require.NotEmpty(s, one)

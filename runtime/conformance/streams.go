@@ -195,7 +195,7 @@ func terminals(s *suite) {
 	}
 	got, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"stty", "size"}, Timeout: 60})
 	require.NoError(s, err)
-	require.EqualValues(s, 1, got.GetExitCode(), "without a terminal")
+	require.EqualValues(s, 1, got.GetExitCode(), "stty fails without a terminal")
 }
 
 // execTermination checks that an exec process is killed with its container, and that a client disconnect only closes its
@@ -218,7 +218,7 @@ func execTermination(s *suite) {
 	}
 	for name, e := range newExecutors("echo here; cat; touch /tmp/ended") {
 		if name == "WebSocket" && s.Flavor == Containerd24 {
-			continue // see below
+			continue // covered by execKilled
 		}
 		t := s.connect(e, false, nil)
 		s.waitOutput(&t.stdout, "here\n")
@@ -342,10 +342,10 @@ func attachOnce(s *suite) {
 
 func streamsRefused(s *suite) {
 	p := s.runPod("refused")
-	exitedID := s.run(p, "ended", "true")
+	exitedID := s.run(p, "exited", "true")
 	s.waitExited(exitedID)
-	runningID := s.run(p, "runs", "sleep", "1000")
-	for _, id := range []string{exitedID, s.create(p, s.containerConfig("waits", "true"))} {
+	runningID := s.run(p, "running", "sleep", "1000")
+	for _, id := range []string{exitedID, s.create(p, s.containerConfig("created", "true"))} {
 		_, err := s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: id, Cmd: []string{"true"}, Stdout: true})
 		require.Equal(s, codes.Unknown, s.code(err), err)
 		_, err = s.Attach(s.ctx, &runtimeapi.AttachRequest{ContainerId: id, Stdout: true})

@@ -70,7 +70,7 @@ func cases() []namedCase {
 		{"sandbox filters", sandboxFilters},
 		{"container filters", containerFilters},
 		{"metadata round trip", metadataRoundTrip},
-		{"pod IPs", addresses},
+		{"pod IPs", podIPs},
 		{"host network", hostNetwork},
 		{"user namespaces", userNamespaces},
 		{"mounts", mounts},

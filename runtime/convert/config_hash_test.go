@@ -28,7 +28,7 @@ func (h fakeObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 }
 
 // The hash covers only ConfigMap and Secret data that is not updated live in a running container.
-func TestUses(t *testing.T) {
+func TestConfigHash(t *testing.T) {
 	objects := func(a, b string) fakeObjects {
 		return fakeObjects{
 			configMaps: map[string]*corev1.ConfigMap{"cm": {Data: map[string]string{"a": a, "b": b}, BinaryData: map[string][]byte{"bin": []byte(b)}}},
@@ -42,20 +42,20 @@ func TestUses(t *testing.T) {
 		none      bool // the hash is empty
 	}{
 		{name: "no references", container: `{name: c, env: [{name: X, value: x}]}`, none: true},
-		{name: "a key", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
-		{name: "a key of a Secret", container: `{name: c, env: [{name: X, valueFrom: {secretKeyRef: {name: sec, key: b}}}]}`, b: true},
-		{name: "all keys", container: `{name: c, envFrom: [{configMapRef: {name: cm}}]}`, a: true, b: true},
-		{name: "all keys of a Secret", container: `{name: c, envFrom: [{secretRef: {name: sec}}]}`, a: true, b: true},
+		{name: "configMapKeyRef", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
+		{name: "secretKeyRef", container: `{name: c, env: [{name: X, valueFrom: {secretKeyRef: {name: sec, key: b}}}]}`, b: true},
+		{name: "envFrom ConfigMap", container: `{name: c, envFrom: [{configMapRef: {name: cm}}]}`, a: true, b: true},
+		{name: "envFrom Secret", container: `{name: c, envFrom: [{secretRef: {name: sec}}]}`, a: true, b: true},
 		{name: "a whole volume is updated live", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x}]}`, none: true},
-		{name: "a file of a volume", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: a}]}`, a: true},
-		{name: "a file by an unclean path", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: ./a}]}`, a: true},
-		{name: "a directory by an unclean path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d/}]}`, b: true},
-		{name: "an item by an unclean path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: x}]}`, a: true},
+		{name: "file subPath", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: a}]}`, a: true},
+		{name: "subPath with a leading ./", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: ./a}]}`, a: true},
+		{name: "subPath with a trailing slash", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d/}]}`, b: true},
+		{name: "item path with a leading ./", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: x}]}`, a: true},
 		{name: "subPathExpr", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPathExpr: $(Z)}]}`, a: true, b: true},
-		{name: "a directory of a volume", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d}]}`, b: true},
+		{name: "directory subPath", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d}]}`, b: true},
 		{name: "a projected file", container: `{name: c, volumeMounts: [{name: all, mountPath: /x, subPath: s}]}`, a: true},
-		{name: "missing", container: `{name: c, envFrom: [{configMapRef: {name: cm}}], env: [{name: X, valueFrom: {secretKeyRef: {name: gone, key: b}}}]}`, none: true},
-		{name: "missing and optional", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: gone, key: a, optional: true}}}, {name: W, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
+		{name: "missing required object", container: `{name: c, envFrom: [{configMapRef: {name: cm}}], env: [{name: X, valueFrom: {secretKeyRef: {name: gone, key: b}}}]}`, none: true},
+		{name: "missing optional object", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: gone, key: a, optional: true}}}, {name: W, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -81,25 +81,25 @@ func TestUses(t *testing.T) {
 }
 
 // The node's key prevents brute-forcing a Secret. Unkeyed hashes and those of another key must not cause a restart.
-func TestUsesKey(t *testing.T) {
+func TestConfigHashKey(t *testing.T) {
 	in := mountInput(t, `{name: c, env: [{name: PIN, valueFrom: {secretKeyRef: {name: sec, key: pin}}}]}`)
 	pin := func(pin string) fakeObjects {
 		return fakeObjects{secrets: map[string]*corev1.Secret{"sec": {Data: map[string][]byte{"pin": []byte(pin)}}}}
 	}
-	uses := func(key, value, previous string) string {
+	hash := func(key, value, previous string) string {
 		return UsesKey(key).Uses(in.Pod, in.Container, pin(value), previous)
 	}
 	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older release
-	require.Equal(t, legacyHash, uses("k", "1234", legacyHash))
-	require.False(t, pod.SameHash(legacyHash, uses("k", "4321", legacyHash)), "a changed Secret must change the hash")
-	now := uses("k", "1234", "")
-	require.Equal(t, now, uses("k", "1234", now))
-	require.False(t, pod.SameHash(now, uses("k", "4321", now)))
-	require.NotContains(t, now, legacyHash[len("v1-"):])
-	require.True(t, pod.SameHash(now, uses("another", "1234", now)), "losing the key must not restart containers")
+	require.Equal(t, legacyHash, hash("k", "1234", legacyHash))
+	require.False(t, pod.SameHash(legacyHash, hash("k", "4321", legacyHash)), "a changed Secret must change the hash")
+	keyedHash := hash("k", "1234", "")
+	require.Equal(t, keyedHash, hash("k", "1234", keyedHash))
+	require.False(t, pod.SameHash(keyedHash, hash("k", "4321", keyedHash)))
+	require.NotContains(t, keyedHash, legacyHash[len("v1-"):])
+	require.True(t, pod.SameHash(keyedHash, hash("another", "1234", keyedHash)), "losing the key must not restart containers")
 }
 
-func TestDeprecatedUsesReturnsTheUnkeyedSum(t *testing.T) {
+func TestDeprecatedUnkeyedHash(t *testing.T) {
 	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
 	hash := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
 	require.Equal(t, "v1-"+hex.EncodeToString(hash[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))

@@ -25,13 +25,15 @@ type ContainerInput struct {
 	ImageUser ImageUser
 	Mounts    []Mount
 	SpecHash  string
-	// Devices are the additions of device plug-ins. The container's own variables and mounts take precedence.
+	// Devices are the container edits that device plug-ins request. The container's own variables and mounts take
+	// precedence.
 	Devices DeviceEdits
 	// ServiceEnv holds the Service environment variables. The container's own take precedence.
 	ServiceEnv []corev1.EnvVar
 	Node       Node
 	// Objects resolves references to ConfigMaps and Secrets.
 	Objects Objects
+	// UsesKey is the HMAC key for hashing the container's ConfigMap and Secret data.
 	UsesKey UsesKey
 	// Files resolves fileKeyRef variables.
 	Files Files

@@ -35,7 +35,7 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 		Spec:         annotations[AnnotationSpecHash],
 		GraceSeconds: grace,
 		Source:       annotations[AnnotationSource],
-		Origin:       printable.Origin(annotations[AnnotationOrigin]), // earlier releases did not mask it
+		Origin:       printable.Origin(annotations[AnnotationOrigin]), // earlier releases did not redact the source URL
 	}
 }
 
@@ -62,20 +62,20 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 }
 
 // SandboxDetails adds the fields of a sandbox's status. Only a ready sandbox has IPs.
-func SandboxDetails(to SandboxStatus, status *runtimeapi.PodSandboxStatus) SandboxStatus {
-	to.Ready = status.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
-	to.HostNetwork = status.GetLinux().GetNamespaces().GetOptions().GetNetwork() == runtimeapi.NamespaceMode_NODE
-	to.IPs = nil
-	if !to.Ready || to.HostNetwork {
-		return to
+func SandboxDetails(out SandboxStatus, status *runtimeapi.PodSandboxStatus) SandboxStatus {
+	out.Ready = status.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
+	out.HostNetwork = status.GetLinux().GetNamespaces().GetOptions().GetNetwork() == runtimeapi.NamespaceMode_NODE
+	out.IPs = nil
+	if !out.Ready || out.HostNetwork {
+		return out
 	}
 	network := status.GetNetwork()
 	addresses := []string{network.GetIp()}
 	for _, ip := range network.GetAdditionalIps() {
 		addresses = append(addresses, ip.GetIp())
 	}
-	to.IPs = podIPs(addresses)
-	return to
+	out.IPs = podIPs(addresses)
+	return out
 }
 
 // podIPs returns the first address of each family. CNI's order is arbitrary, so IPv4 comes first, as for the node.
@@ -93,8 +93,7 @@ func podIPs(addresses []string) []string {
 	return slices.Concat(v4[:min(len(v4), 1)], v6[:min(len(v6), 1)])
 }
 
-// Container decodes a listed container. Made holds its resources at creation, Uses the hash of its ConfigMap and Secret
-// data, and LogTells whether its termination message falls back to the log.
+// Container decodes a listed container. [ContainerDetails] adds the fields that only its status has.
 func Container(c *runtimeapi.Container) ContainerStatus {
 	return ContainerStatus{
 		ID:        c.GetId(),
@@ -106,9 +105,10 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 		Image:     imageName(c.GetAnnotations(), c.GetImage()),
 		ImageID:   c.GetImageRef(),
 		Hash:      cmp.Or(c.GetAnnotations()[annotationDefinitionHash], c.GetAnnotations()[AnnotationHash]),
-		Made:      c.GetAnnotations()[AnnotationSizes],
-		Uses:      c.GetAnnotations()[AnnotationUses],
+		Made:      c.GetAnnotations()[AnnotationSizes], // CPU and memory at creation
+		Uses:      c.GetAnnotations()[AnnotationUses],  // hash of the ConfigMap and Secret data
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],
+		// Whether the termination message falls back to the log.
 		LogTells:  c.GetAnnotations()[AnnotationTerminationPolicy] == string(corev1.TerminationMessageFallbackToLogsOnError),
 		Signal:    c.GetAnnotations()[AnnotationStopSignal],
 		CreatedAt: timeFromNanos(c.GetCreatedAt()),
@@ -117,32 +117,32 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 }
 
 // ContainerDetails adds the fields of a container's status, whose state is newer than the listed one.
-func ContainerDetails(to ContainerStatus, status *runtimeapi.ContainerStatus) ContainerStatus {
-	to.State = containerState(status.GetState())
-	to.ImageID = status.GetImageRef()
-	to.StartedAt = timeFromNanos(status.GetStartedAt())
-	to.FinishedAt = timeFromNanos(status.GetFinishedAt())
-	if !to.FinishedAt.IsZero() && to.StartedAt.After(to.FinishedAt) {
+func ContainerDetails(out ContainerStatus, status *runtimeapi.ContainerStatus) ContainerStatus {
+	out.State = containerState(status.GetState())
+	out.ImageID = status.GetImageRef()
+	out.StartedAt = timeFromNanos(status.GetStartedAt())
+	out.FinishedAt = timeFromNanos(status.GetFinishedAt())
+	if !out.FinishedAt.IsZero() && out.StartedAt.After(out.FinishedAt) {
 		// containerd timestamps a start when it processes it, which can be after the exit.
-		to.StartedAt = to.FinishedAt
+		out.StartedAt = out.FinishedAt
 	}
-	to.ExitCode = status.GetExitCode()
-	to.Reason = status.GetReason()
-	to.Message = status.GetMessage()
-	to.LogPath = status.GetLogPath()
-	to.KnowsSignal = status.GetStopSignal() != runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT // the runtime has the custom stop signal
-	to.Resources = effectiveResources(status.GetResources().GetLinux())
+	out.ExitCode = status.GetExitCode()
+	out.Reason = status.GetReason()
+	out.Message = status.GetMessage()
+	out.LogPath = status.GetLogPath()
+	out.KnowsSignal = status.GetStopSignal() != runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT // the runtime has the custom stop signal
+	out.Resources = effectiveResources(status.GetResources().GetLinux())
 	for _, m := range status.GetMounts() {
 		if m.GetRecursiveReadOnly() {
-			to.ReadOnlyTrees = append(to.ReadOnlyTrees, m.GetContainerPath())
+			out.ReadOnlyTrees = append(out.ReadOnlyTrees, m.GetContainerPath())
 		}
 	}
 	if u := status.GetUser().GetLinux(); u != nil {
-		to.User = &corev1.ContainerUser{Linux: &corev1.LinuxContainerUser{
+		out.User = &corev1.ContainerUser{Linux: &corev1.LinuxContainerUser{
 			UID: u.GetUid(), GID: u.GetGid(), SupplementalGroups: u.GetSupplementalGroups(),
 		}}
 	}
-	return to
+	return out
 }
 
 func containerName(labels map[string]string, metadata *runtimeapi.ContainerMetadata) string {

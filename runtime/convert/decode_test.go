@@ -117,7 +117,7 @@ func TestPodIPs(t *testing.T) {
 }
 
 // StartedAt is never after FinishedAt, even if the runtime recorded the exit first.
-func TestQuickContainer(t *testing.T) {
+func TestStartedAtNotAfterFinishedAt(t *testing.T) {
 	got := ContainerDetails(pod.Container{}, &runtimeapi.ContainerStatus{StartedAt: 20, FinishedAt: 10})
 	require.Equal(t, time.Unix(0, 10).UTC(), got.StartedAt)
 	require.Equal(t, got.StartedAt, got.FinishedAt)
@@ -127,7 +127,7 @@ func TestQuickContainer(t *testing.T) {
 }
 
 // Recursive read-only mounts are decoded from the container status.
-func TestReadOnlyTrees(t *testing.T) {
+func TestDecodeRecursiveReadOnlyMounts(t *testing.T) {
 	got := ContainerDetails(pod.Container{}, &runtimeapi.ContainerStatus{Mounts: []*runtimeapi.Mount{
 		{ContainerPath: "/a", Readonly: true}, {ContainerPath: "/b", Readonly: true, RecursiveReadOnly: true},
 	}})

@@ -73,7 +73,7 @@ func clusterFirst(namespace string, hostSearches []string, node Node) *runtimeap
 	if domain := node.ClusterDomain; domain != "" {
 		config.Searches = []string{namespace + ".svc." + domain, "svc." + domain, domain}
 	}
-	// The kubelet drops the root too: systemd-resolved lists it, and some versions of musl fail on it.
+	// The kubelet drops the root domain too: systemd-resolved lists it, and some versions of musl fail on it.
 	config.Searches = appendUnique(config.Searches, slices.DeleteFunc(hostSearches, func(s string) bool { return s == "." }))
 	return config
 }

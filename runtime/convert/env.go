@@ -122,7 +122,8 @@ func dataOf(objects Objects, kind string, key pod.ObjectKey) (data, binary map[s
 	return data, o.BinaryData, true
 }
 
-// mayBeAbsent reports whether a container may start without an object. A Secret that was not cached is not known to be absent.
+// mayBeAbsent reports whether a container may start without an optional object. It may not if the object is a Secret
+// that was left out of the cache, because that Secret may exist.
 func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool) bool {
 	if optional == nil || !*optional {
 		return false

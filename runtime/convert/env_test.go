@@ -41,7 +41,7 @@ func TestEnvResolution(t *testing.T) {
 		name, container string
 		want            []string
 		class           pod.Class
-		fails           string
+		wantErr         string
 	}{
 		{name: "no variables", container: ``},
 		{name: "literal and empty values", container: `env: [{name: A, value: x}, {name: B}]`, want: []string{"A=x", "B="}},
@@ -69,20 +69,20 @@ func TestEnvResolution(t *testing.T) {
 		{name: "unusual names are kept", container: `envFrom: [{configMapRef: {name: names}}]`, want: []string{"1dot=digit", "_x=low", "a-b=dashed", "key.1=dotted"}},
 		{name: "object values are not expanded", container: fromC + `env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: KEY}}}]`, want: []string{"EMPTY=", "ONE=1", "REPLACE=of c", "A=a$(ONE)\nb"}},
 		{name: "an empty object", container: `envFrom: [{secretRef: {name: e}}]`},
-		{name: "no ConfigMap", container: `envFrom: [{configMapRef: {name: none}}]`, class: pod.ClassMissing, fails: "spec.containers[0].envFrom[0].configMapRef refers to ConfigMap shop/none, which does not exist"},
-		{name: "no ConfigMap, optional false", container: `envFrom: [{configMapRef: {name: none, optional: false}}]`, class: pod.ClassMissing, fails: "ConfigMap shop/none"},
+		{name: "no ConfigMap", container: `envFrom: [{configMapRef: {name: none}}]`, class: pod.ClassMissing, wantErr: "spec.containers[0].envFrom[0].configMapRef refers to ConfigMap shop/none, which does not exist"},
+		{name: "no ConfigMap, optional false", container: `envFrom: [{configMapRef: {name: none, optional: false}}]`, class: pod.ClassMissing, wantErr: "ConfigMap shop/none"},
 		{name: "no ConfigMap, optional", container: `envFrom: [{configMapRef: {name: none, optional: true}}, {configMapRef: {name: later}}]`, want: []string{"REPLACE=of later", "TWO=2"}},
-		{name: "no Secret", container: `envFrom: [{configMapRef: {name: c}}, {secretRef: {name: none}}]`, class: pod.ClassMissing, fails: "spec.containers[0].envFrom[1].secretRef refers to Secret shop/none, which does not exist"},
+		{name: "no Secret", container: `envFrom: [{configMapRef: {name: c}}, {secretRef: {name: none}}]`, class: pod.ClassMissing, wantErr: "spec.containers[0].envFrom[1].secretRef refers to Secret shop/none, which does not exist"},
 		{name: "no Secret, optional", container: `envFrom: [{secretRef: {name: none, optional: true}}]`},
 
 		{name: "a key of each kind", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: ONE}}}, {name: B, valueFrom: {secretKeyRef: {name: s, key: "1"}}}]`, want: []string{"A=1", "B=digit"}},
 		{name: "empty key value", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: EMPTY}}}]`, want: []string{"A="}},
-		{name: "no key", container: `env: [{name: X, value: x}, {name: A, valueFrom: {configMapKeyRef: {name: c, key: NONE}}}]`, class: pod.ClassMissing, fails: "spec.containers[0].env[1].valueFrom.configMapKeyRef refers to key NONE of ConfigMap shop/c, which does not exist"},
-		{name: "binaryData is ignored", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: BINARY}}}]`, class: pod.ClassMissing, fails: "key BINARY of ConfigMap shop/c"},
+		{name: "no key", container: `env: [{name: X, value: x}, {name: A, valueFrom: {configMapKeyRef: {name: c, key: NONE}}}]`, class: pod.ClassMissing, wantErr: "spec.containers[0].env[1].valueFrom.configMapKeyRef refers to key NONE of ConfigMap shop/c, which does not exist"},
+		{name: "binaryData is ignored", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: BINARY}}}]`, class: pod.ClassMissing, wantErr: "key BINARY of ConfigMap shop/c"},
 		{name: "no key, optional", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: c, key: NONE, optional: true}}}, {name: B, value: "<$(A)>"}]`, want: []string{"B=<$(A)>"}},
-		{name: "key of a missing object", container: `env: [{name: A, valueFrom: {secretKeyRef: {name: none, key: KEY}}}]`, class: pod.ClassMissing, fails: "spec.containers[0].env[0].valueFrom.secretKeyRef refers to Secret shop/none, which does not exist"},
+		{name: "key of a missing object", container: `env: [{name: A, valueFrom: {secretKeyRef: {name: none, key: KEY}}}]`, class: pod.ClassMissing, wantErr: "spec.containers[0].env[0].valueFrom.secretKeyRef refers to Secret shop/none, which does not exist"},
 		{name: "key of a missing object, optional", container: `env: [{name: A, valueFrom: {configMapKeyRef: {name: none, key: K, optional: true}}}, {name: B, valueFrom: {secretKeyRef: {name: none, key: K, optional: true}}}]`},
-		{name: "no key of a Secret", container: `env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: NONE}}}]`, class: pod.ClassMissing, fails: "key NONE of Secret shop/s"},
+		{name: "no key of a Secret", container: `env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: NONE}}}]`, class: pod.ClassMissing, wantErr: "key NONE of Secret shop/s"},
 		{name: "no key of a Secret, optional", container: `env: [{name: A, valueFrom: {secretKeyRef: {name: s, key: NONE, optional: true}}}]`},
 		{name: "missing optional key keeps envFrom", container: fromC + `env: [{name: ONE, valueFrom: {secretKeyRef: {name: s, key: NONE, optional: true}}}]`, want: []string{"EMPTY=", "ONE=1", "REPLACE=of c"}},
 
@@ -90,13 +90,13 @@ func TestEnvResolution(t *testing.T) {
 		{name: "default node name", container: `env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}, {name: ACCOUNT, valueFrom: {fieldRef: {fieldPath: spec.serviceAccountName}}}]`, want: []string{"NODE=node-1", "ACCOUNT="}},
 		{name: "missing label and annotation", container: `env: [{name: L, valueFrom: {fieldRef: {fieldPath: "metadata.labels['none']"}}}, {name: A, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['none']"}}}]`, want: []string{"L=", "A="}},
 		{
-			name: "addresses", container: `env: [{name: P, valueFrom: {fieldRef: {fieldPath: status.podIP}}}, {name: PS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}, {name: H, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}, {name: HS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}]`,
+			name: "pod and host IPs", container: `env: [{name: P, valueFrom: {fieldRef: {fieldPath: status.podIP}}}, {name: PS, valueFrom: {fieldRef: {fieldPath: status.podIPs}}}, {name: H, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}, {name: HS, valueFrom: {fieldRef: {fieldPath: status.hostIPs}}}]`,
 			want: []string{"P=10.0.0.7", "PS=10.0.0.7,fd00::7", "H=192.0.2.10", "HS=192.0.2.10,2001:db8::10"},
 		},
-		{name: "unknown field", container: `env: [{name: A, valueFrom: {fieldRef: {fieldPath: status.phase}}}]`, class: pod.ClassInvalid, fails: "spec.containers[0].env[0].valueFrom.fieldRef.fieldPath cannot be read"},
-		{name: "no container of that name", container: `env: [{name: A, valueFrom: {resourceFieldRef: {containerName: none, resource: limits.cpu}}}]`, class: pod.ClassInvalid, fails: `spec.containers[0].env[0].valueFrom.resourceFieldRef cannot be read: containerName "none" is not in the pod`},
-		{name: "no resource of that name", container: `env: [{name: A, valueFrom: {resourceFieldRef: {resource: limits.none}}}]`, class: pod.ClassInvalid, fails: "spec.containers[0].env[0].valueFrom.resourceFieldRef cannot be read"},
-		{name: "empty valueFrom", container: `env: [{name: A, valueFrom: {}}]`, class: pod.ClassInvalid, fails: "spec.containers[0].env[0].valueFrom must specify a source"},
+		{name: "unknown field", container: `env: [{name: A, valueFrom: {fieldRef: {fieldPath: status.phase}}}]`, class: pod.ClassInvalid, wantErr: "spec.containers[0].env[0].valueFrom.fieldRef.fieldPath cannot be read"},
+		{name: "no container of that name", container: `env: [{name: A, valueFrom: {resourceFieldRef: {containerName: none, resource: limits.cpu}}}]`, class: pod.ClassInvalid, wantErr: `spec.containers[0].env[0].valueFrom.resourceFieldRef cannot be read: containerName "none" is not in the pod`},
+		{name: "no resource of that name", container: `env: [{name: A, valueFrom: {resourceFieldRef: {resource: limits.none}}}]`, class: pod.ClassInvalid, wantErr: "spec.containers[0].env[0].valueFrom.resourceFieldRef cannot be read"},
+		{name: "empty valueFrom", container: `env: [{name: A, valueFrom: {}}]`, class: pod.ClassInvalid, wantErr: "spec.containers[0].env[0].valueFrom must specify a source"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, links := range []*bool{nil, new(false), new(true)} {
@@ -109,8 +109,8 @@ func TestEnvResolution(t *testing.T) {
 				}
 				env, err := Env(in)
 				require.Equal(t, tt.class, pod.ClassOf(err), "%v", err)
-				if tt.fails != "" {
-					require.ErrorContains(t, err, tt.fails)
+				if tt.wantErr != "" {
+					require.ErrorContains(t, err, tt.wantErr)
 					require.Equal(t, ReasonContainerConfig, pod.ReasonOf(err, ""))
 					continue
 				}

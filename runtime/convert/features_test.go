@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func specOf(t *testing.T, text string) *corev1.Pod {
+func parsePod(t *testing.T, text string) *corev1.Pod {
 	t.Helper()
 	p := &corev1.Pod{}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(text), p))
@@ -21,20 +21,20 @@ func specOf(t *testing.T, text string) *corev1.Pod {
 }
 
 // Only pods that require an unsupported feature are rejected, and the error names the field and the cause.
-func TestUnmet(t *testing.T) {
+func TestCheckFeatures(t *testing.T) {
 	none := Abilities{Runtime: "containerd 1.6.20"}
 	loaded := Abilities{AppArmor: true, Profiles: []string{"tight"}}
-	const users = `cannot run pod shop/p: spec.hostUsers is false, but containerd 1.6.20 does not support user namespaces (requires containerd 2.0 and an OCI runtime with idmap mounts, such as runc 1.2)`
+	const userNamespaceErr = `cannot run pod shop/p: spec.hostUsers is false, but containerd 1.6.20 does not support user namespaces (requires containerd 2.0 and an OCI runtime with idmap mounts, such as runc 1.2)`
 	const noAppArmor = ` requires an AppArmor profile, but AppArmor is not enabled on this node`
 	const annotation = `container.apparmor.security.beta.kubernetes.io/`
 	for name, tc := range map[string]struct {
-		spec   string
-		with   Abilities
-		reason string
-		want   string
+		spec     string
+		features Abilities
+		reason   string
+		want     string
 	}{
 		"no required features":      {`{spec: {hostUsers: true, containers: [{name: a}]}}`, none, "", ""},
-		"user namespace":            {`{spec: {hostUsers: false}}`, none, "UserNamespacesNotSupported", users},
+		"user namespace":            {`{spec: {hostUsers: false}}`, none, "UserNamespacesNotSupported", userNamespaceErr},
 		"user namespace, supported": {`{spec: {hostUsers: false}}`, Abilities{UserNamespaces: true}, "", ""},
 		"merged groups":             {`{spec: {securityContext: {supplementalGroupsPolicy: Merge}}}`, none, "", ""},
 		"strict groups":             {`{spec: {securityContext: {supplementalGroupsPolicy: Strict}}}`, none, "SupplementalGroupsPolicyNotSupported", `cannot run pod shop/p: spec.securityContext.supplementalGroupsPolicy is Strict, but containerd 1.6.20 does not support it (requires containerd 2.0 or newer)`},
@@ -48,17 +48,17 @@ func TestUnmet(t *testing.T) {
 		"container's AppArmor":      {`{spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.containers[1].securityContext.appArmorProfile` + noAppArmor},
 		"init container":            {`{spec: {initContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.initContainers[0].securityContext.appArmorProfile` + noAppArmor},
 		"ephemeral container":       {`{spec: {ephemeralContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.ephemeralContainers[0].securityContext.appArmorProfile` + noAppArmor},
-		"annotated":                 {`{metadata: {annotations: {` + annotation + `a: runtime/default}}, spec: {containers: [{name: a}]}}`, none, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a]` + noAppArmor},
+		"AppArmor annotation":       {`{metadata: {annotations: {` + annotation + `a: runtime/default}}, spec: {containers: [{name: a}]}}`, none, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a]` + noAppArmor},
 		"unconfined":                {`{metadata: {annotations: {` + annotation + `a: unconfined}}, spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Unconfined}}}]}}`, none, "", ""},
 		"privileged":                {`{spec: {containers: [{name: a, securityContext: {privileged: true, appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "", ""},
-		"loaded":                    {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}}`, loaded, "", ""},
-		"not loaded":                {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, loaded, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile requires the AppArmor profile other, which is not loaded on this node`},
+		"profile loaded":            {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}}`, loaded, "", ""},
+		"profile not loaded":        {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, loaded, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile requires the AppArmor profile other, which is not loaded on this node`},
 		"profiles unreadable":       {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, Abilities{AppArmor: true}, "", ""},
 		"annotated, not loaded":     {`{metadata: {annotations: {` + annotation + `a: localhost/other}}, spec: {containers: [{name: a}]}}`, loaded, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a] requires the AppArmor profile other, which is not loaded on this node`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := specOf(t, tc.spec)
-			err := Unmet(p, tc.with)
+			p := parsePod(t, tc.spec)
+			err := Unmet(p, tc.features)
 			if tc.want == "" {
 				require.NoError(t, err)
 			} else {
@@ -68,12 +68,12 @@ func TestUnmet(t *testing.T) {
 			require.Equal(t, tc.reason, pod.ReasonOf(err, ""))
 		})
 	}
-	require.False(t, NeedsAbilities(specOf(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod skips the feature check")
+	require.False(t, NeedsAbilities(parsePod(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod skips the feature check")
 }
 
 // A pod with hostUsers: false must never get a container in a sandbox without a user namespace.
 func TestContainerRequiresUserNamespace(t *testing.T) {
-	p := specOf(t, `{spec: {hostUsers: false, containers: [{name: a, image: b}]}}`)
+	p := parsePod(t, `{spec: {hostUsers: false, containers: [{name: a, image: b}]}}`)
 	in := ContainerInput{Pod: p, Container: &p.Spec.Containers[0], Node: testNode(), Objects: testObjects{}}
 	_, err := ContainerConfig(in)
 	require.EqualError(t, err, "cannot configure container a of pod shop/p: spec.hostUsers is false, and the sandbox has no user namespace")
@@ -85,20 +85,20 @@ func TestContainerRequiresUserNamespace(t *testing.T) {
 // seLinuxOptions cause a warning on a node without SELinux.
 func TestSELinuxOff(t *testing.T) {
 	node := testNode()
-	labelled := specOf(t, `{spec: {containers: [{name: a, securityContext: {seLinuxOptions: {level: s0}}}]}}`)
+	labelled := parsePod(t, `{spec: {containers: [{name: a, securityContext: {seLinuxOptions: {level: s0}}}]}}`)
 	want := []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this node"}}
 	require.Equal(t, want, SandboxWarnings(labelled, node))
-	require.Empty(t, SandboxWarnings(specOf(t, `{spec: {containers: [{name: a}]}}`), node))
+	require.Empty(t, SandboxWarnings(parsePod(t, `{spec: {containers: [{name: a}]}}`), node))
 	node.SELinux = true
 	require.Empty(t, SandboxWarnings(labelled, node))
 }
 
-func TestEveryCapability(t *testing.T) {
+func TestAllKernelCapabilitiesAreKnown(t *testing.T) {
 	require.Len(t, linuxcap.Known(), unix.CAP_LAST_CAP+1)
 }
 
 // Only known runtime versions support image volumes.
-func TestMountsImages(t *testing.T) {
+func TestImageVolumeSupport(t *testing.T) {
 	for runtime, want := range map[[2]string][2]bool{
 		{"containerd", "1.6.20~ds1"}:     {false, false},
 		{"containerd", "2.0.9"}:          {false, false},

@@ -38,8 +38,8 @@ const (
 	AnnotationPodGracePeriod      = "io.kubernetes.pod.terminationGracePeriod"
 	AnnotationContainerKind       = "nodelet.dev/container-kind"
 	AnnotationContainerImage      = "nodelet.dev/image"
-	annotationDefinitionHash      = "nodelet.dev/definition-hash" // where AnnotationHash holds kubeletHash instead
-	annotationManifestName        = "nodelet.dev/manifest-name"   // where LabelPodName holds the mirror pod's name instead
+	annotationDefinitionHash      = "nodelet.dev/definition-hash" // nodelet's hash, if AnnotationHash holds the kubelet's
+	annotationManifestName        = "nodelet.dev/manifest-name"   // the pod's name, if LabelPodName holds the mirror pod's
 	annotationConfigHash          = "kubernetes.io/config.hash"   // the UID of a static pod
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"

@@ -33,22 +33,22 @@ func mountInput(t *testing.T, container string) ContainerInput {
 func TestSubPaths(t *testing.T) {
 	const env = `env: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}, {name: UP, value: ../x}, {name: ROOT, value: /etc}, {name: NONE, value: ""}], `
 	tests := []struct {
-		mounts string
-		want   []string
-		fails  string
+		mounts  string
+		want    []string
+		wantErr string
 	}{
 		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /b, subPath: x}, {name: v, mountPath: /c, subPathExpr: "logs/$(POD)"}`, want: []string{"", "x", "logs/shop"}},
 		{mounts: `{name: v, mountPath: /a, subPathExpr: "$$(POD)"}`, want: []string{"$(POD)"}},
-		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /a, subPathExpr: "$(GONE)"}`, fails: "spec.containers[0].volumeMounts[1].subPathExpr refers to the undefined variable GONE"},
-		{mounts: `{name: v, mountPath: /a, subPathExpr: "a/$(UP)/../../.."}`, fails: "is not a path inside the volume"},
-		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(ROOT)"}`, fails: `volumeMounts[0].subPathExpr is not a path inside the volume with the value of ROOT`},
-		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(NONE)"}`, fails: `is not a path inside the volume with the value of NONE`},
+		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /a, subPathExpr: "$(GONE)"}`, wantErr: "spec.containers[0].volumeMounts[1].subPathExpr refers to the undefined variable GONE"},
+		{mounts: `{name: v, mountPath: /a, subPathExpr: "a/$(UP)/../../.."}`, wantErr: "is not a path inside the volume"},
+		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(ROOT)"}`, wantErr: `volumeMounts[0].subPathExpr is not a path inside the volume with the value of ROOT`},
+		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(NONE)"}`, wantErr: `is not a path inside the volume with the value of NONE`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.mounts, func(t *testing.T) {
 			got, err := SubPaths(mountInput(t, "{name: c, "+env+"volumeMounts: ["+tt.mounts+"]}"))
-			if tt.fails != "" {
-				require.ErrorContains(t, err, tt.fails)
+			if tt.wantErr != "" {
+				require.ErrorContains(t, err, tt.wantErr)
 				require.Equal(t, ReasonContainerConfig, pod.ReasonOf(err, ""))
 				return
 			}

@@ -36,10 +36,10 @@ func TestResourceValue(t *testing.T) {
 		if c.divisor != "" {
 			ref.Divisor = resource.MustParse(c.divisor)
 		}
-		got, err := ResourceValue(specOf(t, spec), ref, node)
+		got, err := ResourceValue(parsePod(t, spec), ref, node)
 		require.NoError(t, err)
-		require.Equal(t, c.want, got, "%s of %s in %s", c.resource, c.container, c.divisor)
+		require.Equal(t, c.want, got, "%s of container %s with divisor %q", c.resource, c.container, c.divisor)
 	}
-	_, err := ResourceValue(specOf(t, spec), &corev1.ResourceFieldSelector{ContainerName: "c", Resource: "limits.cpu"}, node)
+	_, err := ResourceValue(parsePod(t, spec), &corev1.ResourceFieldSelector{ContainerName: "c", Resource: "limits.cpu"}, node)
 	require.EqualError(t, err, `containerName "c" is not in the pod`)
 }

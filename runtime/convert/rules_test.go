@@ -32,24 +32,24 @@ func TestHostname(t *testing.T) {
 		name             string
 		pod              *corev1.Pod
 		hostname, domain string
-		kernel           string
+		utsName          string
 		err              string
 	}{
 		{"pod name", podNamed("web", nil), "web", "", "web", ""},
 		{"truncated and trimmed", podNamed(long, nil), strings.Repeat("a", 62), "", strings.Repeat("a", 62), ""},
 		{"spec.hostname", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "box" }), "box", "", "box", ""},
-		{"invalid", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "Box" }), "", "", "", "spec.hostname"},
+		{"invalid hostname", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "Box" }), "", "", "", "spec.hostname"},
 		{"override", podNamed("web", func(s *corev1.PodSpec) {
 			s.Hostname, s.Subdomain, s.HostnameOverride = "box", "sub", new("a.b.c")
 		}), "a.b.c", "", "a.b.c", ""},
 		{"override invalid", podNamed("web", func(s *corev1.PodSpec) { s.HostnameOverride = new("a..b") }), "", "", "", "spec.hostnameOverride"},
 		{"subdomain", podNamed("web", func(s *corev1.PodSpec) { s.Subdomain = "sub" }), "web", "sub.shop.svc.cluster.local", "web", ""},
-		{"invalid", podNamed("web", func(s *corev1.PodSpec) { s.Subdomain = "a.b" }), "", "", "", "spec.subdomain"},
+		{"invalid subdomain", podNamed("web", func(s *corev1.PodSpec) { s.Subdomain = "a.b" }), "", "", "", "spec.subdomain"},
 		{"FQDN", podNamed("web", func(s *corev1.PodSpec) {
 			s.Subdomain, s.SetHostnameAsFQDN = "sub", new(true)
 		}), "web", "sub.shop.svc.cluster.local", "web.sub.shop.svc.cluster.local", ""},
-		{"without domain", podNamed("web", func(s *corev1.PodSpec) { s.SetHostnameAsFQDN = new(true) }), "web", "", "web", ""},
-		{"too long", podNamed("web", func(s *corev1.PodSpec) {
+		{"FQDN without subdomain", podNamed("web", func(s *corev1.PodSpec) { s.SetHostnameAsFQDN = new(true) }), "web", "", "web", ""},
+		{"FQDN too long", podNamed("web", func(s *corev1.PodSpec) {
 			s.Hostname, s.Subdomain, s.SetHostnameAsFQDN = strings.Repeat("h", 40), "sub", new(true)
 		}), strings.Repeat("h", 40), "sub.shop.svc.cluster.local", "", "spec.setHostnameAsFQDN"},
 		{"host network", podNamed("web", func(s *corev1.PodSpec) { s.HostNetwork = true }), "web", "", "", ""},
@@ -58,20 +58,20 @@ func TestHostname(t *testing.T) {
 			hostname, domain, err := Hostname(test.pod, "cluster.local")
 			require.Equal(t, test.hostname, hostname)
 			require.Equal(t, test.domain, domain)
-			kernel, kernelErr := sandboxHostname(test.pod, "cluster.local")
+			utsName, utsErr := sandboxHostname(test.pod, "cluster.local")
 			if test.err != "" {
-				require.ErrorContains(t, kernelErr, test.err)
-				require.Equal(t, pod.ClassInvalid, pod.ClassOf(kernelErr))
+				require.ErrorContains(t, utsErr, test.err)
+				require.Equal(t, pod.ClassInvalid, pod.ClassOf(utsErr))
 				return
 			}
 			require.NoError(t, err)
-			require.NoError(t, kernelErr)
-			require.Equal(t, test.kernel, kernel)
+			require.NoError(t, utsErr)
+			require.Equal(t, test.utsName, utsName)
 		})
 	}
 }
 
-// TestHostnameIsValid: every pod that has a valid name has a valid host name.
+// TestHostnameIsValid checks that every valid pod name yields a valid hostname.
 func TestHostnameIsValid(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.StringMatching(`[a-z0-9]([a-z0-9-]{0,90}[a-z0-9])?`).Draw(t, "name")
@@ -82,10 +82,10 @@ func TestHostnameIsValid(t *testing.T) {
 }
 
 func TestDNS(t *testing.T) {
-	none := testNode()
-	none.ClusterDNS = nil
-	bare := testNode()
-	bare.ResolvConf = NoResolvConf
+	noClusterDNS := testNode()
+	noClusterDNS.ClusterDNS = nil
+	noResolvConf := testNode()
+	noResolvConf.ResolvConf = NoResolvConf
 	host := &runtimeapi.DNSConfig{Servers: []string{"192.0.2.53"}, Searches: []string{"corp.example", "example"}, Options: []string{"timeout:2", "rotate"}}
 	cluster := &runtimeapi.DNSConfig{
 		Servers: []string{"10.96.0.10"}, Options: []string{"ndots:5"},
@@ -102,17 +102,17 @@ func TestDNS(t *testing.T) {
 		reason string
 	}{
 		{"cluster first", policy(corev1.DNSClusterFirst, false), testNode(), cluster, ""},
-		{"by default", policy("", false), testNode(), cluster, ""},
-		{"cluster first, and there is no cluster DNS", policy(corev1.DNSClusterFirst, false), none, host, ReasonMissingClusterDNS},
+		{"unset policy", policy("", false), testNode(), cluster, ""},
+		{"cluster first without cluster DNS", policy(corev1.DNSClusterFirst, false), noClusterDNS, host, ReasonMissingClusterDNS},
 		{"cluster first on the host network", policy(corev1.DNSClusterFirst, true), testNode(), host, ""},
-		{"no cluster DNS warning on the host network", policy(corev1.DNSClusterFirst, true), none, host, ""},
-		{"with host network", policy(corev1.DNSClusterFirstWithHostNet, true), testNode(), cluster, ""},
-		{"default", policy(corev1.DNSDefault, false), testNode(), host, ""},
-		{"no resolv.conf", policy(corev1.DNSDefault, false), bare, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
-		{"cluster first drops the root domain", policy(corev1.DNSClusterFirst, false), bare, &runtimeapi.DNSConfig{
+		{"no cluster DNS warning on the host network", policy(corev1.DNSClusterFirst, true), noClusterDNS, host, ""},
+		{"ClusterFirstWithHostNet", policy(corev1.DNSClusterFirstWithHostNet, true), testNode(), cluster, ""},
+		{"Default policy", policy(corev1.DNSDefault, false), testNode(), host, ""},
+		{"no resolv.conf", policy(corev1.DNSDefault, false), noResolvConf, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
+		{"cluster first drops the root domain", policy(corev1.DNSClusterFirst, false), noResolvConf, &runtimeapi.DNSConfig{
 			Servers: cluster.Servers, Searches: cluster.Searches[:3], Options: cluster.Options,
 		}, ""},
-		{"none", policy(corev1.DNSNone, false), testNode(), &runtimeapi.DNSConfig{}, ""},
+		{"None policy", policy(corev1.DNSNone, false), testNode(), &runtimeapi.DNSConfig{}, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, warnings, err := DNS(test.pod, test.node)
@@ -201,16 +201,16 @@ func TestRunAsNonRoot(t *testing.T) {
 		uid   int64
 		as    string
 	}{
-		{"user wins", new(int64(7)), ImageUser{}, "", 7, ""},
-		{"user root", new(int64(0)), ImageUser{UID: new(int64(9))}, "runAsUser", 0, ""},
+		{"runAsUser overrides the image", new(int64(7)), ImageUser{}, "", 7, ""},
+		{"runAsUser 0", new(int64(0)), ImageUser{UID: new(int64(9))}, "runAsUser", 0, ""},
 		{"image UID", nil, ImageUser{UID: new(int64(9))}, "", 9, ""},
 		{"image root", nil, ImageUser{UID: new(int64(0))}, "runs as root", 0, ""},
 		{"image UID too large", nil, ImageUser{UID: new(int64(1 << 32))}, "has UID 4294967296, which is not between 0 and 2147483647; set runAsUser", 0, ""},
 		{"image UID negative", nil, ImageUser{UID: new(int64(-1))}, "has UID -1", 0, ""},
-		{"image name", nil, ImageUser{Name: "web"}, "could be root", 0, ""},
+		{"image user name", nil, ImageUser{Name: "web"}, "could be root", 0, ""},
 		{"image without user", nil, ImageUser{}, "runs as root", 0, ""},
 	} {
-		t.Run(""+test.name, func(t *testing.T) {
+		t.Run(test.name, func(t *testing.T) {
 			p := podNamed("web", func(s *corev1.PodSpec) {
 				s.SecurityContext = &corev1.PodSecurityContext{RunAsNonRoot: new(true), RunAsUser: test.user}
 			})
@@ -317,9 +317,9 @@ func TestBidirectionalNeedsPrivileged(t *testing.T) {
 
 // TestDNSLimitsAndPrecedence covers the exact limits and the precedence of pod and node settings.
 func TestDNSLimitsAndPrecedence(t *testing.T) {
-	bare := testNode()
-	bare.ClusterDNS = nil
-	many := func(n, length int) []string {
+	noClusterDNS := testNode()
+	noClusterDNS.ClusterDNS = nil
+	searchDomains := func(n, length int) []string {
 		var out []string
 		for i := range n {
 			out = append(out, fmt.Sprintf("%0*d", length, i))
@@ -327,7 +327,7 @@ func TestDNSLimitsAndPrecedence(t *testing.T) {
 		return out
 	}
 	resolve := func(policy corev1.DNSPolicy, config *corev1.PodDNSConfig) (*runtimeapi.DNSConfig, int) {
-		got, warnings, err := DNS(podNamed("web", func(s *corev1.PodSpec) { s.DNSPolicy, s.DNSConfig = policy, config }), bare)
+		got, warnings, err := DNS(podNamed("web", func(s *corev1.PodSpec) { s.DNSPolicy, s.DNSConfig = policy, config }), noClusterDNS)
 		require.NoError(t, err)
 		return got, len(warnings)
 	}
@@ -335,11 +335,11 @@ func TestDNSLimitsAndPrecedence(t *testing.T) {
 		requested, want, warnings int
 		searches                  []string
 	}{
-		"maximum count":        {32, 32, 0, many(32, 3)},
-		"one too many":         {33, 32, 1, many(33, 3)},
-		"maximum total length": {9, 9, 0, append(many(8, 253), strings.Repeat("x", 16))}, // 8*253+16 and 8 spaces are 2048
-		"one byte too long":    {9, 8, 1, append(many(8, 253), strings.Repeat("x", 17))},
-		"domain too long":      {2, 1, 1, append(many(1, 253), strings.Repeat("x", 254))},
+		"maximum count":        {32, 32, 0, searchDomains(32, 3)},
+		"one too many":         {33, 32, 1, searchDomains(33, 3)},
+		"maximum total length": {9, 9, 0, append(searchDomains(8, 253), strings.Repeat("x", 16))}, // 8*253+16 and 8 spaces are 2048
+		"one byte too long":    {9, 8, 1, append(searchDomains(8, 253), strings.Repeat("x", 17))},
+		"domain too long":      {2, 1, 1, append(searchDomains(1, 253), strings.Repeat("x", 254))},
 	} {
 		got, warnings := resolve(corev1.DNSNone, &corev1.PodDNSConfig{Searches: c.searches})
 		require.Len(t, c.searches, c.requested, name)
@@ -381,7 +381,7 @@ func TestSharedFilesAreNotRelabelled(t *testing.T) {
 	}
 }
 
-func TestWorkloadPodKeepsItsNameInsideAMirroredSandbox(t *testing.T) {
+func TestMirrorNameDoesNotChangeWorkloadHostname(t *testing.T) {
 	for workload, want := range map[string]string{"": "db-0-edge", "StatefulSet/db": "db-0"} {
 		p := &corev1.Pod{}
 		p.Name, p.Annotations = "db-0", map[string]string{pod.WorkloadAnnotation: workload}

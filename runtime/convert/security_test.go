@@ -26,7 +26,7 @@ func securityInput(t *testing.T, podContext, container string) ContainerInput {
 
 // These cases follow the kubelet's tests of runAsUser, runAsGroup and runAsNonRoot.
 func TestRunAsUser(t *testing.T) {
-	number := func(n int64) ImageUser { return ImageUser{UID: &n} }
+	imageUID := func(n int64) ImageUser { return ImageUser{UID: &n} }
 	for _, tt := range []struct {
 		name, pod, container string
 		image                ImageUser
@@ -36,30 +36,30 @@ func TestRunAsUser(t *testing.T) {
 		wantErr              string // the error after the field prefix
 	}{
 		{name: "unset", uid: 0},
-		{name: "image UID", image: number(7), uid: 7},
+		{name: "image UID", image: imageUID(7), uid: 7},
 		{name: "image user name", image: ImageUser{Name: "web"}, user: "web"},
-		{name: "pod overrides image UID", pod: "{runAsUser: 1}", image: number(7), uid: 1},
+		{name: "pod overrides image UID", pod: "{runAsUser: 1}", image: imageUID(7), uid: 1},
 		{name: "pod overrides image user name", pod: "{runAsUser: 1}", image: ImageUser{Name: "web"}, uid: 1},
-		{name: "container overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 2}", image: number(7), uid: 2},
-		{name: "container UID 0 overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 0}", image: number(7), uid: 0},
+		{name: "container overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 2}", image: imageUID(7), uid: 2},
+		{name: "container UID 0 overrides pod", pod: "{runAsUser: 1}", container: "{runAsUser: 0}", image: imageUID(7), uid: 0},
 		{name: "context without runAsUser", pod: "{runAsUser: 1}", container: "{readOnlyRootFilesystem: true}", uid: 1},
-		{name: "pod runAsGroup", pod: "{runAsGroup: 5}", image: number(7), uid: 7, gid: new(int64(5))},
+		{name: "pod runAsGroup", pod: "{runAsGroup: 5}", image: imageUID(7), uid: 7, gid: new(int64(5))},
 		{name: "container runAsGroup", pod: "{runAsUser: 1, runAsGroup: 5}", container: "{runAsGroup: 6}", uid: 1, gid: new(int64(6))},
 		{name: "group without user", container: "{runAsGroup: 6}", uid: 0, gid: new(int64(6))},
 		{name: "group with image user name", container: "{runAsGroup: 6}", image: ImageUser{Name: "web"}, user: "web", gid: new(int64(6))},
 
 		{name: "runAsNonRoot with runAsUser", pod: "{runAsNonRoot: true, runAsUser: 1}", uid: 1},
-		{name: "runAsNonRoot with image UID", pod: "{runAsNonRoot: true}", image: number(7), uid: 7},
+		{name: "runAsNonRoot with image UID", pod: "{runAsNonRoot: true}", image: imageUID(7), uid: 7},
 		{name: "runAsNonRoot, UID overrides name", container: "{runAsNonRoot: true, runAsUser: 3}", image: ImageUser{Name: "web"}, uid: 3},
-		{name: "runAsNonRoot with UID 0", container: "{runAsNonRoot: true, runAsUser: 0}", image: number(7), wantErr: "runAsUser is 0, and runAsNonRoot is set"},
-		{name: "runAsNonRoot with root image", container: "{runAsNonRoot: true}", image: number(0), wantErr: `runAsNonRoot is set, and image "example/main:1" runs as root`},
+		{name: "runAsNonRoot with UID 0", container: "{runAsNonRoot: true, runAsUser: 0}", image: imageUID(7), wantErr: "runAsUser is 0, and runAsNonRoot is set"},
+		{name: "runAsNonRoot with root image", container: "{runAsNonRoot: true}", image: imageUID(0), wantErr: `runAsNonRoot is set, and image "example/main:1" runs as root`},
 		{name: "runAsNonRoot without image user", container: "{runAsNonRoot: true}", wantErr: `runAsNonRoot is set, and image "example/main:1" specifies no user, so it runs as root`},
 		{name: "runAsNonRoot with image user name", container: "{runAsNonRoot: true}", image: ImageUser{Name: "root"}, wantErr: `runAsNonRoot is set, and image "example/main:1" has the non-numeric user "root", which could be root; set runAsUser`},
 		{name: "pod-level runAsNonRoot", pod: "{runAsNonRoot: true}", container: "{runAsUser: 0}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
 		{name: "runAsNonRoot with pod UID 0", pod: "{runAsUser: 0}", container: "{runAsNonRoot: true}", wantErr: "runAsUser is 0, and runAsNonRoot is set"},
 		{name: "container disables runAsNonRoot", pod: "{runAsNonRoot: true, runAsUser: 0}", container: "{runAsNonRoot: false}", uid: 0},
 		{name: "runAsNonRoot with container UID", pod: "{runAsNonRoot: false, runAsUser: 0}", container: "{runAsNonRoot: true, runAsUser: 4}", uid: 4},
-		{name: "runAsNonRoot false", pod: "{runAsNonRoot: false}", image: number(0), uid: 0},
+		{name: "runAsNonRoot false", pod: "{runAsNonRoot: false}", image: imageUID(0), uid: 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			in := securityInput(t, tt.pod, tt.container)
@@ -166,7 +166,7 @@ func TestPrivileges(t *testing.T) {
 
 // A container's seccomp, AppArmor or SELinux setting replaces the pod's as a whole.
 func TestSecurityProfiles(t *testing.T) {
-	const unconfined, standard = "Unconfined", "RuntimeDefault"
+	const unconfined, runtimeDefault = "Unconfined", "RuntimeDefault"
 	for _, tt := range []struct {
 		name, pod, container string
 		seccompDefault       bool   // seccompDefault of the node
@@ -176,9 +176,9 @@ func TestSecurityProfiles(t *testing.T) {
 		label                string // user:role:type:level
 	}{
 		{name: "unset", seccomp: unconfined},
-		{name: "unset with seccompDefault", seccompDefault: true, seccomp: standard},
-		{name: "pod seccomp", pod: "{seccompProfile: {type: RuntimeDefault}}", seccomp: standard},
-		{name: "container seccomp", container: "{seccompProfile: {type: RuntimeDefault}}", seccomp: standard},
+		{name: "unset with seccompDefault", seccompDefault: true, seccomp: runtimeDefault},
+		{name: "pod seccomp", pod: "{seccompProfile: {type: RuntimeDefault}}", seccomp: runtimeDefault},
+		{name: "container seccomp", container: "{seccompProfile: {type: RuntimeDefault}}", seccomp: runtimeDefault},
 		{name: "container unconfined", pod: "{seccompProfile: {type: RuntimeDefault}}", container: "{seccompProfile: {type: Unconfined}}", seccomp: unconfined},
 		{name: "pod unconfined with seccompDefault", pod: "{seccompProfile: {type: Unconfined}}", seccompDefault: true, seccomp: unconfined},
 		{name: "localhost profile", pod: "{seccompProfile: {type: Localhost, localhostProfile: a/b.json}}", seccomp: "Localhost /var/lib/nodelet/seccomp/a/b.json"},
@@ -186,13 +186,13 @@ func TestSecurityProfiles(t *testing.T) {
 		{name: "privileged", pod: "{seccompProfile: {type: RuntimeDefault}}", container: "{privileged: true}", seccompDefault: true, seccomp: unconfined},
 		{name: "privileged, with a profile", container: "{privileged: true, seccompProfile: {type: Localhost, localhostProfile: b.json}}", seccomp: unconfined},
 
-		{name: "AppArmor of the pod", pod: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: standard},
+		{name: "AppArmor of the pod", pod: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: runtimeDefault},
 		{name: "AppArmor of the container", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{appArmorProfile: {type: Localhost, localhostProfile: tight}}", seccomp: unconfined, appArmor: "Localhost tight"},
 		{name: "no AppArmor", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{appArmorProfile: {type: Unconfined}}", seccomp: unconfined, appArmor: unconfined},
 		{name: "AppArmor by annotation", annotation: "localhost/old", pod: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: "Localhost old"},
-		{name: "field overrides annotation", annotation: "localhost/old", container: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: standard},
+		{name: "field overrides annotation", annotation: "localhost/old", container: "{appArmorProfile: {type: RuntimeDefault}}", seccomp: unconfined, appArmor: runtimeDefault},
 		{name: "no AppArmor by annotation", annotation: "unconfined", seccomp: unconfined, appArmor: unconfined},
-		{name: "runtime default by annotation", annotation: "runtime/default", seccomp: unconfined, appArmor: standard},
+		{name: "runtime default by annotation", annotation: "runtime/default", seccomp: unconfined, appArmor: runtimeDefault},
 		{name: "AppArmor, privileged", pod: "{appArmorProfile: {type: RuntimeDefault}}", container: "{privileged: true}", seccomp: unconfined},
 
 		{name: "pod SELinux label", pod: "{seLinuxOptions: {user: u, role: r, type: t, level: l}}", seccomp: unconfined, label: "u:r:t:l"},
@@ -223,7 +223,7 @@ func TestSecurityProfiles(t *testing.T) {
 				label = o.GetUser() + ":" + o.GetRole() + ":" + o.GetType() + ":" + o.GetLevel()
 			}
 			require.Equal(t, tt.label, label)
-			require.Equal(t, standard, text(sandboxSecurity(in.Pod, pod.IDRange{}).GetSeccomp()), "container settings do not affect the sandbox")
+			require.Equal(t, runtimeDefault, text(sandboxSecurity(in.Pod, pod.IDRange{}).GetSeccomp()), "container settings do not affect the sandbox")
 		})
 	}
 }
@@ -259,7 +259,7 @@ func TestNamespaceModes(t *testing.T) {
 
 // The sandbox is privileged if any container is, and takes its user and SELinux label only from the pod.
 func TestSandboxSecurity(t *testing.T) {
-	const yes = "securityContext: {privileged: true}"
+	const privilegedContext = "securityContext: {privileged: true}"
 	for _, tt := range []struct {
 		name, spec string
 		privileged bool
@@ -269,9 +269,9 @@ func TestSandboxSecurity(t *testing.T) {
 	}{
 		{"defaults", "{}", false, -1, -1, ""},
 		{"unprivileged container", "{containers: [{name: a, securityContext: {privileged: false, runAsUser: 5}}]}", false, -1, -1, ""},
-		{"privileged container", "{containers: [{name: a}, {name: b, " + yes + "}]}", true, -1, -1, ""},
-		{"privileged init container", "{initContainers: [{name: a, " + yes + "}], containers: [{name: b}]}", true, -1, -1, ""},
-		{"privileged ephemeral container", "{containers: [{name: b}], ephemeralContainers: [{name: a, " + yes + "}]}", true, -1, -1, ""},
+		{"privileged container", "{containers: [{name: a}, {name: b, " + privilegedContext + "}]}", true, -1, -1, ""},
+		{"privileged init container", "{initContainers: [{name: a, " + privilegedContext + "}], containers: [{name: b}]}", true, -1, -1, ""},
+		{"privileged ephemeral container", "{containers: [{name: b}], ephemeralContainers: [{name: a, " + privilegedContext + "}]}", true, -1, -1, ""},
 		{"user and group", "{securityContext: {runAsUser: 5, runAsGroup: 6}}", false, 5, 6, ""},
 		{"a user", "{securityContext: {runAsUser: 5}}", false, 5, -1, ""},
 		{"a group without a user is dropped", "{securityContext: {runAsGroup: 6}}", false, -1, -1, ""},

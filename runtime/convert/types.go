@@ -13,7 +13,7 @@ type (
 	ContainerKind = pod.Kind
 	// Mount is a volume mount that has been resolved to its source on the node.
 	Mount = pod.Mount
-	// DeviceEdits are the additions of device plug-ins to a container.
+	// DeviceEdits are the container edits that device plug-ins request.
 	DeviceEdits = pod.DeviceEdits
 	// IDRange is the range of host IDs that a user namespace maps to.
 	IDRange = pod.IDRange

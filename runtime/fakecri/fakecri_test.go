@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-const shop = "uid-shop"
+const podUID = "uid-shop"
 
 // fixture is a fake runtime with one sandbox, under synctest.
 type fixture struct {
@@ -29,14 +29,14 @@ type fixture struct {
 func withFixture(t *testing.T, o fakecri.Options, test func(b *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		o.Images = append(o.Images, fakecri.Image{Ref: "till:1", Present: true})
+		o.Images = append(o.Images, fakecri.Image{Ref: "app:1", Present: true})
 		s := fakecri.New(o)
 		defer s.Close()
 		conn, err := s.Dial()
 		require.NoError(t, err)
 		defer func() { require.NoError(t, conn.Close()) }()
 		b := &fixture{Server: s, t: t, cri: runtimeapi.NewRuntimeServiceClient(conn)}
-		b.config = &runtimeapi.PodSandboxConfig{Metadata: &runtimeapi.PodSandboxMetadata{Name: "shop", Namespace: "town", Uid: shop}}
+		b.config = &runtimeapi.PodSandboxConfig{Metadata: &runtimeapi.PodSandboxMetadata{Name: "shop", Namespace: "town", Uid: podUID}}
 		run, err := b.cri.RunPodSandbox(t.Context(), &runtimeapi.RunPodSandboxRequest{Config: b.config})
 		require.NoError(t, err)
 		b.sandbox = run.GetPodSandboxId()
@@ -49,7 +49,7 @@ func (b *fixture) create(ctx context.Context, name string, attempt uint32, comma
 		PodSandboxId: b.sandbox, SandboxConfig: b.config,
 		Config: &runtimeapi.ContainerConfig{
 			Metadata: &runtimeapi.ContainerMetadata{Name: name, Attempt: attempt},
-			Image:    &runtimeapi.ImageSpec{Image: "till:1"},
+			Image:    &runtimeapi.ImageSpec{Image: "app:1"},
 			Command:  command,
 			Linux: &runtimeapi.LinuxContainerConfig{SecurityContext: &runtimeapi.LinuxContainerSecurityContext{
 				NamespaceOptions: &runtimeapi.NamespaceOption{Pid: runtimeapi.NamespaceMode_CONTAINER},
@@ -91,9 +91,9 @@ func TestStopSignalHandling(t *testing.T) {
 			withFixture(t, fakecri.Options{}, func(b *fixture) {
 				t := b.t
 				id := b.start(t, "c", 0, c.command...)
-				began := time.Now()
+				startedAt := time.Now()
 				require.NoError(t, b.stop(t.Context(), id, 20))
-				took := time.Since(began)
+				took := time.Since(startedAt)
 				require.Equal(t, c.took, took.Truncate(time.Second))
 				require.Equal(t, int32(c.code), b.Snapshot().Containers[0].ExitCode)
 			})
@@ -101,7 +101,7 @@ func TestStopSignalHandling(t *testing.T) {
 	}
 }
 
-func TestCommandsOfTheShell(t *testing.T) {
+func TestShellCommands(t *testing.T) {
 	for script, want := range map[string]string{
 		`echo a && false || echo b; echo c`:                        "a\nb\nc\n",
 		`if [ -f /x ]; then echo yes; else echo no; fi`:            "no\n",
@@ -131,19 +131,19 @@ func TestFaults(t *testing.T) {
 		return err
 	}
 	for name, c := range map[string]struct {
-		fault      fakecri.Fault
-		code       codes.Code
-		startsSoon int
-		startsEver int
+		fault            fakecri.Fault
+		code             codes.Code
+		startsOnReturn   int
+		startsEventually int
 	}{
-		"before": {fakecri.Fault{Mode: fakecri.FailBefore}, codes.Unavailable, 0, 0},
-		"after":  {fakecri.Fault{Mode: fakecri.FailAfter, Err: status.Error(codes.Internal, "lost")}, codes.Internal, 1, 1},
-		"late":   {fakecri.Fault{Mode: fakecri.Late, Delay: time.Minute}, codes.DeadlineExceeded, 0, 1},
-		"hang":   {fakecri.Fault{Mode: fakecri.HangBefore}, codes.DeadlineExceeded, 0, 0},
-		"lost":   {fakecri.Fault{Mode: fakecri.HangAfter}, codes.DeadlineExceeded, 1, 1},
-		"slow":   {fakecri.Fault{Mode: fakecri.Slow, Delay: time.Second}, codes.OK, 1, 1},
-		"other":  {fakecri.Fault{Container: "another"}, codes.OK, 1, 1},
-		"second": {fakecri.Fault{Nth: 2}, codes.OK, 1, 1},
+		"FailBefore":       {fakecri.Fault{Mode: fakecri.FailBefore}, codes.Unavailable, 0, 0},
+		"FailAfter":        {fakecri.Fault{Mode: fakecri.FailAfter, Err: status.Error(codes.Internal, "lost")}, codes.Internal, 1, 1},
+		"Late":             {fakecri.Fault{Mode: fakecri.Late, Delay: time.Minute}, codes.DeadlineExceeded, 0, 1},
+		"HangBefore":       {fakecri.Fault{Mode: fakecri.HangBefore}, codes.DeadlineExceeded, 0, 0},
+		"HangAfter":        {fakecri.Fault{Mode: fakecri.HangAfter}, codes.DeadlineExceeded, 1, 1},
+		"Slow":             {fakecri.Fault{Mode: fakecri.Slow, Delay: time.Second}, codes.OK, 1, 1},
+		"other container":  {fakecri.Fault{Container: "another"}, codes.OK, 1, 1},
+		"second call only": {fakecri.Fault{Nth: 2}, codes.OK, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFixture(t, fakecri.Options{}, func(b *fixture) {
@@ -156,10 +156,10 @@ func TestFaults(t *testing.T) {
 				defer cancel()
 				require.Equal(t, c.code, status.Code(start(b, ctx, id)))
 				synctest.Wait()
-				key := fakecri.AttemptKey{UID: shop, Name: "c"}
-				require.Equal(t, c.startsSoon, b.Starts(key))
+				key := fakecri.AttemptKey{UID: podUID, Name: "c"}
+				require.Equal(t, c.startsOnReturn, b.Starts(key))
 				time.Sleep(time.Hour / 10)
-				require.Equal(t, c.startsEver, b.Starts(key))
+				require.Equal(t, c.startsEventually, b.Starts(key))
 			})
 		})
 	}
@@ -201,7 +201,7 @@ func TestCrashRebootWipe(t *testing.T) {
 	})
 }
 
-func TestEventsReachEverySubscriberAndLateOnes(t *testing.T) {
+func TestEventBroadcastAndReplay(t *testing.T) {
 	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		receive := func(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResponse], count int) (kinds []runtimeapi.ContainerEventType) {
@@ -232,7 +232,7 @@ func TestCounters(t *testing.T) {
 		t := b.t
 		b.start(t, "c", 0, "sleep", "10")
 		b.start(t, "c", 1, "sleep", "10")
-		key := fakecri.ContainerKey{UID: shop, Name: "c"}
+		key := fakecri.ContainerKey{UID: podUID, Name: "c"}
 		require.Equal(t, 2, b.MaxRunning(key))
 		time.Sleep(time.Minute)
 		b.start(t, "c", 2, "oom")
@@ -244,7 +244,7 @@ func TestCounters(t *testing.T) {
 		calls := b.Calls()
 		last := calls[len(calls)-1]
 		require.Equal(t, "StartContainer", last.RPC)
-		require.Equal(t, []any{"c", shop, uint32(2)}, []any{last.Container, last.UID, last.Attempt})
+		require.Equal(t, []any{"c", podUID, uint32(2)}, []any{last.Container, last.UID, last.Attempt})
 	})
 }
 
@@ -259,14 +259,14 @@ func TestPullLatency(t *testing.T) {
 			_, err := images.PullImage(t.Context(), &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: "slow:1"}})
 			return err
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		require.NoError(t, pull())
-		require.Equal(t, time.Minute, time.Since(began))
-		ended := make(chan error)
-		go func() { ended <- pull() }()
+		require.Equal(t, time.Minute, time.Since(startedAt))
+		pullErr := make(chan error)
+		go func() { pullErr <- pull() }()
 		time.Sleep(time.Second)
 		b.SetImage(fakecri.Image{Ref: "slow:1", PullError: status.Error(codes.Unavailable, "registry is down")})
-		require.Equal(t, codes.Unavailable, status.Code(<-ended))
+		require.Equal(t, codes.Unavailable, status.Code(<-pullErr))
 	})
 }
 

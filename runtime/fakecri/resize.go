@@ -24,8 +24,8 @@ func (s *Server) UpdateContainerResources(
 	if err != nil {
 		return nil, err
 	}
-	given := r.GetLinux()
-	if limit := given.GetMemoryLimitInBytes(); c.process != nil && limit > 0 && limit < c.process.memoryBytes.Load() {
+	requested := r.GetLinux()
+	if limit := requested.GetMemoryLimitInBytes(); c.process != nil && limit > 0 && limit < c.process.memoryBytes.Load() {
 		return nil, status.Errorf(codes.Unknown,
 			"cannot update the resources of container %q: unable to set memory limit to %d: device or resource busy", c.id, limit)
 	}
@@ -34,15 +34,15 @@ func (s *Server) UpdateContainerResources(
 	}
 	score := c.resources.GetOomScoreAdj()
 	// proto.Merge appends to lists, which would keep removed entries.
-	if given.GetHugepageLimits() != nil {
+	if requested.GetHugepageLimits() != nil {
 		c.resources.HugepageLimits = nil
 	}
-	if given != nil {
-		proto.Merge(c.resources, given)
+	if requested != nil {
+		proto.Merge(c.resources, requested)
 	}
 	c.resources.OomScoreAdj = score // containerd never updates it
-	if given.GetMemoryLimitInBytes() > 0 && given.GetMemorySwapLimitInBytes() == 0 {
-		c.resources.MemorySwapLimitInBytes = given.GetMemoryLimitInBytes()
+	if requested.GetMemoryLimitInBytes() > 0 && requested.GetMemorySwapLimitInBytes() == 0 {
+		c.resources.MemorySwapLimitInBytes = requested.GetMemoryLimitInBytes()
 	}
 	c.writeLimits()
 	return &runtimeapi.UpdateContainerResourcesResponse{}, nil
