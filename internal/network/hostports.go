@@ -24,7 +24,7 @@ const ReasonHostPort = "HostPortConflict"
 // port mapping would take traffic from the first holder. On a conflict the pod waits, with an error that names the
 // holder.
 type HostPorts struct {
-	mu          sync.Mutex // guards holders
+	mu          sync.Mutex // guards claimsByPod
 	claimsByPod map[types.UID]claim
 }
 

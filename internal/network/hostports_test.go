@@ -41,7 +41,7 @@ func TestHostPortsArbitration(t *testing.T) {
 	require.ErrorContains(t, err, "default/first holds it")
 	require.NoError(t, h.Claim(t.Context(), udp), "different protocols do not conflict")
 	h.Release(first.UID)
-	require.NoError(t, h.Claim(t.Context(), second), "released")
+	require.NoError(t, h.Claim(t.Context(), second), "the port is free after Release")
 }
 
 func TestConflicts(t *testing.T) {
@@ -79,7 +79,7 @@ func TestConflicts(t *testing.T) {
 	}
 }
 
-func TestHostPortOfProcess(t *testing.T) {
+func TestHostPortInUseByHostProcess(t *testing.T) {
 	l, err := net.Listen("tcp", ":0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, l.Close()) }()

@@ -62,9 +62,9 @@ func (r Rules) hasJump(chain, text string) bool {
 	return false
 }
 
-// LostRules returns by sandbox ID which IPv4 rules of the standard CNI plugins are missing from iptables:
-// "hostPort" or "masquerade". cniDir holds the cache of the CNI library, which records how each sandbox
-// was set up. The result may include sandboxes that have stopped.
+// LostRules returns, by sandbox ID, the kinds of IPv4 rules ("hostPort" or "masquerade") that the standard CNI plugins
+// created and that are now missing from iptables. cniDir holds the CNI result cache, which records how each sandbox was
+// set up. The result may include stopped sandboxes.
 func LostRules(ctx context.Context, cniDir string) (map[string][]string, error) {
 	paths, err := filepath.Glob(filepath.Join(cniDir, "results", "*"))
 	if err != nil {
@@ -72,7 +72,7 @@ func LostRules(ctx context.Context, cniDir string) (map[string][]string, error) 
 	}
 	var attachments []attachment
 	for _, path := range paths {
-		text, _ := readlimit.File(path, readlimit.System) // a removed or damaged file expects no rules
+		text, _ := readlimit.File(path, readlimit.System) // a missing or corrupt file is skipped
 		if a := parseAttachment(text); a.hostPort || a.masquerade {
 			attachments = append(attachments, a)
 		}

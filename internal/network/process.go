@@ -18,7 +18,7 @@ func procLines(file string) []string {
 	return strings.Split(string(text), "\n")
 }
 
-// socketOwner finds a process that has a link to the given socket open.
+// socketOwner finds a process with an open file descriptor whose /proc link target is link.
 func socketOwner(link string) (pid int, name string) {
 	all, _ := procfs.AllProcs() // the owner only improves a message
 	for _, p := range all {

@@ -51,7 +51,8 @@ func (r RuleWatcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// reportLostRules records an event for each loss that is not reported yet, and returns the reported ones by sandbox.
+// reportLostRules records an event for each sandbox whose missing rules differ from before, and returns the missing
+// rules by sandbox ID.
 func (r RuleWatcher) reportLostRules(ctx context.Context, before map[string][]string) map[string][]string {
 	lost, err := LostRules(ctx, r.CNIDir)
 	var listing runtime.Listing

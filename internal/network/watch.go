@@ -21,7 +21,7 @@ const (
 	failurePause  = time.Minute
 )
 
-// Generation returns the number of the ruleset, which each nftables transaction increments.
+// Generation returns the ruleset's generation ID, which each nftables transaction increments.
 func Generation() (uint32, error) {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {

@@ -75,7 +75,7 @@ var knownDifferences = []string{
 	"A other.example.test.", "PTR 2.0.1.10.in-addr.arpa.", "ANY web@", "NS cluster.local.", "udp A web.svc.cluster.local.",
 }
 
-// endpointSlice follows the EndpointSlice controller. It avoids State.Published, which is under test.
+// endpointSlice mimics the EndpointSlice controller. It avoids State.DNSEndpoints, which is under test.
 func endpointSlice(s *services.State) discoveryv1.EndpointSlice {
 	out := discoveryv1.EndpointSlice{ObjectMeta: s.ObjectMeta, AddressType: discoveryv1.AddressTypeIPv4}
 	out.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}

@@ -21,7 +21,7 @@ const (
 	hedgeDelay = time.Second
 )
 
-// forwarder sends queries to the machine's resolvers.
+// forwarder sends queries to the host's resolvers.
 type forwarder struct {
 	resolvers *Resolvers
 	flights   singleflight.Group
@@ -29,8 +29,8 @@ type forwarder struct {
 
 // forward returns the answer to a client's query for name, or nil if no resolver replied.
 //
-// Identical queries share one exchange. That also ends a loop through a resolver that forwards to this
-// server: the query that comes back waits for its own origin instead of being sent again.
+// Identical concurrent queries share one upstream exchange. This also breaks forwarding loops: a query that a resolver
+// sends back to this server joins the in-flight exchange instead of being forwarded again.
 func (f *forwarder) forward(ctx context.Context, client *dns.Msg, name string) *dns.Msg {
 	query := new(dns.Msg).SetQuestion(name, client.Question[0].Qtype)
 	query.CheckingDisabled, query.AuthenticatedData = client.CheckingDisabled, client.AuthenticatedData

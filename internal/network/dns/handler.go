@@ -25,7 +25,7 @@ const (
 type handler struct {
 	zone             atomic.Pointer[Zone]
 	forwarder        forwarder
-	forwardSemaphore chan struct{} // semaphore
+	forwardSemaphore chan struct{} // capacity maxForwards
 	searches         searchTracker
 }
 

@@ -15,15 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HostAddress returns the machine's address on the link. The server has a route to nothing else, so it can reply only
-// to queries that the machine sent or masqueraded.
+// HostAddress returns the address of the host-side veth interface. It is the server's only route, so the server can
+// reply only to queries that the host sent or masqueraded.
 func HostAddress() netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 53, 53}) }
 
-// Link is the veth pair between the machine and the server's namespace, with the server's sockets.
+// Link is the veth pair between the host and the server's namespace, with the server's sockets.
 type Link struct {
 	UDP *net.UDPConn
 	TCP *net.TCPListener
-	// Index is the machine's interface.
+	// Index is the index of the host-side interface.
 	Index   int
 	address netip.Addr
 }
@@ -33,7 +33,7 @@ func LinkName(agent string) string {
 	return fmt.Sprintf("nldns%08x", crc32.ChecksumIEEE([]byte(agent)))
 }
 
-// OpenLink listens on address, behind a new interface of the machine.
+// OpenLink creates a veth pair whose host side is called name, and listens on address in a new network namespace.
 func OpenLink(name string, address netip.Addr) (*Link, error) {
 	if old, err := netlink.LinkByName(name); err == nil {
 		_ = netlink.LinkDel(old) // the kernel may be removing it already
@@ -74,7 +74,7 @@ func inNewNamespace(f func(hostNS netns.NsHandle) error) error {
 // listen runs in the server's namespace.
 func (l *Link) listen(name string, hostNS netns.NsHandle) error {
 	const inside = "eth0"
-	// udev replaces an address that the kernel chose, which would leave a stale ARP entry here.
+	// udev replaces a kernel-generated MAC address, which would leave a stale ARP entry in this namespace.
 	mac := make(net.HardwareAddr, 6)
 	_, _ = rand.Read(mac) // it never fails
 	mac[0] = 0x02         // locally administered
@@ -94,7 +94,8 @@ func (l *Link) listen(name string, hostNS netns.NsHandle) error {
 	if l.TCP, err = net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at)); err != nil {
 		return err
 	}
-	// A connection that lingers after the agent's death would keep the namespace, and so delay the fallback.
+	// A connection that lingers after the agent exits would keep the namespace alive and delay the fallback to the
+	// host's resolver.
 	raw, err := l.TCP.SyscallConn()
 	if err != nil {
 		return err
@@ -125,7 +126,7 @@ func connect(name string, local, remote netip.Addr) (index int, err error) {
 	return route.LinkIndex, nil
 }
 
-// HasRoute reports whether the machine still has its route to the server.
+// HasRoute reports whether the host still has its route to the server.
 func (l *Link) HasRoute() bool {
 	routes, err := hostRoutes(l.address)
 	return err != nil || slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.LinkIndex == l.Index })
@@ -133,10 +134,10 @@ func (l *Link) HasRoute() bool {
 
 // Remove deletes the interface at once. The sockets stay open.
 func (l *Link) Remove() {
-	_ = netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: l.Index}}) // otherwise it goes with the sockets
+	_ = netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: l.Index}}) // closing the sockets also removes it
 }
 
-// HasHostRoute reports whether the machine has a route for exactly this address, as for another agent's server.
+// HasHostRoute reports whether the host has a /32 route to address, such as one to another agent's DNS server.
 func HasHostRoute(address netip.Addr) bool {
 	routes, _ := hostRoutes(address) // OpenLink reports the error
 	return len(routes) > 0

@@ -11,13 +11,13 @@ import (
 )
 
 const (
-	// Port is the port of the server and of the machine's resolvers.
+	// Port is the port of the server and of the host's resolvers.
 	Port = 53
 	// maxResolvers is the C library's limit.
 	maxResolvers = 3
 )
 
-// Resolvers follows the nameservers of the machine. It is safe for concurrent use.
+// Resolvers tracks the host's nameservers. It is safe for concurrent use.
 type Resolvers struct {
 	source func() hostnet.ResolvConf
 	port   uint16
@@ -30,15 +30,16 @@ type Resolvers struct {
 	status    Upstream
 }
 
-// Upstream describes the resolvers of the machine.
+// Upstream describes the host's resolvers.
 type Upstream struct {
 	// Fallback is a resolver that pods can reach without the agent. It is invalid if there is none.
 	Fallback netip.Addr
-	// Problem explains why outside names do not always resolve, or is "".
+	// Problem explains why external names may fail to resolve, or is "".
 	Problem string
 }
 
-// NewResolvers follows source. self is the server's own address, which is never used.
+// NewResolvers tracks the resolv.conf that source returns. self is the server's own address, which is never used as an
+// upstream.
 func NewResolvers(source func() hostnet.ResolvConf, self netip.Addr) *Resolvers {
 	return &Resolvers{source: source, port: Port, self: self}
 }

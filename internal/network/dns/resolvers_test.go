@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/hostnet"
 )
 
-func TestResolversFollowTheFile(t *testing.T) {
+func TestResolversTrackResolvConf(t *testing.T) {
 	conf := hostnet.ResolvConf{Path: "/etc/resolv.conf", Problem: "missing"}
 	r := NewResolvers(func() hostnet.ResolvConf { return conf }, self)
 	require.Contains(t, r.Upstream().Problem, "cannot read resolvConf")

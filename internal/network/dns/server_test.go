@@ -183,7 +183,7 @@ func TestNoResolverFailsPromptly(t *testing.T) {
 	}
 }
 
-func TestLoopEndsAfterOneRound(t *testing.T) {
+func TestForwardingLoopIsBroken(t *testing.T) {
 	t.Parallel()
 	var rounds atomic.Int32
 	r := newFixture(t, "nameserver 127.0.0.1", func(r *fixture, query *dns.Msg) *dns.Msg {

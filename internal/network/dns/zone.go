@@ -207,7 +207,7 @@ func (z *Zone) targetAddresses(answer []dns.RR) (out []dns.RR) {
 	return out
 }
 
-// copyWithName copies a record under the spelling of the question, which some resolvers compare exactly.
+// copyWithName copies a record and sets its name. Some resolvers compare it with the question case-sensitively.
 func copyWithName(r dns.RR, name string) dns.RR {
 	r = dns.Copy(r)
 	r.Header().Name = name

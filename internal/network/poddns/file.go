@@ -17,13 +17,14 @@ import (
 // maxFileBytes is far above what the limits of DNS settings allow. A container can make the file any size.
 const maxFileBytes = 64 << 10
 
-// header returns a comment with a checksum, by which any later agent recognizes a file that no container has edited.
+// header returns a comment with a checksum of text, so that edits by a container can be detected, even after an agent
+// restart.
 func header(text string) string {
 	return fmt.Sprintf("# Updated by nodelet until it is edited (%08x).\n", crc32.ChecksumIEEE([]byte(text)))
 }
 
 // rewrite sets the content of a sandbox's resolv.conf, unless a container has edited it, as VPN clients do.
-// created is the content that the runtime wrote.
+// original is the content that the runtime wrote.
 func rewrite(path, original, text string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {

@@ -17,21 +17,21 @@ const (
 	chainPodClients = "pod-clients"
 )
 
-// Access restricts the machines that route to this one. The zero value restricts nothing.
+// Access restricts the traffic that other hosts route to this node. The zero value restricts nothing.
 type Access struct {
-	// LocalNetworks are the addresses of the pods and other containers on this machine.
+	// LocalNetworks are the addresses of the pods and other containers on this node.
 	LocalNetworks []netip.Prefix
-	// RestrictClusterIPs limits ClusterIPs to Local and the machine itself.
+	// RestrictClusterIPs makes ClusterIPs reachable only from LocalNetworks and the node itself.
 	RestrictClusterIPs bool
-	// IsolatedPodNetworks are the pod addresses that others reach only through node ports and host ports.
+	// IsolatedPodNetworks are the pod CIDRs that other hosts can reach only through node ports and host ports.
 	IsolatedPodNetworks []netip.Prefix
-	// APIPort, if set, is a TCP port of the host that only Local and the host itself reach.
+	// APIPort, if set, is a TCP port that is reachable only from LocalNetworks and the node itself.
 	APIPort int32
 	// SkipReversePathCheck omits the reverse path check, for a kernel without nft_fib.
 	SkipReversePathCheck bool
 }
 
-// isolatesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
+// isolatesPods reports whether other hosts are blocked from reaching pod IPs. In a cluster they never are.
 func (p *Proxy) isolatesPods() bool {
 	c := p.Config.Load()
 	return c.RoutedAccess == config.RoutedNone && !c.JoinsCluster()
@@ -59,7 +59,7 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 // writeLocalClientChain adds a chain that applies a verdict to the packets of local clients.
 func (a Access) writeLocalClientChain(tx *tableContents, chain, verdict string) {
 	if !a.SkipReversePathCheck {
-		// The reverse path check excludes other machines that use the address of a pod.
+		// The reverse path check excludes other hosts that spoof a pod IP.
 		verdict = "fib saddr . iif oif exists " + verdict
 	}
 	tx.Add(&knftables.Chain{Name: chain})
@@ -68,7 +68,7 @@ func (a Access) writeLocalClientChain(tx *tableContents, chain, verdict string) 
 	}
 }
 
-// writePodIsolation rejects the connections of other machines to pods, unless a node port or host port translated them.
+// writePodIsolation rejects connections from other hosts to pods, except those DNATed by a node port or host port.
 func (a Access) writePodIsolation(tx *tableContents) {
 	a.writeLocalClientChain(tx, chainPodClients, "accept")
 	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "ct state invalid drop"}) // rejecting could reset a connection
@@ -80,15 +80,15 @@ func (a Access) writePodIsolation(tx *tableContents) {
 	tx.addBaseChain("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)
 }
 
-// clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
-// the rules do not change with each pod. A pod in a network with other machines is admitted alone.
+// clientNetworks returns the prefixes that cover the pod IPs. A bridge's whole subnet is included, and retained from
+// before, so that the rules do not change with each pod. A pod in a subnet shared with other hosts gets a /32.
 func clientNetworks(before []netip.Prefix, pods []netip.Addr, node hostnet.Addresses, networks func() []netip.Prefix) []netip.Prefix {
 	shared := func(p netip.Prefix) bool {
 		return p.Contains(firstIPv4(node.NodeIPs)) || slices.ContainsFunc(node.Conflicts, p.Overlaps)
 	}
 	out := slices.DeleteFunc(slices.Clone(before), func(p netip.Prefix) bool { return p.IsSingleIP() || shared(p) })
 	networks = sync.OnceValue(networks)
-	var single []netip.Prefix // separate, so that the search in out does not grow with the pods
+	var single []netip.Prefix // kept separate, so that the linear search of out stays short
 	for _, ip := range pods {
 		if !ip.IsValid() || contains(out, ip) {
 			continue

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-func TestKeepsRules(t *testing.T) {
+func TestLeavesRulesUnchanged(t *testing.T) {
 	reportWithIPs := func(ips ...string) podsync.Report {
 		r := podsync.Report{Pod: &corev1.Pod{}, Status: &corev1.PodStatus{}}
 		for _, ip := range ips {

@@ -23,23 +23,23 @@ import (
 
 const (
 	// metaDNS is stored so that the server keeps its address across restarts.
-	metaDNS store.Value[dnsRecord] = "dnsAddress"
+	metaDNS store.Value[storedDNSAddress] = "dnsAddress"
 	// dnsWait limits how long a pod's start waits for the DNS rules.
 	dnsWait = time.Minute
 )
 
 // DNSOptions configure the DNS server. The zero value turns it off.
 type DNSOptions struct {
-	// Serve starts the server with the first pod. Without it, pods that were given its address earlier
-	// still reach the machine's resolver.
+	// Serve starts the server when the first pod starts. If it is false, queries from pods that already use the
+	// server's address are redirected to the host's resolver.
 	Serve bool
 	// Agent distinguishes several agents on one host. It is "" for the default agent.
 	Agent  string
 	BootID string
 }
 
-// dnsRecord is the address in the resolv.conf of sandboxes, none of which survives a reboot.
-type dnsRecord struct {
+// storedDNSAddress is the persisted nameserver address that existing sandboxes use. It is valid only until the next reboot.
+type storedDNSAddress struct {
 	Address netip.Addr `json:"address"`
 	BootID  string     `json:"bootID"`
 }
@@ -50,7 +50,7 @@ type dnsStatus struct {
 	attempted bool
 	address   netip.Addr
 	clients   []netip.Prefix
-	// timedOut means that the last attempt timed out. The other fields are those from before it.
+	// timedOut means that the last attempt timed out. The other fields then keep their previous values.
 	timedOut bool
 }
 
@@ -70,8 +70,8 @@ func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
 	return r.synced
 }
 
-// AwaitDNS waits until the rules of DNS and Services admit a pod with these addresses, which are empty before it has
-// a sandbox. It returns the server's address, or "" if the pod must use other resolvers.
+// AwaitDNS waits until the DNS and Service rules accept traffic from the pod's ips, which are empty before it has a
+// sandbox. It returns the server's address, or "" if the pod must use other resolvers.
 func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) string {
 	if !p.tracksPods() {
 		return ""
@@ -86,15 +86,15 @@ func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) 
 	defer cancel()
 	// Many programs read resolv.conf only once, so wait for another sync if nft timed out.
 	for last := chan struct{}(nil); ctx.Err() == nil; {
-		served, f := p.dnsRequests.add(target.UID, client), p.snapshot.Load().dns
+		synced, f := p.dnsRequests.add(target.UID, client), p.snapshot.Load().dns
 		pending := p.DNS.Serve && !f.attempted || client.IsValid() && !contains(f.clients, client)
-		if !pending || served == last || last != nil && !f.timedOut {
+		if !pending || synced == last || last != nil && !f.timedOut {
 			break
 		}
 		p.Wake()
 		select {
-		case <-served:
-			last = served
+		case <-synced:
+			last = synced
 		case <-ctx.Done():
 		}
 	}
@@ -125,7 +125,7 @@ type nameserver struct {
 	dnsRulesErr   error
 	rulesFailedAt time.Time
 	rulesAccepted bool
-	// problem and upstreamProblem are the last ones that were reported.
+	// problem and upstreamProblem are the messages last reported as events.
 	problem, upstreamProblem string
 }
 
@@ -145,11 +145,11 @@ func (n *nameserver) setAddress(address netip.Addr) {
 	n.resolvers = dns.NewResolvers(n.proxy.Host.ResolvConf, address)
 }
 
-// store saves the address, or that there is none.
+// store persists the address, or deletes the stored one if there is none.
 func (n *nameserver) store() {
 	var err error
 	if db := n.proxy.Store.Async(); n.route.Address.IsValid() {
-		err = metaDNS.Save(db, dnsRecord{n.route.Address, n.proxy.DNS.BootID})
+		err = metaDNS.Save(db, storedDNSAddress{n.route.Address, n.proxy.DNS.BootID})
 	} else {
 		err = metaDNS.Delete(db)
 	}
@@ -158,8 +158,8 @@ func (n *nameserver) store() {
 	}
 }
 
-// takeClients returns the addresses of all pods, with an invalid one for a pod that has none of its own, and a
-// function that releases the pods that wait in AwaitDNS.
+// takeClients returns the IPs of all pods (the zero Addr for a pod without its own IP), and a function that unblocks
+// the callers of AwaitDNS.
 func (n *nameserver) takeClients() (clients []netip.Addr, release func()) {
 	p := n.proxy
 	if p.tracksPods() || n.route.Address.IsValid() {
@@ -179,9 +179,9 @@ func (n *nameserver) takeClients() (clients []netip.Addr, release func()) {
 			delete(r.pods, uid)
 		}
 	}
-	served := r.synced
+	synced := r.synced
 	r.synced = make(chan struct{})
-	return clients, func() { close(served) }
+	return clients, func() { close(synced) }
 }
 
 // needed reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
@@ -228,7 +228,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 	n.route.Clients = n.clients
 }
 
-// apply sets the rules of Services and of the route. Services keep working on a kernel that refuses only the route's.
+// apply programs the Service and DNS rules. If the kernel rejects the DNS rules, it applies the Service rules alone.
 func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 	rules, access := n.proxy.Rules, n.proxy.access(n.clients)
 	needsFIB := n.route.Address.IsValid() || len(access.LocalNetworks) > 0

@@ -13,11 +13,13 @@ import (
 const (
 	chainDNSClients = "dns-clients"
 	chainDNSPods    = "dns-pods"
-	// dnsPriority comes after the DNAT of Services, ours or kube-proxy's, so that one with the same address keeps its ports.
+	// dnsPriority runs after Service DNAT, nodelet's or kube-proxy's, so a Service with the DNS address takes
+	// precedence.
 	dnsPriority = knftables.DNATPriority + "+10"
 )
 
-// DNSRoute describes how queries reach the DNS server or, without it, a resolver. The zero value needs no rules.
+// DNSRoute describes how queries reach the DNS server, or a fallback resolver while it is down. The zero value needs no
+// rules.
 type DNSRoute struct {
 	Address netip.Addr
 	// Link is the name of the server's interface, and LinkIndex changes when that is created again.
@@ -29,9 +31,9 @@ type DNSRoute struct {
 	Clients []netip.Prefix
 }
 
-// writeDNS marks and masquerades the queries of pods and of the machine. Unmarked ones are rejected like any
-// packet to an unused port of a Service. The kernel deletes masqueraded flows with their interface, so even a
-// client that keeps its socket moves to the fallback.
+// writeDNS marks and masquerades DNS queries from pods and from the host. Unmarked queries are rejected like any packet
+// to an unused Service port. The kernel deletes masqueraded conntrack entries when their interface is removed, so even
+// a client that reuses its socket switches to the fallback resolver.
 func writeDNS(tx *tableContents, r DNSRoute) {
 	query := fmt.Sprintf("ip daddr %s meta l4proto { tcp, udp } th dport %d", r.Address, dns.Port)
 	mark := "ct mark set ct mark or " + network.RemoteMark

@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/cache"
 )
 
-func TestClientNetworksExcludeOtherMachines(t *testing.T) {
+func TestClientNetworksExcludeOtherHosts(t *testing.T) {
 	networks := func() []netip.Prefix {
 		return []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24"), netip.MustParsePrefix("192.0.2.0/24")}
 	}
@@ -57,7 +57,7 @@ func (r *failingDNSRules) Apply(context.Context, []services.State) error {
 	return nil
 }
 
-func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
+func TestServicesWorkWhenDNSRulesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &failingDNSRules{refuse: true}
 		n := &nameserver{proxy: &Proxy{Options: withHost(Options{Rules: r})}, route: DNSRoute{Address: addr("10.96.0.10")}}
@@ -106,7 +106,7 @@ func withHost(o Options) Options {
 	return o
 }
 
-func TestClusterNodeKeepsPodAddressesOpen(t *testing.T) {
+func TestClusterNodeDoesNotIsolatePods(t *testing.T) {
 	p, c := &Proxy{Options: withHost(Options{})}, config.Default()
 	p.snapshot.Store(&snapshot{})
 	pods := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}

@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-// udpFlows deletes stale UDP conntrack entries. The kernel translates only the first packet of a flow, so
-// a client that keeps sending stays with a pod that is gone, or with none if it started before the rules.
+// udpFlows deletes stale UDP conntrack entries. The kernel evaluates NAT rules only for the first packet of a flow, so
+// a client that keeps sending stays pinned to a deleted pod, or is never DNATed if it started before the rules existed.
 type udpFlows struct {
 	// targets are those of the last successful update.
 	targets udpTargets
@@ -103,7 +103,7 @@ func (f staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 		return !targets[target]
 	}
 	if port == (udpPort{f.dns, dns.Port}) && f.dns.IsValid() {
-		return !flow.Reverse.DstIP.Equal(dns.HostAddress().AsSlice()) // it leads to the fallback, or began without the rules
+		return !flow.Reverse.DstIP.Equal(dns.HostAddress().AsSlice()) // the flow uses the fallback resolver or predates the rules
 	}
 	return f.before[port][target] // the port was removed
 }

@@ -21,7 +21,7 @@ const (
 	apiPortName     = "https"
 )
 
-// newAPIService returns the Service kubernetes without an address.
+// newAPIService returns the default/kubernetes Service, without a ClusterIP.
 func (p *Proxy) newAPIService() *corev1.Service {
 	return &corev1.Service{
 		ObjectMeta: metav1.ObjectMeta{
@@ -34,7 +34,7 @@ func (p *Proxy) newAPIService() *corev1.Service {
 	}
 }
 
-// withAPIService appends the Service kubernetes, unless the API is off or a manifest has the name.
+// withAPIService appends the kubernetes Service, unless the API is disabled or a manifest already defines it.
 func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
 	if p.APIPort == 0 {
 		return list
@@ -48,7 +48,7 @@ func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
 
 func isAPI(s services.Service) bool { return s.IsAPIServer }
 
-// withAPIBackend points the Service kubernetes at APIAddress.
+// withAPIBackend points the kubernetes Service at APIAddress.
 func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {
 	if i := slices.IndexFunc(list, isAPI); i >= 0 {
 		list = slices.Clone(list)
@@ -66,7 +66,8 @@ func (p *Proxy) APIAddress() netip.Addr {
 	return cmp.Or(p.Host.Addresses().ContainerGateway, firstIPv4(p.Host.NodeIPs()), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 }
 
-// APIService returns the Service kubernetes. If the node does not serve it, it has the host's address and port instead.
+// APIService returns the kubernetes Service. If the node does not proxy it, the host's address and port replace its
+// ClusterIP and port.
 func (p *Proxy) APIService() *corev1.Service {
 	list := p.activeServices()
 	if i := slices.IndexFunc(list, isAPI); i >= 0 && list[i].Spec.ClusterIP != "" {
@@ -77,7 +78,7 @@ func (p *Proxy) APIService() *corev1.Service {
 	return s
 }
 
-// APIEndpoints returns the Endpoints of the Service kubernetes, or nil if the node does not serve it.
+// APIEndpoints returns the Endpoints of the kubernetes Service, or nil if the node does not serve it.
 func (p *Proxy) APIEndpoints() *corev1.Endpoints {
 	if !slices.ContainsFunc(p.activeServices(), isAPI) {
 		return nil
@@ -88,7 +89,8 @@ func (p *Proxy) APIEndpoints() *corev1.Endpoints {
 	}}}
 }
 
-// writeAPIIsolation rejects the connections of other machines to the API for pods, including those that a Service translated.
+// writeAPIIsolation rejects connections from other hosts to the pod-facing API port, including those DNATed by a
+// Service.
 func (a Access) writeAPIIsolation(tx *tableContents) {
 	a.writeLocalClientChain(tx, chainAPIClients, "accept")
 	tx.Add(&knftables.Rule{Chain: chainAPIClients, Rule: "reject"})

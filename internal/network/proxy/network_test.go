@@ -25,36 +25,36 @@ type peer struct {
 	ip string
 }
 
-// lan simulates a node with a pod bridge, and a remote client, in network namespaces.
-type lan struct {
+// testNetwork simulates a node with a pod bridge, and a remote client, in network namespaces.
+type testNetwork struct {
 	t               *testing.T
 	node            netns.NsHandle
 	client, a, b, c peer
 }
 
-// newLAN moves the test's goroutine into the node's namespace.
-func newLAN(t *testing.T) *lan {
+// newTestNetwork moves the test's goroutine into the node's namespace.
+func newTestNetwork(t *testing.T) *testNetwork {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("this test creates network namespaces: run it as root")
 	}
 	goruntime.LockOSThread() // never unlocked, so the thread exits with the test
-	l := &lan{t: t}
+	l := &testNetwork{t: t}
 	l.node = l.namespace()
-	l.up("lo")
+	l.setLinkUp("lo")
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "pods"}}
 	require.NoError(t, netlink.LinkAdd(bridge))
-	l.address("pods", "10.9.0.1/24")
+	l.addAddress("pods", "10.9.0.1/24")
 	require.NoError(t, os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0o600))
-	l.a, l.b, l.c = l.join("a", "10.9.0.2", "10.9.0.1", bridge), l.join("b", "10.9.0.3", "10.9.0.1", bridge), l.join("c", "10.9.0.4", "10.9.0.1", bridge)
-	l.client = l.join("client", "192.0.2.2", "192.0.2.1", nil)
-	l.address("client", "192.0.2.1/24")
+	l.a, l.b, l.c = l.addPeer("a", "10.9.0.2", "10.9.0.1", bridge), l.addPeer("b", "10.9.0.3", "10.9.0.1", bridge), l.addPeer("c", "10.9.0.4", "10.9.0.1", bridge)
+	l.client = l.addPeer("client", "192.0.2.2", "192.0.2.1", nil)
+	l.addAddress("client", "192.0.2.1/24")
 	require.NoError(t, netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP("192.0.2.2")}))
 	return l
 }
 
 // namespace creates a network namespace and enters it.
-func (l *lan) namespace() netns.NsHandle {
+func (l *testNetwork) namespace() netns.NsHandle {
 	l.t.Helper()
 	ns, err := netns.New()
 	require.NoError(l.t, err)
@@ -62,45 +62,45 @@ func (l *lan) namespace() netns.NsHandle {
 	return ns
 }
 
-func (l *lan) up(name string) {
+func (l *testNetwork) setLinkUp(name string) {
 	l.t.Helper()
 	link, err := netlink.LinkByName(name)
 	require.NoError(l.t, err)
 	require.NoError(l.t, netlink.LinkSetUp(link))
 }
 
-func (l *lan) address(link, cidr string) {
+func (l *testNetwork) addAddress(link, cidr string) {
 	l.t.Helper()
 	dev, err := netlink.LinkByName(link)
 	require.NoError(l.t, err)
 	addr, err := netlink.ParseAddr(cidr)
 	require.NoError(l.t, err)
 	require.NoError(l.t, netlink.AddrAdd(dev, addr))
-	l.up(link)
+	l.setLinkUp(link)
 }
 
-// join creates a namespace with a veth pair to the node or to its bridge.
-func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) peer {
+// addPeer creates a namespace with a veth pair to the node or to its bridge.
+func (l *testNetwork) addPeer(name, ip, gateway string, bridge *netlink.Bridge) peer {
 	l.t.Helper()
 	p := peer{ns: l.namespace(), ip: ip}
-	l.up("lo")
+	l.setLinkUp("lo")
 	unshare.InNetwork(l.t, l.node, func() {
 		veth := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
 		require.NoError(l.t, netlink.LinkAdd(veth))
-		l.up(name)
+		l.setLinkUp(name)
 		if bridge != nil {
 			require.NoError(l.t, netlink.LinkSetMaster(veth, bridge))
 			require.NoError(l.t, netlink.LinkSetHairpin(veth, true))
 		}
 	})
-	l.address("eth0", ip+"/24")
+	l.addAddress("eth0", ip+"/24")
 	require.NoError(l.t, netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP(gateway)}))
 	require.NoError(l.t, netns.Set(l.node))
 	return p
 }
 
 // serve answers on a port with the name of the server and the address of the client.
-func (l *lan) serve(ns netns.NsHandle, name, network string, port int) {
+func (l *testNetwork) serve(ns netns.NsHandle, name, network string, port int) {
 	l.t.Helper()
 	unshare.InNetwork(l.t, ns, func() {
 		if network == "udp" {
@@ -143,7 +143,7 @@ type replyTo struct {
 func (r replyTo) Write(b []byte) (int, error) { return r.WriteTo(b, r.to) }
 
 // request returns the server's reply, or the error text.
-func (l *lan) request(ns netns.NsHandle, address string) (response string) {
+func (l *testNetwork) request(ns netns.NsHandle, address string) (response string) {
 	l.t.Helper()
 	unshare.InNetwork(l.t, ns, func() {
 		conn, err := net.DialTimeout("tcp", address, 2*time.Second)
@@ -163,8 +163,8 @@ func (l *lan) request(ns netns.NsHandle, address string) (response string) {
 	return response
 }
 
-// servers counts the replies of each server over many connections.
-func (l *lan) servers(ns netns.NsHandle, address string) map[string]int {
+// countReplies counts the replies of each server over many connections.
+func (l *testNetwork) countReplies(ns netns.NsHandle, address string) map[string]int {
 	l.t.Helper()
 	found := map[string]int{}
 	for range 30 {
@@ -174,8 +174,8 @@ func (l *lan) servers(ns netns.NsHandle, address string) map[string]int {
 	return found
 }
 
-// sender returns a UDP client with a fixed source port.
-func (l *lan) sender(ns netns.NsHandle, address string) func() string {
+// udpClient returns a UDP client with a fixed source port.
+func (l *testNetwork) udpClient(ns netns.NsHandle, address string) func() string {
 	l.t.Helper()
 	var conn net.Conn
 	unshare.InNetwork(l.t, ns, func() {

@@ -29,8 +29,8 @@ import (
 
 // Keys in the state file.
 const (
-	noteAllocation = "ServiceAllocation"
-	metaActive     = "servicesActive" // set while rules or hosts entries may exist
+	allocationEntryKind = "ServiceAllocation"
+	metaActive          = "servicesActive" // set while rules or hosts entries may exist
 )
 
 // Options configures a Proxy.
@@ -96,11 +96,11 @@ func New(o Options) *Proxy {
 	o.Host.NotifyAddresses(p.wake)
 	o.Host.NotifyResolvConf(p.wake)
 	p.dnsRequests.pods, p.dnsRequests.synced = map[types.UID]netip.Addr{}, make(chan struct{})
-	notes, err := store.Notes[services.Allocation](noteAllocation).Load(o.Store)
+	stored, err := store.Notes[services.Allocation](allocationEntryKind).Load(o.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load all Service allocations; some Services may get new addresses")
 	}
-	for key, a := range notes {
+	for key, a := range stored {
 		p.allocated[pod.ParseKey(key)] = a
 	}
 	return p
@@ -142,7 +142,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 			drop = append(drop, key.String())
 		}
 	}
-	if err := p.Store.Async().SaveNotes(noteAllocation, put, drop); err != nil {
+	if err := p.Store.Async().SaveNotes(allocationEntryKind, put, drop); err != nil {
 		klog.ErrorS(err, "Cannot store the Service allocations")
 	}
 	p.services.Store(&next)

@@ -74,9 +74,9 @@ func (r *fakeRules) currentTargets() string {
 type fixture struct {
 	t *testing.T
 	*Proxy
-	rules *fakeRules
-	store *store.Store
-	off   string
+	rules          *fakeRules
+	store          *store.Store
+	disabledReason string
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -91,7 +91,7 @@ func newFixture(t *testing.T) *fixture {
 func (b *fixture) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
-		DisabledReason: b.off, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
+		DisabledReason: b.disabledReason, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	})
@@ -104,7 +104,7 @@ func (b *fixture) start() (stop func()) {
 	}
 }
 
-func (b *fixture) report(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
+func (b *fixture) reportPod(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
 	r := podsync.Report{
 		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}},
 		Status: &corev1.PodStatus{
@@ -123,12 +123,12 @@ func (b *fixture) waitForTargets(targets string) {
 
 func web() []*corev1.Service { return []*corev1.Service{service().Service} }
 
-// TestStopping checks that a stop waits only until traffic has moved to another pod, and that the pod gets none until
+// TestContainerStopDrainsTraffic checks that a stop waits only until traffic has moved to another pod, and that the pod gets none until
 // it is ready again.
-func TestStopping(t *testing.T) {
+func TestContainerStopDrainsTraffic(t *testing.T) {
 	b := newFixture(t)
 	defer b.start()()
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	b.waitForTargets("a")
 	began := time.Now()
@@ -139,12 +139,12 @@ func TestStopping(t *testing.T) {
 	require.Empty(t, b.rules.currentTargets(), "connections wait for the next endpoint")
 	require.GreaterOrEqual(t, time.Since(began), drainTime/2)
 	done()
-	b.report("a", corev1.ConditionFalse, nil)
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionFalse, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 
-	b.report("b", corev1.ConditionTrue, nil)
+	b.reportPod("b", corev1.ConditionTrue, nil)
 	b.waitForTargets("ab")
-	b.BeginContainerStop("stranger", true)()
+	b.BeginContainerStop("unknown", true)()
 	b.rules.mu.Lock()
 	b.rules.latency = 50 * time.Millisecond
 	b.rules.mu.Unlock()
@@ -152,25 +152,25 @@ func TestStopping(t *testing.T) {
 	done = b.BeginContainerStop("a", true)
 	require.Equal(t, "b", b.rules.currentTargets())
 	require.GreaterOrEqual(t, time.Since(began), 50*time.Millisecond+drainTime)
-	b.report("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
+	b.reportPod("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
 	time.Sleep(100 * time.Millisecond)
 	require.Equal(t, "b", b.rules.currentTargets())
 	done()
-	b.report("a", corev1.ConditionFalse, nil)
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionFalse, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.waitForTargets("ab")
 
 	// The other pod has just become ready, and is not in the rules yet.
-	b.report("b", corev1.ConditionFalse, nil)
+	b.reportPod("b", corev1.ConditionFalse, nil)
 	b.waitForTargets("a")
-	b.report("b", corev1.ConditionTrue, nil)
+	b.reportPod("b", corev1.ConditionTrue, nil)
 	b.BeginContainerStop("a", false)()
 	require.Equal(t, "b", b.rules.currentTargets())
-	b.report("a", corev1.ConditionFalse, nil)
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionFalse, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.waitForTargets("ab")
 
-	b.report("b", corev1.ConditionTrue, &pod.Stop{})
+	b.reportPod("b", corev1.ConditionTrue, &pod.Stop{})
 	b.waitForTargets("a")
 	began = time.Now()
 	b.BeginContainerStop("b", true)()
@@ -214,7 +214,7 @@ func TestMarkWaiting(t *testing.T) {
 func TestWithoutServices(t *testing.T) {
 	b := newFixture(t)
 	stop := b.start()
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.Set(nil)
 	time.Sleep(50 * time.Millisecond)
 	require.Zero(t, b.rules.applied)
@@ -245,22 +245,22 @@ func TestKubeProxy(t *testing.T) {
 	b := newFixture(t)
 	b.rules.otherProxy = "kube-proxy"
 	defer b.start()()
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	require.Eventually(t, func() bool { return b.List().Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
 	require.Empty(t, b.Hosts("shop"))
 	require.Empty(t, b.rules.currentTargets())
 }
 
-// TestOff checks that disabling Services removes the existing rules.
-func TestOff(t *testing.T) {
+// TestDisablingServicesRemovesRules checks that disabling Services removes the existing rules.
+func TestDisablingServicesRemovesRules(t *testing.T) {
 	b := newFixture(t)
 	stop := b.start()
-	b.report("a", corev1.ConditionTrue, nil)
+	b.reportPod("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	b.waitForTargets("a")
 	stop()
-	b.off = "Services are off"
+	b.disabledReason = "Services are off"
 	defer b.start()()
 	b.Set(web())
 	b.waitForTargets("")

@@ -21,29 +21,29 @@ import (
 )
 
 // enter moves a goroutine into the node's namespace permanently.
-func (l *lan) enter() {
+func (l *testNetwork) enter() {
 	goruntime.LockOSThread()
 	if err := netns.Set(l.node); err != nil {
 		panic(err) // never continue in the namespace of the host
 	}
 }
 
-// lanTable is a Table whose Watch runs in the node's network namespace.
-type lanTable struct {
+// namespacedTable is a Table whose Watch runs in the node's network namespace.
+type namespacedTable struct {
 	*Table
-	lan *lan
+	network *testNetwork
 }
 
-func (t lanTable) Watch(ctx context.Context, changed func()) {
-	t.lan.enter()
+func (t namespacedTable) Watch(ctx context.Context, changed func()) {
+	t.network.enter()
 	t.Table.Watch(ctx, changed)
 }
 
 // proxy runs a Proxy in the node's network namespace. The returned function sets the Endpoints of its only Service.
-func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
+func (l *testNetwork) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 	p := New(withHost(Options{
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newFixture(l.t).store,
-		Events: events.NewLog("nodelet", "edge"), Rules: lanTable{NewTable("nodelet"), l},
+		Events: events.NewLog("nodelet", "edge"), Rules: namespacedTable{NewTable("nodelet"), l},
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	}))
 	p.Pods.Put(podsync.Report{ // only pods and the node reach a ClusterIP
@@ -66,25 +66,25 @@ func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 }
 
 // await polls on the test's own thread. It times out before the periodic resync could repair the rules.
-func (l *lan) await(what string, condition func() bool) {
+func (l *testNetwork) await(what string, condition func() bool) {
 	l.t.Helper()
 	for began := time.Now(); !condition(); time.Sleep(20 * time.Millisecond) {
 		require.Less(l.t, time.Since(began), checkPeriod/2, what)
 	}
 }
 
-func (l *lan) awaitServer(name, what string) {
+func (l *testNetwork) awaitServer(name, what string) {
 	l.t.Helper()
 	l.await(what, func() bool { return strings.HasPrefix(l.request(l.client.ns, "192.0.2.1:30080"), name+" ") })
 }
 
 func TestRealEndpointsOutsidePodNetwork(t *testing.T) {
-	l := newLAN(t)
+	l := newTestNetwork(t)
 	set := l.proxy(corev1.ServiceAffinityNone)
 	for name, server := range map[string]peer{"nas": l.client, "host": {ns: l.node, ip: "192.0.2.1"}} {
 		l.serve(server.ns, name, "tcp", 8080)
 		set(server.ip)
-		l.awaitServer(name, "the node port works")
+		l.awaitServer(name, "the node port is reachable")
 		require.Contains(t, l.request(l.c.ns, "10.96.0.10:80"), name+" ")
 		require.Contains(t, l.request(l.node, "10.96.0.10:80"), name+" ")
 	}
@@ -93,7 +93,7 @@ func TestRealEndpointsOutsidePodNetwork(t *testing.T) {
 func TestRealRepair(t *testing.T) {
 	for _, affinity := range []corev1.ServiceAffinity{corev1.ServiceAffinityNone, corev1.ServiceAffinityClientIP} {
 		t.Run(string(affinity), func(t *testing.T) {
-			l := newLAN(t)
+			l := newTestNetwork(t)
 			l.serve(l.a.ns, "a", "tcp", 8080)
 			l.serve(l.b.ns, "b", "tcp", 8080)
 			set := l.proxy(affinity)

@@ -18,7 +18,7 @@ const (
 	loopbackIndex = 1
 )
 
-// fallbackRoutes make ClusterIPs reachable from a machine without a default route, where connect fails before any
+// fallbackRoutes make ClusterIPs reachable from a host without a default route, where connect fails before any
 // rule can translate the address. They are in the table "default", which the kernel consults last.
 type fallbackRoutes struct {
 	// installed is nil while it is unknown.
@@ -42,7 +42,7 @@ func (f *fallbackRoutes) update(table string, states []services.State, dns netip
 	f.installed = nil
 	template := netlink.Route{
 		Table: unix.RT_TABLE_DEFAULT, Protocol: routeProtocol, LinkIndex: loopbackIndex, Scope: netlink.SCOPE_LINK,
-		Priority: int(crc32.ChecksumIEEE([]byte(table)) >> 1), // distinguishes the agents of a machine
+		Priority: int(crc32.ChecksumIEEE([]byte(table)) >> 1), // distinguishes agents on the same host
 	}
 	existing, err := netlink.RouteListFiltered(unix.AF_INET, &template, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
 	missing := maps.Clone(desired)

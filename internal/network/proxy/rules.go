@@ -88,11 +88,11 @@ func contentsOf(states []services.State, n topology) tableContents {
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
 	tx.Add(&knftables.Map{Name: mapServices, Type: "ipv4_addr . inet_proto . inet_service : verdict"})
-	local := anyPort(states, func(p services.Port) bool { return len(p.HostPorts) > 0 })
-	if local {
+	hasNodePorts := anyPort(states, func(p services.Port) bool { return len(p.HostPorts) > 0 })
+	if hasNodePorts {
 		tx.Add(&knftables.Map{Name: mapNodePorts, Type: "inet_proto . inet_service : verdict"})
 	}
-	writeBase(tx, local, n)
+	writeBase(tx, hasNodePorts, n)
 	if anyPort(states, func(p services.Port) bool { return p.HasRemoteTarget }) {
 		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat " + isRemote + " masquerade"})
 	}
@@ -115,7 +115,7 @@ func contentsOf(states []services.State, n topology) tableContents {
 }
 
 // writeBase adds the base chains.
-func writeBase(tx *tableContents, local bool, n topology) {
+func writeBase(tx *tableContents, hasNodePorts bool, n topology) {
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
@@ -123,7 +123,7 @@ func writeBase(tx *tableContents, local bool, n topology) {
 		n.access.writeLocalClientChain(tx, chainClusterIPs, "goto "+chainServices)
 		incoming = []string{"ip daddr @" + setIPs + " jump " + chainClusterIPs}
 	}
-	if local {
+	if hasNodePorts {
 		// A host process keeps its port, even if it starts listening after the rules were written.
 		const toHost, dispatch = "fib daddr type local ip daddr != 127.0.0.0/8", "meta l4proto . th dport vmap @" + mapNodePorts
 		tx.Add(&knftables.Chain{Name: chainNodePorts})

@@ -23,7 +23,7 @@ import (
 const (
 	// initialSyncTimeout limits the wait for adopted pods to be inspected. The rules are unchanged until then.
 	initialSyncTimeout = 10 * time.Second
-	// checkPeriod is how often the machine is checked for other proxies and listening programs.
+	// checkPeriod is how often the host is checked for other Service proxies and for listening sockets.
 	checkPeriod = time.Minute
 	// repairDelay limits the rate of repairs when another program keeps changing the table.
 	repairDelay = 250 * time.Millisecond
@@ -197,7 +197,7 @@ func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Durat
 		next = min(next, retryPeriod)
 	}
 	if stopping {
-		next = min(next, settleTime)
+		next = min(next, stoppingHoldTime)
 	}
 	if expires > 0 {
 		next = min(next, expires)
@@ -208,8 +208,8 @@ func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Durat
 	return max(next, time.Millisecond)
 }
 
-// markWaiting sets Waiting on the Services that recently lost their endpoints, and returns the time until the first
-// such wait expires, or 0.
+// markWaiting sets AwaitingEndpoints on the Services that recently lost their endpoints, and returns the time until the
+// first such wait expires, or 0.
 func (l *loop) markWaiting(states []services.State, now time.Time) (expires time.Duration) {
 	before := l.emptySince
 	l.emptySince = map[types.NamespacedName]time.Time{}

@@ -14,15 +14,15 @@ const (
 	applyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
-	// settleTime is how long a pod that stays ready counts as stopping after one of its containers was stopped.
-	settleTime = time.Second
+	// stoppingHoldTime is how long a pod that stays ready counts as stopping after one of its containers was stopped.
+	stoppingHoldTime = time.Second
 )
 
 // stopTracker tracks the pods in which a container is being stopped.
 type stopTracker struct {
 	mu      sync.Mutex // guards the fields below
 	pods    map[types.UID]stop
-	waiting []chan struct{} // closed once the rules reflect pods
+	waiting []chan struct{} // closed after the next rule sync
 	// endpoints are the pods that are endpoints in the applied rules.
 	endpoints map[types.UID]bool
 	// removedAt records when pods were recently removed from the rules.
@@ -106,7 +106,7 @@ func (s *stopTracker) clearFinished(uid types.UID) {
 	}
 }
 
-// state returns a pod's values for services.Pod.
+// state returns the Stopping and Terminating fields of a pod's services.Pod.
 func (s *stopTracker) state(uid types.UID) (stopping, terminating bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,12 +119,12 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for uid, entry := range s.pods {
-		if entry.inProgress == 0 && time.Since(entry.ended) >= settleTime {
+		if entry.inProgress == 0 && time.Since(entry.ended) >= stoppingHoldTime {
 			delete(s.pods, uid)
 		}
 	}
 	for uid, at := range s.removedAt {
-		if time.Since(at) >= settleTime {
+		if time.Since(at) >= stoppingHoldTime {
 			delete(s.removedAt, uid)
 		}
 	}

@@ -38,7 +38,7 @@ func TestRealTable(t *testing.T) {
 	const sysctl = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	for _, filter := range []string{"1", "0"} {
 		t.Run("bridge-nf-call-iptables="+filter, func(t *testing.T) {
-			l := newLAN(t)
+			l := newTestNetwork(t)
 			if _, err := os.Stat(sysctl); err == nil {
 				require.NoError(t, os.WriteFile(sysctl, []byte(filter), 0o600))
 			} else if filter == "1" {
@@ -70,12 +70,12 @@ func TestRealTable(t *testing.T) {
 
 			// From another pod, from an endpoint, from the host and from outside.
 			for _, from := range []peer{l.c, l.a, {ns: l.node}} {
-				found := l.servers(from.ns, "10.96.0.10:80")
+				found := l.countReplies(from.ns, "10.96.0.10:80")
 				require.Equal(t, 30, found["a"]+found["b"], "%v", found)
 				require.Len(t, found, 2)
 			}
 			for _, address := range []string{"192.0.2.1:30080", "192.0.2.1:80"} {
-				found := l.servers(l.client.ns, address)
+				found := l.countReplies(l.client.ns, address)
 				require.Equal(t, 30, found["a"]+found["b"], "%v", found)
 			}
 			require.Contains(t, l.request(l.client.ns, "192.0.2.1:80"), " 192.0.2.2", "the client IP is preserved")
@@ -86,13 +86,13 @@ func TestRealTable(t *testing.T) {
 			require.Contains(t, l.request(l.c.ns, "10.96.0.10:81"), "refused")
 
 			// An active UDP flow moves to another pod when its endpoint is removed.
-			send := l.sender(l.c.ns, "10.96.0.10:53")
+			send := l.udpClient(l.c.ns, "10.96.0.10:53")
 			first := send()
 			require.Contains(t, []string{"a", "b"}, first)
 			remaining := map[string]services.Pod{"a": b, "b": a}[first]
 			apply(remaining)
 			require.Equal(t, remaining.Name, send())
-			require.Equal(t, map[string]int{remaining.Name: 30}, l.servers(l.c.ns, "10.96.0.10:80"))
+			require.Equal(t, map[string]int{remaining.Name: 30}, l.countReplies(l.c.ns, "10.96.0.10:80"))
 
 			apply()
 			for _, from := range []peer{l.c, {ns: l.node}} {
@@ -119,13 +119,13 @@ func TestRealTable(t *testing.T) {
 
 			s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
 			apply(a, b)
-			require.Len(t, l.servers(l.c.ns, "10.96.0.10:80"), 1)
+			require.Len(t, l.countReplies(l.c.ns, "10.96.0.10:80"), 1)
 
 			require.Empty(t, table.Check())
 			require.NoError(t, exec.CommandContext(t.Context(), "nft", "flush", "ruleset").Run())
 			require.Empty(t, table.Check())
 			apply(a, b)
-			require.Len(t, l.servers(l.c.ns, "10.96.0.10:80"), 1)
+			require.Len(t, l.countReplies(l.c.ns, "10.96.0.10:80"), 1)
 
 			cilium := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "cilium_host"}}
 			require.NoError(t, netlink.LinkAdd(cilium))

@@ -20,7 +20,7 @@ import (
 )
 
 // nft runs a script in the node's network namespace.
-func (l *lan) nft(script string) string {
+func (l *testNetwork) nft(script string) string {
 	l.t.Helper()
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script + "\n")
@@ -30,7 +30,7 @@ func (l *lan) nft(script string) string {
 }
 
 // apply writes the rules of one Service.
-func (l *lan) apply(table *Table, s services.Service, pods ...services.Pod) {
+func (l *testNetwork) apply(table *Table, s services.Service, pods ...services.Pod) {
 	l.t.Helper()
 	require.NoError(l.t, table.Apply(l.t.Context(), services.Resolve([]services.Service{s}, pods, nil)))
 }
@@ -43,17 +43,17 @@ func nodePort(protocol corev1.Protocol) services.Service {
 const otherNAT = "table ip other { chain c { type nat hook postrouting priority 100; ip saddr 10.8.0.1 masquerade; }; }"
 
 func TestRealStaleUDPFlows(t *testing.T) {
-	l := newLAN(t)
+	l := newTestNetwork(t)
 	l.nft(otherNAT)
 	l.serve(l.a.ns, "a", "udp", 8080)
 	l.serve(l.client.ns, "unrelated", "udp", 30080)
-	require.Equal(t, "unrelated", l.sender(l.c.ns, "192.0.2.2:30080")())
+	require.Equal(t, "unrelated", l.udpClient(l.c.ns, "192.0.2.2:30080")())
 	table := NewTable("nodelet")
 	var send func() string
 	for _, when := range []string{"before the Service existed", "while the table was lost"} {
 		l.nft("add table ip nodelet; delete table ip nodelet")
 		table.Check()
-		send = l.sender(l.client.ns, "192.0.2.1:30080")
+		send = l.udpClient(l.client.ns, "192.0.2.1:30080")
 		require.NotEqual(t, "a", send())
 		l.apply(table, nodePort(corev1.ProtocolUDP), podAt("a", l.a.ip))
 		require.Equal(t, "a", send(), "the client started %s", when)
@@ -66,17 +66,18 @@ func TestRealStaleUDPFlows(t *testing.T) {
 	require.NotEqual(t, "a", send(), "the Service was deleted")
 }
 
-// affinityLAN returns three pods, and a function that returns the pod of each of 30 clients.
-func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, backendsFor func(first byte) string) {
+// newAffinityNetwork returns three pods, and a function that connects from 30 consecutive client IPs and returns the names of
+// the pods that answered.
+func newAffinityNetwork(t *testing.T) (l *testNetwork, pods []services.Pod, backendsFor func(first byte) string) {
 	t.Helper()
-	l = newLAN(t)
+	l = newTestNetwork(t)
 	for i, p := range []peer{l.a, l.b, l.c} {
 		pods = append(pods, podAt("abc"[i:i+1], p.ip))
 		l.serve(p.ns, pods[i].Name, "tcp", 8080)
 	}
 	unshare.InNetwork(l.t, l.client.ns, func() {
 		for i := 10; i < 100; i++ {
-			l.address("eth0", fmt.Sprintf("192.0.2.%d/24", i))
+			l.addAddress("eth0", fmt.Sprintf("192.0.2.%d/24", i))
 		}
 	})
 	return l, pods, func(first byte) string {
@@ -96,7 +97,7 @@ func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, backendsFor func(fi
 }
 
 func TestRealAffinity(t *testing.T) {
-	l, pods, backendsFor := affinityLAN(t)
+	l, pods, backendsFor := newAffinityNetwork(t)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
 	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
 	l.apply(table, s, pods[0])
@@ -126,7 +127,7 @@ func TestRealAffinity(t *testing.T) {
 }
 
 func TestRealUpgradeKeepsClients(t *testing.T) {
-	l, pods, backendsFor := affinityLAN(t)
+	l, pods, backendsFor := newAffinityNetwork(t)
 	l.nft(`include "./testdata/81484f7.nft"`)
 	before := backendsFor(10)
 	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
@@ -140,7 +141,7 @@ func TestRealUpgradeKeepsClients(t *testing.T) {
 // A recreated chain or map refuses a connection only once in hundreds of updates, so this compares
 // the kernel's handles instead of sending traffic.
 func TestRealUpdateIsInPlace(t *testing.T) {
-	l := newLAN(t)
+	l := newTestNetwork(t)
 	handles := func() []string {
 		out, err := exec.Command("nft", "--handle", "list", "ruleset").Output()
 		require.NoError(t, err)

@@ -45,7 +45,7 @@ type Service struct {
 	Backends []Backend
 	// Problems are messages for the user.
 	Problems []string
-	// IsAPIServer marks the Service of the agent's own IsAPIServer, which has no manifest.
+	// IsAPIServer marks the Service for the agent's built-in Kubernetes API. It has no manifest.
 	IsAPIServer bool
 }
 
@@ -160,8 +160,8 @@ func (a *allocator) takePort(s *Service, i int, port int32) bool {
 	return true
 }
 
-// requestsIP reports whether a Service names an address in this node's range. Any other address comes
-// from a cluster's export and is reallocated.
+// requestsIP reports whether a Service specifies a ClusterIP in this node's range. Any other address is assumed to come
+// from a manifest exported from a cluster, and is reallocated.
 func (a *allocator) requestsIP(s *corev1.Service) bool {
 	ip, err := netip.ParseAddr(s.Spec.ClusterIP)
 	return err == nil && a.ClusterIPs.Contains(ip)
@@ -227,7 +227,7 @@ func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
 }
 
 func (a *allocator) chooseIP(s *Service) bool {
-	size := uint32(1)<<min(32-a.ClusterIPs.Bits(), 24) - 1 // without the last one
+	size := uint32(1)<<min(32-a.ClusterIPs.Bits(), 24) - 1 // excludes the broadcast address
 	first := uint32(staticAddresses)
 	if size <= 2*staticAddresses {
 		first = 1

@@ -105,7 +105,7 @@ func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
 	unusable := ""
 	for _, slice := range declared {
 		for _, e := range slice.Endpoints {
-			ip, _ := netip.ParseAddr(e.Addresses[0]) // the IsAPIServer gives further addresses no meaning
+			ip, _ := netip.ParseAddr(e.Addresses[0]) // the API defines no meaning for additional addresses
 			b := Backend{Address: ip, Hostname: ptr.Deref(e.Hostname, ""), Ports: slice.Ports}
 			switch {
 			case !ip.Is4() || slice.AddressType == discoveryv1.AddressTypeFQDN:

@@ -20,7 +20,7 @@ const dnsOffset = 10
 // DNSAddress chooses the DNS server's address from the start of the Service CIDR. agent is "" for the default agent.
 // Additional agents on the host begin at another offset, because a stopped agent's address appears to be free.
 func DNSAddress(list []Service, r Ranges, agent string, taken func(netip.Addr) bool) (netip.Addr, bool) {
-	size := uint32(1)<<min(32-r.ClusterIPs.Bits(), 24) - 2 // without the first and the last
+	size := uint32(1)<<min(32-r.ClusterIPs.Bits(), 24) - 2 // excludes the network and broadcast addresses
 	begin := uint32(dnsOffset - 1)
 	if agent != "" {
 		begin += 1 + hash(agent)%(min(size, staticAddresses-dnsOffset)-1)
@@ -34,7 +34,7 @@ func DNSAddress(list []Service, r Ranges, agent string, taken func(netip.Addr) b
 	return netip.Addr{}, false
 }
 
-// WithDNS adds the Service that names the DNS server, unless the address is invalid or a manifest has the name.
+// WithDNS adds the kube-dns Service, unless the address is invalid or a manifest already defines it.
 func WithDNS(states []State, address netip.Addr) []State {
 	if !address.IsValid() || slices.ContainsFunc(states, func(s State) bool { return s.Namespace == DNSNamespace && s.Name == DNSName }) {
 		return states

@@ -46,7 +46,7 @@ type Port struct {
 	Targets []netip.AddrPort
 	// HostPorts are the host's ports that forward to the same targets.
 	HostPorts []int32
-	// HasRemoteTarget means that a target is not a pod of this node, so its replies may bypass this machine.
+	// HasRemoteTarget means that a target is not a pod of this node, so its replies may bypass this node.
 	HasRemoteTarget bool
 }
 

@@ -16,14 +16,14 @@ import (
 func Env(list []Service, namespace string) []corev1.EnvVar {
 	var visible []*corev1.Service
 	for i := range list {
-		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.IsAPIServer { // a pod without a token must not assume a cluster
+		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.IsAPIServer { // pods without a token must not try in-cluster config
 			visible = append(visible, s.Service)
 		}
 	}
 	return envvars.FromServices(visible)
 }
 
-// ClusterEnv returns the environment variables for the cluster's Services: the IsAPIServer server's and, with
+// ClusterEnv returns the environment variables for the cluster's Services: the API server's and, with
 // enableServiceLinks, those in the pod's namespace.
 func ClusterEnv(list []*corev1.Service, p *corev1.Pod) []corev1.EnvVar {
 	const apiServer = "kubernetes"
@@ -68,14 +68,14 @@ func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Na
 	for i := range states {
 		n.addService(&states[i], named)
 	}
-	inside := slices.Clone(n.entries)
+	clusterEntries := slices.Clone(n.entries)
 	for i := range states {
 		s := &states[i]
 		if s.Spec.Type != corev1.ServiceTypeExternalName {
 			continue
 		}
 		target := externalName(s.Service.Service)
-		for _, e := range inside {
+		for _, e := range clusterEntries {
 			if target == e.name+"."+e.namespace+".svc" || target == e.name+"."+e.namespace+".svc."+domain {
 				n.add(s, s.Name, e.address)
 			}

@@ -76,8 +76,8 @@ func TestAllocate(t *testing.T) {
 	require.Equal(t, []string{"no address is free in 10.96.0.0/29; set a larger services.clusterIPRange in the configuration"}, full[0].Problems)
 }
 
-// TestAllocationsStay checks that allocations are stable and unique as Services are added and removed.
-func TestAllocationsStay(t *testing.T) {
+// TestAllocationsAreStable checks that allocations are stable and unique as Services are added and removed.
+func TestAllocationsAreStable(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	smallRange := Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/26")}
 	stored := map[types.NamespacedName]Allocation{}

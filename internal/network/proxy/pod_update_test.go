@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-func TestReselects(t *testing.T) {
+func TestAffectsEndpoints(t *testing.T) {
 	newPod := func(app, tier, hostname string) *corev1.Pod {
 		return &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app, "tier": tier}}, Spec: corev1.PodSpec{Hostname: hostname},

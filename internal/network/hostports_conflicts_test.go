@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestHostPortRows checks which host ports of two pods conflict, in either order.
-func TestHostPortRows(t *testing.T) {
+// TestHostPortConflictsBetweenPods checks which host ports of two pods conflict, in either order.
+func TestHostPortConflictsBetweenPods(t *testing.T) {
 	ports := func(list string) string { return "containers: [{name: a, ports: [" + list + "]}]" }
 	for _, tt := range []struct {
 		name, one, other string
@@ -21,13 +21,13 @@ func TestHostPortRows(t *testing.T) {
 	}{
 		{"no ports", ports(""), ports(""), ""},
 		{"only container ports", ports("{containerPort: 80}"), ports("{containerPort: 80}"), ""},
-		{"other ports", ports("{hostPort: 8001}"), ports("{hostPort: 8002}"), ""},
+		{"different ports", ports("{hostPort: 8001}"), ports("{hostPort: 8002}"), ""},
 		{"the same port", ports("{hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
 		{"protocol defaults to TCP", ports("{hostPort: 8001}"), ports("{hostPort: 8001, protocol: TCP}"), "8001/TCP"},
 		{"another protocol", ports("{hostPort: 8001, protocol: UDP}"), ports("{hostPort: 8001, protocol: TCP}"), ""},
-		{"a third protocol", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: UDP}"), ""},
+		{"SCTP and UDP", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: UDP}"), ""},
 		{"the same SCTP port", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: SCTP}"), "8001/SCTP"},
-		{"other addresses", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.2}"), ""},
+		{"different addresses", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.2}"), ""},
 		{"the same address", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"the same address, another protocol", ports("{hostPort: 8001, hostIP: 127.0.0.1, protocol: UDP}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ""},
 		{"unset and specific address", ports("{hostPort: 8001}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
