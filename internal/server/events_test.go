@@ -32,7 +32,7 @@ func podRef(name string) corev1.ObjectReference {
 }
 
 // Lists support Kubernetes' field selectors.
-func TestEventsSelected(t *testing.T) {
+func TestEventFieldSelectors(t *testing.T) {
 	a := &eventAgent{log: events.NewLog("nodelet", "edge")}
 	a.log.Add(podRef("web"), corev1.EventTypeNormal, "Started", "x")
 	a.log.Add(podRef("db"), corev1.EventTypeWarning, "BackOff", "x")
@@ -67,7 +67,7 @@ func TestEventsSelected(t *testing.T) {
 }
 
 // A watch streams the events after a revision, and stops when its client disconnects.
-func TestEventsWatched(t *testing.T) {
+func TestEventWatch(t *testing.T) {
 	a := &eventAgent{log: events.NewLog("nodelet", "edge")}
 	a.log.Add(podRef("old"), corev1.EventTypeNormal, "Started", "x")
 	s := httptest.NewServer(server.Handler(a))

@@ -14,8 +14,8 @@ import (
 )
 
 // Shutdown waits for a handler even if its connection was hijacked.
-func TestServeWaits(t *testing.T) {
-	for name, hijack := range map[string]bool{"an answer": false, "a connection taken over": true} {
+func TestShutdownWaitsForHandlers(t *testing.T) {
+	for name, hijack := range map[string]bool{"regular response": false, "hijacked connection": true} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "s")
 			l, err := Listen(path, "no such group")

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestListenReplacesOnlyADeadSocket(t *testing.T) {
+func TestListenReplacesOnlyAStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	first, err := Listen(path, "no such group")
 	require.NoError(t, err)

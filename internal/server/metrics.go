@@ -19,7 +19,8 @@ func ServeMetrics(ctx context.Context, address string, a Health, report func(err
 	}.Serve(ctx, report)
 }
 
-// UsageReporter is an agent that serves container usage. The stub for an unsupported state file does not implement it.
+// UsageReporter is an agent that serves container usage. The stub agent that runs when the state file's version is
+// unsupported does not implement it.
 type UsageReporter interface {
 	ServeUsage(w http.ResponseWriter, r *http.Request)
 }

@@ -11,9 +11,10 @@ import (
 
 // Workloads serves the progress of rollouts and the deletion of their pods.
 type Workloads interface {
-	// Rollouts returns the progress of all objects. With sync, it covers every earlier change of the manifest directory.
+	// Rollouts returns the progress of all rollouts. With sync, it first waits until pending manifest changes have been
+	// read.
 	Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error)
-	// DeletePod deletes a pod of a workload. Any other name is not found.
+	// DeletePod deletes a pod that a workload owns. It returns a not-found error for any other pod.
 	DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error
 	// RestartSidecarSet starts a rollout that restarts the sidecars of a set.
 	RestartSidecarSet(ctx context.Context, name string) (token string, err error)

@@ -98,8 +98,8 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, writeTimeout tim
 	if !handlers.wait() {
 		klog.InfoS("Timed out waiting for in-flight requests; shutting down anyway", "address", l.Addr())
 	}
-	if served := <-ended; !errors.Is(served, http.ErrServerClosed) {
-		return errors.Join(served, err)
+	if serveErr := <-ended; !errors.Is(serveErr, http.ErrServerClosed) {
+		return errors.Join(serveErr, err)
 	}
 	return err
 }

@@ -31,7 +31,7 @@ import (
 
 // fakeAgent is a fake server.Agent that records its requests.
 type fakeAgent struct {
-	server.Storage // tested with the commands
+	server.Storage // covered by the CLI tests
 	server.Workloads
 	server.Credentials
 
@@ -49,7 +49,7 @@ type fakeAgent struct {
 	calls     []string
 }
 
-func (*fakeAgent) Inspection() server.Inspection { return nil } // tested with the commands
+func (*fakeAgent) Inspection() server.Inspection { return nil } // covered by the CLI tests
 
 func (a *fakeAgent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {

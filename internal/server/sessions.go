@@ -57,8 +57,8 @@ func unixPeer(c net.Conn) (peer *unix.Ucred) {
 	if err != nil {
 		return nil
 	}
-	closed := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if closed != nil || err != nil {
+	controlErr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	if controlErr != nil || err != nil {
 		return nil
 	}
 	return peer

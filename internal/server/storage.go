@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// Storage serves the state that outlives manifests: claim data and Job results.
+// Storage serves the state that outlives manifests: PersistentVolumeClaim data and Job results.
 type Storage interface {
-	// Claims returns the standalone claims, ordered by namespace and name. measure adds their sizes.
+	// Claims returns the PVCs of a standalone node, ordered by namespace and name. measure adds their disk usage.
 	Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error)
 	// DeleteClaim erases the directory of a claim that no pod uses, or unbinds its PersistentVolume.
 	DeleteClaim(ctx context.Context, key types.NamespacedName) error

@@ -43,7 +43,7 @@ type Health interface {
 
 // PodQueries reads pods and their events.
 type PodQueries interface {
-	// Pods returns the pods with their status. It may wait for their first inspection.
+	// Pods returns the pods with their status. It may wait until their status has first been read from the runtime.
 	Pods(ctx context.Context) *corev1.PodList
 	// EventsSince returns the events that changed after a revision. next is closed at the next change.
 	EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{})
@@ -65,10 +65,10 @@ type Commands interface {
 	Drain(ctx context.Context) error
 	Undrain(ctx context.Context) error
 	Drained(ctx context.Context) (agentapi.DrainState, error)
-	// Restart restarts containers in place and in order, by default all long-running ones. The pod
-	// condition that names the token reports the result.
+	// Restart restarts containers in place and in order, by default all long-running ones. The token identifies the
+	// request in the pod condition that reports the result.
 	Restart(ctx context.Context, namespace, name string, containers []string) (token string, err error)
-	// RestartWorkload starts a rolling restart. The workload's status names the token.
+	// RestartWorkload starts a rolling restart. The token identifies the request in the workload's status.
 	RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error)
 }
 

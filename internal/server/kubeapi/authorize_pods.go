@@ -15,7 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
-// authorizePod decides a request or an access review of a pod's token. It allows everything for other users.
+// authorizePod applies RBAC to a request or access review made with a pod's ServiceAccount token. It allows everything
+// for other users.
 func (s *state) authorizePod(user access.User, a rbac.Request) error {
 	if user.Pod == "" || isPublic(a) {
 		return nil

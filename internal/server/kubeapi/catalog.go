@@ -54,7 +54,7 @@ func (c *catalog) update(list []objects.Object) *catalog {
 	return c
 }
 
-// customResources returns the resources that the objects define, and those of custom objects without a definition.
+// customResources returns the resources that CRDs define, and guessed ones for custom objects without a CRD.
 func customResources(list []objects.Object) (out []apis.Resource) {
 	known := map[schema.GroupKind]bool{}
 	for _, r := range apis.BuiltinResources() {

@@ -15,9 +15,9 @@ import (
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
-func TestCustomResourcesFollowTheirDefinition(t *testing.T) {
+func TestCustomResourcesAreServedPerCRD(t *testing.T) {
 	const path = "/apis/example.com/v1/namespaces/shop/peas"
-	a := newFakeAgent(t.Context(), append(passive(t, `---
+	a := newFakeAgent(t.Context(), append(parseStoredOnly(t, `---
 {apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: peas.example.com}, spec: {group: example.com,
   names: {kind: Pod, plural: peas}, versions: [{name: v1beta1, served: true}, {name: v1, served: true}, {name: v2}]}}
 ---

@@ -39,8 +39,8 @@ type Options struct {
 	Kubelet server.Kubelet
 	// Snapshot returns the current state. Calls do not overlap.
 	Snapshot func(context.Context) (Snapshot, error)
-	// Sync runs before each read of a declared kind. It waits until the agent has read the manifests written so far.
-	// An error fails the read, which could otherwise report on a previous version.
+	// Sync runs before each read of a kind that manifests declare. It waits until the agent has read all manifests
+	// written so far. An error fails the read, which could otherwise return stale data.
 	Sync func(context.Context) error
 	// Usage measures the node and the pods. It may return a partial result with an error.
 	Usage func(context.Context, []corev1.Pod) (*statsapi.Summary, error)
@@ -102,8 +102,8 @@ func (h *handler) serve(w *response, r *http.Request) error {
 	})
 }
 
-// admit applies the rules of a pod's account, and returns the catalog for a request. It reads the agent's state only if
-// one of them depends on it, so that health checks and logs work while the agent is stuck.
+// admit applies RBAC to a pod's request, and returns the catalog of served kinds. It reads the agent's state only when
+// necessary, so that health checks and logs work while the agent is stuck.
 func (h *handler) admit(q request) (*catalog, error) {
 	a, first := q.attributes(), firstSegment(q.URL.Path)
 	mayBeCustom := (first == "apis" || first == "openapi") && h.builtin.find(q.resource) == nil
@@ -117,8 +117,8 @@ func (h *handler) admit(q request) (*catalog, error) {
 	return st.catalog, st.authorizePod(q.user, a)
 }
 
-// currentState returns the current state. With sync, it includes the manifests that the user has just written. A pod writes
-// none, and must not make the agent scan them.
+// currentState returns the current state. With sync, it includes the manifests that the user has just written. sync is
+// ignored for pods, which must not be able to trigger manifest scans.
 func (h *handler) currentState(q request, sync bool) (*state, error) {
 	if sync && q.user.Pod == "" {
 		if err := h.Sync(q.Context()); err != nil {

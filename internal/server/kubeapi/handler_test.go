@@ -33,16 +33,17 @@ import (
 
 const podsPath = "/api/v1/namespaces/shop/pods"
 
-// fakeAgent is the state behind an API. It refuses logs and streams with a description of the request.
+// fakeAgent supplies the state that the API serves. It fails log and stream requests with an error that echoes the
+// request.
 type fakeAgent struct {
 	server.Kubelet
 	api     http.Handler
 	changed host.Broadcast
 
-	mu        sync.Mutex
-	objects   []objects.Object
-	snapshots int
-	unstable  bool // every snapshot is outdated at once
+	mu          sync.Mutex
+	objects     []objects.Object
+	snapshots   int
+	alwaysStale bool // every snapshot is outdated at once
 }
 
 func newFakeAgent(ctx context.Context, initial ...objects.Object) *fakeAgent {
@@ -59,7 +60,7 @@ func (a *fakeAgent) snapshot(context.Context) (Snapshot, error) {
 	defer a.mu.Unlock()
 	a.snapshots++
 	out := Snapshot{StateChanged: a.changed.Next()}
-	if a.unstable {
+	if a.alwaysStale {
 		a.changed.Notify()
 	}
 	for _, o := range a.objects {
@@ -88,7 +89,7 @@ func (*fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL,
 	return nil, agentapi.NewStatusError(http.StatusConflict, "%+v", q)
 }
 
-// ServeHTTP serves the administrator.
+// ServeHTTP serves a request as the admin user.
 func (a *fakeAgent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.api.ServeHTTP(w, r.WithContext(access.WithUser(r.Context(), access.User{Name: "admin"})))
 }
@@ -205,7 +206,7 @@ func TestRepresentations(t *testing.T) {
 	require.Empty(t, decode[metav1.Table](t, get(podsPath+"?includeObject=None", table)).Rows[0].Object.Raw)
 }
 
-func TestReviewsAgreeWithRequests(t *testing.T) {
+func TestAccessReviewsMatchAuthorization(t *testing.T) {
 	secret := &corev1.Secret{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"}, ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a"}}
 	a := newFakeAgent(t.Context(), newPod("a", "web", "main"), secret)
 	const reviews = "/apis/authorization.k8s.io/v1/"

@@ -27,7 +27,7 @@ import (
 type kind struct {
 	version                    schema.GroupVersion
 	name, resource, shortNames string
-	// id is the kind of its objects in the store.
+	// id is the kind name under which the store indexes its objects.
 	id                    string
 	clusterScoped, custom bool
 	// inAll puts the kind into `kubectl get all`.
@@ -39,7 +39,7 @@ type kind struct {
 	cells   func(objects.Object) []any
 	// fields returns the selectable fields other than name and namespace.
 	fields func(objects.Object) fields.Set
-	// measure is set for kinds whose objects come from a measurement instead of the snapshot.
+	// measure builds the objects of a metrics.k8s.io kind from usage stats. It is nil for other kinds.
 	measure func(*state, *statsapi.Summary) []objects.Object
 }
 
@@ -113,7 +113,7 @@ func kinds() []*kind {
 	))
 }
 
-// group completes the kinds of an API version.
+// group sets the group version of the kinds, and defaults their unset fields.
 func group(version schema.GroupVersion, list ...*kind) []*kind {
 	for _, k := range list {
 		k.version, k.id = version, cmp.Or(k.id, k.name)

@@ -14,7 +14,7 @@ const (
 	// Limits on concurrent requests. Administrators, view credentials and pods each have their own, so that none can
 	// lock out another. Streams are logs, exec, attach and port forwarding.
 	maxReads, maxWatches, maxStreams = 64, 256, 256
-	// The share of one pod.
+	// Per-pod limits.
 	maxPodReads, maxPodWatches, maxPodStreams = 16, 64, 16
 )
 

@@ -17,7 +17,7 @@ import (
 // metricsWindow is the shortest time over which CPU usage is averaged.
 const metricsWindow = time.Second
 
-// measure returns the objects of a kind of metrics.k8s.io.
+// measure collects usage stats and returns them as NodeMetrics or PodMetrics.
 func (h *handler) measure(q request, st *state) ([]objects.Object, error) {
 	var pods []corev1.Pod
 	for _, p := range objects.OfType[*corev1.Pod](st.list("Pod")) {

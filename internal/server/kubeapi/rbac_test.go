@@ -24,7 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
-func passive(t *testing.T, text string) []objects.Object {
+func parseStoredOnly(t *testing.T, text string) []objects.Object {
 	t.Helper()
 	m := source.Parse("/m", []byte(text))
 	require.Empty(t, m.Problems)
@@ -45,10 +45,10 @@ func podUser(account string) access.User {
 	return access.User{Pod: types.UID(account), Account: types.NamespacedName{Namespace: "shop", Name: account}}
 }
 
-func TestTokenNeverWritesOrOpensASession(t *testing.T) {
+func TestPodTokenCannotWriteOrExec(t *testing.T) {
 	node := &corev1.Node{TypeMeta: metav1.TypeMeta{Kind: "Node"}, ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 	all := grant("root", "{verbs: ['*'], apiGroups: ['*'], resources: ['*']}, {verbs: ['*'], nonResourceURLs: ['*']}")
-	a := newFakeAgent(t.Context(), append(passive(t, all), newPod("a", "web", "main"), node)...)
+	a := newFakeAgent(t.Context(), append(parseStoredOnly(t, all), newPod("a", "web", "main"), node)...)
 	for line, want := range map[string]int{
 		"GET " + podsPath + "/a": 200, "DELETE " + podsPath + "/a": 403, "POST " + podsPath: 403, "list " + podsPath: 403,
 		"GET " + podsPath + "/a/exec": 403, "POST " + podsPath + "/a/attach": 403, "GET " + podsPath + "/a/portforward": 403,
@@ -63,7 +63,7 @@ func TestTokenNeverWritesOrOpensASession(t *testing.T) {
 func TestPodWatchesAreLimitedAndEndWithTheBinding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rule = "{verbs: [watch], apiGroups: [''], resources: [pods]}"
-		a := newFakeAgent(t.Context(), passive(t, grant("a", rule)+grant("b", rule))...)
+		a := newFakeAgent(t.Context(), parseStoredOnly(t, grant("a", rule)+grant("b", rule))...)
 		watch := func(account, query string) *httptest.ResponseRecorder {
 			return a.do(podUser(account), http.MethodGet, podsPath+"?watch=1"+query, "", nil)
 		}
@@ -116,7 +116,7 @@ func randomPolicy(random *rand.Rand, accounts int) string {
 	return b.String()
 }
 
-// requestsToCompare lists every built-in kind, and has all forms of request for some.
+// requestsToCompare returns a list request for every built-in kind, and get, list and watch variants for a few.
 func requestsToCompare() []string {
 	targets := []string{"/version", "/apis", "/livez", "/metrics/slis", "/api/v1/namespaces/shop", podsPath + "/x/log", podsPath + "/y/log"}
 	for _, k := range newCatalog(nil, "v1.0.0").kinds {
@@ -151,7 +151,7 @@ func TestRealRBACVerdicts(t *testing.T) {
 	client, err := rest.HTTPClientFor(config)
 	require.NoError(t, err)
 
-	a := newFakeAgent(t.Context(), passive(t, policy)...)
+	a := newFakeAgent(t.Context(), parseStoredOnly(t, policy)...)
 	ours := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user := podUser(strings.TrimPrefix(r.Header.Get("Impersonate-User"), "system:serviceaccount:shop:"))
 		r.Header.Del("Impersonate-User")
@@ -167,12 +167,12 @@ func TestRealRBACVerdicts(t *testing.T) {
 		require.NoError(t, response.Body.Close())
 		return response.StatusCode == http.StatusForbidden
 	}
-	counts, settled := map[bool]int{}, time.Now().Add(time.Minute)
+	counts, deadline := map[bool]int{}, time.Now().Add(time.Minute)
 	for _, target := range requestsToCompare() {
 		for account := range accounts {
 			denied := forbidden(ours.URL+target, account)
 			for forbidden(plane.Server()+target, account) != denied { // the controller aggregates roles in the background
-				require.True(t, time.Now().Before(settled), "account a%d, %s: nodelet forbids it: %t", account, target, denied)
+				require.True(t, time.Now().Before(deadline), "account a%d, %s: nodelet forbids it: %t", account, target, denied)
 				time.Sleep(100 * time.Millisecond)
 			}
 			counts[denied]++

@@ -23,11 +23,12 @@ import (
 )
 
 const (
-	// watchPause is the minimum interval between snapshots for watches, which batches bursts of changes.
-	watchPause = 100 * time.Millisecond
-	// bookmarkPeriod is also how late a watch reports a change that came without notification.
+	// watchBatchInterval is the minimum interval between snapshots for watches, which batches bursts of changes.
+	watchBatchInterval = 100 * time.Millisecond
+	// bookmarkPeriod is the interval between bookmarks. It also bounds the delay for changes that trigger no
+	// notification.
 	bookmarkPeriod = 30 * time.Second
-	// maxWatchSeconds caps timeoutSeconds, against an overflow.
+	// maxWatchSeconds caps timeoutSeconds to prevent an overflow.
 	maxWatchSeconds = 1 << 30
 )
 
@@ -148,16 +149,16 @@ func (h *handler) watch(w *response, q request) error {
 	}
 	if wsstream.IsWebSocketRequest(q.Request) {
 		return serveWebSocket(ctx, w, q, func(ctx context.Context, messages io.Writer) {
-			h.follow(ctx, q, watcher{o, json.NewEncoder(messages), ctx.Err}, st)
+			h.streamEvents(ctx, q, watcher{o, json.NewEncoder(messages), ctx.Err}, st)
 		})
 	}
 	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
-	h.follow(ctx, q, watcher{o, json.NewEncoder(w), w.FlushError}, st)
+	h.streamEvents(ctx, q, watcher{o, json.NewEncoder(w), w.FlushError}, st)
 	return nil
 }
 
-// follow sends events until ctx is done, or the client loses the right to watch.
-func (h *handler) follow(ctx context.Context, q request, out watcher, st *state) {
+// streamEvents sends events until ctx is done or RBAC no longer allows the watch.
+func (h *handler) streamEvents(ctx context.Context, q request, out watcher, st *state) {
 	attributes := q.attributes()
 	seen := out.start(st)
 	bookmarks := time.NewTicker(bookmarkPeriod)
@@ -171,7 +172,7 @@ func (h *handler) follow(ctx context.Context, q request, out watcher, st *state)
 			if seen = st.version; !out.wait(ctx, st, bookmarks.C) {
 				return
 			}
-			st, err = h.store.state(ctx, watchPause, bookmarkPeriod-time.Second)
+			st, err = h.store.state(ctx, watchBatchInterval, bookmarkPeriod-time.Second)
 		}
 		if err != nil {
 			if ctx.Err() == nil { // like the API server, which reports even 410 in the stream
@@ -211,7 +212,7 @@ func (w watcher) wait(ctx context.Context, st *state, bookmarks <-chan time.Time
 	case <-bookmarks:
 		w.sendBookmark(st, nil)
 	}
-	return host.Sleep(ctx, watchPause)
+	return host.Sleep(ctx, watchBatchInterval)
 }
 
 func (w watcher) sendBookmark(st *state, annotations map[string]string) {

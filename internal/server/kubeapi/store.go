@@ -77,7 +77,7 @@ type store struct {
 }
 
 func newStore(snapshot func(context.Context) (Snapshot, error), builtin *catalog) *store {
-	// The time makes versions grow across restarts. The random part keeps two processes apart if the clock repeats.
+	// The timestamp makes versions increase across restarts. The random bits avoid a collision if the clock was reset.
 	first := uint64(max(time.Now().Unix(), 1))<<30 | rand.Uint64N(1<<30)
 	s := &store{snapshot: snapshot, current: make(chan *state, 1)}
 	s.current <- &state{catalog: builtin, oldestVersion: first, version: first, dropped: map[string]uint64{}}

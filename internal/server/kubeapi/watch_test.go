@@ -38,19 +38,19 @@ func serveInMemory(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	return &http.Client{Transport: transport}
 }
 
-// watching collects the events of a watch as "TYPE name".
-type watching struct {
+// watchRecorder collects the events of a watch as "TYPE name".
+type watchRecorder struct {
 	mu      sync.Mutex
 	events  []string
 	version string
 }
 
-func startWatch(t *testing.T, c *http.Client, query string) *watching {
+func startWatch(t *testing.T, c *http.Client, query string) *watchRecorder {
 	t.Helper()
 	response, err := c.Get("http://api" + podsPath + "?watch=1&" + query) //nolint:bodyclose // the goroutine does
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, response.StatusCode)
-	w := &watching{}
+	w := &watchRecorder{}
 	go func() {
 		defer func() { _ = response.Body.Close() }()
 		for in, ended := json.NewDecoder(response.Body), false; !ended; {
@@ -75,7 +75,7 @@ func startWatch(t *testing.T, c *http.Client, query string) *watching {
 }
 
 // take returns the new events after a second.
-func (w *watching) take() string {
+func (w *watchRecorder) take() string {
 	time.Sleep(time.Second)
 	synctest.Wait()
 	w.mu.Lock()
@@ -90,7 +90,7 @@ func (a *fakeAgent) version(t *testing.T) string {
 	return decode[corev1.PodList](t, a.get(podsPath)).ResourceVersion
 }
 
-func bulkyPod(text string) *corev1.Pod {
+func largePod(text string) *corev1.Pod {
 	p := newPod("bulky", "web")
 	p.Annotations = map[string]string{"text": strings.Repeat(text, historyBytes/2)}
 	return p
@@ -119,13 +119,13 @@ func TestWatchOptions(t *testing.T) {
 		ctx, disable := context.WithCancel(t.Context())
 		a := newFakeAgent(ctx, newPod("a", "web"))
 		c := serveInMemory(t, a, true)
-		plain, brief := startWatch(t, c, ""), startWatch(t, c, "timeoutSeconds=10&sendInitialEvents=false")
+		plain, withTimeout := startWatch(t, c, ""), startWatch(t, c, "timeoutSeconds=10&sendInitialEvents=false")
 		initial := startWatch(t, c, "sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan&resourceVersion=7")
 		require.Equal(t, "ADDED a", plain.take())
 		require.Equal(t, "ADDED a, BOOKMARK true", initial.take())
-		require.Empty(t, brief.take())
+		require.Empty(t, withTimeout.take())
 		time.Sleep(bookmarkPeriod)
-		require.Equal(t, "END", brief.take())
+		require.Equal(t, "END", withTimeout.take())
 		require.Equal(t, "BOOKMARK", initial.take())
 		require.Equal(t, 2, a.snapshots, "idle watches share one snapshot per period")
 		disable()
@@ -137,7 +137,7 @@ func TestWatchOptions(t *testing.T) {
 
 func TestStaleVersionExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		earlier := newFakeAgent(t.Context(), newPod("a", "web")).version(t) // the clock stands still
+		earlier := newFakeAgent(t.Context(), newPod("a", "web")).version(t) // same fake time as the next agent
 		a := newFakeAgent(t.Context(), newPod("a", "web"))
 		c, listed := serveInMemory(t, a, true), a.version(t)
 		for _, version := range []string{earlier, "1", "9" + listed[1:]} {
@@ -145,7 +145,7 @@ func TestStaleVersionExpires(t *testing.T) {
 		}
 		churn := func(kind string) {
 			for _, text := range []string{"a", "b", "c", "d"} {
-				o := bulkyPod(text)
+				o := largePod(text)
 				o.Kind = kind
 				a.set(newPod("a", "web"), o)
 				a.version(t)
@@ -175,7 +175,7 @@ func TestSlowWatcherIsDisconnected(t *testing.T) {
 			time.Sleep(time.Hour)
 			require.EqualValues(t, 2, open.Load(), "idle watches stay open")
 			for _, text := range "abcdefghij" { // more than the HTTP/2 client buffers
-				a.set(bulkyPod(string(text)))
+				a.set(largePod(string(text)))
 				require.Regexp(t, "^(ADDED|MODIFIED) bulky$", quick.take())
 			}
 			time.Sleep(stallTimeout + time.Second)
@@ -187,14 +187,14 @@ func TestSlowWatcherIsDisconnected(t *testing.T) {
 func TestWatchesShareSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newFakeAgent(t.Context())
-		a.unstable = true
+		a.alwaysStale = true
 		for range 20 {
 			go a.get(podsPath + "?watch=1&timeoutSeconds=10")
 			time.Sleep(time.Millisecond)
 		}
 		time.Sleep(11 * time.Second)
 		synctest.Wait()
-		require.LessOrEqual(t, a.snapshots, 20+int(11*time.Second/watchPause))
+		require.LessOrEqual(t, a.snapshots, 20+int(11*time.Second/watchBatchInterval))
 	})
 }
 
@@ -213,7 +213,7 @@ func TestWatchesAreLimited(t *testing.T) {
 	})
 }
 
-func TestInformerFollowsRestart(t *testing.T) {
+func TestInformerRecoversAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var current atomic.Pointer[fakeAgent]
 		start := func(list ...objects.Object) context.CancelFunc {

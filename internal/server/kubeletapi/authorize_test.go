@@ -44,13 +44,13 @@ func TestAttributes(t *testing.T) {
 		{"DELETE", "/", []string{"delete proxy"}},
 	} {
 		t.Run(c.method+" "+c.path, func(t *testing.T) {
-			api, client := newCluster(t)
-			code, body := doRequest(t, newHandler(options(&agent{}, client, config.Configuration{})), "alice's", c.method, c.path)
+			api, client := newFakeAPIServer(t)
+			code, body := doRequest(t, newHandler(options(&fakeAgent{}, client, config.Configuration{})), "alice's", c.method, c.path)
 			require.Equal(t, http.StatusForbidden, code)
 			require.Contains(t, body, `user "alice" cannot `)
-			var asked []string
+			var requested []string
 			for _, spec := range api.accessReviews {
-				asked = append(asked, spec.ResourceAttributes.Verb+" "+spec.ResourceAttributes.Subresource)
+				requested = append(requested, spec.ResourceAttributes.Verb+" "+spec.ResourceAttributes.Subresource)
 				require.Equal(t, authorizationv1.SubjectAccessReviewSpec{
 					User: "alice", Groups: []string{"dev"}, Extra: map[string]authorizationv1.ExtraValue{"a": {"b"}},
 					ResourceAttributes: &authorizationv1.ResourceAttributes{
@@ -58,15 +58,15 @@ func TestAttributes(t *testing.T) {
 					},
 				}, spec)
 			}
-			require.Equal(t, c.want, asked)
+			require.Equal(t, c.want, requested)
 		})
 	}
 }
 
 // TestAllowed checks that any one subresource suffices, and that only cached decisions apply during an outage.
 func TestAllowed(t *testing.T) {
-	api, client := newCluster(t, "get proxy")
-	h := newHandler(options(&agent{}, client, config.Configuration{}))
+	api, client := newFakeAPIServer(t, "get proxy")
+	h := newHandler(options(&fakeAgent{}, client, config.Configuration{}))
 	for range 3 {
 		code, body := doRequest(t, h, "alice's", http.MethodGet, "/healthz")
 		require.Equal(t, http.StatusOK, code)
@@ -94,8 +94,8 @@ func TestAllowed(t *testing.T) {
 
 // TestUnauthorized checks that anonymous requests are rejected.
 func TestUnauthorized(t *testing.T) {
-	api, client := newCluster(t, "get proxy")
-	h := newHandler(options(&agent{}, client, config.Configuration{}))
+	api, client := newFakeAPIServer(t, "get proxy")
+	h := newHandler(options(&fakeAgent{}, client, config.Configuration{}))
 	code, body := doRequest(t, h, "", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Equal(t, "Unauthorized: a client certificate or a bearer token is needed\n", body)
@@ -106,7 +106,7 @@ func TestUnauthorized(t *testing.T) {
 	}
 	require.Equal(t, 1, api.tokens)
 	off := config.Configuration{Authentication: config.Authentication{Webhook: config.WebhookAuthentication{Enabled: new(false)}}}
-	code, _ = doRequest(t, newHandler(options(&agent{}, client, off)), "alice's", http.MethodGet, "/healthz")
+	code, _ = doRequest(t, newHandler(options(&fakeAgent{}, client, off)), "alice's", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Equal(t, 1, api.tokens)
 	require.Empty(t, api.accessReviews)
@@ -114,7 +114,7 @@ func TestUnauthorized(t *testing.T) {
 
 // TestClientCertificates checks that the CA file is reloaded.
 func TestClientCertificates(t *testing.T) {
-	api, client := newCluster(t, "get healthz")
+	api, client := newFakeAPIServer(t, "get healthz")
 	good, bad := newAuthority(t), newAuthority(t)
 	file := filepath.Join(t.TempDir(), "ca.crt")
 	trust := func(a *authority) {
@@ -122,7 +122,7 @@ func TestClientCertificates(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(file, text, 0o600))
 	}
-	o := options(&agent{}, client, config.Configuration{Authentication: config.Authentication{X509: config.X509{ClientCAFile: file}}})
+	o := options(&fakeAgent{}, client, config.Configuration{Authentication: config.Authentication{X509: config.X509{ClientCAFile: file}}})
 	h := newHandler(o)
 	request := func(c tls.Certificate, path string) (code int, body string) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, http.NoBody)

@@ -37,8 +37,8 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// cluster is a fake API server that authenticates one token and allows the granted requests.
-type cluster struct {
+// fakeAPIServer is a fake API server that authenticates one token and allows the granted requests.
+type fakeAPIServer struct {
 	t       *testing.T
 	codecs  serializer.CodecFactory
 	granted map[string]bool // as in "get metrics"
@@ -49,12 +49,12 @@ type cluster struct {
 	accessReviews []authorizationv1.SubjectAccessReviewSpec
 }
 
-func newCluster(t *testing.T, granted ...string) (*cluster, *kubeclient.Client) {
+func newFakeAPIServer(t *testing.T, granted ...string) (*fakeAPIServer, *kubeclient.Client) {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	require.NoError(t, authenticationv1.AddToScheme(scheme))
 	require.NoError(t, authorizationv1.AddToScheme(scheme))
-	c := &cluster{t: t, codecs: serializer.NewCodecFactory(scheme), granted: map[string]bool{}}
+	c := &fakeAPIServer{t: t, codecs: serializer.NewCodecFactory(scheme), granted: map[string]bool{}}
 	for _, what := range granted {
 		c.granted[what] = true
 	}
@@ -65,13 +65,13 @@ func newCluster(t *testing.T, granted ...string) (*cluster, *kubeclient.Client) 
 	return c, client
 }
 
-func (c *cluster) setDown(down bool) {
+func (c *fakeAPIServer) setDown(down bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.down = down
 }
 
-func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (c *fakeAPIServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.down {
@@ -97,7 +97,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case *authorizationv1.SubjectAccessReview:
 		c.accessReviews = append(c.accessReviews, review.Spec)
 		review.Status.Allowed = c.granted[review.Spec.ResourceAttributes.Verb+" "+review.Spec.ResourceAttributes.Subresource]
-		review.Spec.Groups = []string{"echo"} // must not reach the cached user, whom concurrent requests share
+		review.Spec.Groups = []string{"echo"} // must not leak into the cached UserInfo, which concurrent requests share
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(review); err != nil {
@@ -105,19 +105,19 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// agent has a cluster pod, a static pod, and two pods with similar names.
-type agent struct {
+// fakeAgent has a cluster pod, a static pod, and two pods with similar names.
+type fakeAgent struct {
 	server.Agent
 	runtime *url.URL
 
-	logged   agentapi.LogRequest
-	streamed agentapi.StreamRequest
+	logRequest    agentapi.LogRequest
+	streamRequest agentapi.StreamRequest
 }
 
-func (*agent) Live() error { return nil }
+func (*fakeAgent) Live() error { return nil }
 
-func (*agent) Pods(context.Context) *corev1.PodList {
-	of := func(source, name string, running bool) corev1.Pod {
+func (*fakeAgent) Pods(context.Context) *corev1.PodList {
+	newPod := func(source, name string, running bool) corev1.Pod {
 		p := corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: "shop", Name: name, UID: types.UID("uid-" + name), Annotations: map[string]string{pod.SourceAnnotation: source},
 		}}
@@ -129,19 +129,19 @@ func (*agent) Pods(context.Context) *corev1.PodList {
 		}
 		return p
 	}
-	return &corev1.PodList{Items: []corev1.Pod{of("api", "web", true), of("file", "db", true), of("api", "x-edge", false), of("file", "x", false)}}
+	return &corev1.PodList{Items: []corev1.Pod{newPod("api", "web", true), newPod("file", "db", true), newPod("api", "x-edge", false), newPod("file", "x", false)}}
 }
 
-func (a *agent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
-	a.logged = q
+func (a *fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
+	a.logRequest = q
 	return func(_ context.Context, w io.Writer, _ func() error) error {
 		_, err := io.WriteString(w, "hello\n")
 		return err
 	}, nil
 }
 
-func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	a.streamed = q
+func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+	a.streamRequest = q
 	if a.runtime == nil {
 		return nil, agentapi.NewStatusError(http.StatusNotFound, "no such pod")
 	}
@@ -152,8 +152,8 @@ func staticHandler(text string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, text) })
 }
 
-func (*agent) Metrics() http.Handler      { return staticHandler("a_metric 1\n") }
-func (*agent) ProbeMetrics() http.Handler { return staticHandler("a_probe 1\n") }
+func (*fakeAgent) Metrics() http.Handler      { return staticHandler("a_metric 1\n") }
+func (*fakeAgent) ProbeMetrics() http.Handler { return staticHandler("a_probe 1\n") }
 
 func options(a server.Agent, client *kubeclient.Client, c config.Configuration) Options {
 	return Options{

@@ -22,17 +22,17 @@ type cgroupSeries struct {
 }
 
 func newCgroupSeries(s *samples, labels []string, devices map[cgroups.Device]string) cgroupSeries {
-	ofDevice := append(slices.Clip(labels), "device")
+	deviceLabels := append(slices.Clip(labels), "device")
 	return cgroupSeries{
 		periods:          s.counter("container_cpu_cfs_periods_total", "Periods in which the CPU limit was enforced.", labels...),
 		throttledPeriods: s.counter("container_cpu_cfs_throttled_periods_total", "Periods in which the CPU limit was reached.", labels...),
 		throttledTime:    s.counter("container_cpu_cfs_throttled_seconds_total", "Time spent throttled.", labels...),
 		cache:            s.gauge("container_memory_cache", "Page cache, in bytes.", labels...),
 		swap:             s.gauge("container_memory_swap", "Swap in use, in bytes.", labels...),
-		reads:            s.counter("container_fs_reads_total", "Reads from a block device.", ofDevice...),
-		writes:           s.counter("container_fs_writes_total", "Writes to a block device.", ofDevice...),
-		readBytes:        s.counter("container_fs_reads_bytes_total", "Bytes read from a block device.", ofDevice...),
-		writtenBytes:     s.counter("container_fs_writes_bytes_total", "Bytes written to a block device.", ofDevice...),
+		reads:            s.counter("container_fs_reads_total", "Reads from a block device.", deviceLabels...),
+		writes:           s.counter("container_fs_writes_total", "Writes to a block device.", deviceLabels...),
+		readBytes:        s.counter("container_fs_reads_bytes_total", "Bytes read from a block device.", deviceLabels...),
+		writtenBytes:     s.counter("container_fs_writes_bytes_total", "Bytes written to a block device.", deviceLabels...),
 		devices:          devices,
 	}
 }

@@ -35,7 +35,7 @@ func (u fakeStats) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*s
 }
 
 func TestCadvisorCounters(t *testing.T) {
-	_, body := open(t, func(*Options) {})("/metrics/cadvisor")
+	_, body := newAuthorizedClient(t, func(*Options) {})("/metrics/cadvisor")
 	const (
 		rest    = `id="/kubepods/poduid-db/c-db",image="busybox",name="c-db",namespace="shop",pod="db-edge"} `
 		app     = `{container="app",` + rest

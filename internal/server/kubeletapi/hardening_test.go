@@ -15,7 +15,7 @@ import (
 )
 
 func TestDebuggingHandlersCanBeDisabled(t *testing.T) {
-	get := open(t, func(o *Options) {
+	get := newAuthorizedClient(t, func(o *Options) {
 		o.Config = config.NewCurrent(config.Configuration{EnableDebuggingHandlers: new(false)})
 	})
 	for _, path := range []string{
@@ -33,9 +33,9 @@ func TestDebuggingHandlersCanBeDisabled(t *testing.T) {
 }
 
 func TestAuthorizationCachePeriodsAreConfigurable(t *testing.T) {
-	c, client := newCluster(t, "get proxy")
+	c, client := newFakeAPIServer(t, "get proxy")
 	short := &metav1.Duration{Duration: time.Nanosecond}
-	h := newHandler(options(&agent{}, client, config.Configuration{
+	h := newHandler(options(&fakeAgent{}, client, config.Configuration{
 		Authorization: config.Authorization{Webhook: config.WebhookAuthorization{CacheAuthorizedTTL: short, CacheUnauthorizedTTL: short}},
 	}))
 	for _, granted := range []bool{true, false, true} {
@@ -48,7 +48,7 @@ func TestAuthorizationCachePeriodsAreConfigurable(t *testing.T) {
 }
 
 func TestServerCanBeDisabled(t *testing.T) {
-	require.NoError(t, Run(t.Context(), options(&agent{}, nil, config.Configuration{EnableServer: new(false)})), "it returns at once")
+	require.NoError(t, Run(t.Context(), options(&fakeAgent{}, nil, config.Configuration{EnableServer: new(false)})), "Run returns immediately")
 }
 
 func TestTLSSettingsRestrictHandshakes(t *testing.T) {
@@ -73,10 +73,10 @@ func TestTLSSettingsRestrictHandshakes(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, free.Close())
 			c.server.RootDirectory, c.server.Address, c.server.Port = t.TempDir(), "127.0.0.1", int32(free.Addr().(*net.TCPAddr).Port)
-			_, client := newCluster(t)
+			_, client := newFakeAPIServer(t)
 			ctx, stop := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
-			go func() { ended <- Run(ctx, options(&agent{}, client, c.server)) }()
+			go func() { ended <- Run(ctx, options(&fakeAgent{}, client, c.server)) }()
 			handshake := func(settings *tls.Config) error {
 				settings.InsecureSkipVerify = true
 				conn, err := tls.Dial("tcp", free.Addr().String(), settings)

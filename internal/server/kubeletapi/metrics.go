@@ -73,12 +73,12 @@ func resourceMetrics(used *statsapi.Summary, failure error) samples {
 		s.counter("node_cpu_usage_seconds_total", "Cumulative CPU time of the node.")(n.CPU.Time, seconds(n.CPU))
 		s.gauge("node_memory_working_set_bytes", "Working set of the node.")(n.Memory.Time, value(n.Memory.WorkingSetBytes))
 	}
-	ofPod, ofContainer := []string{"pod", "namespace"}, []string{"container", "pod", "namespace"}
-	podCPU := s.counter("pod_cpu_usage_seconds_total", "Cumulative CPU time of a pod.", ofPod...)
-	podMemory := s.gauge("pod_memory_working_set_bytes", "Working set of a pod.", ofPod...)
-	cpu := s.counter("container_cpu_usage_seconds_total", "Cumulative CPU time of a container.", ofContainer...)
-	memory := s.gauge("container_memory_working_set_bytes", "Working set of a container.", ofContainer...)
-	start := s.gauge("container_start_time_seconds", "Unix time at which a container started.", ofContainer...)
+	podLabels, containerLabels := []string{"pod", "namespace"}, []string{"container", "pod", "namespace"}
+	podCPU := s.counter("pod_cpu_usage_seconds_total", "Cumulative CPU time of a pod.", podLabels...)
+	podMemory := s.gauge("pod_memory_working_set_bytes", "Working set of a pod.", podLabels...)
+	cpu := s.counter("container_cpu_usage_seconds_total", "Cumulative CPU time of a container.", containerLabels...)
+	memory := s.gauge("container_memory_working_set_bytes", "Working set of a container.", containerLabels...)
+	start := s.gauge("container_start_time_seconds", "Unix time at which a container started.", containerLabels...)
 	for _, p := range used.Pods {
 		name, namespace := p.PodRef.Name, p.PodRef.Namespace
 		podCPU(p.CPU.Time, seconds(p.CPU), name, namespace)
@@ -169,10 +169,10 @@ type limitSeries struct {
 }
 
 func newLimitSeries(s *samples, c *config.Configuration, labels []string) limitSeries {
-	const usualPeriod = 100 * time.Millisecond
-	period := usualPeriod
+	const defaultPeriod = 100 * time.Millisecond
+	period := defaultPeriod
 	if d := c.CPUCFSQuotaPeriod; d != nil {
-		period = cmp.Or(d.Duration, usualPeriod)
+		period = cmp.Or(d.Duration, defaultPeriod)
 	}
 	return limitSeries{
 		memory:             s.gauge("container_spec_memory_limit_bytes", "Memory limit, 0 for none.", labels...),

@@ -18,7 +18,7 @@ import (
 type clusterAgent struct {
 	server.Kubelet
 	node          string
-	isBoundToNode func(types.NamespacedName) bool // see Options.Bound
+	isBoundToNode func(types.NamespacedName) bool // see Options.IsBoundToNode
 }
 
 // nameOf returns the name that a pod has in the cluster.

@@ -32,11 +32,11 @@ func bound(key types.NamespacedName) bool { return key.Name == "late-edge" }
 
 func TestRequestsDoNotCrossBetweenLocalAndClusterPods(t *testing.T) {
 	a := clusterAgent{Kubelet: similarNames{}, node: "edge", isBoundToNode: bound}
-	for asked, want := range map[string]string{
+	for requested, want := range map[string]string{
 		"etcd": "api-uid", "etcd-edge": "etcd", "web": "web", "db-edge": "db", "db": "", "web-edge": "", "late-edge": "",
 	} {
-		got, err := a.resolve(t.Context(), "shop", asked)
-		require.Equal(t, want, got, asked)
-		require.Equal(t, want == "", err != nil, asked)
+		got, err := a.resolve(t.Context(), "shop", requested)
+		require.Equal(t, want, got, requested)
+		require.Equal(t, want == "", err != nil, requested)
 	}
 }

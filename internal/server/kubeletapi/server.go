@@ -113,7 +113,7 @@ func newHandler(o Options) http.Handler {
 	})
 }
 
-// withoutDebugging lists what stays available, so that a route added later is disabled too.
+// withoutDebugging disables the debugging endpoints. It uses an allowlist, so that new routes are disabled by default.
 func withoutDebugging(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch firstSegment(r) {

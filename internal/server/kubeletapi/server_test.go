@@ -36,7 +36,7 @@ func (u fakeStats) Usage(context.Context, []corev1.Pod) (*statsapi.Summary, erro
 	cpu := &statsapi.CPUStats{Time: at, UsageCoreNanoSeconds: new(uint64(15e8))}
 	memory := &statsapi.MemoryStats{Time: at, WorkingSetBytes: new(uint64(60)), UsageBytes: new(uint64(70)), RSSBytes: new(uint64(50))}
 	eth0 := statsapi.InterfaceStats{Name: "eth0", RxBytes: new(uint64(1)), TxBytes: new(uint64(2))}
-	of := func(name string) statsapi.PodStats {
+	podStats := func(name string) statsapi.PodStats {
 		return statsapi.PodStats{
 			PodRef: statsapi.PodReference{Namespace: "shop", Name: name, UID: "uid-" + name}, CPU: cpu, Memory: memory,
 			Containers: []statsapi.ContainerStats{{
@@ -46,7 +46,7 @@ func (u fakeStats) Usage(context.Context, []corev1.Pod) (*statsapi.Summary, erro
 		}
 	}
 	return &statsapi.Summary{
-		Node: statsapi.NodeStats{NodeName: "edge", CPU: cpu, Memory: memory}, Pods: []statsapi.PodStats{of("db"), of("gone")},
+		Node: statsapi.NodeStats{NodeName: "edge", CPU: cpu, Memory: memory}, Pods: []statsapi.PodStats{podStats("db"), podStats("gone")},
 	}, u.err
 }
 
@@ -56,18 +56,18 @@ func (u fakeStats) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 	return out, err
 }
 
-// open returns a client with all permissions.
-func open(t *testing.T, change func(*Options)) func(path string) (code int, body string) {
+// newAuthorizedClient returns a client with all permissions.
+func newAuthorizedClient(t *testing.T, change func(*Options)) func(path string) (code int, body string) {
 	t.Helper()
-	_, client := newCluster(t, "get proxy", "get stats", "get metrics", "get log", "create proxy")
-	o := options(&agent{}, client, config.Configuration{StaticPodURL: "http://a:b@c", Port: 10250})
+	_, client := newFakeAPIServer(t, "get proxy", "get stats", "get metrics", "get log", "create proxy")
+	o := options(&fakeAgent{}, client, config.Configuration{StaticPodURL: "http://a:b@c", Port: 10250})
 	change(&o)
 	h := newHandler(o)
 	return func(path string) (int, string) { return doRequest(t, h, "alice's", http.MethodGet, path) }
 }
 
 func TestPods(t *testing.T) {
-	get := open(t, func(*Options) {})
+	get := newAuthorizedClient(t, func(*Options) {})
 	for path, want := range map[string][]string{"/pods": {"web", "db-edge", "x-edge", "x-edge"}, "/runningpods/": {"web", "db-edge"}} {
 		code, body := get(path)
 		require.Equal(t, http.StatusOK, code)
@@ -83,20 +83,20 @@ func TestPods(t *testing.T) {
 
 // TestMirrorPods checks that a static pod is addressed by its mirror pod's name.
 func TestMirrorPods(t *testing.T) {
-	a := &agent{}
-	get := open(t, func(o *Options) { o.Agent = a })
+	a := &fakeAgent{}
+	get := newAuthorizedClient(t, func(o *Options) { o.Agent = a })
 	for requested, want := range map[string]string{"web": "web", "db-edge": "db", "x-edge": "x-edge"} {
 		code, _ := get("/containerLogs/shop/" + requested + "/app")
 		require.Equal(t, http.StatusOK, code)
-		require.Equal(t, want, a.logged.Pod)
+		require.Equal(t, want, a.logRequest.Pod)
 		code, _ = get("/attach/shop/" + requested + "/app?output=1")
 		require.Equal(t, http.StatusNotFound, code)
-		require.Equal(t, want, a.streamed.Pod)
+		require.Equal(t, want, a.streamRequest.Pod)
 	}
 }
 
 func TestConfigz(t *testing.T) {
-	code, body := open(t, func(*Options) {})("/configz")
+	code, body := newAuthorizedClient(t, func(*Options) {})("/configz")
 	require.Equal(t, http.StatusOK, code)
 	var result struct {
 		KubeletConfig config.Configuration `json:"kubeletconfig"`
@@ -108,8 +108,8 @@ func TestConfigz(t *testing.T) {
 
 // TestSocketRoutesAreNotServed checks that the mutating routes of the local socket are not served.
 func TestSocketRoutesAreNotServed(t *testing.T) {
-	_, client := newCluster(t, "create proxy", "get proxy", "get log")
-	h := newHandler(options(&agent{}, client, config.Configuration{}))
+	_, client := newFakeAPIServer(t, "create proxy", "get proxy", "get log")
+	h := newHandler(options(&fakeAgent{}, client, config.Configuration{}))
 	for _, path := range []string{"/stop/shop/web", "/start/shop/web", "/restart/shop/web", "/drain", "/undrain", "/status", "/events", "/debug/state", "/run/shop/web/app"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			code, _ := doRequest(t, h, "alice's", method, path)
@@ -122,7 +122,7 @@ func TestSocketRoutesAreNotServed(t *testing.T) {
 }
 
 func TestStatsSummary(t *testing.T) {
-	get := open(t, func(*Options) {})
+	get := newAuthorizedClient(t, func(*Options) {})
 	for query, only := range map[string]bool{"": false, "?only_cpu_and_memory=true": true} {
 		code, body := get("/stats/summary" + query)
 		require.Equal(t, http.StatusOK, code)
@@ -138,7 +138,7 @@ func TestStatsSummary(t *testing.T) {
 }
 
 func TestMetrics(t *testing.T) {
-	get := open(t, func(o *Options) { o.Stats = fakeStats{errors.New("a shim hangs")} })
+	get := newAuthorizedClient(t, func(o *Options) { o.Stats = fakeStats{errors.New("a shim hangs")} })
 	_, body := get("/metrics/resource")
 	for _, line := range []string{
 		"node_cpu_usage_seconds_total 1.5 1000000",
@@ -198,8 +198,8 @@ func TestRun(t *testing.T) {
 	text, err := cert.EncodeCertificates(ca.cert)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "ca.crt"), text, 0o600))
-	_, client := newCluster(t)
-	o := options(&agent{runtime: echo(t)}, client, config.Configuration{
+	_, client := newFakeAPIServer(t)
+	o := options(&fakeAgent{runtime: echo(t)}, client, config.Configuration{
 		RootDirectory: dir, Address: "127.0.0.1", Port: int32(at.Port), //nolint:gosec // a port fits
 		Authentication: config.Authentication{X509: config.X509{ClientCAFile: filepath.Join(dir, "ca.crt")}},
 	})
@@ -279,7 +279,7 @@ func TestCertificate(t *testing.T) {
 	require.Equal(t, other.Certificate, served.Certificate)
 }
 
-func TestCertificateFollowsTheAddress(t *testing.T) {
+func TestCertificateIsReissuedOnIPChange(t *testing.T) {
 	o, ip := options(nil, nil, config.Configuration{CertDirectory: t.TempDir()}), "127.0.0.1"
 	o.HostIPs = func() []string { return []string{ip} }
 	get, err := o.certificate()

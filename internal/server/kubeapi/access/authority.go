@@ -60,7 +60,7 @@ func issueServer(ca keyPair, hosts []string) (tls.Certificate, error) {
 	return tls.X509KeyPair(issued.Certificate, issued.Key)
 }
 
-// servingTLS returns a configuration whose certificate follows the result of hosts.
+// servingTLS returns a configuration whose certificate is reissued when it no longer covers all of hosts().
 func servingTLS(ca keyPair, hosts func() []string) *tls.Config {
 	var current atomic.Pointer[tls.Certificate]
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -77,7 +77,8 @@ func servingTLS(ca keyPair, hosts func() []string) *tls.Config {
 	return &tls.Config{GetCertificate: get, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
 }
 
-// mutualTLS returns a configuration that admits only the clients of ca. Its certificate follows the result of ip.
+// mutualTLS returns a configuration that requires a client certificate signed by ca. Its serving certificate covers the
+// current ip().
 func mutualTLS(ca keyPair, ip func() string) (*tls.Config, error) {
 	config := servingTLS(ca, func() []string { return []string{serverName, "localhost", ip()} })
 	config.ClientCAs, config.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
@@ -87,7 +88,7 @@ func mutualTLS(ca keyPair, ip func() string) (*tls.Config, error) {
 }
 
 // sign generates a key and its certificate, which is self-signed if ca is nil. The certificate is valid at any time,
-// because a machine without a battery boots with a wrong clock. It is revoked by discarding the authority.
+// because a host without an RTC battery boots with a wrong clock. It is revoked by discarding the CA.
 func sign(ca *keyPair, template *x509.Certificate) (keyPair, error) {
 	template.NotBefore, template.NotAfter = time.Unix(0, 0), time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, 4.1.2.5
 	template.BasicConstraintsValid = true

@@ -21,7 +21,7 @@ type connectionLimiter struct {
 	net.Listener
 	// limit applies to each source address and to each user.
 	limit int
-	// admits, if set, selects the source addresses that may connect.
+	// allowsSource, if set, selects the source addresses that may connect.
 	allowsSource func(netip.Addr) bool
 
 	mu       sync.Mutex    // guards the fields below, and connection.user

@@ -46,7 +46,7 @@ type Options struct {
 	Report func(error)
 }
 
-// Gate enables and disables the API.
+// Gate runs the listener for kubeconfig users, which can be enabled and disabled at run time.
 type Gate struct {
 	health
 	o Options
@@ -58,7 +58,8 @@ type Gate struct {
 	address   atomic.Pointer[string]
 }
 
-// Open returns a gate that serves until ctx is done, at once if the API was left enabled. Close it afterwards.
+// Open returns a Gate that runs until ctx is done. It starts serving if the API was enabled before the restart. The
+// caller must close it.
 func Open(ctx context.Context, o Options) *Gate {
 	g := &Gate{o: o, baseCtx: ctx, stop: func() {}}
 	g.o.Report = g.recording(o.Report)
@@ -70,7 +71,7 @@ func Open(ctx context.Context, o Options) *Gate {
 	return g
 }
 
-// Close closes the listener and its connections. The API stays enabled for the next agent.
+// Close closes the listener and its connections. The API stays enabled across agent restarts.
 func (g *Gate) Close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

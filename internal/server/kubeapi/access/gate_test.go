@@ -38,7 +38,7 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t: t, store: db, reports: make(chan error, 10)}
 }
 
-// open serves the user of each request. The response to /watch never ends.
+// open starts a Gate whose handler echoes the authenticated user. The response to /watch never ends.
 func (m *fixture) open() *Gate {
 	g := Open(m.t.Context(), Options{
 		Store: m.store, NodeName: "edge", HostIPs: func() []string { return []string{"192.0.2.7"} },
@@ -58,7 +58,7 @@ func (m *fixture) open() *Gate {
 	return g
 }
 
-// enable reads the issued file as kubectl does.
+// enable enables the API and loads the issued kubeconfig as kubectl does.
 func (m *fixture) enable(g *Gate, address string, view bool) *rest.Config {
 	m.t.Helper()
 	file, err := g.Enable(address, view)
@@ -143,7 +143,7 @@ func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
 	require.Contains(t, m.whoami(old), "connection refused")
 	g.Close()
 	g = m.open()
-	require.False(t, g.listening.Load(), "it stays disabled after a restart")
+	require.False(t, g.listening.Load(), "the API stays disabled after a restart")
 
 	fresh := m.enable(g, anyPort, false)
 	old.Host, old.CAData = fresh.Host, fresh.CAData
@@ -161,12 +161,12 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 	m.awaitServed(admin)
 	g.Close()
 
-	squatter := occupy(t, addressOf(admin))
+	conflictingListener := occupy(t, addressOf(admin))
 	g = m.open()
 	require.ErrorContains(t, <-m.reports, "address already in use")
 	_, err := g.Enable("", false)
 	require.ErrorContains(t, err, "choose another address with --address")
-	require.NoError(t, squatter.Close())
+	require.NoError(t, conflictingListener.Close())
 	m.awaitServed(admin)
 }
 
@@ -190,7 +190,7 @@ func TestBadAddressKeepsTheListener(t *testing.T) {
 	m.awaitServed(admin)
 }
 
-func TestCertificatesIgnoreTheClock(t *testing.T) {
+func TestCertificatesAreValidAtAnyTime(t *testing.T) {
 	ca, err := newAuthority()
 	require.NoError(t, err)
 	issued, err := issueClient(ca, adminName)
@@ -201,7 +201,7 @@ func TestCertificatesIgnoreTheClock(t *testing.T) {
 		config, err := mutualTLS(ca, net.IPv6loopback.String)
 		require.NoError(t, err)
 		config.Time = func() time.Time { return time.Date(year, time.January, 1, 0, 0, 5, 0, time.UTC) }
-		config.SessionTicketsDisabled = true // nobody reads them from the pipe
+		config.SessionTicketsDisabled = true // writing a ticket would block on the unbuffered pipe
 		a, b := net.Pipe()
 		client := tls.Client(a, &tls.Config{
 			RootCAs: config.ClientCAs, ServerName: serverName, Certificates: []tls.Certificate{certificate}, Time: config.Time,
@@ -213,7 +213,7 @@ func TestCertificatesIgnoreTheClock(t *testing.T) {
 	}
 }
 
-func TestWildcardAddressNamesTheHost(t *testing.T) {
+func TestKubeconfigUsesNodeIPForWildcardAddress(t *testing.T) {
 	g := newFixture(t).open()
 	ca, err := newAuthority()
 	require.NoError(t, err)
@@ -237,7 +237,7 @@ func TestDamagedSettingsAreReported(t *testing.T) {
 	m.awaitServed(m.enable(g, anyPort, false))
 }
 
-func TestCertificateFollowsTheAddress(t *testing.T) {
+func TestCertificateIsReissuedOnIPChange(t *testing.T) {
 	ca, err := newAuthority()
 	require.NoError(t, err)
 	ip := "127.0.0.1"

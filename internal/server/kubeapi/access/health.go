@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 )
 
-// health remembers the last report of a listener.
+// health stores the last error that a listener reported.
 type health struct{ lastErr atomic.Pointer[error] }
 
 func (h *health) recording(report func(error)) func(error) {

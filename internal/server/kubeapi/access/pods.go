@@ -27,14 +27,14 @@ import (
 // maxPodConnections lets an HTTP/1 client make all the concurrent requests that the API allows a pod.
 const maxPodConnections = 96
 
-// PodGate issues the tokens of pods, and runs the listener that requires them.
+// PodGate issues ServiceAccount tokens to pods, and runs the listener that authenticates them.
 type PodGate struct {
 	health
 	keys    podKeys
 	pods    *cache.Cache
 	objects *objects.Cache
 
-	mu sync.Mutex // guards issued
+	mu sync.Mutex // guards podIPs
 	// podIPs has the addresses of pods with a token, because a container can connect before its pod's status has them.
 	podIPs map[types.UID][]string
 }
@@ -89,7 +89,7 @@ func (g *PodGate) activePod(uid types.UID) *corev1.Pod {
 	return r.Pod
 }
 
-// allowsSource reports whether an active pod has an address. Pods on the host network have all of the host's.
+// allowsSource reports whether source is the IP of an active pod. A hostNetwork pod matches every host address.
 func (g *PodGate) allowsSource(source netip.Addr) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -110,7 +110,7 @@ func (g *PodGate) allowsSource(source netip.Addr) bool {
 	return slices.ContainsFunc(hostAddrs, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") })
 }
 
-// Accepts reports whether a token is the one that the current keys give a pod.
+// Accepts reports whether token is the pod's token under the current signing key.
 func (g *PodGate) Accepts(p *corev1.Pod, token []byte) bool {
 	return hmac.Equal(token, g.keys.token(podUser(p)))
 }
@@ -119,7 +119,7 @@ func (g *PodGate) Accepts(p *corev1.Pod, token []byte) bool {
 func (g *PodGate) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		p := g.activePod(claimedPod(token))
+		p := g.activePod(unverifiedPodUID(token))
 		if p == nil || !strings.EqualFold(scheme, "Bearer") || !g.Accepts(p, []byte(token)) {
 			refuse(w, apierrors.NewUnauthorized("Unauthorized"))
 			return

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/cache"
 )
 
-func TestTokenEndsWithItsPod(t *testing.T) {
+func TestTokenIsRejectedAfterPodTerminates(t *testing.T) {
 	m, pods := newFixture(t), cache.New()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
 	tokenOf := func(m *fixture) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
@@ -82,7 +82,7 @@ func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 	require.Equal(t, []string{"127.0.0.1"}, admitted())
 }
 
-func TestOtherClientsLeaveTheAdministratorConnections(t *testing.T) {
+func TestOtherClientsCannotExhaustAdminConnections(t *testing.T) {
 	m := newFixture(t)
 	g := m.open()
 	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
@@ -119,7 +119,7 @@ func FuzzToken(f *testing.F) {
 	f.Add(string(keys.token(User{Pod: "a"})))
 	f.Add("..")
 	f.Fuzz(func(t *testing.T, token string) {
-		uid := claimedPod(token)
-		require.Equal(t, uid, claimedPod(string(keys.token(User{Pod: uid}))))
+		uid := unverifiedPodUID(token)
+		require.Equal(t, uid, unverifiedPodUID(string(keys.token(User{Pod: uid}))))
 	})
 }

@@ -18,13 +18,15 @@ import (
 
 const storedPodKeys store.Value[podKeys] = "podAPI"
 
-// podKeys are separate from the authority of kubeconfigs, so that revoking those does not affect pods.
+// podKeys are the CA and the token signing key for pods. They are separate from the kubeconfig CA, so that revoking
+// kubeconfigs does not affect pods.
 type podKeys struct {
 	Authority keyPair `json:"authority"`
 	TokenKey  string  `json:"tokenKey"`
 }
 
-// loadPodKeys creates the keys if they are missing or damaged. After an error of the store they work until a restart.
+// loadPodKeys loads the keys, or creates them if they are missing or corrupt. After a store error, the returned keys
+// are usable but not persisted.
 func loadPodKeys(db *store.Store) (k podKeys, err error) {
 	k, readErr := storedPodKeys.Load(db)
 	if k.TokenKey != "" {
@@ -37,7 +39,8 @@ func loadPodKeys(db *store.Store) (k podKeys, err error) {
 	return k, storedPodKeys.Save(db, k)
 }
 
-// claims have no times, because the node's clock may be wrong. A token is valid while its pod runs.
+// claims are the JWT claims. They have no expiry, because the node's clock may be wrong. A token is valid while its pod
+// runs.
 type claims struct {
 	Subject string    `json:"sub"`
 	Pod     types.UID `json:"nodelet.dev/pod-uid"`
@@ -48,7 +51,8 @@ func podUser(p *corev1.Pod) User {
 	return User{Name: rbac.UserName(account), Pod: p.UID, Account: account}
 }
 
-// token returns the only token of a pod. It is a JWT, because some clients read their account's name from it.
+// token returns a pod's token, which is deterministic. It is a JWT, because some clients read their ServiceAccount name
+// from it.
 func (k podKeys) token(user User) []byte {
 	encode := base64.RawURLEncoding.AppendEncode
 	payload, _ := json.Marshal(claims{Subject: user.Name, Pod: user.Pod}) // strings always encode
@@ -58,8 +62,8 @@ func (k podKeys) token(user User) []byte {
 	return encode(append(signed, '.'), mac.Sum(nil))
 }
 
-// claimedPod returns the pod that an unverified token names, or "".
-func claimedPod(token string) types.UID {
+// unverifiedPodUID returns the pod that an unverified token names, or "".
+func unverifiedPodUID(token string) types.UID {
 	_, rest, _ := strings.Cut(token, ".")
 	encoded, _, _ := strings.Cut(rest, ".")
 	var c claims
