@@ -22,8 +22,8 @@ const (
 	root   = "../../../"
 )
 
-// floors is the layering. A package imports only from its own folder and from lower floors.
-var floors = map[string]int{
+// layers maps each top-level folder to its layer. A package imports only from its own folder and from lower layers.
+var layers = map[string]int{
 	"cmd": 6, "test": 6,
 	"agent":      5,
 	"podmanager": 4, "server": 4, "cluster": 4, "podworkers": 4,
@@ -69,21 +69,21 @@ func eachSourceFile(t *testing.T, visit func(pkg string, f *ast.File)) {
 func TestImportsPointDown(t *testing.T) {
 	for pkg, list := range imports(t) {
 		from := folderOf(pkg)
-		require.Contains(t, floors, from, "%s must join one of the folders", pkg)
+		require.Contains(t, layers, from, "%s is in a folder that has no layer", pkg)
 		for _, i := range list {
 			own, ok := strings.CutPrefix(i, module)
-			if to := folderOf(own); ok && to != from && floors[to] >= floors[from] {
-				t.Errorf("%s (floor %d) imports %s (floor %d)", pkg, floors[from], own, floors[to])
+			if to := folderOf(own); ok && to != from && layers[to] >= layers[from] {
+				t.Errorf("%s (layer %d) imports %s (layer %d)", pkg, layers[from], own, layers[to])
 			}
 		}
 	}
 }
 
-func TestReadmeShowsTheFloors(t *testing.T) {
+func TestReadmeListsTheLayers(t *testing.T) {
 	text, err := os.ReadFile(root + "internal/README.md")
 	require.NoError(t, err)
-	for folder, floor := range floors {
-		require.Regexp(t, fmt.Sprintf("(?m)^\\| %d \\|[^|]*`%s`", floor, folder), string(text))
+	for folder, layer := range layers {
+		require.Regexp(t, fmt.Sprintf("(?m)^\\| %d \\|[^|]*`%s`", layer, folder), string(text))
 	}
 }
 
@@ -97,7 +97,8 @@ func TestFolderDocsListTheirPackages(t *testing.T) {
 	}
 }
 
-// purityRules returns the files that depguard keeps pure, the imports that it denies them, and the files that are denied the clock.
+// purityRules reads the lint rules for pure (I/O-free) packages: depguard's file patterns and denied imports, and the
+// paths in which forbidigo bans reading the clock.
 func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) {
 	t.Helper()
 	type depguardRule struct {
@@ -161,7 +162,7 @@ func TestLintCoversEveryPurePackage(t *testing.T) {
 }
 
 // Other modules cannot import internal packages, so they need an alias to name such a type.
-func TestEngineAliasesInternalTypes(t *testing.T) {
+func TestPublicPackagesAliasInternalTypes(t *testing.T) {
 	aliased, used := map[string]bool{}, map[string]bool{}
 	eachGoFile(t, func(file, text string) {
 		pkg, name := filepath.Split(strings.TrimPrefix(file, root))

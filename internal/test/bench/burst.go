@@ -10,18 +10,18 @@ import (
 // kernelCleanupDelay is how long the kernel needs to clean up after many pods, which would slow the next measurement.
 const kernelCleanupDelay = 8 * time.Second
 
-// burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
+// burstConcurrency is how many pods the direct CRI client starts at a time. It saturates a small host.
 const burstConcurrency = 8
 
-func burstMeasure(n int) measure {
-	return measure{key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime}
+func burstMetric(n int) metric {
+	return metric{key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime}
 }
 
 // burst starts and removes many pods at once.
 func (b *bench) burst(ctx context.Context) error {
 	n := b.o.burst
-	last := burstMeasure(n)
-	stop := measure{
+	last := burstMetric(n)
+	stop := metric{
 		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime, goal: "below the kubelet",
 	}
 	if err := b.burstOnce(ctx, last); err != nil {
@@ -46,7 +46,7 @@ func (b *bench) burst(ctx context.Context) error {
 	b.results.addDuration(stop, b.agent.subject, took.stopped)
 	b.results.addDuration(stop.agentCPU("1 x kubelet"), b.agent.subject, spent)
 	if b.isNodelet() {
-		b.results.addDuration(cleanupMeasure(n), b.agent.subject, took.removed)
+		b.results.addDuration(cleanupMetric(n), b.agent.subject, took.removed)
 	}
 	if !b.measuresDirect() {
 		return nil
@@ -60,7 +60,7 @@ func (b *bench) burst(ctx context.Context) error {
 	return nil
 }
 
-func (b *bench) burstOnce(ctx context.Context, last measure) error {
+func (b *bench) burstOnce(ctx context.Context, last metric) error {
 	names := numbered("burst", b.o.burst)
 	time.Sleep(kernelCleanupDelay)
 	var began time.Time
@@ -85,11 +85,11 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	}
 	b.results.addDuration(last, b.agent.subject, longest)
 	b.results.addDuration(last.agentCPU("0.5 x kubelet"), b.agent.subject, spent)
-	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
+	b.results.add(metric{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }
 
-// agentCPU is the measure of the agent's CPU time during m.
-func (m measure) agentCPU(goal string) measure {
-	return measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime, goal: goal}
+// agentCPU returns the metric for the agent's CPU time during m.
+func (m metric) agentCPU(goal string) metric {
+	return metric{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime, goal: goal}
 }

@@ -51,15 +51,15 @@ func onFakeNode(ctx context.Context, o options, dir string, prepare, measure fun
 	return errors.Join(measure(n), n.stop())
 }
 
-// scalingTest runs a measurement at the usual size and at ten times that.
+// scalingTest runs a measurement at baseSize and at ten times that.
 type scalingTest struct {
 	key, what string
 	baseSize  int
 }
 
 func (g scalingTest) run(dir string, r *results, cost func(dir string, size int) ([]time.Duration, error)) error {
-	m := measure{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.baseSize, 10*g.baseSize, g.what), unit: unitTime}
-	for subject, size := range map[string]int{subjectUsual: g.baseSize, subjectTenfold: 10 * g.baseSize} {
+	m := metric{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.baseSize, 10*g.baseSize, g.what), unit: unitTime}
+	for subject, size := range map[string]int{subjectBaseSize: g.baseSize, subjectTenfold: 10 * g.baseSize} {
 		fmt.Fprintf(os.Stderr, "one change with %d %s\n", size, g.what)
 		took, err := cost(filepath.Join(dir, fmt.Sprint(g.key, size)), size)
 		if err != nil {
@@ -112,7 +112,8 @@ func labelled(value string) string {
 	return strings.Replace(manifest("changed", false), "namespace: bench", "namespace: bench, labels: {step: "+value+"}", 1)
 }
 
-// standaloneCost is changeCost for a node that has these files too. around, if not nil, wraps the measurement.
+// standaloneCost runs changeCost on a standalone node with these additional manifest files. around, if not nil, wraps
+// the measurement.
 func standaloneCost(
 	ctx context.Context, o options, dir string, files map[string]string, pods int, around func(fakeNode, func() error) error,
 ) (cost []time.Duration, err error) {
@@ -234,7 +235,7 @@ func job(ctx context.Context, o options, dir string, r *results) error {
 		footprint := func(key, title, goal string) error {
 			time.Sleep(10 * time.Second) // for deferred writes
 			_, anonymous, err := memory(n.pid())
-			r.add(measure{key: key, title: title, unit: unitBytes, goal: goal}, subjectNodelet, anonymous)
+			r.add(metric{key: key, title: title, unit: unitBytes, goal: goal}, subjectNodelet, anonymous)
 			return err
 		}
 		if err := errors.Join(n.awaitReady(ctx, 0), footprint("JobBefore", "anonymous memory before a Job", "")); err != nil {

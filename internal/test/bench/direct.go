@@ -36,7 +36,7 @@ type directClient struct {
 }
 
 func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*directClient, error) {
-	facts, err := node.ReadInfo("")
+	nodeInfo, err := node.ReadInfo("")
 	if err != nil {
 		return nil, err
 	}
@@ -47,9 +47,9 @@ func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*dire
 	r := &directClient{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
 	r.hostNetwork = hostNetwork
 	r.node = convert.Node{
-		Name: facts.Name, HostIPs: hostnet.ReadAddresses().NodeIPs, PodLogsDir: dir,
+		Name: nodeInfo.Name, HostIPs: hostnet.ReadAddresses().NodeIPs, PodLogsDir: dir,
 		ResolvConf: string(resolv), ClusterDomain: "cluster.local",
-		Allocatable: facts.Allocatable, MemoryCapacityBytes: facts.MemoryBytes, MinOOMScoreAdj: facts.MinOOMScoreAdj,
+		Allocatable: nodeInfo.Allocatable, MemoryCapacityBytes: nodeInfo.MemoryBytes, MinOOMScoreAdj: nodeInfo.MinOOMScoreAdj,
 	}
 	return r, os.MkdirAll(dir, 0o755)
 }
@@ -235,7 +235,7 @@ func (r *directClient) startAndStopPod(ctx context.Context) (started, stopped ti
 	if err != nil {
 		return 0, 0, err
 	}
-	time.Sleep(pollCoarse) // the shell must install its trap
+	time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 	stopping := time.Now()
 	if err := r.stop(ctx, p); err != nil {
 		return 0, 0, err

@@ -27,13 +27,13 @@ type options struct {
 	hostNetwork      bool
 	profiles         string
 	rounds           int
-	samples          int // of each single-pod measure in a round
+	samples          int // per single-pod metric and round
 	burst            int // pods at once
-	idlePods         int // pods for the idle figures
+	idlePods         int // pods in the idle measurement
 	idle             int // seconds to watch an idle agent
 	scale            string
 	probedPods       int
-	sim              int // histories
+	sim              int // simulation runs
 }
 
 func main() {
@@ -57,7 +57,7 @@ func main() {
 	flag.IntVar(&o.idle, "idle", 120, "seconds to watch an idle agent; Go collects garbage every 120")
 	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on an in-memory runtime")
 	flag.IntVar(&o.probedPods, "probed", 1000, "pods with three probes each on an in-memory runtime")
-	flag.IntVar(&o.sim, "sim", 40, "number of simulator histories")
+	flag.IntVar(&o.sim, "sim", 40, "number of simulation runs")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, o)

@@ -12,7 +12,7 @@ import (
 const (
 	pollCoarse = 100 * time.Millisecond
 	pollFine   = 2 * time.Millisecond
-	pollPerPod = 10 * time.Millisecond // for each of many pods
+	pollPerPod = 10 * time.Millisecond // multiplied by the number of pods
 )
 
 // awaitRunning waits until exactly n of the agent's pods run. It polls less often for many pods, because listing loads the
@@ -28,30 +28,30 @@ func (b *bench) awaitRunning(ctx context.Context, n int) error {
 // leaves the latter to its garbage collection, so it is measured only for nodelet.
 type removal struct{ stopped, removed time.Duration }
 
-// cleanupMeasure is the time until n pods are removed from the runtime, which is when podman kube down returns.
-func cleanupMeasure(n int) measure {
+// cleanupMetric is the time until n pods are removed from the runtime, which is when podman kube down returns.
+func cleanupMetric(n int) metric {
 	title := fmt.Sprintf("%d pods removed, to an empty runtime", n)
 	if n == 1 {
 		title = "delete command to an empty runtime"
 	}
-	return measure{key: fmt.Sprint("Cleanup", n), title: title, unit: unitTime}
+	return metric{key: fmt.Sprint("Cleanup", n), title: title, unit: unitTime}
 }
 
-func startMeasure() measure {
-	return measure{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
+func startMetric() metric {
+	return metric{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
 }
 
 // awaitRemoval waits until all pods are deleted.
 func (b *bench) awaitRemoval(ctx context.Context, began time.Time, interval time.Duration) (took removal, err error) {
-	none := func(ready bool) error {
+	awaitNoSandboxes := func(ready bool) error {
 		return b.agent.await(ctx, interval, func() (bool, error) {
 			left, err := b.cri.countSandboxes(ctx, ready)
 			return left == 0, err
 		})
 	}
-	err, took.stopped = none(true), time.Since(began)
+	err, took.stopped = awaitNoSandboxes(true), time.Since(began)
 	if err == nil && b.isNodelet() {
-		err, took.removed = none(false), time.Since(began)
+		err, took.removed = awaitNoSandboxes(false), time.Since(began)
 	}
 	return took, err
 }
@@ -81,18 +81,18 @@ func (b *bench) footprint(key, title string) error {
 		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "0.5 x kubelet"}, "Cluster": {"99 MB", "38 MB"},
 	}[key]
 	subject := b.agent.subject
-	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, subject, resident)
-	b.results.add(measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, subject, anonymous)
+	b.results.add(metric{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, subject, resident)
+	b.results.add(metric{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, subject, anonymous)
 	return err
 }
 
 // singlePod starts and stops one pod at a time. It alternates with the direct calls, so that both see the same noise.
 func (b *bench) singlePod(ctx context.Context) error {
-	start := startMeasure()
-	remove := measure{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
-	command := measure{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
+	start := startMetric()
+	remove := metric{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
+	command := metric{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
 	for i := range 2 * b.o.samples {
-		stop := []measure{remove, command}[i%2]
+		stop := []metric{remove, command}[i%2]
 		if b.measuresDirect() {
 			started, stopped, err := b.cri.startAndStopPod(ctx)
 			if err != nil {
@@ -109,7 +109,7 @@ func (b *bench) singlePod(ctx context.Context) error {
 		b.results.addDuration(start, b.agent.subject, started)
 		b.results.addDuration(stop, b.agent.subject, took.stopped)
 		if byCommand {
-			b.results.addDuration(cleanupMeasure(1), b.agent.subject, took.removed)
+			b.results.addDuration(cleanupMetric(1), b.agent.subject, took.removed)
 		}
 	}
 	return nil
@@ -128,7 +128,7 @@ func (b *bench) startAndStopPod(ctx context.Context, name string, byCommand bool
 	if err != nil {
 		return 0, took, err
 	}
-	time.Sleep(pollCoarse) // the shell must install its trap
+	time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 	if !byCommand {
 		took, err = b.removeAll(ctx, pollFine)
 		return at.Sub(began), took, err
@@ -144,7 +144,7 @@ func (b *bench) startAndStopPod(ctx context.Context, name string, byCommand bool
 // restart kills containers, and measures the time from the exit to the next start. The direct calls also wait until the
 // runtime reports the exit, which takes a while.
 func (b *bench) restart(ctx context.Context) error {
-	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
+	m := metric{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
 	for i := range b.o.samples {
 		if b.measuresDirect() {
 			p, err := b.cri.runPod(ctx, b.cri.nextPodName())
@@ -194,7 +194,7 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 	return b.downtime(ctx, name, began)
 }
 
-// downtime waits until the container of a pod has exited since a time and started again, and returns the time between.
+// downtime waits until a pod's container has exited after since and restarted, and returns the time from exit to start.
 func (b *bench) downtime(ctx context.Context, name string, since time.Time) (took time.Duration, err error) {
 	err = b.agent.await(ctx, pollCoarse, func() (bool, error) {
 		list, err := b.cri.containerStatuses(ctx, name)
@@ -249,7 +249,7 @@ func (b *bench) measureIdle(ctx context.Context, n int, key, title string) error
 	if n == 100 {
 		goal = "0.3 %, kubelet / 40"
 	}
-	b.results.add(measure{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
+	b.results.add(metric{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
 		b.agent.subject, float64(spent)/float64(watch)*100)
 	return b.footprint(key, title)
 }
@@ -269,7 +269,7 @@ func (b *bench) workloads(ctx context.Context) error {
 
 // adoption measures the time from an agent restart until it reports every pod as running. The baseline is inspectAll.
 func (b *bench) adoption(ctx context.Context) error {
-	m := measure{
+	m := metric{
 		key: fmt.Sprintf("Adopt%d", b.o.idlePods), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.idlePods),
 		unit: unitTime, goal: "3 x direct",
 	}

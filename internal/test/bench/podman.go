@@ -37,8 +37,8 @@ graphroot = "%[1]s/root"
 runroot = "%[1]s/run"
 `
 
-// podman measures podman kube play with the agents' manifests and images. Its times begin with the command, as those
-// of an agent begin with the manifest's change.
+// podman measures podman kube play with the agents' manifests and images. It is timed from the command's start, whereas
+// agents are timed from the manifest change.
 type podman struct {
 	o          options
 	results    *results
@@ -85,7 +85,7 @@ func (p *podman) command(ctx context.Context, stdin string, args ...string) (str
 
 // prepare writes the configuration and loads the images.
 func (p *podman) prepare(ctx context.Context) error {
-	images, err := hotImages(ctx)
+	images, err := buildUpgradeImages(ctx)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (p *podman) runStages(ctx context.Context) (err error) {
 		return err
 	}
 	for i := range p.o.samples {
-		if err := p.replace(ctx, hotVersions()[i%2]); err != nil {
+		if err := p.replace(ctx, upgradeImageNames()[i%2]); err != nil {
 			return err
 		}
 	}
@@ -143,13 +143,13 @@ func (p *podman) singlePod(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	time.Sleep(pollCoarse) // the shell must install its trap
+	time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 	removed, err := p.down(ctx, name)
 	if err != nil {
 		return err
 	}
-	p.results.addDuration(startMeasure(), p.subject, started)
-	p.results.addDuration(cleanupMeasure(1), p.subject, removed)
+	p.results.addDuration(startMetric(), p.subject, started)
+	p.results.addDuration(cleanupMetric(1), p.subject, removed)
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (p *podman) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.results.addDuration(burstMeasure(len(names)), p.subject, started)
+	p.results.addDuration(burstMetric(len(names)), p.subject, started)
 	if err := stackMemory(ctx, p.results, p.subject, p.dir, len(names)); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (p *podman) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p.results.addDuration(cleanupMeasure(len(names)), p.subject, removed)
+	p.results.addDuration(cleanupMetric(len(names)), p.subject, removed)
 	time.Sleep(kernelCleanupDelay)
 	return nil
 }
@@ -229,9 +229,10 @@ func (p *podman) inspect(ctx context.Context, field string, names ...string) (hi
 	return highest, err
 }
 
-// replace changes the image of the pod "swap". podman removes the old pod with its exit time, so a pidfd reports that.
+// replace changes the image of the pod named "swap". podman discards the old pod's exit time, so the exit is observed
+// through a pidfd.
 func (p *podman) replace(ctx context.Context, image string) error {
-	time.Sleep(pollCoarse) // the shell must install its trap
+	time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 	pid, err := p.inspect(ctx, "Pid", "swap")
 	if err != nil {
 		return err

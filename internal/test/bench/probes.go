@@ -70,7 +70,7 @@ type prober struct {
 }
 
 func (p *prober) record(subject string, spent time.Duration, probes int64) {
-	p.results.addDuration(measure{
+	p.results.addDuration(metric{
 		key: fmt.Sprint("Probe", p.n), unit: unitTime,
 		title: fmt.Sprintf("%d pods in memory, three probes each: CPU time of a probe, the runtime's included", p.n),
 	}, subject, spent/time.Duration(max(probes, 1)))
@@ -114,7 +114,7 @@ func (p *prober) measureIdle(ctx context.Context, probed bool) error {
 	}
 	probes := p.execCalls.Load() - execCalls
 	p.record(subjectNodelet, after-before-p.idle, probes)
-	p.results.addDuration(measure{
+	p.results.addDuration(metric{
 		key: fmt.Sprint("ProbesIdle", p.n), unit: unitTime,
 		title: fmt.Sprintf("the same: CPU time beside the %d probes of a minute", probes),
 	}, subjectNodelet, p.idle)

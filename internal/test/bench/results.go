@@ -18,12 +18,12 @@ const (
 	subjectPodmanCrun = "podman-crun"
 	subjectBaseline   = "baseline" // an earlier nodelet
 	// The node sizes of a scaling measurement.
-	subjectUsual   = "usual"
-	subjectTenfold = "tenfold"
+	subjectBaseSize = "usual"
+	subjectTenfold  = "tenfold"
 )
 
-// measure describes a metric. Its unit is in benchstat's format.
-type measure struct {
+// metric describes a measured quantity. Its unit is in benchstat's format.
+type metric struct {
 	key   string // benchmark name for benchstat
 	title string
 	unit  string
@@ -42,13 +42,13 @@ const (
 
 // results holds the samples of all metrics, in order of first appearance.
 type results struct {
-	order  []measure
+	order  []metric
 	values map[string]map[string][]float64 // by key and subject
 }
 
 func newResults() *results { return &results{values: map[string]map[string][]float64{}} }
 
-func (r *results) add(m measure, subject string, value float64) {
+func (r *results) add(m metric, subject string, value float64) {
 	if r.values[m.key] == nil {
 		r.values[m.key] = map[string][]float64{}
 		r.order = append(r.order, m)
@@ -56,7 +56,7 @@ func (r *results) add(m measure, subject string, value float64) {
 	r.values[m.key][subject] = append(r.values[m.key][subject], value)
 }
 
-func (r *results) addDuration(m measure, subject string, d time.Duration) {
+func (r *results) addDuration(m metric, subject string, d time.Duration) {
 	r.add(m, subject, float64(d))
 }
 
@@ -87,7 +87,7 @@ func (r *results) writePair(w io.Writer, a, b string) {
 func (r *results) writeScaling(w io.Writer) {
 	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
 	for _, m := range r.order {
-		if baseSize, tenfold := r.values[m.key][subjectUsual], r.values[m.key][subjectTenfold]; len(baseSize) > 0 {
+		if baseSize, tenfold := r.values[m.key][subjectBaseSize], r.values[m.key][subjectTenfold]; len(baseSize) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %.3g |\n",
 				m.title, m.text(baseSize), m.text(tenfold), ratio(tenfold, baseSize), mean(tenfold)/mean(baseSize))
 		}
@@ -119,7 +119,7 @@ func median(samples []float64) float64 {
 }
 
 // text returns the median and the range of the samples.
-func (m measure) text(samples []float64) string {
+func (m metric) text(samples []float64) string {
 	if len(samples) == 0 {
 		return ""
 	}

@@ -48,7 +48,8 @@ func (b *bench) stages(subject string, round int) []stage {
 	})
 }
 
-// measuresDirect reports whether the direct calls are measured now. A kubelet would delete their pods.
+// measuresDirect reports whether the direct CRI baseline is measured alongside this agent. A kubelet would delete the
+// baseline's pods.
 func (b *bench) measuresDirect() bool { return b.agent.subject == subjectNodelet }
 
 // isNodelet reports whether the agent is nodelet, on any OCI runtime.
@@ -80,7 +81,7 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 	if len(b.stages(subject, round)) == 0 {
 		return nil
 	}
-	images, err := hotImages(ctx)
+	images, err := buildUpgradeImages(ctx)
 	if err != nil {
 		return err
 	}

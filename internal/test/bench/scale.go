@@ -55,7 +55,7 @@ type largeNode struct {
 }
 
 func (s *largeNode) add(key, title, unit string, value float64) {
-	s.results.add(measure{key: fmt.Sprintf("%s%d", key, s.n), title: fmt.Sprintf("%d pods in memory: %s", s.n, title), unit: unit},
+	s.results.add(metric{key: fmt.Sprintf("%s%d", key, s.n), title: fmt.Sprintf("%d pods in memory: %s", s.n, title), unit: unit},
 		subjectNodelet, value)
 }
 
@@ -162,7 +162,7 @@ func simulate(ctx context.Context, o options, _ string, r *results) error {
 		if err != nil {
 			return fmt.Errorf("cannot read the speed of the simulator: %w", err)
 		}
-		r.add(measure{key: "Simulator", title: "simulator, with a check of all invariants after each step", unit: unitRate}, subjectNodelet, v)
+		r.add(metric{key: "Simulator", title: "simulator, with a check of all invariants after each step", unit: unitRate}, subjectNodelet, v)
 		return nil
 	}
 	return fmt.Errorf("the simulator benchmark reported no rate:\n%s", out)

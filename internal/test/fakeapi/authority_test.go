@@ -35,7 +35,7 @@ func TestSign(t *testing.T) {
 	config.BearerToken = ""
 	config.KeyData, err = keyutil.MarshalPrivateKeyToPEM(key)
 	require.NoError(t, err)
-	ask := func(lifetime time.Duration) error {
+	requestWithCertificate := func(lifetime time.Duration) error {
 		s.Create(r)
 		require.Equal(t, 1, s.Sign(lifetime))
 		require.True(t, s.Get(r))
@@ -45,7 +45,7 @@ func TestSign(t *testing.T) {
 		r.ObjectMeta = metav1.ObjectMeta{GenerateName: "csr-"}
 		return c.Core.Get().Resource("nodes").Do(t.Context()).Error()
 	}
-	require.NoError(t, ask(time.Hour))
+	require.NoError(t, requestWithCertificate(time.Hour))
 	require.Equal(t, "system:node:edge", s.Requests()[0].User)
-	require.True(t, apierrors.IsUnauthorized(ask(-time.Minute)))
+	require.True(t, apierrors.IsUnauthorized(requestWithCertificate(-time.Minute)))
 }

@@ -28,7 +28,7 @@ type Fault struct {
 }
 
 // Fail adds a fault that takes precedence over existing ones. The returned function removes it.
-func (s *Server) Fail(f Fault) (heal func()) {
+func (s *Server) Fail(f Fault) (removeFault func()) {
 	regexp.MustCompile(f.Path) // panic in the caller if the pattern is invalid
 	s.mu.Lock()
 	defer s.mu.Unlock()

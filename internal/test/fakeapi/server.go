@@ -151,10 +151,10 @@ func (s *Server) Requests() []Request {
 
 // SetReviewHandler sets the function that fills in the status of each TokenReview and SubjectAccessReview. By default, all
 // are denied.
-func (s *Server) SetReviewHandler(answer func(review runtime.Object)) {
+func (s *Server) SetReviewHandler(handler func(review runtime.Object)) {
 	s.api.mu.Lock()
 	defer s.api.mu.Unlock()
-	s.api.review = answer
+	s.api.review = handler
 }
 
 // SetClock sets the clock from which token expiration times are computed.

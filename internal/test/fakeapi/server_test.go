@@ -52,7 +52,7 @@ func TestInformer(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { informer.RunWithContext(ctx); close(ended) }()
 	defer func() { cancel(); <-ended }()
-	sees := func(names ...string) {
+	awaitPods := func(names ...string) {
 		t.Helper()
 		s.WaitFor(func() bool {
 			keys := pods.ListKeys()
@@ -60,23 +60,23 @@ func TestInformer(t *testing.T) {
 			return slices.Equal(keys, names)
 		})
 	}
-	sees("shop/early")
+	awaitPods("shop/early")
 
 	late := newPod("late", "")
 	s.Create(late)
 	s.Update(late, func() { late.Spec.NodeName = "edge" })
-	sees("shop/early", "shop/late")
+	awaitPods("shop/early", "shop/late")
 
 	s.DropWatches()
 	s.DeleteNow(newPod("early", ""))
-	sees("shop/late")
+	awaitPods("shop/late")
 
 	s.Stop()
 	s.DeleteNow(late)
 	s.Create(newPod("new", "edge"))
 	s.Compact()
 	s.Start()
-	sees("shop/new")
+	awaitPods("shop/new")
 }
 
 // A watch resumes from its resource version, and fails if that was compacted.
@@ -85,7 +85,7 @@ func TestWatch(t *testing.T) {
 	c := newClient(t, s)
 	p := newPod("web", "edge")
 	s.Create(p)
-	follow := func(version string) watch.Interface {
+	watchFrom := func(version string) watch.Interface {
 		t.Helper()
 		w, err := c.Core.Get().Namespace("shop").Resource("pods").
 			VersionedParams(&metav1.ListOptions{Watch: true, ResourceVersion: version, AllowWatchBookmarks: true}, metav1.ParameterCodec).Watch(t.Context())
@@ -93,16 +93,16 @@ func TestWatch(t *testing.T) {
 		t.Cleanup(w.Stop)
 		return w
 	}
-	w := follow(p.ResourceVersion)
+	w := watchFrom(p.ResourceVersion)
 	s.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
-	require.Equal(t, watch.Bookmark, (<-w.ResultChan()).Type, "something else changed")
+	require.Equal(t, watch.Bookmark, (<-w.ResultChan()).Type, "a change to another kind produces a bookmark")
 	s.DeleteNow(p)
 	e := <-w.ResultChan()
 	require.Equal(t, watch.Deleted, e.Type)
 	require.Equal(t, "web", e.Object.(*corev1.Pod).Name)
 
 	s.Compact()
-	e = <-follow(p.ResourceVersion).ResultChan()
+	e = <-watchFrom(p.ResourceVersion).ResultChan()
 	require.Equal(t, watch.Error, e.Type)
 	require.True(t, apierrors.IsResourceExpired(apierrors.FromObject(e.Object)))
 }
@@ -169,7 +169,7 @@ func TestUpdate(t *testing.T) {
 	version := got.ResourceVersion
 	sent = got.DeepCopy()
 	require.NoError(t, put())
-	require.Equal(t, version, got.ResourceVersion, "nothing changed")
+	require.Equal(t, version, got.ResourceVersion, "a no-op update keeps the resource version")
 }
 
 // Requests fail in the configured way, the configured number of times.
@@ -183,15 +183,15 @@ func TestFaults(t *testing.T) {
 	s.Fail(Fault{Method: http.MethodPost, Path: "/leases$", Times: 1, Code: http.StatusForbidden})
 	require.True(t, apierrors.IsForbidden(create(t.Context())))
 
-	heal := s.Fail(Fault{Path: "/leases$", Drop: true})
+	removeFault := s.Fail(Fault{Path: "/leases$", Drop: true})
 	require.Error(t, create(t.Context()))
 	require.False(t, s.Get(lease.DeepCopy()))
-	heal()
-	heal = s.Fail(Fault{Path: "/leases$", Hang: true})
+	removeFault()
+	removeFault = s.Fail(Fault{Path: "/leases$", Hang: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	require.ErrorIs(t, create(ctx), context.DeadlineExceeded)
-	heal()
+	removeFault()
 
 	s.Fail(Fault{Path: "/leases$", DropAfter: true, Times: 1})
 	require.Error(t, create(t.Context()))

@@ -91,15 +91,15 @@ func prepareUpdate(k kind, before, after Object, subresource string) error {
 	after.SetDeletionTimestamp(before.GetDeletionTimestamp())
 	after.SetDeletionGracePeriodSeconds(before.GetDeletionGracePeriodSeconds())
 	after.SetGeneration(before.GetGeneration())
-	kept := "Status"
+	preservedField := "Status"
 	switch subresource {
 	case specAndStatus:
-		kept = ""
+		preservedField = ""
 	case "status", "approval":
-		kept = "Spec"
+		preservedField = "Spec"
 	}
-	if field := structField(after, kept); field.IsValid() {
-		field.Set(structField(copyOf(before), kept))
+	if field := structField(after, preservedField); field.IsValid() {
+		field.Set(structField(copyOf(before), preservedField))
 	}
 	spec := structField(after, "Spec")
 	if spec.IsValid() && !equality.Semantic.DeepEqual(spec.Interface(), structField(before, "Spec").Interface()) {

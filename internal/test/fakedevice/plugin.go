@@ -14,7 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// Plugin prefers the last available devices. It passes the IDs of an allocation in the variable DEVICES.
+// Plugin is a fake device plug-in. GetPreferredAllocation picks the last available devices, and Allocate passes their
+// IDs in the DEVICES environment variable.
 type Plugin struct {
 	api.UnimplementedDevicePluginServer
 	server  *grpc.Server
@@ -54,21 +55,21 @@ func (p *Plugin) SetDevices(ids ...string) {
 	p.changed.Notify()
 }
 
-// Hook sets a function that can delay or fail each call for a container. nil removes it.
+// Hook sets a function that can delay or fail GetPreferredAllocation, Allocate and PreStartContainer. nil removes it.
 func (p *Plugin) Hook(hook func(ctx context.Context, call string) error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hook = hook
 }
 
-// Calls returns the calls for containers, such as "Allocate a,b".
+// Calls returns the recorded per-container RPCs, such as "Allocate a,b".
 func (p *Plugin) Calls() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.calls)
 }
 
-func (p *Plugin) called(ctx context.Context, call string, ids []string) error {
+func (p *Plugin) recordCall(ctx context.Context, call string, ids []string) error {
 	p.mu.Lock()
 	p.calls = append(p.calls, call+" "+strings.Join(ids, ","))
 	hook := p.hook
@@ -107,7 +108,7 @@ func (p *Plugin) GetPreferredAllocation(ctx context.Context, r *api.PreferredAll
 	available, must := c.GetAvailableDeviceIDs(), c.GetMustIncludeDeviceIDs()
 	ids := slices.Concat(must, available[len(available)-int(c.GetAllocationSize())+len(must):])
 	reply := &api.PreferredAllocationResponse{ContainerResponses: []*api.ContainerPreferredAllocationResponse{{DeviceIDs: ids}}}
-	return reply, p.called(ctx, "GetPreferredAllocation", available)
+	return reply, p.recordCall(ctx, "GetPreferredAllocation", available)
 }
 
 // Allocate implements api.DevicePluginServer.
@@ -122,10 +123,10 @@ func (p *Plugin) Allocate(ctx context.Context, r *api.AllocateRequest) (*api.All
 		c.Devices = append(c.Devices, &api.DeviceSpec{HostPath: "/dev/" + id, ContainerPath: "/dev/" + id, Permissions: "rw"})
 		c.CdiDevices = append(c.CdiDevices, &api.CDIDevice{Name: "example.com/fake=" + id})
 	}
-	return &api.AllocateResponse{ContainerResponses: []*api.ContainerAllocateResponse{c}}, p.called(ctx, "Allocate", ids)
+	return &api.AllocateResponse{ContainerResponses: []*api.ContainerAllocateResponse{c}}, p.recordCall(ctx, "Allocate", ids)
 }
 
 // PreStartContainer implements api.DevicePluginServer.
 func (p *Plugin) PreStartContainer(ctx context.Context, r *api.PreStartContainerRequest) (*api.PreStartContainerResponse, error) {
-	return &api.PreStartContainerResponse{}, p.called(ctx, "PreStartContainer", r.GetDevicesIds())
+	return &api.PreStartContainerResponse{}, p.recordCall(ctx, "PreStartContainer", r.GetDevicesIds())
 }

@@ -28,22 +28,23 @@ const (
 	podResourcesSocket = "/var/lib/kubelet/pod-resources/kubelet.sock"
 )
 
-// addOns is a scenario whose control-plane node has a CSI driver, a device plug-in and a CNI plug-in that records its calls.
+// addOns is a test cluster whose control-plane node has a CSI driver, a device plug-in and a CNI plug-in that records
+// its calls.
 type addOns struct {
-	*scenario
+	*testCluster
 	podResources podresourcesapi.PodResourcesListerClient
 
 	mu   sync.Mutex
-	seen surface
+	seen observations
 }
 
 // installAddOns must run before kubeadm init, when containerd reads its CNI template.
-func (s *scenario) installAddOns() *addOns {
+func (s *testCluster) installAddOns() *addOns {
 	n := s.ControlPlane
 	out, err := exec.CommandContext(s.ctx, "go", "build", "-o", n.HostPath("/usr/local/bin/csidriver"), "../csidriver").CombinedOutput()
 	require.NoError(s, err, "%s", out)
 	s.copyTestdata()
-	s.admin(". /testdata/surface/install.sh")
+	s.runAsAdmin(". /testdata/surface/install.sh")
 	s.Cleanup(func() {
 		// After a failure, the loop device with which the kubelet locks a block volume would outlive the node.
 		ctx := context.WithoutCancel(s.ctx) //nolint:forbidigo // the test's context is canceled before its cleanup
@@ -66,7 +67,7 @@ func (s *scenario) installAddOns() *addOns {
 		go func() { _ = server.Serve(l) }() // fails only after Stop
 		s.Cleanup(server.Stop)
 	}
-	a := &addOns{scenario: s, seen: surface{}, podResources: podresourcesapi.NewPodResourcesListerClient(s.dial(n, podResourcesSocket))}
+	a := &addOns{testCluster: s, seen: observations{}, podResources: podresourcesapi.NewPodResourcesListerClient(s.dial(n, podResourcesSocket))}
 	cni, l := &http.Server{Handler: http.HandlerFunc(a.serveCNI), ReadHeaderTimeout: waitTimeout}, listen("/run/cni.sock")
 	go func() { _ = cni.Serve(l) }() // fails only after Close
 	s.Cleanup(func() { _ = cni.Close() })
@@ -74,7 +75,7 @@ func (s *scenario) installAddOns() *addOns {
 }
 
 // dial returns a connection to a socket of a node, which closes with the test.
-func (s *scenario) dial(n *Node, socket string) *grpc.ClientConn {
+func (s *testCluster) dial(n *Node, socket string) *grpc.ClientConn {
 	s.Helper()
 	conn, err := grpc.NewClient("unix://"+n.HostPath(socket), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	require.NoError(s, err)

@@ -18,7 +18,7 @@ const cgroupMount = "/sys/fs/cgroup"
 // cgroup maps the mount point of each hierarchy to a directory in it.
 type cgroup map[string]string
 
-// parentCgroup returns this process's cgroup, so that its limits also bind the nodes. On cgroup v2 a cgroup with
+// parentCgroup returns this process's cgroup, so that its limits also apply to the nodes. On cgroup v2 a cgroup with
 // processes cannot delegate controllers, so it returns the root.
 func parentCgroup() (cgroup, error) {
 	mounts, err := mountinfo.GetMounts(mountinfo.FSTypeFilter("cgroup", "cgroup2"))

@@ -35,9 +35,9 @@ const (
 //go:embed etc
 var etc embed.FS
 
-// Options name the programs of a cluster. All paths are absolute.
+// Options locate the cluster's binaries. All paths are absolute.
 type Options struct {
-	// Kubelet is the program that the link kubelet points to.
+	// Kubelet is the binary that the nodes run as their kubelet.
 	Kubelet string
 	// Kubeadm also determines the cluster's version.
 	Kubeadm string
@@ -140,7 +140,7 @@ func (c *Cluster) programs(ctx context.Context) (map[string]string, error) {
 	return programs, nil
 }
 
-// provision does what an administrator does before kubeadm.
+// provision prepares a node for kubeadm: it writes /etc, configures the network and starts containerd.
 func (c *Cluster) provision(ctx context.Context, n *Node) error {
 	etcdVersion, err := exec.CommandContext(ctx, c.options.ControlPlaneDir+"/etcd", "--version").Output()
 	words := strings.Fields(string(etcdVersion)) // etcd Version: 3.4.16

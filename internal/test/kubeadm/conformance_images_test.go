@@ -47,7 +47,7 @@ var suiteImages = []struct {
 
 // mirrorImages serves suiteImages to both nodes as a mirror of the suite's registry, because some specs always pull.
 // It also pulls them, so that no spec's timeout covers the unpacking.
-func (s *scenario) mirrorImages(layersDir string) {
+func (s *testCluster) mirrorImages(layersDir string) {
 	registry, err := testenv.NewRegistry(s.ctx)
 	require.NoError(s, err)
 	s.Cleanup(func() { _ = registry.Close() })
@@ -83,7 +83,7 @@ func (s *scenario) mirrorImages(layersDir string) {
 }
 
 // serveIn serves on the loopback interface of a node until the test ends, and returns the address.
-func (s *scenario) serveIn(n *Node, handler http.Handler) string {
+func (s *testCluster) serveIn(n *Node, handler http.Handler) string {
 	namespace, err := netns.GetFromPid(n.init.Process.Pid)
 	require.NoError(s, err)
 	defer func() { _ = namespace.Close() }()

@@ -39,35 +39,35 @@ func TestConformance(t *testing.T) {
 		t.Helper()
 		return newSuiteCluster(t, kubelet).runSpecs([]string{"--label-filter", "Conformance", "--focus", focus})
 	}
-	var ours, theirs map[string]specResult
-	require.True(t, t.Run("nodelet", func(t *testing.T) { ours = runSuite(t, *kubeletPath, *specFocus) }))
+	var nodeletResults, kubeletResults map[string]specResult
+	require.True(t, t.Run("nodelet", func(t *testing.T) { nodeletResults = runSuite(t, *kubeletPath, *specFocus) }))
 	var failed []string
-	for name, v := range ours {
+	for name, v := range nodeletResults {
 		if v.State != "passed" {
 			failed = append(failed, regexp.QuoteMeta(name))
 		}
 	}
 	if len(failed) > 0 {
 		kubelet := filepath.Join(*suiteDir, "kubelet")
-		t.Run("kubelet", func(t *testing.T) { theirs = runSuite(t, kubelet, strings.Join(failed, "|")) })
+		t.Run("kubelet", func(t *testing.T) { kubeletResults = runSuite(t, kubelet, strings.Join(failed, "|")) })
 	}
-	compare(t, ours, theirs, "results.tsv")
+	compare(t, nodeletResults, kubeletResults, "results.tsv")
 }
 
 // compare writes both sets of results to a table, and fails for each spec that only nodelet fails, unless it is tolerated.
-func compare(t *testing.T, ours, theirs map[string]specResult, file string, tolerated ...string) {
+func compare(t *testing.T, nodeletResults, kubeletResults map[string]specResult, file string, tolerated ...string) {
 	t.Helper()
 	var table strings.Builder
 	passed := 0
 	table.WriteString("spec\tnodelet\tseconds\tkubelet\n")
-	for _, name := range slices.Sorted(maps.Keys(ours)) {
-		v := ours[name]
-		row := fmt.Sprintf("%s\t%s\t%.0f\t%s", name, v.State, v.Duration.Seconds(), theirs[name].State)
+	for _, name := range slices.Sorted(maps.Keys(nodeletResults)) {
+		v := nodeletResults[name]
+		row := fmt.Sprintf("%s\t%s\t%.0f\t%s", name, v.State, v.Duration.Seconds(), kubeletResults[name].State)
 		table.WriteString(strings.TrimSpace(row) + "\n")
 		switch {
 		case v.State == "passed":
 			passed++
-		case theirs[name].State == v.State:
+		case kubeletResults[name].State == v.State:
 			t.Logf("%s with both: %s\n%s", v.State, name, v.Message)
 		case slices.Contains(tolerated, name):
 			t.Logf("%s, which is tolerated: %s", v.State, name)
@@ -75,26 +75,26 @@ func compare(t *testing.T, ours, theirs map[string]specResult, file string, tole
 			t.Errorf("%s only with nodelet: %s\n%s", v.State, name, v.Message)
 		}
 	}
-	t.Logf("%d of %d specs passed", passed, len(ours))
+	t.Logf("%d of %d specs passed", passed, len(nodeletResults))
 	require.NoError(t, os.WriteFile(filepath.Join(*logsDir, file), []byte(table.String()), 0o644))
 }
 
 // newSuiteCluster creates a cluster of two schedulable nodes with the suite's programs and images.
-func newSuiteCluster(t *testing.T, kubelet string) *scenario {
+func newSuiteCluster(t *testing.T, kubelet string) *testCluster {
 	t.Helper()
-	s := newScenario(t, kubelet, filepath.Join(*suiteDir, "ginkgo"), filepath.Join(*suiteDir, "e2e.test"))
+	s := newTestCluster(t, kubelet, filepath.Join(*suiteDir, "ginkgo"), filepath.Join(*suiteDir, "e2e.test"))
 	s.mirrorImages(filepath.Join(*suiteDir, "layers"))
 	t.Cleanup(s.describeFailure)
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Join(s.ctx))
-	s.admin(`kubectl taint node %s node-role.kubernetes.io/control-plane-
+	s.runAsAdmin(`kubectl taint node %s node-role.kubernetes.io/control-plane-
 		kubectl rollout status -n kube-system --timeout=3m deployment/coredns`, s.ControlPlane.Name)
 	return s
 }
 
 // runSpecs runs the specs that ginkgo's flags select once.
-func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string]specResult {
+func (s *testCluster) runSpecs(selection []string, suiteFlags ...string) map[string]specResult {
 	s.Helper()
 	log, err := os.Create(s.ControlPlane.logPath("e2e"))
 	require.NoError(s, err)
@@ -110,7 +110,7 @@ func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string
 }
 
 // readReport returns the results of the selected specs by name. A spec that skips itself counts as selected.
-func (s *scenario) readReport(path string) map[string]specResult {
+func (s *testCluster) readReport(path string) map[string]specResult {
 	var suites []struct {
 		PreRunStats struct{ SpecsThatWillRun int }
 		SpecReports []struct {
@@ -120,7 +120,7 @@ func (s *scenario) readReport(path string) map[string]specResult {
 			Failure                           struct{ Message string }
 		}
 	}
-	require.NoError(s, json.Unmarshal([]byte(s.admin("cat %s", path)), &suites))
+	require.NoError(s, json.Unmarshal([]byte(s.runAsAdmin("cat %s", path)), &suites))
 	require.Len(s, suites, 1)
 	results := map[string]specResult{}
 	for _, r := range suites[0].SpecReports {

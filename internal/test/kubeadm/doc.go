@@ -3,7 +3,7 @@
 // Each node has its own PID, mount, network, UTS, IPC and cgroup namespaces and its own containerd. Its root file system
 // is a private directory with overlays of the host's /etc and /usr. A veth pair joins the nodes, and no link leads to
 // the host, so clients such as kubectl run inside a node. One memory limit covers both nodes. The program nodeinit is
-// process 1 of each node and stands in for systemd.
+// PID 1 of each node and stands in for systemd.
 //
 // The node agent is whichever program Options.Kubelet names, so one test can compare nodelet with the kubelet:
 //

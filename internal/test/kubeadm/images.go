@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// ImportRelease imports the images that kubeadm needs for a Kubernetes version. Every version has the same programs,
-// but images with different IDs.
+// ImportRelease imports the images that kubeadm needs for a Kubernetes version. All versions contain the same binaries,
+// but have different image IDs.
 func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 	list, err := c.ControlPlane.Run(ctx, fmt.Sprintf(
 		"kubeadm config images list --config <(sed 's/^kubernetesVersion:.*/kubernetesVersion: %s/' %s)", version, ConfigPath))

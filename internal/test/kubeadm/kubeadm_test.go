@@ -34,8 +34,8 @@ var (
 
 const waitTimeout = 2 * time.Minute
 
-// scenario is the state that the steps share.
-type scenario struct {
+// testCluster is a cluster and the state that the steps of a test share.
+type testCluster struct {
 	*Cluster
 	*testing.T // of the current step
 
@@ -53,7 +53,7 @@ func TestKubeadm(t *testing.T) {
 	}
 	selected, err := regexp.Compile(*selectedSteps)
 	require.NoError(t, err)
-	s := newScenario(t, *kubeletPath, filepath.Join(*toolsDir, "helm"))
+	s := newTestCluster(t, *kubeletPath, filepath.Join(*toolsDir, "helm"))
 	s.copyTestdata()
 
 	for _, step := range []struct {
@@ -90,8 +90,8 @@ func TestKubeadm(t *testing.T) {
 	}
 }
 
-// newScenario starts two nodes that stop with the test.
-func newScenario(t *testing.T, kubelet string, programs ...string) *scenario {
+// newTestCluster starts two nodes that stop with the test.
+func newTestCluster(t *testing.T, kubelet string, programs ...string) *testCluster {
 	t.Helper()
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	t.Cleanup(stop)
@@ -105,7 +105,7 @@ func newScenario(t *testing.T, kubelet string, programs ...string) *scenario {
 		ControlPlaneDir: *controlPlaneDir, ContainerdDir: *containerdDir,
 	})
 	require.NoError(t, err)
-	s := &scenario{Cluster: c, T: t, ctx: ctx, password: rand.Text()}
+	s := &testCluster{Cluster: c, T: t, ctx: ctx, password: rand.Text()}
 	t.Cleanup(func() {
 		s.saveLogs()
 		require.NoError(t, c.Stop())
@@ -131,7 +131,7 @@ func hostState(t *testing.T) map[string]string {
 	return state
 }
 
-func (s *scenario) copyTestdata() {
+func (s *testCluster) copyTestdata() {
 	s.Helper()
 	require.NoError(s, filepath.WalkDir("testdata", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -144,7 +144,7 @@ func (s *scenario) copyTestdata() {
 }
 
 // describeFailure logs the state of the cluster if the step failed.
-func (s *scenario) describeFailure() {
+func (s *testCluster) describeFailure() {
 	if !s.Failed() {
 		return
 	}
@@ -157,7 +157,7 @@ func (s *scenario) describeFailure() {
 	}
 }
 
-func (s *scenario) saveLogs() {
+func (s *testCluster) saveLogs() {
 	s.Helper()
 	if *logsDir == "" {
 		return
@@ -171,27 +171,27 @@ func (s *scenario) saveLogs() {
 }
 
 // runOn runs a script that must succeed on a node.
-func (s *scenario) runOn(n *Node, format string, args ...any) string {
+func (s *testCluster) runOn(n *Node, format string, args ...any) string {
 	s.Helper()
 	out, err := n.Run(s.ctx, fmt.Sprintf(format, args...))
 	require.NoError(s, err)
 	return out
 }
 
-// admin runs a script on the control-plane node, where kubectl and helm have credentials.
-func (s *scenario) admin(format string, args ...any) string {
+// runAsAdmin runs a script on the control-plane node, where kubectl and helm have credentials.
+func (s *testCluster) runAsAdmin(format string, args ...any) string {
 	s.Helper()
 	return s.runOn(s.ControlPlane, format, args...)
 }
 
 // get decodes the output of kubectl get.
-func (s *scenario) get(into any, args string) {
+func (s *testCluster) get(into any, args string) {
 	s.Helper()
-	require.NoError(s, json.Unmarshal([]byte(s.admin("kubectl get -o json %s", args)), into))
+	require.NoError(s, json.Unmarshal([]byte(s.runAsAdmin("kubectl get -o json %s", args)), into))
 }
 
 // await repeats a script on the control-plane node until it prints want.
-func (s *scenario) await(want, format string, args ...any) {
+func (s *testCluster) await(want, format string, args ...any) {
 	s.Helper()
 	var got string
 	var err error

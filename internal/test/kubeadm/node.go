@@ -28,7 +28,7 @@ type Node struct {
 	init   *exec.Cmd
 }
 
-// boot starts process 1 and waits until it has isolated the node.
+// boot starts PID 1 and waits until it has isolated the node.
 func (n *Node) boot(programs map[string]string) error {
 	if err := errors.Join(os.MkdirAll(n.dir+"/root/var/log", 0o755), n.cgroup.create(), n.cgroup.child("system").create()); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (n *Node) boot(programs map[string]string) error {
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 	}
-	// Process 1 exits when this pipe closes, so the node also stops if the test is killed.
+	// PID 1 exits when this pipe closes, so the node also stops if the test is killed.
 	if _, err := cmd.StdinPipe(); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (n *Node) boot(programs map[string]string) error {
 	return nil
 }
 
-// shutDown kills process 1. The kernel then kills the other processes and releases the node's mounts and links.
+// shutDown kills PID 1. The kernel then kills the other processes and releases the node's mounts and links.
 func (n *Node) shutDown() {
 	if n.init != nil {
 		_ = n.init.Process.Kill() // it may have exited

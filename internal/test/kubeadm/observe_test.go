@@ -18,8 +18,9 @@ import (
 	podresourcesapi "k8s.io/kubelet/pkg/apis/podresources/v1"
 )
 
-// observe runs and deletes the pods of testdata/surface, and returns the surface of the node's current agent.
-func (a *addOns) observe(agent string) surface {
+// observe runs and deletes the pods of testdata/surface, and returns what add-ons can observe of them under the node's
+// current agent.
+func (a *addOns) observe(agent string) observations {
 	start := time.Now()
 	a.mu.Lock()
 	clear(a.seen)
@@ -27,13 +28,13 @@ func (a *addOns) observe(agent string) surface {
 	a.createVolumes()
 	a.await("1", `kubectl get nodes -o 'jsonpath={..allocatable.example\.com/fake}'`)
 	a.await(driverName, "kubectl get csinodes -o jsonpath={..drivers[*].name}")
-	a.admin("cd /testdata/surface; cp static.yaml /etc/kubernetes/manifests; kubectl create -f objects.yaml -f pods.yaml")
-	a.admin("kubectl wait --timeout=%[1]s --for=create pod/static-control-plane; kubectl wait --timeout=%[1]s --for=condition=Ready pods --all", waitTimeout)
+	a.runAsAdmin("cd /testdata/surface; cp static.yaml /etc/kubernetes/manifests; kubectl create -f objects.yaml -f pods.yaml")
+	a.runAsAdmin("kubectl wait --timeout=%[1]s --for=create pod/static-control-plane; kubectl wait --timeout=%[1]s --for=condition=Ready pods --all", waitTimeout)
 
 	pods, placeholders := a.recordRuntime()
 	uids := strings.Join(slices.Collect(maps.Keys(pods)), " ")
 	snapshot := func(prefix string) {
-		for line := range strings.Lines(a.admin("bash -e /testdata/surface/files.sh %s", uids)) {
+		for line := range strings.Lines(a.runAsAdmin("bash -e /testdata/surface/files.sh %s", uids)) {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "\t")
 			if json.Valid([]byte(value)) {
 				a.record(prefix+key, json.RawMessage(value))
@@ -50,11 +51,11 @@ func (a *addOns) observe(agent string) surface {
 	}
 	snapshot("")
 
-	a.admin(`rm /etc/kubernetes/manifests/static.yaml; cd /testdata/surface
+	a.runAsAdmin(`rm /etc/kubernetes/manifests/static.yaml; cd /testdata/surface
 		kubectl delete --timeout=%s -f pods.yaml`, waitTimeout)
 	a.await("", `kubectl get pods -o name; grep -o '"Staged":"/[^"]*' /var/lib/csi/state.json || true
 		for uid in %s; do find /var/lib/kubelet/pods -maxdepth 1 -name $uid; done`, uids)
-	a.admin("kubectl delete --timeout=%s -f /testdata/surface/objects.yaml", waitTimeout)
+	a.runAsAdmin("kubectl delete --timeout=%s -f /testdata/surface/objects.yaml", waitTimeout)
 	snapshot("deleted ")
 	a.recordCSI()
 	a.Logf("observed %s in %s", agent, time.Since(start).Round(time.Second))
@@ -66,7 +67,7 @@ func (a *addOns) observe(agent string) surface {
 
 // createVolumes creates new volumes, and removes what the previous agent left of the old ones.
 func (a *addOns) createVolumes() {
-	a.admin(`rm -rf /mnt/surface /var/lib/kubelet/plugins/kubernetes.io /var/log/pods/default_* /var/log/containers/*_default_*
+	a.runAsAdmin(`rm -rf /mnt/surface /var/lib/kubelet/plugins/kubernetes.io /var/log/pods/default_* /var/log/containers/*_default_*
 		for name in local host-pv nfs nfs-pv; do mkdir -p /mnt/surface/$name; touch /mnt/surface/$name/data; done
 		: > %s`, driverLog)
 	driver := csi.NewControllerClient(a.dial(a.ControlPlane, csiSocket))
@@ -81,7 +82,7 @@ func (a *addOns) createVolumes() {
 	}
 }
 
-// record adds the JSON form of a value to the surface.
+// record adds the JSON form of a value to the observations.
 func (a *addOns) record(key string, value any) {
 	text, err := json.Marshal(value)
 	assert.NoError(a, err)
@@ -147,7 +148,7 @@ func (a *addOns) recordResources(ctx context.Context, key, name string) {
 
 // recordCSI records the requests that set up and tore down the volumes.
 func (a *addOns) recordCSI() {
-	log := a.admin("cat %s", driverLog)
+	log := a.runAsAdmin("cat %s", driverLog)
 	assert.NotContains(a, log, "VIOLATION")
 	call := regexp.MustCompile(`Node/(\w+(?:tage|ublish)Volume)","Request":({"volume_id":"([^"]+)".*),"Response"`)
 	for _, match := range call.FindAllStringSubmatch(log, -1) {

@@ -15,33 +15,33 @@ import (
 
 const driverLog = "/var/lib/csi/log"
 
-// statefulSet is a scenario with the StatefulSet db on a CSI volume.
-type statefulSet struct {
-	*scenario
-	starts int // expected number of lines on its volume
+// csiFixture is a test cluster that runs the StatefulSet "db" on a CSI volume.
+type csiFixture struct {
+	*testCluster
+	starts int // expected container starts; each appends a line to a file on the volume
 }
 
-// TestPlugins takes a StatefulSet on a CSI volume through crashes of the agent, the driver and the machine, and
-// then uses devices.
+// TestPlugins checks that a StatefulSet on a CSI volume survives agent crashes, driver restarts and a reboot, and then
+// tests a device plug-in.
 func TestPlugins(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-storage")
 	}
-	s := &statefulSet{scenario: newScenario(t, *kubeletPath)}
+	s := &csiFixture{testCluster: newTestCluster(t, *kubeletPath)}
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Join(s.ctx))
 	s.installDriver()
-	s.admin("kubectl apply -f /testdata/csi-statefulset.yaml")
+	s.runAsAdmin("kubectl apply -f /testdata/csi-statefulset.yaml")
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
 		{"start", s.awaitStart},
-		{"statistics", s.statistics},
+		{"volume stats", s.statistics},
 		{"pod deletion", s.replacePod},
-		{"kill while running", s.killWhileRunning},
-		{"kill in each call", s.killInEachCall},
+		{"agent killed while the pod runs", s.killWhileRunning},
+		{"agent killed during each CSI call", s.killDuringEachCSICall},
 		{"driver restart", s.restartDriver},
 		{"failed unpublish", s.failUnpublish},
 		{"hung driver", s.hangDriver},
@@ -61,8 +61,9 @@ func TestPlugins(t *testing.T) {
 	}
 }
 
-// awaitStart waits for one more start of the container, and checks that the earlier ones are still on the volume.
-func (s *statefulSet) awaitStart() {
+// awaitStart waits until the container has started once more, and checks that the volume still has the lines of earlier
+// starts.
+func (s *csiFixture) awaitStart() {
 	s.Helper()
 	s.starts++
 	s.await(strconv.Itoa(s.starts), "kubectl exec db-0 -- grep -c start /data/starts")
@@ -70,18 +71,18 @@ func (s *statefulSet) awaitStart() {
 	s.requireInUse()
 }
 
-func (s *statefulSet) requireInUse() {
+func (s *csiFixture) requireInUse() {
 	s.Helper()
-	require.Contains(s, s.admin("kubectl get node worker -o jsonpath={.status.volumesInUse}"), "kubernetes.io/csi/test.csi.nodelet.dev^pvc-")
+	require.Contains(s, s.runAsAdmin("kubectl get node worker -o jsonpath={.status.volumesInUse}"), "kubernetes.io/csi/test.csi.nodelet.dev^pvc-")
 }
 
-func (s *statefulSet) scale(replicas int) {
+func (s *csiFixture) scale(replicas int) {
 	s.Helper()
-	s.admin("kubectl scale statefulset db --replicas %d", replicas)
+	s.runAsAdmin("kubectl scale statefulset db --replicas %d", replicas)
 }
 
 // awaitRelease waits until the pod is gone and its volume is detached, and checks that nothing of it remains on the node.
-func (s *statefulSet) awaitRelease() {
+func (s *csiFixture) awaitRelease() {
 	s.Helper()
 	s.await("", "kubectl get pods,volumeattachments -o name; kubectl get node worker -o jsonpath={.status.volumesInUse}")
 	require.Empty(s, s.runOn(s.Worker, "grep -e kubernetes.io~csi -e globalmount /proc/mounts || true"))
@@ -89,13 +90,13 @@ func (s *statefulSet) awaitRelease() {
 }
 
 // calls returns how often the driver has executed a method.
-func (s *statefulSet) calls(method string) string {
+func (s *csiFixture) calls(method string) string {
 	s.Helper()
 	return s.runOn(s.Worker, "grep -c 'Node/%s' %s || true", method, driverLog)
 }
 
 // duringCall calls trigger, and runs f while the driver has executed the method but not yet responded.
-func (s *statefulSet) duringCall(method string, trigger, f func()) {
+func (s *csiFixture) duringCall(method string, trigger, f func()) {
 	s.Helper()
 	before := s.calls(method)
 	s.runOn(s.Worker, "touch /var/lib/csi/hold-%s", method)
@@ -105,19 +106,19 @@ func (s *statefulSet) duringCall(method string, trigger, f func()) {
 	s.runOn(s.Worker, "rm /var/lib/csi/hold-%s", method)
 }
 
-func (s *statefulSet) killAgent() { s.runOn(s.Worker, "systemctl kill kubelet") }
+func (s *csiFixture) killAgent() { s.runOn(s.Worker, "systemctl kill kubelet") }
 
-func (s *statefulSet) statistics() {
+func (s *csiFixture) statistics() {
 	s.await("7.340032e+06", `kubectl get --raw /api/v1/nodes/worker/proxy/metrics |
 		awk '/^kubelet_volume_stats_capacity_bytes.*data-db-0/ {print $2}'`)
 }
 
-func (s *statefulSet) replacePod() {
-	s.admin("kubectl delete pod db-0 --timeout=%s", waitTimeout)
+func (s *csiFixture) replacePod() {
+	s.runAsAdmin("kubectl delete pod db-0 --timeout=%s", waitTimeout)
 	s.awaitStart()
 }
 
-func (s *statefulSet) killWhileRunning() {
+func (s *csiFixture) killWhileRunning() {
 	before := s.calls("NodeUn")
 	s.killAgent()
 	for range 10 { // the restarting agent must not drop the volume, even briefly
@@ -128,12 +129,12 @@ func (s *statefulSet) killWhileRunning() {
 	require.Equal(s, before, s.calls("NodeUn"))
 }
 
-func (s *statefulSet) killInEachCall() {
+func (s *csiFixture) killDuringEachCSICall() {
 	up, down := func() { s.scale(1) }, func() { s.scale(0) }
 	for _, methods := range [][2]string{{"NodeUnstageVolume", "NodeStageVolume"}, {"NodeUnpublishVolume", "NodePublishVolume"}} {
 		s.duringCall(methods[0], down, s.killAgent)
 		s.awaitRelease()
-		// The next agent finds the mount of a pod that no longer exists.
+		// The restarted agent must clean up the mount of a deleted pod.
 		s.duringCall(methods[1], up, func() {
 			s.runOn(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 			s.forceDelete()
@@ -145,31 +146,31 @@ func (s *statefulSet) killInEachCall() {
 	}
 }
 
-func (s *statefulSet) forceDelete() {
+func (s *csiFixture) forceDelete() {
 	s.scale(0)
-	s.admin("kubectl delete pod db-0 --force --ignore-not-found")
+	s.runAsAdmin("kubectl delete pod db-0 --force --ignore-not-found")
 }
 
-func (s *statefulSet) restartDriver() {
-	s.admin("kubectl delete pod -n kube-system -l app=csi --timeout=%s", waitTimeout)
-	require.Equal(s, strconv.Itoa(s.starts), s.admin("kubectl exec db-0 -- grep -c start /data/starts"))
+func (s *csiFixture) restartDriver() {
+	s.runAsAdmin("kubectl delete pod -n kube-system -l app=csi --timeout=%s", waitTimeout)
+	require.Equal(s, strconv.Itoa(s.starts), s.runAsAdmin("kubectl exec db-0 -- grep -c start /data/starts"))
 	s.replacePod()
 }
 
-func (s *statefulSet) failUnpublish() {
+func (s *csiFixture) failUnpublish() {
 	s.runOn(s.Worker, "touch /var/lib/csi/fail-NodeUnpublishVolume")
 	s.scale(0)
 	s.await("fails on request", "kubectl events --for pod/db-0 | grep -om1 'fails on request'")
 	require.Equal(s, strconv.Itoa(s.starts), s.runOn(s.Worker, "cat /var/lib/kubelet/pods/*/volumes/kubernetes.io~csi/*/mount/starts | wc -l"))
-	s.admin("kubectl get pod db-0")
+	s.runAsAdmin("kubectl get pod db-0")
 	s.requireInUse()
 	s.runOn(s.Worker, "rm /var/lib/csi/fail-NodeUnpublishVolume")
 	s.awaitRelease()
 }
 
-func (s *statefulSet) hangDriver() {
+func (s *csiFixture) hangDriver() {
 	s.duringCall("NodeStageVolume", func() { s.scale(1) }, func() {
-		s.admin(`kubectl run other --image=%s --restart=Never --overrides='{"spec":{"nodeName":"worker"}}' -- true
+		s.runAsAdmin(`kubectl run other --image=%s --restart=Never --overrides='{"spec":{"nodeName":"worker"}}' -- true
 			kubectl wait pod/other --for=jsonpath={.status.phase}=Succeeded --timeout=60s
 			kubectl delete pod other --timeout=30s`, testenv.BusyboxImage)
 	})
@@ -177,7 +178,7 @@ func (s *statefulSet) hangDriver() {
 }
 
 // rebootOffline simulates a reboot without the API server: no processes, no mounts and a new boot ID.
-func (s *statefulSet) rebootOffline() {
+func (s *csiFixture) rebootOffline() {
 	s.runOn(s.Worker, "systemctl kill kubelet; systemctl stop kubelet")
 	s.removeSandboxes(s.Worker)
 	before := s.calls("NodeStageVolume")
@@ -187,14 +188,14 @@ func (s *statefulSet) rebootOffline() {
 		ip route add unreachable %s
 		systemctl start kubelet`, s.ControlPlane.Address)
 	require.True(s, testenv.Poll(waitTimeout, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
-	time.Sleep(15 * time.Second) // for a call that must not come
+	time.Sleep(15 * time.Second) // allow time for an unexpected NodeStageVolume call
 	require.Equal(s, before, s.calls("NodeStageVolume"), "the volume may be attached elsewhere")
 	require.Contains(s, s.runOn(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
 	s.runOn(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)
 	s.awaitStart()
 }
 
-func (s *statefulSet) deleteWhileDown() {
+func (s *csiFixture) deleteWhileDown() {
 	s.runOn(s.Worker, "systemctl stop kubelet")
 	s.forceDelete()
 	s.runOn(s.Worker, "systemctl start kubelet")
@@ -204,35 +205,35 @@ func (s *statefulSet) deleteWhileDown() {
 }
 
 // devices installs Kubernetes' sample device plug-in, which has two devices, with its own manifest.
-func (s *scenario) devices() {
+func (s *testCluster) devices() {
 	manifest, err := os.ReadFile(filepath.Join(*suiteDir, "source/test/e2e/testing-manifests/sample-device-plugin/sample-device-plugin.yaml"))
 	require.NoError(s, err)
 	require.NoError(s, s.ControlPlane.WriteFile(s.ctx, "/tmp/plugin.yaml", string(manifest)))
-	image := s.admin("sed -n 's/.*image: //p' /tmp/plugin.yaml")
+	image := s.runAsAdmin("sed -n 's/.*image: //p' /tmp/plugin.yaml")
 	require.NoError(s, s.Import(s.ctx, map[string]v1.Image{image: s.programImage(filepath.Join(*suiteDir, "sample-device-plugin"))}))
-	s.admin("kubectl apply -f /tmp/plugin.yaml -f /testdata/devices.yaml")
+	s.runAsAdmin("kubectl apply -f /tmp/plugin.yaml -f /testdata/devices.yaml")
 
 	const (
 		allocatable = `kubectl get node worker -o 'jsonpath={.status.allocatable.example\.com/resource}'`
 		// The name of the device that each running pod sees.
-		seen = `for pod in $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name); do
+		listDevices = `for pod in $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name); do
 			kubectl exec $pod -- ls /tmp; done`
 	)
 	s.await("2", allocatable)
-	s.await("Dev-1\nDev-2", seen+" | sort")
-	assigned := s.admin(seen)
+	s.await("Dev-1\nDev-2", listDevices+" | sort")
+	assigned := s.runAsAdmin(listDevices)
 	s.runOn(s.Worker, "systemctl kill kubelet")
-	s.await(assigned, seen)
-	s.admin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", waitTimeout)
+	s.await(assigned, listDevices)
+	s.runAsAdmin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", waitTimeout)
 	s.await("0", allocatable)
 	// With this file the plug-in does not call kubelet.sock, so the agent has to find its socket in the registry.
 	s.runOn(s.Worker, "touch /var/lib/kubelet/device-plugins/DEPRECATION")
-	s.admin("sed '/value:/s/device-plugins/plugins_registry/' /tmp/plugin.yaml | kubectl apply -f -")
+	s.runAsAdmin("sed '/value:/s/device-plugins/plugins_registry/' /tmp/plugin.yaml | kubectl apply -f -")
 	s.await("2", allocatable)
-	require.Equal(s, assigned, s.admin(seen))
+	require.Equal(s, assigned, s.runAsAdmin(listDevices))
 
 	// The third replica, or the replacement, gets the device that became free.
-	s.admin("kubectl delete --timeout=%s $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name | tail -1)", waitTimeout)
-	s.await("Dev-1\nDev-2", seen+" | sort")
-	require.Empty(s, s.admin("kubectl get pods -l app=devices --field-selector status.phase=Failed -o name"))
+	s.runAsAdmin("kubectl delete --timeout=%s $(kubectl get pods -l app=devices --field-selector status.phase=Running -o name | tail -1)", waitTimeout)
+	s.await("Dev-1\nDev-2", listDevices+" | sort")
+	require.Empty(s, s.runAsAdmin("kubectl get pods -l app=devices --field-selector status.phase=Failed -o name"))
 }

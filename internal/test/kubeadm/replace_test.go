@@ -16,38 +16,38 @@ func TestKubeadmReplacesAKubelet(t *testing.T) {
 	if filepath.Base(*kubeletPath) != "nodelet" {
 		t.Skip("run it with make test-kubeadm")
 	}
-	s := newScenario(t, filepath.Join(*toolsDir, "kubelet"), *kubeletPath)
+	s := newTestCluster(t, filepath.Join(*toolsDir, "kubelet"), *kubeletPath)
 	defer s.describeFailure() // in a cleanup, the context would be canceled
 	n := s.ControlPlane
 	addOns := s.installAddOns()
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	s.awaitControlPlane(s.Version)
-	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", waitTimeout)
-	uid := s.admin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name)
+	s.runAsAdmin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", waitTimeout)
+	uid := s.runAsAdmin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name)
 	kubelet := addOns.observe("kubelet")
 
-	s.admin("kubectl drain %s --ignore-daemonsets --delete-emptydir-data; systemctl stop kubelet", n.Name)
-	refusal := s.admin("ln -s /usr/local/bin/nodelet /tmp/kubelet; /tmp/kubelet --config /var/lib/kubelet/config.yaml 2>&1 || true")
+	s.runAsAdmin("kubectl drain %s --ignore-daemonsets --delete-emptydir-data; systemctl stop kubelet", n.Name)
+	refusal := s.runAsAdmin("ln -s /usr/local/bin/nodelet /tmp/kubelet; /tmp/kubelet --config /var/lib/kubelet/config.yaml 2>&1 || true")
 	require.Contains(t, refusal, "belongs to a pod of the previous kubelet")
 	s.removeSandboxes(n)
-	s.admin(`findmnt -rno TARGET | grep -E '^/var/lib/kubelet/(pods|plugins/kubernetes.io/csi)/' | sort -r | xargs -r umount
+	s.runAsAdmin(`findmnt -rno TARGET | grep -E '^/var/lib/kubelet/(pods|plugins/kubernetes.io/csi)/' | sort -r | xargs -r umount
 		mv /var/lib/kubelet/pods /var/lib/kubelet/pods.old
 		umount /usr/local/bin/kubelet; ln -sf nodelet /usr/local/bin/kubelet
 		systemctl start kubelet`)
 
 	s.await("nodelet", "kubectl get node %s -o jsonpath={.status.nodeInfo.kubeletVersion} | grep -o nodelet", n.Name)
 	s.awaitControlPlane(s.Version)
-	s.admin("kubectl uncordon %s", n.Name)
-	require.Equal(t, uid, s.admin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name))
+	s.runAsAdmin("kubectl uncordon %s", n.Name)
+	require.Equal(t, uid, s.runAsAdmin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name))
 	s.await("1", "nodelet status | grep -c 'kube-proxy.* 1/1 *Running'")
-	s.compareSurfaces(kubelet, addOns.observe("nodelet"))
-	s.admin(`kubectl run after --image=%s --restart=Never --overrides='{"spec":{"nodeName":"%s"}}' -- true`, testenv.BusyboxImage, n.Name)
+	s.compareObservations(kubelet, addOns.observe("nodelet"))
+	s.runAsAdmin(`kubectl run after --image=%s --restart=Never --overrides='{"spec":{"nodeName":"%s"}}' -- true`, testenv.BusyboxImage, n.Name)
 	s.await("Succeeded", "kubectl get pod after -o jsonpath={.status.phase}")
 }
 
 // removeSandboxes does what crictl rmp -fa does.
-func (s *scenario) removeSandboxes(n *Node) {
+func (s *testCluster) removeSandboxes(n *Node) {
 	s.Helper()
 	cri := runtimeapi.NewRuntimeServiceClient(s.dial(n, containerdSocket))
 	list, err := cri.ListPodSandbox(s.ctx, &runtimeapi.ListPodSandboxRequest{})

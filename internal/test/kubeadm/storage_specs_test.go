@@ -47,18 +47,18 @@ func TestStorageSpecs(t *testing.T) {
 		}))
 		return results
 	}
-	theirs := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
-	ours := results("nodelet", *kubeletPath)
-	for name, v := range ours {
-		if v.State == "skipped" && theirs[name].State == "skipped" { // a pattern that the driver does not support
-			delete(ours, name)
+	kubeletResults := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
+	nodeletResults := results("nodelet", *kubeletPath)
+	for name, v := range nodeletResults {
+		if v.State == "skipped" && kubeletResults[name].State == "skipped" { // a pattern that the driver does not support
+			delete(nodeletResults, name)
 		}
 	}
-	compare(t, ours, theirs, "storage.tsv", racingSpec)
+	compare(t, nodeletResults, kubeletResults, "storage.tsv", racingSpec)
 }
 
 // installDriver starts the test driver. Its images have the names that the suite's own manifests use.
-func (s *scenario) installDriver() {
+func (s *testCluster) installDriver() {
 	s.Helper()
 	busybox, err := testenv.Busybox(s.ctx, "1.36.1-1")
 	require.NoError(s, err)
@@ -74,12 +74,12 @@ func (s *scenario) installDriver() {
 	}
 	require.NoError(s, s.Import(s.ctx, images))
 	s.copyTestdata()
-	s.admin("kubectl apply -f /testdata/csi.yaml")
+	s.runAsAdmin("kubectl apply -f /testdata/csi.yaml")
 	s.await("test.csi.nodelet.dev", "kubectl get csinode worker -o jsonpath={.spec.drivers[*].name}")
 }
 
 // programImage returns an image that runs a program.
-func (s *scenario) programImage(path string) v1.Image {
+func (s *testCluster) programImage(path string) v1.Image {
 	s.Helper()
 	image, err := testenv.ImageWithPrograms(s.ctx, "1", path)
 	require.NoError(s, err)
@@ -89,7 +89,7 @@ func (s *scenario) programImage(path string) v1.Image {
 }
 
 // requireNoViolation checks that the test driver received no call in a forbidden order.
-func (s *scenario) requireNoViolation() {
+func (s *testCluster) requireNoViolation() {
 	s.Helper()
 	require.Empty(s, s.runOn(s.Worker, "grep VIOLATION %s || true", driverLog))
 }

@@ -20,8 +20,8 @@ const (
 	cgroupRecord     = "cgroup.json"
 )
 
-// workspace is all that a cluster leaves on the host: a directory and a cgroup. The directory is locked while its owner
-// lives, so that a later run can remove the workspace of a killed test.
+// workspace holds a cluster's host resources: a directory and a cgroup. The test process holds a lock on the directory,
+// so that a later run can detect and remove the workspace of a killed test.
 type workspace struct {
 	dir    string
 	lock   *os.File
@@ -75,7 +75,8 @@ func removeAbandoned() (err error) {
 	records, _ := filepath.Glob(filepath.Join(workspaceParent, workspacePattern, cgroupRecord)) // the pattern is valid
 	for _, path := range records {
 		w := &workspace{dir: filepath.Dir(path)}
-		// Any user can create a directory here, and its record decides what root deletes.
+		// Trust only root-owned directories: any user can create one here, and its cgroup.json lists paths that root
+		// deletes.
 		var stat unix.Stat_t
 		if unix.Lstat(w.dir, &stat) != nil || stat.Uid != 0 {
 			continue

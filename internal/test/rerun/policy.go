@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// maxReruns is the number of failures that a busy machine can explain.
+// maxReruns is the largest number of failures that are treated as flakes.
 const maxReruns = 8
 
 // fatal also matches indented text, because tests log the output of their child processes.

@@ -16,7 +16,7 @@ const (
 	requestInterval = time.Millisecond
 )
 
-// Client sends closed-loop requests to a twoslot server, one connection each, and records statistics.
+// Client sends sequential requests to the hot-upgrade test server, one connection each, and records statistics.
 type Client struct {
 	mu    sync.Mutex // guards stats
 	stats ClientStats

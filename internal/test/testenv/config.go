@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// CDIDir is the directory below Containerd.Dir from which V2 reads CDI specifications.
+// CDIDir is the directory below Containerd.Dir from which containerd v2 reads CDI specifications.
 const CDIDir = "cdi"
 
 // containerd 1.6 reads version 2; 2.4 reads version 3, in which CRI is three plugins.

@@ -57,10 +57,10 @@ func startRunStop(t *testing.T, flavor Flavor) {
 	})
 }
 
-func TestRealSweepStopsWhatADeadTestLeft(t *testing.T) {
+func TestRealSweepStopsOrphanedInstances(t *testing.T) {
 	c := ForTest(t, Debian)
 	require.NoError(t, Sweep(t.Context(), os.TempDir()))
-	require.True(t, c.daemon.running(), "its owner lives")
+	require.True(t, c.daemon.running(), "the owning process is still alive")
 
 	// Assign the instance to a process that does not exist.
 	c.saved.OwnerPid, c.saved.OwnerTicks = 1<<22-1, 1
@@ -168,7 +168,7 @@ func TestSplitRule(t *testing.T) {
 		splitRule(`-A CNI-X --comment "name: \"ndl1\" id: \"a b\"" -j CNI-DN-1`))
 }
 
-func TestSameMachineSameDigest(t *testing.T) {
+func TestBusyboxDigestIsReproducible(t *testing.T) {
 	var digests []v1.Hash
 	for range 2 {
 		image, err := Busybox(t.Context(), "1")

@@ -11,8 +11,8 @@ import (
 // shard 2. If it is empty, tests run on both.
 const shardVariable = "TEST_HALF"
 
-// Flavors returns the flavors on which a test runs. The choice depends on a hash of the test's name, so each shard
-// covers both flavors.
+// Flavors returns the containerd builds on which a test runs. The choice depends on a hash of the test's name, so each
+// shard covers both.
 func Flavors(tb testing.TB) []Flavor {
 	tb.Helper()
 	all := []Flavor{Debian, V2}

@@ -9,7 +9,7 @@ import (
 
 const stopWait = 2 * time.Minute
 
-// ForTest starts an instance that stops when the test finishes, and prints the daemon's log on failure. A missing
+// ForTest starts a private containerd that stops when the test finishes, and prints its log on failure. A missing
 // dependency fails the test instead of skipping it.
 func ForTest(tb testing.TB, flavor Flavor) *Containerd {
 	tb.Helper()

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Sweep stops the owned instances under dir whose owner has died: a test that is killed, for example by its timeout,
-// stops nothing itself.
+// Sweep stops the containerd instances under dir whose owning test process has died without cleaning up, for example
+// after a timeout.
 func Sweep(ctx context.Context, dir string) error {
 	paths, err := filepath.Glob(filepath.Join(dir, "*", stateFileName))
 	if err != nil {

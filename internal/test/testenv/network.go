@@ -15,7 +15,7 @@ import (
 // bridgePrefix begins the name of every instance's bridge.
 const bridgePrefix = "ndl"
 
-// network is the part of an instance that lives outside its directory.
+// network describes the host network resources of a containerd instance.
 type network struct {
 	Bridge string `json:"bridge"`
 	Subnet string `json:"subnet"`

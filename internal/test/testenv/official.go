@@ -23,7 +23,7 @@ func OfficialNginx(ctx context.Context) (v1.Image, error) {
 	return officialProxy(ctx, "nginx", 101, v1.Config{Cmd: []string{"nginx", "-g", "daemon off;"}, StopSignal: "SIGQUIT"})
 }
 
-// officialProxy builds an image with a program that make deps has unpacked, and an account of the same name.
+// officialProxy builds an image with a binary that `make deps` has unpacked, and a user of the same name.
 func officialProxy(ctx context.Context, name string, uid int, config v1.Config) (v1.Image, error) {
 	root, err := repoRoot()
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 )
 
-// Postgres builds a Busybox image with the PostgreSQL server and client of Debian's packages on this machine. It also
-// returns the path of psql here.
+// Postgres builds a Busybox image with the PostgreSQL server and client from the host's Debian packages. It also
+// returns the host path of psql.
 func Postgres(ctx context.Context) (image v1.Image, psql string, err error) {
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // the pattern is valid
 	if len(servers) == 0 {
@@ -42,7 +42,7 @@ func Postgres(ctx context.Context) (image v1.Image, psql string, err error) {
 	return image, home + "/bin/psql", err
 }
 
-// hostFiles returns binaries with their shared libraries, and directory trees, at the paths that they have here.
+// hostFiles returns layer entries for binaries, their shared libraries and directory trees, at their host paths.
 func hostFiles(ctx context.Context, binaries []string, trees ...string) (entries []entry, err error) {
 	libraries, err := exec.CommandContext(ctx, "ldd", binaries...).Output()
 	if err != nil {

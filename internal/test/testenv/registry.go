@@ -26,9 +26,9 @@ type Registry struct {
 	store   http.Handler
 	served  chan struct{}
 
-	mu    sync.Mutex // guards rules and pulls, never held while responding
-	rules map[string]repositoryFaults
-	pulls map[string]int
+	mu     sync.Mutex // guards faults and pulls, never held while responding
+	faults map[string]repositoryFaults
+	pulls  map[string]int
 }
 
 // repositoryFaults holds the faults of one repository, such as "busybox".
@@ -50,7 +50,7 @@ func NewRegistry(ctx context.Context) (*Registry, error) {
 	r := &Registry{
 		address: listener.Addr().String(),
 		store:   registry.New(registry.Logger(log.New(io.Discard, "", 0))),
-		rules:   map[string]repositoryFaults{},
+		faults:  map[string]repositoryFaults{},
 		pulls:   map[string]int{},
 	}
 	r.serve(listener)
@@ -90,7 +90,7 @@ func (r *Registry) Close() error {
 	return nil
 }
 
-// Push stores an image under a name such as "busybox:2" and returns the full name to pull. It ignores the rules.
+// Push stores an image under a name such as "busybox:2" and returns the full name to pull. It bypasses injected faults.
 func (r *Registry) Push(ctx context.Context, ref string, image v1.Image) (string, error) {
 	full := r.address + "/" + ref
 	tag, err := name.NewTag(full, name.Insecure)
@@ -159,16 +159,16 @@ func (r *Registry) Pulls(ref string) int {
 func (r *Registry) change(repository string, set func(*repositoryFaults)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	u := r.rules[repository]
+	u := r.faults[repository]
 	set(&u)
-	r.rules[repository] = u
+	r.faults[repository] = u
 }
 
-// ServeHTTP applies the repository's rule, then serves from the store.
+// ServeHTTP applies the repository's faults, then serves from the store.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	repository, kind, ref := parsePath(req.URL.Path)
 	r.mu.Lock()
-	u := r.rules[repository]
+	u := r.faults[repository]
 	if kind == "manifests" && !strings.HasPrefix(ref, "sha256:") {
 		r.pulls[repository+":"+ref]++
 	}
@@ -188,32 +188,32 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	if kind == "blobs" && u.speed > 0 {
-		w = &slowWriter{ResponseWriter: w, ctx: req.Context(), rule: func() repositoryFaults { return r.ruleOf(repository) }}
+		w = &slowWriter{ResponseWriter: w, ctx: req.Context(), faults: func() repositoryFaults { return r.faultsOf(repository) }}
 	}
 	r.store.ServeHTTP(w, req)
 }
 
-func (r *Registry) ruleOf(repository string) repositoryFaults {
+func (r *Registry) faultsOf(repository string) repositoryFaults {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.rules[repository]
+	return r.faults[repository]
 }
 
 // slowPeriod is the interval between the chunks of a throttled blob.
 const slowPeriod = 50 * time.Millisecond
 
-// slowWriter throttles a response according to the current rule.
+// slowWriter throttles a response according to the repository's current faults.
 type slowWriter struct {
 	http.ResponseWriter
 
-	ctx  context.Context //nolint:containedctx // of the request
-	rule func() repositoryFaults
+	ctx    context.Context //nolint:containedctx // of the request
+	faults func() repositoryFaults
 }
 
 // Write implements [io.Writer].
 func (s *slowWriter) Write(body []byte) (sent int, err error) {
 	for sent < len(body) {
-		u := s.rule()
+		u := s.faults()
 		if !pauseBlob(s.ctx, repositoryFaults{stalled: u.stalled, delay: slowPeriod}) {
 			return sent, s.ctx.Err()
 		}
@@ -233,7 +233,7 @@ func (s *slowWriter) Write(body []byte) (sent int, err error) {
 	return sent, nil
 }
 
-// pauseBlob applies a rule's stall and delay, and reports whether the client is still connected.
+// pauseBlob applies the injected stall and delay, and reports whether the client is still connected.
 func pauseBlob(ctx context.Context, u repositoryFaults) bool {
 	if u.stalled != nil {
 		select {
@@ -269,7 +269,7 @@ func parsePath(path string) (repository, kind, ref string) {
 	return strings.Join(parts[:last-1], "/"), parts[last-1], parts[last]
 }
 
-// handlerTransport calls a handler in process, so that pushes bypass the rules and the pull count.
+// handlerTransport calls a handler in process, so that pushes bypass injected faults and the pull count.
 type handlerTransport struct{ handler http.Handler }
 
 // RoundTrip implements [http.RoundTripper].

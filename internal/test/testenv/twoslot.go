@@ -14,8 +14,8 @@ import (
 // twoSlotProgram is the program that TwoSlot puts into an image.
 const twoSlotProgram = "nodelet.dev/nodelet/internal/test/twoslot"
 
-// TwoSlot compiles the twoslot server, and returns a function that builds its image for a version. The server listens
-// on port 8080 and shares /handover with the other hot-upgrade slot.
+// TwoSlot compiles the hot-upgrade test server, and returns a function that builds its image for a version. The server
+// listens on port 8080 and shares /handover with the other hot-upgrade slot.
 func TwoSlot(ctx context.Context, into string) (func(version string) (v1.Image, error), error) {
 	path := filepath.Join(into, "twoslot")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, twoSlotProgram)

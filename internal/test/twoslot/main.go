@@ -1,5 +1,5 @@
-// Command twoslot is a small TCP server for the two slots of a hot upgrade. It writes its version to each connection
-// and closes it.
+// Command twoslot is a TCP test server that runs in both hot-upgrade slots (containers) of a sidecar.
+// It writes its version to each connection and closes it.
 //
 //	twoslot serve ADDRESS DIR   serve or idle, depending on SIDECARSET_VERSION and SIDECARSET_VERSION_ALT
 //	twoslot ready DIR           wait until the server has taken over or is idle

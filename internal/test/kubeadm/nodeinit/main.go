@@ -1,4 +1,4 @@
-// Command nodeinit is process 1 of a test node. It builds the node's file system, runs containerd and the kubelet, and
+// Command nodeinit is PID 1 of a test node. It builds the node's file system, runs containerd and the kubelet, and
 // exits when its standard input closes, which kills every process of the node. Invoked as systemctl, it implements the
 // commands that kubeadm uses.
 //

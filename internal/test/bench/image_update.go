@@ -11,9 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-func imageUpdateMetrics() (downtime, total measure) {
-	return measure{key: "Swap", title: "image swap: old exit to new start", unit: unitTime},
-		measure{key: "SwapTotal", title: "image swap: manifest written to new start", unit: unitTime}
+func imageUpdateMetrics() (downtime, total metric) {
+	return metric{key: "Swap", title: "image swap: old exit to new start", unit: unitTime},
+		metric{key: "SwapTotal", title: "image swap: manifest written to new start", unit: unitTime}
 }
 
 func imageUpdateManifest(image string, hostNetwork bool) string {
@@ -30,7 +30,7 @@ func (b *bench) imageUpdate(ctx context.Context) error {
 		return err
 	}
 	for i := range b.o.samples {
-		time.Sleep(pollCoarse) // the shell must install its trap
+		time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 		if b.measuresDirect() {
 			down, err := b.cri.updateImage(ctx)
 			if err != nil {
@@ -39,7 +39,7 @@ func (b *bench) imageUpdate(ctx context.Context) error {
 			b.results.addDuration(downtime, subjectDirect, down)
 		}
 		began := time.Now()
-		if err := b.agent.write("swap", imageUpdateManifest(hotVersions()[i%2], b.o.hostNetwork)); err != nil {
+		if err := b.agent.write("swap", imageUpdateManifest(upgradeImageNames()[i%2], b.o.hostNetwork)); err != nil {
 			return err
 		}
 		down, err := b.downtime(ctx, "swap", began)
@@ -56,13 +56,13 @@ func (b *bench) imageUpdate(ctx context.Context) error {
 	return b.clear(ctx)
 }
 
-// updateImage creates a successor, stops the container and starts the successor. It returns the downtime.
+// updateImage creates a replacement container, stops the old one and starts the replacement. It returns the downtime.
 func (r *directClient) updateImage(ctx context.Context) (time.Duration, error) {
 	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, err
 	}
-	time.Sleep(pollCoarse) // the shell must install its trap
+	time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
 	old := p.container
 	p.main.Metadata.Attempt++
 	if err := r.create(ctx, &p); err != nil {

@@ -12,13 +12,15 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// hotVersions returns the images that upgrades alternate between. The empty hot-upgrade slot runs the default busybox image.
-func hotVersions() []string { return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"} }
+// upgradeImageNames returns the images that upgrades alternate between. The empty hot-upgrade slot runs the default busybox image.
+func upgradeImageNames() []string {
+	return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"}
+}
 
-// hotImages builds the images of hotVersions.
-func hotImages(ctx context.Context) (map[string]v1.Image, error) {
+// buildUpgradeImages builds the images of upgradeImageNames.
+func buildUpgradeImages(ctx context.Context) (map[string]v1.Image, error) {
 	images := map[string]v1.Image{}
-	for i, name := range hotVersions() {
+	for i, name := range upgradeImageNames() {
 		image, err := testenv.Busybox(ctx, strconv.Itoa(i+2))
 		if err != nil {
 			return nil, err
@@ -28,8 +30,8 @@ func hotImages(ctx context.Context) (map[string]v1.Image, error) {
 	return images, nil
 }
 
-// hotSet returns a SidecarSet with one hot upgrade container.
-func hotSet(image string) string {
+// hotUpgradeSidecarSet returns a SidecarSet with one hot upgrade container.
+func hotUpgradeSidecarSet(image string) string {
 	return fmt.Sprintf(`
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
@@ -44,7 +46,7 @@ spec:
 `, image, testenv.BusyboxImage)
 }
 
-const hotPod = `
+const hotUpgradePod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: hot, namespace: bench, labels: {app: hot}}
@@ -58,11 +60,11 @@ spec:
 
 // hotUpgrade compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
 func (b *bench) hotUpgrade(ctx context.Context) error {
-	m := measure{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
-	if err := b.agent.write("hot-set", hotSet(hotVersions()[0])); err != nil {
+	m := metric{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
+	if err := b.agent.write("hot-set", hotUpgradeSidecarSet(upgradeImageNames()[0])); err != nil {
 		return err
 	}
-	if err := b.agent.write("hot", hotPod); err != nil {
+	if err := b.agent.write("hot", hotUpgradePod); err != nil {
 		return err
 	}
 	if err := b.awaitSlotsStarted(ctx, time.Time{}, new(time.Time)); err != nil {
@@ -76,7 +78,7 @@ func (b *bench) hotUpgrade(ctx context.Context) error {
 		}
 		b.results.addDuration(m, subjectDirect, took)
 		began := time.Now()
-		if err := b.agent.write("hot-set", hotSet(hotVersions()[(i+1)%2])); err != nil {
+		if err := b.agent.write("hot-set", hotUpgradeSidecarSet(upgradeImageNames()[(i+1)%2])); err != nil {
 			return err
 		}
 		var at time.Time

@@ -39,11 +39,11 @@ var acceptedDifferences = []struct{ pattern, reason string }{
 	},
 }
 
-// surface is what other programs can observe of an agent's pods: files, mounts, and the fields of requests and replies.
-type surface map[string]string
+// observations is what other programs can observe of an agent's pods: files, mounts, and the fields of requests and replies.
+type observations map[string]string
 
 // add flattens decoded JSON. List elements are keyed by their name if they have one, so their order is ignored.
-func (s surface) add(key string, value any) {
+func (s observations) add(key string, value any) {
 	switch value := value.(type) {
 	case map[string]any:
 		if len(value) == 0 {
@@ -67,7 +67,7 @@ func (s surface) add(key string, value any) {
 }
 
 // normalize replaces what differs between two runs of the same agent.
-func (s surface) normalize(identifiers *strings.Replacer) surface {
+func (s observations) normalize(identifiers *strings.Replacer) observations {
 	generated := map[string]*regexp.Regexp{
 		"<time>":     regexp.MustCompile(`\d{4}(_\d\d){5}\.\d+|\d{4}-\d\d-\d\dT[\d:]{8}\.\d{9}(Z|[-+][\d:]{5})`),
 		"<ip>":       regexp.MustCompile(`10\.244\.\d+\.\d+`),
@@ -82,14 +82,14 @@ func (s surface) normalize(identifiers *strings.Replacer) surface {
 		}
 		return text
 	}
-	normalized := surface{}
+	normalized := observations{}
 	for key, value := range s {
 		normalized[replace(key)] = cmp.Or(replace(value), `""`)
 	}
 	return normalized
 }
 
-func (s surface) String() string {
+func (s observations) String() string {
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		fmt.Fprintf(&text, "%s: %s\n", key, s[key])
@@ -97,9 +97,9 @@ func (s surface) String() string {
 	return text.String()
 }
 
-// compareSurfaces fails for a difference that is not accepted, and for an accepted one that no longer occurs.
-func (s *scenario) compareSurfaces(kubelet, nodelet surface) {
-	differences := surface{}
+// compareObservations fails for a difference that is not accepted, and for an accepted one that no longer occurs.
+func (s *testCluster) compareObservations(kubelet, nodelet observations) {
+	differences := observations{}
 	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(kubelet)), maps.Keys(nodelet)) {
 		if kubelet[key] != nodelet[key] {
 			differences[key] = cmp.Or(kubelet[key], "none") + " => " + cmp.Or(nodelet[key], "none")
@@ -117,7 +117,7 @@ func (s *scenario) compareSurfaces(kubelet, nodelet surface) {
 	}
 	if *logsDir != "" {
 		require.NoError(s, os.MkdirAll(*logsDir, 0o755))
-		for name, content := range map[string]surface{"kubelet": kubelet, "nodelet": nodelet, "diff": differences} {
+		for name, content := range map[string]observations{"kubelet": kubelet, "nodelet": nodelet, "diff": differences} {
 			require.NoError(s, os.WriteFile(filepath.Join(*logsDir, "surface-"+name+".txt"), []byte(content.String()), 0o644))
 		}
 	}

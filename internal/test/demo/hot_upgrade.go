@@ -60,9 +60,9 @@ func (d demo) compareUpgrades(ctx context.Context) (err error) {
 	return nil
 }
 
-// importServers imports two server versions and the empty image.
+// importServers imports two versions of the test server, and its hotUpgradeEmptyImage.
 func (d demo) importServers(ctx context.Context, runtime *testenv.Containerd) error {
-	logStep("building the twoslot server")
+	logStep("building the hot-upgrade test server")
 	image, err := testenv.TwoSlot(ctx, d.dir)
 	if err != nil {
 		return err

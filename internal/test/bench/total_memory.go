@@ -77,7 +77,7 @@ func stackMemory(ctx context.Context, r *results, subject, dir string, pods int,
 	}
 	total := 0
 	record := func(key, title string, kB int) {
-		r.add(measure{key: fmt.Sprint("PSS", pods, key), title: fmt.Sprintf("PSS with %d pods: %s", pods, title), unit: unitBytes},
+		r.add(metric{key: fmt.Sprint("PSS", pods, key), title: fmt.Sprintf("PSS with %d pods: %s", pods, title), unit: unitBytes},
 			subject, float64(kB)*1024)
 	}
 	for _, part := range []struct {
