@@ -25,7 +25,7 @@ import (
 //
 // It performs no admission: the caller decides whether the pod fits the node and whether its name is free.
 func (w *Workers) UpdatePod(declared *corev1.Pod) error {
-	in := pod.Instance{User: declared.DeepCopy(), Pod: apis.Default(declared)}
+	in := pod.Instance{Submitted: declared.DeepCopy(), Pod: apis.Default(declared)}
 	if err := w.updatePod(in); err != nil {
 		return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
 	}
@@ -33,7 +33,7 @@ func (w *Workers) UpdatePod(declared *corev1.Pod) error {
 }
 
 func (w *Workers) updatePod(in pod.Instance) error {
-	file, entry, deletion := w.defaults.store, w.pods[in.UID()], deletionOf(in.User)
+	file, entry, deletion := w.defaults.store, w.pods[in.UID()], deletionOf(in.Submitted)
 	if file == nil {
 		return errors.New("Config.Store is set and cannot load pods; use StartWorker and Dispatch")
 	}
@@ -44,12 +44,12 @@ func (w *Workers) updatePod(in pod.Instance) error {
 	switch {
 	case deletion != nil && entry != nil: // it proceeds even if the disk is full
 		w.Dispatch(in.UID(), Update{Stop: deletion})
-		return file.PutSpecs(pod.Instance{User: in.User, Pod: entry.pod})
+		return file.PutSpecs(pod.Instance{Submitted: in.Submitted, Pod: entry.pod})
 	case deletion != nil: // it may still run after the state file was lost
-	case entry != nil && !entry.deleted && equality.Semantic.DeepEqual(entry.declared, in.User):
+	case entry != nil && !entry.deleted && equality.Semantic.DeepEqual(entry.declared, in.Submitted):
 		return nil // an update would end the pod's back-off
 	default:
-		if err := cmp.Or(w.validatePod(in.Pod), validateUpdate(entry, in.User)); err != nil {
+		if err := cmp.Or(w.validatePod(in.Pod), validateUpdate(entry, in.Submitted)); err != nil {
 			return err
 		}
 	}
@@ -63,7 +63,7 @@ func (w *Workers) updatePod(in pod.Instance) error {
 	if err := file.PutSpecs(in); err != nil { // the worker owns the record
 		return err
 	}
-	entry.declared = in.User
+	entry.declared = in.Submitted
 	w.Dispatch(in.UID(), Update{Pod: in.Pod})
 	return nil
 }
@@ -129,9 +129,9 @@ func (w *Workers) resumeStoredPods() {
 }
 
 func (w *Workers) startInstance(in pod.Instance) {
-	if deletion := deletionOf(in.User); deletion != nil {
+	if deletion := deletionOf(in.Submitted); deletion != nil {
 		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config().Now())
 	}
-	w.StartWorker(in.Pod, pod.SpecHash(in.User), in.Record, PodStatus{})
-	w.pods[in.UID()].declared = in.User
+	w.StartWorker(in.Pod, pod.SpecHash(in.Submitted), in.Record, PodStatus{})
+	w.pods[in.UID()].declared = in.Submitted
 }

@@ -80,7 +80,7 @@ func parseProfiles(text string) []string {
 // checkFeatures rejects a pod that needs a feature that the runtime or the node lacks. The result is not cached,
 // because the runtime can be upgraded and profiles can be loaded at any time.
 func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
-	if !convert.NeedsAbilities(p) {
+	if !convert.NeedsFeatureCheck(p) {
 		return nil
 	}
 	status, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{})
@@ -105,8 +105,8 @@ func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
 	if handler != "" {
 		a.Runtime += " with its runtime handler " + handler
 	}
-	a.ImageVolumes, a.ImageSubPaths = convert.MountsImages(version.GetRuntimeName(), version.GetRuntimeVersion())
-	return convert.Unmet(p, a)
+	a.ImageVolumes, a.ImageSubPaths = convert.SupportsImageVolumes(version.GetRuntimeName(), version.GetRuntimeVersion())
+	return convert.CheckFeatures(p, a)
 }
 
 // handlerFeatures returns the features of a runtime handler, or nil if the runtime does not list it.

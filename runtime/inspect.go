@@ -79,7 +79,7 @@ func (c *Client) inspectItems(
 	o.Sandboxes = nonNil(foundSandboxes)
 	o.Containers = nonNil(foundContainers)
 	o.Sort()
-	o.EndEarlierBoots()
+	o.MarkStoppedByReboot()
 	explainLostContainers(&o)
 	o.DoneAt = time.Now()
 	return o, nil

@@ -63,10 +63,10 @@ func (d *leakedContainers) kill(ctx context.Context, uid types.UID) error {
 	return cmp.Or(err, cmp.Or(podErrs...))
 }
 
-// RemoveDroppedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, as after it
+// RemoveLeakedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, as after it
 // started on a full disk. It returns the IDs that it found, even with an error. After a success, it calls the runtime
 // again only if that has restarted or failed to create a container.
-func (c *Client) RemoveDroppedContainers(ctx context.Context) (found []string, err error) {
+func (c *Client) RemoveLeakedContainers(ctx context.Context) (found []string, err error) {
 	var errs []error
 	err = c.leaked.each(ctx, &c.leaked.removedEpoch, func(ctx context.Context, conn *grpc.ClientConn, ctr *containersapi.Container) bool {
 		id := ctr.GetID()

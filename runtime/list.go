@@ -71,7 +71,7 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 	for uid, o := range out.Pods {
 		o.TakenAt, o.DoneAt = out.TakenAt, done
 		o.Sort()
-		o.EndEarlierBoots()
+		o.MarkStoppedByReboot()
 		out.Pods[uid] = o
 	}
 	c.cache.retain(listed, out.TakenAt)

@@ -56,7 +56,7 @@ func exitDocs() [][2]string {
 		{"0", "Success."},
 		{strconv.Itoa(exitFailure), "Failure."},
 		{strconv.Itoa(exitUsage), "Invalid usage."},
-		{strconv.Itoa(exitUnavailable), "The agent or the container runtime is unreachable."},
+		{strconv.Itoa(exitUnavailable), "The agent is unreachable or, for nodelet images, the container runtime."},
 		{strconv.Itoa(exitTemporary), "Another process has locked the root directory or the manifest directory."},
 		{strconv.Itoa(exitConfig), "The configuration is invalid."},
 	}

@@ -209,7 +209,7 @@ func TestTwoStoredInstances(t *testing.T) {
 		for _, other := range []types.UID{"0", "z"} {
 			p := old.DeepCopy()
 			p.UID, p.CreationTimestamp = other, metav1.Now()
-			require.NoError(s, db.Put(pod.Instance{User: old, Pod: p, Record: pod.Record{Stop: &pod.Stop{Delete: true, GraceSeconds: 5}}}))
+			require.NoError(s, db.Put(pod.Instance{Submitted: old, Pod: p, Record: pod.Record{Stop: &pod.Stop{Delete: true, GraceSeconds: 5}}}))
 		}
 		require.NoError(s, db.Close())
 		s.start()

@@ -73,7 +73,7 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q has terminated", name)
 		}
 		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds, Cluster: new(pod.FromCluster(p.Desired))}
-		if err := a.Store.PutNote(podmanager.ReasonStopped, key.String(), stopped); err != nil {
+		if err := a.Store.PutEntry(podmanager.ReasonStopped, key.String(), stopped); err != nil {
 			return nil, err
 		}
 		return podmanager.Stop{Key: key, Stopped: stopped}, nil
@@ -95,7 +95,7 @@ func (a api) StartPod(ctx context.Context, namespace, name string) error {
 		case !p.Stopped:
 			return nil, agentapi.NewStatusError(http.StatusConflict, "pod %q is not stopped", name)
 		}
-		if err := a.Store.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}); err != nil {
+		if err := a.Store.SaveEntries(podmanager.ReasonStopped, nil, []string{key.String()}); err != nil {
 			return nil, err
 		}
 		return podmanager.Resume{Key: key}, nil

@@ -193,7 +193,7 @@ func (a *Agent) newSyncLoop(
 	record := recorder{events: a.events, metrics: r.Metrics, probeMetrics: r.ProbeMetrics, activity: r.Activity}
 	return &syncLoop{
 		Executor: &executor.Executor{
-			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Async(), Notes: a.store,
+			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Async(), Entries: a.store,
 			Node: host, Pods: r.Pods, View: view, Cluster: a.membership, Recorder: record,
 		},
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,

@@ -177,7 +177,7 @@ func (r *components) hashContainerConfig(p *corev1.Pod, container, previousHash 
 	if c == nil {
 		return ""
 	}
-	return r.configHashKey.Uses(p, c, r.Objects, previousHash)
+	return r.configHashKey.Hash(p, c, r.Objects, previousHash)
 }
 
 func newVolumes(o commonDeps) *volumes.Manager {

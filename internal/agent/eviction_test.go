@@ -336,7 +336,7 @@ func TestDeletingEvictedPod(t *testing.T) {
 		s.send("file")
 		s.advance(2 * time.Second)
 		require.Empty(s, s.a.Pods(s.Context()).Items)
-		entries, err := s.a.store.LoadNotes(podmanager.ReasonEvicted)
+		entries, err := s.a.store.LoadEntries(podmanager.ReasonEvicted)
 		require.NoError(s, err)
 		require.Empty(s, entries)
 		g.setAvailable(eviction.Memory, gibi)

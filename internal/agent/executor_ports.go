@@ -56,7 +56,7 @@ func (n *hostNode) SetSuspended(reason string) {
 	host.Notify(n.nodeChanged)
 }
 
-func (n *hostNode) PodsStopped(e podmanager.NodeDown) {
+func (n *hostNode) PodsStopped(e podmanager.NodeSuspensionFinished) {
 	if e.Reason == podmanager.ReasonShutdown {
 		n.podsStopped(e.StillRunning)
 	}

@@ -196,13 +196,13 @@ func (r *webFixture) restartFromEarlierRelease() {
 	for _, c := range r.cri.Snapshot().Containers { // the snapshot shares its maps with the runtime
 		c.Annotations[convert.AnnotationHash], _, _ = strings.Cut(c.Annotations[convert.AnnotationHash], "+")
 	}
-	entries, err := r.a.store.LoadNotes("WorkloadState")
+	entries, err := r.a.store.LoadEntries("WorkloadState")
 	require.NoError(r, err)
 	require.Len(r, entries, 1)
 	ids := regexp.MustCompile(`("declared":"\w+|"unproven":\["\w+)\.\w+`)
 	for name, entry := range entries {
 		require.Regexp(r, ids, string(entry))
-		require.NoError(r, r.a.store.PutNote("WorkloadState", name, json.RawMessage(ids.ReplaceAll(entry, []byte("$1")))))
+		require.NoError(r, r.a.store.PutEntry("WorkloadState", name, json.RawMessage(ids.ReplaceAll(entry, []byte("$1")))))
 	}
 	require.NoError(r, r.a.store.Close())
 	r.start()

@@ -24,7 +24,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (agentapi
 			return nil, nil
 		}
 		out.Forgotten = m.HasWorkloadState(key)
-		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(executor.NoteWorkload, nil, []string{key.String()})
+		return podmanager.ForgetJob{Key: key}, a.Store.SaveEntries(executor.WorkloadCollection, nil, []string{key.String()})
 	})
 	if err != nil {
 		return agentapi.ForgottenJob{}, err
@@ -42,9 +42,9 @@ func ForgetStoredJob(rootDir string, name types.NamespacedName) (forgotten bool,
 	if err != nil {
 		return false, err
 	}
-	states, err := db.LoadNotes(executor.NoteWorkload)
+	states, err := db.LoadEntries(executor.WorkloadCollection)
 	if _, forgotten = states[key]; forgotten {
-		err = db.SaveNotes(executor.NoteWorkload, nil, []string{key})
+		err = db.SaveEntries(executor.WorkloadCollection, nil, []string{key})
 	}
 	return forgotten, errors.Join(err, db.Close())
 }

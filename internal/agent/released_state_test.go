@@ -102,7 +102,7 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 				case "meta":
 					kind = key
 				default:
-					entries, err := db.LoadNotes(kind)
+					entries, err := db.LoadEntries(kind)
 					require.NoError(t, err)
 					raw = entries[key]
 				}

@@ -161,7 +161,7 @@ func TestOldVersionKeepsItsSecret(t *testing.T) {
 				s.send("file")
 				s.advance(time.Minute)
 				require.Nil(s, s.a.components.Objects.Get(objects.Secret, pod.ObjectKey{NamespacedName: pod.KeyOf(secret)}))
-				remaining, err := s.a.store.LoadNotes("RetiredObject")
+				remaining, err := s.a.store.LoadEntries("RetiredObject")
 				require.NoError(s, err)
 				require.Empty(s, remaining)
 			})

@@ -308,7 +308,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				r.apply()
 				r.expect(apps.ReasonAvailable, "web-0=1c")
 				r.advance(time.Minute)
-				left, err := r.a.store.LoadNotes("RetiredObject")
+				left, err := r.a.store.LoadEntries("RetiredObject")
 				require.NoError(r, err)
 				require.Empty(r, left)
 			})

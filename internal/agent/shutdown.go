@@ -91,7 +91,7 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podma
 	}
 	h.Events.Node(corev1.EventTypeWarning, podmanager.ReasonShutdown, "Node is shutting down; stopping pods")
 	h.saveTimes(shutdownTimes{Start: time.Now()})
-	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.MaxDelay)}
+	return podmanager.Shutdown{PriorityGroups: shutdownLevels(h.Levels, s.MaxDelay)}
 }
 
 // PodsStopped lets the shutdown proceed after the pods have stopped or timed out.

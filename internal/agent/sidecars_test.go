@@ -298,7 +298,7 @@ func TestSidecarSetDeleted(t *testing.T) {
 		s.sendWithSets(nil, selectedPod("b"))
 		s.advance(time.Minute)
 		s.sendWithSets(nil, selectedPod("b"))
-		revisions, err := s.a.store.LoadNotes(executor.NoteRevision)
+		revisions, err := s.a.store.LoadEntries(executor.RevisionCollection)
 		require.NoError(t, err)
 		require.Empty(t, revisions, "unused revisions are deleted")
 	})

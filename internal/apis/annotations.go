@@ -38,7 +38,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 		name   string
 		values []string
 	}{
-		{pod.SwapOrderAnnotation, []string{pod.SwapSerial}},
+		{pod.UpdateOrderAnnotation, []string{pod.UpdateOrderSerial}},
 		{pod.KeepEmptyDirsAnnotation, []string{"true", "false"}},
 		{pod.LaunchAnnotation, []string{pod.LaunchOrdered}},
 		{pod.StoppedAnnotation, []string{pod.StoppedTrue, pod.StoppedFalse}},

@@ -134,7 +134,7 @@ func (c *garbageCollector) load() error {
 	if c.history != nil {
 		return nil
 	}
-	notes, err := store.Notes[map[string]ImageUse](kindImageUse).Load(c.Store)
+	notes, err := store.Collection[map[string]ImageUse](kindImageUse).Load(c.Store)
 	if notes == nil {
 		return fmt.Errorf("cannot collect images: %w", err)
 	} else if err != nil {
@@ -169,7 +169,7 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	needed := newRefSet(used, neededNames)
 	next, changed := updateUse(c.history, images, needed, now)
 	if changed {
-		if err := c.Store.PutNote(kindImageUse, keyImageUse, next); err != nil {
+		if err := c.Store.PutEntry(kindImageUse, keyImageUse, next); err != nil {
 			return gcSnapshot{}, fmt.Errorf("cannot collect images: %w", err)
 		}
 	}

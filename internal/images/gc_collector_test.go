@@ -52,7 +52,7 @@ func newGCFixture(t *testing.T, images ...string) *gcFixture {
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, db.PutNote(kindImageUse, keyImageUse, history))
+	require.NoError(t, db.PutEntry(kindImageUse, keyImageUse, history))
 	db.Observe(func(time.Duration, error) { c.commits.Add(1) })
 
 	client := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: c.cri.Bufconn()})

@@ -32,21 +32,21 @@ func (p pins) save(ctx context.Context, name string) {
 		return err
 	})
 	if err == nil && len(labels) > 0 {
-		err = p.store.PutNote(kindSavedLabels, name, labels)
+		err = p.store.PutEntry(kindSavedLabels, name, labels)
 	}
 	p.log(name, err)
 }
 
 // restore reapplies the stored labels. After a failure, the next pull or restart tries again.
 func (p pins) restore(ctx context.Context, name string) {
-	notes, err := store.Notes[local.SavedLabels](kindSavedLabels).Load(p.store)
+	notes, err := store.Collection[local.SavedLabels](kindSavedLabels).Load(p.store)
 	if notes[name] == nil {
 		p.log(name, err)
 		return
 	}
 	err = p.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.Restore(ctx, name, notes[name]) })
 	if err == nil {
-		err = p.store.SaveNotes(kindSavedLabels, nil, []string{name})
+		err = p.store.SaveEntries(kindSavedLabels, nil, []string{name})
 	}
 	p.log(name, err)
 }
@@ -59,7 +59,7 @@ func (pins) log(name string, err error) {
 
 // pending returns the images whose labels have not been restored.
 func (p pins) pending() []string {
-	notes, err := p.store.LoadNotes(kindSavedLabels)
+	notes, err := p.store.LoadEntries(kindSavedLabels)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the saved image pins")
 	}

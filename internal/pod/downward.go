@@ -38,9 +38,9 @@ func ResourceValue(p *corev1.Pod, ref *corev1.ResourceFieldSelector, allocatable
 	return resource.ExtractContainerResourceValue(ref, &resolved)
 }
 
-// StartValues returns the labels and resources that a container reads from the downward API only when it starts: through
+// StartupDownwardAPIValues returns the labels and resources that a container reads from the downward API only when it starts: through
 // variables and subPath mounts or, for a regular init container, through any mount. No other field can change in place.
-func StartValues(p *corev1.Pod, c *corev1.Container) []string {
+func StartupDownwardAPIValues(p *corev1.Pod, c *corev1.Container) []string {
 	var values []string
 	for _, ref := range startRefs(p, c) {
 		if value, ok := labelValue(p, ref.FieldRef); ok {
@@ -57,8 +57,8 @@ func StartValues(p *corev1.Pod, c *corev1.Container) []string {
 	return values
 }
 
-// StartLabels returns the StartValues that are labels.
-func StartLabels(p *corev1.Pod, c *corev1.Container) []string {
+// StartupDownwardAPILabels returns the StartupDownwardAPIValues that are labels.
+func StartupDownwardAPILabels(p *corev1.Pod, c *corev1.Container) []string {
 	var values []string
 	for _, ref := range startRefs(p, c) {
 		if value, ok := labelValue(p, ref.FieldRef); ok {

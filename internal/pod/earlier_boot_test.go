@@ -20,7 +20,7 @@ func TestRebootStopsContainers(t *testing.T) {
 			{ID: "now", SandboxID: "new", State: pod.StateRunning},
 		},
 	}
-	o.EndEarlierBoots()
+	o.MarkStoppedByReboot()
 	require.False(t, o.Sandboxes[0].Ready)
 	require.True(t, o.Sandboxes[1].Ready)
 	for i, reason := range []string{pod.ReasonStatusUnknown, pod.ReasonStatusUnknown, "Completed", ""} {

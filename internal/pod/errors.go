@@ -83,6 +83,6 @@ type Wait struct {
 	Until Timestamp `json:"until,omitzero"`
 }
 
-// ReasonSwapBlocked is the waiting reason of a container whose in-place update is blocked by another container of the
+// ReasonUpdateBlocked is the waiting reason of a container whose in-place update is blocked by another container of the
 // pod.
-const ReasonSwapBlocked = "SwapWaits"
+const ReasonUpdateBlocked = "SwapWaits"

@@ -31,13 +31,13 @@ func ContainerHash(c *corev1.Container) string {
 const startValuesSeparator = "+"
 
 // DefinitionHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
-// it extends ContainerHash with the [StartValues]: the labels and resources that a container reads from the downward
+// it extends ContainerHash with the [StartupDownwardAPIValues]: the labels and resources that a container reads from the downward
 // API only at startup. Changing them therefore recreates the container. Injected containers use ContainerHash alone.
 func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 	if !FromWorkload(p) || Injected(c) {
 		return ContainerHash(c)
 	}
-	if values := StartValues(p, c); len(values) > 0 {
+	if values := StartupDownwardAPIValues(p, c); len(values) > 0 {
 		return ContainerHash(c) + startValuesSeparator + hashOf(values)
 	}
 	return ContainerHash(c)

@@ -84,8 +84,8 @@ type HookRun struct {
 	Again Timestamp `json:"-"`
 }
 
-// About reports whether the hook belongs to the given container ID and has reached at least the given stage.
-func (h HookRun) About(containerID string, stage HookStage) bool {
+// HasReached reports whether the hook belongs to the given container ID and has reached at least the given stage.
+func (h HookRun) HasReached(containerID string, stage HookStage) bool {
 	return h.ContainerID == containerID && h.Stage >= stage
 }
 

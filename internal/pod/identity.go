@@ -48,9 +48,9 @@ func WithName(p *corev1.Pod, name string) *corev1.Pod {
 	return &named
 }
 
-// WithInnerName is WithName for the name that containers see in their hostname and the downward API. A workload's pod
+// WithDownwardAPIName is WithName for the name that containers see in their hostname and the downward API. A workload's pod
 // keeps its own name there, because applications derive their ordinal and their data paths from it.
-func WithInnerName(p *corev1.Pod, name string) *corev1.Pod {
+func WithDownwardAPIName(p *corev1.Pod, name string) *corev1.Pod {
 	if FromWorkload(p) {
 		return p
 	}
@@ -112,8 +112,8 @@ func CompareKeys(a, b types.NamespacedName) int {
 
 // Instance is the stored state of one pod UID.
 type Instance struct {
-	// User is the pod as submitted, without defaults.
-	User *corev1.Pod `json:"user"`
+	// Submitted is the pod as submitted, without defaults.
+	Submitted *corev1.Pod `json:"user"`
 	// Pod is the effective pod that the worker runs, with defaults and a UID.
 	Pod *corev1.Pod `json:"pod"`
 	// Sidecars is the state of SidecarSet injection.

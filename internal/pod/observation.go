@@ -166,9 +166,9 @@ func (o *Observation) Sort() {
 // with this code.
 const ExitCodeUnknown = 255
 
-// EndEarlierBoots marks the sandboxes and containers that were running before a reboot as stopped. After a power
+// MarkStoppedByReboot marks the sandboxes and containers that were running before a reboot as stopped. After a power
 // failure, the runtime may have lost their state.
-func (o *Observation) EndEarlierBoots() {
+func (o *Observation) MarkStoppedByReboot() {
 	earlier := map[string]bool{}
 	for i := range o.Sandboxes {
 		if s := &o.Sandboxes[i]; s.EarlierBoot {

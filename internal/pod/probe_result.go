@@ -81,7 +81,7 @@ func (v ProbeResults) With(kind ProbeKind, result ProbeResult) ProbeResults {
 	return v
 }
 
-// Sick reports whether a container is unhealthy: it failed its liveness or startup probe.
-func (v ProbeResults) Sick(containerID string) bool {
+// Unhealthy reports whether a container is unhealthy: it failed its liveness or startup probe.
+func (v ProbeResults) Unhealthy(containerID string) bool {
 	return v.ContainerID == containerID && (v.Liveness == Failed || v.Startup == Failed)
 }

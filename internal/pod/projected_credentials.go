@@ -55,12 +55,12 @@ func digest(values ...any) string {
 	return fmt.Sprintf("%.16x", sha256.Sum256(text))
 }
 
-// WithheldPrefix begins the name of an empty Secret that is stored instead of one that must not be cached. Until the
+// UncachedSecretPrefix begins the name of an empty Secret that is stored instead of one that must not be cached. Until the
 // API server responds, optional references treat the Secret as unknown rather than absent.
-const WithheldPrefix = "withheld:"
+const UncachedSecretPrefix = "withheld:"
 
-// Withheld returns the key of the placeholder for a Secret that must not be cached.
-func Withheld(secret ObjectKey) ObjectKey {
-	secret.Name = WithheldPrefix + secret.Name
+// UncachedSecretKey returns the key of the placeholder for a Secret that must not be cached.
+func UncachedSecretKey(secret ObjectKey) ObjectKey {
+	secret.Name = UncachedSecretPrefix + secret.Name
 	return secret
 }

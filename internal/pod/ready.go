@@ -7,15 +7,15 @@ func (c *ContainerRecord) PostStartPending(spec *corev1.Container, containerID s
 	return HookOf(spec, PostStart) != nil && c.PostStart.ContainerID == containerID && c.PostStart.Stage != HookDone
 }
 
-// StartedAs reports whether a running container has passed its postStart hook and startup probe, if any (INV-8).
-func (c *ContainerRecord) StartedAs(spec *corev1.Container, containerID string) bool {
+// IsStarted reports whether a running container has passed its postStart hook and startup probe, if any (INV-8).
+func (c *ContainerRecord) IsStarted(spec *corev1.Container, containerID string) bool {
 	passed := c.Probed.ContainerID == containerID && c.Probed.Startup == Passed
 	return !c.PostStartPending(spec, containerID) && (spec.StartupProbe == nil || passed)
 }
 
-// ReadyAs reports whether a running container is ready: it has started, and its
+// IsReady reports whether a running container is ready: it has started, and its
 // readiness probe has passed if there is one.
-func (c *ContainerRecord) ReadyAs(spec *corev1.Container, containerID string) bool {
+func (c *ContainerRecord) IsReady(spec *corev1.Container, containerID string) bool {
 	passed := c.Probed.ContainerID == containerID && c.Probed.Readiness == Passed
-	return c.StartedAs(spec, containerID) && (spec.ReadinessProbe == nil || passed)
+	return c.IsStarted(spec, containerID) && (spec.ReadinessProbe == nil || passed)
 }

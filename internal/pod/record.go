@@ -127,9 +127,9 @@ type Exit struct {
 	Replaced bool `json:"replaced,omitempty"`
 }
 
-// FromOutside reports whether the exit had an external cause: the instance was stopped or killed, could not be started,
+// HasExternalCause reports whether the exit had an external cause: the instance was stopped or killed, could not be started,
 // or was lost in a reboot.
-func (e *Exit) FromOutside() bool {
+func (e *Exit) HasExternalCause() bool {
 	switch e.Reason {
 	case "OOMKilled":
 		return false
@@ -139,9 +139,9 @@ func (e *Exit) FromOutside() bool {
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated
 }
 
-// CrashOf reports whether a container created from the spec c exited by itself in the given sandbox.
-func (e *Exit) CrashOf(c *corev1.Container, sandboxID string) bool {
-	return e.SandboxID == sandboxID && !e.FromOutside() && e.Hash == ContainerHash(c)
+// IsCrash reports whether a container created from the spec c exited by itself in the given sandbox.
+func (e *Exit) IsCrash(c *corev1.Container, sandboxID string) bool {
+	return e.SandboxID == sandboxID && !e.HasExternalCause() && e.Hash == ContainerHash(c)
 }
 
 // ContainerRecord is the worker's state for one container across its instances: the CRI containers created for it, one

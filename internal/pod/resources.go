@@ -108,8 +108,8 @@ func (s Resources) Same(name corev1.ResourceName, other Resources) bool {
 	return s == s.With(name, other)
 }
 
-// Shrinks reports whether s has a lower memory limit than before.
-func (s Resources) Shrinks(before Resources) bool {
+// LowersMemoryLimit reports whether s has a lower memory limit than before.
+func (s Resources) LowersMemoryLimit(before Resources) bool {
 	return s.MemoryLimit > 0 && (before.MemoryLimit == 0 || s.MemoryLimit < before.MemoryLimit)
 }
 
@@ -169,8 +169,8 @@ type AppliedResources struct {
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// Holds reports whether a resource is known to have the desired value. An empty name checks both CPU and memory.
-func (a AppliedResources) Holds(name corev1.ResourceName, desired Resources) bool {
+// Matches reports whether a resource is known to have the desired value. An empty name checks both CPU and memory.
+func (a AppliedResources) Matches(name corev1.ResourceName, desired Resources) bool {
 	return !a.Unknown && a.Resources.Same(name, desired) && (a.Intent == nil || a.Intent.Same(name, desired))
 }
 
@@ -179,8 +179,8 @@ func (a AppliedResources) Covers(desired Resources) bool {
 	return !a.Unknown && a.Resources == a.Resources.Union(desired) && (a.Intent == nil || *a.Intent == a.Intent.Union(desired))
 }
 
-// Asked returns a copy with the intent to resize one resource, or both if name is empty.
-func (a AppliedResources) Asked(name corev1.ResourceName, desired Resources) AppliedResources {
+// WithIntent returns a copy with the intent to resize one resource, or both if name is empty.
+func (a AppliedResources) WithIntent(name corev1.ResourceName, desired Resources) AppliedResources {
 	intent := a.Resources
 	if a.Intent != nil {
 		intent = *a.Intent

@@ -72,33 +72,33 @@ func TestResourcesOfPod(t *testing.T) {
 func TestAppliedResources(t *testing.T) {
 	a, b := Resources{100, 100, 10, 10}, Resources{200, 200, 20, 20}
 	g := AppliedResources{ID: "x", Resources: a}
-	require.True(t, g.Holds("", a))
-	require.False(t, g.Holds("", b))
+	require.True(t, g.Matches("", a))
+	require.False(t, g.Matches("", b))
 
-	withIntent := g.Asked(corev1.ResourceMemory, b)
+	withIntent := g.WithIntent(corev1.ResourceMemory, b)
 	require.Nil(t, g.Intent, "the receiver is not modified")
 	require.Equal(t, Resources{100, 100, 20, 20}, *withIntent.Intent)
-	require.False(t, withIntent.Holds(corev1.ResourceMemory, a), "either value may be in effect")
-	require.False(t, withIntent.Holds(corev1.ResourceMemory, b))
-	require.True(t, withIntent.Holds(corev1.ResourceCPU, a))
+	require.False(t, withIntent.Matches(corev1.ResourceMemory, a), "either value may be in effect")
+	require.False(t, withIntent.Matches(corev1.ResourceMemory, b))
+	require.True(t, withIntent.Matches(corev1.ResourceCPU, a))
 
-	both := withIntent.Asked(corev1.ResourceCPU, b)
+	both := withIntent.WithIntent(corev1.ResourceCPU, b)
 	require.Equal(t, b, *both.Intent, "the unconfirmed memory resize is preserved")
 	cpuConfirmed := both.Confirmed(corev1.ResourceCPU, b)
 	require.Equal(t, Resources{200, 200, 10, 10}, cpuConfirmed.Resources)
 	require.NotNil(t, cpuConfirmed.Intent)
 	require.Equal(t, AppliedResources{ID: "x", Resources: b}, cpuConfirmed.Confirmed(corev1.ResourceMemory, b))
 
-	unknown := AppliedResources{ID: "x", Unknown: true}.Asked("", a)
-	require.False(t, unknown.Holds("", a))
+	unknown := AppliedResources{ID: "x", Unknown: true}.WithIntent("", a)
+	require.False(t, unknown.Matches("", a))
 	require.Equal(t, AppliedResources{ID: "x", Resources: a}, unknown.Confirmed("", a))
 }
 
 func TestShrinks(t *testing.T) {
 	limit := func(n int64) Resources { return Resources{MemoryLimit: n} }
-	require.True(t, limit(1).Shrinks(limit(2)))
-	require.True(t, limit(1).Shrinks(limit(0)), "adding a limit counts as shrinking")
-	require.False(t, limit(2).Shrinks(limit(2)))
-	require.False(t, limit(3).Shrinks(limit(2)))
-	require.False(t, limit(0).Shrinks(limit(2)))
+	require.True(t, limit(1).LowersMemoryLimit(limit(2)))
+	require.True(t, limit(1).LowersMemoryLimit(limit(0)), "adding a limit counts as shrinking")
+	require.False(t, limit(2).LowersMemoryLimit(limit(2)))
+	require.False(t, limit(3).LowersMemoryLimit(limit(2)))
+	require.False(t, limit(0).LowersMemoryLimit(limit(2)))
 }

@@ -13,11 +13,11 @@ const (
 	// RestartAnnotation requests an in-place restart, as "TOKEN CONTAINER[,CONTAINER…]" or "TOKEN *". Each new token
 	// causes one restart.
 	RestartAnnotation = "nodelet.dev/restart"
-	// SwapOrderAnnotation selects the order in which containers are updated in place.
-	SwapOrderAnnotation = "nodelet.dev/swap-order"
-	// SwapSerial is the value for one container at a time, each ready before the
+	// UpdateOrderAnnotation selects the order in which containers are updated in place.
+	UpdateOrderAnnotation = "nodelet.dev/swap-order"
+	// UpdateOrderSerial is the value for one container at a time, each ready before the
 	// next.
-	SwapSerial = "serial"
+	UpdateOrderSerial = "serial"
 )
 
 // RestartRequest asks for a restart of containers in place, one after another.
@@ -49,8 +49,10 @@ func ParseRestart(text string) (RestartRequest, error) {
 	return r, nil
 }
 
-// SwapsSerially reports whether a pod's containers are updated in place one at a time.
-func SwapsSerially(p *corev1.Pod) bool { return p.Annotations[SwapOrderAnnotation] == SwapSerial }
+// UpdatesSerially reports whether a pod's containers are updated in place one at a time.
+func UpdatesSerially(p *corev1.Pod) bool {
+	return p.Annotations[UpdateOrderAnnotation] == UpdateOrderSerial
+}
 
 // RestartState is the progress of one container's restart.
 type RestartState string
@@ -86,8 +88,8 @@ type RestartStep struct {
 	At Timestamp `json:"at,omitzero"`
 }
 
-// Over reports whether all steps have finished. It is true for nil.
-func (r *Restart) Over() bool {
+// Finished reports whether all steps have finished. It is true for nil.
+func (r *Restart) Finished() bool {
 	if r == nil {
 		return true
 	}
@@ -99,8 +101,8 @@ func (r *Restart) Over() bool {
 	return true
 }
 
-// Begun reports whether the restart of a container is in progress.
-func (r *Restart) Begun(container string) bool {
+// InProgress reports whether the restart of a container is in progress.
+func (r *Restart) InProgress(container string) bool {
 	if r == nil {
 		return false
 	}

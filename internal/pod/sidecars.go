@@ -16,19 +16,19 @@ type Injection struct {
 	ReadySince Timestamp `json:"readySince,omitzero"`
 	// ReadyRestarts is the pod's restart count at ReadySince. A quick restart may never show in the Ready condition.
 	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
-	// Good is the last revision with which the pod was ready, and Refused a revision that was rolled back. Failed means
-	// that the latest one did not become ready in time.
-	Good    string `json:"good,omitempty"`
-	Refused string `json:"refused,omitempty"`
-	Failed  bool   `json:"failed,omitempty"`
+	// LastReadyRevision is the last revision with which the pod was ready, and RolledBackRevision a revision that was rolled back.
+	// Failed means that the latest one did not become ready in time.
+	LastReadyRevision  string `json:"good,omitempty"`
+	RolledBackRevision string `json:"refused,omitempty"`
+	Failed             bool   `json:"failed,omitempty"`
 	// Cause is how the refused revision failed, if that is known.
 	Cause string `json:"cause,omitempty"`
-	// Live means that the set was injected into a running pod, and so without its regular init containers.
-	Live bool `json:"live,omitempty"`
-	// Hot holds the container pair of each hot-upgrade sidecar, by its name in the SidecarSet.
-	Hot map[string]Slots `json:"hot,omitempty"`
-	// Made holds the values that each container derived from the pod. Later changes to the pod do not update them.
-	Made map[string]Made `json:"made,omitempty"`
+	// IntoRunningPod means that the set was injected into a running pod, and so without its regular init containers.
+	IntoRunningPod bool `json:"live,omitempty"`
+	// HotUpgrades holds the container pair of each hot-upgrade sidecar, by its name in the SidecarSet.
+	HotUpgrades map[string]Slots `json:"hot,omitempty"`
+	// Derived holds the values that each container derived from the pod. Later changes to the pod do not update them.
+	Derived map[string]DerivedValues `json:"made,omitempty"`
 	// Retained holds the annotations of earlier revisions that patchPolicy Retain preserves.
 	Retained map[string]string `json:"retained,omitempty"`
 	// LastImages are the image IDs that containers had before the newest change.
@@ -39,9 +39,9 @@ type Injection struct {
 	ImmutableSince   Timestamp `json:"unfitSince,omitzero"`
 }
 
-// Made holds the resources and environment variables that an injected container derived from its pod. Resources is nil
+// DerivedValues holds the resources and environment variables that an injected container derived from its pod. Resources is nil
 // if the container specifies its own.
-type Made struct {
+type DerivedValues struct {
 	Resources *corev1.ResourceRequirements `json:"resources,omitempty"`
 	Env       []corev1.EnvVar              `json:"env,omitempty"`
 }
@@ -70,24 +70,24 @@ type Slots struct {
 	Working int     `json:"working"`
 	Serving int     `json:"serving"`
 	Slot    [2]Slot `json:"slot"`
-	// Restarts is the restart count of the working slot at the start of the upgrade. Stood is that of the serving slot
+	// Restarts is the restart count of the working slot at the start of the upgrade. ServingRestarts is that of the serving slot
 	// at the start of the upgrade or its rollback.
-	Restarts int32 `json:"restarts,omitempty"`
-	Stood    int32 `json:"stood,omitempty"`
-	// Taken is a version that may have taken over the traffic of the serving slot. A process that has handed over, or
+	Restarts        int32 `json:"restarts,omitempty"`
+	ServingRestarts int32 `json:"stood,omitempty"`
+	// TakeoverVersion is a version that may have taken over the traffic of the serving slot. A process that has handed over, or
 	// that started next to a newer version, does not take the traffic back.
-	Taken int64 `json:"taken,omitempty"`
-	// Former is an earlier version that may keep running in the working slot, and may take over, until the latest image
+	TakeoverVersion int64 `json:"taken,omitempty"`
+	// SupersededVersion is an earlier version that may keep running in the working slot, and may take over, until the latest image
 	// is pulled.
-	Former int64 `json:"former,omitempty"`
+	SupersededVersion int64 `json:"former,omitempty"`
 	// ReadyRestarts is the restart count of the working slot when SlotReady began.
 	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
 	// Previous is the revision to restore if the serving slot fails during SlotResetting. Restoring means that it did.
 	Previous  string `json:"previous,omitempty"`
 	Restoring bool   `json:"restoring,omitempty"`
-	// ProbeRound numbers the Handover probes. Alone means that the latest round began after the other slot was emptied.
-	ProbeRound int32 `json:"probeRound,omitempty"`
-	Alone      bool  `json:"alone,omitempty"`
+	// ProbeRound numbers the Handover probes. ProbedAfterReset means that the latest round began after the other slot was emptied.
+	ProbeRound       int32 `json:"probeRound,omitempty"`
+	ProbedAfterReset bool  `json:"alone,omitempty"`
 }
 
 // Slot is one of the two containers of a hot upgrade.
@@ -95,15 +95,15 @@ type Slot struct {
 	// Revision is the SidecarSet revision of the container. Empty means that it runs the empty image.
 	Revision string `json:"revision"`
 	Empty    bool   `json:"empty,omitempty"`
-	// Bare means that the placeholder container inherits no hooks or probes. Placeholders created by earlier releases
+	// NoHooksOrProbes means that the placeholder container inherits no hooks or probes. Placeholders created by earlier releases
 	// do inherit them, and must not be restarted by an agent upgrade.
-	Bare bool `json:"bare,omitempty"`
-	// Version and Alt are the versions of this slot and the other one, as exposed to the container.
-	Version int64 `json:"version"`
-	Alt     int64 `json:"alt"`
-	// Again is a version that is added to the container's environment to force a new instance. Otherwise an old
+	NoHooksOrProbes bool `json:"bare,omitempty"`
+	// Version and AltVersion are the versions of this slot and the other one, as exposed to the container.
+	Version    int64 `json:"version"`
+	AltVersion int64 `json:"alt"`
+	// ForceRestartVersion is a version that is added to the container's environment to force a new instance. Otherwise an old
 	// instance that has already handed over could be mistaken for the new one, and neither slot would serve.
-	Again int64 `json:"again,omitempty"`
+	ForceRestartVersion int64 `json:"again,omitempty"`
 }
 
 // ConditionSidecarSetUpgradable reports whether all SidecarSets of a pod can update it in place.

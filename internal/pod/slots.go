@@ -33,8 +33,8 @@ func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
 	return overrides[c.Name]
 }
 
-// SwapGrace returns the grace period of the old container in an in-place update to c.
-func SwapGrace(p *corev1.Pod, c *corev1.Container) time.Duration {
+// UpdateGracePeriod returns the grace period of the old container in an in-place update to c.
+func UpdateGracePeriod(p *corev1.Pod, c *corev1.Container) time.Duration {
 	if grace := OverrideFor(p, c).GraceSeconds; grace != nil {
 		return time.Duration(*grace) * time.Second
 	}

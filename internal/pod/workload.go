@@ -12,9 +12,9 @@ const (
 	WorkloadAnnotation = "nodelet.dev/workload"
 	// KeepEmptyDirsAnnotation, if "true", keeps the content of emptyDir volumes when a container is updated in place.
 	KeepEmptyDirsAnnotation = "nodelet.dev/keep-empty-dirs"
-	// ProveLimitsAnnotation makes a container restart when its memory limit is lowered. A rollout sets it until one pod
+	// RestartOnLowerMemoryLimitAnnotation makes a container restart when its memory limit is lowered. A rollout sets it until one pod
 	// has started successfully with the new limit.
-	ProveLimitsAnnotation = "nodelet.dev/prove-limits"
+	RestartOnLowerMemoryLimitAnnotation = "nodelet.dev/prove-limits"
 )
 
 // SurgeSuffix is the name suffix of the extra pod created during a rolling update. A workload's other pods have a
@@ -30,15 +30,17 @@ func FromWorkload(p *corev1.Pod) bool {
 // IsSurge reports whether a pod is the surge pod of a workload.
 func IsSurge(p *corev1.Pod) bool { return FromWorkload(p) && strings.HasSuffix(p.Name, SurgeSuffix) }
 
-// ProvesLimits reports whether a pod has ProveLimitsAnnotation.
-func ProvesLimits(p *corev1.Pod) bool { return p.Annotations[ProveLimitsAnnotation] != "" }
+// RestartsOnLowerMemoryLimit reports whether a pod has RestartOnLowerMemoryLimitAnnotation.
+func RestartsOnLowerMemoryLimit(p *corev1.Pod) bool {
+	return p.Annotations[RestartOnLowerMemoryLimitAnnotation] != ""
+}
 
 // LowersMemoryLimit reports whether a pod or one of its containers has a tighter memory limit than before.
 func LowersMemoryLimit(before, after *corev1.Pod) bool {
 	for c := range Containers(&after.Spec) {
-		if old, _ := Find(&before.Spec, c.Name); old != nil && ResourcesOf(&c.Resources).Shrinks(ResourcesOf(&old.Resources)) {
+		if old, _ := Find(&before.Spec, c.Name); old != nil && ResourcesOf(&c.Resources).LowersMemoryLimit(ResourcesOf(&old.Resources)) {
 			return true
 		}
 	}
-	return ResourcesOfPod(after).Shrinks(ResourcesOfPod(before))
+	return ResourcesOfPod(after).LowersMemoryLimit(ResourcesOfPod(before))
 }

@@ -34,7 +34,7 @@ func (m *Manager) admit() {
 			continue
 		}
 		if c.suspended == nil {
-			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.unusedUID(admitted.User.UID, m.node.NewUID))
+			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.unusedUID(admitted.Submitted.UID, m.node.NewUID))
 			admitted.Pod = m.startInstance(*admitted, pod.Observation{}).pod
 		}
 		admittedPods = append(admittedPods, admission.NewAdmittedPod(admitted.Pod, false))
@@ -50,7 +50,7 @@ func (m *Manager) startInstance(in pod.Instance, observed pod.Observation) *inst
 		in.Record.Started = pod.FromWallTime(in.Pod.CreationTimestamp.Time, m.now)
 	}
 	in.Pod = m.node.bind(m.node.withClasses(in.Pod))
-	isNew := len(observed.Sandboxes)+len(observed.Containers) == 0 && in.User.UID == ""
+	isNew := len(observed.Sandboxes)+len(observed.Containers) == 0 && in.Submitted.UID == ""
 	c := m.startWorker(Start{Instance: in, Observed: observed, New: isNew}, asActive)
 	if !c.deleting {
 		m.emit(m.node.warnings(c)...)

@@ -39,10 +39,10 @@ func (e StateRecovered) apply(m *Manager) {
 			continue
 		}
 		if in.Record.Deletion() == nil {
-			podEntry.desired, in.Record.Held = in.User, true
+			podEntry.desired, in.Record.Held = in.Submitted, true
 			m.pods.sandboxBlocked[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
-			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.revisions) // older records lack this
+			in.Sidecars = sidecarset.DeriveValues(in.Submitted, in.Sidecars, m.sidecars.revisions) // older records lack this
 		}
 		if c := m.startWorker(Start{Instance: in, Stored: true}, asActive); !c.deleting {
 			m.emit(m.queue.recoverResize(c, in.Record)...)
@@ -109,14 +109,14 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)
 		// Store the deletion with the instance, so that a restarted agent does not mistake it for the desired pod.
 		rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true, Reason: "Replaced"}, m.now)
-		m.startInstance(pod.Instance{User: p, Pod: p, Record: rec}, o)
+		m.startInstance(pod.Instance{Submitted: p, Pod: p, Record: rec}, o)
 		return true
 	}
 	injected, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.emit(effects...)
 	p := specdiff.Apply(nil, injected, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.startInstance(pod.Instance{User: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
+	c := m.startInstance(pod.Instance{Submitted: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
 	m.due.resources = m.due.resources || c.needsResize()
 	m.emit(ClaimPorts{c.pod})
@@ -144,7 +144,7 @@ func (m *Manager) deleteOrphan(uid types.UID) {
 	o := m.pods.takeOrphan(uid)
 	p := reconstruct(uid, o)
 	rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true}, m.now)
-	m.startWorker(Start{Instance: pod.Instance{User: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
+	m.startWorker(Start{Instance: pod.Instance{Submitted: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
 }
 
 // reconstruct rebuilds enough of a pod from runtime labels to terminate it gracefully.

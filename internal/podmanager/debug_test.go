@@ -32,12 +32,12 @@ func debugWith(name string) AddDebugContainer {
 
 func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 	declared := testPod("web")
-	m := recoveredWith(t, pod.Instance{User: declared, Pod: declared})
+	m := recoveredWith(t, pod.Instance{Submitted: declared, Pod: declared})
 	require.NoError(t, debugWith("tools").Check(m))
 	effects := m.Handle(t0, debugWith("tools"))
 	require.Equal(t, "Save, Resize, StatusUpdate, event DebugContainerAdded, Publish", summary(effects))
 	saved := effects[0].(Save).Instance
-	require.Equal(t, testPod("web"), saved.User)
+	require.Equal(t, testPod("web"), saved.Submitted)
 
 	m = recoveredWith(t, saved)
 	deliver := func(edits ...func(*corev1.Pod)) (images []string) {
@@ -62,7 +62,7 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 }
 
 func TestDebugContainersAreLimited(t *testing.T) {
-	m := recoveredWith(t, pod.Instance{User: testPod("web"), Pod: testPod("web")})
+	m := recoveredWith(t, pod.Instance{Submitted: testPod("web"), Pod: testPod("web")})
 	for i := range debugContainersMax {
 		add := debugWith("c" + strconv.Itoa(i))
 		require.NoError(t, add.Check(m))
@@ -81,7 +81,7 @@ func TestDebugContainerIsRefused(t *testing.T) {
 		"targetContainerName":          func(_ *instance, e *AddDebugContainer) { e.Container.TargetContainerName = "none" },
 		"resources: Forbidden":         func(_ *instance, e *AddDebugContainer) { e.Container.Resources.Limits = cpus("1") },
 	} {
-		m, add := recoveredWith(t, pod.Instance{User: testPod("web"), Pod: testPod("web")}), debugWith("tools")
+		m, add := recoveredWith(t, pod.Instance{Submitted: testPod("web"), Pod: testPod("web")}), debugWith("tools")
 		prepare(m.pods.instances["web"], &add)
 		require.ErrorContains(t, add.Check(m), want)
 	}

@@ -90,8 +90,8 @@ type (
 	Problem struct{ objects.Problem }
 	// StateLoadFailed reports stored state that cannot be read.
 	StateLoadFailed struct{ Err error }
-	// Rejected increments the admission rejection metric.
-	Rejected struct{ Reason string }
+	// CountRejection increments the admission rejection metric.
+	CountRejection struct{ Reason string }
 	// ResizeRequested records a change of a pod's desired resources in the metrics.
 	ResizeRequested struct{ Before, After *corev1.Pod }
 )
@@ -132,41 +132,41 @@ type (
 	}
 	// NodeSuspended publishes why all pods are suspended. Why is empty when they resume.
 	NodeSuspended struct{ Why string }
-	// NodeDown reports that a drain or shutdown has finished. StillRunning lists the pods that timed out.
-	NodeDown struct {
+	// NodeSuspensionFinished reports that a drain or shutdown has finished. StillRunning lists the pods that timed out.
+	NodeSuspensionFinished struct {
 		Reason       string
 		StillRunning []types.NamespacedName
 	}
 )
 
-func (Start) effect()            {}
-func (Save) effect()             {}
-func (Update) effect()           {}
-func (Resize) effect()           {}
-func (Suspend) effect()          {}
-func (StopPod) effect()          {}
-func (Retry) effect()            {}
-func (AllowSandbox) effect()     {}
-func (Inspect) effect()          {}
-func (ClaimPorts) effect()       {}
-func (FreeName) effect()         {}
-func (Forget) effect()           {}
-func (ForgetSuspension) effect() {}
-func (SaveSidecarSets) effect()  {}
-func (SaveWorkloads) effect()    {}
-func (Publish) effect()          {}
-func (PullImages) effect()       {}
-func (RecordEvent) effect()      {}
-func (Problem) effect()          {}
-func (StateLoadFailed) effect()  {}
-func (Rejected) effect()         {}
-func (ResizeRequested) effect()  {}
-func (Pending) effect()          {}
-func (Waiting) effect()          {}
-func (NotPending) effect()       {}
-func (Reject) effect()           {}
-func (ConfirmDeletion) effect()  {}
-func (StatusUpdate) effect()     {}
-func (PublishPod) effect()       {}
-func (NodeSuspended) effect()    {}
-func (NodeDown) effect()         {}
+func (Start) effect()                  {}
+func (Save) effect()                   {}
+func (Update) effect()                 {}
+func (Resize) effect()                 {}
+func (Suspend) effect()                {}
+func (StopPod) effect()                {}
+func (Retry) effect()                  {}
+func (AllowSandbox) effect()           {}
+func (Inspect) effect()                {}
+func (ClaimPorts) effect()             {}
+func (FreeName) effect()               {}
+func (Forget) effect()                 {}
+func (ForgetSuspension) effect()       {}
+func (SaveSidecarSets) effect()        {}
+func (SaveWorkloads) effect()          {}
+func (Publish) effect()                {}
+func (PullImages) effect()             {}
+func (RecordEvent) effect()            {}
+func (Problem) effect()                {}
+func (StateLoadFailed) effect()        {}
+func (CountRejection) effect()         {}
+func (ResizeRequested) effect()        {}
+func (Pending) effect()                {}
+func (Waiting) effect()                {}
+func (NotPending) effect()             {}
+func (Reject) effect()                 {}
+func (ConfirmDeletion) effect()        {}
+func (StatusUpdate) effect()           {}
+func (PublishPod) effect()             {}
+func (NodeSuspended) effect()          {}
+func (NodeSuspensionFinished) effect() {}

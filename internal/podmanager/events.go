@@ -70,7 +70,7 @@ type (
 	// Undrain cancels Drain.
 	Undrain struct{}
 	// Shutdown suspends all pods because the node is shutting down.
-	Shutdown struct{ Levels []PriorityGroup }
+	Shutdown struct{ PriorityGroups []PriorityGroup }
 	// ShutdownCancelled cancels Shutdown.
 	ShutdownCancelled struct{}
 	// Evict suspends a pod because of node pressure or an exceeded limit. The caller has already persisted it.

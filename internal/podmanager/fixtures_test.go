@@ -66,7 +66,7 @@ func tableOf(pods ...*corev1.Pod) *podTable {
 	table.runtimeListed = true
 	for _, p := range pods {
 		table.entry(pod.ScopedKey(p)).desired = p
-		table.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
+		table.add(pod.Instance{Submitted: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 	}
 	return table
 }

@@ -74,7 +74,7 @@ func (c *instance) canReleaseName(e *entry) bool {
 
 // storedForm returns the stored form of the instance, without the record, which the worker owns.
 func (c *instance) storedForm() pod.Instance {
-	return pod.Instance{User: c.desired, Pod: c.pod, Sidecars: c.sidecars}
+	return pod.Instance{Submitted: c.desired, Pod: c.pod, Sidecars: c.sidecars}
 }
 
 // reportChanged reports whether the latest report differs from before in a way that can advance a rollout.
@@ -245,7 +245,7 @@ func (c *instance) hasStaleConfig(configHash pod.ConfigHashFunc) bool {
 // isUpToDate reports whether all containers run the given version.
 func (c *instance) isUpToDate(desired *corev1.Pod) bool {
 	r := &c.report
-	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Over() {
+	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Finished() {
 		return false
 	}
 	request, err := pod.ParseRestart(c.pod.Annotations[pod.RestartAnnotation])

@@ -67,7 +67,7 @@ func describeUsers(users []objects.User) string {
 
 func TestNeeded(t *testing.T) {
 	run := func(m *Manager, desired, actual *corev1.Pod, as role) *instance {
-		return m.pods.add(pod.Instance{User: desired, Pod: actual}, as, t0)
+		return m.pods.add(pod.Instance{Submitted: desired, Pod: actual}, as, t0)
 	}
 	remember := func(m *Manager, kind string, state workload.State) {
 		m.workloads.states[apps.Key{Kind: kind, NamespacedName: podKey("web").NamespacedName}] = state
@@ -162,7 +162,7 @@ func TestNeeded(t *testing.T) {
 		"the sidecars of a deleted set": {
 			func(m *Manager, _ *objects.Set) {
 				h := revise(m, "unused", "good", "now")
-				run(m, podReferencing("a"), podReferencing("a"), asActive).sidecars = pod.Sidecars{"log": {Good: h[1].Name, Revision: h[2].Name}}
+				run(m, podReferencing("a"), podReferencing("a"), asActive).sidecars = pod.Sidecars{"log": {LastReadyRevision: h[1].Name, Revision: h[2].Name}}
 			},
 			map[string]string{"a": "Pod pod", "good": "SidecarSet revision superseded", "now": "SidecarSet revision superseded"},
 		},
@@ -200,7 +200,7 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	set.Spec.NamespaceSelector = &metav1.LabelSelector{MatchLabels: map[string]string{corev1.LabelMetadataName: "other"}}
 
 	m := managerAfterInitialRelist()
-	m.pods.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Record.Containers = map[string]pod.ContainerRecord{"main": {
+	m.pods.add(pod.Instance{Submitted: p, Pod: p}, asActive, t0).report.Record.Containers = map[string]pod.ContainerRecord{"main": {
 		Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
 	}}
 	m.sources.put(objects.Set{Source: pod.ClusterSource, Blocked: []objects.BlockedPod{{Pod: blocked}}})
@@ -240,7 +240,7 @@ func TestNeededReportsCompleteness(t *testing.T) {
 		"unsynced local source":     {func(m *Manager) { m.sources.names = []string{"http"} }, false, false},
 		"unsynced cluster source":   {func(m *Manager) { m.sources.names = []string{pod.ClusterSource} }, false, true},
 		"an orphan":                 {func(m *Manager) { m.pods.orphans["lost"] = pod.Observation{} }, true, false},
-		"a reconstructed pod":       {func(m *Manager) { m.pods.add(pod.Instance{User: rebuilt, Pod: rebuilt}, asTerminating, t0) }, true, false},
+		"a reconstructed pod":       {func(m *Manager) { m.pods.add(pod.Instance{Submitted: rebuilt, Pod: rebuilt}, asTerminating, t0) }, true, false},
 	} {
 		m := managerAfterInitialRelist()
 		tt.change(m)

@@ -102,7 +102,7 @@ func (e *entry) isStopped() bool {
 // add creates an instance.
 func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	c := &instance{
-		key: pod.ScopedKey(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{desired: in.Pod},
+		key: pod.ScopedKey(in.Pod), desired: in.Submitted, pod: in.Pod, sidecars: in.Sidecars, resize: resize{desired: in.Pod},
 		workerStartedAt: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
 	}
 	c.failing = in.Record.Stop != nil && !c.deleting

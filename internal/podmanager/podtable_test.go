@@ -35,7 +35,7 @@ func TestTableFreesNameOfDeletedPod(t *testing.T) {
 
 func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 	table, p := tableOf(), testPod("web")
-	c := table.add(pod.Instance{User: p, Pod: p}, asTerminating, t0)
+	c := table.add(pod.Instance{Submitted: p, Pod: p}, asTerminating, t0)
 	table.prune(c.key)
 	require.Equal(t, []types.NamespacedName{c.key.NamespacedName}, table.running())
 	require.Empty(t, table.live())

@@ -149,10 +149,10 @@ func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admi
 func (q *queue) check(desired *corev1.Pod, admittedPods []admission.AdmittedPod, now pod.Timestamp) (pod.Instance, *rejection) {
 	injected, injections, err := q.sidecars.injectNewPod(desired, now)
 	if err != nil {
-		return pod.Instance{User: desired, Pod: desired}, newRejection(reasonInjection, err.Error())
+		return pod.Instance{Submitted: desired, Pod: desired}, newRejection(reasonInjection, err.Error())
 	}
 	p, why := q.node.check(injected, admittedPods)
-	return pod.Instance{User: desired, Pod: p, Sidecars: injections}, why
+	return pod.Instance{Submitted: desired, Pod: p, Sidecars: injections}, why
 }
 
 // preempt suspends pods to free resources for a critical one. They resume when they fit again.
@@ -193,7 +193,7 @@ func (q *queue) rejectOrKeepPending(e *entry, p *corev1.Pod, why *rejection, adm
 	e.rejectedUID = e.desired.UID
 	why.Message = "Pod was rejected: " + why.Message
 	event := podEvent(e.desired, corev1.EventTypeWarning, why.Reason, why.Message)
-	return append(out, Rejected{why.Reason}, Reject{e.desired, why.Wait}, event)
+	return append(out, CountRejection{why.Reason}, Reject{e.desired, why.Wait}, event)
 }
 
 // keepPending publishes a pod as pending, and records an event when the cause changes.
@@ -202,7 +202,7 @@ func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause stri
 	if w := q.waiting[pod.ScopedKey(p)]; w.reported != cause || w.uid != p.UID {
 		w.reported, w.uid = cause, p.UID
 		if kind == corev1.EventTypeWarning {
-			out = append(out, Rejected{why.Reason})
+			out = append(out, CountRejection{why.Reason})
 		}
 		out = append(out, podEvent(p, kind, why.Reason, why.Message))
 		if pod.FromCluster(p) {

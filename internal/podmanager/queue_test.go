@@ -114,7 +114,7 @@ func TestQueueWaitsForPreemptedClusterPod(t *testing.T) {
 	})
 	t.Run("after the critical pod took its resources", func(t *testing.T) {
 		reportFailed(q.pods.instances["victim"])
-		q.pods.add(pod.Instance{User: dns, Pod: dns}, asActive, t0)
+		q.pods.add(pod.Instance{Submitted: dns, Pod: dns}, asActive, t0)
 		admitted, effects := admitRound(q)
 		require.False(t, admitted)
 		require.Empty(t, effects)

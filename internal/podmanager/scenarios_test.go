@@ -98,7 +98,7 @@ func (w *harness) command(t *testing.T, d *datadriven.TestData) string {
 	case "undrain":
 		return w.handle(podmanager.Undrain{})
 	case "shutdown": // ordinary pods get 10 s, critical ones 5 s
-		return w.handle(podmanager.Shutdown{Levels: []podmanager.PriorityGroup{
+		return w.handle(podmanager.Shutdown{PriorityGroups: []podmanager.PriorityGroup{
 			{Below: int64(pod.CriticalPriority), Grace: 10 * time.Second}, {Below: 1 << 40, Grace: 5 * time.Second},
 		}})
 	case "shutdown-cancelled":
@@ -270,7 +270,7 @@ func (w *harness) render(effect podmanager.Effect) string {
 		return fmt.Sprintf("  %s %s: %s", e.Object.Name, e.Reason, e.Message)
 	case podmanager.Problem:
 		return "  problem: " + e.Message
-	case podmanager.NodeDown:
+	case podmanager.NodeSuspensionFinished:
 		return fmt.Sprintf("node suspension finished: %s, still running %v", e.Reason, e.StillRunning)
 	case podmanager.PullImages:
 		if len(e.Images) == 0 {

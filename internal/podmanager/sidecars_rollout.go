@@ -108,7 +108,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	injection := c.sidecars[name]
-	if injection.Good != injection.Revision || injection.Revision == latest.Name ||
+	if injection.LastReadyRevision != injection.Revision || injection.Revision == latest.Name ||
 		s.revisions.Of(injection.Revision) == nil || len(injection.ImmutableChanges) > 0 {
 		return ""
 	}

@@ -77,7 +77,7 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 		return true
 	}
 	updated := withLaterImages(stored, listing[c.pod.UID])
-	if updated == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, updated, c.sidecars) != nil {
+	if updated == nil || !pod.SameImages(c.desired, stored.Submitted) || m.updateTo(c, updated, c.sidecars) != nil {
 		return false
 	}
 	if c.hasOwner() || !m.sources.isSourceSynced(updated) {
@@ -89,14 +89,14 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 // withLaterImages returns the stored pod with the images of in-place updates that followed its record, or nil if there
 // are none. Reverting them could downgrade a database.
 func withLaterImages(stored pod.Instance, o pod.Observation) (out *corev1.Pod) {
-	for c := range pod.Containers(&stored.User.Spec) {
+	for c := range pod.Containers(&stored.Submitted.Spec) {
 		inst, found := o.Latest(c.Name)
 		applied, kind := pod.Find(&stored.Pod.Spec, c.Name)
 		if !found || applied == nil || kind == pod.KindInit || pod.Injected(applied) || inst.State == pod.StateCreated {
 			continue
 		}
 		if inst.Attempt >= stored.Record.Container(c.Name).Attempts && !pod.SameHash(inst.Hash, pod.ContainerHash(applied)) {
-			out = cmp.Or(out, stored.User.DeepCopy())
+			out = cmp.Or(out, stored.Submitted.DeepCopy())
 			later, _ := pod.Find(&out.Spec, c.Name)
 			later.Image = inst.Image
 		}

@@ -248,7 +248,7 @@ func (e Shutdown) suspension() *nodeSuspension {
 			Reason: ReasonTerminated, Message: "Pod was terminated in response to imminent node shutdown.",
 			Disrupts: true,
 		},
-		groups: e.Levels,
+		groups: e.PriorityGroups,
 	}
 }
 
@@ -315,7 +315,7 @@ func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
 		for !n.done && (s.pods.priorityGroupStopped(n.groups[n.groupIndex]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
 			if n.groupIndex == len(n.groups)-1 {
 				n.done = true
-				out = append(out, NodeDown{Reason: n.waiting.Reason, StillRunning: s.pods.running()})
+				out = append(out, NodeSuspensionFinished{Reason: n.waiting.Reason, StillRunning: s.pods.running()})
 				break
 			}
 			n.groupIndex++

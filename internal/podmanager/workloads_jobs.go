@@ -68,7 +68,7 @@ func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
 // recoverFailedJob returns the record with which a stored pod resumes. The previous agent may have stored the Job's
 // failure but not the pod's stop, and the worker would restart the containers before any source is read.
 func (w *workloads) recoverFailedJob(in pod.Instance, now pod.Timestamp) pod.Record {
-	if request, failed := w.jobFailure(in.User); failed && in.Record.Stop == nil {
+	if request, failed := w.jobFailure(in.Submitted); failed && in.Record.Stop == nil {
 		return plan.RequestStop(in.Record, in.Pod, request, now)
 	}
 	return in.Record

@@ -73,7 +73,7 @@ const kindEvent = "Event"
 
 // LoadEvents returns the stored events by key.
 func (s *Store) LoadEvents() (map[string][]byte, error) {
-	all, err := s.LoadNotes(kindEvent)
+	all, err := s.LoadEntries(kindEvent)
 	for key, raw := range all {
 		all[key] = maskEvent(raw)
 	}
@@ -82,12 +82,12 @@ func (s *Store) LoadEvents() (map[string][]byte, error) {
 
 // SaveEvents stores and deletes events in one commit.
 func (s *Store) SaveEvents(put map[string][]byte, drop []string) error {
-	return s.SaveNotes(kindEvent, put, drop)
+	return s.SaveEntries(kindEvent, put, drop)
 }
 
-// LoadNotes returns the entries of one kind by key. An entry holds state that the agent itself persists, as opposed to
+// LoadEntries returns the entries of one kind by key. An entry holds state that the agent itself persists, as opposed to
 // an API object from a source.
-func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
+func (s *Store) LoadEntries(kind string) (map[string][]byte, error) {
 	entries, err := s.all(bucketObjects, kind)
 	for key, text := range entries {
 		var o Object
@@ -99,18 +99,18 @@ func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
 	return entries, err
 }
 
-// SaveNotes stores and deletes entries of one kind in one commit.
-func (s *Store) SaveNotes(kind string, put map[string][]byte, drop []string) error {
+// SaveEntries stores and deletes entries of one kind in one commit.
+func (s *Store) SaveEntries(kind string, put map[string][]byte, drop []string) error {
 	return s.changeObjects(kind, "", put, drop)
 }
 
-// PutNote stores one entry, as JSON.
-func (s *Store) PutNote(kind, key string, entry any) error {
+// PutEntry stores one entry, as JSON.
+func (s *Store) PutEntry(kind, key string, entry any) error {
 	text, err := json.Marshal(entry)
 	if err != nil {
 		return fmt.Errorf("cannot encode %s %s for the state file: %w", kind, key, err)
 	}
-	return s.SaveNotes(kind, map[string][]byte{key: text}, nil)
+	return s.SaveEntries(kind, map[string][]byte{key: text}, nil)
 }
 
 func (s *Store) changeObjects(kind, origin string, put map[string][]byte, drop []string) error {

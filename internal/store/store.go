@@ -56,7 +56,7 @@ func (s *Store) Put(i pod.Instance) error {
 	if i.Pod == nil || i.Pod.UID == "" {
 		return errors.New("cannot store an instance without UID")
 	}
-	text, err := json.Marshal(storedSpecs{i.User, i.Pod, i.Sidecars})
+	text, err := json.Marshal(storedSpecs{i.Submitted, i.Pod, i.Sidecars})
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -69,7 +69,7 @@ func (s *Store) Put(i pod.Instance) error {
 
 // PutSpecs updates a stored instance except for its record, which the pod worker may be writing concurrently.
 func (s *Store) PutSpecs(i pod.Instance) error {
-	text, err := json.Marshal(storedSpecs{i.User, i.Pod, i.Sidecars})
+	text, err := json.Marshal(storedSpecs{i.Submitted, i.Pod, i.Sidecars})
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -131,7 +131,7 @@ func decodeInstance(value, record []byte) (pod.Instance, error) {
 	if found.Pod == nil {
 		return pod.Instance{}, errors.New("it has no pod")
 	}
-	i := pod.Instance{User: found.User, Pod: found.Pod, Sidecars: found.Sidecars}
+	i := pod.Instance{Submitted: found.User, Pod: found.Pod, Sidecars: found.Sidecars}
 	if record == nil {
 		return i, nil
 	}

@@ -44,7 +44,7 @@ func instance(uid string) pod.Instance {
 	effective := user.DeepCopy()
 	effective.UID = types.UID(uid)
 	effective.Spec.RestartPolicy = corev1.RestartPolicyAlways
-	return pod.Instance{User: user, Pod: effective, Record: record(1)}
+	return pod.Instance{Submitted: user, Pod: effective, Record: record(1)}
 }
 
 func record(attempts uint32) pod.Record {
@@ -121,17 +121,17 @@ func TestObjects(t *testing.T) {
 func TestEntries(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	entries := map[string][]byte{"busybox": []byte("1"), "example.com/a/b:1": []byte("2")}
-	require.NoError(t, s.SaveNotes("Mark", entries, nil))
+	require.NoError(t, s.SaveEntries("Mark", entries, nil))
 	s = reopen(t, s)
 	defer func() { require.NoError(t, s.Close()) }()
-	found, err := s.LoadNotes("Mark")
+	found, err := s.LoadEntries("Mark")
 	require.NoError(t, err)
 	require.Equal(t, entries, found)
-	require.NoError(t, s.SaveNotes("Mark", map[string][]byte{"c": []byte("3")}, []string{"busybox", "example.com/a/b:1"}))
-	found, err = s.LoadNotes("Mark")
+	require.NoError(t, s.SaveEntries("Mark", map[string][]byte{"c": []byte("3")}, []string{"busybox", "example.com/a/b:1"}))
+	found, err = s.LoadEntries("Mark")
 	require.NoError(t, err)
 	require.Equal(t, map[string][]byte{"c": []byte("3")}, found)
-	require.ErrorContains(t, s.SaveNotes("Mark", map[string][]byte{"": nil}, nil), `invalid key ""`)
+	require.ErrorContains(t, s.SaveEntries("Mark", map[string][]byte{"": nil}, nil), `invalid key ""`)
 }
 
 // Replacing one source's objects leaves those of other sources.
@@ -154,7 +154,7 @@ func TestPutSpecs(t *testing.T) {
 	i := instance("a")
 	require.NoError(t, s.Put(i))
 	require.NoError(t, s.PutRecord("a", record(9)))
-	i.User.Labels, i.Sidecars = map[string]string{"x": "y"}, pod.Sidecars{"mesh": {Base: "mesh-1", Revision: "mesh-2"}}
+	i.Submitted.Labels, i.Sidecars = map[string]string{"x": "y"}, pod.Sidecars{"mesh": {Base: "mesh-1", Revision: "mesh-2"}}
 	require.NoError(t, s.PutSpecs(i))
 	i.Record = record(9)
 	all, err := s.All()
@@ -424,7 +424,7 @@ func TestFormat1(t *testing.T) {
 	require.Len(t, all, 1)
 	i := all[0]
 	require.Equal(t, types.UID("0b0c7f3e-format-1"), i.UID())
-	require.Equal(t, "busybox", i.User.Spec.Containers[0].Image)
+	require.Equal(t, "busybox", i.Submitted.Spec.Containers[0].Image)
 	require.Equal(t, corev1.RestartPolicyAlways, i.Pod.Spec.RestartPolicy)
 	require.Equal(t, pod.PhaseTerminating, i.Record.Phase)
 	require.Equal(t, time.Minute, i.Record.Started.Boot)

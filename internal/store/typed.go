@@ -41,18 +41,18 @@ func (v Value[T]) Save(db MetaStore, value T) error {
 // Delete removes the value.
 func (v Value[T]) Delete(db MetaStore) error { return db.PutMeta(string(v), nil) }
 
-// NoteLoader is the part of a Store that reads persisted entries.
-type NoteLoader interface {
-	LoadNotes(kind string) (map[string][]byte, error)
+// EntryLoader is the part of a Store that reads persisted entries.
+type EntryLoader interface {
+	LoadEntries(kind string) (map[string][]byte, error)
 }
 
-// Notes names a collection of persisted entries, each stored as JSON under its own key.
-type Notes[T any] string
+// Collection names a collection of persisted entries, each stored as JSON under its own key.
+type Collection[T any] string
 
 // Load returns the entries by key, or nil if the store is unreadable. An entry that cannot be decoded has the zero
 // value and is named in the error, so that it does not hide the others.
-func (n Notes[T]) Load(db NoteLoader) (map[string]T, error) {
-	stored, err := db.LoadNotes(string(n))
+func (n Collection[T]) Load(db EntryLoader) (map[string]T, error) {
+	stored, err := db.LoadEntries(string(n))
 	if err != nil {
 		return nil, loadError(string(n), err)
 	}

@@ -28,8 +28,8 @@ func TestTypedAccess(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, got)
 
-	require.NoError(t, db.SaveNotes("Ports", map[string][]byte{"good": []byte("[1]"), "bad": []byte(`[2, "x"]`)}, nil))
-	entries, err := Notes[[]int]("Ports").Load(db)
+	require.NoError(t, db.SaveEntries("Ports", map[string][]byte{"good": []byte("[1]"), "bad": []byte(`[2, "x"]`)}, nil))
+	entries, err := Collection[[]int]("Ports").Load(db)
 	require.ErrorContains(t, err, `Ports "bad"`)
 	require.Equal(t, map[string][]int{"good": {1}, "bad": nil}, entries)
 }

@@ -30,10 +30,10 @@ func (k UsesKey) sum(text []byte) []byte {
 	return h.Sum(nil)
 }
 
-// Uses hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
+// Hash hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
 // mounts of a regular init container. It returns "" if there is none or a required object is missing. previous is the
 // hash to compare with, if any, and selects the format.
-func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
+func (k UsesKey) Hash(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
 	u := configCollector{pod: p, objects: objects, used: map[string][]byte{}}
 	u.env(c)
 	for i := range c.VolumeMounts {

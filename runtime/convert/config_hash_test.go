@@ -68,7 +68,7 @@ func TestConfigHash(t *testing.T) {
 					{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "cm"}, Items: []corev1.KeyToPath{{Key: "b", Path: "t"}}}},
 				}}}},
 			}
-			hash := func(a, b string) string { return UsesKey("k").Uses(in.Pod, in.Container, objects(a, b), "") }
+			hash := func(a, b string) string { return UsesKey("k").Hash(in.Pod, in.Container, objects(a, b), "") }
 			first := hash("1", "1")
 			require.Equal(t, first, hash("1", "1"))
 			require.Equal(t, tt.none, first == "")
@@ -77,7 +77,7 @@ func TestConfigHash(t *testing.T) {
 		})
 	}
 	in := mountInput(t, `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a, optional: true}}}]}`)
-	require.NotEqual(t, UsesKey("k").Uses(in.Pod, in.Container, fakeObjects{}, ""), UsesKey("k").Uses(in.Pod, in.Container, objects("1", "1"), ""), "creating an optional object changes the hash")
+	require.NotEqual(t, UsesKey("k").Hash(in.Pod, in.Container, fakeObjects{}, ""), UsesKey("k").Hash(in.Pod, in.Container, objects("1", "1"), ""), "creating an optional object changes the hash")
 }
 
 // The node's key prevents brute-forcing a Secret. Unkeyed hashes and those of another key must not cause a restart.
@@ -87,7 +87,7 @@ func TestConfigHashKey(t *testing.T) {
 		return fakeObjects{secrets: map[string]*corev1.Secret{"sec": {Data: map[string][]byte{"pin": []byte(pin)}}}}
 	}
 	hash := func(key, value, previous string) string {
-		return UsesKey(key).Uses(in.Pod, in.Container, pin(value), previous)
+		return UsesKey(key).Hash(in.Pod, in.Container, pin(value), previous)
 	}
 	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older release
 	require.Equal(t, legacyHash, hash("k", "1234", legacyHash))

@@ -54,8 +54,8 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 		Attempt:     s.GetMetadata().GetAttempt(),
 		Ready:       s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY,
 		CreatedAt:   timeFromNanos(s.GetCreatedAt()),
-		Made:        s.GetAnnotations()[AnnotationSizes], // CPU and memory at creation
-		Users:       parseIDRange(s.GetAnnotations()[AnnotationUsers]),
+		Made:        s.GetAnnotations()[AnnotationResources], // CPU and memory at creation
+		Users:       parseIDRange(s.GetAnnotations()[AnnotationIDRange]),
 		MirrorName:  mirrorName,
 		Identity:    Identity(s.GetLabels(), s.GetAnnotations()),
 	}
@@ -105,8 +105,8 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 		Image:     imageName(c.GetAnnotations(), c.GetImage()),
 		ImageID:   c.GetImageRef(),
 		Hash:      cmp.Or(c.GetAnnotations()[annotationDefinitionHash], c.GetAnnotations()[AnnotationHash]),
-		Made:      c.GetAnnotations()[AnnotationSizes], // CPU and memory at creation
-		Uses:      c.GetAnnotations()[AnnotationUses],  // hash of the ConfigMap and Secret data
+		Made:      c.GetAnnotations()[AnnotationResources],      // CPU and memory at creation
+		Uses:      c.GetAnnotations()[AnnotationConfigDataHash], // hash of the ConfigMap and Secret data
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],
 		// Whether the termination message falls back to the log.
 		LogTells:  c.GetAnnotations()[AnnotationTerminationPolicy] == string(corev1.TerminationMessageFallbackToLogsOnError),

@@ -28,7 +28,7 @@ func TestIdentityRoundTrip(t *testing.T) {
 		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 			Namespace: want.Key.Namespace, Name: want.Key.Name, UID: want.UID,
 			Labels:      rapid.MapOf(rapid.SampledFrom([]string{LabelPodUID, LabelOwned, LabelPodName, "x"}), rapid.String()).Draw(t, "labels"),
-			Annotations: map[string]string{pod.SourceAnnotation: want.Source, pod.OriginAnnotation: want.Origin, AnnotationSpecHash: "forged", AnnotationUsers: "0+65536", AnnotationBootID: "forged"},
+			Annotations: map[string]string{pod.SourceAnnotation: want.Source, pod.OriginAnnotation: want.Origin, AnnotationSpecHash: "forged", AnnotationIDRange: "0+65536", AnnotationBootID: "forged"},
 		}}
 		p.Spec.TerminationGracePeriodSeconds = &want.GraceSeconds
 		users := pod.IDRange{First: rapid.Uint32().Draw(t, "first"), Length: rapid.Uint32().Draw(t, "length")}
@@ -37,7 +37,7 @@ func TestIdentityRoundTrip(t *testing.T) {
 		if users.Length == 0 {
 			users = pod.IDRange{}
 		}
-		require.Equal(t, users, parseIDRange(annotations[AnnotationUsers]))
+		require.Equal(t, users, parseIDRange(annotations[AnnotationIDRange]))
 		require.NotContains(t, annotations, AnnotationBootID)
 		uid, ok := Owned(sandboxLabels(p))
 		require.True(t, ok)

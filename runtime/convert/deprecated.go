@@ -4,12 +4,46 @@ import corev1 "k8s.io/api/core/v1"
 
 // Uses returns the unkeyed hash of the ConfigMap and Secret data that a container uses.
 //
-// Deprecated: Use [UsesKey.Uses]. A short Secret can be guessed from an unkeyed hash.
+// Deprecated: Use [UsesKey.Hash]. A short Secret can be guessed from an unkeyed hash.
 func Uses(p *corev1.Pod, c *corev1.Container, objects Objects) string {
-	return UsesKey(nil).Uses(p, c, objects, unkeyedPrefix)
+	return UsesKey(nil).Hash(p, c, objects, unkeyedPrefix)
 }
 
 // Tells reports whether a limit can be recovered from its quota.
 //
 // Deprecated: Use [CPUPolicy.Reversible].
 func (c CPUPolicy) Tells() bool { return c.Reversible() }
+
+// Uses is the released name of Hash.
+//
+// Deprecated: Use [UsesKey.Hash].
+func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
+	return k.Hash(p, c, objects, previous)
+}
+
+// NeedsAbilities is the released name of NeedsFeatureCheck.
+//
+// Deprecated: Use [NeedsFeatureCheck].
+func NeedsAbilities(p *corev1.Pod) bool { return NeedsFeatureCheck(p) }
+
+// Unmet is the released name of CheckFeatures.
+//
+// Deprecated: Use [CheckFeatures].
+func Unmet(p *corev1.Pod, a Abilities) error { return CheckFeatures(p, a) }
+
+// MountsImages is the released name of SupportsImageVolumes.
+//
+// Deprecated: Use [SupportsImageVolumes].
+func MountsImages(runtimeName, runtimeVersion string) (images, subPaths bool) {
+	return SupportsImageVolumes(runtimeName, runtimeVersion)
+}
+
+// The released names of annotations.
+const (
+	// Deprecated: Use [AnnotationConfigDataHash].
+	AnnotationUses = AnnotationConfigDataHash
+	// Deprecated: Use [AnnotationResources].
+	AnnotationSizes = AnnotationResources
+	// Deprecated: Use [AnnotationIDRange].
+	AnnotationUsers = AnnotationIDRange
+)

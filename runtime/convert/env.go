@@ -128,7 +128,7 @@ func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool
 	if optional == nil || !*optional {
 		return false
 	}
-	_, redacted := objects.Secret(pod.Withheld(key))
+	_, redacted := objects.Secret(pod.UncachedSecretKey(key))
 	return !redacted || kind != kindSecret
 }
 
@@ -151,7 +151,7 @@ func envValue(in ContainerInput, i int, lookup func(string) string) (value strin
 	case from == nil:
 		return expansion.Expand(e.Value, lookup), true, nil
 	case from.FieldRef != nil:
-		value, err := FieldValue(pod.WithInnerName(in.Pod, in.Sandbox.MirrorName), from.FieldRef.FieldPath, in.Sandbox.IPs, in.Node)
+		value, err := FieldValue(pod.WithDownwardAPIName(in.Pod, in.Sandbox.MirrorName), from.FieldRef.FieldPath, in.Sandbox.IPs, in.Node)
 		if err != nil {
 			return "", false, in.invalid(field+".fieldRef.fieldPath", "cannot be read: %w", err)
 		}

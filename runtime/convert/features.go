@@ -33,14 +33,14 @@ type Abilities struct {
 	Profiles []string
 }
 
-// NeedsAbilities reports whether a pod needs any optional feature.
-func NeedsAbilities(p *corev1.Pod) bool {
+// NeedsFeatureCheck reports whether a pod needs any optional feature.
+func NeedsFeatureCheck(p *corev1.Pod) bool {
 	return UserNamespace(p) || strictGroups(p) || imageVolume(p) != "" || len(appArmorRequirements(p)) > 0
 }
 
-// Unmet returns an error for the first feature that the pod requires and that is not supported. Checking this before
+// CheckFeatures returns an error for the first feature that the pod requires and that is not supported. Checking this before
 // creating the sandbox ensures that no pod runs with less isolation than it specifies.
-func Unmet(p *corev1.Pod, a Abilities) error {
+func CheckFeatures(p *corev1.Pod, a Abilities) error {
 	reject := func(reason, field, detail string) error {
 		return pod.Errorf(pod.ClassInvalid, reason, "cannot run pod %s: %s %s", pod.KeyOf(p), field, detail)
 	}

@@ -58,17 +58,17 @@ func TestCheckFeatures(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := parsePod(t, tc.spec)
-			err := Unmet(p, tc.features)
+			err := CheckFeatures(p, tc.features)
 			if tc.want == "" {
 				require.NoError(t, err)
 			} else {
 				require.EqualError(t, err, tc.want)
-				require.True(t, NeedsAbilities(p), "a pod that can be rejected needs the feature check")
+				require.True(t, NeedsFeatureCheck(p), "a pod that can be rejected needs the feature check")
 			}
 			require.Equal(t, tc.reason, pod.ReasonOf(err, ""))
 		})
 	}
-	require.False(t, NeedsAbilities(parsePod(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod skips the feature check")
+	require.False(t, NeedsFeatureCheck(parsePod(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod skips the feature check")
 }
 
 // A pod with hostUsers: false must never get a container in a sandbox without a user namespace.
@@ -111,7 +111,7 @@ func TestImageVolumeSupport(t *testing.T) {
 		{"cri-o", "1.33.1"}:              {true, true},
 		{"other", "9.9"}:                 {false, false},
 	} {
-		images, subPaths := MountsImages(runtime[0], runtime[1])
+		images, subPaths := SupportsImageVolumes(runtime[0], runtime[1])
 		require.Equal(t, want, [2]bool{images, subPaths}, "%v", runtime)
 	}
 }

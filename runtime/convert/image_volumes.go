@@ -39,9 +39,9 @@ func imageSubPath(p *corev1.Pod) string {
 	return ""
 }
 
-// MountsImages reports whether a runtime supports image volumes and their subpaths. It uses a list of known versions,
+// SupportsImageVolumes reports whether a runtime supports image volumes and their subpaths. It uses a list of known versions,
 // because CRI has no feature flag for them and other runtimes silently mount the wrong thing.
-func MountsImages(runtimeName, runtimeVersion string) (images, subPaths bool) {
+func SupportsImageVolumes(runtimeName, runtimeVersion string) (images, subPaths bool) {
 	minVersions := map[string][2]string{
 		"containerd": {"2.1", "2.2"},
 		"cri-o":      {"1.31", "1.33"},

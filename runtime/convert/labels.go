@@ -44,9 +44,9 @@ const (
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
-	AnnotationUses                = "nodelet.dev/uses"  // hash of the ConfigMap and Secret data; see UsesKey
-	AnnotationSizes               = "nodelet.dev/sizes" // CPU and memory at creation
-	AnnotationUsers               = "nodelet.dev/users" // host ID range of the user namespace
+	AnnotationConfigDataHash      = "nodelet.dev/uses"  // hash of the ConfigMap and Secret data; see UsesKey
+	AnnotationResources           = "nodelet.dev/sizes" // CPU and memory at creation
+	AnnotationIDRange             = "nodelet.dev/users" // host ID range of the user namespace
 	AnnotationBootID              = "nodelet.dev/boot-id"
 	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON; compressed if large
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
@@ -96,7 +96,7 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 		annotations = map[string]string{}
 	}
 	for _, name := range []string{
-		AnnotationSpecHash, AnnotationSource, AnnotationOrigin, AnnotationUsers, AnnotationBootID, annotationManifestName,
+		AnnotationSpecHash, AnnotationSource, AnnotationOrigin, AnnotationIDRange, AnnotationBootID, annotationManifestName,
 	} {
 		delete(annotations, name)
 	}
@@ -105,9 +105,9 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 		annotations[annotationManifestName] = p.Name
 		annotations[annotationConfigHash] = string(p.UID)
 	}
-	setIfNotEmpty(annotations, AnnotationUsers, formatIDRange(in.Users))
+	setIfNotEmpty(annotations, AnnotationIDRange, formatIDRange(in.Users))
 	setIfNotEmpty(annotations, AnnotationBootID, in.Node.BootID)
-	annotations[AnnotationSizes] = pod.ResourcesOfPod(p).Encode()
+	annotations[AnnotationResources] = pod.ResourcesOfPod(p).Encode()
 	return annotations
 }
 
@@ -128,9 +128,9 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	a[AnnotationRestartCount] = strconv.FormatUint(uint64(in.Attempt), 10)
 	a[AnnotationContainerKind] = in.Kind.String()
 	a[AnnotationContainerImage] = c.Image
-	a[AnnotationSizes] = pod.ResourcesOfContainer(&in.Pod.Spec, c).Encode()
+	a[AnnotationResources] = pod.ResourcesOfContainer(&in.Pod.Spec, c).Encode()
 	if in.Objects != nil {
-		setIfNotEmpty(a, AnnotationUses, in.UsesKey.Uses(in.Pod, c, in.Objects, ""))
+		setIfNotEmpty(a, AnnotationConfigDataHash, in.UsesKey.Hash(in.Pod, c, in.Objects, ""))
 	}
 	setIfNotEmpty(a, AnnotationTerminationPath, c.TerminationMessagePath)
 	setIfNotEmpty(a, AnnotationTerminationPolicy, string(c.TerminationMessagePolicy))

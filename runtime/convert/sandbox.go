@@ -29,7 +29,7 @@ type SandboxInput struct {
 // SandboxConfig returns the configuration of a pod's sandbox.
 func SandboxConfig(in SandboxInput) (*runtimeapi.PodSandboxConfig, error) {
 	p := pod.WithName(in.Pod, in.MirrorName)
-	hostname, err := sandboxHostname(pod.WithInnerName(in.Pod, in.MirrorName), in.Node.ClusterDomain)
+	hostname, err := sandboxHostname(pod.WithDownwardAPIName(in.Pod, in.MirrorName), in.Node.ClusterDomain)
 	if err != nil {
 		return nil, err
 	}

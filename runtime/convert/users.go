@@ -26,7 +26,7 @@ func mapping(ids IDRange) []*runtimeapi.IDMapping {
 	return []*runtimeapi.IDMapping{{HostId: ids.First, Length: ids.Length}}
 }
 
-// formatIDRange encodes AnnotationUsers. Not every runtime reports the mapping in the sandbox status.
+// formatIDRange encodes AnnotationIDRange. Not every runtime reports the mapping in the sandbox status.
 func formatIDRange(ids IDRange) string {
 	if ids.IsZero() {
 		return ""
@@ -34,7 +34,7 @@ func formatIDRange(ids IDRange) string {
 	return fmt.Sprintf("%d+%d", ids.First, ids.Length)
 }
 
-// parseIDRange decodes AnnotationUsers. A malformed value yields zero.
+// parseIDRange decodes AnnotationIDRange. A malformed value yields zero.
 func parseIDRange(text string) IDRange {
 	first, length, _ := strings.Cut(text, "+")
 	from, err := strconv.ParseUint(first, 10, 32)

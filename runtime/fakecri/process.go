@@ -71,8 +71,8 @@ func (p *Process) Stderr(text string) {
 // OutOfMemory sets the exit reason to OOMKilled. The program should then return 137.
 func (p *Process) OutOfMemory() { p.oomKilled = true }
 
-// Uses sets the reported memory usage.
-func (p *Process) Uses(bytes int64) { p.memoryBytes.Store(bytes) }
+// SetMemoryUsage sets the reported memory usage.
+func (p *Process) SetMemoryUsage(bytes int64) { p.memoryBytes.Store(bytes) }
 
 // Sleep waits for d. It returns false if the container was killed first.
 func (p *Process) Sleep(d time.Duration) bool {

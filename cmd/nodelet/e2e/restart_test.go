@@ -82,11 +82,11 @@ func TestRealRestart(t *testing.T) {
 			p := n.await("two", "a was updated", func(p *corev1.Pod) bool { return restarts(p, "a") == 3 })
 			require.EqualValues(t, 2, restarts(&p, "b"))
 			n.await("two", "b waits", func(p *corev1.Pod) bool {
-				return strings.Contains(messageOf(p, status.SwapPending), "waiting for container a to become ready with its new image")
+				return strings.Contains(messageOf(p, status.InPlaceUpdatePending), "waiting for container a to become ready with its new image")
 			})
 			touch()
 			p = n.await("two", "both were updated", func(p *corev1.Pod) bool { return restarts(p, "b") == 3 && isReady(p) })
-			require.Empty(t, conditionOf(&p, status.SwapPending))
+			require.Empty(t, conditionOf(&p, status.InPlaceUpdatePending))
 			n.apply("two", twoContainerPod)
 			p = n.await("two", "both were reverted", func(p *corev1.Pod) bool { return restarts(p, "b") == 4 && isReady(p) })
 			// An image becomes a rollback target only if its container was ready, which is guaranteed only before this
@@ -98,7 +98,7 @@ func TestRealRestart(t *testing.T) {
 		t.Run("a failed pull sets a condition and keeps the old container", func(t *testing.T) {
 			n.apply("two", strings.Replace(twoContainerPod, "busybox:1", "busybox:missing", 1))
 			p := n.await("two", "SwapPending is set", func(p *corev1.Pod) bool {
-				return strings.Contains(messageOf(p, status.SwapPending), "container a runs nodelet.local/busybox:1 instead of nodelet.local/busybox:missing")
+				return strings.Contains(messageOf(p, status.InPlaceUpdatePending), "container a runs nodelet.local/busybox:1 instead of nodelet.local/busybox:missing")
 			})
 			require.True(t, isReady(&p))
 		})

@@ -22,7 +22,7 @@ type Executor struct {
 	Now      func() pod.Timestamp
 	Workers  Workers
 	PodStore PodStore
-	Notes    NoteStore
+	Entries  EntryStore
 	Node     Node
 	Pods     PodCache
 	View     View
@@ -116,7 +116,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Node.PullImages(e.Images)
 	case podmanager.NodeSuspended:
 		x.Node.SetSuspended(e.Why)
-	case podmanager.NodeDown:
+	case podmanager.NodeSuspensionFinished:
 		x.Node.PodsStopped(e)
 
 	// Status.
@@ -142,7 +142,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Recorder.RecordEvent(e)
 	case podmanager.Problem:
 		x.Recorder.RecordProblem(e.Problem)
-	case podmanager.Rejected:
+	case podmanager.CountRejection:
 		x.Recorder.CountRejection(e.Reason)
 	case podmanager.ResizeRequested:
 		x.Recorder.CountResize(e.Before, e.After)
@@ -175,5 +175,5 @@ func (x *Executor) start(e podmanager.Start) {
 	}
 	x.Pods.DropPending(pod.ScopedKey(e.Pod))
 	x.Pods.Put(podsync.Stored(e.Pod, rec))
-	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.User), rec, e.Observed)
+	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.Submitted), rec, e.Observed)
 }

@@ -34,10 +34,10 @@ type PodStore interface {
 	Delete(uid types.UID) error
 }
 
-// NoteStore persists the manager's state other than pods. Its writes wait for the disk.
-type NoteStore interface {
-	LoadNotes(kind string) (map[string][]byte, error)
-	SaveNotes(kind string, put map[string][]byte, drop []string) error
+// EntryStore persists the manager's state other than pods. Its writes wait for the disk.
+type EntryStore interface {
+	LoadEntries(kind string) (map[string][]byte, error)
+	SaveEntries(kind string, put map[string][]byte, drop []string) error
 	Meta(key string) ([]byte, error)
 	PutMeta(key string, value []byte) error
 }
@@ -49,7 +49,7 @@ type Node interface {
 	ClaimPorts(p *corev1.Pod)
 	PullImages(needed map[string]pod.ImageNeed)
 	SetSuspended(reason string)
-	PodsStopped(e podmanager.NodeDown)
+	PodsStopped(e podmanager.NodeSuspensionFinished)
 }
 
 // PodCache is the writing side of the pod status cache.

@@ -12,9 +12,9 @@ import (
 
 // Keys of the pod manager's state in the state file. Pod suspensions are stored in one collection per reason.
 const (
-	NoteRevision = "SidecarSetRevision"
-	NoteWorkload = "WorkloadState"
-	MetaDrained  = "drained"
+	RevisionCollection = "SidecarSetRevision"
+	WorkloadCollection = "WorkloadState"
+	MetaDrained        = "drained"
 
 	metaSlotVersion store.Value[int64] = "sidecarSlotVersion"
 )
@@ -27,9 +27,9 @@ func logStoreError(uid types.UID, err error) {
 }
 
 func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.SidecarSetsSaved {
-	err := x.Notes.SaveNotes(NoteRevision, e.Put, e.Drop)
+	err := x.Entries.SaveEntries(RevisionCollection, e.Put, e.Drop)
 	if err == nil && e.SlotVersion > 0 {
-		err = metaSlotVersion.Save(x.Notes, e.SlotVersion)
+		err = metaSlotVersion.Save(x.Entries, e.SlotVersion)
 	}
 	if err != nil {
 		klog.ErrorS(err, "Cannot store SidecarSet revisions; injection and updates are paused until the write succeeds")
@@ -38,7 +38,7 @@ func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.Side
 }
 
 func (x *Executor) saveWorkloads(e podmanager.SaveWorkloads) podmanager.WorkloadsSaved {
-	err := x.Notes.SaveNotes(NoteWorkload, e.Put, e.Drop)
+	err := x.Entries.SaveEntries(WorkloadCollection, e.Put, e.Drop)
 	if err != nil {
 		klog.ErrorS(err, "Cannot store workload states; pods of finished Jobs are kept until the write succeeds")
 	}
@@ -46,13 +46,13 @@ func (x *Executor) saveWorkloads(e podmanager.SaveWorkloads) podmanager.Workload
 }
 
 func (x *Executor) forgetSuspension(e podmanager.ForgetSuspension) {
-	if err := x.Notes.SaveNotes(e.Reason, nil, []string{e.Key.String()}); err != nil {
+	if err := x.Entries.SaveEntries(e.Reason, nil, []string{e.Key.String()}); err != nil {
 		klog.ErrorS(err, "Cannot delete the stored suspension of a pod", "pod", e.Key, "reason", e.Reason)
 	}
 }
 
 // Recover loads the manager's stored state. Unreadable parts are logged and do not block the rest.
-func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.StateRecovered {
+func Recover(db EntryStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.StateRecovered {
 	version, err := metaSlotVersion.Load(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the last hot upgrade version; deriving the next one from the clock")
@@ -62,13 +62,13 @@ func Recover(db NoteStore, pods []pod.Instance, sets []*kruise.SidecarSet) podma
 		Stopped:      loadSuspensions[podmanager.Stopped](db, podmanager.ReasonStopped),
 		Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
 		DrainedSince: LoadMeta(db, MetaDrained),
-		Workloads:    loadEntries(db, NoteWorkload),
-		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, NoteRevision), SlotVersion: version},
+		Workloads:    loadEntries(db, WorkloadCollection),
+		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, RevisionCollection), SlotVersion: version},
 	}
 }
 
 // LoadMeta returns a value of the state file, or "" if it is missing or unreadable.
-func LoadMeta(db NoteStore, name string) string {
+func LoadMeta(db EntryStore, name string) string {
 	raw, err := db.Meta(name)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load a value of the state file", "name", name)
@@ -76,16 +76,16 @@ func LoadMeta(db NoteStore, name string) string {
 	return string(raw)
 }
 
-func loadEntries(db NoteStore, kind string) map[string][]byte {
-	entries, err := db.LoadNotes(kind)
+func loadEntries(db EntryStore, kind string) map[string][]byte {
+	entries, err := db.LoadEntries(kind)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load part of the state file", "kind", kind)
 	}
 	return entries
 }
 
-func loadSuspensions[T podmanager.Stopped | podmanager.Eviction](db NoteStore, reason string) map[types.NamespacedName]T {
-	stored, err := store.Notes[T](reason).Load(db)
+func loadSuspensions[T podmanager.Stopped | podmanager.Eviction](db EntryStore, reason string) map[types.NamespacedName]T {
+	stored, err := store.Collection[T](reason).Load(db)
 	if err != nil { // a pod with a corrupt entry stays suspended
 		klog.ErrorS(err, "Cannot load some pod suspensions", "reason", reason)
 	}

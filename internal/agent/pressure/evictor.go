@@ -296,9 +296,9 @@ func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, record podmanager.Ev
 
 // storeEviction flushes an eviction. A full disk must not block it, so the store then retries in the background (INV-42).
 func (e *Evictor) storeEviction(key types.NamespacedName, record podmanager.Eviction) error {
-	err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), record)
+	err := e.Store.PutEntry(podmanager.ReasonEvicted, key.String(), record)
 	if errors.As(err, new(*store.FullError)) {
-		return e.Store.Async().PutNote(podmanager.ReasonEvicted, key.String(), record)
+		return e.Store.Async().PutEntry(podmanager.ReasonEvicted, key.String(), record)
 	}
 	return err
 }

@@ -118,7 +118,7 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileSource}})
 		var stored podmanager.StateRecovered
 		for _, p := range n.running {
-			stored.Pods = append(stored.Pods, pod.Instance{User: p, Pod: p})
+			stored.Pods = append(stored.Pods, pod.Instance{Submitted: p, Pod: p})
 		}
 		n.manager.Handle(n.now(), stored)
 		n.manager.Handle(n.now(), podmanager.RuntimePodsListed{})
@@ -165,7 +165,7 @@ func TestSynchronizeTakesOneAction(t *testing.T) {
 				require.Equal(t, tt.handled, strings.Join(n.handled, ", "))
 				require.GreaterOrEqual(t, n.calls, n.removeAt)
 				require.Equal(t, tt.duration, time.Since(start))
-				stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
+				stored, err := e.Store.LoadEntries(podmanager.ReasonEvicted)
 				require.NoError(t, err)
 				require.Len(t, stored, strings.Count(tt.handled, "evict"))
 			})
@@ -212,9 +212,9 @@ func TestStoredEvictionIsDeletedBeforeRestore(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		evictedLongAgo(n)
-		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/large", podmanager.Eviction{}))
+		require.NoError(t, e.Store.PutEntry(podmanager.ReasonEvicted, "default/large", podmanager.Eviction{}))
 		require.NoError(t, e.synchronize(t.Context()))
-		stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
+		stored, err := e.Store.LoadEntries(podmanager.ReasonEvicted)
 		require.NoError(t, err)
 		require.Empty(t, stored)
 	})

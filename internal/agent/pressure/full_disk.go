@@ -202,7 +202,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 func (d *DiskRecovery) removeUnloadedContainers(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
-	found, err := d.Runtime.RemoveDroppedContainers(ctx)
+	found, err := d.Runtime.RemoveLeakedContainers(ctx)
 	if len(found) > 0 {
 		klog.InfoS("Removing containers that the runtime failed to load", "containerIDs", found, "err", err)
 	}

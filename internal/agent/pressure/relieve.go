@@ -206,7 +206,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
 		// A stale store entry would evict the pod again when the agent restarts.
-		if err := e.Store.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}); err != nil {
+		if err := e.Store.SaveEntries(podmanager.ReasonEvicted, nil, []string{key.String()}); err != nil {
 			return nil, err
 		}
 		if clearVolumes {

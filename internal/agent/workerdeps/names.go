@@ -51,5 +51,5 @@ func (n PodNamer) WithSandboxName(p *corev1.Pod) *corev1.Pod {
 
 // WithInContainerName returns a pod under the name that its own containers see.
 func (n PodNamer) WithInContainerName(p *corev1.Pod) *corev1.Pod {
-	return pod.WithInnerName(p, n.WithSandboxName(p).Name)
+	return pod.WithDownwardAPIName(p, n.WithSandboxName(p).Name)
 }

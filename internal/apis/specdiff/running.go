@@ -77,7 +77,8 @@ func (r RunningPod) limitsDrift(next *corev1.Pod) string {
 	if qos.GetPodQOS(r.Pod) != qos.GetPodQOS(next) {
 		return "its QoS class changes"
 	}
-	if pod.ProvesLimits(next) && pod.ResourcesOfPod(next).Shrinks(pod.ResourcesOfPod(r.Pod)) && next.Spec.Resources != nil {
+	if pod.RestartsOnLowerMemoryLimit(next) && pod.ResourcesOfPod(next).LowersMemoryLimit(pod.ResourcesOfPod(r.Pod)) &&
+		next.Spec.Resources != nil {
 		return "it must start with its lower memory limit"
 	}
 	for i := range next.Spec.Volumes {
@@ -108,9 +109,10 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 	}
 	isInit := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
 	switch {
-	case (isInit || !inst.TracksStartValues()) && !slices.Equal(pod.StartValues(r.Pod, old), pod.StartValues(next, c)):
+	case (isInit || !inst.TracksStartValues()) &&
+		!slices.Equal(pod.StartupDownwardAPIValues(r.Pod, old), pod.StartupDownwardAPIValues(next, c)):
 		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
-	case isInit && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
+	case isInit && pod.RestartsOnLowerMemoryLimit(next) && pod.ResourcesOf(&c.Resources).LowersMemoryLimit(pod.ResourcesOf(&old.Resources)):
 		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
 	}
 	return r.configDrift(next, inst)

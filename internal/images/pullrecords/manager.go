@@ -18,8 +18,8 @@ import (
 
 // Store is the subset of store.Store that tests replace.
 type Store interface {
-	LoadNotes(kind string) (map[string][]byte, error)
-	SaveNotes(kind string, put map[string][]byte, drop []string) error
+	LoadEntries(kind string) (map[string][]byte, error)
+	SaveEntries(kind string, put map[string][]byte, drop []string) error
 	RandomKey(name string) ([]byte, error)
 }
 
@@ -63,8 +63,8 @@ func Open(s, async Store, now func() pod.Timestamp) (*Manager, error) {
 	if k.salt, failed = s.RandomKey(metaSalt); failed != nil {
 		failed = fmt.Errorf("cannot store the key for credential hashes: %w", failed)
 	}
-	intents, intentsErr := store.Notes[intent](kindIntent).Load(s)
-	records, recordsErr := store.Notes[Record](kindRecord).Load(s)
+	intents, intentsErr := store.Collection[intent](kindIntent).Load(s)
+	records, recordsErr := store.Collection[Record](kindRecord).Load(s)
 	k.loadFailed = intents == nil || records == nil
 	maps.Copy(k.intents, intents)
 	for ref, r := range records {
@@ -185,7 +185,7 @@ func (k *Manager) Prune(present map[string]bool, before pod.Timestamp) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	if err := k.async.SaveNotes(kindRecord, nil, gone); err != nil {
+	if err := k.async.SaveEntries(kindRecord, nil, gone); err != nil {
 		return fmt.Errorf("cannot delete the pull records of removed images: %w", err)
 	}
 	k.mu.Lock()
@@ -233,7 +233,7 @@ func (k *Manager) endLocked(image string) error {
 	if !begun || i.pulls > 0 {
 		return nil
 	}
-	if err := k.async.SaveNotes(kindIntent, nil, []string{image}); err != nil {
+	if err := k.async.SaveEntries(kindIntent, nil, []string{image}); err != nil {
 		return fmt.Errorf("cannot delete the pull intent of image %q: %w", image, err)
 	}
 	k.mu.Lock()
@@ -245,7 +245,7 @@ func (k *Manager) endLocked(image string) error {
 func (k *Manager) write(to Store, kind, key string, value any) error {
 	raw, err := json.Marshal(value)
 	if err == nil {
-		err = to.SaveNotes(kind, map[string][]byte{key: raw}, nil)
+		err = to.SaveEntries(kind, map[string][]byte{key: raw}, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot store the pull record of image %q: %w", key, err)

@@ -42,11 +42,11 @@ func (d *faultyStore) open(t *testing.T) {
 	d.Store = s
 }
 
-func (d *faultyStore) SaveNotes(kind string, put map[string][]byte, drop []string) error {
+func (d *faultyStore) SaveEntries(kind string, put map[string][]byte, drop []string) error {
 	if d.full {
 		return errors.New("no space left on device")
 	}
-	return d.Store.SaveNotes(kind, put, drop)
+	return d.Store.SaveEntries(kind, put, drop)
 }
 
 func (d *faultyStore) manager(t *testing.T) *Manager {
@@ -202,7 +202,7 @@ func TestPrune(t *testing.T) {
 // TestUnreadableRecords checks that an unreadable record denies access.
 func TestUnreadableRecords(t *testing.T) {
 	d := newFaultyStore(t)
-	require.NoError(t, d.Store.SaveNotes(kindRecord, map[string][]byte{ref: []byte("?")}, nil))
+	require.NoError(t, d.Store.SaveEntries(kindRecord, map[string][]byte{ref: []byte("?")}, nil))
 	k, err := Open(d, d, now(0))
 	require.ErrorContains(t, err, `cannot load ImagePullRecord "`+ref)
 	require.False(t, mayUse(k))
@@ -213,7 +213,9 @@ func TestUnreadableRecords(t *testing.T) {
 
 type unreadable struct{ *faultyStore }
 
-func (unreadable) LoadNotes(string) (map[string][]byte, error) { return nil, errors.New("bad sector") }
+func (unreadable) LoadEntries(string) (map[string][]byte, error) {
+	return nil, errors.New("bad sector")
+}
 
 // TestConcurrentPulls checks that concurrent pulls lose no record.
 func TestConcurrentPulls(t *testing.T) {

@@ -96,7 +96,7 @@ func New(o Options) *Proxy {
 	o.Host.NotifyAddresses(p.wake)
 	o.Host.NotifyResolvConf(p.wake)
 	p.dnsRequests.pods, p.dnsRequests.synced = map[types.UID]netip.Addr{}, make(chan struct{})
-	stored, err := store.Notes[services.Allocation](allocationEntryKind).Load(o.Store)
+	stored, err := store.Collection[services.Allocation](allocationEntryKind).Load(o.Store)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load all Service allocations; some Services may get new addresses")
 	}
@@ -142,7 +142,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 			drop = append(drop, key.String())
 		}
 	}
-	if err := p.Store.Async().SaveNotes(allocationEntryKind, put, drop); err != nil {
+	if err := p.Store.Async().SaveEntries(allocationEntryKind, put, drop); err != nil {
 		klog.ErrorS(err, "Cannot store the Service allocations")
 	}
 	p.services.Store(&next)

@@ -32,7 +32,7 @@ func (h *Housekeeper) ListRuntimePods(ctx context.Context) map[types.UID]pod.Obs
 			return pods
 		}
 		delay := backoff.Delay(attempt, 100*time.Millisecond, 5*time.Second)
-		klog.V(2).InfoS("Cannot take the inventory of the runtime", "err", err, "retry", delay)
+		klog.V(2).InfoS("Cannot list the pods of the runtime at startup", "err", err, "retry", delay)
 		if !host.Sleep(ctx, delay) {
 			return nil
 		}
@@ -67,7 +67,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 		all.Go(func() error {
 			o, err := h.Runtime.InspectListed(ctx, listing, uid)
 			if err != nil {
-				klog.InfoS("Cannot inspect a pod for the inventory", "podUID", uid, "err", err)
+				klog.InfoS("Cannot inspect a pod at startup", "podUID", uid, "err", err)
 				o = listed
 				o.TakenAt = time.Time{} // marks the status as stale
 			}

@@ -36,7 +36,7 @@ func TestProjectedCredentials(t *testing.T) {
 
 func TestUncachedOptionalSecretWaitsForAPIServer(t *testing.T) {
 	objects := newFakeObjects()
-	objects.secrets["n/"+pod.WithheldPrefix+"key"] = &corev1.Secret{}
+	objects.secrets["n/"+pod.UncachedSecretPrefix+"key"] = &corev1.Secret{}
 	v := volumeOf(t, `secret: {secretName: key, optional: true}`)
 	_, err := contentPlugin{contentManager(t, objects).host}.payload(testPod(nil), &v)
 	require.ErrorIs(t, err, errNotSynced)

@@ -169,7 +169,7 @@ func (f *payloadBuilder) configMap(name string, items []corev1.KeyToPath, option
 func (f *payloadBuilder) secret(name string, items []corev1.KeyToPath, optional *bool) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, name))
 	if !ok {
-		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.RefKey(f.pod, name))); withheld {
+		if _, withheld := f.plugin.objects.Secret(pod.UncachedSecretKey(pod.RefKey(f.pod, name))); withheld {
 			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errNotSynced)
 		}
 		return f.missing("Secret", name, optional)

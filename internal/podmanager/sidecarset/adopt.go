@@ -76,7 +76,7 @@ func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod
 		}
 	}
 	inj := NewInjections([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
-	for base, s := range inj.Hot {
+	for base, s := range inj.HotUpgrades {
 		_, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, base))
 		if serving == 1 {
 			s.Slot[0], s.Slot[1] = s.Slot[1], s.Slot[0]
@@ -85,7 +85,7 @@ func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod
 			s.Slot[serving].Revision = revisionName(served)
 			s = startUpgrade(s, inj.Revision, s.Slot[serving].Version+1, running.restarts(base), now)
 		}
-		inj.Hot[base] = s
+		inj.HotUpgrades[base] = s
 	}
 	return h, inj
 }

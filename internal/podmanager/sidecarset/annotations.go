@@ -50,7 +50,7 @@ func (in *injector) annotateState() {
 		if len(p.state.LastImages) > 0 {
 			inPlace[p.name] = inPlaceState(p.state, at)
 		}
-		standby = append(standby, in.annotateSlots(p.state.Hot, working)...)
+		standby = append(standby, in.annotateSlots(p.state.HotUpgrades, working)...)
 	}
 	values := map[string]any{AnnotationHash: hashes, AnnotationHashWithoutImage: hashesWithoutImage}
 	if len(working) > 0 {
@@ -72,7 +72,7 @@ func (in *injector) annotateState() {
 func (in *injector) annotateHandover() {
 	all := map[string]pod.SlotOverride{}
 	for _, p := range in.sets {
-		for base, s := range p.state.Hot {
+		for base, s := range p.state.HotUpgrades {
 			maps.Copy(all, slotOverrides(base, s, p.revisions.drainSeconds(s)))
 		}
 	}
@@ -113,7 +113,7 @@ func (in *injector) annotateSlots(hot map[string]pod.Slots, working map[string]s
 		standby = append(standby, names[1-s.Serving])
 		for i, name := range names {
 			in.annotate(versionPrefix+name, strconv.FormatInt(s.Slot[i].Version, 10))
-			in.annotate(versionAltPrefix+name, strconv.FormatInt(s.Slot[i].Alt, 10))
+			in.annotate(versionAltPrefix+name, strconv.FormatInt(s.Slot[i].AltVersion, 10))
 		}
 	}
 	return standby

@@ -58,12 +58,12 @@ func formatInjection(inj *pod.Injection) string {
 		return "nothing"
 	}
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s good=%s refused=%s", inj.Revision, inj.Good, inj.Refused)
-	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
-		s := inj.Hot[base]
+	fmt.Fprintf(&out, "%s good=%s refused=%s", inj.Revision, inj.LastReadyRevision, inj.RolledBackRevision)
+	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		s := inj.HotUpgrades[base]
 		fmt.Fprintf(&out, " %s:%s serving=%d", base, s.Phase, s.Serving+1)
 		for _, slot := range s.Slot {
-			fmt.Fprintf(&out, " [%s %t %d/%d]", slot.Revision, slot.Empty, slot.Version, slot.Alt)
+			fmt.Fprintf(&out, " [%s %t %d/%d]", slot.Revision, slot.Empty, slot.Version, slot.AltVersion)
 		}
 	}
 	return out.String()
@@ -79,12 +79,12 @@ func (h *chaosNode) checkPodUpdate(in sidecarset.Input, before *corev1.Pod, m si
 		h.stopRemoved(name)
 		delete(h.lastVersion, name)
 	} else {
-		for _, base := range slices.Sorted(maps.Keys(m.To.Hot)) {
+		for _, base := range slices.Sorted(maps.Keys(m.To.HotUpgrades)) {
 			if seen.Injection == nil {
 				continue
 			}
-			if old, exists := seen.Injection.Hot[base]; exists {
-				h.checkSlotTransition(name, base, seen, old, m.To.Hot[base], in.SlotVersion)
+			if old, exists := seen.Injection.HotUpgrades[base]; exists {
+				h.checkSlotTransition(name, base, seen, old, m.To.HotUpgrades[base], in.SlotVersion)
 				h.checkOneSlotChanged(name, base, before, p.effective)
 			}
 		}
@@ -168,7 +168,7 @@ func (h *chaosNode) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 		switch {
 		case picked && available && !h.unavailable[name]:
 			h.unavailable[name], updateStarted = true, true
-		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.Good == inj.Revision && inj.Refused != latest.Name && !hotUpgrading(inj):
+		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.LastReadyRevision == inj.Revision && inj.RolledBackRevision != latest.Name && !hotUpgrading(inj):
 			delete(h.unavailable, name)
 		}
 	}
@@ -192,7 +192,7 @@ func (h *chaosNode) checkInvariants() {
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 		p := h.pods[name]
 		inj := p.sidecars[setName]
-		for base, s := range inj.Hot {
+		for base, s := range inj.HotUpgrades {
 			h.checkSlotInvariants(name, base, s)
 			names := slotNames(base)
 			one, other := p.running[names[0]], p.running[names[1]]
@@ -201,7 +201,7 @@ func (h *chaosNode) checkInvariants() {
 		if hotUpgrading(inj) {
 			continue
 		}
-		for base, s := range inj.Hot {
+		for base, s := range inj.HotUpgrades {
 			serving, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Serving])
 			empty, _ := pod.Find(&p.effective.Spec, slotNames(base)[1-s.Serving])
 			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, base)
@@ -220,11 +220,11 @@ func (h *chaosNode) checkSlotInvariants(name, base string, s pod.Slots) {
 	require.Positive(h.t, serving.Version, "%s/%s", name, base)
 	if other.Empty {
 		require.Zero(h.t, other.Version, "%s/%s", name, base)
-		require.Zero(h.t, serving.Alt, "%s/%s: the serving slot has a peer version but no peer", name, base)
+		require.Zero(h.t, serving.AltVersion, "%s/%s: the serving slot has a peer version but no peer", name, base)
 		return
 	}
-	require.Equal(h.t, serving.Version, other.Alt, "%s/%s: the slots disagree on their versions", name, base)
-	require.Equal(h.t, other.Version, serving.Alt, "%s/%s: the slots disagree on their versions", name, base)
+	require.Equal(h.t, serving.Version, other.AltVersion, "%s/%s: the slots disagree on their versions", name, base)
+	require.Equal(h.t, other.Version, serving.AltVersion, "%s/%s: the slots disagree on their versions", name, base)
 	require.Greater(h.t, other.Version, serving.Version, "%s/%s: the new slot must have the higher version", name, base)
 }
 
@@ -292,14 +292,14 @@ func (h *chaosNode) checkConverged(name string, good bool) {
 		require.False(h.t, matches && good && h.desired.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject, "%s has no sidecars", name)
 		return
 	}
-	for base, s := range inj.Hot {
+	for base, s := range inj.HotUpgrades {
 		working, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Working])
 		healthy := !h.neverReady[working.Image] && !h.unpullable[working.Image]
 		if s.Phase == pod.SlotStable {
 			require.False(h.t, h.handedOver[name+"/"+slotNames(base)[s.Serving]], "%s/%s: the serving slot has handed over", name, base)
 			continue
 		}
-		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.Hot)), func(o string) bool { return o != base && inj.Hot[o].Phase == pod.SlotFailed })
+		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.HotUpgrades)), func(o string) bool { return o != base && inj.HotUpgrades[o].Phase == pod.SlotFailed })
 		require.True(h.t, matches && (!healthy && s.Phase == pod.SlotFailed || partner && s.Phase == pod.SlotReady), "%s/%s stays in %s", name, base, s.Phase)
 		require.NotEqual(h.t, kruise.FailRollback, h.desired.annotations[kruise.AnnotationOnFailure], "%s/%s was not rolled back", name, base)
 	}
@@ -316,8 +316,8 @@ func (h *chaosNode) checkConverged(name string, good bool) {
 	for _, c := range h.desired.containers {
 		container := c.name
 		if c.hot {
-			container = slotNames(c.name)[inj.Hot[c.name].Serving]
-			require.Equal(h.t, "empty", p.running[slotNames(c.name)[1-inj.Hot[c.name].Serving]].image, name)
+			container = slotNames(c.name)[inj.HotUpgrades[c.name].Serving]
+			require.Equal(h.t, "empty", p.running[slotNames(c.name)[1-inj.HotUpgrades[c.name].Serving]].image, name)
 		}
 		require.Equal(h.t, c.image, p.running[container].image, "%s/%s", name, container)
 	}

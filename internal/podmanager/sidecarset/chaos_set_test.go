@@ -149,7 +149,7 @@ func (h *chaosNode) reportPod(name string) {
 	if m.Injection == nil {
 		return
 	}
-	for base, s := range m.Injection.Hot {
+	for base, s := range m.Injection.HotUpgrades {
 		if s.Phase == pod.SlotReverting { // the traffic does not return to a slot that has handed over
 			continue
 		}

@@ -75,7 +75,7 @@ func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, revisions Rev
 	next := NewInjections([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, existing := range inj {
 		if name == to.Set.Name {
-			existing.Revision, existing.Hot = to.Name, next[name].Hot
+			existing.Revision, existing.HotUpgrades = to.Name, next[name].HotUpgrades
 		}
 		next[name] = existing
 	}
@@ -99,7 +99,7 @@ func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
 
 // servingName returns the pod's name for a container of the set.
 func servingName(inj pod.Injection, base string) string {
-	if s, hot := inj.Hot[base]; hot {
+	if s, hot := inj.HotUpgrades[base]; hot {
 		return kruise.SlotNames(base)[s.Serving]
 	}
 	return base
@@ -137,13 +137,13 @@ func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	if rename(inj.Revision) == inj.Revision {
 		return false
 	}
-	if inj.Good == inj.Revision {
-		inj.Good = rename(inj.Good)
+	if inj.LastReadyRevision == inj.Revision {
+		inj.LastReadyRevision = rename(inj.LastReadyRevision)
 	}
-	inj.Revision, inj.Hot = rename(inj.Revision), maps.Clone(inj.Hot)
-	for base, s := range inj.Hot {
+	inj.Revision, inj.HotUpgrades = rename(inj.Revision), maps.Clone(inj.HotUpgrades)
+	for base, s := range inj.HotUpgrades {
 		s.Slot[s.Serving].Revision = rename(s.Slot[s.Serving].Revision)
-		inj.Hot[base] = s
+		inj.HotUpgrades[base] = s
 	}
 	return true
 }
@@ -158,7 +158,7 @@ func (in *injector) annotateConfigHashes() {
 	watched, assigned := strings.Split(text, ","), ConfigHashes{}
 	for _, p := range in.sets {
 		maps.Copy(assigned, configHashesOf(p.state.Revision))
-		for base, s := range p.state.Hot {
+		for base, s := range p.state.HotUpgrades {
 			names := kruise.SlotNames(base)
 			if at := slices.Index(watched, base); at >= 0 {
 				watched = slices.Replace(watched, at, at+1, names[:]...)

@@ -130,9 +130,9 @@ func (d *decider) verifiedVersions() map[version]bool {
 	}
 	d.verified = map[version]bool{}
 	for i := range d.Members {
-		if m := &d.Members[i]; m.Injection != nil && d.Revisions.Of(m.Injection.Good) != nil &&
-			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.Good)) {
-			v := d.versionOf(m.Injection.Good)
+		if m := &d.Members[i]; m.Injection != nil && d.Revisions.Of(m.Injection.LastReadyRevision) != nil &&
+			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.LastReadyRevision)) {
+			v := d.versionOf(m.Injection.LastReadyRevision)
 			d.verified[v], d.verified[version{hash: v.hash}] = true, true
 		}
 	}
@@ -215,7 +215,7 @@ func (d *decider) removeSidecars(m *Member, key types.NamespacedName, current *k
 
 // hotUpgrading reports whether a hot upgrade is in progress.
 func hotUpgrading(inj pod.Injection) bool {
-	for _, s := range inj.Hot {
+	for _, s := range inj.HotUpgrades {
 		if s.Phase != pod.SlotStable {
 			return true
 		}
@@ -255,7 +255,7 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 // block the latest revision.
 func (d *decider) evaluate(h *hotStep) (changed bool) {
 	inj := &h.injection
-	if inj.Good != inj.Revision && !h.member.Suspended && d.slotsConsistent(*inj) {
+	if inj.LastReadyRevision != inj.Revision && !h.member.Suspended && d.slotsConsistent(*inj) {
 		changed = d.checkStabilized(h) || !h.needsRollback && d.fallBack(h)
 	}
 	fields := d.blockingFields(h.member, *inj, d.latest.Set)
@@ -282,7 +282,7 @@ func (d *decider) checkStabilized(h *hotStep) (changed bool) {
 		inj.ReadySince, changed = pod.Timestamp{}, true
 	}
 	if ready && h.wasReadyFor(inj.ReadySince, max(h.extension.MinReady, d.stabilizationPeriod(*inj))) {
-		inj.Good, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
+		inj.LastReadyRevision, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
 		return true
 	}
 	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.clampToSandboxStart(inj.Updated), h.extension.Deadline) {
@@ -298,7 +298,7 @@ func (d *decider) missDeadline(h *hotStep) {
 	inj.Failed = true
 	h.eventf(corev1.EventTypeWarning, reasonFailed,
 		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", formatRevision(inj.Revision), d.Name)
-	if h.extension.OnFailure == kruise.FailRollback && inj.Good != "" {
+	if h.extension.OnFailure == kruise.FailRollback && inj.LastReadyRevision != "" {
 		d.rollback(h)
 	}
 }
@@ -313,7 +313,7 @@ func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
 	unprobed := slices.ContainsFunc(longRunningNames(set), func(name string) bool {
 		return kruise.FindContainer(set, name).ReadinessProbe == nil
 	})
-	first := len(d.verifiedVersions()) == 0 && !inj.Live // the first injection replaces no working sidecar
+	first := len(d.verifiedVersions()) == 0 && !inj.IntoRunningPod // the first injection replaces no working sidecar
 	if first || !unprobed || d.isVerified(inj.Revision) {
 		return 0
 	}
@@ -338,7 +338,7 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 		return out
 	}
 	for _, name := range longRunningNames(current) {
-		if _, hot := inj.Hot[name]; !hot {
+		if _, hot := inj.HotUpgrades[name]; !hot {
 			out[name] = true
 			continue
 		}
@@ -354,9 +354,9 @@ func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Inject
 	updated := d.isUpdated(m, inj)
 	applied := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
 	ready := m.Ready && m.Phase == corev1.PodRunning && applied && !hotUpgrading(inj) &&
-		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
+		(!updated || inj.LastReadyRevision == inj.Revision && d.postGateOpen(m))
 	return RolloutPod{
-		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.targetRevision(m),
+		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.RolledBackRevision == d.targetRevision(m),
 		Suspended: m.Suspended, UpdateApplied: applied,
 		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
 			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
@@ -369,13 +369,13 @@ func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Inject
 // already ready, or a slot is being reset to the empty image and is not stuck.
 func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 	ready, starting := false, false
-	for base, s := range inj.Hot {
+	for base, s := range inj.HotUpgrades {
 		switch s.Phase {
 		case pod.SlotReady:
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
 			names := kruise.SlotNames(base)
-			awaitsConfig := s.Taken != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
+			awaitsConfig := s.TakeoverVersion != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
 			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsConfig) {
 				return true
 			}

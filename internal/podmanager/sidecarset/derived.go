@@ -22,7 +22,7 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) po
 	}
 	out := maps.Clone(state)
 	for _, set := range in.sets {
-		derived := map[string]pod.Made{}
+		derived := map[string]pod.DerivedValues{}
 		for _, s := range set.versions() {
 			for _, c := range slices.Concat(s.Spec.Containers, s.Spec.InitContainers) {
 				if values, err := in.derivedValues(set, &c); err == nil && derivesFromPod(&c) {
@@ -31,8 +31,8 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) po
 			}
 		}
 		inj := out[set.name]
-		if inj.Made = derived; len(derived) == 0 {
-			inj.Made = nil
+		if inj.Derived = derived; len(derived) == 0 {
+			inj.Derived = nil
 		}
 		out[set.name] = inj
 	}
@@ -43,7 +43,7 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) po
 func RederiveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
 	state = maps.Clone(state)
 	for name, inj := range state {
-		inj.Made, inj.Retained = nil, nil
+		inj.Derived, inj.Retained = nil, nil
 		state[name] = inj
 	}
 	return DeriveValues(p, state, revisions)
@@ -55,15 +55,15 @@ func derivesFromPod(c *kruise.Container) bool {
 }
 
 // derivedValues returns the stored values of a sidecar, or computes them.
-func (in *injector) derivedValues(p injectedSet, c *kruise.Container) (pod.Made, error) {
+func (in *injector) derivedValues(p injectedSet, c *kruise.Container) (pod.DerivedValues, error) {
 	if !derivesFromPod(c) {
-		return pod.Made{}, nil
+		return pod.DerivedValues{}, nil
 	}
-	if kept, exists := p.state.Made[derivedKey(c)]; exists {
+	if kept, exists := p.state.Derived[derivedKey(c)]; exists {
 		return kept, nil
 	}
 	resources, err := in.resources(p, c)
-	return pod.Made{Resources: resources, Env: in.transferredEnv(c)}, err
+	return pod.DerivedValues{Resources: resources, Env: in.transferredEnv(c)}, err
 }
 
 // derivedKey is equal for all revisions of a container with the same resourcesPolicy and transferEnv.

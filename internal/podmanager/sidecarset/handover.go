@@ -50,7 +50,7 @@ func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
 	case state.handoverResult(s.ProbeRound) == pod.Failed &&
 		(!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
 		return "failed its probe"
-	case s.Alone && (!state.Ready || state.handoverResult(s.ProbeRound) != pod.Passed) &&
+	case s.ProbedAfterReset && (!state.Ready || state.handoverResult(s.ProbeRound) != pod.Passed) &&
 		h.elapsed(h.clampToSandboxStart(s.Since), h.extension.Deadline):
 		return "missed the progress deadline"
 	}
@@ -59,8 +59,8 @@ func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
 
 // probeAlone returns the result of probes that began after the other slot was emptied. The first call requests them.
 func (h *hotStep) probeAlone(s *pod.Slots, state ContainerState) pod.ProbeResult {
-	if !s.Alone {
-		s.Alone, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
+	if !s.ProbedAfterReset {
+		s.ProbedAfterReset, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
 	}
 	return state.handoverResult(s.ProbeRound)
 }
@@ -79,7 +79,7 @@ func (c ContainerState) handoverResult(round int32) pod.ProbeResult {
 // restorePreviousRevision restarts the previous revision in a slot that failed after taking over. It needs no handover
 // from the failed container, and the other slot continues to drain.
 func restorePreviousRevision(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
-	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, Again: version}
+	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, ForceRestartVersion: version}
 	s = enterPhase(s, pod.SlotReverting, now)
 	s.Restoring = true
 	return s
@@ -90,10 +90,10 @@ func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other Cont
 	if !other.RunsCurrentSpec { // a restart must wait, because the other slot may hold resources that the serving one needs
 		return
 	}
-	if s.Taken != 0 && (s.Stood == notStarted || state.Restarts == s.Stood) && !h.ensureServing(s, state) {
+	if s.TakeoverVersion != 0 && (s.ServingRestarts == notStarted || state.Restarts == s.ServingRestarts) && !h.ensureServing(s, state) {
 		return
 	}
-	if s.Slot[s.Serving].Again != 0 && !state.RunsCurrentSpec && state.Problem == "" {
+	if s.Slot[s.Serving].ForceRestartVersion != 0 && !state.RunsCurrentSpec && state.Problem == "" {
 		return
 	}
 	*s = finishUpgrade(*s, h.now)
@@ -108,7 +108,7 @@ func (h *hotStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool
 		}
 	}
 	if !state.ConfigOutdated { // otherwise it would restart with the configuration that has just failed
-		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
+		s.Slot[s.Serving].ForceRestartVersion, s.TakeoverVersion = s.TakeoverVersion, 0
 	}
 	return false
 }
@@ -129,9 +129,9 @@ func slotOverrides(base string, s pod.Slots, drainSeconds *int64) map[string]pod
 		serving.ProbeRound, other.GraceSeconds = s.ProbeRound, drainSeconds
 	case s.Restoring:
 		serving.Urgent, serving.GraceSeconds, other.GraceSeconds = true, new(int64), drainSeconds
-	case s.Alone:
+	case s.ProbedAfterReset:
 		serving.ProbeRound = s.ProbeRound
-	case s.Phase == pod.SlotStarting && s.Former == 0 && s.Taken == 0 && s.Slot[s.Working].Again == 0:
+	case s.Phase == pod.SlotStarting && s.SupersededVersion == 0 && s.TakeoverVersion == 0 && s.Slot[s.Working].ForceRestartVersion == 0:
 		other.GraceSeconds = new(int64) // the empty image has no connections to drain
 	default:
 		return nil

@@ -75,13 +75,13 @@ func (h *hotStep) run() (changed bool) {
 	if !h.member.UpToDate || h.member.Suspended {
 		return false // the pod's status is stale or missing
 	}
-	before := h.injection.Hot
-	h.injection.Hot = maps.Clone(before)
+	before := h.injection.HotUpgrades
+	h.injection.HotUpgrades = maps.Clone(before)
 	all := true // every new slot has been ready for long enough
 	for _, base := range slices.Sorted(maps.Keys(before)) {
 		s := before[base]
 		h.advance(base, &s)
-		h.injection.Hot[base] = s
+		h.injection.HotUpgrades[base] = s
 		switch s.Phase {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
@@ -90,14 +90,14 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
-	for base, s := range h.injection.Hot {
+	for base, s := range h.injection.HotUpgrades {
 		if s.Phase == pod.SlotReady && all && !h.needsRollback {
 			s = emptyOldSlot(s, h.now) // all sidecars switch together, so that the pod has one revision of the set
 		}
 		checkSlots(base, s)
-		h.injection.Hot[base] = s
+		h.injection.HotUpgrades[base] = s
 	}
-	return !maps.Equal(before, h.injection.Hot)
+	return !maps.Equal(before, h.injection.HotUpgrades)
 }
 
 // clampToSandboxStart returns the later of at and the start of the pod's sandbox, because a stopped pod cannot become ready. A time
@@ -127,7 +127,7 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 	case pod.SlotStarting, pod.SlotFailed:
 		trackSuperseded(s, state)
 		if healthy {
-			s.Phase, s.Since, s.Taken, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, state.Restarts
+			s.Phase, s.Since, s.TakeoverVersion, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, state.Restarts
 			return
 		}
 		h.checkFailure(names, s, state, other)
@@ -150,16 +150,16 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 func trackSuperseded(s *pod.Slots, working ContainerState) {
 	switch {
 	case working.RunsCurrentSpec:
-		s.Former = 0
-	case s.Former != 0 && working.Ready:
-		s.Taken, s.Former = s.Former, 0
+		s.SupersededVersion = 0
+	case s.SupersededVersion != 0 && working.Ready:
+		s.TakeoverVersion, s.SupersededVersion = s.SupersededVersion, 0
 	}
 }
 
 // checkFailure detects that a new slot has failed to take over. It requests a rollback if the failure policy requires
 // one, if the pod is unmanaged, or if the serving slot has handed over to the failed one.
 func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving ContainerState) {
-	outage := s.Taken != 0 && !serving.Ready && state.Crashed
+	outage := s.TakeoverVersion != 0 && !serving.Ready && state.Crashed
 	if s.Phase != pod.SlotFailed {
 		crashed := state.RunsCurrentSpec && state.Restarts-s.Restarts >= maxCrashes
 		if !h.elapsed(h.clampToSandboxStart(h.injection.Updated), h.extension.Deadline) &&
@@ -189,64 +189,67 @@ func supersededVersion(s pod.Slots, working ContainerState) int64 {
 	case working.RunsCurrentSpec:
 		return s.Slot[s.Working].Version
 	}
-	return s.Former
+	return s.SupersededVersion
 }
 
 // startUpgrade starts a revision in the standby slot.
 func startUpgrade(s pod.Slots, revision string, version int64, restarts [2]int32, now pod.Timestamp) pod.Slots {
 	to := 1 - s.Serving
-	next := pod.Slot{Revision: revision, Version: version, Alt: s.Slot[s.Serving].Version}
-	if s.Phase == pod.SlotResetting || s.Slot[to].Again != 0 { // the container that served in this slot may still be running
-		next.Again = version
+	next := pod.Slot{Revision: revision, Version: version, AltVersion: s.Slot[s.Serving].Version}
+	if s.Phase == pod.SlotResetting || s.Slot[to].ForceRestartVersion != 0 { // the container that served in this slot may still be running
+		next.ForceRestartVersion = version
 	}
 	if s.Phase == pod.SlotStable || s.Phase == pod.SlotResetting || s.Phase == pod.SlotReverting {
-		s.Stood = restarts[s.Serving]
+		s.ServingRestarts = restarts[s.Serving]
 	}
 	s.Slot[to] = next
-	s.Slot[s.Serving].Alt = version
+	s.Slot[s.Serving].AltVersion = version
 	s.Working, s.Restarts = to, restarts[to]
 	return enterPhase(s, pod.SlotStarting, now)
 }
 
 // enterPhase begins a phase, and drops the state of the previous one.
 func enterPhase(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
-	s.Phase, s.Since, s.Previous, s.Restoring, s.Alone = phase, now, "", false, false
+	s.Phase, s.Since, s.Previous, s.Restoring, s.ProbedAfterReset = phase, now, "", false, false
 	return s
 }
 
 // finishUpgrade returns the slots to SlotStable.
 func finishUpgrade(s pod.Slots, now pod.Timestamp) pod.Slots {
-	s.Slot[1-s.Serving].Again, s.Taken = 0, 0
+	s.Slot[1-s.Serving].ForceRestartVersion, s.TakeoverVersion = 0, 0
 	return enterPhase(s, pod.SlotStable, now)
 }
 
 // emptyOldSlot makes the working slot the serving one, and returns the other to the empty image.
 func emptyOldSlot(s pod.Slots, now pod.Timestamp) pod.Slots {
 	s = enterPhase(s, pod.SlotResetting, now)
-	s.Previous, s.Serving, s.Taken, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
-	s.Slot[s.Serving].Alt = 0
+	s.Previous, s.Serving, s.TakeoverVersion, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
+	s.Slot[s.Serving].AltVersion = 0
 	idle := &s.Slot[1-s.Serving]
-	idle.Revision, idle.Empty, idle.Bare, idle.Version = s.Slot[s.Serving].Revision, true, true, 0
+	idle.Revision, idle.Empty, idle.NoHooksOrProbes, idle.Version = s.Slot[s.Serving].Revision, true, true, 0
 	return s
 }
 
 // promoteNewSlot makes the working slot, which has taken over, the serving one, and frees the other for the next revision.
 func promoteNewSlot(s pod.Slots) pod.Slots {
-	s.Serving, s.Taken, s.Phase = s.Working, 0, pod.SlotResetting
+	s.Serving, s.TakeoverVersion, s.Phase = s.Working, 0, pod.SlotResetting
 	return s
 }
 
 // emptyNewSlot returns the new slot to the empty image.
 func emptyNewSlot(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) pod.Slots {
 	// A serving container that restarted or was created during the upgrade sees a newer peer, and stays idle.
-	if restarts[s.Serving] != s.Stood || restarts[s.Serving] == notStarted {
-		s.Taken = s.Slot[1-s.Serving].Version
+	if restarts[s.Serving] != s.ServingRestarts || restarts[s.Serving] == notStarted {
+		s.TakeoverVersion = s.Slot[1-s.Serving].Version
 	}
-	s.Stood = restarts[s.Serving]
+	s.ServingRestarts = restarts[s.Serving]
 	s.Working = s.Serving
-	s.Slot[s.Serving].Alt = 0
+	s.Slot[s.Serving].AltVersion = 0
 	idle := &s.Slot[1-s.Serving]
-	*idle = pod.Slot{Revision: revision, Empty: true, Bare: true, Alt: s.Slot[s.Serving].Version, Again: idle.Again}
+	*idle = pod.Slot{
+		Revision: revision, Empty: true, NoHooksOrProbes: true,
+		AltVersion: s.Slot[s.Serving].Version, ForceRestartVersion: idle.ForceRestartVersion,
+	}
 	return enterPhase(s, pod.SlotReverting, now)
 }
 

@@ -77,13 +77,13 @@ func TestTwoHotSidecarsAcceptFix(t *testing.T) {
 // A rollback returns to the serving revision, even if that was not ready for long enough to be marked as good.
 func TestHotRollbackToServingRevision(t *testing.T) {
 	w := rolledOutNode(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
-	good := w.pods["p0"].sidecars[setName].Good
+	good := w.pods["p0"].sidecars[setName].LastReadyRevision
 	w.edit(hotSpec("v2"))
 	w.runUntilStable()
 	w.wait(30 * time.Second)
 	w.runUntilStable()
 	second := w.pods["p0"].sidecars[setName].Revision
-	require.Equal(t, good, w.pods["p0"].sidecars[setName].Good)
+	require.Equal(t, good, w.pods["p0"].sidecars[setName].LastReadyRevision)
 	w.neverReady["v3"] = true
 	w.edit(hotSpec("v3"))
 	w.runUntilStable()
@@ -94,7 +94,7 @@ func TestHotRollbackToServingRevision(t *testing.T) {
 	require.Equal(t, "1/0/1/0 p0:RolledBack", w.formatStatus())
 	w.wait(time.Minute)
 	w.runUntilStable()
-	require.Equal(t, second, w.pods["p0"].sidecars[setName].Good)
+	require.Equal(t, second, w.pods["p0"].sidecars[setName].LastReadyRevision)
 }
 
 // A rollback restores a container that the failed revision removed.

@@ -40,7 +40,7 @@ func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 	}
 	out := pod.Sidecars{}
 	for _, v := range versions {
-		out[v.Set.Name] = pod.Injection{Base: v.Revision, Revision: v.Revision, Updated: now, Hot: newSlots(v.Set, v.Revision, nil)}
+		out[v.Set.Name] = pod.Injection{Base: v.Revision, Revision: v.Revision, Updated: now, HotUpgrades: newSlots(v.Set, v.Revision, nil)}
 	}
 	return out
 }
@@ -59,7 +59,10 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 			}
 			slots, exists := old[list[i].Name]
 			if !exists {
-				slots = pod.Slots{Slot: [2]pod.Slot{{Revision: revision, Version: 1}, {Revision: revision, Empty: true, Bare: true, Alt: 1}}}
+				slots = pod.Slots{Slot: [2]pod.Slot{
+					{Revision: revision, Version: 1},
+					{Revision: revision, Empty: true, NoHooksOrProbes: true, AltVersion: 1},
+				}}
 			}
 			out[list[i].Name] = slots
 		}
@@ -153,7 +156,7 @@ func (in *injector) addContainers() error {
 	}
 	for _, p := range in.sets {
 		for i := range p.initial.Spec.InitContainers {
-			if c := &p.initial.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.state.Live {
+			if c := &p.initial.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.state.IntoRunningPod {
 				add(&inits, p, c)
 			}
 		}
@@ -186,7 +189,7 @@ func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error)
 		}
 		return []sidecar{built}, err
 	}
-	hot, exists := p.state.Hot[c.Name]
+	hot, exists := p.state.HotUpgrades[c.Name]
 	if !exists {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots for container %s", p.name, c.Name)
 	}
@@ -239,13 +242,13 @@ func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.C
 	switch {
 	case state.Empty:
 		p.Image = definition.UpgradeStrategy.HotUpgradeEmptyImage
-		if state.Bare {
+		if state.NoHooksOrProbes {
 			p.Lifecycle, p.StartupProbe, p.LivenessProbe, p.ReadinessProbe = nil, nil, nil, nil
 			p.Env = append(p.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
 		}
 		kruise.ApplyEmptySlot(set, definition.Name, &p.Container)
-	case state.Again != 0:
-		p.Env = append(p.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.Again, 10)})
+	case state.ForceRestartVersion != 0:
+		p.Env = append(p.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.ForceRestartVersion, 10)})
 	}
 	from := func(key string) *corev1.EnvVarSource {
 		return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{

@@ -39,13 +39,13 @@ func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 		m := members[key]
 		if m.Injection == nil {
 			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.targetRevision(m)}}, d.Now)[d.latest.Set.Name]
-			inj.Live = true
+			inj.IntoRunningPod = true
 			message := "Adding the containers of SidecarSet " + d.Name + " to the running pod"
 			d.addPodUpdate(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
 			continue
 		}
 		inj := d.upgradeInjection(m, *m.Injection, d.targetRevision(m))
-		inj.Refused, inj.Cause = "", ""
+		inj.RolledBackRevision, inj.Cause = "", ""
 		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s",
 			d.Name, formatRevision(m.Injection.Revision), formatRevision(inj.Revision))
 		d.addPodUpdate(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonUpdate, Message: message})
@@ -67,15 +67,15 @@ func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.
 	}
 	for _, name := range longRunningNames(after) {
 		c, old := kruise.FindContainer(after, name), kruise.FindContainer(before, name)
-		if _, hot := inj.Hot[name]; !hot && old != nil && old.Image != c.Image {
+		if _, hot := inj.HotUpgrades[name]; !hot && old != nil && old.Image != c.Image {
 			recordImage(name)
 		}
 	}
-	slots := newSlots(after, to, inj.Hot)
+	slots := newSlots(after, to, inj.HotUpgrades)
 	for base, s := range slots {
 		names := kruise.SlotNames(base)
 		working := m.Containers[names[s.Working]]
-		s.Former = supersededVersion(s, working)
+		s.SupersededVersion = supersededVersion(s, working)
 		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.RunsCurrentSpec && working.Ready
 		next := upgradeHot(base, s, d.Revisions, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
 		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.SlotVersion {
@@ -84,7 +84,7 @@ func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.
 		}
 		slots[base] = next
 	}
-	inj.Revision, inj.Updated, inj.ReadySince, inj.Failed, inj.Hot = to, d.Now, pod.Timestamp{}, false, slots
+	inj.Revision, inj.Updated, inj.ReadySince, inj.Failed, inj.HotUpgrades = to, d.Now, pod.Timestamp{}, false, slots
 	inj.ImmutableChanges, inj.ImmutableSince = nil, pod.Timestamp{}
 	return inj
 }

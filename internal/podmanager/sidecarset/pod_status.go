@@ -16,27 +16,28 @@ import (
 // addPodStatus adds a pod to the set's status.
 func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Injection) {
 	r := PodUpdateStatus{Key: key, State: StateUpdating, To: WithoutConfigHashes(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
-	if WithoutConfigHashes(inj.Good) != r.To {
-		r.From = WithoutConfigHashes(inj.Good)
+	if WithoutConfigHashes(inj.LastReadyRevision) != r.To {
+		r.From = WithoutConfigHashes(inj.LastReadyRevision)
 	}
 	updated := d.isUpdated(m, inj)
 	switch {
-	case inj.Refused == d.targetRevision(m):
-		r.State, r.Error = StateRolledBack, "revision "+formatRevision(inj.Refused)+" "+cmp.Or(inj.Cause, "did not become ready")
+	case inj.RolledBackRevision == d.targetRevision(m):
+		r.State, r.Error = StateRolledBack, "revision "+formatRevision(inj.RolledBackRevision)+" "+cmp.Or(inj.Cause, "did not become ready")
 	case len(inj.ImmutableChanges) > 0:
 		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(inj.ImmutableChanges, ", "), inj.ImmutableSince.Wall
-	case inj.Failed || slices.ContainsFunc(slices.Collect(maps.Values(inj.Hot)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
+	case inj.Failed ||
+		slices.ContainsFunc(slices.Collect(maps.Values(inj.HotUpgrades)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
 		r.State = StateFailed
 	case !updated:
 		r.State = StateOld
-	case inj.Good == inj.Revision && !hotUpgrading(inj):
+	case inj.LastReadyRevision == inj.Revision && !hotUpgrading(inj):
 		r.State = StateUpdated
 	}
 	r.Error = cmp.Or(r.Error, d.waitMessage(m, inj))
-	if r.State == StateRolledBack && !m.Ready && !maps.Equal(configHashesOf(inj.Refused), configHashesOf(inj.Revision)) {
+	if r.State == StateRolledBack && !m.Ready && !maps.Equal(configHashesOf(inj.RolledBackRevision), configHashesOf(inj.Revision)) {
 		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
 	}
-	for base, s := range inj.Hot {
+	for base, s := range inj.HotUpgrades {
 		if r.Slots == nil {
 			r.Slots = map[string]string{}
 		}
@@ -52,8 +53,8 @@ func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
 			return name + ": " + p
 		}
 	}
-	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
-		if s := inj.Hot[base]; s.Phase == pod.SlotResetting && !s.Alone || s.Restoring {
+	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		if s := inj.HotUpgrades[base]; s.Phase == pod.SlotResetting && !s.ProbedAfterReset || s.Restoring {
 			limit := cmp.Or(d.Revisions.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
 			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(base)[1-s.Serving], *limit)
 		}

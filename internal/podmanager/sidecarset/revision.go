@@ -239,10 +239,10 @@ func RevisionsInUse(all []pod.Sidecars) map[string]bool {
 	out := map[string]bool{}
 	for _, sidecars := range all {
 		for inj := range maps.Values(sidecars) {
-			for _, name := range []string{inj.Base, inj.Revision, inj.Good} {
+			for _, name := range []string{inj.Base, inj.Revision, inj.LastReadyRevision} {
 				out[WithoutConfigHashes(name)] = true
 			}
-			for _, s := range inj.Hot {
+			for _, s := range inj.HotUpgrades {
 				for _, name := range []string{s.Slot[0].Revision, s.Slot[1].Revision, s.Previous} {
 					out[WithoutConfigHashes(name)] = true
 				}

@@ -63,7 +63,7 @@ func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 	}
 	h = revised(t, h, coldSpec("v9", "revisionHistoryLimit: 0\ninjectionStrategy: {revision: {customVersion: stable}}"))
 	used := sidecarset.RevisionsInUse([]pod.Sidecars{{setName: {
-		Base: h[1].Name, Revision: h[2].Name, Hot: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: h[3].Name}, {Revision: h[2].Name}}}},
+		Base: h[1].Name, Revision: h[2].Name, HotUpgrades: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: h[3].Name}, {Revision: h[2].Name}}}},
 	}}})
 	require.Equal(t, []int64{1, 2, 3, 4, 7}, revisionNumbers(h.Trim(used)))
 	require.Equal(t, []int64{1, 7}, revisionNumbers(h.Trim(nil)))

@@ -13,22 +13,23 @@ import (
 
 // rollback returns the pod to the last revision with which it was ready.
 func (d *decider) rollback(h *hotStep) {
-	good := d.Revisions.Of(h.injection.Good)
+	good := d.Revisions.Of(h.injection.LastReadyRevision)
 	if good == nil || d.hash(good) == d.hash(d.Revisions.Of(h.injection.Revision)) { // earlier ConfigMap and Secret data is not stored
 		return
 	}
 	refused := h.injection.Revision
-	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.Good)
+	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.LastReadyRevision)
 	d.markRolledBack(h, refused)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
-		WithoutConfigHashes(h.injection.Good), d.Name)
+		WithoutConfigHashes(h.injection.LastReadyRevision), d.Name)
 }
 
 // fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
 // return to, so it gets the one that new pods get now.
 func (d *decider) fallBack(h *hotStep) (changed bool) {
 	m, to, failed := h.member, d.latest.Fallback, h.injection.Revision
-	unavailable := m.UpToDate && !m.Ready && h.injection.Good == "" && h.injection.Refused == "" && !hotUpgrading(*m.Injection)
+	unavailable := m.UpToDate && !m.Ready && h.injection.LastReadyRevision == "" && h.injection.RolledBackRevision == "" &&
+		!hotUpgrading(*m.Injection)
 	if !unavailable || d.Revisions[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
 		len(d.blockingFields(m, h.injection, d.Revisions[to])) > 0 {
 		return false
@@ -50,14 +51,14 @@ func (d *decider) rollbackHot(h *hotStep) {
 		return
 	}
 	switch {
-	case refused != inj.Good, refused == d.targetRevision(h.member) && h.usedSlotVersion:
+	case refused != inj.LastReadyRevision, refused == d.targetRevision(h.member) && h.usedSlotVersion:
 		d.markRolledBack(h, refused)
-	case inj.Refused == to:
-		inj.Refused = ""
+	case inj.RolledBackRevision == to:
+		inj.RolledBackRevision = ""
 	}
 	immutable, since := inj.ImmutableChanges, inj.ImmutableSince
 	*inj = d.upgradeInjection(h.member, *inj, to)
-	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.Good || !d.slotsConsistent(*inj), immutable, since
+	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.LastReadyRevision || !d.slotsConsistent(*inj), immutable, since
 }
 
 // failure returns the failure state of the latest revision. It persists after the failed pods are deleted, and is
@@ -70,8 +71,8 @@ func (d *decider) failure() Failure {
 	}
 	for i := range d.Members {
 		m := &d.Members[i]
-		if target := d.targetRevision(m); m.Injection != nil && m.Injection.Good != target && d.failed(m, target) {
-			out.Fallback = cmp.Or(out.Fallback, WithoutConfigHashes(m.Injection.Good))
+		if target := d.targetRevision(m); m.Injection != nil && m.Injection.LastReadyRevision != target && d.failed(m, target) {
+			out.Fallback = cmp.Or(out.Fallback, WithoutConfigHashes(m.Injection.LastReadyRevision))
 			if target != d.latest.Name && !slices.Contains(out.FailedConfigs, target) {
 				out.FailedConfigs = append(out.FailedConfigs, target)
 			}
@@ -94,10 +95,10 @@ func (d *decider) configChanged(revision string) bool {
 func (d *decider) failed(m *Member, revision string) bool {
 	inj := m.Injection
 	if inj.Revision != revision {
-		return inj.Refused == revision
+		return inj.RolledBackRevision == revision
 	}
-	return inj.Failed || inj.Refused == revision || slices.ContainsFunc(longRunningNames(d.latest.Set), func(name string) bool {
-		if s, hot := inj.Hot[name]; hot {
+	return inj.Failed || inj.RolledBackRevision == revision || slices.ContainsFunc(longRunningNames(d.latest.Set), func(name string) bool {
+		if s, hot := inj.HotUpgrades[name]; hot {
 			return s.Phase == pod.SlotFailed
 		}
 		return m.UpToDate && m.Containers[name].RunsCurrentSpec && m.Containers[name].CrashLoops
@@ -107,25 +108,25 @@ func (d *decider) failed(m *Member, revision string) bool {
 // markRolledBack records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
 // until the set changes, because a retry would fail again.
 func (d *decider) markRolledBack(h *hotStep, revision string) {
-	if h.injection.Refused != d.targetRevision(h.member) {
-		h.injection.Refused = revision
+	if h.injection.RolledBackRevision != d.targetRevision(h.member) {
+		h.injection.RolledBackRevision = revision
 	}
 }
 
 // servingRevision returns the revision of a pod's serving slots: the last good one, unless a newer one has taken over
 // since.
 func (d *decider) servingRevision(inj pod.Injection) string {
-	names := []string{inj.Good, inj.Base}
-	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
-		s := inj.Hot[base]
+	names := []string{inj.LastReadyRevision, inj.Base}
+	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		s := inj.HotUpgrades[base]
 		names = append(names, s.Slot[s.Serving].Revision)
 	}
 	for _, name := range names {
-		if d.slotsMatch(inj.Hot, name, func(s pod.Slots) int { return s.Serving }) {
+		if d.slotsMatch(inj.HotUpgrades, name, func(s pod.Slots) int { return s.Serving }) {
 			return name
 		}
 	}
-	return cmp.Or(inj.Good, inj.Base)
+	return cmp.Or(inj.LastReadyRevision, inj.Base)
 }
 
 // slotsMatch reports whether the selected slot of every hot-upgrade container matches a revision.
@@ -145,7 +146,7 @@ func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which fu
 // slotsConsistent reports whether all sidecars of a pod run its revision or are being updated to it. That is false after
 // abandonRollback.
 func (d *decider) slotsConsistent(inj pod.Injection) bool {
-	return d.slotsMatch(inj.Hot, inj.Revision, func(s pod.Slots) int { return s.Working })
+	return d.slotsMatch(inj.HotUpgrades, inj.Revision, func(s pod.Slots) int { return s.Working })
 }
 
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
@@ -153,11 +154,11 @@ func (d *decider) slotsConsistent(inj pod.Injection) bool {
 func (d *decider) abandonRollback(h *hotStep) {
 	d.markRolledBack(h, h.injection.Revision)
 	h.injection.Failed = true
-	for base, s := range h.injection.Hot {
+	for base, s := range h.injection.HotUpgrades {
 		if s.Phase == pod.SlotFailed {
 			s = emptyNewSlot(s, s.Slot[s.Serving].Revision, h.member.restarts(base, s), h.now)
 			checkSlots(base, s)
-			h.injection.Hot[base] = s
+			h.injection.HotUpgrades[base] = s
 		}
 	}
 }

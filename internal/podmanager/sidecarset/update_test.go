@@ -119,9 +119,9 @@ func TestConfigChangeUpdatesOnlyAffectedPods(t *testing.T) {
 func TestStoredEmptyContainerIsUnchanged(t *testing.T) {
 	w := rolledOutNode(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
 	p := w.pods["p0"]
-	slots := p.sidecars[setName].Hot["mesh"]
-	slots.Slot[1].Bare = false
-	p.sidecars[setName].Hot["mesh"] = slots
+	slots := p.sidecars[setName].HotUpgrades["mesh"]
+	slots.Slot[1].NoHooksOrProbes = false
+	p.sidecars[setName].HotUpgrades["mesh"] = slots
 	w.injectSidecars(p)
 	idle, _ := pod.Find(&p.effective.Spec, "mesh-2")
 	require.NotNil(t, idle.LivenessProbe)

@@ -65,7 +65,7 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 			out.Problem = w.Reason + ": " + w.Message
 		}
 		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
-		out.UpdateBlocked = out.UpdateBlocked || w.Reason == pod.ReasonSwapBlocked
+		out.UpdateBlocked = out.UpdateBlocked || w.Reason == pod.ReasonUpdateBlocked
 	}
 	return out
 }
@@ -74,7 +74,7 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 func (s PodView) observeHealth(spec *corev1.Container, inst pod.Container, out *ContainerState) {
 	cr := s.Record.Container(spec.Name)
 	sandbox, _ := s.Observed.Newest()
-	out.Crashed = sandbox.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, sandbox.ID)
+	out.Crashed = sandbox.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.IsCrash(spec, sandbox.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
 	if cr.Probed.ContainerID == inst.ID {
 		out.Probed, out.Started = cr.Probed, pod.FromWallTime(inst.StartedAt, s.Now)
@@ -84,7 +84,7 @@ func (s PodView) observeHealth(spec *corev1.Container, inst pod.Container, out *
 // isProgressing reports whether a waiting reason indicates normal progress rather than an error.
 func isProgressing(reason string) bool {
 	return slices.Contains([]string{
-		"ContainerCreating", "PodInitializing", "PostStartHook", pod.ReasonSwapBlocked, "RestartingAllContainers",
+		"ContainerCreating", "PodInitializing", "PostStartHook", pod.ReasonUpdateBlocked, "RestartingAllContainers",
 		"Terminating",
 	}, reason)
 }

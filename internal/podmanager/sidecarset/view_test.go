@@ -47,7 +47,7 @@ func TestObserve(t *testing.T) {
 		Waits: []pod.Wait{
 			{Reason: "ImagesWait", Message: "pod-level reason"},
 			{Container: "created", Reason: "ContainerCreating"},
-			{Container: "old", Reason: pod.ReasonSwapBlocked, Message: "waiting for main"},
+			{Container: "old", Reason: pod.ReasonUpdateBlocked, Message: "waiting for main"},
 			{Container: "none", Reason: "ErrImagePull", Message: "no such image"},
 		},
 	}

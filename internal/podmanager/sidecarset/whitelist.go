@@ -95,7 +95,7 @@ func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key strin
 func isReserved(key string) bool {
 	domain, name, _ := strings.Cut(key, "/")
 	switch {
-	case key == pod.SwapOrderAnnotation, key == pod.RestartOnChangeAnnotation, key == pod.InPlaceGraceAnnotation:
+	case key == pod.UpdateOrderAnnotation, key == pod.RestartOnChangeAnnotation, key == pod.InPlaceGraceAnnotation:
 		return false
 	case domain == "kruise.io", strings.HasSuffix(domain, ".sidecarset.kruise.io"):
 		return true

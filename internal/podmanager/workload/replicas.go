@@ -179,8 +179,8 @@ func (r *replicas) update() {
 // too low for its startup, so a lower limit restarts containers until a pod has become available with it.
 func (r *replicas) targetFor(s *replica) *corev1.Pod {
 	p := r.target.pod(s.ordinal)
-	if s.exists && r.unverified(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
-		p.Annotations[pod.ProveLimitsAnnotation] = "true"
+	if s.exists && r.unverified(r.target.id) && (pod.RestartsOnLowerMemoryLimit(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
+		p.Annotations[pod.RestartOnLowerMemoryLimitAnnotation] = "true"
 	}
 	return p
 }

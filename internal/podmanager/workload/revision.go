@@ -49,7 +49,7 @@ func RevisionOf(p *corev1.Pod) string {
 func effectiveLabels(p *corev1.Pod) []string {
 	out := []string{labels.FormatLabels(withoutKeys(p.Labels, appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey))}
 	for c := range pod.Containers(&p.Spec) {
-		out = append(out, pod.StartLabels(p, c)...)
+		out = append(out, pod.StartupDownwardAPILabels(p, c)...)
 	}
 	return out
 }
@@ -109,7 +109,7 @@ func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
 // templateFrom returns a template for more pods of the revision of p.
 func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	t := &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-	t.Annotations = withoutKeys(t.Annotations, pod.ProveLimitsAnnotation)
+	t.Annotations = withoutKeys(t.Annotations, pod.RestartOnLowerMemoryLimitAnnotation)
 	return t
 }
 

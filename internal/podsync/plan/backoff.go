@@ -21,7 +21,7 @@ func (b *builder) backoffKey(c *corev1.Container) string {
 // backoffExpired reports whether the container may be restarted, and otherwise schedules a sync for the expiry. The
 // delay counts from the last exit and doubles once per restart: Backoff.Charged is the last exit that was counted.
 func (b *builder) backoffExpired(c *corev1.Container) bool {
-	if b.rec.Restart.Begun(c.Name) {
+	if b.rec.Restart.InProgress(c.Name) {
 		return true // a requested restart is not delayed
 	}
 	cr := b.rec.Container(c.Name)
@@ -32,7 +32,7 @@ func (b *builder) backoffExpired(c *corev1.Container) bool {
 	if cr.Replacing == exit.ContainerID && (exit.Image != c.Image || !pod.SameHash(exit.Hash, pod.DefinitionHash(b.Pod, c))) {
 		return true // nor is an in-place update
 	}
-	if exit.SandboxID != b.sandbox.ID && exit.FromOutside() {
+	if exit.SandboxID != b.sandbox.ID && exit.HasExternalCause() {
 		return true // it was killed with its sandbox and did not crash
 	}
 	hasBackoff := cr.Backoff.Key == b.backoffKey(c) && cr.Backoff.Updated.Since(exit.At) <= b.Limits.BackoffReset

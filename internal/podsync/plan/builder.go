@@ -77,7 +77,7 @@ func (b *builder) finishPod() {
 func (b *builder) beginTermination() {
 	b.setPhase(pod.PhaseTerminating)
 	b.rec.PendingResize, b.rec.Resizing, b.rec.InPlace, b.rec.RestartAll = nil, nil, nil, nil
-	if !b.rec.Restart.Over() {
+	if !b.rec.Restart.Finished() {
 		abortRestart(b.mutableRestart(), messagePodTerminating, b.Now)
 	}
 	b.plan.Wave, b.plan.Background, b.plan.Why, b.plan.WakeAt = nil, nil, nil, pod.Timestamp{}

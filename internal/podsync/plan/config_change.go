@@ -15,7 +15,7 @@ import (
 // reports whether it did. Each instance carries the hash of its values (Uses), so changes during its creation or while
 // the agent was down are detected too. Each set of values causes one request, even if the restart fails.
 func (b *builder) restartOnChange() bool {
-	if len(b.Uses) == 0 || !b.rec.Restart.Over() && !b.restartedWithStaleConfig() {
+	if len(b.Uses) == 0 || !b.rec.Restart.Finished() && !b.restartedWithStaleConfig() {
 		return false
 	}
 	var names []string

@@ -108,7 +108,7 @@ func (b *builder) syncRunningContainer(c *corev1.Container, inst pod.Container) 
 	case stopping:
 		b.recordRevertedUpdate(c, inst)
 		message := fmt.Sprintf("Container %s is being stopped, will be restarted", c.Name)
-		if b.rec.Restart.Begun(c.Name) {
+		if b.rec.Restart.InProgress(c.Name) {
 			message = fmt.Sprintf("Container %s is restarted on request %s", c.Name, b.rec.Restart.Token)
 		}
 		b.stopContainer(inst, grace, message)

@@ -13,7 +13,7 @@ import (
 // usesImageCommand decides whether the next instance of a container falls back.
 func (b *builder) usesImageCommand(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
-	fallsBack := pod.IdleSlot(c) && (cr.ImageCommand || cr.Exit != nil && cr.Exit.CrashOf(c, b.sandbox.ID))
+	fallsBack := pod.IdleSlot(c) && (cr.ImageCommand || cr.Exit != nil && cr.Exit.IsCrash(c, b.sandbox.ID))
 	if fallsBack != cr.ImageCommand {
 		cr.ImageCommand = fallsBack
 		b.rec.SetContainer(c.Name, cr)

@@ -127,7 +127,7 @@ func (b *builder) mayRestart(c *corev1.Container) bool {
 func (b *builder) sidecarStarted(c *corev1.Container) bool {
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	cr := b.rec.Container(c.Name)
-	return inst.State == pod.StateRunning && cr.StartedAs(c, inst.ID)
+	return inst.State == pod.StateRunning && cr.IsStarted(c, inst.ID)
 }
 
 func (b *builder) allSidecarsStarted() bool {

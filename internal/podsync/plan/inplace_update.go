@@ -30,7 +30,7 @@ func (b inPlaceUpdate) advance() (stopped bool) {
 		return false
 	}
 	if blocker := b.updateBlocker(c); blocker != "" && !stopping {
-		b.setWaiting(c.Name, pod.ReasonSwapBlocked, fmt.Sprintf("waiting for container %s to become ready with its new image", blocker))
+		b.setWaiting(c.Name, pod.ReasonUpdateBlocked, fmt.Sprintf("waiting for container %s to become ready with its new image", blocker))
 		return false
 	}
 	if !stopping && !precreated && (exists || !b.precreate()) { // killOrphans first removes an obsolete successor
@@ -42,7 +42,7 @@ func (b inPlaceUpdate) advance() (stopped bool) {
 	}
 	b.recordInPlaceUpdate(c, inst)
 	b.markForReplacement(c, inst)
-	b.stopContainer(inst, pod.SwapGrace(b.Pod, c), fmt.Sprintf("Container %s definition changed, will be restarted", c.Name))
+	b.stopContainer(inst, pod.UpdateGracePeriod(b.Pod, c), fmt.Sprintf("Container %s definition changed, will be restarted", c.Name))
 	return true
 }
 
@@ -65,7 +65,7 @@ func (b *builder) updateBlocker(c *corev1.Container) string {
 			if pending || b.isReady(c, inst) && !pod.Standby(b.Pod)[c.Name] && (inProgress || !b.isStable(other)) {
 				return name
 			}
-		case pod.SwapsSerially(b.Pod) && priority == ownPriority && (inProgress || pending && !listedLater):
+		case pod.UpdatesSerially(b.Pod) && priority == ownPriority && (inProgress || pending && !listedLater):
 			return name
 		}
 	}
@@ -75,7 +75,7 @@ func (b *builder) updateBlocker(c *corev1.Container) string {
 // isUpdateOrdered reports whether the in-place update of c may have to wait for others. The repair of the serving
 // hot-upgrade slot never does.
 func (b *builder) isUpdateOrdered(c *corev1.Container) bool {
-	return (pod.SwapsSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
+	return (pod.UpdatesSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
 }
 
 // minUptimeWithoutProbe is how long a container without a readiness probe must run before a lower priority is updated.
@@ -129,7 +129,7 @@ func (b *builder) recordInPlaceUpdate(c *corev1.Container, inst pod.Container) {
 	if cr.Swap != nil {
 		s.Good, s.GoodID = cr.Swap.Good, cr.Swap.GoodID
 	}
-	if !cr.Probed.Sick(inst.ID) && b.isReady(c, inst) {
+	if !cr.Probed.Unhealthy(inst.ID) && b.isReady(c, inst) {
 		s.Good, s.GoodID = inst.Image, inst.ImageID
 	}
 	cr.Swap = &s

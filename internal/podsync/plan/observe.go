@@ -124,7 +124,7 @@ func startInterrupted(cr pod.ContainerRecord, c pod.Container) bool {
 
 // recordExit records an exit, unless it or a newer one is already recorded.
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
-	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Sick(e.ContainerID)
+	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Unhealthy(e.ContainerID)
 	if cr.Running == e.ContainerID {
 		cr.Running, cr.RunningIn, cr.RunningAs = "", "", pod.Definition{}
 		cr.StopFailure = nil

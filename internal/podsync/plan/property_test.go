@@ -194,7 +194,7 @@ func checkLaunch(t *rapid.T, in plan.Input, p plan.Plan) {
 			}
 			inst, _ := in.Observed.LatestIn(sandbox.ID, other.Name)
 			cr := p.Record.Container(other.Name)
-			ready := inst.State == pod.StateRunning && cr.ReadyAs(other, inst.ID)
+			ready := inst.State == pod.StateRunning && cr.IsReady(other, inst.ID)
 			require.True(t, ready || cr.Exit != nil && cr.Exit.ExitCode == 0, "%v before %s is ready", a, other.Name)
 		}
 	}

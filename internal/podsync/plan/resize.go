@@ -23,7 +23,7 @@ func (b *builder) syncPodResize() {
 	desired, applied := pod.ResourcesOfPod(b.Pod), b.appliedSandboxResources()
 	// A sandbox whose resources are unknown is never resized.
 	b.sandboxTooSmall = !applied.Unknown && !applied.Covers(desired)
-	shrinks := !applied.Unknown && !b.sandboxTooSmall && !applied.Holds("", desired)
+	shrinks := !applied.Unknown && !b.sandboxTooSmall && !applied.Matches("", desired)
 	containers := b.containersResizing()
 	inProgress := b.sandboxTooSmall || shrinks || containers
 	switch {
@@ -55,7 +55,7 @@ func (b *builder) resizeSandbox(applied pod.AppliedResources, to pod.Resources) 
 		b.setWaiting("", reasonResizeError, f.Message)
 		return
 	}
-	applied = applied.Asked("", to)
+	applied = applied.WithIntent("", to)
 	b.rec.Sandbox.Applied = &applied
 	b.addAction(Action{Op: OpResizeSandbox, ID: b.sandbox.ID, Resources: to})
 }
@@ -113,7 +113,7 @@ func needsResize(spec *corev1.PodSpec, c *corev1.Container, cr pod.ContainerReco
 	if applied.Unknown && !resized && desired == (pod.Resources{}) {
 		return false // no resources were ever requested
 	}
-	if !applied.Holds(name, desired) {
+	if !applied.Matches(name, desired) {
 		return true
 	}
 	// Compare with the runtime's values only after a resize. Before that, a runtime plug-in may have adjusted them
@@ -178,7 +178,7 @@ func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container)
 	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
 	// A workload's pod must get its limit even if the running program uses more.
 	refused := resized && cr.MemoryFailure != nil && cr.MemoryFailure.Class != pod.ClassUnavailable && pod.FromWorkload(b.Pod)
-	if desired.Shrinks(applied.Resources) && !pod.Injected(c) && (refused || pod.ProvesLimits(b.Pod)) {
+	if desired.LowersMemoryLimit(applied.Resources) && !pod.Injected(c) && (refused || pod.RestartsOnLowerMemoryLimit(b.Pod)) {
 		return true
 	}
 	return slices.ContainsFunc(c.ResizePolicy, func(p corev1.ContainerResizePolicy) bool {
@@ -189,7 +189,7 @@ func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container)
 // Resized reports whether a running instance is known to have the resources of its spec.
 func Resized(p *corev1.Pod, c *corev1.Container, rec *pod.Record, inst pod.Container) bool {
 	applied, _ := appliedResources(rec.Container(c.Name), inst)
-	return applied.Unknown || applied.Holds("", pod.ResourcesOfContainer(&p.Spec, c))
+	return applied.Unknown || applied.Matches("", pod.ResourcesOfContainer(&p.Spec, c))
 }
 
 // updateContainerResources resizes one resource, or both if name is empty. It returns false during the back-off after a
@@ -206,14 +206,14 @@ func (b *builder) updateContainerResources(c *corev1.Container, inst pod.Contain
 	}
 	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
 	applied, _ := appliedResources(cr, inst)
-	intent := applied.Asked(name, desired)
+	intent := applied.WithIntent(name, desired)
 	cr.Applied = &intent
 	b.rec.SetContainer(c.Name, cr)
 	b.addAction(Action{
 		Op: OpResizeContainer, Container: c.Name, ID: inst.ID, Resource: name, Resources: desired,
 		// If the current limit is uncertain, assume that it decreases.
 		Shrinks: name != corev1.ResourceCPU && desired.MemoryLimit > 0 &&
-			(applied.Unknown || desired.Shrinks(applied.Resources) || applied.Intent != nil && desired.Shrinks(*applied.Intent)),
+			(applied.Unknown || desired.LowersMemoryLimit(applied.Resources) || applied.Intent != nil && desired.LowersMemoryLimit(*applied.Intent)),
 	})
 	return true
 }

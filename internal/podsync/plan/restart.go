@@ -104,7 +104,7 @@ func (b *builder) readRestartAnnotation() {
 	default:
 		b.rec = RequestRestart(b.rec, b.Pod, req, b.Now)
 		b.rec.Restart.Annotated = req.Token
-		if r := b.rec.Restart; r.Over() {
+		if r := b.rec.Restart; r.Finished() {
 			b.recordEvent("", corev1.EventTypeWarning, "RestartFailed", "Containers were not restarted: "+r.String())
 		}
 	}
@@ -114,7 +114,7 @@ func (b *builder) readRestartAnnotation() {
 // aborts the request.
 func (b *builder) restartOnRequest() {
 	b.readRestartAnnotation()
-	if b.rec.Restart.Over() {
+	if b.rec.Restart.Finished() {
 		return
 	}
 	r := b.mutableRestart()
@@ -185,5 +185,5 @@ func (b *builder) advanceRestart(s *pod.RestartStep) {
 // isReady reports whether a running instance is ready.
 func (b *builder) isReady(c *corev1.Container, inst pod.Container) bool {
 	cr := b.rec.Container(c.Name)
-	return cr.ReadyAs(c, inst.ID)
+	return cr.IsReady(c, inst.ID)
 }

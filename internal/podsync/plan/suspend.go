@@ -56,7 +56,7 @@ func (b *builder) suspend() {
 	if newest, found := b.Observed.Newest(); found {
 		b.rec.Sandbox.Announced = newest.ID // suppress the SandboxChanged event on resume
 	}
-	if !b.rec.Restart.Over() {
+	if !b.rec.Restart.Finished() {
 		abortRestart(b.mutableRestart(), "the pod is suspended", b.Now)
 	}
 	b.markAllForReplacement()

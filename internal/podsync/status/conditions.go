@@ -77,7 +77,7 @@ func (g *generator) externalConditions() (list []corev1.PodCondition) {
 func OwnedByNode(t corev1.PodConditionType) bool {
 	switch t {
 	case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady,
-		corev1.PodScheduled, AllContainersRestarting, SidecarTerminated, SwapPending, ContainersRestarted,
+		corev1.PodScheduled, AllContainersRestarting, SidecarTerminated, InPlaceUpdatePending, ContainersRestarted,
 		corev1.PodResizePending, corev1.PodResizeInProgress, corev1.DisruptionTarget:
 		return true
 	default:

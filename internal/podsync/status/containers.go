@@ -149,7 +149,7 @@ func (g *generator) setReadiness(s *corev1.ContainerStatus, c *corev1.Container,
 		started = s.State.Running != nil
 	case s.State.Running != nil:
 		cr := g.Record.Container(c.Name)
-		started, s.Ready = cr.StartedAs(c, inst.ID), cr.ReadyAs(c, inst.ID)
+		started, s.Ready = cr.IsStarted(c, inst.ID), cr.IsReady(c, inst.ID)
 	}
 	s.Started = &started
 }

@@ -53,11 +53,11 @@ func TestInPlaceUpdatePendingCondition(t *testing.T) {
 			in.Observed.Containers = []pod.Container{web}
 			in.Waits = c.waits
 			in.Pod.Spec.Containers[0].Image = "web:1"
-			require.Empty(t, conditionOf(status.Compute(in), status.SwapPending))
+			require.Empty(t, conditionOf(status.Compute(in), status.InPlaceUpdatePending))
 			in.Pod.Spec.Containers[0].Image = "web:2"
-			require.Equal(t, c.want, conditionOf(status.Compute(in), status.SwapPending))
+			require.Equal(t, c.want, conditionOf(status.Compute(in), status.InPlaceUpdatePending))
 			in.Record.Phase = pod.PhaseTerminating
-			require.Empty(t, conditionOf(status.Compute(in), status.SwapPending))
+			require.Empty(t, conditionOf(status.Compute(in), status.InPlaceUpdatePending))
 		})
 	}
 }
@@ -75,7 +75,7 @@ func TestBlockedSidecars(t *testing.T) {
 	pulled, pullFails := result(plan.OpPullImage, "mesh", "mesh:2", nil), result(plan.OpPullImage, "mesh", "mesh:2", refused)
 	createFails := result(plan.OpCreateContainer, "mesh", "", refused)
 	image := func(to string) step { return func(in *status.Input) { in.Pod.Spec.Containers[0].Image = to } }
-	queued := func(in *status.Input) { in.Waits = []pod.Wait{{Container: "log", Reason: pod.ReasonSwapBlocked}} }
+	queued := func(in *status.Input) { in.Waits = []pod.Wait{{Container: "log", Reason: pod.ReasonUpdateBlocked}} }
 	down := func(in *status.Input) { in.Observed.Containers[0].State = pod.StateCreated }
 	both := []string{"log", "mesh"}
 	for name, c := range map[string]struct {

@@ -13,19 +13,19 @@ import (
 
 // Conditions specific to nodelet.
 const (
-	// SwapPending is True while a container runs an outdated image or definition. Its reason and message explain the
+	// InPlaceUpdatePending is True while a container runs an outdated image or definition. Its reason and message explain the
 	// delay.
-	SwapPending corev1.PodConditionType = "nodelet.dev/SwapPending"
+	InPlaceUpdatePending corev1.PodConditionType = "nodelet.dev/SwapPending"
 	// ContainersRestarted reports the state of the latest request to restart containers in place.
 	ContainersRestarted corev1.PodConditionType = "nodelet.dev/ContainersRestarted"
 )
 
-// inPlaceUpdatePendingCondition returns SwapPending if any in-place update is incomplete.
+// inPlaceUpdatePendingCondition returns InPlaceUpdatePending if any in-place update is incomplete.
 func (g *generator) inPlaceUpdatePendingCondition() []corev1.PodCondition {
 	if g.Record.Phase > pod.PhaseSyncing {
 		return nil
 	}
-	c := corev1.PodCondition{Type: SwapPending, Status: corev1.ConditionTrue}
+	c := corev1.PodCondition{Type: InPlaceUpdatePending, Status: corev1.ConditionTrue}
 	var parts []string
 	for spec := range pod.Containers(&g.Pod.Spec) {
 		reason, message := g.pendingUpdateReason(spec)
@@ -79,7 +79,7 @@ func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 		c := &g.Pod.Spec.Containers[i]
 		if reason, _ := g.pendingUpdateReason(c); reason != "" && pod.Injected(c) {
 			outdated = append(outdated, c.Name)
-			blocked = blocked || plan.SwapFailed(&g.Record, c) || unready && reason == pod.ReasonSwapBlocked
+			blocked = blocked || plan.InPlaceUpdateFailed(&g.Record, c) || unready && reason == pod.ReasonUpdateBlocked
 		}
 	}
 	if !blocked {
@@ -111,7 +111,7 @@ func (g *generator) restartCondition() []corev1.PodCondition {
 	}
 	c := corev1.PodCondition{Type: ContainersRestarted, Status: corev1.ConditionFalse, Reason: "InProgress", Message: r.String()}
 	switch {
-	case !r.Over():
+	case !r.Finished():
 	case r.Succeeded():
 		c.Status, c.Reason = corev1.ConditionTrue, "Restarted"
 	default:

@@ -45,7 +45,7 @@ func (u Uninspected) Status(rec *pod.Record) corev1.PodStatus {
 			}
 		}
 	}
-	out.Conditions = slices.DeleteFunc(out.Conditions, func(c corev1.PodCondition) bool { return c.Type == SwapPending })
+	out.Conditions = slices.DeleteFunc(out.Conditions, func(c corev1.PodCondition) bool { return c.Type == InPlaceUpdatePending })
 	for i := range out.Conditions {
 		switch c := &out.Conditions[i]; c.Type {
 		case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady:

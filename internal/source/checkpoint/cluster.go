@@ -43,7 +43,7 @@ func redactSecrets(list []objects.Object) []objects.Object {
 	for i, o := range list {
 		if _, is := o.(*corev1.Secret); is {
 			list[i] = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
-				Namespace: o.GetNamespace(), Name: pod.WithheldPrefix + strings.TrimPrefix(o.GetName(), pod.WithheldPrefix),
+				Namespace: o.GetNamespace(), Name: pod.UncachedSecretPrefix + strings.TrimPrefix(o.GetName(), pod.UncachedSecretPrefix),
 				Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
 			}}
 		}

@@ -32,7 +32,7 @@ func retiredEntryKey(ref objects.Ref) string { return string(ref.Kind) + "/" + r
 
 func (s *Store) loadRetired() {
 	s.retired = map[objects.Ref]retiredObject{}
-	entries, err := store.Notes[retiredObject](retiredEntryKind).Load(s.disk)
+	entries, err := store.Collection[retiredObject](retiredEntryKind).Load(s.disk)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the objects of old revisions")
 	}
@@ -61,7 +61,7 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		}
 		if r.Served = visibleToPods(users, r.Served); r != s.retired[ref] {
 			s.retired[ref] = r
-			if err := s.disk.Async().PutNote(retiredEntryKind, retiredEntryKey(ref), r); err != nil {
+			if err := s.disk.Async().PutEntry(retiredEntryKind, retiredEntryKey(ref), r); err != nil {
 				klog.ErrorS(err, "Cannot store an object of an old revision", "object", retiredEntryKey(ref))
 			}
 		}
@@ -117,7 +117,7 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 			delete(s.retired, ref)
 		}
 	}
-	if err := s.disk.Async().SaveNotes(retiredEntryKind, nil, keys); err != nil {
+	if err := s.disk.Async().SaveEntries(retiredEntryKind, nil, keys); err != nil {
 		klog.ErrorS(err, "Cannot forget the objects of old revisions")
 	}
 	s.cacheRetired()

@@ -157,8 +157,8 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 		good[name][origin] = append(good[name][origin], o)
 	}
 	for _, in := range instances {
-		if _, owned := apps.OwnerOf(in.User); !owned && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
-			add(in.User)
+		if _, owned := apps.OwnerOf(in.Submitted); !owned && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
+			add(in.Submitted)
 		}
 	}
 	for _, kind := range storedKinds() {

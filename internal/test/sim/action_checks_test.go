@@ -221,7 +221,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true}
 		return
 	}
-	if k.rec().Restart.Begun(a.Container) {
+	if k.rec().Restart.InProgress(a.Container) {
 		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true} // a requested restart has no back-off
 		return
 	}
@@ -355,7 +355,7 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		c.run.superseded = !unhealthy || cr.Replacing == c.ID
 	case restartsToResize(c, spec, k.rec().Containers[c.Name]):
 		c.run.superseded = true
-	case k.rec().Restart.Begun(c.Name) && c.run.replaced.known(t.w) && !c.run.probeFailed:
+	case k.rec().Restart.InProgress(c.Name) && c.run.replaced.known(t.w) && !c.run.probeFailed:
 		t.checkRestartRequest(k, p, a, c)
 		c.run.superseded = true
 	case c.run.replaced.known(t.w), k.rec().Containers[c.Name].PreStop.ContainerID == c.ID:

@@ -28,7 +28,7 @@ func newSuspensions(w *simulation) *suspensions {
 }
 
 func shutdownEvent() podmanager.Shutdown {
-	return podmanager.Shutdown{Levels: []podmanager.PriorityGroup{
+	return podmanager.Shutdown{PriorityGroups: []podmanager.PriorityGroup{
 		{Below: int64(pod.CriticalPriority), Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second},
 	}}
 }
@@ -145,7 +145,7 @@ func (s *suspensions) toggleStop(name string) {
 	case !s.stopped[name] && w.persistSuspension(podmanager.ReasonStopped, key, encode(record)):
 		s.stopped[name] = true
 		w.send(podmanager.Stop{Key: key, Stopped: record})
-	case s.stopped[name] && w.disk.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}) == nil:
+	case s.stopped[name] && w.disk.SaveEntries(podmanager.ReasonStopped, nil, []string{key.String()}) == nil:
 		delete(s.stopped, name)
 		w.send(podmanager.Resume{Key: key})
 	}

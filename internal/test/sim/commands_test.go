@@ -181,7 +181,7 @@ func (c *commands) forgetJob() {
 	c.applyAndRemoveJob(1)
 	c.applyAndRemoveJob(1)
 	key := apps.Key{Kind: "Job", NamespacedName: defaultKey("job")}
-	if c.w.disk.SaveNotes(executor.NoteWorkload, nil, []string{key.String()}) == nil {
+	if c.w.disk.SaveEntries(executor.WorkloadCollection, nil, []string{key.String()}) == nil {
 		c.w.send(podmanager.ForgetJob{Key: key})
 	}
 	c.applyAndRemoveJob(2)

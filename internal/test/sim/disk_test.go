@@ -163,8 +163,8 @@ func (d *disk) deleteStateFile() {
 	d.pods, d.durable, d.entries, d.sidecarSets = map[string]storedPod{}, map[string]storedPod{}, map[string]map[string][]byte{}, nil
 }
 
-// SaveNotes implements executor.NoteStore. It persists and deletes controller state entries.
-func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) error {
+// SaveEntries implements executor.EntryStore. It persists and deletes controller state entries.
+func (d *disk) SaveEntries(kind string, put map[string][]byte, drop []string) error {
 	if d.full {
 		return errDiskFull
 	}
@@ -175,20 +175,20 @@ func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) erro
 	for _, key := range drop {
 		delete(d.entries[kind], key)
 	}
-	if kind == executor.NoteRevision {
+	if kind == executor.RevisionCollection {
 		d.w.rollouts.maybeKillAgent()
 	}
 	return nil
 }
 
-func (d *disk) LoadNotes(kind string) (map[string][]byte, error) {
+func (d *disk) LoadEntries(kind string) (map[string][]byte, error) {
 	return maps.Clone(d.entries[kind]), nil
 }
 
 func (d *disk) Meta(key string) ([]byte, error) { return d.entries["meta"][key], nil }
 
 func (d *disk) PutMeta(key string, value []byte) error {
-	return d.SaveNotes("meta", map[string][]byte{key: value}, nil)
+	return d.SaveEntries("meta", map[string][]byte{key: value}, nil)
 }
 
 // durableRecord returns the record that survives a crash.

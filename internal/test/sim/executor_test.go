@@ -24,7 +24,7 @@ func newExecutor(a *agent) *executor.Executor {
 	p := executorDeps{a, a.w}
 	return &executor.Executor{
 		Manager: countingManager{a.manager, a.w, &podmanager.Status{}}, Workers: a.podWorkers, Now: a.w.timestamp, Clock: a.w.monotonic,
-		PodStore: podStore(p), Notes: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
+		PodStore: podStore(p), Entries: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
 	}
 }
 
@@ -109,7 +109,7 @@ func (p executorDeps) RecordProblem(problem objects.Problem) {
 	p.w.violate("INV-6", "a manifest is refused: %s", problem.Message)
 }
 
-func (p executorDeps) PodsStopped(podmanager.NodeDown) {
+func (p executorDeps) PodsStopped(podmanager.NodeSuspensionFinished) {
 	p.w.commands.suspensions.podsStoppedReported = true
 }
 

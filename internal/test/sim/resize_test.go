@@ -99,7 +99,7 @@ func (m *nodeModel) resizeContainer(s *callScope, a runtime.ResizeRequest, reply
 				return
 			}
 			after := c.applied.With(a.Resource, pod.ResourcesOf(&spec.Resources))
-			if m.w.now < c.highMemoryUntil && c.alive && after.Shrinks(c.applied) {
+			if m.w.now < c.highMemoryUntil && c.alive && after.LowersMemoryLimit(c.applied) {
 				if !a.Shrinks {
 					m.w.violate("INV-19", "the resize of %s lowers a limit below what is in use", a.ID)
 				}

@@ -31,7 +31,7 @@ func (k *worker) replacing(c *container) bool {
 
 // checkSerialUpdate checks that a pod with serial in-place updates replaces one container at a time.
 func (t *oracle) checkSerialUpdate(k *worker, a plan.Action, c *container) {
-	if !pod.SwapsSerially(k.input.Pod) || c.run.stopping || k.replacing(c) {
+	if !pod.UpdatesSerially(k.input.Pod) || c.run.stopping || k.replacing(c) {
 		return
 	}
 	for _, other := range t.runningContainers(k.uid) {

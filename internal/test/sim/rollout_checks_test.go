@@ -107,7 +107,7 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	}
 	before, user := p.specs, p.submitted
 	r.checkRollback(p, in.Sidecars)
-	p.specs, p.submitted = in.Pod, in.User
+	p.specs, p.submitted = in.Pod, in.Submitted
 	slots := slotPairs(in.Pod)
 	for sidecar := range p.versionImages {
 		if slots[sidecar] == nil { // the container was removed, so its name may be reused

@@ -194,9 +194,9 @@ func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
 	before := p.rolledBack
 	p.rolledBack = map[string]string{}
 	for _, name := range sortedKeys(injections) {
-		p.rolledBack[name] = injections[name].Refused
+		p.rolledBack[name] = injections[name].RolledBackRevision
 		s := r.setByName(name)
-		if injections[name].Refused == "" || injections[name].Refused == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+		if injections[name].RolledBackRevision == "" || injections[name].RolledBackRevision == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 			continue
 		}
 		known := maxStatusAge
@@ -204,7 +204,7 @@ func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
 			known += mustDuration(text + "s")
 		}
 		if p.available && r.w.now-p.since > known && r.updateFinished(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
-			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, injections[name].Refused)
+			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, injections[name].RolledBackRevision)
 		}
 	}
 }
@@ -251,7 +251,7 @@ func (r *rollouts) checkConverged() {
 // and any container blocks serial in-place updates.
 func (r *rollouts) blockedByOtherSet(k *worker, s *desiredSet) bool {
 	blocks := func(c corev1.Container) bool { return r.setOf(c.Name) != s && r.isBrokenSidecar(&c) }
-	return slices.ContainsFunc(k.pod().Spec.InitContainers, blocks) || pod.SwapsSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, blocks)
+	return slices.ContainsFunc(k.pod().Spec.InitContainers, blocks) || pod.UpdatesSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, blocks)
 }
 
 // initializing reports whether a pod has no ready sandbox or cannot finish initialization.
@@ -364,5 +364,5 @@ func (r *rollouts) blockedByBrokenSidecar(k *worker) bool {
 			return true
 		}
 	}
-	return pod.SwapsSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool { return r.isBrokenSidecar(&c) })
+	return pod.UpdatesSerially(k.pod()) && slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool { return r.isBrokenSidecar(&c) })
 }

@@ -72,7 +72,7 @@ func (w *simulation) send(e podmanager.Event) {
 
 // persistSuspension persists a stop or eviction, which must precede its event, and reports whether that succeeded.
 func (w *simulation) persistSuspension(reason string, key types.NamespacedName, record []byte) bool {
-	return w.disk.SaveNotes(reason, map[string][]byte{key.String(): record}, nil) == nil
+	return w.disk.SaveEntries(reason, map[string][]byte{key.String(): record}, nil) == nil
 }
 
 // evictAny evicts a random pod as the eviction manager does, and returns it or nil.
@@ -94,7 +94,7 @@ const diskSignal eviction.Signal = "nodefs.available"
 // resumeNextEvicted resumes an evicted pod as the eviction manager does, and returns its name or "".
 func (w *simulation) resumeNextEvicted() string {
 	key, _, _, found := w.agent.manager.NextEvictedToResume(w.timestamp(), time.Second)
-	if !found || w.disk.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
+	if !found || w.disk.SaveEntries(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
 		return ""
 	}
 	w.send(podmanager.ResumeEvicted{Key: key})

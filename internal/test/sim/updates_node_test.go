@@ -157,7 +157,7 @@ func (n *updateNode) evictFailing(s *testWorkload) {
 
 func (n *updateNode) backUp() {
 	n.w.logf("the state file is backed up")
-	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.entries[executor.NoteWorkload])
+	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.durable), maps.Clone(n.w.disk.entries[executor.WorkloadCollection])
 }
 
 // backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
@@ -174,7 +174,7 @@ func (n *updateNode) restoreBackup() {
 	w.chaos.crashLosingState(0)
 	w.logf("an old state file is restored")
 	n.backupRestored = true
-	d.pods, d.durable, d.entries[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	d.pods, d.durable, d.entries[executor.WorkloadCollection] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
 	w.oracle.stateLost()
 	for _, uid := range sortedKeys(d.durable) {
 		w.oracle.onCommit(types.UID(uid), d.durable[uid].decode().Record)

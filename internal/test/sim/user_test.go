@@ -179,7 +179,7 @@ func (u *user) randomPod(name string) *corev1.Pod {
 		},
 	}
 	if w.chance(0.3) {
-		p.Annotations = map[string]string{pod.SwapOrderAnnotation: pod.SwapSerial}
+		p.Annotations = map[string]string{pod.UpdateOrderAnnotation: pod.UpdateOrderSerial}
 	}
 	if w.chance(0.1) {
 		deadline := 60 + w.rng.Int64N(600)
@@ -281,7 +281,7 @@ func describePod(p *corev1.Pod) string {
 	if p.Spec.HostNetwork {
 		b.WriteString(" host-network")
 	}
-	if pod.SwapsSerially(p) {
+	if pod.UpdatesSerially(p) {
 		b.WriteString(" serial")
 	}
 	if requested := p.Annotations[pod.RestartAnnotation]; requested != "" {

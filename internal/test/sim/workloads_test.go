@@ -195,7 +195,7 @@ func (u *workloads) onStatus(list []workload.Progress) {
 			u.recordGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
-		state := string(u.w.disk.entries[executor.NoteWorkload][v.Key.String()]) // on a full disk, that of an earlier run
+		state := string(u.w.disk.entries[executor.WorkloadCollection][v.Key.String()]) // on a full disk, that of an earlier run
 		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.jobImage))
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && stored {
 			u.complete[u.jobImage] = true
@@ -278,10 +278,10 @@ func (u *workloads) checkConverged() {
 	if running != int(*u.web.Spec.Replicas) {
 		u.w.violate("INV-22", "the Deployment has %d pods, want %d", running, *u.web.Spec.Replicas)
 	}
-	if state := string(u.w.disk.entries[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
+	if state := string(u.w.disk.entries[executor.WorkloadCollection]["job/fill"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not finished: %s", state)
 	}
-	if state := string(u.w.disk.entries[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
+	if state := string(u.w.disk.entries[executor.WorkloadCollection]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)
 	}
 }

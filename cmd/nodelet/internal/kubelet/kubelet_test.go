@@ -5,13 +5,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 func TestFlagsParseLikeTheKubelets(t *testing.T) {
@@ -49,9 +50,9 @@ func TestPrepareLeavesTheKubeletsPodsAlone(t *testing.T) {
 }
 
 func TestPrepareRefusesStagedVolumesOfKubelet(t *testing.T) {
-	runtime.LockOSThread() // the thread ends with the test, and so does its mount namespace
-	require.NoError(t, unix.Unshare(unix.CLONE_NEWNS))
-	require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+	if !unshare.Test(t, unshare.Mounts) {
+		return
+	}
 	root := t.TempDir()
 	staged := filepath.Join(root, "plugins/kubernetes.io/csi/disks/0a1b/globalmount")
 	require.NoError(t, os.MkdirAll(staged, 0o700))

@@ -94,13 +94,13 @@
 
 - name: save/workloads
   file: internal/agent/executor/state.go
-  old: 'x.Notes.SaveNotes(NoteWorkload, e.Put, e.Drop)'
+  old: 'x.Entries.SaveEntries(WorkloadCollection, e.Put, e.Drop)'
   new: 'error(nil)'
   test: TestWorkloads
 
 - name: save/sidecarsets
   file: internal/agent/executor/state.go
-  old: 'x.Notes.SaveNotes(NoteRevision, e.Put, e.Drop)'
+  old: 'x.Entries.SaveEntries(RevisionCollection, e.Put, e.Drop)'
   new: 'error(nil)'
   test: TestDirected
 
