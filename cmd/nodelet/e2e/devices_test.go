@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -70,8 +69,8 @@ func withPrivateDirectories(t *testing.T) bool {
 	t.Helper()
 	const variable = "NODELET_TEST_PRIVATE_DIR"
 	if dir := os.Getenv(variable); dir != "" {
-		require.NoError(t, syscall.Mount(filepath.Join(dir, "lib"), "/var/lib", "", syscall.MS_BIND, ""))
-		require.NoError(t, syscall.Mount(dir, "/tmp", "", syscall.MS_BIND, ""))
+		testenv.MountOver(t, filepath.Join(dir, "lib"), "/var/lib")
+		testenv.MountOver(t, dir, "/tmp")
 		require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
 		return true
 	}
