@@ -29,29 +29,33 @@ type specResult struct {
 	Duration       time.Duration
 }
 
-// TestConformance runs the Conformance specs of Kubernetes, and then those that failed on a new cluster with the real
-// kubelet. It fails if the kubelet passes one of them.
+// TestConformance runs the Conformance specs of Kubernetes.
 func TestConformance(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-conformance")
 	}
-	runSuite := func(t *testing.T, kubelet, focus string) map[string]specResult {
-		t.Helper()
-		return newSuiteCluster(t, kubelet).runSpecs([]string{"--label-filter", "Conformance", "--focus", focus})
-	}
-	var nodeletResults, kubeletResults map[string]specResult
-	require.True(t, t.Run("nodelet", func(t *testing.T) { nodeletResults = runSuite(t, *kubeletPath, *specFocus) }))
+	nodeletResults, kubeletResults := runSuite(t, *specFocus, func(s *testCluster, focus string) map[string]specResult {
+		return s.runSpecs([]string{"--label-filter", "Conformance", "--focus", focus})
+	})
+	compare(t, nodeletResults, kubeletResults, "results.tsv")
+}
+
+// runSuite runs the specs with nodelet, and then those that did not pass on a new cluster with the real kubelet.
+func runSuite(t *testing.T, focus string, run func(*testCluster, string) map[string]specResult) (nodelet, kubelet map[string]specResult) {
+	t.Helper()
+	require.True(t, t.Run("nodelet", func(t *testing.T) { nodelet = run(newSuiteCluster(t, *kubeletPath), focus) }))
 	var failed []string
-	for name, v := range nodeletResults {
+	for name, v := range nodelet {
 		if v.State != "passed" {
 			failed = append(failed, regexp.QuoteMeta(name))
 		}
 	}
 	if len(failed) > 0 {
-		kubelet := filepath.Join(*suiteDir, "kubelet")
-		t.Run("kubelet", func(t *testing.T) { kubeletResults = runSuite(t, kubelet, strings.Join(failed, "|")) })
+		t.Run("kubelet", func(t *testing.T) {
+			kubelet = run(newSuiteCluster(t, filepath.Join(*suiteDir, "kubelet")), strings.Join(failed, "|"))
+		})
 	}
-	compare(t, nodeletResults, kubeletResults, "results.tsv")
+	return nodelet, kubelet
 }
 
 // compare writes both sets of results to a table, and fails for each spec that only nodelet fails, unless it is tolerated.

@@ -1,10 +1,6 @@
 package kubeadm
 
 import (
-	"encoding/json"
-	"errors"
-	"maps"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -25,30 +21,19 @@ const (
 		"should cleanup VolumeAttachment properly [Slow]"
 )
 
-// TestStorageSpecs runs Kubernetes' CSI specs with the real kubelet and with nodelet, and fails if only the kubelet
-// passes one. A spec or agent that is not selected keeps its last result.
+// TestStorageSpecs runs Kubernetes' CSI specs.
 func TestStorageSpecs(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-storage")
 	}
-	results := func(name, kubelet string) map[string]specResult {
-		file, results := filepath.Join(*logsDir, name+".json"), map[string]specResult{}
-		if text, err := os.ReadFile(file); err == nil {
-			require.NoError(t, json.Unmarshal(text, &results))
-		}
-		require.True(t, t.Run(name, func(t *testing.T) {
-			s := newSuiteCluster(t, kubelet)
-			s.installDriver()
-			selection := []string{"--label-filter", storageLabels, "--focus", "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"}
-			maps.Copy(results, s.runSpecs(selection, "--storage.testdriver", "/testdata/csi-capabilities.yaml"))
-			text, err := json.Marshal(results)
-			require.NoError(t, errors.Join(err, os.MkdirAll(*logsDir, 0o755), os.WriteFile(file, text, 0o644)))
-			s.requireNoViolation()
-		}))
+	focus := "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"
+	nodeletResults, kubeletResults := runSuite(t, focus, func(s *testCluster, focus string) map[string]specResult {
+		s.installDriver()
+		selection := []string{"--label-filter", storageLabels, "--focus", focus}
+		results := s.runSpecs(selection, "--storage.testdriver", "/testdata/csi-capabilities.yaml")
+		s.requireNoViolation()
 		return results
-	}
-	kubeletResults := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
-	nodeletResults := results("nodelet", *kubeletPath)
+	})
 	for name, v := range nodeletResults {
 		if v.State == "skipped" && kubeletResults[name].State == "skipped" { // a pattern that the driver does not support
 			delete(nodeletResults, name)
