@@ -22,7 +22,7 @@ func (b *bench) burst(ctx context.Context) error {
 	n := b.o.burst
 	last := burstMetric(n)
 	stop := metric{
-		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime, goal: "below the kubelet",
+		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime,
 	}
 	if err := b.burstOnce(ctx, last); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (b *bench) burst(ctx context.Context) error {
 		return err
 	}
 	b.results.addDuration(stop, b.agent.subject, took.stopped)
-	b.results.addDuration(stop.agentCPU("1 x kubelet"), b.agent.subject, spent)
+	b.results.addDuration(stop.agentCPU(), b.agent.subject, spent)
 	if b.isNodelet() {
 		b.results.addDuration(cleanupMetric(n), b.agent.subject, took.removed)
 	}
@@ -84,12 +84,12 @@ func (b *bench) burstOnce(ctx context.Context, last metric) error {
 		longest = max(longest, at.Sub(began))
 	}
 	b.results.addDuration(last, b.agent.subject, longest)
-	b.results.addDuration(last.agentCPU("0.5 x kubelet"), b.agent.subject, spent)
+	b.results.addDuration(last.agentCPU(), b.agent.subject, spent)
 	b.results.add(metric{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }
 
 // agentCPU returns the metric for the agent's CPU time during m.
-func (m metric) agentCPU(goal string) metric {
-	return metric{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime, goal: goal}
+func (m metric) agentCPU() metric {
+	return metric{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}
 }

@@ -232,13 +232,13 @@ func changeWithServices(ctx context.Context, o options, dir string, r *results) 
 func job(ctx context.Context, o options, dir string, r *results) error {
 	const completions = 500
 	return onFakeNode(ctx, o, filepath.Join(dir, "Job"), nil, func(n fakeNode) error {
-		footprint := func(key, title, goal string) error {
+		footprint := func(key, title string) error {
 			time.Sleep(10 * time.Second) // for deferred writes
 			_, anonymous, err := memory(n.pid())
-			r.add(metric{key: key, title: title, unit: unitBytes, goal: goal}, subjectNodelet, anonymous)
+			r.add(metric{key: key, title: title, unit: unitBytes}, subjectNodelet, anonymous)
 			return err
 		}
-		if err := errors.Join(n.awaitReady(ctx, 0), footprint("JobBefore", "anonymous memory before a Job", "")); err != nil {
+		if err := errors.Join(n.awaitReady(ctx, 0), footprint("JobBefore", "anonymous memory before a Job")); err != nil {
 			return err
 		}
 		if err := n.write("job", fmt.Sprintf(`{apiVersion: batch/v1, kind: Job, metadata: {name: job}, spec: {completions: %d, parallelism: 10,
@@ -257,6 +257,6 @@ func job(ctx context.Context, o options, dir string, r *results) error {
 			return err
 		}
 		title := fmt.Sprintf("the same, after its %d completions", completions)
-		return errors.Join(footprint("JobAfter", title, "10 MB more"), n.profile(ctx, o, "heap?gc=1"))
+		return errors.Join(footprint("JobAfter", title), n.profile(ctx, o, "heap?gc=1"))
 	})
 }

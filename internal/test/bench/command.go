@@ -9,7 +9,7 @@ import (
 
 // commandStart measures the CLI's startup time, alternating with the baseline binary if there is one.
 func commandStart(ctx context.Context, o options, _ string, r *results) error {
-	m := metric{key: "Command", title: "start of a command (nodelet version)", unit: unitTime, goal: "0.5 x release 1873f70"}
+	m := metric{key: "Command", title: "start of a command (nodelet version)", unit: unitTime}
 	binaries := map[string]string{subjectNodelet: o.nodelet}
 	if o.baseline != "" {
 		binaries[subjectBaseline] = o.baseline

@@ -39,9 +39,9 @@ func (b *bench) flushes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.results.add(metric{key: "StartFlushes", title: "disk flushes to start a pod", unit: unitFlushes, goal: "4"},
+	b.results.add(metric{key: "StartFlushes", title: "disk flushes to start a pod", unit: unitFlushes},
 		subjectNodelet, flushesPerCommit*(started-before))
-	b.results.add(metric{key: "IdleFlushes", title: "disk flushes in an idle minute", unit: unitFlushes, goal: "0"}, subjectNodelet,
+	b.results.add(metric{key: "IdleFlushes", title: "disk flushes in an idle minute", unit: unitFlushes}, subjectNodelet,
 		flushesPerCommit*(idle-started))
 	return b.clear(ctx)
 }

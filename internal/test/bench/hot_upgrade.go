@@ -60,7 +60,7 @@ spec:
 
 // hotUpgrade compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
 func (b *bench) hotUpgrade(ctx context.Context) error {
-	m := metric{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
+	m := metric{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime}
 	if err := b.agent.write("hot-set", hotUpgradeSidecarSet(upgradeImageNames()[0])); err != nil {
 		return err
 	}

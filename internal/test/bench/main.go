@@ -26,6 +26,7 @@ type options struct {
 	stages           *regexp.Regexp
 	hostNetwork      bool
 	profiles         string
+	chart            string
 	rounds           int
 	samples          int // per single-pod metric and round
 	burst            int // pods at once
@@ -50,6 +51,7 @@ func main() {
 	})
 	flag.BoolVar(&o.hostNetwork, "host-network", true, "run pods in the host network, so that CNI does not hide the agents' cost")
 	flag.StringVar(&o.profiles, "profiles", "", "directory that receives nodelet's profiles of the change stages")
+	flag.StringVar(&o.chart, "chart", "bin/bench.svg", "file that receives a chart of the comparison with the kubelet")
 	flag.IntVar(&o.rounds, "rounds", 3, "rounds in which the agents take turns")
 	flag.IntVar(&o.samples, "samples", 5, "samples of each single-pod measure in a round")
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
@@ -107,5 +109,8 @@ func run(ctx context.Context, o options) (err error) {
 	r.writePair(os.Stdout, subjectNodelet, subjectBaseline)
 	r.writeScaling(os.Stdout)
 	r.writeSamples(os.Stdout)
+	if bars := r.chartBars(o); len(bars) > 0 {
+		err = errors.Join(err, os.WriteFile(o.chart, []byte(chartSVG(bars)), 0o644))
+	}
 	return err
 }

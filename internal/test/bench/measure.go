@@ -38,7 +38,7 @@ func cleanupMetric(n int) metric {
 }
 
 func startMetric() metric {
-	return metric{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
+	return metric{key: "Start", title: "manifest written to container started", unit: unitTime}
 }
 
 // awaitRemoval waits until all pods are deleted.
@@ -77,12 +77,9 @@ func (b *bench) memoryIdle(context.Context) error {
 
 func (b *bench) footprint(key, title string) error {
 	resident, anonymous, err := memory(b.agent.pid())
-	goals := map[string][2]string{
-		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "0.5 x kubelet"}, "Cluster": {"99 MB", "38 MB"},
-	}[key]
 	subject := b.agent.subject
-	b.results.add(metric{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, subject, resident)
-	b.results.add(metric{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, subject, anonymous)
+	b.results.add(metric{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes}, subject, resident)
+	b.results.add(metric{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes}, subject, anonymous)
 	return err
 }
 
@@ -90,7 +87,7 @@ func (b *bench) footprint(key, title string) error {
 func (b *bench) singlePod(ctx context.Context) error {
 	start := startMetric()
 	remove := metric{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
-	command := metric{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
+	command := metric{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime}
 	for i := range 2 * b.o.samples {
 		stop := []metric{remove, command}[i%2]
 		if b.measuresDirect() {
@@ -144,7 +141,7 @@ func (b *bench) startAndStopPod(ctx context.Context, name string, byCommand bool
 // restart kills containers, and measures the time from the exit to the next start. The direct calls also wait until the
 // runtime reports the exit, which takes a while.
 func (b *bench) restart(ctx context.Context) error {
-	m := metric{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
+	m := metric{key: "Restart", title: "container exit to its first restart", unit: unitTime}
 	for i := range b.o.samples {
 		if b.measuresDirect() {
 			p, err := b.cri.runPod(ctx, b.cri.nextPodName())
@@ -245,11 +242,7 @@ func (b *bench) measureIdle(ctx context.Context, n int, key, title string) error
 	if err != nil {
 		return err
 	}
-	goal := ""
-	if n == 100 {
-		goal = "0.3 %, kubelet / 40"
-	}
-	b.results.add(metric{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
+	b.results.add(metric{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU},
 		b.agent.subject, float64(spent)/float64(watch)*100)
 	return b.footprint(key, title)
 }
@@ -271,7 +264,7 @@ func (b *bench) workloads(ctx context.Context) error {
 func (b *bench) adoption(ctx context.Context) error {
 	m := metric{
 		key: fmt.Sprintf("Adopt%d", b.o.idlePods), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.idlePods),
-		unit: unitTime, goal: "3 x direct",
+		unit: unitTime,
 	}
 	for range 9 {
 		if err := b.agent.stop(); err != nil {

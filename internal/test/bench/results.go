@@ -27,7 +27,6 @@ type metric struct {
 	key   string // benchmark name for benchstat
 	title string
 	unit  string
-	goal  string
 }
 
 // Units.
@@ -62,12 +61,12 @@ func (r *results) addDuration(m metric, subject string, d time.Duration) {
 
 // writeComparison writes nodelet's results beside those of the direct calls and the kubelet.
 func (r *results) writeComparison(w io.Writer) {
-	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet | goal |\n|---|---|---|---|---|---|---|")
+	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet |\n|---|---|---|---|---|---|")
 	for _, m := range r.order {
 		v := r.values[m.key]
 		if direct, ours, kubelet := v[subjectDirect], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
-			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n",
-				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet), m.goal)
+			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s |\n",
+				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet))
 		}
 	}
 }
