@@ -4,6 +4,19 @@ SHELL      := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
+ifneq ($(words $(CURDIR)),1)
+$(error make cannot work in a path with spaces: move the checkout)
+endif
+
+# Go 1.21 and later download the required toolchain, and then report its version.
+GO_REQUIRED := $(shell sed -n 's/^go //p' go.mod)
+GO_FOUND    := $(shell go env GOVERSION 2>/dev/null | grep -o '[0-9][0-9.]*' | head -1)
+ifneq ($(filter-out help deps,$(MAKECMDGOALS)),)
+ifneq ($(shell printf '%s\n' $(GO_REQUIRED) '$(GO_FOUND)' | sort -V | head -1),$(GO_REQUIRED))
+$(error Go $(GO_REQUIRED) or later must be in PATH$(if $(GO_FOUND), (found $(GO_FOUND))): see https://go.dev/doc/install)
+endif
+endif
+
 BIN        := $(CURDIR)/bin
 TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
@@ -65,8 +78,10 @@ HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 
 # Builds, checks, tools and tests use the same flags, so that each package is compiled once, and once more for -race.
 # grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`.
-export GOFLAGS     := $(shell go env GOFLAGS) -trimpath -tags=grpcnotrace
+export GOFLAGS     := $(shell go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace
 export CGO_ENABLED := 0
+# git refuses to read another user's checkout, even for root, and go build would fail with it.
+GOFLAGS += $(shell git rev-parse 2>/dev/null || echo -buildvcs=false)
 
 PKG     ?= $(REAL)
 RUN     ?= .
@@ -104,6 +119,10 @@ test: ## run test-unit, and one test on real containerd for each feature, as roo
 test-all: ## run test, test-race and the other real tests, as root; HALF=1 or 2 shortens them
 	$(MAKE) --no-print-directory test
 	$(MAKE) -j1 --no-print-directory test-race test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
+
+RELEASE_TESTS ?= test-real sim-faults test-openkruise test-conformance test-storage soak test-vm
+test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
+	@.ci/release $(BIN)/release $(RELEASE_TESTS)
 
 build: ## build the programs into bin/
 	go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
@@ -212,6 +231,8 @@ SCENARIOS = $(shell grep -o '^TestReal\w*' internal/test/scenarios.txt | paste -
 # Regular expressions for the names that test-real runs and skips.
 ONLY     = TestReal.*
 EXCEPT   =
+# More flags for test-real, such as -kill.n=50.
+ARGS     =
 # Linking the other packages' tests would take minutes.
 REAL     = $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*_test.go' '^func ($(ONLY))\b' $(filter-out bin/,$(wildcard */))))))
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
@@ -245,7 +266,7 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 
 # The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
-# A simulated history runs one coroutine at a time, so only parallel histories can race, and four of them suffice.
+# A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector
 	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e ./internal/test/sim,$(ALL)),$(UNIT))
@@ -258,11 +279,7 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd v
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
 	@go list -deps $(DEVICE_PLUGIN) > /dev/null
 	@$(if $(filter ./runtime/conformance,$(PKG)),$(MAKE) --no-print-directory $(TOOLS)/critest)
-	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
-
-test-cluster: deps containerd controlplane $(TOOLS)/gotestsum build ## test nodelet as a node of a real control plane, as root
-	$(SUM) --packages='$(REAL)' -- $(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 20m \
-		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
+	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$' $(ARGS))
 
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
 	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
@@ -304,23 +321,14 @@ test-storage: suite build ## test CSI and device plug-ins on two nodes, and run 
 	go build -o $(SUITE_DIR)/ ./internal/test/csidriver $(DEVICE_PLUGIN)
 	$(SUITE_TEST) -run '^Test(Plugins|StorageSpecs)$$'
 
-test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
-	testdata/vm/run.sh $(BIN)/packages
+test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package on a Debian machine; RUN=nfs or kubeadm selects another script of testdata/vm
+	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
-test-vm-nfs: package ## mount exports of a real NFS server on a Debian machine; see testdata/vm/nfs.sh
-	testdata/vm/nfs.sh $(BIN)/package
-
-test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debian machine; see testdata/vm/kubeadm.sh
-	testdata/vm/kubeadm.sh $(BIN)/package $(KUBERNETES_DIR)/bin
-
-sim: ## run every kind of simulated history: N seeds starting at SEED
+sim: ## run every simulation: N seeds starting at SEED
 	go test -count=1 -timeout 60m ./internal/test/sim -skip '^TestPlantedFaults$$' -sim.n=$(N) -sim.seed=$(SEED)
 
-sim-faults: ## plant the faults that match RUN in shipped code, and check that the simulator detects each
+sim-faults: ## plant the faults that match RUN in production code, and check that the simulator detects each
 	go test -count=1 -v -timeout 60m ./internal/test/sim -run '^TestPlantedFaults$$/$(RUN)' -sim.faults
-
-kill: deps containerd build ## kill the agent at random times, N runs on each containerd
-	go test $(ISOLATED) -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
 
 soak: deps containerd controlplane ## check that SOAK of updates, Jobs, exec, DNS and watches leaks nothing, as root
 	E2E_SOAK=$(SOAK) go test -count=1 -v -timeout 0 ./cmd/nodelet/e2e -run '^TestSoak$$'
@@ -338,7 +346,7 @@ bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/p
 	testdata/conformance/build.sh $(SUITE_DIR) kubelet
 	go list -deps -test ./internal/test/sim > /dev/null
 	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)' \
-		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)'
+		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)' -chart $(BIN)/bench.svg
 
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite
@@ -424,4 +432,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help

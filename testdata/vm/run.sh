@@ -3,7 +3,7 @@
 # a reboot, a late network and a wrong clock (see edge.sh for their prerequisites), power failures, memory
 # pressure and removal.
 #
-#   VM='ssh root@192.0.2.7' testdata/vm/run.sh bin/packages
+#   VM='ssh root@192.0.2.7' testdata/vm/run.sh bin/package
 #
 # $VM runs a command as root there. The machine needs containerd, containernetworking-plugins, nftables
 # and busybox-static, or a network to install them. If it stays off after a reboot, $VM_BOOT starts it.

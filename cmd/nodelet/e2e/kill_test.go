@@ -145,7 +145,7 @@ func mayLoseSignal(log, id string) bool {
 		regexp.MustCompile(`Skipping the sending of signal \S+ to container \\"`+id).MatchString(log)
 }
 
-// killRuns is the number of random runs; `make kill` raises it.
+// killRuns is the number of random runs; raise it with `make test-real ONLY=TestRealKillAtAnyTime ARGS=-kill.n=50`.
 var killRuns = flag.Int("kill.n", 3, "runs of the test that kills the agent at any time")
 
 // TestRealKillAtAnyTime kills the agent repeatedly at random times, while two pods have calls in flight.
