@@ -8,8 +8,8 @@
 // Layout:
 //
 //	meta       format -> decimal number; other keys are the caller's, with a prefix
-//	instances  UID -> {"user": Pod, "pod": Pod}
-//	records    UID -> Record
+//	instances  pod UID -> {"user": the pod as submitted, "pod": the pod with defaults and sidecars}
+//	records    pod UID -> the pod worker's checkpointed state
 //	objects    one bucket per kind: namespace/name -> {"origin": …, "raw": …}
 //
 // Records are separate from specs because they change far more often. A file of a newer format is rejected unchanged.

@@ -43,9 +43,9 @@ func (s *Store) Check() error {
 
 // storedSpecs is the stored form of a pod instance without its lifecycle record.
 type storedSpecs struct {
-	User     *corev1.Pod  `json:"user"`
-	Pod      *corev1.Pod  `json:"pod"`
-	Sidecars pod.Sidecars `json:"sidecars,omitempty"`
+	Submitted *corev1.Pod  `json:"user"`
+	Pod       *corev1.Pod  `json:"pod"`
+	Sidecars  pod.Sidecars `json:"sidecars,omitempty"`
 }
 
 func instanceAt(uid types.UID) location { return location{bucket: bucketInstances, key: string(uid)} }
@@ -131,7 +131,7 @@ func decodeInstance(value, record []byte) (pod.Instance, error) {
 	if found.Pod == nil {
 		return pod.Instance{}, errors.New("it has no pod")
 	}
-	i := pod.Instance{Submitted: found.User, Pod: found.Pod, Sidecars: found.Sidecars}
+	i := pod.Instance{Submitted: found.Submitted, Pod: found.Pod, Sidecars: found.Sidecars}
 	if record == nil {
 		return i, nil
 	}
