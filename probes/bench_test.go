@@ -77,7 +77,7 @@ func BenchmarkProbes(b *testing.B) {
 			var targets []pod.ProbeTarget
 			for _, kind := range []pod.ProbeKind{pod.Liveness, pod.Readiness, pod.Startup} {
 				one := target(id, kind, func(p *corev1.Probe) { p.Exec.Command = []string{"true"} })
-				one.Inherited, one.Known = true, pod.Passed
+				one.Inherited, one.Known = true, pod.Passed // as after an agent restart, which spreads the probes over one period
 				targets = append(targets, one)
 			}
 			m.Set(p, targets, discardInbox{})

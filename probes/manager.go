@@ -73,7 +73,7 @@ type Manager struct {
 type probeKey struct {
 	containerID string
 	kind        ProbeKind
-	round       int32
+	round       int32 // distinguishes the repeated probes of a SidecarSet hot upgrade
 }
 
 // workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled it.

@@ -224,14 +224,14 @@ func TestFinalResult(t *testing.T) {
 // period, unless the pod is waiting for their result.
 func TestAgentRestart(t *testing.T) {
 	withManager(t, func(s *fixture) {
-		inherited := func(id string, kind pod.ProbeKind, known pod.ProbeResult) pod.ProbeTarget {
+		restored := func(id string, kind pod.ProbeKind, storedResult pod.ProbeResult) pod.ProbeTarget {
 			one := target(id, kind)
-			one.Inherited, one.Known = true, known
+			one.Inherited, one.Known = true, storedResult
 			return one
 		}
 		var targets []pod.ProbeTarget
 		for i := range 200 {
-			targets = append(targets, inherited(fmt.Sprint("r", i), pod.Readiness, pod.Passed))
+			targets = append(targets, restored(fmt.Sprint("r", i), pod.Readiness, pod.Passed))
 		}
 		s.setExitCode("readiness", 1)
 		s.Set(s.pod, targets, s)
@@ -251,7 +251,7 @@ func TestAgentRestart(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		require.Len(s, s.take(&s.published), 200)
 		s.Set(s.pod, []pod.ProbeTarget{
-			inherited("a", pod.Readiness, pod.NoResult), inherited("b", pod.Startup, pod.NoResult), inherited("c", pod.Readiness, pod.Failed),
+			restored("a", pod.Readiness, pod.NoResult), restored("b", pod.Startup, pod.NoResult), restored("c", pod.Readiness, pod.Failed),
 		}, s)
 		require.Equal(s, secs(30), s.times("a readiness"))
 		require.Equal(s, secs(30), s.times("b startup"))

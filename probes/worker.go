@@ -101,8 +101,9 @@ func (w *worker) run(ctx context.Context) {
 // probes run at once, except to those whose first result the pod is waiting for.
 func (w *worker) initialDelay() time.Duration {
 	delay := max(seconds(w.target.Probe().InitialDelaySeconds)-w.target.Age, 0)
-	urgent := w.target.Kind != pod.Liveness && w.target.Known == pod.NoResult
-	if delay == 0 && w.target.Inherited && !urgent {
+	lastResult, predatesAgent := w.target.Known, w.target.Inherited
+	awaitsFirstResult := w.target.Kind != pod.Liveness && lastResult == pod.NoResult
+	if delay == 0 && predatesAgent && !awaitsFirstResult {
 		return jitter(w.period)
 	}
 	return delay
