@@ -49,7 +49,7 @@ func (b *batchState) resetBackoff() { b.inspectFailures, b.notBefore = 0, Timest
 // the planned batch (Wave) with the previous one.
 func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 	switch b := &w.batch; {
-	case p.InspectFirst:
+	case p.InspectFirst: // the status was stale, so nothing was planned
 	case !slices.Equal(p.Wave, b.last):
 		b.last, b.repeats, b.backedOff = p.Wave, 0, false
 	case b.repeats >= maxRepeats && !b.backedOff:

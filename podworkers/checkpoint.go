@@ -17,7 +17,7 @@ import (
 const flushRetryPeriod = 5 * time.Second
 
 // checkpointState tracks what is on disk. The record is buffered in the store (staged) after every sync. To spare flash
-// storage, it is flushed only for probe results and intent: decisions that a restarted agent could not recover from the
+// storage, it is flushed only for probe results and for decisions that a restarted agent could not recover from the
 // runtime.
 type checkpointState struct {
 	record  Record
@@ -94,7 +94,7 @@ func isIrreversible(a Action) bool {
 
 func (w *podWorker) hasUnpersistedDecisions() bool {
 	return w.checkpoint.mayHaveStaleRecord || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) ||
-		intentChanged(w.checkpoint.record, w.record)
+		decisionsChanged(w.checkpoint.record, w.record)
 }
 
 func (w *podWorker) hasUnpersistedProbeResults() bool {
@@ -122,7 +122,8 @@ func (w *podWorker) rollBackUnpersistedKillDecisions() {
 		if id := c.Replacing; id != "" && id == c.Running && id != stored.Replacing && !started[id] {
 			c.Replacing, reverted = stored.Replacing, true
 		}
-		if id := c.PreStop.ContainerID; id != "" && c.PreStop.Mine && id != stored.PreStop.ContainerID && !started[id] {
+		plannedByThisAgent := c.PreStop.Mine
+		if id := c.PreStop.ContainerID; id != "" && plannedByThisAgent && id != stored.PreStop.ContainerID && !started[id] {
 			c.PreStop, reverted = stored.PreStop, true
 		}
 		if reverted {
@@ -132,10 +133,10 @@ func (w *podWorker) rollBackUnpersistedKillDecisions() {
 	}
 }
 
-// intentChanged reports whether rec has a decision that must be flushed before the worker acts.
-func intentChanged(stored, rec Record) bool {
+// decisionsChanged reports whether rec has a decision that must be flushed before the worker acts.
+func decisionsChanged(stored, rec Record) bool {
 	for name, c := range rec.Containers {
-		if containerIntentChanged(stored.Containers[name], c) {
+		if containerDecisionsChanged(stored.Containers[name], c) {
 			return true
 		}
 	}
@@ -148,7 +149,7 @@ func intentChanged(stored, rec Record) bool {
 		resizeBegins(stored.Sandbox.Applied, rec.Sandbox.Applied)
 }
 
-func containerIntentChanged(stored, c pod.ContainerRecord) bool {
+func containerDecisionsChanged(stored, c pod.ContainerRecord) bool {
 	return stored.Replacing != c.Replacing || stored.Retry != c.Retry || stored.Backoff != c.Backoff ||
 		!reflect.DeepEqual(stored.Exit, c.Exit) || resizeBegins(stored.Applied, c.Applied) ||
 		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)

@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestIntentChanged lists the record changes that must be flushed before the worker acts.
-func TestIntentChanged(t *testing.T) {
+// TestDecisionsChanged lists the record changes that must be flushed before the worker acts.
+func TestDecisionsChanged(t *testing.T) {
 	container := func(c pod.ContainerRecord) pod.Record {
 		return pod.Record{Containers: map[string]pod.ContainerRecord{"a": c}}
 	}
@@ -25,8 +25,8 @@ func TestIntentChanged(t *testing.T) {
 		"a reused attempt number":     container(pod.ContainerRecord{Retry: true}),
 		"a back-off":                  container(pod.ContainerRecord{Backoff: pod.Backoff{Delay: time.Second}}),
 	} {
-		require.True(t, intentChanged(pod.Record{}, after), name)
-		require.False(t, intentChanged(after, after), name)
+		require.True(t, decisionsChanged(pod.Record{}, after), name)
+		require.False(t, decisionsChanged(after, after), name)
 	}
 	for name, after := range map[string]pod.Record{
 		"attempts":    container(pod.ContainerRecord{Attempts: 4}),
@@ -34,6 +34,6 @@ func TestIntentChanged(t *testing.T) {
 		"the status":  {Status: &corev1.PodStatus{}},
 		"the sandbox": {Sandbox: pod.SandboxRecord{Attempts: 2, IPs: []string{"10.0.0.1"}}},
 	} {
-		require.False(t, intentChanged(pod.Record{}, after), name)
+		require.False(t, decisionsChanged(pod.Record{}, after), name)
 	}
 }

@@ -40,7 +40,7 @@ func resultEvent(r ActionResult) Event {
 		return normalEvent(a.Container, "Created", "Container created")
 	case r.Err == nil && a.Op == plan.OpStartContainer:
 		return normalEvent(a.Container, "Started", "Container started")
-	case r.Err == nil, class == pod.ClassCancelled, r.FallsBack(), class == pod.ClassConflict && a.Op == plan.OpStartContainer:
+	case r.Err == nil, class == pod.ClassCancelled, r.NeedsEntrypointFallback(), class == pod.ClassConflict && a.Op == plan.OpStartContainer:
 		return Event{}
 	default:
 		return failureEvent(a, r.Err)
@@ -83,10 +83,10 @@ func failureEvent(a Action, err error) Event {
 }
 
 func pulledEvent(a Action, image runtime.Image) Event {
-	switch {
-	case image.Instead != nil:
+	switch pullErr := image.Instead; {
+	case pullErr != nil:
 		return warningEvent(a.Container, "PullFallback",
-			fmt.Sprintf("Using the local copy of image %q, which may be outdated: %v", a.Image, image.Instead))
+			fmt.Sprintf("Using the local copy of image %q, which may be outdated: %v", a.Image, pullErr))
 	case image.Present:
 		return normalEvent(a.Container, "Pulled",
 			fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", a.Image))

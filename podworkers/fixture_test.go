@@ -321,7 +321,8 @@ func (r *prober) Set(p *corev1.Pod, targets []pod.ProbeTarget, _ probes.Inbox) {
 	r.calls[p.UID] = append(r.calls[p.UID], targets)
 }
 
-// take returns and clears a pod's calls. Each target is formatted as "kind container result".
+// take returns and clears a pod's calls. Each target is formatted as "kind container lastResult", followed by
+// "inherited" if a previous agent started the container.
 func (r *prober) take(uid types.UID) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,16 +10,16 @@ import (
 
 // probeState tracks the probes of a worker's pod.
 type probeState struct {
-	targets        []ProbeTarget
-	inherited      map[string]bool // the IDs of the containers that a previous agent started
-	statusDeferred bool            // see publishStatus
+	targets                []ProbeTarget
+	startedByPreviousAgent map[string]bool // the IDs of the containers that a previous agent started
+	statusDeferred         bool            // see publishStatus
 }
 
 func newProbeState(rec Record) probeState {
-	p := probeState{inherited: map[string]bool{}}
+	p := probeState{startedByPreviousAgent: map[string]bool{}}
 	for _, c := range rec.Containers {
 		if c.Running != "" {
-			p.inherited[c.Running] = true
+			p.startedByPreviousAgent[c.Running] = true
 		}
 	}
 	return p
@@ -46,7 +46,7 @@ func (w *podWorker) setProbes(targets []ProbeTarget) {
 		return
 	}
 	for i := range targets {
-		targets[i].Inherited = w.probes.inherited[targets[i].ContainerID]
+		targets[i].Inherited = w.probes.startedByPreviousAgent[targets[i].ContainerID]
 	}
 	w.probes.targets = targets
 	w.config.Prober.Set(w.pod, targets, w.updates)

@@ -13,7 +13,7 @@ import (
 
 // updateStatus records the events of a plan, publishes the pod's status and updates its probes.
 func (w *podWorker) updateStatus(p plan.Plan) {
-	if p.InspectFirst {
+	if statusIsStale := p.InspectFirst; statusIsStale {
 		return
 	}
 	for _, e := range p.Events {

@@ -58,7 +58,7 @@ type podActions struct {
 }
 
 // computePodActions calls the planner and keeps the pod state that it returns. If the cached status predates the last
-// action (ActedAt), there are no actions and InspectFirst is set.
+// action, the plan only requests a fresh status.
 func (w *podWorker) computePodActions() podActions {
 	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{

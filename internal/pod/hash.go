@@ -19,16 +19,16 @@ func ContainerHash(c *corev1.Container) string {
 	fields := struct {
 		Name       string      `json:"name"`
 		Image      string      `json:"image"`
-		Definition *definition `json:"definition,omitempty"`
+		Definition *hashedSpec `json:"definition,omitempty"`
 	}{Name: c.Name, Image: c.Image}
 	if Injected(c) {
-		fields.Definition = definitionOf(c)
+		fields.Definition = hashedSpecOf(c)
 	}
 	return hashOf(fields)
 }
 
-// startValuesSeparator separates the two parts of a DefinitionHash.
-const startValuesSeparator = "+"
+// downwardAPISeparator separates the container spec's hash from that of its downward API values.
+const downwardAPISeparator = "+"
 
 // DefinitionHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
 // it extends ContainerHash with the [StartupDownwardAPIValues]: the labels and resources that a container reads from the downward
@@ -38,7 +38,7 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 		return ContainerHash(c)
 	}
 	if values := StartupDownwardAPIValues(p, c); len(values) > 0 {
-		return ContainerHash(c) + startValuesSeparator + hashOf(values)
+		return ContainerHash(c) + downwardAPISeparator + hashOf(values)
 	}
 	return ContainerHash(c)
 }
@@ -57,23 +57,23 @@ func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
 
 // TracksStartValues reports whether the container's hash covers the downward API values read at startup. Older agents
 // omitted them.
-func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, startValuesSeparator) }
+func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, downwardAPISeparator) }
 
-// definition is the hashed form of an injected container, including its probes but not its image.
-type definition struct {
+// hashedSpec is the hashed form of an injected container, including its probes but not its image.
+type hashedSpec struct {
 	Container corev1.Container   `json:"container"`
 	Numbers   map[string]float64 `json:"numbers,omitempty"`
 }
 
-// definitionOf omits the image, its pull policy and the amounts of CPU and memory, which can be resized in place.
+// hashedSpecOf omits the image, its pull policy and the amounts of CPU and memory, which can be resized in place.
 // Adding or removing a request or limit does change the hash. Quantities become numbers because their text can change
 // when they are stored and read back.
-func definitionOf(c *corev1.Container) *definition {
-	d := definition{Container: *c.DeepCopy(), Numbers: map[string]float64{}}
+func hashedSpecOf(c *corev1.Container) *hashedSpec {
+	d := hashedSpec{Container: *c.DeepCopy(), Numbers: map[string]float64{}}
 	d.Container.Name, d.Container.Image, d.Container.ImagePullPolicy = "", "", ""
-	if IdleSlot(c) {
+	if IsHotUpgradePlaceholder(c) {
 		// The placeholder container of a hot upgrade may fall back to its image's entrypoint, which must not change the hash.
-		UseImageCommand(&d.Container)
+		UseImageEntrypoint(&d.Container)
 	}
 	d.Container.Resources.Limits, d.Container.Resources.Requests = nil, nil
 	for kind, list := range map[string]corev1.ResourceList{"limits.": c.Resources.Limits, "requests.": c.Resources.Requests} {
@@ -111,8 +111,8 @@ func SpecHash(user *corev1.Pod) string {
 
 // SameHash reports whether two hashes match. Each part must be equal, absent, or of different hash versions.
 func SameHash(a, b string) bool {
-	a, valuesA, _ := strings.Cut(a, startValuesSeparator)
-	b, valuesB, _ := strings.Cut(b, startValuesSeparator)
+	a, valuesA, _ := strings.Cut(a, downwardAPISeparator)
+	b, valuesB, _ := strings.Cut(b, downwardAPISeparator)
 	return samePart(a, b) && samePart(valuesA, valuesB)
 }
 

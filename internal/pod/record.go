@@ -45,8 +45,8 @@ type Record struct {
 	// TornDown means that the pod's volumes and directories are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
-	// Held blocks sandbox creation and in-place updates of a pod restored from disk, until its record is known to be up
-	// to date.
+	// Held blocks sandbox creation and in-place updates of a pod restored from disk, until its record
+	// is known to be up to date.
 	Held bool `json:"-"`
 	// VolumesReady means that this agent process has set up the volumes.
 	VolumesReady bool `json:"-"`
@@ -157,9 +157,10 @@ type ContainerRecord struct {
 	Running string `json:"running,omitempty"`
 	// RunningIn is the sandbox of that instance.
 	RunningIn string `json:"runningIn,omitempty"`
-	// RunningAs describes that instance, because a power failure can make the runtime forget it.
-	RunningAs Definition `json:"runningAs,omitzero"`
-	// LaunchedIn is the sandbox in which the launch order allowed the container to start.
+	// RunningSpec is that instance's image and spec hash, which a power failure can make the runtime forget.
+	RunningSpec Definition `json:"runningAs,omitzero"`
+	// LaunchedIn is the sandbox in which the container stopped waiting for those of a higher OpenKruise launch
+	// priority.
 	LaunchedIn string `json:"launchedIn,omitempty"`
 	// Exit is the latest known exit. It keeps a completed container from running again after the runtime has removed
 	// it.
@@ -169,9 +170,9 @@ type ContainerRecord struct {
 	// Replacing is the instance that is being stopped for replacement, for example by an in-place update or after a
 	// failed probe. A new one starts regardless of its exit code.
 	Replacing string `json:"replacing,omitempty"`
-	// ImageCommand means that the placeholder container of a hot upgrade cannot run its command, and falls back to its
-	// image's entrypoint.
-	ImageCommand bool `json:"imageCommand,omitempty"`
+	// UseImageEntrypoint means that the placeholder container of a SidecarSet hot upgrade cannot run the sidecar's
+	// command.
+	UseImageEntrypoint bool `json:"imageCommand,omitempty"`
 	// Swap is the latest in-place image update, or nil.
 	Swap *Swap `json:"swap,omitempty"`
 	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
@@ -217,13 +218,13 @@ type Pulled struct {
 
 // Backoff is the CrashLoopBackOff state of a container.
 type Backoff struct {
-	// Key identifies the image, resources and definition. A change resets the back-off.
+	// Key identifies the image, resources and spec hash. A change resets the back-off.
 	Key string `json:"key,omitempty"`
 	// Delay is the wait after the next exit.
 	Delay time.Duration `json:"delay,omitempty"`
 	// Updated is when Delay last grew; the entry expires after the reset window.
 	Updated Timestamp `json:"updated"`
-	// Charged is the exited instance whose back-off has expired and already increased Delay.
+	// Charged is the ID of the last exited container that Delay accounts for, so that no exit is counted twice.
 	Charged string `json:"charged,omitempty"`
 	// Announced is the exited instance for which the BackOff event was recorded.
 	Announced string `json:"announced,omitempty"`

@@ -94,7 +94,7 @@ func TestAppliedResources(t *testing.T) {
 	require.Equal(t, AppliedResources{ID: "x", Resources: a}, unknown.Confirmed("", a))
 }
 
-func TestShrinks(t *testing.T) {
+func TestLowersMemoryLimit(t *testing.T) {
 	limit := func(n int64) Resources { return Resources{MemoryLimit: n} }
 	require.True(t, limit(1).LowersMemoryLimit(limit(2)))
 	require.True(t, limit(1).LowersMemoryLimit(limit(0)), "adding a limit counts as shrinking")

@@ -21,7 +21,7 @@ type Injection struct {
 	LastReadyRevision  string `json:"good,omitempty"`
 	RolledBackRevision string `json:"refused,omitempty"`
 	Failed             bool   `json:"failed,omitempty"`
-	// Cause is how the refused revision failed, if that is known.
+	// Cause is why RolledBackRevision failed, if that is known.
 	Cause string `json:"cause,omitempty"`
 	// IntoRunningPod means that the set was injected into a running pod, and so without its regular init containers.
 	IntoRunningPod bool `json:"live,omitempty"`
@@ -85,7 +85,8 @@ type Slots struct {
 	// Previous is the revision to restore if the serving slot fails during SlotResetting. Restoring means that it did.
 	Previous  string `json:"previous,omitempty"`
 	Restoring bool   `json:"restoring,omitempty"`
-	// ProbeRound numbers the Handover probes. ProbedAfterReset means that the latest round began after the other slot was emptied.
+	// ProbeRound is the sequence number of the probe that checks the traffic handover. ProbedAfterReset means that it
+	// began after the other slot returned to the placeholder image.
 	ProbeRound       int32 `json:"probeRound,omitempty"`
 	ProbedAfterReset bool  `json:"alone,omitempty"`
 }

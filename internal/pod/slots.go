@@ -44,11 +44,11 @@ func UpdateGracePeriod(p *corev1.Pod, c *corev1.Container) time.Duration {
 // IdleEnv marks the slot that runs the placeholder image (hotUpgradeEmptyImage).
 const IdleEnv = "NODELET_SLOT_IDLE"
 
-// IdleSlot reports whether a container is the placeholder of a hot-upgrade sidecar.
-func IdleSlot(c *corev1.Container) bool {
+// IsHotUpgradePlaceholder reports whether a container is the placeholder of a hot-upgrade sidecar.
+func IsHotUpgradePlaceholder(c *corev1.Container) bool {
 	_, marked := Env(c, IdleEnv)
 	return marked
 }
 
-// UseImageCommand makes a container run the entrypoint of its image. An open stdin keeps a shell from exiting.
-func UseImageCommand(c *corev1.Container) { c.Command, c.Args, c.Stdin = nil, nil, true }
+// UseImageEntrypoint makes a container run the entrypoint of its image. An open stdin keeps a shell from exiting.
+func UseImageEntrypoint(c *corev1.Container) { c.Command, c.Args, c.Stdin = nil, nil, true }

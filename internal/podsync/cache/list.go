@@ -40,8 +40,9 @@ func (ps Pods) All() []*podsync.Report {
 	return out
 }
 
-// PodList returns the pods as API objects. why provides the status of recovered pods that await their first inspection.
-func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
+// PodList returns the pods as API objects. fallback provides the status of recovered pods that await their first
+// inspection.
+func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
 	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 	for _, r := range ps.All() {
 		p := *r.Pod
@@ -52,7 +53,7 @@ func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
 		p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 		switch {
 		case uninspected(*r):
-			p.Status = why.Status(&r.Record)
+			p.Status = fallback.Status(&r.Record)
 		case r.Status != nil:
 			p.Status = *r.Status
 		}
@@ -70,16 +71,16 @@ func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
 
 // withLastWorkingImages adds the annotation that lists the last working image of each container that was updated in place.
 func withLastWorkingImages(annotations map[string]string, rec pod.Record) map[string]string {
-	good := map[string]string{}
+	lastWorking := map[string]string{}
 	for name, cr := range rec.Containers {
-		if cr.Swap != nil && cr.Swap.Good != "" {
-			good[name] = cr.Swap.Good
+		if update := cr.Swap; update != nil && update.Good != "" {
+			lastWorking[name] = update.Good
 		}
 	}
-	if len(good) == 0 {
+	if len(lastWorking) == 0 {
 		return annotations
 	}
-	text, err := json.Marshal(good)
+	text, err := json.Marshal(lastWorking)
 	if err != nil {
 		panic(fmt.Sprintf("cannot encode image names: %v", err)) // unreachable for a map of strings
 	}

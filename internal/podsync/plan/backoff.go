@@ -8,7 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// backoffKey identifies what a restart back-off applies to, so that a change of image, resources or definition resets
+// backoffKey identifies what a restart back-off applies to, so that a change of image, resources or spec hash resets
 // it. Resources are normalized because the text of a quantity can change when it is stored and read back.
 func (b *builder) backoffKey(c *corev1.Container) string {
 	key := c.Image + " " + pod.ResourcesOf(&c.Resources).String()
@@ -62,7 +62,7 @@ func (b *builder) reportCrashLoopBackoff(c *corev1.Container, cr pod.ContainerRe
 	message := fmt.Sprintf("back-off %s restarting failed container=%s pod=%s_%s(%s)",
 		cr.Backoff.Delay, c.Name, b.Pod.Name, b.Pod.Namespace, b.Pod.UID)
 	b.setWaitingUntil(until, c.Name, "CrashLoopBackOff", message)
-	if cr.Backoff.Announced == exit.ContainerID {
+	if eventRecorded := cr.Backoff.Announced == exit.ContainerID; eventRecorded {
 		return
 	}
 	cr.Backoff.Announced = exit.ContainerID
@@ -83,7 +83,7 @@ func (b *builder) reportPullBackoff(c *corev1.Container, cr pod.ContainerRecord)
 	}
 	backoff := fmt.Sprintf("Back-off pulling image %q", c.Image)
 	b.setWaitingUntil(f.Until, c.Name, "ImagePullBackOff", fmt.Sprintf("%s: %s: %s", backoff, f.Reason, f.Message))
-	if f.Announced == f.Count {
+	if eventRecorded := f.Announced == f.Count; eventRecorded {
 		return
 	}
 	f.Announced = f.Count

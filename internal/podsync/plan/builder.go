@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -19,6 +21,10 @@ type builder struct {
 
 // addAction adds an action to Wave, the batch that runs now.
 func (b *builder) addAction(a Action) { b.plan.Wave = append(b.plan.Wave, a) }
+
+func (b *builder) hasAction(op Op) bool {
+	return slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == op })
+}
 
 func (b *builder) addBackground(a Action) { b.plan.Background = append(b.plan.Background, a) }
 

@@ -52,6 +52,7 @@ func (b *builder) hasStaleConfig(inst pod.Container) bool {
 func (b *builder) restartedWithStaleConfig() bool {
 	return slices.ContainsFunc(b.rec.Restart.Steps, func(s pod.RestartStep) bool {
 		inst, _ := b.Observed.LatestIn(b.sandbox.ID, s.Container)
-		return s.State == pod.RestartInProgress && inst.State == pod.StateRunning && inst.Attempt >= s.From && b.hasStaleConfig(inst)
+		restarted := inst.Attempt >= s.From
+		return s.State == pod.RestartInProgress && inst.State == pod.StateRunning && restarted && b.hasStaleConfig(inst)
 	})
 }

@@ -87,8 +87,8 @@ func (b *builder) retryInterruptedStart(c *corev1.Container, inst pod.Container)
 	b.removeContainer(inst, "its start was interrupted")
 }
 
-// syncRunningContainer handles resizes, failed probes, definition changes and the postStart hook. An in-place update
-// that waits for its image or for another container does not block the rest.
+// syncRunningContainer handles resizes, failed probes, spec changes and the postStart hook. An in-place update that
+// waits for its image or for another container does not block the rest.
 func (b *builder) syncRunningContainer(c *corev1.Container, inst pod.Container) {
 	if b.resizeContainer(c, inst) {
 		return
@@ -169,7 +169,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
 	f := cr.Failure
 	if f != nil && isPullKey(f.Key) {
-		f = cr.FormerFailure
+		f = cr.FormerFailure // the container starts with its previous image
 	}
 	if b.inBackoff(f) {
 		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)
@@ -181,7 +181,9 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	}
 	b.markPostStartPending(c, inst)
 	reset := canPrecreate(&b.Pod.Spec, c) && inst.Matches(b.Pod, c) && b.shouldResetEmptyDirs(c)
-	b.addAction(Action{Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.canFallBack(c)})
+	b.addAction(Action{
+		Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.canFallBackToEntrypoint(c),
+	})
 }
 
 // startContainer plans the next instance of a container that is not running. It returns false if the container has
@@ -192,7 +194,7 @@ func (b *builder) startContainer(c *corev1.Container) bool {
 		return b.hasLiveInstance(c.Name)
 	}
 	if last := lastExit(cr); b.rec.Held && last != nil && last.Image != c.Image {
-		return true // Held marks a restored pod, whose stored spec may be older than that instance
+		return true // the restored spec may be older than that instance
 	}
 	if b.hasLiveInstance(c.Name) || b.restartWithPreviousImage(c) || !b.backoffExpired(c) {
 		return true
@@ -230,7 +232,7 @@ func (b *builder) createContainer(c *corev1.Container, message string) {
 	reset := !canPrecreate(&b.Pod.Spec, c) && b.shouldResetEmptyDirs(c)
 	b.addAction(Action{
 		Op: OpCreateContainer, Container: c.Name, ID: b.sandbox.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref, ResetEmptyDirs: reset,
-		ImageCommand: b.usesImageCommand(c),
+		ImageCommand: b.usesImageEntrypoint(c),
 	})
 }
 

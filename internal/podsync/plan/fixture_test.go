@@ -3,6 +3,7 @@ package plan_test
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -130,7 +131,7 @@ func (w *fixture) command(t *testing.T, d *datadriven.TestData) string {
 		require.NoError(t, yaml.UnmarshalStrict([]byte(d.Input), &w.pod.Annotations))
 	case "objects-changed": // a referenced object has changed
 		w.rec = plan.RetryNow(w.rec, w.now)
-	case "config-hashes": // sets the current ConfigMap and Secret hashes (Input.Uses)
+	case "config-hashes": // sets the current ConfigMap and Secret hashes
 		w.configHashes = map[string]string{}
 		for _, a := range d.CmdArgs {
 			w.configHashes[a.Key] = a.Vals[0]
@@ -267,12 +268,17 @@ func (w *fixture) snapshot() pod.Observation {
 	return o
 }
 
-// run plans and executes until no foreground (Wave) or background action is left, for a bounded number of rounds.
+// plannedActions returns the background and foreground actions of the last plan.
+func (w *fixture) plannedActions() []plan.Action {
+	return slices.Concat(w.lastPlan.Background, w.lastPlan.Wave)
+}
+
+// run plans and executes until no action is left, for a bounded number of rounds.
 func (w *fixture) run(t *testing.T, faults string) string {
 	t.Helper()
 	out := w.plan(false, false)
 	for range 30 {
-		if len(w.lastPlan.Wave)+len(w.lastPlan.Background) == 0 {
+		if len(w.plannedActions()) == 0 {
 			return out
 		}
 		w.executePlan(t, faults)

@@ -147,7 +147,7 @@ func pointers(list []corev1.Container) []*corev1.Container {
 // drawFaults draws failures for the actions of the last plan.
 func (w *fixture) drawFaults(t *rapid.T) map[string]fault {
 	faults := map[string]fault{}
-	for _, a := range append(append([]string{}, actionKeys(w.lastPlan.Background)...), actionKeys(w.lastPlan.Wave)...) {
+	for _, a := range actionKeys(w.plannedActions()) {
 		if !oneIn(t, 3, "fault") {
 			continue
 		}

@@ -33,7 +33,7 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	h := &cr.PostStart
-	if h.Stage == pod.HookStarted && !h.Mine {
+	if startedByPreviousAgent(h) {
 		// A previous agent started the hook and its result is unknown. Assuming success is safer than running it twice.
 		h.Stage = pod.HookDone
 		b.rec.SetContainer(c.Name, cr)
@@ -49,11 +49,13 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 	}
 }
 
-// tryStartHook marks a hook as started by this agent process (Mine). After the runtime was unavailable, it returns
-// false until the retry time (Again).
+func startedByPreviousAgent(h *pod.HookRun) bool { return h.Stage == pod.HookStarted && !h.Mine }
+
+// tryStartHook marks a hook as started by this agent process. After the runtime was unavailable, it returns
+// false until the retry time.
 func (b *builder) tryStartHook(h *pod.HookRun) bool {
-	if h.Stage < pod.HookStarted && h.Again.Until(b.Now) > 0 {
-		b.requeueAt(h.Again)
+	if retryAt := h.Again; h.Stage < pod.HookStarted && retryAt.Until(b.Now) > 0 {
+		b.requeueAt(retryAt)
 		return false
 	}
 	h.Stage, h.Mine = pod.HookStarted, true
@@ -78,7 +80,7 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	remaining = h.Until.Until(b.Now)
 	switch {
 	case h.Stage >= pod.HookDone:
-	case h.Stage == pod.HookStarted && !h.Mine:
+	case startedByPreviousAgent(h):
 		h.Stage = pod.HookDone
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
 			"PreStop hook was interrupted when nodelet exited, and is not run again")
@@ -89,7 +91,7 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	default:
 		pending = true
 		b.requeueAt(h.Until)
-		if !h.Again.IsZero() {
+		if isRetry := !h.Again.IsZero(); isRetry {
 			message = "" // the first attempt recorded the event
 		}
 		if b.tryStartHook(h) {

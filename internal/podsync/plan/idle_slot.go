@@ -10,22 +10,22 @@ import (
 // and inherits the sidecar's command. Some placeholder images need that command, and others cannot run it. CRI does not
 // expose the content of an image, so the slot tries the command and falls back to the image's entrypoint.
 
-// usesImageCommand decides whether the next instance of a container falls back.
-func (b *builder) usesImageCommand(c *corev1.Container) bool {
+// usesImageEntrypoint decides whether the next instance of a container falls back.
+func (b *builder) usesImageEntrypoint(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
-	fallsBack := pod.IdleSlot(c) && (cr.ImageCommand || cr.Exit != nil && cr.Exit.IsCrash(c, b.sandbox.ID))
-	if fallsBack != cr.ImageCommand {
-		cr.ImageCommand = fallsBack
+	fallsBack := pod.IsHotUpgradePlaceholder(c) && (cr.UseImageEntrypoint || cr.Exit != nil && cr.Exit.IsCrash(c, b.sandbox.ID))
+	if fallsBack != cr.UseImageEntrypoint {
+		cr.UseImageEntrypoint = fallsBack
 		b.rec.SetContainer(c.Name, cr)
 	}
 	return fallsBack
 }
 
-// canFallBack reports whether a container can still fall back if its start is refused.
-func (b *builder) canFallBack(c *corev1.Container) bool {
-	return pod.IdleSlot(c) && len(c.Command)+len(c.Args) > 0 && !b.rec.Container(c.Name).ImageCommand
+// canFallBackToEntrypoint reports whether a container can still fall back if its start is refused.
+func (b *builder) canFallBackToEntrypoint(c *corev1.Container) bool {
+	return pod.IsHotUpgradePlaceholder(c) && len(c.Command)+len(c.Args) > 0 && !b.rec.Container(c.Name).UseImageEntrypoint
 }
 
-// FallsBack reports whether the runtime refused the command of an idle slot. This counts as neither a failure nor a
+// NeedsEntrypointFallback reports whether the runtime refused the command of an idle slot. This counts as neither a failure nor a
 // restart.
-func (r Result) FallsBack() bool { return r.Action.TriesCommand && startRefused(r.Err) }
+func (r Result) NeedsEntrypointFallback() bool { return r.Action.TriesCommand && startRefused(r.Err) }

@@ -72,8 +72,8 @@ func (b *builder) updateBlocker(c *corev1.Container) string {
 	return ""
 }
 
-// isUpdateOrdered reports whether the in-place update of c may have to wait for others. The repair of the serving
-// hot-upgrade slot never does.
+// isUpdateOrdered reports whether the in-place update of c may have to wait for others. A hot-upgrade sidecar that has
+// stopped serving traffic never does.
 func (b *builder) isUpdateOrdered(c *corev1.Container) bool {
 	return (pod.UpdatesSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
 }
@@ -107,19 +107,22 @@ func (b *builder) updatePriority(name string) int {
 	return priority
 }
 
-// updateState reports whether a container still has its old definition, and whether it is between the stop of its old
+// hasUnconfirmedUpdate reports whether a container has not been ready since its latest in-place update, cr.Swap.
+func hasUnconfirmedUpdate(cr pod.ContainerRecord) bool { return cr.Swap != nil && !cr.Swap.Proven }
+
+// updateState reports whether a container still has its old spec, and whether it is between the stop of its old
 // instance and the readiness of the new one.
 func (b *builder) updateState(c *corev1.Container) (pending, inProgress bool) {
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	cr := b.rec.Container(c.Name)
 	running := inst.State == pod.StateRunning
 	pending = running && !inst.Matches(b.Pod, c)
-	awaitsReadiness := !pending && cr.Swap != nil && !cr.Swap.Proven && cr.Swap.To == c.Image && !b.updateSucceeded(c, inst)
+	awaitsReadiness := !pending && hasUnconfirmedUpdate(cr) && cr.Swap.To == c.Image && !b.updateSucceeded(c, inst)
 	return pending, awaitsReadiness || running && isStopping(cr, inst)
 }
 
-// recordInPlaceUpdate records the start of an in-place update (Swap), and for rollbacks the last image that the container was
-// ready with (Good).
+// recordInPlaceUpdate records the start of an in-place update, and the last image that the container was ready with as
+// the rollback target.
 func (b *builder) recordInPlaceUpdate(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
 	if cr.Swap != nil && cr.Swap.To == c.Image && cr.Replacing == inst.ID {
@@ -139,15 +142,15 @@ func (b *builder) recordInPlaceUpdate(c *corev1.Container, inst pod.Container) {
 // recordRevertedUpdate handles a spec that was reverted after the stop for an in-place update began. The container
 // restarts with its old image, and other updates wait until it is ready.
 func (b *builder) recordRevertedUpdate(c *corev1.Container, inst pod.Container) {
-	if s := b.rec.Container(c.Name).Swap; s != nil && !s.Proven {
+	if hasUnconfirmedUpdate(b.rec.Container(c.Name)) {
 		b.recordInPlaceUpdate(c, inst)
 	}
 }
 
-// recordUpdateSuccess marks the in-place update as successful (Proven) once the container is ready with the new image.
+// recordUpdateSuccess marks the in-place update as successful once the container is ready with the new image.
 func (b *builder) recordUpdateSuccess(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
-	if cr.Swap == nil || cr.Swap.Proven || !b.updateSucceeded(c, inst) {
+	if !hasUnconfirmedUpdate(cr) || !b.updateSucceeded(c, inst) {
 		return
 	}
 	s := *cr.Swap

@@ -106,7 +106,7 @@ func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord 
 			cr.Failure = nil // a pull failure is kept while the previous image runs
 		}
 	}
-	cr.RunningAs = pod.Definition{Hash: c.Hash, Image: c.Image, ImageID: c.ImageID}
+	cr.RunningSpec = pod.Definition{Hash: c.Hash, Image: c.Image, ImageID: c.ImageID}
 	if cr.Replacing != c.ID {
 		cr.Replacing = "" // the successor runs
 	}
@@ -126,7 +126,7 @@ func startInterrupted(cr pod.ContainerRecord, c pod.Container) bool {
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Unhealthy(e.ContainerID)
 	if cr.Running == e.ContainerID {
-		cr.Running, cr.RunningIn, cr.RunningAs = "", "", pod.Definition{}
+		cr.Running, cr.RunningIn, cr.RunningSpec = "", "", pod.Definition{}
 		cr.StopFailure = nil
 	}
 	if cr.Probed.ContainerID == e.ContainerID {
@@ -181,9 +181,9 @@ func unknownExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 		Message:     "The container could not be located when the pod was inspected",
 		FinishedAt:  now.Wall,
 		At:          now,
-		Image:       cr.RunningAs.Image,
-		ImageID:     cr.RunningAs.ImageID,
-		Hash:        cr.RunningAs.Hash,
+		Image:       cr.RunningSpec.Image,
+		ImageID:     cr.RunningSpec.ImageID,
+		Hash:        cr.RunningSpec.Hash,
 	}
 }
 

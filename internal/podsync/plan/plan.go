@@ -94,7 +94,7 @@ type Action struct {
 	// ID is the target container or sandbox. For OpCreateContainer it is the sandbox.
 	ID string
 	// Attempt is the attempt number of the sandbox or container to create. The runtime reserves names by attempt, so a
-	// stale plan fails instead of creating a duplicate. For volume operations it is the Record.VolumesWanted being
+	// stale plan fails instead of creating a duplicate. For volume operations it is the content generation being
 	// applied.
 	Attempt uint32
 	// Image is the image from the spec for a pull, and the resolved reference for a creation.

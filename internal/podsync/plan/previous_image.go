@@ -56,7 +56,7 @@ func (a Action) PodFor(p *corev1.Pod) *corev1.Pod {
 	}
 	p = p.DeepCopy()
 	if c, _ := pod.Find(&p.Spec, a.Container); c != nil && a.ImageCommand {
-		pod.UseImageCommand(c)
+		pod.UseImageEntrypoint(c)
 	} else if c != nil {
 		c.Image = a.PreviousImage
 	}

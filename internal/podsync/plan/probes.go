@@ -88,7 +88,8 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	return targets
 }
 
-// handoverTargets returns the Handover probe of a hot-upgrade slot, if its SidecarSet requests one.
+// handoverTargets returns the probe that checks whether a sidecar has taken over the traffic in a hot upgrade, if its
+// SidecarSet requests one.
 func (in *ProbeInput) handoverTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
 	round := pod.OverrideFor(in.Pod, c).ProbeRound

@@ -7,8 +7,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// drain closes the readiness gate before an in-place update, and reports whether the gate's grace period has elapsed.
-// Standby containers serve no traffic and need no draining.
+// drain sets the readiness gate to False (closes it) before an in-place update, and reports whether the gate's grace
+// period has elapsed. A container that serves no traffic needs no draining.
 func (b inPlaceUpdate) drain() bool {
 	c := b.c
 	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OverrideFor(b.Pod, c).Urgent {
@@ -25,13 +25,13 @@ func (b inPlaceUpdate) drain() bool {
 	return false
 }
 
-// syncReadinessGate releases the gate for each container that is ready with its desired definition or will not be
-// restarted. The gate opens when no container holds it.
+// syncReadinessGate sets the gate to True once each updated container is ready with its desired spec or will not be
+// restarted.
 func (b *builder) syncReadinessGate() {
 	if b.rec.InPlace == nil || b.rec.Phase != pod.PhaseSyncing {
 		return
 	}
-	b.retainGateHolders(func(name string) bool {
+	b.keepGateClosedOnlyFor(func(name string) bool {
 		c, _ := pod.Find(&b.Pod.Spec, name)
 		if c == nil || !pod.HasInPlaceGate(b.Pod) {
 			return false
@@ -51,7 +51,7 @@ func (b inPlaceUpdate) keepGateClosed() {
 	switch f := b.rec.Container(c.Name).Failure; {
 	case b.rec.InPlace == nil:
 	case f != nil && f.Key == createKey || b.rec.VolumesFailure != nil:
-		b.retainGateHolders(func(name string) bool { return name != c.Name })
+		b.keepGateClosedOnlyFor(func(name string) bool { return name != c.Name })
 	case !pod.Standby(b.Pod)[c.Name]:
 		b.closeGate()
 	}
@@ -78,12 +78,12 @@ func (b inPlaceUpdate) releaseGateIfBlocked() {
 	}
 	f := b.rec.Container(c.Name).Failure
 	if !pod.SameHash(b.rec.InPlace.Containers[c.Name], pod.DefinitionHash(b.Pod, c)) || f != nil && f.Key == pullKey(c.Image) {
-		b.retainGateHolders(func(name string) bool { return name != c.Name })
+		b.keepGateClosedOnlyFor(func(name string) bool { return name != c.Name })
 	}
 }
 
-// retainGateHolders releases the gate for the containers for which keep returns false.
-func (b *builder) retainGateHolders(keep func(name string) bool) {
+// keepGateClosedOnlyFor releases the gate for the containers for which keep returns false.
+func (b *builder) keepGateClosedOnlyFor(keep func(name string) bool) {
 	u := *b.rec.InPlace
 	u.Containers = maps.Clone(u.Containers)
 	maps.DeleteFunc(u.Containers, func(name, _ string) bool { return !keep(name) })

@@ -31,7 +31,7 @@ func flatten(rec pod.Record) map[string]string {
 	}
 	out := map[string]string{}
 	flattenInto(out, "", tree)
-	maps.DeleteFunc(out, func(key, _ string) bool { return strings.Contains(key, ".runningAs.") }) // it changes with "running"
+	maps.DeleteFunc(out, func(key, _ string) bool { return strings.Contains(key, ".runningAs.") }) // the image and spec hash change with "running"
 	return out
 }
 
@@ -48,7 +48,7 @@ func flattenInto(out map[string]string, path string, node any) {
 	case m["wall"] != nil:
 		out[path] = timestampText(m)
 		return
-	case m["id"] != nil && m["sizes"] != nil:
+	case m["id"] != nil && m["sizes"] != nil: // pod.AppliedResources
 		out[path] = appliedText(m)
 		return
 	case m["updated"] != nil:
@@ -104,10 +104,11 @@ func timestampText(node any) string {
 
 func backoffText(m map[string]any) string {
 	image, _, _ := strings.Cut(m["key"].(string), " ")
-	text := fmt.Sprintf("(%v for %s after %v since %s)", time.Duration(m["delay"].(float64)), image, m["charged"],
+	lastCountedExit, eventRecordedFor := m["charged"], m["announced"]
+	text := fmt.Sprintf("(%v for %s after %v since %s)", time.Duration(m["delay"].(float64)), image, lastCountedExit,
 		timestampText(m["updated"]))
-	if m["announced"] != nil {
-		text += fmt.Sprintf(" announced=%v", m["announced"])
+	if eventRecordedFor != nil {
+		text += fmt.Sprintf(" announced=%v", eventRecordedFor)
 	}
 	return text
 }

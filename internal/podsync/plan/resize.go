@@ -193,7 +193,7 @@ func Resized(p *corev1.Pod, c *corev1.Container, rec *pod.Record, inst pod.Conta
 }
 
 // updateContainerResources resizes one resource, or both if name is empty. It returns false during the back-off after a
-// failure. The intent goes into the record, which is stored before the runtime is called.
+// failure. The target is checkpointed before the runtime is called.
 func (b *builder) updateContainerResources(c *corev1.Container, inst pod.Container, name corev1.ResourceName) bool {
 	cr := b.rec.Container(c.Name)
 	failure := cr.MemoryFailure

@@ -90,8 +90,8 @@ func abortRestart(r *pod.Restart, reason string, now pod.Timestamp) {
 	}
 }
 
-// readRestartAnnotation accepts a new request from the pod's annotation. A token that is present at the first sync is
-// only recorded: either it was already handled or the pod is new.
+// readRestartAnnotation accepts a request whose token differs from Annotated, the last one read. A token that is
+// present at the first sync is only recorded: either it was already handled or the pod is new.
 func (b *builder) readRestartAnnotation() {
 	req, err := pod.ParseRestart(b.Pod.Annotations[pod.RestartAnnotation])
 	r := b.rec.Restart
@@ -149,7 +149,7 @@ func (b *builder) beginRestart(s *pod.RestartStep) {
 	}
 	cr := b.rec.Container(c.Name)
 	inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
-	s.From = cr.Attempts
+	s.From = cr.Attempts // the first attempt that counts as restarted
 	switch {
 	case found && inst.State == pod.StateRunning && !b.ensureImage(c):
 		return // keep it running until the image is present

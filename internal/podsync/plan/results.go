@@ -105,7 +105,8 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 		return applyPull(cr, r, limits, now)
 	case OpCreateContainer:
 		if r.Action.PreviousImage != "" {
-			// cr.Failure must keep the pull failure of the desired image.
+			// The previous image has its own failure state, because cr.Failure must keep the pull failure of the
+			// desired one.
 			cr.FormerFailure = nextFailure(cr.FormerFailure, r, "CreateContainerError", createKey, now)
 			if shouldSkipAttempt(cr.FormerFailure) {
 				cr.Attempts++
@@ -134,8 +135,8 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 
 func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
 	switch {
-	case r.FallsBack():
-		cr.ImageCommand = true // the instance now counts as interrupted, and is created again
+	case r.NeedsEntrypointFallback():
+		cr.UseImageEntrypoint = true // the instance now counts as interrupted, and is created again
 		return cr
 	case IsPullFailure(cr.Failure):
 		cr.FormerFailure = nextFailure(cr.FormerFailure, r, "RunContainerError", "start", now)

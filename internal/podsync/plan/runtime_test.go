@@ -210,7 +210,7 @@ func (w *fixture) executePlan(t *testing.T, text string) {
 func (w *fixture) execute(t rapid.TB, faults map[string]fault) {
 	t.Helper()
 	var results []plan.Result
-	for _, a := range append(slices.Clone(w.lastPlan.Background), w.lastPlan.Wave...) {
+	for _, a := range w.plannedActions() {
 		f := faults[strings.TrimSpace(a.Op.String()+" "+a.Container)]
 		if f.pending {
 			continue

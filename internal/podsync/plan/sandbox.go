@@ -36,7 +36,8 @@ func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 // killForNewSandbox stops all containers and then all sandboxes, so that a new sandbox can be created (INV-17). It
 // returns false once everything has stopped.
 func (b *builder) killForNewSandbox(newest pod.Sandbox, changeReason string) bool {
-	if newest.ID != "" && b.rec.Sandbox.Announced != newest.ID && b.shouldCreateSandbox() {
+	eventRecorded := b.rec.Sandbox.Announced == newest.ID
+	if newest.ID != "" && !eventRecorded && b.shouldCreateSandbox() {
 		b.rec.Sandbox.Announced = newest.ID
 		b.recordEvent("", corev1.EventTypeNormal, "SandboxChanged",
 			"Pod sandbox changed, it will be killed and re-created: "+changeReason+".")
@@ -45,8 +46,9 @@ func (b *builder) killForNewSandbox(newest pod.Sandbox, changeReason string) boo
 		return b.stopSandboxes()
 	}
 	b.markAllForReplacement()
-	b.rec.Sandbox.Until = pod.Earliest(b.rec.Sandbox.Until, b.Now.Add(seconds(pod.GracePeriod(b.Pod))))
-	return b.stopContainers(b.rec.Sandbox.Until, "The pod sandbox is being replaced")
+	graceDeadline := pod.Earliest(b.rec.Sandbox.Until, b.Now.Add(seconds(pod.GracePeriod(b.Pod))))
+	b.rec.Sandbox.Until = graceDeadline
+	return b.stopContainers(graceDeadline, "The pod sandbox is being replaced")
 }
 
 // stopSandboxes stops every sandbox that needs it, and returns false if there is none.

@@ -44,9 +44,9 @@ func (w *fixture) status() string {
 			s := &list[i]
 			fmt.Fprintf(&b, "%s: %s ready=%v started=%v restarts=%d last=%s\n", s.Name, stateText(s.State), s.Ready, *s.Started, s.RestartCount, stateText(s.LastTerminationState))
 			if s.Resources != nil {
-				fmt.Fprintf(&b, "  has %v", pod.ResourcesOf(s.Resources))
+				fmt.Fprintf(&b, "  actual %v", pod.ResourcesOf(s.Resources))
 				if s.AllocatedResources != nil {
-					fmt.Fprintf(&b, ", is granted %v", pod.ResourcesOf(&corev1.ResourceRequirements{Requests: s.AllocatedResources}))
+					fmt.Fprintf(&b, ", allocated %v", pod.ResourcesOf(&corev1.ResourceRequirements{Requests: s.AllocatedResources}))
 				}
 				b.WriteString("\n")
 			}

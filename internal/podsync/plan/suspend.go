@@ -41,7 +41,7 @@ func resume(rec pod.Record) pod.Record {
 	rec.Suspension = nil
 	for name, cr := range rec.Containers {
 		if cr.Exit != nil {
-			cr.Backoff = pod.Backoff{Charged: cr.Exit.ContainerID}
+			cr.Backoff = pod.Backoff{Charged: cr.Exit.ContainerID} // this exit causes no delay
 			rec.SetContainer(name, cr)
 		}
 	}

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -9,11 +8,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created. VolumesOf
-// names the volumes that were set up. VolumesWanted and VolumesFresh are the desired and written content generations.
+// setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created.
 func (b *builder) setUpVolumes() bool {
 	names := volumeNames(&b.Pod.Spec)
-	if b.rec.VolumesReady && b.rec.VolumesOf == names {
+	if mountedNames := b.rec.VolumesOf; b.rec.VolumesReady && mountedNames == names {
 		return b.refreshVolumes()
 	}
 	if f := b.rec.VolumesFailure; b.inBackoff(f) {
@@ -34,9 +32,9 @@ func volumeNames(spec *corev1.PodSpec) string {
 	return strings.Join(names, ",")
 }
 
-// ensureVolumes calls setUpVolumes unless the batch (Wave) already has that action.
+// ensureVolumes calls setUpVolumes unless that action is already planned.
 func (b *builder) ensureVolumes() bool {
-	if slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpSetUpVolumes }) {
+	if b.hasAction(OpSetUpVolumes) {
 		return false
 	}
 	return b.setUpVolumes()
@@ -45,11 +43,12 @@ func (b *builder) ensureVolumes() bool {
 // refreshVolumes updates the content of volumes from their sources. It returns true if they are current or the refresh
 // is in back-off. Container creation waits for it because subPath mounts are never updated.
 func (b *builder) refreshVolumes() bool {
-	if b.rec.VolumesFresh == b.rec.VolumesWanted || !pod.NeedsRefresh(b.Pod) || b.inBackoff(b.rec.RefreshFailure) {
+	writtenGeneration, desiredGeneration := b.rec.VolumesFresh, b.rec.VolumesWanted
+	if writtenGeneration == desiredGeneration || !pod.NeedsRefresh(b.Pod) || b.inBackoff(b.rec.RefreshFailure) {
 		return true
 	}
-	if !slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpRefreshVolumes }) {
-		b.addAction(Action{Op: OpRefreshVolumes, Attempt: b.rec.VolumesWanted})
+	if !b.hasAction(OpRefreshVolumes) {
+		b.addAction(Action{Op: OpRefreshVolumes, Attempt: desiredGeneration})
 	}
 	return false
 }
@@ -86,8 +85,8 @@ func applyVolumes(rec *pod.Record, r Result, now pod.Timestamp) {
 	}
 }
 
-// shouldResetEmptyDirs reports whether the emptyDir volumes of a container hold data from a previous definition. That
-// stays true until an instance of the new definition has run, so an interrupted reset is repeated.
+// shouldResetEmptyDirs reports whether the emptyDir volumes of a container hold data from before an in-place update.
+// That stays true until the updated container has run, so an interrupted reset is repeated.
 func (b *builder) shouldResetEmptyDirs(c *corev1.Container) bool {
 	last := lastExit(b.rec.Container(c.Name))
 	exclusive, _ := pod.EmptyDirsToReset(b.Pod, c)

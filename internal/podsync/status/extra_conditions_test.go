@@ -156,7 +156,7 @@ func TestRestartCondition(t *testing.T) {
 		return r
 	}
 	for want, r := range map[string]*pod.Restart{
-		"": {Annotated: "3"},
+		"": {Annotated: "3"}, // the token was already in the annotation at the first sync
 		"False InProgress: request 7: a restarted, b begun": steps(pod.RestartDone, pod.RestartInProgress),
 		"True Restarted: request 7: a restarted":            steps(pod.RestartDone),
 		"False Failed: request 7: a failed, b skipped":      steps(pod.RestartFailed, pod.RestartSkipped),

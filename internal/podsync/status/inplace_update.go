@@ -13,7 +13,7 @@ import (
 
 // Conditions specific to nodelet.
 const (
-	// InPlaceUpdatePending is True while a container runs an outdated image or definition. Its reason and message explain the
+	// InPlaceUpdatePending is True while a container runs an outdated image or spec. Its reason and message explain the
 	// delay.
 	InPlaceUpdatePending corev1.PodConditionType = "nodelet.dev/SwapPending"
 	// ContainersRestarted reports the state of the latest request to restart containers in place.

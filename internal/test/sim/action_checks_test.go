@@ -29,9 +29,9 @@ func (t *oracle) checkStartContainer(k *worker, a plan.Action) {
 	}
 }
 
-// checkIntentStored checks that the decision behind an irreversible action is on disk. Only termination and eviction ignore
+// checkDecisionPersisted checks that the decision behind an irreversible action is on disk. Only termination and eviction ignore
 // a full disk.
-func (t *oracle) checkIntentStored(k *worker, a plan.Action) {
+func (t *oracle) checkDecisionPersisted(k *worker, a plan.Action) {
 	decided, stored := k.lastPlan.Record, t.w.disk.durableRecord(k.uid)
 	evicted := decided.Suspension != nil && decided.Suspension.Reason == pod.ReasonEvicted
 	if k.diskFailed && (decided.Phase != pod.PhaseSyncing || evicted) {
@@ -64,10 +64,10 @@ func (t *oracle) checkCreateSandbox(k *worker, _ plan.Action) {
 	p := t.pod(k.uid)
 	for _, c := range t.w.node.containers {
 		switch {
-		case !c.alive, c.external:
+		case !c.alive, c.createdExternally:
 		case c.uid == k.uid:
 			t.w.violate("INV-17", "a new sandbox for %s while %s runs", k.uid, c.ID)
-		case c.key == p.key && pod.FromCluster(t.pod(c.uid).pod) == pod.FromCluster(p.pod) && !p.stopLost:
+		case c.key == p.key && pod.FromCluster(t.pod(c.uid).pod) == pod.FromCluster(p.pod) && !p.stopRequestLost:
 			t.w.violate("INV-4", "%s starts while %s of its predecessor %s runs", k.uid, c.ID, c.uid)
 		}
 	}
@@ -98,7 +98,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 	}
 	runs := p.runsOf(a.Container)
 	for _, r := range runs {
-		if _, observed := k.input.Observed.ByID(r.c.ID); r.c.external && (!observed || t.newerExists(k, r.c)) {
+		if _, observed := k.input.Observed.ByID(r.c.ID); r.c.createdExternally && (!observed || t.newerExists(k, r.c)) {
 			continue // the agent detects it by a name conflict or at the next inspection
 		}
 		if !r.exited && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only an in-place update creates its container early
@@ -120,7 +120,7 @@ func (t *oracle) checkCreateContainer(k *worker, a plan.Action) {
 // checkNoOtherInstance checks that no other instance of a starting container is running (INV-1).
 func (t *oracle) checkNoOtherInstance(k *worker, p *podOracle, a plan.Action) {
 	for _, r := range p.runsOf(a.Container) {
-		if _, seen := k.input.Observed.ByID(r.c.ID); !r.exited && r.c.ID != a.ID && (seen || !r.c.external) {
+		if _, seen := k.input.Observed.ByID(r.c.ID); !r.exited && r.c.ID != a.ID && (seen || !r.c.createdExternally) {
 			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
 		}
 	}
@@ -128,7 +128,7 @@ func (t *oracle) checkNoOtherInstance(k *worker, p *podOracle, a plan.Action) {
 
 // checkRestartPolicy checks that a container that completed under its restart policy runs again only if it was replaced (INV-7).
 func (t *oracle) checkRestartPolicy(k *worker, p *podOracle, spec *corev1.Container, kind pod.Kind, a plan.Action, r *run) {
-	if p.hasExternalContainers || r.restartAllRound != p.restartAllRound || r.replaced.known(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
+	if p.hasExternalContainers || r.restartAllRound != p.restartAllRound || r.replaced.knownToAgent(t.w) || kind == pod.KindSidecar || kind == pod.KindEphemeral {
 		return
 	}
 	known := t.exitKnown(r)
@@ -139,7 +139,7 @@ func (t *oracle) checkRestartPolicy(k *worker, p *podOracle, spec *corev1.Contai
 		return
 	}
 	never := pod.RestartPolicy(&k.input.Pod.Spec, spec) == corev1.RestartPolicyNever && len(spec.RestartPolicyRules) == 0
-	if known && !pod.ShouldRestart(&k.input.Pod.Spec, spec, r.code) || never && (known || r.running.known(t.w)) {
+	if known && !pod.ShouldRestart(&k.input.Pod.Spec, spec, r.code) || never && (known || r.running.knownToAgent(t.w)) {
 		t.w.violate("INV-7", "%s: %v although %s exited with code %d", k.uid, a, r.c.ID, r.code)
 	}
 }
@@ -204,7 +204,7 @@ func (t *oracle) reachedPosition(p *podOracle, k *worker, at int, sandbox string
 func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, kind pod.Kind, a plan.Action, last *run) {
 	w := p.backoffs[a.Container]
 	if w == nil {
-		w = &backoffModel{boot: t.w.boots, mayBeLonger: p.adopted} // exits from before the record was lost may count now
+		w = &backoffModel{boot: t.w.boots, mayBeLonger: p.recordLost} // exits from before the record was lost may count now
 		p.backoffs[a.Container] = w
 	}
 	if last.c.SandboxID != a.ID {
@@ -217,7 +217,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 	if kind == pod.KindEphemeral || (kind == pod.KindInit && last.c.SandboxID != a.ID) {
 		return
 	}
-	if last.c.SandboxID != a.ID && (last.code >= 128 || !last.selfExited || last.stopping || last.replaced.known(t.w)) { // it exited with its sandbox
+	if last.c.SandboxID != a.ID && (last.code >= 128 || !last.selfExited || last.stopping || last.replaced.knownToAgent(t.w)) { // it exited with its sandbox
 		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: true}
 		return
 	}
@@ -231,13 +231,13 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 	if runs := p.runsOf(a.Container); len(runs) > 1 && runs[len(runs)-2] != w.lastCounted {
 		w.mayBeLonger = true // the previous run came from a delayed call, and counts too
 	}
-	if !last.exit.known(t.w) && !last.running.known(t.w) {
+	if !last.exit.knownToAgent(t.w) && !last.running.knownToAgent(t.w) {
 		w.uncertain = true
 		return
 	}
 	key := backoffKey(spec, spec.Image)
-	if last.c.Image != spec.Image || !pod.SameHash(last.c.Hash, pod.ContainerHash(spec)) || p.edited[a.Container] >= last.startedAt {
-		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: !last.superseded || p.edited[a.Container] >= last.startedAt} // a spec change resets the back-off
+	if last.c.Image != spec.Image || !pod.SameHash(last.c.Hash, pod.ContainerHash(spec)) || p.specChangedAt[a.Container] >= last.startedAt {
+		*w = backoffModel{lastCounted: last, boot: t.w.boots, uncertain: !last.superseded || p.specChangedAt[a.Container] >= last.startedAt} // a spec change resets the back-off
 		return
 	}
 	same := w.key == key && w.delay > 0 && last.exitedAt-w.updated <= 10*time.Minute-time.Second
@@ -266,7 +266,7 @@ func (t *oracle) checkBackoff(k *worker, p *podOracle, spec *corev1.Container, k
 // checkStopContainer checks a container stop: its reason if the pod is active (INV-21), and its grace period (INV-5) and
 // order (INV-9) if the pod is terminating.
 func (t *oracle) checkStopContainer(k *worker, a plan.Action) {
-	t.checkIntentStored(k, a)
+	t.checkDecisionPersisted(k, a)
 	t.checkContainerObserved(k, a)
 	p := t.pod(k.uid)
 	c := t.w.node.container(a.ID)
@@ -332,7 +332,7 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		}
 	}
 	switch {
-	case spec == nil, c.external:
+	case spec == nil, c.createdExternally:
 	case k.rec().Suspension != nil:
 		t.checkInterruption(k, a, c, k.rec().Suspension.Deadline)
 	case !k.rec().Sandbox.Until.IsZero():
@@ -347,7 +347,7 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		unhealthy := c.run.probeFailed || cr.PostStart.Stage == pod.HookFailed
 		if !unhealthy {
 			if !t.w.node.everPulled[spec.Image] && !c.run.stopping && !k.replacing(c) {
-				t.w.violate("swap", "%s: %v, and image %s was never pulled", k.uid, a, spec.Image)
+				t.w.violate("in-place update", "%s: %v, and image %s was never pulled", k.uid, a, spec.Image)
 			}
 			t.checkSerialUpdate(k, a, c)
 		}
@@ -355,12 +355,12 @@ func (t *oracle) checkStopReason(k *worker, p *podOracle, a plan.Action, c *cont
 		c.run.superseded = !unhealthy || cr.Replacing == c.ID
 	case restartsToResize(c, spec, k.rec().Containers[c.Name]):
 		c.run.superseded = true
-	case k.rec().Restart.InProgress(c.Name) && c.run.replaced.known(t.w) && !c.run.probeFailed:
+	case k.rec().Restart.InProgress(c.Name) && c.run.replaced.knownToAgent(t.w) && !c.run.probeFailed:
 		t.checkRestartRequest(k, p, a, c)
 		c.run.superseded = true
-	case c.run.replaced.known(t.w), k.rec().Containers[c.Name].PreStop.ContainerID == c.ID:
+	case c.run.replaced.knownToAgent(t.w), k.rec().Containers[c.Name].PreStop.ContainerID == c.ID:
 		// A stop that has begun continues, even if the spec was reverted.
-		c.run.superseded = c.run.superseded || c.run.replaced.known(t.w)
+		c.run.superseded = c.run.superseded || c.run.replaced.knownToAgent(t.w)
 	case k.rec().Containers[c.Name].PostStart.Stage == pod.HookFailed:
 	case c.run.probeFailed:
 		c.run.superseded = pod.RestartPolicy(&k.input.Pod.Spec, spec) != corev1.RestartPolicyNever

@@ -140,12 +140,12 @@ func (a *agent) sendManifests() {
 	if !a.alive() {
 		return
 	}
-	set := objects.Set{Source: objects.FileSource, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
+	set := objects.Set{Source: objects.FileSource, SidecarSets: a.w.rollouts.deliverManifests(), Workloads: a.w.workloads.deliverManifests()}
 	for _, key := range sortedByKey(a.w.user.desired) {
 		set.Pods = append(set.Pods, a.w.user.desired[key].pod)
 	}
-	a.w.commands.deliver(&set)
-	changed := append(a.w.storage.deliver(&set), a.w.updates.deliver(&set)...)
+	a.w.commands.deliverManifests(&set)
+	changed := append(a.w.storage.deliverManifests(&set), a.w.updates.deliverManifests(&set)...)
 	a.handle(podmanager.SourceUpdated{Set: set, Changed: changed})
 	if !a.alive() {
 		return

@@ -14,7 +14,7 @@ import (
 
 // applyBadVersion applies a version that never becomes ready. While its rollout is stuck, the other pods become unready.
 func (u *workloads) applyBadVersion() {
-	u.web.Spec.Template.Spec.Containers[0].Image = []string{"crash-", "sick-"}[u.rng.IntN(2)] + strconv.Itoa(u.edits)
+	u.web.Spec.Template.Spec.Containers[0].Image = []string{"crash-", "unready-"}[u.rng.IntN(2)] + strconv.Itoa(u.edits)
 	reboot := u.rng.IntN(2) == 0
 	u.w.after(time.Duration(u.rng.Int64N(int64(time.Minute))), func() {
 		switch {
@@ -60,15 +60,15 @@ func (u *workloads) agentStarts() {
 func (u *workloads) checkBadVersionLimit(c *container) {
 	bad := neverReady(c.spec.Image)
 	if c.key.Name == "web-surge" {
-		u.goodSurge = !bad
+		u.surgePodHealthy = !bad
 	}
 	before, wasGood := u.runsBadVersion[c.key.Name]
-	if !wasGood || c.external || before == bad {
+	if !wasGood || c.createdExternally || before == bad {
 		return
 	}
 	u.runsBadVersion[c.key.Name] = bad
 	allowed := u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue()
-	if u.goodSurge || u.web.Spec.Template.Spec.HostNetwork {
+	if u.surgePodHealthy || u.web.Spec.Template.Spec.HostNetwork {
 		allowed = max(allowed, 1)
 	}
 	for _, runsBadVersion := range u.runsBadVersion {

@@ -53,8 +53,8 @@ type request struct {
 	op      string
 	uid     types.UID
 	timeout time.Duration
-	// arrive validates the request and reserves names on arrival. It may be nil.
-	arrive func() (release func(), err error)
+	// onArrival validates the request and reserves names on arrival. It may be nil.
+	onArrival func() (release func(), err error)
 	// latency is the delay between the arrival and the effect.
 	latency time.Duration
 	// effect applies the operation atomically, and responds through finish, immediately or later.
@@ -105,8 +105,8 @@ func (c *call) arrived(r request) {
 		w.after(w.between(0, 3*time.Second), func() { c.respond(callError(class, c.op)) })
 		return
 	}
-	if r.arrive != nil {
-		release, err := r.arrive()
+	if r.onArrival != nil {
+		release, err := r.onArrival()
 		if err != nil {
 			c.dropped = true
 			c.respond(err)

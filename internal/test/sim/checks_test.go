@@ -24,7 +24,7 @@ func (t *oracle) check() {
 	type containerKey struct{ uid, name string }
 	runs := map[containerKey]*container{}
 	for _, c := range t.w.node.containers {
-		if !c.alive || c.external {
+		if !c.alive || c.createdExternally {
 			continue
 		}
 		k := containerKey{string(c.uid), c.Name}
@@ -100,7 +100,7 @@ func (t *oracle) checkPlan(k *worker, in plan.Input, next plan.Plan) {
 	visitContainers(&in.Pod.Spec, func(c *corev1.Container, image *string) {
 		now := backoffKey(c, *image)
 		if old, ok := p.backoffKeys[c.Name]; ok && old != now {
-			p.edited[c.Name] = t.w.now
+			p.specChangedAt[c.Name] = t.w.now
 		}
 		p.backoffKeys[c.Name] = now
 	})
@@ -139,7 +139,7 @@ func (t *oracle) checkTransitions(k *worker, p *podOracle, before, after pod.Rec
 		}
 		for _, r := range p.runs {
 			if r.c.ID == cr.Replacing {
-				r.replaced.gen = t.w.agentGeneration
+				r.replaced.seenByGeneration = t.w.agentGeneration
 			}
 		}
 	}
@@ -188,7 +188,7 @@ func (t *oracle) checkActiveDeadline(p *podOracle) {
 		t.w.violate("INV-28", "%s failed with DeadlineExceeded but has no deadline", p.uid)
 	}
 	age := t.w.now - p.firstSyncAt
-	if len(t.w.clockSteps) > 0 && t.w.boots > 1 || p.adopted {
+	if len(t.w.clockSteps) > 0 && t.w.boots > 1 || p.recordLost {
 		return // the agent cannot know the age: the record was lost, or the wall clock stepped across boots
 	}
 	if age < time.Duration(*limit)*time.Second-2*time.Second {
@@ -263,7 +263,7 @@ func (t *oracle) checkPodStatus(k *worker, st *corev1.PodStatus) {
 	}
 	if status.Terminal(st.Phase) {
 		for _, c := range t.runningContainers(k.uid) {
-			if c.external {
+			if c.createdExternally {
 				continue
 			}
 			t.w.violate("INV-2", "%s is %s while %s runs", k.uid, st.Phase, c.ID)

@@ -117,7 +117,7 @@ func (s *storage) deleteByCommand(name string) {
 	}
 	s.w.logf("claim %s is deleted", name)
 	for _, x := range s.w.node.containers {
-		if x.alive && !x.external && x.key.Name == "uses-"+name {
+		if x.alive && !x.createdExternally && x.key.Name == "uses-"+name {
 			s.w.violate("INV-31", "claim %s is deleted while %s uses it", name, x.ID)
 		}
 	}
@@ -128,8 +128,8 @@ func (s *storage) deleteByCommand(name string) {
 	delete(s.data, name)
 }
 
-// deliver adds the manifests to a set and binds the claims, as the agent does.
-func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
+// deliverManifests adds the manifests to a set and binds the claims, as the agent does.
+func (s *storage) deliverManifests(set *objects.Set) (changed []objects.Ref) {
 	if s == nil {
 		return nil
 	}
@@ -196,7 +196,7 @@ func (s *storage) setUp(ctx context.Context, p *corev1.Pod) error {
 
 // check verifies that each claim has its own data and no other.
 func (s *storage) check() {
-	s.must(s.manager.Claims.Sweep(context.Background()))
+	s.must(s.manager.Claims.Sweep(context.Background())) // erases the data of deleted claims
 	for _, name := range sortedKeys(s.data) {
 		if files, err := os.ReadDir(s.data[name]); err != nil || len(files) != 1 || files[0].Name() != name {
 			s.w.violate("INV-31", "claim %s has %v in %s: %v", name, files, s.data[name], err)

@@ -15,8 +15,8 @@ import (
 type suspensions struct {
 	w *simulation
 
-	stopped, evicted, emptied map[string]bool // by pod name
-	drained, shuttingDown     bool
+	stopped, evicted, volumesCleared map[string]bool // by pod name
+	drained, shuttingDown            bool
 	// confirmedStopped holds the pods that were found stopped and have been suspended ever since.
 	confirmedStopped map[string]bool
 	// podsStoppedReported is set when the agent lets a drain or shutdown proceed.
@@ -24,7 +24,7 @@ type suspensions struct {
 }
 
 func newSuspensions(w *simulation) *suspensions {
-	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, emptied: map[string]bool{}, confirmedStopped: map[string]bool{}}
+	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, volumesCleared: map[string]bool{}, confirmedStopped: map[string]bool{}}
 }
 
 func shutdownEvent() podmanager.Shutdown {
@@ -99,7 +99,7 @@ func (s *suspensions) resumeAll() {
 	}
 	s.w.converge(func() string {
 		if s.resumeEvicted(); len(s.evicted) > 0 {
-			return fmt.Sprintf("%v are not restored", sortedKeys(s.evicted))
+			return fmt.Sprintf("%v are not resumed", sortedKeys(s.evicted))
 		}
 		if s.w.runningLocal("web-0", "mesh") == nil || s.w.runningLocal("web-1", "mesh") == nil {
 			return "a sidecar has not resumed"
@@ -185,7 +185,7 @@ func (s *suspensions) evict() {
 func (s *suspensions) resumeEvicted() {
 	name := s.w.resumeNextEvicted()
 	delete(s.evicted, name)
-	delete(s.emptied, name)
+	delete(s.volumesCleared, name)
 }
 
 // emptyVolumes checks that an evicted pod is listed for volume cleanup only once, and only while none of its containers
@@ -193,12 +193,12 @@ func (s *suspensions) resumeEvicted() {
 func (s *suspensions) emptyVolumes() {
 	w := s.w
 	for _, p := range w.agent.manager.EvictedPodsWithVolumes(diskSignal) {
-		if running := len(w.oracle.runningContainers(p.UID)); running > 0 || s.emptied[p.Name] {
-			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.emptied[p.Name])
+		if running := len(w.oracle.runningContainers(p.UID)); running > 0 || s.volumesCleared[p.Name] {
+			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.volumesCleared[p.Name])
 		}
 		why, _ := w.agent.manager.Eviction(pod.KeyOf(p))
 		if why.Emptied = true; w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
-			s.emptied[p.Name] = true
+			s.volumesCleared[p.Name] = true
 			w.send(podmanager.VolumesEmptied{Key: pod.KeyOf(p), Volumes: []string{"scratch"}})
 		}
 	}

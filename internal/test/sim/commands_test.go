@@ -84,8 +84,8 @@ func (c *commands) agentStarts() {
 	}
 }
 
-// deliver adds a Deployment, its SidecarSet and the Job to a set.
-func (c *commands) deliver(set *objects.Set) {
+// deliverManifests adds a Deployment, its SidecarSet and the Job to a set.
+func (c *commands) deliverManifests(set *objects.Set) {
 	if c == nil || c.removed {
 		return
 	}

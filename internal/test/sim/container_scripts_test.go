@@ -66,7 +66,7 @@ func runScriptFor(c *corev1.Container, n int) runScript {
 	return parseRunScript(c.Args[min(n, len(c.Args)-1)])
 }
 
-// failIfBroken keeps a container unready if its image name starts with "sick" or "crash". The latter also crashes.
+// failIfBroken keeps a container unready if its image name starts with "unready" or "crash". The latter also crashes.
 func (w *simulation) failIfBroken(c *container) {
 	if neverReady(c.Image) {
 		c.healthyAt = never

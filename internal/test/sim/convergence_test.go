@@ -55,7 +55,7 @@ func (w *simulation) checkConverged() {
 }
 
 func (w *simulation) checkPodConverged(k *worker) {
-	if d := k.pod().Spec.ActiveDeadlineSeconds; d != nil && !w.oracle.pod(k.uid).adopted && w.now-w.oracle.pod(k.uid).firstSyncAt > time.Duration(*d)*time.Second+10*time.Minute &&
+	if d := k.pod().Spec.ActiveDeadlineSeconds; d != nil && !w.oracle.pod(k.uid).recordLost && w.now-w.oracle.pod(k.uid).firstSyncAt > time.Duration(*d)*time.Second+10*time.Minute &&
 		len(w.clockSteps) == 0 && k.rec().Phase < pod.PhaseTerminated {
 		w.violate("INV-28", "%s outlived its deadline", k.uid)
 	}
@@ -106,7 +106,7 @@ func (w *simulation) checkPodRunning(k *worker) {
 		if n := len(runs); n > 0 && runs[n-1].exited && !runs[n-1].superseded && !pod.ShouldRestart(&k.pod().Spec, c, runs[n-1].code) {
 			continue // completed
 		}
-		superseded := len(runs) > 0 && runs[len(runs)-1].superseded && !w.oracle.pod(k.uid).adopted
+		superseded := len(runs) > 0 && runs[len(runs)-1].superseded && !w.oracle.pod(k.uid).recordLost
 		cr := k.rec().Containers[c.Name]
 		if cr.Exit != nil && (!superseded || cr.Exit.ContainerID != runs[len(runs)-1].c.ID) && !pod.ShouldRestart(&k.pod().Spec, c, cr.Exit.ExitCode) {
 			continue // lost or never started, and not restartable
@@ -115,7 +115,7 @@ func (w *simulation) checkPodRunning(k *worker) {
 			w.checkContainerRunning(k, c, sb)
 		}
 	}
-	if k.busy == 0 {
+	if k.operationsInFlight == 0 {
 		w.checkIdle(k)
 	}
 }
@@ -178,14 +178,14 @@ func (w *simulation) checkContainerRunning(k *worker, c *corev1.Container, sb *s
 	switch {
 	case last.exited && w.now-last.exitedAt > maxDowntime+time.Minute:
 		w.violate("INV-22", "%s of %s has been down for %v:\n%v", c.Name, k.uid, w.now-last.exitedAt, k.lastPlan)
-	case last.exited && k.lastPlan.WakeAt.IsZero() && k.busy == 0 && w.now-last.exitedAt > time.Minute:
+	case last.exited && k.lastPlan.WakeAt.IsZero() && k.operationsInFlight == 0 && w.now-last.exitedAt > time.Minute:
 		w.violate("INV-22", "%s of %s is down and nothing will wake its worker:\n%v", c.Name, k.uid, k.lastPlan)
 	case last.exited:
-	case w.now-last.startedAt > time.Minute && w.now > last.c.unhealthyUntil+time.Minute && !last.c.external && !w.ready(k, c.Name) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:
+	case w.now-last.startedAt > time.Minute && w.now > last.c.unhealthyUntil+time.Minute && !last.c.createdExternally && !w.ready(k, c.Name) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:
 		w.violate("INV-22", "%s of %s is healthy but does not become ready: %+v", c.Name, k.uid, k.rec().Containers[c.Name].Probed)
 	case sb != nil && last.c.SandboxID != sb.ID:
 		w.violate("INV-17", "%s of %s runs in an old sandbox", c.Name, k.uid)
-	case w.rollouts != nil && w.oracle.pod(k.uid).adopted: // its SidecarSet state was lost, so another image may be correct
+	case w.rollouts != nil && w.oracle.pod(k.uid).recordLost: // its SidecarSet state was lost, so another image may be correct
 	case !pod.SameHash(last.c.Hash, pod.ContainerHash(c)) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:
 		w.violate("INV-22", "%s of %s runs %s instead of %s:\n%v", c.Name, k.uid, last.c.Image, c.Image, k.lastPlan)
 	default:

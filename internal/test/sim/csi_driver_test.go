@@ -93,7 +93,7 @@ func (d *csiDriver) apply(op lifecycle.Op, handle, path string) {
 				w.violate("INV-34", "volume %s is unstaged while it is published at %s", handle, other)
 			}
 		}
-		uses := func(c *container) bool { return c.uid == types.UID(path) && c.alive && !c.external }
+		uses := func(c *container) bool { return c.uid == types.UID(path) && c.alive && !c.createdExternally }
 		if slices.ContainsFunc(w.node.containers, uses) {
 			w.violate("INV-15", "volume %s is unpublished while a container of %s runs", handle, path)
 		}

@@ -47,8 +47,8 @@ type csiVolume struct {
 	timer int // identifies the current timer
 }
 
-// later runs f unless the agent has died by then.
-func (n *csiNode) later(d time.Duration, f func()) {
+// afterIfAlive runs f unless the agent has died by then.
+func (n *csiNode) afterIfAlive(d time.Duration, f func()) {
 	gen := n.w.agentGeneration
 	n.w.after(d, func() {
 		if gen == n.w.agentGeneration {
@@ -67,14 +67,14 @@ func (n *csiNode) agentStarts() {
 		n.volumes[handle] = &csiVolume{Volume: n.stored(handle)}
 		n.volumes[handle].SetBootID(n.w.timestamp().BootID)
 	}
-	n.later(n.w.between(0, 10*time.Second), func() {
+	n.afterIfAlive(n.w.between(0, 10*time.Second), func() {
 		n.registered = true
 		for _, handle := range sortedKeys(n.volumes) {
 			n.volumes[handle].ResetBackoff()
 			n.reconcile(n.volumes[handle])
 		}
 	})
-	n.sweep()
+	n.runHousekeeping()
 }
 
 func (n *csiNode) stored(handle string) (v lifecycle.Volume) {
@@ -94,9 +94,9 @@ func (n *csiNode) store(v *csiVolume) (err error) {
 	return err
 }
 
-// sweep models housekeeping and the attach/detach controller, which attaches exactly the volumes reported in use.
-func (n *csiNode) sweep() {
-	n.later(5*time.Second, func() {
+// runHousekeeping models housekeeping and the attach/detach controller, which attaches exactly the volumes reported in use.
+func (n *csiNode) runHousekeeping() {
+	n.afterIfAlive(5*time.Second, func() {
 		for _, handle := range csiHandles {
 			v := n.volumes[handle]
 			n.driver.setAttached(handle, v != nil)
@@ -111,7 +111,7 @@ func (n *csiNode) sweep() {
 			}
 			n.reconcile(v)
 		}
-		n.sweep()
+		n.runHousekeeping()
 	})
 }
 
@@ -192,7 +192,7 @@ func (n *csiNode) await(s *callScope, v *csiVolume, u *lifecycle.Publication, go
 			n.w.oracle.recordFault(u.Pod, time.Minute)
 			done(errors.Join(errors.New("the volume is not ready"), u.Err))
 		default:
-			n.later(100*time.Millisecond, poll)
+			n.afterIfAlive(100*time.Millisecond, poll)
 		}
 	}
 	n.reconcile(v)
@@ -208,7 +208,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 	s, wake := v.Next(n.w.monotonic(), driver)
 	if v.timer++; s.Op == lifecycle.None {
 		if timer := v.timer; !wake.IsZero() {
-			n.later(wake.Sub(n.w.monotonic()), func() {
+			n.afterIfAlive(wake.Sub(n.w.monotonic()), func() {
 				if timer == v.timer {
 					n.w.countWakeup()
 					n.reconcile(v)
@@ -226,7 +226,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 		s.Op == lifecycle.Publish && s.Publication.Target.State == lifecycle.Absent
 	finish := func(err error) {
 		if first && errors.Is(err, errFinal) {
-			v.Withdraw(s)
+			v.Withdraw(s) // the call had no effect, so it needs no cleanup
 		}
 		v.End(n.w.monotonic(), s, n.driver.mounts, err)
 		n.afterCrashPoint(func() {
@@ -257,7 +257,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 
 // afterCrashPoint runs f after a moment, in which the agent is sometimes killed.
 func (n *csiNode) afterCrashPoint(f func()) {
-	n.later(n.w.between(0, 30*time.Millisecond), func() {
+	n.afterIfAlive(n.w.between(0, 30*time.Millisecond), func() {
 		if n.w.chaos.on && n.w.chance(n.w.chaos.callRate/10) {
 			pick(n.w, []func(){n.w.chaos.crash, n.w.chaos.crash, n.w.chaos.reboot})()
 			return
@@ -277,7 +277,7 @@ func (n *csiNode) call(v *csiVolume, s lifecycle.Step, finish func(error)) {
 			finish(err)
 		}
 	}
-	n.later(csiCallTimeout, func() { respond(errors.New("timeout")) })
+	n.afterIfAlive(csiCallTimeout, func() { respond(errors.New("timeout")) })
 	n.driver.call(s.Op, v.Handle, path, respond)
 }
 

@@ -260,7 +260,7 @@ func (d *scriptedScenario) failedInspection() {
 
 // A longer grace period is ignored, and a shorter one applies to the stop in flight.
 func (d *scriptedScenario) graceChanges() {
-	d.manifest.Spec.Containers[0].Args = []string{"forever!"}
+	d.manifest.Spec.Containers[0].Args = []string{"forever!"} // ignores SIGTERM
 	c := d.start("first")
 	for _, grace := range []int64{100, 200, 1} {
 		d.user.remove(pod.KeyOf(d.manifest), &grace)
@@ -344,7 +344,7 @@ func (d *scriptedScenario) reboot() {
 // A terminating pod holds its requests until its containers have exited.
 func (d *scriptedScenario) fullNode() {
 	first := &d.manifest.Spec.Containers[0]
-	first.Args = []string{"forever~60s"}
+	first.Args = []string{"forever~60s"}                                                          // exits 60s after SIGTERM
 	first.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600")} // of 1000
 	c := d.start("first")
 	d.user.remove(pod.KeyOf(d.manifest), nil)
@@ -359,7 +359,7 @@ func (d *scriptedScenario) fullNode() {
 // The start time is passed to the store before the first batch of actions, which may hang until the agent is killed.
 func (d *scriptedScenario) slowBatch() {
 	d.apply()
-	d.await("INV-22", "a batch starts", time.Minute, func() bool { return d.worker() != nil && d.worker().busy > 0 })
+	d.await("INV-22", "a batch starts", time.Minute, func() bool { return d.worker() != nil && d.worker().operationsInFlight > 0 })
 	if k := d.worker(); !bytes.Equal(d.disk.pods[string(k.uid)].record, encode(k.rec())) {
 		d.violate("INV-28", "the record of %s is not staged during its first batch", k.uid)
 	}

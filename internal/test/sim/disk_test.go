@@ -151,7 +151,7 @@ func (d *disk) crash() {
 	for _, uid := range sortedKeys(d.durable) {
 		now, exists := d.pods[uid]
 		if (!exists || now.decode().Record.Stop != nil) && d.durable[uid].decode().Record.Stop == nil {
-			d.w.oracle.pod(types.UID(uid)).stopLost = true
+			d.w.oracle.pod(types.UID(uid)).stopRequestLost = true
 		}
 	}
 	d.pods = maps.Clone(d.durable)

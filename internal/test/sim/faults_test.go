@@ -26,14 +26,15 @@ type mutation struct {
 	Test string `json:"test"`
 }
 
-// TestPlantedFaults checks that each fault still applies and, with -sim.faults, that the simulator detects it.
+// TestPlantedFaults is a mutation test. It checks that each mutation still applies and, with -sim.faults, that the
+// simulator detects it.
 func TestPlantedFaults(t *testing.T) {
 	table, err := os.ReadFile("testdata/faults.yaml")
 	require.NoError(t, err)
-	var faults []mutation
-	require.NoError(t, yaml.UnmarshalStrict(table, &faults))
-	require.NotEmpty(t, faults)
-	for _, f := range faults {
+	var mutations []mutation
+	require.NoError(t, yaml.UnmarshalStrict(table, &mutations))
+	require.NotEmpty(t, mutations)
+	for _, f := range mutations {
 		t.Run(f.Name, func(t *testing.T) {
 			path, err := filepath.Abs(filepath.Join("../../..", f.File))
 			require.NoError(t, err)
@@ -43,10 +44,10 @@ func TestPlantedFaults(t *testing.T) {
 			if !*runMutations {
 				return
 			}
-			require.Empty(t, firstViolation(t, os.Args[0], f.Test), "%s fails without the fault", f.Test)
+			require.Empty(t, firstViolation(t, os.Args[0], f.Test), "%s fails without the mutation", f.Test)
 			faulty := buildWithOverlay(t, path, strings.Replace(string(source), f.Old, f.New, 1))
 			found := firstViolation(t, faulty, f.Test)
-			require.NotEmpty(t, found, "%s does not detect the fault", f.Test)
+			require.NotEmpty(t, found, "%s does not detect the mutation", f.Test)
 			t.Log(found)
 		})
 	}
@@ -60,7 +61,7 @@ func buildWithOverlay(t *testing.T, path, source string) string {
 	require.NoError(t, os.WriteFile(replacement, []byte(source), 0o600))
 	require.NoError(t, os.WriteFile(overlay, encode(map[string]map[string]string{"Replace": {path: replacement}}), 0o600))
 	out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", binary).CombinedOutput()
-	require.NoError(t, err, "the fault does not compile:\n%s", out)
+	require.NoError(t, err, "the mutation does not compile:\n%s", out)
 	return binary
 }
 

@@ -78,7 +78,7 @@ func (r *run) hookRunning(kind pod.HookKind) bool {
 
 // checkPreStopRan checks that the preStop hook precedes the stop signal, if the grace period leaves time for it.
 func (t *oracle) checkPreStopRan(k *worker, a plan.Action, c *container) {
-	if c.external || pod.HookOf(c.spec, pod.PreStop) == nil {
+	if c.createdExternally || pod.HookOf(c.spec, pod.PreStop) == nil {
 		return
 	}
 	if c.run.hookRunning(pod.PreStop) {

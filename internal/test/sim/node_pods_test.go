@@ -307,7 +307,7 @@ func (m *nodeModel) startExternalContainer(sb *sandbox, spec *corev1.Container, 
 	if m.reservedNames[name] != "" {
 		return
 	}
-	duplicate := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), external: true, Container: pod.Container{
+	duplicate := &container{uid: sb.UID, name: name, spec: spec, key: pod.KeyOf(p), createdExternally: true, Container: pod.Container{
 		ID: m.id("c"), SandboxID: sb.ID, Name: spec.Name, Kind: pod.KindNormal, Attempt: attempt, State: pod.StateCreated,
 		Image: spec.Image, ImageID: "sha256:" + spec.Image, Hash: pod.ContainerHash(spec), CreatedAt: m.w.wall(),
 	}}

@@ -49,8 +49,8 @@ type container struct {
 	// Probes fail before both of these times.
 	healthyAt, unhealthyUntil simTime
 	activeProbes              map[pod.ProbeKind]*probeWorker // probes that are in flight
-	// external is set if another runtime client created the container.
-	external bool
+	// createdExternally is set if another runtime client created the container.
+	createdExternally bool
 	// The applied resources, the sequence number of the last resize, and the time until which memory usage is too high
 	// to lower the limit.
 	applied         pod.Resources
@@ -98,11 +98,12 @@ func (m *nodeModel) createSandbox(s *callScope, p *corev1.Pod, specHash string, 
 	name := fmt.Sprintf("%s_%d", p.UID, attempt)
 	m.issue(s, request{
 		op: fmt.Sprintf("create sandbox %s", name), uid: p.UID, timeout: sandboxTimeout,
-		arrive:  func() (func(), error) { return m.reserve(name) },
-		latency: m.w.between(50*time.Millisecond, 2*time.Second),
+		onArrival: func() (func(), error) { return m.reserve(name) },
+		latency:   m.w.between(50*time.Millisecond, 2*time.Second),
 		effect: func(_ *call, finish func(error)) {
+			initialResources := pod.ResourcesOfPod(p).Encode()
 			created := &sandbox{name: name, Sandbox: pod.Sandbox{
-				ID: m.id("s"), Attempt: attempt, Ready: true, Made: pod.ResourcesOfPod(p).Encode(), HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
+				ID: m.id("s"), Attempt: attempt, Ready: true, Made: initialResources, HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
 				Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: specHash, GraceSeconds: pod.GracePeriod(p), Source: "file"},
 			}}
 			if pod.FromCluster(p) {
@@ -127,7 +128,7 @@ func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Co
 	key := pod.KeyOf(p)
 	m.issue(s, request{
 		op: fmt.Sprintf("create container %s in %s", name, sandboxID), uid: p.UID, timeout: callTimeout,
-		arrive: func() (func(), error) {
+		onArrival: func() (func(), error) {
 			if sb := m.sandbox(sandboxID); sb == nil || !sb.Ready {
 				return nil, callError(pod.ClassUnknown, "create container "+name+": its sandbox is not running")
 			}
@@ -164,7 +165,7 @@ func (m *nodeModel) createContainer(s *callScope, p *corev1.Pod, spec *corev1.Co
 func (m *nodeModel) startContainer(s *callScope, uid types.UID, id string, reply func(error)) {
 	m.issue(s, request{
 		op: "start container " + id, uid: uid, timeout: callTimeout,
-		arrive: func() (func(), error) {
+		onArrival: func() (func(), error) {
 			return func() {
 				// The runtime cancels a start whose caller is gone.
 				if c := m.container(id); c != nil && c.State == pod.StateCreated {

@@ -31,15 +31,15 @@ type podOracle struct {
 	attempts map[string]map[uint32]*agentKnowledge // instances created, by name and attempt
 
 	firstSyncAt           simTime // when its first worker started
-	adopted               bool    // its record was lost
-	stopLost              bool    // a crash lost its uncommitted termination
+	recordLost            bool    // its record was lost
+	stopRequestLost       bool    // a crash lost its uncommitted termination
 	hasExternalContainers bool    // another runtime client created containers in it
 	grace                 int64   // grace period of the worker's stop request
 	stop                  *stopRequest
 	restartAllRound       int // restarts of all containers so far
 	restartAllTriggers    map[string]int
 	storedStop            *stopRequest    // the stop request on disk
-	storedRound           int             // restarts of all containers recorded on disk
+	storedRestartAllRound int             // restarts of all containers recorded on disk
 	terminalPhase         corev1.PodPhase // a terminal phase that was published
 	restartCounts         map[string]int32
 	record                pod.Record // the record on disk
@@ -49,7 +49,7 @@ type podOracle struct {
 	// startRejected holds those for which the runtime returned the start error.
 	startRejected   map[string]bool
 	backoffKeys     map[string]string  // back-off key of each container in the last plan
-	edited          map[string]simTime // when that key last changed
+	specChangedAt   map[string]simTime // when that key last changed
 	faultsUntil     simTime            // faults can affect the pod until then
 	suspended       bool
 	suspendRequests int     // number of suspend and resume requests
@@ -60,15 +60,15 @@ type podOracle struct {
 	restarted        map[string]string // instances that were restarted, by request and container
 }
 
-// agentKnowledge records whether a fact is in an agent's memory or on disk.
+// agentKnowledge records whether the agent can know a fact, from its memory or from its state file.
 type agentKnowledge struct {
-	gen  int // generation of the last agent process that observed it
-	disk bool
-	ran  bool // the attempt has logs, so its number must not be reused
+	seenByGeneration int // generation of the last agent process that observed it
+	persisted        bool
+	ran              bool // the attempt has logs, so its number must not be reused
 }
 
-func (k agentKnowledge) known(w *simulation) bool {
-	return k.disk || (k.gen == w.agentGeneration && k.gen > 0)
+func (k agentKnowledge) knownToAgent(w *simulation) bool {
+	return k.persisted || (k.seenByGeneration == w.agentGeneration && k.seenByGeneration > 0)
 }
 
 // run is one execution of a container, from start to exit.
@@ -119,7 +119,7 @@ func (t *oracle) pod(uid types.UID) *podOracle {
 	if p == nil {
 		p = &podOracle{
 			uid: uid, attempts: map[string]map[uint32]*agentKnowledge{}, restartAllTriggers: map[string]int{}, restartCounts: map[string]int32{},
-			backoffs: map[string]*backoffModel{}, startFailed: map[string]bool{}, startRejected: map[string]bool{}, backoffKeys: map[string]string{}, edited: map[string]simTime{}, initializedRound: map[string]int{}, firstSyncAt: t.w.now,
+			backoffs: map[string]*backoffModel{}, startFailed: map[string]bool{}, startRejected: map[string]bool{}, backoffKeys: map[string]string{}, specChangedAt: map[string]simTime{}, initializedRound: map[string]int{}, firstSyncAt: t.w.now,
 		}
 		t.pods[uid] = p
 		t.order = append(t.order, uid)
@@ -162,25 +162,25 @@ func (t *oracle) onCommit(uid types.UID, rec pod.Record) {
 		p.storedStop = &stop
 	}
 	if r := rec.RestartAll; r != nil {
-		p.storedRound = max(p.storedRound, p.restartAllTriggers[r.TriggerID]+1)
+		p.storedRestartAllRound = max(p.storedRestartAllRound, p.restartAllTriggers[r.TriggerID]+1)
 	}
 	for name, cr := range rec.Containers {
 		for attempt, k := range p.attempts[name] {
 			if attempt < cr.Attempts {
-				k.disk = true
+				k.persisted = true
 			}
 		}
 	}
 	for _, r := range p.runs {
 		cr := rec.Containers[r.c.Name]
-		r.running.disk = r.running.disk || cr.Running == r.c.ID
+		r.running.persisted = r.running.persisted || cr.Running == r.c.ID
 		for _, e := range []*pod.Exit{cr.Exit, cr.Previous} {
 			if e != nil && e.ContainerID == r.c.ID {
-				r.running.disk = true
-				r.exit.disk = r.exit.disk || e.Reason != "ContainerStatusUnknown"
+				r.running.persisted = true
+				r.exit.persisted = r.exit.persisted || e.Reason != "ContainerStatusUnknown"
 			}
 		}
-		r.replaced.disk = r.replaced.disk || cr.Replacing == r.c.ID
+		r.replaced.persisted = r.replaced.persisted || cr.Replacing == r.c.ID
 		if cr.Probed.ContainerID == r.c.ID {
 			r.storedProbeResults = cr.Probed
 		}
@@ -195,7 +195,7 @@ func (t *oracle) onCreate(c *container) {
 		byAttempt = map[uint32]*agentKnowledge{}
 		p.attempts[c.Name] = byAttempt
 	}
-	if k := byAttempt[c.Attempt]; k != nil && k.known(t.w) && k.ran {
+	if k := byAttempt[c.Attempt]; k != nil && k.knownToAgent(t.w) && k.ran {
 		t.w.violate("INV-11", "attempt %d of %s of %s is created a second time", c.Attempt, c.Name, c.uid)
 	}
 	byAttempt[c.Attempt] = &agentKnowledge{}
@@ -238,7 +238,7 @@ func (t *oracle) onRemove(c *container) {
 // onContainerLost records that a power failure lost a container. The agent can know its attempt number only from the state
 // file.
 func (t *oracle) onContainerLost(c *container) {
-	if k := t.pod(c.uid).attempts[c.Name][c.Attempt]; k != nil && !k.disk {
+	if k := t.pod(c.uid).attempts[c.Name][c.Attempt]; k != nil && !k.persisted {
 		*k = agentKnowledge{}
 	}
 }
@@ -248,17 +248,17 @@ func (t *oracle) recordObservation(uid types.UID, o pod.Observation) {
 	p := t.pod(uid)
 	for _, c := range o.Containers {
 		if k := p.attempts[c.Name][c.Attempt]; k != nil {
-			k.gen = t.w.agentGeneration
+			k.seenByGeneration = t.w.agentGeneration
 		}
 		for _, r := range p.runs {
 			if r.c.ID != c.ID {
 				continue
 			}
 			if c.State == pod.StateRunning {
-				r.running.gen = t.w.agentGeneration
+				r.running.seenByGeneration = t.w.agentGeneration
 			}
 			if newest, _ := o.Latest(c.Name); c.State == pod.StateExited && newest.ID == c.ID {
-				r.running.gen, r.exit.gen = t.w.agentGeneration, t.w.agentGeneration
+				r.running.seenByGeneration, r.exit.seenByGeneration = t.w.agentGeneration, t.w.agentGeneration
 				if r.exitSeenAt == 0 {
 					r.exitSeenAt = t.w.now
 				}
@@ -291,13 +291,13 @@ func (t *oracle) agentDied() {
 			stop := *p.storedStop
 			p.stop = &stop
 		}
-		p.grace, p.restartAllRound = 0, p.storedRound
-		maps.DeleteFunc(p.restartAllTriggers, func(_ string, round int) bool { return round >= p.storedRound })
+		p.grace, p.restartAllRound = 0, p.storedRestartAllRound
+		maps.DeleteFunc(p.restartAllTriggers, func(_ string, round int) bool { return round >= p.storedRestartAllRound })
 		for _, r := range p.runs {
-			if !r.exit.disk {
+			if !r.exit.persisted {
 				r.exitSeenAt = 0
 			}
-			if !r.replaced.disk {
+			if !r.replaced.persisted {
 				r.superseded = false
 			}
 			r.probeResults = r.storedProbeResults
@@ -329,7 +329,7 @@ func (t *oracle) recordLost(p *podOracle) {
 	p.stop, p.storedStop, p.terminalPhase, p.record = nil, nil, "", pod.Record{}
 	p.restartCounts = map[string]int32{}
 	p.backoffs = map[string]*backoffModel{}
-	p.adopted, p.restartAllTriggers, p.restarted = true, map[string]int{}, nil
+	p.recordLost, p.restartAllTriggers, p.restarted = true, map[string]int{}, nil
 	for _, byAttempt := range p.attempts {
 		for _, k := range byAttempt {
 			*k = agentKnowledge{}
@@ -360,7 +360,7 @@ func (t *oracle) checkFinished(k *worker) {
 func (p *podOracle) runsOf(name string) []*run {
 	var list []*run
 	for _, r := range p.runs {
-		if r.c.Name == name && (!r.c.external || !r.exited) {
+		if r.c.Name == name && (!r.c.createdExternally || !r.exited) {
 			list = append(list, r)
 		}
 	}
@@ -368,7 +368,7 @@ func (p *podOracle) runsOf(name string) []*run {
 }
 
 // exitKnown reports whether the agent can know a run's exit code.
-func (t *oracle) exitKnown(r *run) bool { return r.exited && (r.inRuntime || r.exit.known(t.w)) }
+func (t *oracle) exitKnown(r *run) bool { return r.exited && (r.inRuntime || r.exit.knownToAgent(t.w)) }
 
 func (t *oracle) runningContainers(uid types.UID) []*container {
 	var list []*container

@@ -59,7 +59,8 @@ func (p *probeWorker) period() time.Duration {
 
 func (p *probeWorker) initialDelay() time.Duration {
 	delay := max(time.Duration(p.target.Probe().InitialDelaySeconds)*time.Second-p.target.Age, 0)
-	if urgent := p.target.Kind != pod.Liveness && p.target.Known == pod.NoResult; delay == 0 && p.target.Inherited && !urgent {
+	lastResult, predatesAgent := p.target.Known, p.target.Inherited
+	if urgent := p.target.Kind != pod.Liveness && lastResult == pod.NoResult; delay == 0 && predatesAgent && !urgent {
 		return p.a.w.between(0, p.period())
 	}
 	return delay
@@ -104,7 +105,7 @@ func (p *probeWorker) recordResult(r probes.Result) {
 		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, result)
 		p.inbox.PutProbeResults(v)
 	}
-	if probes.Decided(p.target.Kind, result) {
+	if final := probes.Decided(p.target.Kind, result); final {
 		p.stopped = true // stays registered, so that Set does not restart it
 	}
 }
@@ -203,7 +204,7 @@ func (t *oracle) checkReadiness(k *worker, p *podOracle, s *corev1.ContainerStat
 	if p.hasExternalContainers || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
 		return
 	}
-	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IdleSlot(next) != pod.IdleSlot(spec) {
+	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IsHotUpgradePlaceholder(next) != pod.IsHotUpgradePlaceholder(spec) {
 		return // the hot-upgrade slot gains or loses its probes with a version that is not stored yet
 	}
 	for _, r := range p.runs {

@@ -170,7 +170,7 @@ func restartsToResize(c *container, spec *corev1.Container, rec pod.ContainerRec
 // checkResources checks that a running container has its desired resources (INV-19). Adopted pods are exempt: their resizes were
 // lost with the record, so the agent cannot detect a revert to the initial resources.
 func (w *simulation) checkResources(k *worker, c *corev1.Container, running *container) {
-	if w.oracle.pod(k.uid).adopted || running.external || w.now < running.highMemoryUntil+time.Minute {
+	if w.oracle.pod(k.uid).recordLost || running.createdExternally || w.now < running.highMemoryUntil+time.Minute {
 		return
 	}
 	if want := pod.ResourcesOf(&c.Resources); running.applied != want {

@@ -36,8 +36,8 @@ func (t *oracle) checkSerialUpdate(k *worker, a plan.Action, c *container) {
 	}
 	for _, other := range t.runningContainers(k.uid) {
 		removed := pod.KindOf(&k.input.Pod.Spec, other.Name) == pod.KindUnknown // so it blocks no update
-		if other != c && other.run.updatedInPlace && !other.external && !removed {
-			t.w.violate("swap", "%s: %v while %s (%s) is being updated in place", k.uid, a, other.ID, other.Name)
+		if other != c && other.run.updatedInPlace && !other.createdExternally && !removed {
+			t.w.violate("in-place update", "%s: %v while %s (%s) is being updated in place", k.uid, a, other.ID, other.Name)
 		}
 	}
 	c.run.updatedInPlace = true

@@ -16,8 +16,8 @@ import (
 // pullRetry is the retry interval of a failed pre-pull.
 const pullRetry = time.Minute
 
-// deliver returns the SidecarSet manifests, and records their delivery.
-func (r *rollouts) deliver() []*kruise.SidecarSet {
+// deliverManifests returns the SidecarSet manifests, and records their delivery.
+func (r *rollouts) deliverManifests() []*kruise.SidecarSet {
 	if r == nil {
 		return nil
 	}

@@ -27,12 +27,12 @@ func (r *rollouts) versionOf(p *corev1.Pod, s *desiredSet) string {
 
 // recordAvailableVersions records the SidecarSets whose current version has been available in a pod.
 func (r *rollouts) recordAvailableVersions(p *rolloutPod) {
-	if !p.available || r.w.now-max(p.since, r.w.oracle.pod(p.uid).faultsUntil) < availabilityRecordedAfter {
+	if !p.available || r.w.now-max(p.availableSince, r.w.oracle.pod(p.uid).faultsUntil) < availabilityRecordedAfter {
 		return
 	}
 	for _, s := range r.sets {
-		if known := r.delivered[s.name]; !p.wasAvailable[s.name] && known != nil && known.matches(p.specs) &&
-			r.w.now-r.lastStart(p, s) >= availabilityRecordedAfter && r.updateFinished(p, p.specs, s) {
+		if delivered := r.delivered[s.name]; !p.wasAvailable[s.name] && delivered != nil && delivered.matches(p.storedPod) &&
+			r.w.now-r.lastStart(p, s) >= availabilityRecordedAfter && r.updateFinished(p, p.storedPod, s) {
 			p.wasAvailable[s.name] = true
 		}
 	}
@@ -52,11 +52,11 @@ func (r *rollouts) checkBadVersionLimit(p *rolloutPod, s *desiredSet) {
 	matched, replaced := 0, 0
 	for _, k := range r.w.agent.activeWorkers() {
 		other, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
-		if other == nil || !s.matches(other.specs) {
+		if other == nil || !s.matches(other.storedPod) {
 			continue
 		}
 		matched++
-		if newest, _ := s.appliedTo(other.specs); newest && t.stop == nil && t.terminalPhase == "" && !other.untracked() {
+		if newest, _ := s.appliedTo(other.storedPod); newest && t.stop == nil && t.terminalPhase == "" && !other.stateUnknown() {
 			replaced++
 		}
 	}

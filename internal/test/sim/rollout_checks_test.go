@@ -24,8 +24,8 @@ const maxUpdatesPerMinute = 60
 // serves traffic, and the other is empty, which means that it runs a placeholder image.
 type rolloutPod struct {
 	uid types.UID
-	// specs is the stored pod, including injected containers.
-	specs     *corev1.Pod
+	// storedPod is the stored pod, including injected containers.
+	storedPod *corev1.Pod
 	submitted *corev1.Pod
 	// Every stored spec of a hot-upgrade slot and, by container, the image of each slot version and the highest
 	// version.
@@ -45,16 +45,16 @@ type rolloutPod struct {
 	// rolledBack holds the rolled-back revision of each SidecarSet.
 	rolledBack map[string]string
 	// Whether the pod is available, and since when.
-	available  bool
-	since      simTime
-	recordLost bool // its record was lost once
+	available      bool
+	availableSince simTime
+	recordLost     bool // its record was lost once
 	// The start of the current one-minute window, and the number of updates in it.
 	windowStart     simTime
 	updatesInWindow int
 }
 
-// untracked reports whether the pod is unknown or its record was lost, so that the tracked state is unreliable.
-func (p *rolloutPod) untracked() bool { return p == nil || p.recordLost }
+// stateUnknown reports whether the pod is unknown or its record was lost, so that the tracked state is unreliable.
+func (p *rolloutPod) stateUnknown() bool { return p == nil || p.recordLost }
 
 func (r *rollouts) stateLost() {
 	if r == nil {
@@ -101,13 +101,13 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	if p == nil {
 		p = &rolloutPod{
 			uid: in.Pod.UID, storedSlots: map[slotSpec]bool{}, versionImages: map[string]map[int64]string{}, maxVersion: map[string]int64{}, disruptedBy: map[string]bool{}, mayLackServingSlot: map[string]bool{}, racedStartup: map[string]bool{},
-			wasAvailable: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).adopted,
+			wasAvailable: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).recordLost,
 		}
 		r.pods[in.Pod.UID] = p
 	}
-	before, user := p.specs, p.submitted
+	before, previousSubmitted := p.storedPod, p.submitted
 	r.checkRollback(p, in.Sidecars)
-	p.specs, p.submitted = in.Pod, in.Submitted
+	p.storedPod, p.submitted = in.Pod, in.Submitted
 	slots := slotPairs(in.Pod)
 	for sidecar := range p.versionImages {
 		if slots[sidecar] == nil { // the container was removed, so its name may be reused
@@ -130,10 +130,10 @@ func (r *rollouts) onCommit(in pod.Instance) {
 			r.checkSlotTransition(p, sidecar, pair, slots[sidecar], old)
 		}
 	}
-	r.checkOthersUnchanged(p, before, user)
+	r.checkOthersUnchanged(p, before, previousSubmitted)
 	for _, s := range r.sets {
 		r.checkStrategy(p, r.delivered[s.name], before)
-		if r.versionOf(before, s) != r.versionOf(p.specs, s) {
+		if r.versionOf(before, s) != r.versionOf(p.storedPod, s) {
 			delete(p.wasAvailable, s.name)
 		}
 	}
@@ -159,8 +159,8 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec)
 	if b.version > a.version {
 		a, b = b, a // a is the newer one
 	}
-	standby := strings.Split(p.specs.Annotations[pod.StandbyAnnotation], ",")
-	working := p.specs.Annotations[sidecarset.AnnotationWorking]
+	standby := strings.Split(p.storedPod.Annotations[pod.StandbyAnnotation], ",")
+	working := p.storedPod.Annotations[sidecarset.AnnotationWorking]
 	switch {
 	case a.empty:
 		r.w.violate("SidecarSets", "%s: both slots of %s have the empty image", p.uid, sidecar)
@@ -187,8 +187,8 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec)
 	}
 }
 
-// checkSlotTransition checks a hot upgrade step as it is stored: only one slot changes, and the old slot is emptied only when the
-// new one is ready.
+// checkSlotTransition checks a hot upgrade step as it is stored: only one slot changes, and the old slot is reset to
+// the placeholder image only when the new one is ready.
 func (r *rollouts) checkSlotTransition(p *rolloutPod, sidecar string, old, now []slotSpec, all map[string][]slotSpec) {
 	if old[0].hash != now[0].hash && old[1].hash != now[1].hash {
 		r.w.violate("SidecarSets", "%s: both slots of %s change at once", p.uid, sidecar)
@@ -202,7 +202,7 @@ func (r *rollouts) checkSlotTransition(p *rolloutPod, sidecar string, old, now [
 		if old[i].empty || old[1-i].empty || !now[i].empty || old[i].version > old[1-i].version {
 			continue
 		}
-		// The old slot is emptied, so the new slots of all the SidecarSet's containers must be ready.
+		// The old slot is reset, so the new slots of all the SidecarSet's containers must be ready.
 		set := r.setOf(sidecar)
 		for _, other := range sortedKeys(all) {
 			if r.setOf(other) != set || all[other][0].empty || all[other][1].empty {
@@ -212,7 +212,7 @@ func (r *rollouts) checkSlotTransition(p *rolloutPod, sidecar string, old, now [
 			if all[other][1].version > newer.version {
 				newer = all[other][1]
 			}
-			r.checkSlotReady(p, newer, set, now[i].name+" is emptied")
+			r.checkSlotReady(p, newer, set, now[i].name+" is reset to the placeholder image")
 		}
 	}
 }
@@ -271,14 +271,14 @@ func (r *rollouts) setOf(name string) *desiredSet {
 
 // checkOthersUnchanged checks that a rollout step changes no application container, and no sidecar with unchanged image and args,
 // except for a deliberate restart.
-func (r *rollouts) checkOthersUnchanged(p *rolloutPod, before, user *corev1.Pod) {
-	visitContainers(&p.specs.Spec, func(c *corev1.Container, _ *string) {
+func (r *rollouts) checkOthersUnchanged(p *rolloutPod, before, previousSubmitted *corev1.Pod) {
+	visitContainers(&p.storedPod.Spec, func(c *corev1.Container, _ *string) {
 		previous, _ := pod.Find(&before.Spec, c.Name)
-		if previous == nil || pod.ContainerHash(previous) == pod.ContainerHash(c) || pod.SpecHash(user) != pod.SpecHash(p.submitted) {
+		if previous == nil || pod.ContainerHash(previous) == pod.ContainerHash(c) || pod.SpecHash(previousSubmitted) != pod.SpecHash(p.submitted) {
 			return
 		}
 		if r.setOf(c.Name) == nil {
-			own, _ := pod.Find(&user.Spec, c.Name)
+			own, _ := pod.Find(&previousSubmitted.Spec, c.Name)
 			if now, _ := pod.Find(&p.submitted.Spec, c.Name); own.Image == now.Image {
 				r.w.violate("SidecarSets", "%s: application container %s changed without a manifest edit", p.uid, c.Name)
 			}
@@ -311,7 +311,7 @@ func (r *rollouts) check() {
 			if !c.slot.empty {
 				continue
 			}
-			if other := empty[c.slot.sidecar]; other != nil && !p.untracked() {
+			if other := empty[c.slot.sidecar]; other != nil && !p.stateUnknown() {
 				r.w.violate("SidecarSets", "%s and %s of %s both run the empty image", other.ID, c.ID, uid)
 			}
 			empty[c.slot.sidecar] = c
@@ -337,22 +337,22 @@ func (r *rollouts) checkUpdateRate(uid types.UID) {
 // checkSlotStop checks a slot that is stopped for an in-place update: a serving slot may stop only after the other one has
 // taken over.
 func (r *rollouts) checkSlotStop(k *worker, a plan.Action, c *container) {
-	if r == nil || c.slot == nil || c.slot.empty || c.run.stopping || r.pods[k.uid].untracked() || r.w.oracle.pod(k.uid).hasExternalContainers {
+	if r == nil || c.slot == nil || c.slot.empty || c.run.stopping || r.pods[k.uid].stateUnknown() || r.w.oracle.pod(k.uid).hasExternalContainers {
 		return
 	}
 	other := r.latestContainer(k.uid, otherSlot(c.Name))
 	if c.slot.serving {
 		newer := other != nil && other.slot != nil && !other.slot.empty && other.slot.version < c.slot.version
-		known := c.slot.ready && r.w.now-c.slot.readySince > maxStatusAge && r.w.oracle.pod(k.uid).faultsUntil < r.w.now-maxStatusAge
+		agentSawReady := c.slot.ready && r.w.now-c.slot.readySince > maxStatusAge && r.w.oracle.pod(k.uid).faultsUntil < r.w.now-maxStatusAge
 		if r.pods[k.uid].racedStartup[c.slot.sidecar] {
 			return
 		}
 		// A slot that took over after its version was superseded is stopped, and the other slot is restarted.
 		superseded := c.slot.version < r.pods[k.uid].maxVersion[c.slot.sidecar]
-		if !newer || known && !superseded {
+		if !newer || agentSawReady && !superseded {
 			r.w.violate("SidecarSets", "%s: %v while the slot is serving", k.uid, a)
 		}
-		if !known {
+		if !agentSawReady {
 			r.pods[k.uid].mayLackServingSlot[c.slot.sidecar] = true // it took over before the agent could observe that
 		}
 	}
@@ -362,7 +362,7 @@ func (r *rollouts) checkSlotStop(k *worker, a plan.Action, c *container) {
 		r.w.violate("SidecarSets", "%s: %v, and the other slot was never ready", k.uid, a)
 	}
 	for _, x := range r.w.oracle.runningContainers(k.uid) {
-		spec, _ := pod.Find(&r.pods[k.uid].specs.Spec, x.Name)
+		spec, _ := pod.Find(&r.pods[k.uid].storedPod.Spec, x.Name)
 		if x.Name == otherSlot(c.Name) && x.run.stopping && !pod.SameHash(x.Hash, pod.ContainerHash(spec)) {
 			r.w.violate("SidecarSets", "%s: %v while the other slot is stopping", k.uid, a)
 		}

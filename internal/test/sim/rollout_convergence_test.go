@@ -26,12 +26,12 @@ func (r *rollouts) addPods() {
 func (r *rollouts) updateAvailability(p *rolloutPod) {
 	up := r.available(p)
 	if up && !p.available {
-		p.since = r.w.now
+		p.availableSince = r.w.now
 	}
 	p.available = up
 	r.recordAvailableVersions(p)
 	for name := range p.disruptedBy {
-		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.updateFinished(p, p.specs, r.setByName(name)) {
+		if t := r.w.oracle.pod(p.uid); t.stop != nil || t.suspended || up && r.updateFinished(p, p.storedPod, r.setByName(name)) {
 			delete(p.disruptedBy, name)
 		}
 	}
@@ -55,13 +55,13 @@ func (r *rollouts) available(p *rolloutPod) bool {
 		}
 		return c.Image == emptyImage || r.w.oracle.isReady(x)
 	}
-	for i := range p.specs.Spec.InitContainers {
-		if c := &p.specs.Spec.InitContainers[i]; pod.IsSidecar(c) && !ready(c) {
+	for i := range p.storedPod.Spec.InitContainers {
+		if c := &p.storedPod.Spec.InitContainers[i]; pod.IsSidecar(c) && !ready(c) {
 			return false
 		}
 	}
-	for i := range p.specs.Spec.Containers {
-		if !ready(&p.specs.Spec.Containers[i]) {
+	for i := range p.storedPod.Spec.Containers {
+		if !ready(&p.storedPod.Spec.Containers[i]) {
 			return false
 		}
 	}
@@ -129,11 +129,11 @@ func (s *desiredSet) matches(p *corev1.Pod) bool { return !s.removed && p.Labels
 // checkStrategy checks that a stored update to the newest version respects the strategy: paused, type, maxUnavailable and
 // partition.
 func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Pod) {
-	if s == nil || !s.matches(p.specs) {
+	if s == nil || !s.matches(p.storedPod) {
 		return
 	}
 	wasNewest, wasInjected := s.appliedTo(before)
-	if isNewest, isInjected := s.appliedTo(p.specs); !isNewest || wasNewest || !isInjected || abortsUpgrade(slotPairs(before), slotPairs(p.specs)) {
+	if isNewest, isInjected := s.appliedTo(p.storedPod); !isNewest || wasNewest || !isInjected || abortsUpgrade(slotPairs(before), slotPairs(p.storedPod)) {
 		return
 	}
 	if s.strategy.Paused && wasInjected {
@@ -143,7 +143,7 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s has strategy NotUpdate", p.uid, s.name)
 	}
 	r.checkBadVersionLimit(p, s)
-	if !p.available || r.w.now-p.since < maxStatusAge || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge || p.disruptedBy[s.name] {
+	if !p.available || r.w.now-p.availableSince < maxStatusAge || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge || p.disruptedBy[s.name] {
 		return // an unavailable pod uses no budget
 	}
 	if !r.updateFinished(p, before, r.setByName(s.name)) {
@@ -153,10 +153,10 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 	matched, old, unavailable := 0, 0, 0
 	for _, k := range r.w.agent.activeWorkers() {
 		other := r.pods[k.uid]
-		if other == nil || !s.matches(other.specs) {
+		if other == nil || !s.matches(other.storedPod) {
 			continue
 		}
-		newest, injected := s.appliedTo(other.specs)
+		newest, injected := s.appliedTo(other.storedPod)
 		if !injected && s.annotations[kruise.AnnotationExistingPods] != kruise.PodsInject {
 			continue
 		}
@@ -196,14 +196,14 @@ func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
 	for _, name := range sortedKeys(injections) {
 		p.rolledBack[name] = injections[name].RolledBackRevision
 		s := r.setByName(name)
-		if injections[name].RolledBackRevision == "" || injections[name].RolledBackRevision == before[name] || p.specs == nil || p.untracked() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+		if injections[name].RolledBackRevision == "" || injections[name].RolledBackRevision == before[name] || p.storedPod == nil || p.stateUnknown() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 			continue
 		}
-		known := maxStatusAge
+		observedAfter := maxStatusAge
 		if text := s.annotations[kruise.AnnotationMinReady]; text != "" {
-			known += mustDuration(text + "s")
+			observedAfter += mustDuration(text + "s")
 		}
-		if p.available && r.w.now-p.since > known && r.updateFinished(p, p.specs, s) && r.w.now-r.lastStart(p, s) > known {
+		if p.available && r.w.now-p.availableSince > observedAfter && r.updateFinished(p, p.storedPod, s) && r.w.now-r.lastStart(p, s) > observedAfter {
 			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, injections[name].RolledBackRevision)
 		}
 	}
@@ -236,7 +236,7 @@ func (r *rollouts) checkConverged() {
 			continue
 		}
 		p, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
-		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasExternalContainers || p.untracked() || r.initializing(k) {
+		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasExternalContainers || p.stateUnknown() || r.initializing(k) {
 			continue
 		}
 		for _, s := range r.sets {
@@ -265,10 +265,10 @@ func (r *rollouts) initializing(k *worker) bool {
 }
 
 func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
-	newest, injected := s.appliedTo(p.specs)
+	newest, injected := s.appliedTo(p.storedPod)
 	// Some pods cannot be updated in place.
 	blocked := r.w.agent.hasUpdateError(s.name, pod.KeyOf(k.pod()))
-	expectUpdate := r.manifestsFixed && s.matches(p.specs) && !blocked && !r.budgetExhausted(p, s)
+	expectUpdate := r.manifestsFixed && s.matches(p.storedPod) && !blocked && !r.budgetExhausted(p, s)
 	if !injected {
 		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject {
 			r.w.violate("SidecarSets", "%s matches SidecarSet %s but was not injected", k.uid, s.name)
@@ -280,18 +280,18 @@ func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 			r.checkServing(k, p, s, s.containers[i].Name)
 		}
 	}
-	if expectUpdate && !newest && !s.outOfScope(p) && !r.rolledBack(p, s) {
-		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describePod(p.specs))
+	if expectUpdate && !newest && !s.differsOutsideUpdateScope(p) && !r.rolledBack(p, s) {
+		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describePod(p.storedPod))
 	}
 }
 
 // checkServing checks that one slot is serving and the other is empty.
 func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar string) {
-	pair, exists := slotPairs(p.specs)[sidecar]
+	pair, exists := slotPairs(p.storedPod)[sidecar]
 	if !exists {
 		return
 	}
-	if s.matches(p.specs) && r.hasBrokenSidecar(p, s) {
+	if s.matches(p.storedPod) && r.hasBrokenSidecar(p, s) {
 		return // the upgrade is stuck until the next version, which the caller checks
 	}
 	if pair[0].empty == pair[1].empty {
@@ -309,26 +309,26 @@ func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar
 
 // hasBrokenSidecar reports whether the SidecarSet has injected a container with a broken image.
 func (r *rollouts) hasBrokenSidecar(p *rolloutPod, s *desiredSet) bool {
-	return slices.ContainsFunc(p.specs.Spec.Containers, func(c corev1.Container) bool { return r.setOf(c.Name) == s && r.isBrokenSidecar(&c) })
+	return slices.ContainsFunc(p.storedPod.Spec.Containers, func(c corev1.Container) bool { return r.setOf(c.Name) == s && r.isBrokenSidecar(&c) })
 }
 
 // sidecarCompleted reports whether one of the SidecarSet's containers has exited and will not restart, so it cannot be upgraded.
 func (r *rollouts) sidecarCompleted(k *worker, s *desiredSet) bool {
 	return slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool {
-		known := k.rec().Containers[c.Name]
-		return r.setOf(c.Name) == s && known.Running == "" && known.Exit != nil && known.Replacing != known.Exit.ContainerID &&
-			!pod.ShouldRestart(&k.pod().Spec, &c, known.Exit.ExitCode)
+		record := k.rec().Containers[c.Name]
+		return r.setOf(c.Name) == s && record.Running == "" && record.Exit != nil && record.Replacing != record.Exit.ContainerID &&
+			!pod.ShouldRestart(&k.pod().Spec, &c, record.Exit.ExitCode)
 	})
 }
 
-// outOfScope reports whether the pod's sidecar args differ from the SidecarSet's, whose update scope covers only images.
-func (s *desiredSet) outOfScope(p *rolloutPod) bool {
+// differsOutsideUpdateScope reports whether the pod's sidecar args differ from the SidecarSet's, whose update scope covers only images.
+func (s *desiredSet) differsOutsideUpdateScope(p *rolloutPod) bool {
 	if s.annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
 		return false
 	}
 	for i := range s.containers {
 		for _, name := range []string{s.containers[i].Name, s.containers[i].Name + "-1", s.containers[i].Name + "-2"} {
-			if c, _ := pod.Find(&p.specs.Spec, name); c != nil && !slices.Equal(c.Args, s.containers[i].Args) {
+			if c, _ := pod.Find(&p.storedPod.Spec, name); c != nil && !slices.Equal(c.Args, s.containers[i].Args) {
 				return true
 			}
 		}
@@ -340,11 +340,11 @@ func (s *desiredSet) outOfScope(p *rolloutPod) bool {
 func (r *rollouts) budgetExhausted(p *rolloutPod, s *desiredSet) bool {
 	matched, unavailable := 0, 0
 	for _, k := range r.w.agent.activeWorkers() {
-		if r.pods[k.uid] == nil || !s.matches(r.pods[k.uid].specs) {
+		if r.pods[k.uid] == nil || !s.matches(r.pods[k.uid].storedPod) {
 			continue
 		}
 		matched++
-		if other := r.pods[k.uid]; other != p && (!other.available || r.w.now-other.since < maxStatusAge || r.rolledBack(other, s)) {
+		if other := r.pods[k.uid]; other != p && (!other.available || r.w.now-other.availableSince < maxStatusAge || r.rolledBack(other, s)) {
 			unavailable++
 		}
 	}

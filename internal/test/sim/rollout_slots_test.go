@@ -22,7 +22,7 @@ type slotProcess struct {
 	sidecar string
 	// The values of SIDECARSET_VERSION and SIDECARSET_VERSION_ALT.
 	version, altVersion int64
-	empty               bool
+	empty               bool // it runs the placeholder image (hotUpgradeEmptyImage)
 	// serving is set while it owns the listener. A handover to a newer slot is final.
 	serving bool
 	// Current readiness, and the start and end of the last ready period.
@@ -40,7 +40,7 @@ func (r *rollouts) slot(p *corev1.Pod, c *corev1.Container) *slotProcess {
 	if !ok {
 		return nil
 	}
-	if tracked := r.pods[p.UID]; !tracked.untracked() && !tracked.storedSlots[f] {
+	if tracked := r.pods[p.UID]; !tracked.stateUnknown() && !tracked.storedSlots[f] {
 		r.w.violate("SidecarSets", "%s: %s is created from %+v, which was never stored", p.UID, c.Name, f)
 	}
 	return &slotProcess{sidecar: f.sidecar, version: f.version, altVersion: f.altVersion, empty: f.empty}
@@ -78,7 +78,7 @@ func annotationEnv(p *corev1.Pod, c *corev1.Container, name string) (int64, bool
 
 // neverReady reports whether containers of an image never become ready.
 func neverReady(image string) bool {
-	return strings.HasPrefix(image, "crash") || strings.HasPrefix(image, "sick")
+	return strings.HasPrefix(image, "crash") || strings.HasPrefix(image, "unready")
 }
 
 // onStart schedules the behavior of a started container: a failure, or a slot's takeover.

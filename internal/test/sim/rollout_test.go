@@ -170,7 +170,7 @@ func (r *rollouts) apply(s *desiredSet) {
 func (r *rollouts) pickImages(s *desiredSet) {
 	for i := range s.containers {
 		if r.chance(0.7) {
-			s.containers[i].Image = oneOf(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "sick-7")
+			s.containers[i].Image = oneOf(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "unready-7")
 		}
 	}
 }

@@ -107,17 +107,17 @@ func (r modelRuntime) CreateSandbox(ctx context.Context, req runtime.SandboxRequ
 }
 
 func (r modelRuntime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, _ pod.Resources) error {
-	r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
+	r.check(ctx, r.t.checkDecisionPersisted, r.t.checkSandboxObserved)
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.resizeSandbox(s, p.UID, id, reply) })
 }
 
 func (r modelRuntime) StopSandbox(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved, r.t.checkStopSandbox)
+	k := r.check(ctx, r.t.checkDecisionPersisted, r.t.checkSandboxObserved, r.t.checkStopSandbox)
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.stopSandbox(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) RemoveSandbox(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.checkIntentStored, r.t.checkSandboxObserved)
+	k := r.check(ctx, r.t.checkDecisionPersisted, r.t.checkSandboxObserved)
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.removeSandbox(s, k.uid, id, reply) })
 }
 
@@ -135,13 +135,13 @@ func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.Container
 }
 
 func (r modelRuntime) StartContainer(ctx context.Context, id string) error {
-	k := r.check(ctx, r.t.checkIntentStored, r.t.checkMayStart, r.t.checkContainerObserved, r.t.checkStartContainer)
+	k := r.check(ctx, r.t.checkDecisionPersisted, r.t.checkMayStart, r.t.checkContainerObserved, r.t.checkStartContainer)
 	defer func() { k.starts = k.starts[1:] }()
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
 }
 
 func (r modelRuntime) ResizeContainer(ctx context.Context, req runtime.ResizeRequest) error {
-	r.check(ctx, r.t.checkIntentStored, r.t.checkResize)
+	r.check(ctx, r.t.checkDecisionPersisted, r.t.checkResize)
 	return r.await(ctx, func(s *callScope, reply func(error)) { r.m.resizeContainer(s, req, reply) })
 }
 
@@ -203,7 +203,7 @@ func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*callSc
 }
 
 func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
-	r.check(ctx, r.t.checkIntentStored)
+	r.check(ctx, r.t.checkDecisionPersisted)
 	if err := r.volumeCall(ctx, uid, r.w.csi.tearDown); err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func (t *oracle) onSuspendRequest(k *worker, suspended bool) {
 			return
 		}
 		for _, c := range t.runningContainers(k.uid) {
-			if !c.external {
+			if !c.createdExternally {
 				t.w.violate("suspension", "%s was suspended %v ago, but %s still runs", k.uid, grace+suspendBound, c.ID)
 			}
 		}

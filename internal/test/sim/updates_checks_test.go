@@ -169,7 +169,7 @@ func (k *updateChecks) workerOf(c *container) *worker {
 func (k *updateChecks) onStart(c *container) {
 	w, s := k.w, k.workloadOf(c.key.Name)
 	w.failIfBroken(c)
-	if strings.HasPrefix(c.Image, "late") {
+	if strings.HasPrefix(c.Image, "delayed-crash") {
 		w.exitAfter(c, max(s.minReady, 3*time.Second)*2/3)
 	}
 	if s != k.db {
@@ -231,7 +231,7 @@ func (k *updateChecks) onStatus(list []workload.Progress) {
 // checkImageUnneeded checks that no manifest and no revision that could be restored needs an image.
 func (k *updateChecks) checkImageUnneeded(image string) {
 	needs := func(s *testWorkload) bool {
-		return s.onlyBadVersions && image == s.base.image && !k.node.backupRestored
+		return s.onlyBadVersions && image == s.lastGood.image && !k.node.backupRestored
 	}
 	if image == "good-cron" || image == "good-idle" || slices.ContainsFunc(k.allWorkloads(), needs) {
 		k.w.violate("INV-40", "image %s is collected although it is needed", image)
@@ -244,7 +244,7 @@ func (k *updateChecks) checkAvailability() {
 		minServing := s.minReplicas - s.maxUnavailable // without a surge pod, the rollback is over by now
 		if !s.startable {
 			minServing = s.minReplicas
-		} else if k.neighborMilliCPU > 0 {
+		} else if k.competingPodMilliCPU > 0 {
 			minServing = s.minReplicas - s.effectiveMaxUnavailable() // the competing pod may have taken the failed pod's CPU
 		}
 		if names := k.pods(s, k.serves); len(names) < minServing && !k.node.backupRestored {

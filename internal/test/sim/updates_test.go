@@ -49,21 +49,23 @@ type version struct {
 	config, claim string
 }
 
-// neverServes reports whether an image never becomes available. A "late" image becomes ready, but crashes within
-// minReadySeconds.
-func neverServes(image string) bool { return neverReady(image) || strings.HasPrefix(image, "late") }
+// neverServes reports whether an image never becomes available. A "delayed-crash" image becomes ready, but crashes
+// within minReadySeconds.
+func neverServes(image string) bool {
+	return neverReady(image) || strings.HasPrefix(image, "delayed-crash")
+}
 
 // testWorkload is a workload of TestUpdates.
 type testWorkload struct {
-	name                     string
-	stateful, probed, writes bool
-	maxUnavailable           int
-	minReady                 time.Duration
+	name                             string
+	stateful, probed, writesToVolume bool
+	maxUnavailable                   int
+	minReady                         time.Duration
 
 	replicas int
 	declared version
-	// base is the version that served when the round began. onlyBadVersions is set if no usable one was declared since.
-	base            version
+	// lastGood is the version that served when the round began. onlyBadVersions is set if no usable one was declared since.
+	lastGood        version
 	onlyBadVersions bool
 	// startable is set if this round declared a version whose pods can start.
 	startable bool
@@ -74,26 +76,26 @@ type testWorkload struct {
 
 // updates models the user who edits the manifests of TestUpdates.
 type updates struct {
-	w                *simulation
-	node             *updateNode
-	checks           *updateChecks
-	app, db          *testWorkload
-	neighborMilliCPU int64 // 0 for no neighbor
-	edits            int
-	removed          bool
+	w                    *simulation
+	node                 *updateNode
+	checks               *updateChecks
+	app, db              *testWorkload
+	competingPodMilliCPU int64 // 0 for no neighbor
+	edits                int
+	removed              bool
 }
 
 func newUpdates(w *simulation, root string) *updates {
 	u := &updates{w: w, node: newUpdateNode(w, root)}
 	u.app, u.db, u.checks = u.newWorkload("app"), u.newWorkload("db"), newUpdateChecks(u)
-	u.db.stateful, u.db.writes, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
+	u.db.stateful, u.db.writesToVolume, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
 	return u
 }
 
 func (u *updates) newWorkload(name string) *testWorkload {
 	w := u.w
 	return &testWorkload{
-		name: name, probed: w.chance(0.6), writes: w.chance(0.3), maxUnavailable: pick(w, []int{0, 0, 1, 1, 2}),
+		name: name, probed: w.chance(0.6), writesToVolume: w.chance(0.3), maxUnavailable: pick(w, []int{0, 0, 1, 1, 2}),
 		minReady: pick(w, []time.Duration{0, 12 * time.Second}), replicas: 1 + w.rng.IntN(maxReplicas),
 		declared: version{image: "good-" + name, label: "first", milliCPU: baseMilliCPU, config: name, claim: name},
 	}
@@ -131,7 +133,7 @@ func (u *updates) runRound() {
 	u.checks.checkAllServing()
 	u.node.backupRestored = false
 	for _, s := range u.allWorkloads() {
-		s.base, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
+		s.lastGood, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
 	}
 	if w.chance(0.5) {
 		u.node.backUp()
@@ -157,7 +159,7 @@ func (u *updates) editUnderFaults() {
 	}
 	faults := []func(){
 		c.outage, c.outage, c.reboot, c.killRandomContainer, c.failProbes, c.crashKeepingState,
-		u.node.evictSomePod, u.node.startRegistryOutage, u.garbageCollectImages, u.changeNeighbor, u.changeNeighbor,
+		u.node.evictSomePod, u.node.startRegistryOutage, u.garbageCollectImages, u.toggleCompetingPod, u.toggleCompetingPod,
 	}
 	if w.chance(0.2) {
 		faults = append(faults, u.node.restoreBackup, u.node.backUp)
@@ -187,7 +189,7 @@ func (u *updates) unique(prefix string) string {
 
 // randomGoodVersion returns the base version with harmless changes, of which some replace the pod.
 func (u *updates) randomGoodVersion(s *testWorkload) version {
-	w, v := u.w, s.base
+	w, v := u.w, s.lastGood
 	if w.chance(0.7) {
 		v.image = u.unique(pick(w, []string{"good", "good", "slow"}))
 	}
@@ -223,9 +225,9 @@ func (u *updates) declareBadVersion(s *testWorkload) {
 	case n == 3:
 		v.claim = "missing" // for the StatefulSet, a renamed template
 	case n < 7 && s.probed:
-		v.image = u.unique(pick(u.w, []string{"crash", "sick"}))
+		v.image = u.unique(pick(u.w, []string{"crash", "unready"}))
 	default:
-		v.image = u.unique("late")
+		v.image = u.unique("delayed-crash")
 	}
 	s.declared, s.startable = v, s.startable || neverServes(v.image)
 }
@@ -237,14 +239,14 @@ func (u *updates) scale(s *testWorkload) {
 	s.minReplicas = min(s.minReplicas, s.replicas)
 }
 
-// changeNeighbor removes the neighbor, or adds one that takes most of the free CPU.
-func (u *updates) changeNeighbor() {
-	if u.neighborMilliCPU > 0 {
-		u.neighborMilliCPU = 0
+// toggleCompetingPod removes the neighbor, or adds one that takes most of the free CPU.
+func (u *updates) toggleCompetingPod() {
+	if u.competingPodMilliCPU > 0 {
+		u.competingPodMilliCPU = 0
 	} else {
-		u.neighborMilliCPU = max(0, nodeMilliCPU-u.checks.milliCPUExcept("neighbor")-pick(u.w, []int64{0, 100, baseMilliCPU}))
+		u.competingPodMilliCPU = max(0, nodeMilliCPU-u.checks.milliCPUExcept("neighbor")-pick(u.w, []int64{0, 100, baseMilliCPU}))
 	}
-	u.w.logf("the neighbor requests %dm", u.neighborMilliCPU)
+	u.w.logf("the neighbor requests %dm", u.competingPodMilliCPU)
 	u.w.user.notifyAgent()
 }
 
@@ -258,12 +260,12 @@ func (u *updates) garbageCollectImages() {
 func (u *updates) repair() {
 	w := u.w
 	u.garbageCollectImages()
-	u.neighborMilliCPU = 0
+	u.competingPodMilliCPU = 0
 	for _, s := range u.allWorkloads() {
 		if w.chance(0.4) {
 			u.declareGoodVersion(s)
 			s.declared.image = u.unique("good")
-		} else if s.declared = s.base; s.onlyBadVersions && !u.node.backupRestored {
+		} else if s.declared = s.lastGood; s.onlyBadVersions && !u.node.backupRestored {
 			u.node.evictFailing(s)
 			w.after(revertBound, func() { u.checks.checkReverted(s) })
 		}
@@ -291,7 +293,7 @@ func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object)
 	c := &t.Spec.Containers[0]
 	c.EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{}}}
 	c.EnvFrom[0].ConfigMapRef.Name = v.config
-	c.VolumeMounts = []corev1.VolumeMount{{Name: v.claim, MountPath: "/data", ReadOnly: !s.writes}}
+	c.VolumeMounts = []corev1.VolumeMount{{Name: v.claim, MountPath: "/data", ReadOnly: !s.writesToVolume}}
 	if s.probed {
 		c.ReadinessProbe = &corev1.Probe{PeriodSeconds: 5}
 		c.ReadinessProbe.TCPSocket = &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}
@@ -318,8 +320,8 @@ func (s *testWorkload) manifests() (workload apps.Object, data []objects.Object)
 	}}, data
 }
 
-// deliver adds the manifests to a set, and returns the objects that changed.
-func (u *updates) deliver(set *objects.Set) []objects.Ref {
+// deliverManifests adds the manifests to a set, and returns the objects that changed.
+func (u *updates) deliverManifests(set *objects.Set) []objects.Ref {
 	if u == nil || u.removed {
 		return nil
 	}
@@ -335,8 +337,8 @@ func (u *updates) deliver(set *objects.Set) []objects.Ref {
 		}
 	}
 	set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("resident"), Spec: plainTemplate("good-resident", 1).Spec})
-	if u.neighborMilliCPU > 0 {
-		set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("neighbor"), Spec: plainTemplate("good-neighbor", u.neighborMilliCPU).Spec})
+	if u.competingPodMilliCPU > 0 {
+		set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("neighbor"), Spec: plainTemplate("good-neighbor", u.competingPodMilliCPU).Spec})
 	}
 	return u.node.storeObjects(set)
 }

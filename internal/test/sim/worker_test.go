@@ -25,10 +25,10 @@ type worker struct {
 	deletedAt         simTime
 	finished          bool
 
-	busy       int           // batches and pulls in flight
-	starts     []plan.Action // the current batch's unfinished starts, in planned order
-	diskFailed bool          // a flush has failed since the last plan that began with a working disk
-	flushErr   error         // of the last flush
+	operationsInFlight int           // batches and pulls in flight
+	starts             []plan.Action // the current batch's unfinished starts, in planned order
+	diskFailed         bool          // a flush has failed since the last plan that began with a working disk
+	flushErr           error         // of the last flush
 
 	// The input and output of the last plan that had a fresh status.
 	input    plan.Input
@@ -42,8 +42,8 @@ func (k *worker) rec() pod.Record  { return k.record }
 func (k *worker) alive() bool { return !k.finished && k.a.alive() }
 
 func (k *worker) beginWork() (done func()) {
-	k.busy++
-	return func() { k.busy-- }
+	k.operationsInFlight++
+	return func() { k.operationsInFlight-- }
 }
 
 // observedWorkers wraps the production workers. It passes their inputs and outputs to the checks, and applies the changes

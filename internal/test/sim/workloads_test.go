@@ -42,8 +42,8 @@ type workloads struct {
 	down map[string]bool
 	// runsBadVersion has an entry for each pod that was once available: true if it last started a bad version.
 	runsBadVersion map[string]bool
-	// goodSurge is set if the surge pod last started a good version, so it can stand in for another pod.
-	goodSurge bool
+	// surgePodHealthy is set if the surge pod last started a good version, so it can stand in for another pod.
+	surgePodHealthy bool
 	// rolledBack is set if the Deployment's status reports a rollback.
 	rolledBack bool
 	// complete holds the Jobs whose completion is in the state file, by image.
@@ -76,24 +76,24 @@ func newWorkloads(w *simulation, seed uint64) *workloads {
 	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
 	}
-	u.oneOffJob = &batchv1.Job{ObjectMeta: fileMeta("fill")}
+	u.oneOffJob = &batchv1.Job{ObjectMeta: fileMeta("export")}
 	u.nightly = &batchv1.CronJob{ObjectMeta: fileMeta("nightly"), Spec: batchv1.CronJobSpec{
 		Schedule: "*/7 * * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, JobTemplate: batchv1.JobTemplateSpec{Spec: u.job("nightly")},
 	}}
-	u.oneOffJob.Spec = u.job("fill-0")
+	u.oneOffJob.Spec = u.job("export-0")
 	return u
 }
 
-func (u *workloads) template(image string, program ...string) corev1.PodTemplateSpec {
+func (u *workloads) template(image string, script ...string) corev1.PodTemplateSpec {
 	return corev1.PodTemplateSpec{Spec: corev1.PodSpec{
-		TerminationGracePeriodSeconds: new(int64(5)), Containers: []corev1.Container{{Name: "main", Image: image, Args: program}},
+		TerminationGracePeriodSeconds: new(int64(5)), Containers: []corev1.Container{{Name: "main", Image: image, Args: script}},
 	}}
 }
 
 // job returns a Job whose pods may fail first. Its image identifies it.
 func (u *workloads) job(name string) batchv1.JobSpec {
-	program := [][]string{{"5s:0"}, {"40s:0"}, {"2s:1", "3s:0"}}[u.rng.IntN(3)]
-	t := u.template("good-"+name, program...)
+	script := [][]string{{"5s:0"}, {"40s:0"}, {"2s:1", "3s:0"}}[u.rng.IntN(3)]
+	t := u.template("good-"+name, script...)
 	t.Spec.RestartPolicy = []corev1.RestartPolicy{corev1.RestartPolicyNever, corev1.RestartPolicyOnFailure}[u.rng.IntN(2)]
 	return batchv1.JobSpec{Template: t, Completions: new(1 + u.rng.Int32N(3)), Parallelism: new(1 + u.rng.Int32N(2)), BackoffLimit: new(int32(2))}
 }
@@ -125,7 +125,7 @@ func (u *workloads) edit() {
 	case 4:
 		u.web.Spec.Replicas = new(u.rng.Int32N(6))
 	case 5:
-		u.oneOffJob.Spec = u.job(fmt.Sprintf("fill-%d", u.edits))
+		u.oneOffJob.Spec = u.job(fmt.Sprintf("export-%d", u.edits))
 	case 6:
 		u.web.Spec.Paused = !u.web.Spec.Paused
 	default:
@@ -173,8 +173,8 @@ func (u *workloads) remove() {
 	}
 }
 
-// deliver returns the defaulted workloads, as the source does.
-func (u *workloads) deliver() []apps.Object {
+// deliverManifests returns the defaulted workloads, as the source does.
+func (u *workloads) deliverManifests() []apps.Object {
 	if u == nil || u.removed {
 		return nil
 	}
@@ -217,7 +217,7 @@ func (u *workloads) onStart(c *container) {
 	if u == nil {
 		return
 	}
-	if u.complete[c.spec.Image] && !c.external {
+	if u.complete[c.spec.Image] && !c.createdExternally {
 		u.w.violate("INV-3", "pod %s runs although the Job with image %s has completed", c.uid, c.spec.Image)
 	}
 	delete(u.down, c.key.Name)
@@ -227,7 +227,7 @@ func (u *workloads) onStart(c *container) {
 
 // onStop checks that stopping a container for an update does not exceed maxUnavailable.
 func (u *workloads) onStop(c *container) {
-	if u == nil || !c.alive || c.external || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
+	if u == nil || !c.alive || c.createdExternally || !strings.HasPrefix(c.key.Name, "web-") || u.removed || neverReady(c.spec.Image) {
 		return
 	}
 	if sb := u.w.node.sandbox(c.SandboxID); sb == nil || !sb.Ready || c.run.probeResults.Readiness != pod.Passed {
@@ -257,7 +257,7 @@ func (u *workloads) onStop(c *container) {
 
 // owns reports whether a pod belongs to a workload.
 func (u *workloads) owns(key types.NamespacedName) bool {
-	return u != nil && !u.removed && (strings.HasPrefix(key.Name, "web-") || strings.HasPrefix(key.Name, "fill-") || strings.HasPrefix(key.Name, "nightly-"))
+	return u != nil && !u.removed && (strings.HasPrefix(key.Name, "web-") || strings.HasPrefix(key.Name, "export-") || strings.HasPrefix(key.Name, "nightly-"))
 }
 
 // checkConverged checks that the Deployment runs its newest version, the Job has finished and the CronJob has run.
@@ -278,7 +278,7 @@ func (u *workloads) checkConverged() {
 	if running != int(*u.web.Spec.Replicas) {
 		u.w.violate("INV-22", "the Deployment has %d pods, want %d", running, *u.web.Spec.Replicas)
 	}
-	if state := string(u.w.disk.entries[executor.WorkloadCollection]["job/fill"]); !strings.Contains(state, "result") {
+	if state := string(u.w.disk.entries[executor.WorkloadCollection]["job/export"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not finished: %s", state)
 	}
 	if state := string(u.w.disk.entries[executor.WorkloadCollection]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.clockSteps) == 0 {
