@@ -67,7 +67,7 @@ func (c *Client) Run(ctx context.Context) error {
 		return nil // ctx is done
 	}
 	defer c.transport.close()
-	c.images.pulls.run(ctx, c.images.recordedPull)
+	c.images.pulls.run(ctx, c.images.pullAndRecordAccess)
 	return nil
 }
 

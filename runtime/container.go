@@ -48,9 +48,10 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	if err := c.checkFeatures(ctx, r.Pod); err != nil { // the runtime may have been replaced since it created the sandbox
 		return "", err
 	}
+	userNamespaceIDs := r.Sandbox.Users
 	sandbox, err := c.sandboxConfig(SandboxRequest{
 		Pod: r.Pod, Attempt: r.Sandbox.Attempt, SpecHash: r.SpecHash, MirrorName: r.Sandbox.MirrorName,
-	}, r.Sandbox.Users)
+	}, userNamespaceIDs)
 	if err != nil {
 		return "", err
 	}
@@ -69,7 +70,7 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	})
 	if err != nil {
 		c.leaked.failedCreations.Add(1)
-		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
+		return "", pod.Errorf(classifyCreateError(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
 			r.Name, key, trimRPCPrefix(err))
 	}
 	c.cache.setOwner(created.GetContainerId(), r.Pod.UID)
@@ -137,7 +138,7 @@ func (c *Client) StartContainer(ctx context.Context, id string) error {
 	}
 	_, err := c.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: id})
 	if err != nil {
-		return pod.Errorf(startClass(err), ReasonRunContainer, "cannot start container %s: %w", id, trimRPCPrefix(err))
+		return pod.Errorf(classifyStartError(err), ReasonRunContainer, "cannot start container %s: %w", id, trimRPCPrefix(err))
 	}
 	// This also caches the status for the next inspection. Errors are not returned, because the container has started.
 	status, err := c.cache.fetchContainer(ctx, id)

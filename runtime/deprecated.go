@@ -101,7 +101,7 @@ const (
 	HintOverflow = "overflow"
 )
 
-// Hint is an event of [Client.Events].
+// Hint is a container or sandbox event from [Client.Events]. What is its type.
 //
 // Deprecated: Use [ContainerEvent].
 type Hint struct {
@@ -111,9 +111,9 @@ type Hint struct {
 }
 
 const (
-	maxHints        = 1024
-	maxDelayedHints = 32
-	maxHintDelay    = 2 * time.Second
+	maxQueuedEvents  = 1024
+	maxDelayedEvents = 32
+	maxEventDelay    = 2 * time.Second
 )
 
 // Events is WatchEvents for a channel. It buffers events, and delays those of containerd 1.6 until CRI shows them.
@@ -121,37 +121,37 @@ const (
 // Deprecated: Use [Client.WatchEvents] with package pleg.
 func (c *Client) Events(ctx context.Context, out chan<- Hint) error {
 	ctx, cancel := context.WithCancel(ctx)
-	queue := newHintQueue()
+	queue := newEventQueue()
 	var forwarder sync.WaitGroup
 	forwarder.Go(func() { queue.forward(ctx, out) })
 	defer forwarder.Wait()
 	defer cancel()
 	var delayed errgroup.Group
-	delayed.SetLimit(maxDelayedHints)
+	delayed.SetLimit(maxDelayedEvents)
 	err := c.watch(ctx, func(e streamEvent) {
-		hint := Hint{UID: e.uid, ID: e.id, What: e.kind}
-		delay := func() error { c.pushWhenVisible(ctx, hint, queue); return nil }
+		event := Hint{UID: e.uid, ID: e.id, What: e.kind}
+		delay := func() error { c.pushWhenVisible(ctx, event, queue); return nil }
 		if c.eventSource.Load() != EventsContainerd || !delayed.TryGo(delay) {
-			queue.push(hint)
+			queue.push(event)
 		}
 	})
 	_ = delayed.Wait() // always nil
 	return err
 }
 
-func (c *Client) pushWhenVisible(ctx context.Context, hint Hint, queue *hintQueue) {
-	ctx, cancel := context.WithTimeout(ctx, maxHintDelay)
+func (c *Client) pushWhenVisible(ctx context.Context, event Hint, queue *eventQueue) {
+	ctx, cancel := context.WithTimeout(ctx, maxEventDelay)
 	defer cancel()
 	for start := time.Now(); ctx.Err() == nil; {
-		view := c.view(ctx, hint.ID)
+		view := c.fetchCRIState(ctx, event.ID)
 		if view.exists {
 			var owned bool
-			if hint.UID, owned = convert.Owned(view.labels); !owned {
+			if event.UID, owned = convert.Owned(view.labels); !owned {
 				return
 			}
-			c.cache.setOwner(hint.ID, hint.UID)
+			c.cache.setOwner(event.ID, event.UID)
 		}
-		if view.reflects(hint.What) {
+		if view.reflects(event.What) {
 			break
 		}
 		select {
@@ -159,11 +159,11 @@ func (c *Client) pushWhenVisible(ctx context.Context, hint Hint, queue *hintQueu
 		case <-ctx.Done():
 		}
 	}
-	queue.push(hint)
+	queue.push(event)
 }
 
-// criView is the CRI state of a container or sandbox.
-type criView struct {
+// criState is the CRI state of a container or sandbox.
+type criState struct {
 	known   bool // false if the call failed
 	exists  bool
 	running bool
@@ -172,7 +172,7 @@ type criView struct {
 }
 
 // reflects reports whether the view reflects the event.
-func (v criView) reflects(what string) bool {
+func (v criState) reflects(what string) bool {
 	switch what {
 	case HintStarted:
 		return v.running || v.exited
@@ -184,46 +184,46 @@ func (v criView) reflects(what string) bool {
 	return true
 }
 
-func (c *Client) view(ctx context.Context, id string) criView {
+func (c *Client) fetchCRIState(ctx context.Context, id string) criState {
 	container, err := c.cache.fetchContainer(ctx, id)
 	if err == nil {
-		v := criView{known: true, exists: true}
+		v := criState{known: true, exists: true}
 		v.running = container.GetState() == runtimeapi.ContainerState_CONTAINER_RUNNING
 		v.exited = container.GetState() == runtimeapi.ContainerState_CONTAINER_EXITED
 		v.labels = container.GetLabels()
 		return v
 	}
 	if !isNotFound(err) {
-		return criView{}
+		return criState{}
 	}
 	sandbox, err := c.cache.fetchSandbox(ctx, id)
 	if err != nil {
-		return criView{known: isNotFound(err)}
+		return criState{known: isNotFound(err)}
 	}
-	v := criView{known: true, exists: true}
+	v := criState{known: true, exists: true}
 	v.running = sandbox.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
 	v.exited = !v.running
 	v.labels = sandbox.GetLabels()
 	return v
 }
 
-// hintQueue keeps a slow reader from blocking the stream. When full, it drops the oldest hint.
-type hintQueue struct {
-	mu    sync.Mutex
-	hints []Hint
-	lost  bool
-	wake  chan struct{}
+// eventQueue keeps a slow reader from blocking the stream. When full, it drops the oldest hint.
+type eventQueue struct {
+	mu     sync.Mutex
+	events []Hint
+	lost   bool
+	wake   chan struct{}
 }
 
-func newHintQueue() *hintQueue { return &hintQueue{wake: make(chan struct{}, 1)} }
+func newEventQueue() *eventQueue { return &eventQueue{wake: make(chan struct{}, 1)} }
 
-func (q *hintQueue) push(h Hint) {
+func (q *eventQueue) push(h Hint) {
 	q.mu.Lock()
-	if len(q.hints) == maxHints {
-		q.hints = q.hints[1:]
+	if len(q.events) == maxQueuedEvents {
+		q.events = q.events[1:]
 		q.lost = true
 	}
-	q.hints = append(q.hints, h)
+	q.events = append(q.events, h)
 	q.mu.Unlock()
 	select {
 	case q.wake <- struct{}{}:
@@ -232,18 +232,18 @@ func (q *hintQueue) push(h Hint) {
 }
 
 // take empties the queue. An overflow comes first.
-func (q *hintQueue) take() []Hint {
+func (q *eventQueue) take() []Hint {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	hints := q.hints
+	events := q.events
 	if q.lost {
-		hints = append([]Hint{{What: HintOverflow}}, hints...)
+		events = append([]Hint{{What: HintOverflow}}, events...)
 	}
-	q.hints, q.lost = nil, false
-	return hints
+	q.events, q.lost = nil, false
+	return events
 }
 
-func (q *hintQueue) forward(ctx context.Context, out chan<- Hint) {
+func (q *eventQueue) forward(ctx context.Context, out chan<- Hint) {
 	for {
 		select {
 		case <-ctx.Done():

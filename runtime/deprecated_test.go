@@ -14,14 +14,14 @@ import (
 func TestDeprecatedPullHooks(t *testing.T) {
 	var calls []string
 	o := runtime.Options{
-		Arriving: func(context.Context) bool { calls = append(calls, "import"); return false },
-		Flying: func(image string, _ func()) func() {
+		Arriving: func(context.Context) bool { calls = append(calls, "import"); return false }, // now WaitForImport
+		Flying: func(image string, _ func()) func() { // now PullStarted
 			calls = append(calls, image)
 			return func() { calls = append(calls, "done") }
 		},
 	}
 	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1"}}}, o, func(f fake) {
-		_, err := f.PullAhead(f.Context(), "example/a:1", nil, false)
+		_, err := f.PullAhead(f.Context(), "example/a:1", nil, false) // now PrePullImage
 		require.NoError(f, err)
 		require.Equal(f, []string{"import", "example/a:1", "done"}, calls)
 	})

@@ -52,17 +52,17 @@ func nameReserved(err error) bool {
 	return messageContains(err, "is reserved for")
 }
 
-// creationClass is the class of a failure to create a sandbox or container.
-func creationClass(err error) pod.Class {
+// classifyCreateError is the class of a failure to create a sandbox or container.
+func classifyCreateError(err error) pod.Class {
 	if nameReserved(err) {
 		return pod.ClassExists
 	}
 	return classOf(err)
 }
 
-// startClass classifies an error of StartContainer. A wrong state is a conflict rather than a container failure: an
+// classifyStartError classifies an error of StartContainer. A wrong state is a conflict rather than a container failure: an
 // earlier call is still starting it or was interrupted.
-func startClass(err error) pod.Class {
+func classifyStartError(err error) pod.Class {
 	if messageContains(err, "failed to set starting state for container") {
 		return pod.ClassConflict
 	}

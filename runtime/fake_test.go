@@ -262,7 +262,7 @@ func TestContainersFromPreviousBoot(t *testing.T) {
 		seen, err := after.Inspect(ctx, uid)
 		require.NoError(f, err)
 		require.True(f, seen.Sandboxes[0].EarlierBoot)
-		require.False(f, seen.Live())
+		require.False(f, seen.Live(), "no sandbox or container may count as running")
 		require.Equal(f, pod.ReasonStatusUnknown, seen.Containers[0].Reason)
 		require.EqualValues(f, pod.ExitCodeLost, seen.Containers[0].ExitCode)
 		listing, err := after.List(ctx)
@@ -277,7 +277,7 @@ func TestOtherAgentsSandboxes(t *testing.T) {
 		p := newPod("mine")
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
-		foreignID := runForeign(f, f.server)
+		foreignID := runOtherAgentsSandbox(f, f.server)
 		listing, err := f.List(f.Context())
 		require.NoError(f, err)
 		require.Equal(f, []string{foreignID}, listing.Foreign)
@@ -322,15 +322,15 @@ func TestEvents(t *testing.T) {
 		streamErr := make(chan error, 1)
 		go func() { streamErr <- f.Events(f.Context(), out) }()
 		synctest.Wait()
-		runForeign(f, f.server)
+		runOtherAgentsSandbox(f, f.server)
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		sandbox, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
 		synctest.Wait()
 		for len(out) > 0 {
-			hint := <-out
-			require.Equal(f, p.UID, hint.UID)
-			require.Equal(f, sandbox, hint.ID)
+			event := <-out
+			require.Equal(f, p.UID, event.UID)
+			require.Equal(f, sandbox, event.ID)
 		}
 		got, err := f.Status(f.Context())
 		require.NoError(f, err)

@@ -22,10 +22,10 @@ type Users interface {
 	Range(p *corev1.Pod) (IDRange, error)
 }
 
-// noUsers rejects every pod that needs a user namespace.
-type noUsers struct{}
+// noUserNamespaces rejects every pod that needs a user namespace.
+type noUserNamespaces struct{}
 
-func (noUsers) Range(p *corev1.Pod) (IDRange, error) {
+func (noUserNamespaces) Range(p *corev1.Pod) (IDRange, error) {
 	return IDRange{}, pod.Errorf(pod.ClassInvalid, convert.ReasonUserNamespaces,
 		"cannot create a user namespace for pod %s: no host ID ranges are configured", pod.KeyOf(p))
 }
@@ -96,17 +96,17 @@ func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
 		return err
 	}
 	security := c.options.MachineSecurity()
-	a := convert.Abilities{
+	features := convert.Abilities{
 		Runtime:        strings.TrimSpace(version.GetRuntimeName() + " " + version.GetRuntimeVersion()),
 		StrictGroups:   status.GetFeatures().GetSupplementalGroupsPolicy(),
 		UserNamespaces: handlerFeatures(status, handler).GetUserNamespaces(),
 		AppArmor:       security.AppArmor, Profiles: security.AppArmorProfiles,
 	}
 	if handler != "" {
-		a.Runtime += " with its runtime handler " + handler
+		features.Runtime += " with its runtime handler " + handler
 	}
-	a.ImageVolumes, a.ImageSubPaths = convert.SupportsImageVolumes(version.GetRuntimeName(), version.GetRuntimeVersion())
-	return convert.CheckFeatures(p, a)
+	features.ImageVolumes, features.ImageSubPaths = convert.SupportsImageVolumes(version.GetRuntimeName(), version.GetRuntimeVersion())
+	return convert.CheckFeatures(p, features)
 }
 
 // handlerFeatures returns the features of a runtime handler, or nil if the runtime does not list it.
@@ -119,8 +119,8 @@ func handlerFeatures(status *runtimeapi.StatusResponse, handler string) *runtime
 	return nil
 }
 
-// userRange returns the host ID range of a pod's user namespace, or zero if it has none.
-func (c *Client) userRange(p *corev1.Pod) (IDRange, error) {
+// userNamespaceRange returns the host ID range of a pod's user namespace, or zero if it has none.
+func (c *Client) userNamespaceRange(p *corev1.Pod) (IDRange, error) {
 	if !convert.UserNamespace(p) {
 		return IDRange{}, nil
 	}

@@ -22,24 +22,24 @@ func (r fixedRange) Range(*corev1.Pod) (pod.IDRange, error) { return pod.IDRange
 
 // The ID mapping is applied to the sandbox, containers and mounts, and Inspect returns it.
 func TestUserNamespaces(t *testing.T) {
-	users := pod.IDRange{First: 3 << 16, Length: 1 << 16}
+	idRange := pod.IDRange{First: 3 << 16, Length: 1 << 16}
 	image := fakecri.Image{Ref: "app:1", Present: true}
-	withFake(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, runtime.Options{Users: fixedRange(users)}, func(f fake) {
+	withFake(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, runtime.Options{Users: fixedRange(idRange)}, func(f fake) {
 		p := newPod("mapped", corev1.Container{Name: "main", Image: "app:1"})
 		p.Spec.HostUsers = new(false)
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
 		o, err := f.Inspect(f.Context(), p.UID)
 		require.NoError(f, err)
-		require.Equal(f, users, o.Sandboxes[0].Users)
+		require.Equal(f, idRange, o.Sandboxes[0].Users)
 		_, err = f.CreateContainer(f.Context(), runtime.ContainerRequest{
 			Pod: p, Name: "main", Sandbox: o.Sandboxes[0], ImageRef: "app:1", Mounts: []pod.Mount{{HostPath: "/x", ContainerPath: "/y"}},
 		})
 		require.NoError(f, err)
 		for _, call := range f.server.Calls() {
 			if r, ok := call.Request.(*runtimeapi.CreateContainerRequest); ok {
-				require.Equal(f, users.First, r.GetConfig().GetMounts()[0].GetUidMappings()[0].GetHostId())
-				require.Equal(f, users.First, r.GetConfig().GetLinux().GetSecurityContext().GetNamespaceOptions().GetUsernsOptions().GetUids()[0].GetHostId())
+				require.Equal(f, idRange.First, r.GetConfig().GetMounts()[0].GetUidMappings()[0].GetHostId())
+				require.Equal(f, idRange.First, r.GetConfig().GetLinux().GetSecurityContext().GetNamespaceOptions().GetUsernsOptions().GetUids()[0].GetHostId())
 			}
 		}
 		f.server.SetUserNamespaces(false) // simulates a runtime downgrade

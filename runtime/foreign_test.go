@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// runForeign creates another agent's sandbox, with the standard labels but not the ownership label.
-func runForeign(tb testing.TB, server *fakecri.Server) string {
+// runOtherAgentsSandbox creates another agent's sandbox, with the standard labels but not the ownership label.
+func runOtherAgentsSandbox(tb testing.TB, server *fakecri.Server) string {
 	tb.Helper()
 	response, err := server.RunPodSandbox(tb.Context(), &runtimeapi.RunPodSandboxRequest{Config: &runtimeapi.PodSandboxConfig{
 		Metadata: &runtimeapi.PodSandboxMetadata{Name: "theirs", Namespace: "other", Uid: "uid-theirs"},

@@ -112,7 +112,8 @@ func (m *imageManager) fallBackToLocal(
 		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: to use the local copy, "+
 			"set imagePullFallback: Local in the configuration or imagePullPolicy: IfNotPresent in the pod: %w", name, cause)
 	}
-	image.Instead = pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: %w", name, cause)
+	pullErr := pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: %w", name, cause)
+	image.Instead = pullErr // why the local image is used
 	return image, nil
 }
 
@@ -147,9 +148,9 @@ func (m *imageManager) awaitImage(ctx context.Context, name string) (Image, bool
 	return image, found, err
 }
 
-// recordedPull stores a pull intent before the pull and the result after it. ctx outlives pullCtx, so a cancelled pull
+// pullAndRecordAccess stores a pull intent before the pull and the result after it. ctx outlives pullCtx, so a cancelled pull
 // is recorded too. If the result cannot be determined, the pull intent remains.
-func (m *imageManager) recordedPull(ctx, pullCtx context.Context, shared *sharedPull) (Image, error) {
+func (m *imageManager) pullAndRecordAccess(ctx, pullCtx context.Context, shared *sharedPull) (Image, error) {
 	key := shared.key
 	before, _, err := m.imageStatus(pullCtx, key.image)
 	if err != nil {

@@ -65,10 +65,10 @@ func (c *Client) inspectItems(
 		run(func() (err error) {
 			foundContainers[i], err = c.inspectContainer(gctx, l)
 			if earlierBoot[l.GetPodSandboxId()] && pod.ClassOf(err) == pod.ClassUnknown {
-				// A power failure corrupted the runtime's metadata. See EndEarlierBoots.
-				lost := convert.Container(l)
-				lost.State = pod.StateUnknown
-				foundContainers[i], err = &lost, nil
+				// A power failure corrupted the runtime's metadata. MarkStoppedByReboot marks the container as exited.
+				unreadable := convert.Container(l)
+				unreadable.State = pod.StateUnknown
+				foundContainers[i], err = &unreadable, nil
 			}
 			return err
 		})
@@ -80,7 +80,7 @@ func (c *Client) inspectItems(
 	o.Containers = nonNil(foundContainers)
 	o.Sort()
 	o.MarkStoppedByReboot()
-	explainLostContainers(&o)
+	explainUnknownExitCodes(&o)
 	o.DoneAt = time.Now()
 	return o, nil
 }
@@ -149,7 +149,7 @@ func (c *Client) inspectContainer(ctx context.Context, listed *runtimeapi.Contai
 	}
 	out = convert.ContainerDetails(out, status)
 	if !c.options.Node.CPU.Reversible() {
-		out.Resources = nil // otherwise a resize would never appear complete
+		out.Resources = nil // the CFS quota does not reveal the CPU limit, so a resize would never appear complete
 	}
 	return &out, nil
 }

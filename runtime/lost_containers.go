@@ -7,8 +7,8 @@ import (
 // reasonUnknown is containerd's reason for a container that exited while containerd was down.
 const reasonUnknown = "Unknown"
 
-// explainLostContainers sets the reason and message of containers whose real exit code was lost.
-func explainLostContainers(o *PodStatus) {
+// explainUnknownExitCodes sets the reason and message of containers whose real exit code was lost.
+func explainUnknownExitCodes(o *PodStatus) {
 	for i := range o.Containers {
 		c := &o.Containers[i]
 		switch {

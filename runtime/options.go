@@ -41,7 +41,7 @@ type Options struct {
 	RuntimeHandler func(p *corev1.Pod) (string, error)
 	// CgroupParent, if set, returns a pod's cgroup, or "" to let the runtime choose.
 	CgroupParent func(p *corev1.Pod) string
-	// Users allocates ID ranges. If nil, pods cannot have user namespaces.
+	// Users allocates the host ID ranges of user namespaces. If nil, pods cannot have user namespaces.
 	Users Users
 	// MachineSecurity, if set, replaces the detection of AppArmor and SELinux.
 	MachineSecurity func() MachineSecurity
@@ -50,7 +50,7 @@ type Options struct {
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
 	// Objects, if set, provides the ConfigMaps and Secrets that containers refer to.
 	Objects convert.Objects
-	// UsesKey is the node's key for hashing the ConfigMaps and Secrets that a container uses.
+	// UsesKey is the node's HMAC key for hashing the ConfigMaps and Secrets that a container references.
 	UsesKey convert.UsesKey
 	// Files, if set, resolves fileKeyRef environment variables.
 	Files convert.Files
@@ -150,7 +150,7 @@ func (o Options) withDefaults() Options {
 		o.Objects = noObjects{}
 	}
 	if o.Users == nil {
-		o.Users = noUsers{}
+		o.Users = noUserNamespaces{}
 	}
 	if o.MachineSecurity == nil {
 		o.MachineSecurity = readMachineSecurity

@@ -29,7 +29,8 @@ func TestRealPLEGReportsExit(t *testing.T) {
 			running.Go(func() { generator.Run(ctx) })
 			require.Eventually(t, func() bool { // connecting triggers a last relist
 				health := generator.Health()
-				return health.Stream && health.Relisted.Sub(startedAt) >= 500*time.Millisecond
+				streamConnected := health.Stream
+				return streamConnected && health.Relisted.Sub(startedAt) >= 500*time.Millisecond
 			}, waitTimeout, time.Millisecond)
 
 			require.NoError(t, r.KillContainer(ctx, ids["main"]))

@@ -125,9 +125,9 @@ func (r realClient) start(t *testing.T, p *corev1.Pod) (sandbox pod.Sandbox, ids
 }
 
 // eventually polls a pod until its status meets the condition.
-func (r realClient) eventually(t *testing.T, uid types.UID, condition func(pod.Observation) bool) pod.Observation {
+func (r realClient) eventually(t *testing.T, uid types.UID, condition func(runtime.PodStatus) bool) runtime.PodStatus {
 	t.Helper()
-	var o pod.Observation
+	var o runtime.PodStatus
 	var err error
 	if !testenv.Poll(waitTimeout, 10*time.Millisecond, func() bool { o, err = r.Inspect(t.Context(), uid); return err == nil && condition(o) }) {
 		t.Fatalf("timed out waiting for pod %s: %+v, error %v", uid, o, err)
@@ -135,8 +135,8 @@ func (r realClient) eventually(t *testing.T, uid types.UID, condition func(pod.O
 	return o
 }
 
-func exited(name string) func(pod.Observation) bool {
-	return func(o pod.Observation) bool {
+func exited(name string) func(runtime.PodStatus) bool {
+	return func(o runtime.PodStatus) bool {
 		c, ok := o.Latest(name)
 		return ok && c.State == pod.StateExited
 	}
@@ -236,7 +236,7 @@ func TestRealListing(t *testing.T) {
 				require.Equal(t, o, withTimesOf(o, inspected), "the listing includes the cached details")
 			}
 			require.NoError(t, r.StopSandbox(ctx, sandbox.ID))
-			o := r.eventually(t, a.UID, func(o pod.Observation) bool { return !o.Live() })
+			o := r.eventually(t, a.UID, func(o runtime.PodStatus) bool { return !o.Live() })
 			require.Empty(t, o.Sandboxes[0].IPs)
 			require.NoError(t, r.RemoveSandbox(ctx, sandbox.ID))
 			listing, err = r.List(ctx)
@@ -280,9 +280,9 @@ func watchEvents(t *testing.T, c *runtime.Client) (*eventRecorder, <-chan error)
 		close(out)
 	})
 	tasks.Go(func() {
-		for hint := range out {
+		for event := range out {
 			seen.mu.Lock()
-			seen.seen = append(seen.seen, hint)
+			seen.seen = append(seen.seen, event)
 			seen.mu.Unlock()
 		}
 	})
@@ -349,7 +349,7 @@ func TestRealReconnect(t *testing.T) {
 				return pod.ClassOf(err) == pod.ClassUnavailable
 			}, waitTimeout, 10*time.Millisecond)
 			require.NoError(t, r.containerd.Restart(ctx))
-			after := r.eventually(t, p.UID, func(o pod.Observation) bool { return len(o.Containers) == 1 })
+			after := r.eventually(t, p.UID, func(o runtime.PodStatus) bool { return len(o.Containers) == 1 })
 			require.Equal(t, before.Containers, after.Containers)
 			require.Equal(t, before.Sandboxes, after.Sandboxes)
 			require.NoError(t, r.StopContainer(ctx, ids["main"], time.Second))
@@ -387,7 +387,7 @@ func TestRealLateRuntime(t *testing.T) {
 }
 
 // withTimesOf returns o with the timestamps of other, so that the two can be compared.
-func withTimesOf(other, o pod.Observation) pod.Observation {
+func withTimesOf(other, o runtime.PodStatus) runtime.PodStatus {
 	o.TakenAt, o.DoneAt = other.TakenAt, other.DoneAt
 	return o
 }

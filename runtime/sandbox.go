@@ -39,11 +39,11 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 	if err := c.checkFeatures(ctx, r.Pod); err != nil {
 		return "", err
 	}
-	users, err := c.userRange(r.Pod)
+	idRange, err := c.userNamespaceRange(r.Pod)
 	if err != nil {
 		return "", err
 	}
-	config, err := c.sandboxConfig(r, users)
+	config, err := c.sandboxConfig(r, idRange)
 	if err != nil {
 		return "", err
 	}
@@ -125,10 +125,10 @@ func (c *Client) KillOrphanedShims() {
 	c.processes.killOrphanedShims()
 }
 
-func (c *Client) sandboxConfig(r SandboxRequest, users IDRange) (*runtimeapi.PodSandboxConfig, error) {
+func (c *Client) sandboxConfig(r SandboxRequest, idRange IDRange) (*runtimeapi.PodSandboxConfig, error) {
 	node := c.sandboxNode(r, nil)
 	config, err := convert.SandboxConfig(convert.SandboxInput{
-		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: users,
+		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: idRange,
 		MirrorName: r.MirrorName,
 	})
 	if err == nil && convert.FormatResolvConf(config.GetDnsConfig()) == "" {
@@ -140,7 +140,7 @@ func (c *Client) sandboxConfig(r SandboxRequest, users IDRange) (*runtimeapi.Pod
 
 // sandboxFailure classifies an error of RunPodSandbox.
 func (c *Client) sandboxFailure(ctx context.Context, key types.NamespacedName, err error) error {
-	class := creationClass(err)
+	class := classifyCreateError(err)
 	if cause := c.networkNotReadyError(ctx, class, "create the sandbox of pod "+key.String()); cause != nil {
 		return cause
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // A container receives its custom stop signal, either from the runtime or through SignalContainer.
@@ -22,7 +22,7 @@ func TestRealStopSignal(t *testing.T) {
 			signal := corev1.SIGUSR1
 			p.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{StopSignal: &signal}
 			_, ids := r.start(t, p)
-			running := func(o pod.Observation) bool {
+			running := func(o runtime.PodStatus) bool {
 				c, _ := o.Latest("main")
 				text, err := os.ReadFile(c.LogPath)
 				return err == nil && strings.Contains(string(text), "armed")
@@ -30,9 +30,10 @@ func TestRealStopSignal(t *testing.T) {
 			o := r.eventually(t, p.UID, running)
 			c, _ := o.Latest("main")
 			require.Equal(t, "SIGUSR1", c.Signal)
-			require.Equal(t, strings.Contains(string(flavor), "2"), c.KnowsSignal)
+			runtimeSendsSignal := c.KnowsSignal
+			require.Equal(t, strings.Contains(string(flavor), "2"), runtimeSendsSignal)
 			startedAt := time.Now()
-			if !c.KnowsSignal {
+			if !runtimeSendsSignal {
 				require.NoError(t, r.SignalContainer(t.Context(), ids["main"], c.Signal, time.Minute))
 			}
 			require.NoError(t, r.StopContainer(t.Context(), ids["main"], time.Minute))

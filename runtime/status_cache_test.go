@@ -18,7 +18,7 @@ import (
 )
 
 // inspectUncached inspects a pod with a new client, whose cache is empty.
-func (f fake) inspectUncached(uid types.UID) pod.Observation {
+func (f fake) inspectUncached(uid types.UID) runtime.PodStatus {
 	f.Helper()
 	c := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: f.server.Bufconn()})
 	ctx, cancel := context.WithCancel(f.Context())

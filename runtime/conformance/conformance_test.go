@@ -38,13 +38,13 @@ func openFake(flavor fakecri.Flavor, expectedFlavor conformance.Flavor) func(*te
 			Flavor:           expectedFlavor,
 			Image:            testenv.BusyboxImage,
 			PullImage:        "127.0.0.1:5000/pull:1",
-			SecretImage:      "127.0.0.1:5000/secret:1",
+			SecretImage:      "127.0.0.1:5000/secret:1", // requires credentials
 			MissingImage:     "127.0.0.1:5000/missing:1",
 			UnreachableImage: "127.0.0.1:1/unreachable:1",
 			User:             "me",
 			Password:         "secret",
 			OOMCommand:       []string{"oom"},
-			HoldCommand:      []string{"hold", "41943040"},
+			HoldCommand:      []string{"hold", "41943040"}, // keeps 40 MiB allocated
 		}
 		s := fakecri.New(fakecri.Options{
 			Flavor:   flavor,

@@ -20,8 +20,8 @@ type UsesKey []byte
 // unkeyedPrefix prefixes the unkeyed hashes of containers that older releases created.
 const unkeyedPrefix = "v1-"
 
-// version returns the hash prefix, which changes with the key. Hashes with different prefixes are not comparable
-// (INV-21).
+// version returns the hash prefix, which changes with the key. Hashes with different prefixes are not compared, so that
+// a new key or format restarts no container (INV-21).
 func (k UsesKey) version() string { return "v2" + hex.EncodeToString(k.sum(nil)[:4]) + "-" }
 
 func (k UsesKey) sum(text []byte) []byte {

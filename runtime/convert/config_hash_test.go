@@ -29,6 +29,7 @@ func (h fakeObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 
 // The hash covers only ConfigMap and Secret data that is not updated live in a running container.
 func TestConfigHash(t *testing.T) {
+	hmacKey := UsesKey("k")
 	objects := func(a, b string) fakeObjects {
 		return fakeObjects{
 			configMaps: map[string]*corev1.ConfigMap{"cm": {Data: map[string]string{"a": a, "b": b}, BinaryData: map[string][]byte{"bin": []byte(b)}}},
@@ -68,7 +69,7 @@ func TestConfigHash(t *testing.T) {
 					{ConfigMap: &corev1.ConfigMapProjection{LocalObjectReference: corev1.LocalObjectReference{Name: "cm"}, Items: []corev1.KeyToPath{{Key: "b", Path: "t"}}}},
 				}}}},
 			}
-			hash := func(a, b string) string { return UsesKey("k").Hash(in.Pod, in.Container, objects(a, b), "") }
+			hash := func(a, b string) string { return hmacKey.Hash(in.Pod, in.Container, objects(a, b), "") }
 			first := hash("1", "1")
 			require.Equal(t, first, hash("1", "1"))
 			require.Equal(t, tt.none, first == "")
@@ -77,7 +78,7 @@ func TestConfigHash(t *testing.T) {
 		})
 	}
 	in := mountInput(t, `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a, optional: true}}}]}`)
-	require.NotEqual(t, UsesKey("k").Hash(in.Pod, in.Container, fakeObjects{}, ""), UsesKey("k").Hash(in.Pod, in.Container, objects("1", "1"), ""), "creating an optional object changes the hash")
+	require.NotEqual(t, hmacKey.Hash(in.Pod, in.Container, fakeObjects{}, ""), hmacKey.Hash(in.Pod, in.Container, objects("1", "1"), ""), "creating an optional object changes the hash")
 }
 
 // The node's key prevents brute-forcing a Secret. Unkeyed hashes and those of another key must not cause a restart.
@@ -96,7 +97,7 @@ func TestConfigHashKey(t *testing.T) {
 	require.Equal(t, keyedHash, hash("k", "1234", keyedHash))
 	require.False(t, pod.SameHash(keyedHash, hash("k", "4321", keyedHash)))
 	require.NotContains(t, keyedHash, legacyHash[len("v1-"):])
-	require.True(t, pod.SameHash(keyedHash, hash("another", "1234", keyedHash)), "losing the key must not restart containers")
+	require.True(t, pod.SameHash(keyedHash, hash("another", "1234", keyedHash)), "hashes with different keys count as equal, so that losing the key restarts no container")
 }
 
 func TestDeprecatedUnkeyedHash(t *testing.T) {

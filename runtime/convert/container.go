@@ -69,7 +69,7 @@ func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := mapUsers(in, security, mounts); err != nil {
+	if err := applyIDMappings(in, security, mounts); err != nil {
 		return nil, err
 	}
 	return &runtimeapi.ContainerConfig{

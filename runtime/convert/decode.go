@@ -54,8 +54,8 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 		Attempt:     s.GetMetadata().GetAttempt(),
 		Ready:       s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY,
 		CreatedAt:   timeFromNanos(s.GetCreatedAt()),
-		Made:        s.GetAnnotations()[AnnotationResources], // CPU and memory at creation
-		Users:       parseIDRange(s.GetAnnotations()[AnnotationIDRange]),
+		Made:        s.GetAnnotations()[AnnotationResources],             // CPU and memory at creation
+		Users:       parseIDRange(s.GetAnnotations()[AnnotationIDRange]), // host ID range of the user namespace
 		MirrorName:  mirrorName,
 		Identity:    Identity(s.GetLabels(), s.GetAnnotations()),
 	}
@@ -104,7 +104,7 @@ func Container(c *runtimeapi.Container) ContainerStatus {
 		State:     containerState(c.GetState()),
 		Image:     imageName(c.GetAnnotations(), c.GetImage()),
 		ImageID:   c.GetImageRef(),
-		Hash:      cmp.Or(c.GetAnnotations()[annotationDefinitionHash], c.GetAnnotations()[AnnotationHash]),
+		Hash:      cmp.Or(c.GetAnnotations()[annotationContainerSpecHash], c.GetAnnotations()[AnnotationHash]),
 		Made:      c.GetAnnotations()[AnnotationResources],      // CPU and memory at creation
 		Uses:      c.GetAnnotations()[AnnotationConfigDataHash], // hash of the ConfigMap and Secret data
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],

@@ -17,10 +17,11 @@ import (
 // Any pod identity survives a round trip through labels and annotations.
 func TestIdentityRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
+		const specHash = "v1-abc"
 		name := rapid.StringMatching(`[a-z][a-z0-9.-]{0,80}[a-z]`)
 		want := pod.Identity{
 			UID: types.UID(rapid.StringMatching(`[0-9a-f-]{1,40}`).Draw(t, "uid")),
-			Key: types.NamespacedName{Namespace: name.Draw(t, "namespace"), Name: name.Draw(t, "name")}, Spec: "v1-abc",
+			Key: types.NamespacedName{Namespace: name.Draw(t, "namespace"), Name: name.Draw(t, "name")}, Spec: specHash,
 			GraceSeconds: rapid.Int64Range(0, 1<<40).Draw(t, "grace"),
 			Source:       rapid.SampledFrom([]string{"", "file", "http"}).Draw(t, "source"),
 			Origin:       rapid.String().Draw(t, "origin"),
@@ -31,13 +32,13 @@ func TestIdentityRoundTrip(t *testing.T) {
 			Annotations: map[string]string{pod.SourceAnnotation: want.Source, pod.OriginAnnotation: want.Origin, AnnotationSpecHash: "forged", AnnotationIDRange: "0+65536", AnnotationBootID: "forged"},
 		}}
 		p.Spec.TerminationGracePeriodSeconds = &want.GraceSeconds
-		users := pod.IDRange{First: rapid.Uint32().Draw(t, "first"), Length: rapid.Uint32().Draw(t, "length")}
-		annotations := sandboxAnnotations(SandboxInput{Pod: p, SpecHash: want.Spec, Users: users})
+		idRange := pod.IDRange{First: rapid.Uint32().Draw(t, "first"), Length: rapid.Uint32().Draw(t, "length")}
+		annotations := sandboxAnnotations(SandboxInput{Pod: p, SpecHash: specHash, Users: idRange})
 		require.Equal(t, want, Identity(sandboxLabels(p), annotations))
-		if users.Length == 0 {
-			users = pod.IDRange{}
+		if idRange.Length == 0 {
+			idRange = pod.IDRange{}
 		}
-		require.Equal(t, users, parseIDRange(annotations[AnnotationIDRange]))
+		require.Equal(t, idRange, parseIDRange(annotations[AnnotationIDRange]))
 		require.NotContains(t, annotations, AnnotationBootID)
 		uid, ok := Owned(sandboxLabels(p))
 		require.True(t, ok)
@@ -45,7 +46,8 @@ func TestIdentityRoundTrip(t *testing.T) {
 	})
 }
 
-// A cluster pod's container carries the kubelet's hash, and nodelet's hash is still decoded from it (INV-21).
+// A cluster pod's container carries the kubelet's hash. nodelet's own hash must still be decoded, or an upgrade would
+// restart the container (INV-21).
 func TestContainerHash(t *testing.T) {
 	c := &corev1.Container{Name: "web", Image: "nginx:1.27", Args: []string{"-g", "daemon off;"}}
 	nodeletHash := pod.ContainerHash(c)
@@ -131,7 +133,8 @@ func TestDecodeRecursiveReadOnlyMounts(t *testing.T) {
 	got := ContainerDetails(pod.Container{}, &runtimeapi.ContainerStatus{Mounts: []*runtimeapi.Mount{
 		{ContainerPath: "/a", Readonly: true}, {ContainerPath: "/b", Readonly: true, RecursiveReadOnly: true},
 	}})
-	require.Equal(t, []string{"/b"}, got.ReadOnlyTrees)
+	recursiveReadOnlyMounts := got.ReadOnlyTrees
+	require.Equal(t, []string{"/b"}, recursiveReadOnlyMounts)
 }
 
 func TestEffectiveResources(t *testing.T) {

@@ -14,31 +14,31 @@ func Uses(p *corev1.Pod, c *corev1.Container, objects Objects) string {
 // Deprecated: Use [CPUPolicy.Reversible].
 func (c CPUPolicy) Tells() bool { return c.Reversible() }
 
-// Uses is the released name of Hash.
+// Uses is the former name of Hash.
 //
 // Deprecated: Use [UsesKey.Hash].
 func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
 	return k.Hash(p, c, objects, previous)
 }
 
-// NeedsAbilities is the released name of NeedsFeatureCheck.
+// NeedsAbilities is the former name of NeedsFeatureCheck.
 //
 // Deprecated: Use [NeedsFeatureCheck].
 func NeedsAbilities(p *corev1.Pod) bool { return NeedsFeatureCheck(p) }
 
-// Unmet is the released name of CheckFeatures.
+// Unmet is the former name of CheckFeatures.
 //
 // Deprecated: Use [CheckFeatures].
 func Unmet(p *corev1.Pod, a Abilities) error { return CheckFeatures(p, a) }
 
-// MountsImages is the released name of SupportsImageVolumes.
+// MountsImages is the former name of SupportsImageVolumes.
 //
 // Deprecated: Use [SupportsImageVolumes].
 func MountsImages(runtimeName, runtimeVersion string) (images, subPaths bool) {
 	return SupportsImageVolumes(runtimeName, runtimeVersion)
 }
 
-// The released names of annotations.
+// The former names of annotations.
 const (
 	// Deprecated: Use [AnnotationConfigDataHash].
 	AnnotationUses = AnnotationConfigDataHash

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDeprecatedTells(t *testing.T) {
+func TestDeprecatedAliasOfReversible(t *testing.T) {
 	require.True(t, CPUPolicy{}.Tells())
 	require.False(t, CPUPolicy{Unlimited: true}.Tells())
 }

@@ -77,7 +77,7 @@ func TestContainerRequiresUserNamespace(t *testing.T) {
 	in := ContainerInput{Pod: p, Container: &p.Spec.Containers[0], Node: testNode(), Objects: testObjects{}}
 	_, err := ContainerConfig(in)
 	require.EqualError(t, err, "cannot configure container a of pod shop/p: spec.hostUsers is false, and the sandbox has no user namespace")
-	in.Sandbox.Users = pod.IDRange{First: 1 << 16, Length: 1 << 16}
+	in.Sandbox.Users = pod.IDRange{First: 1 << 16, Length: 1 << 16} // the user namespace's host IDs
 	_, err = ContainerConfig(in)
 	require.NoError(t, err)
 }

@@ -38,15 +38,15 @@ const (
 	AnnotationPodGracePeriod      = "io.kubernetes.pod.terminationGracePeriod"
 	AnnotationContainerKind       = "nodelet.dev/container-kind"
 	AnnotationContainerImage      = "nodelet.dev/image"
-	annotationDefinitionHash      = "nodelet.dev/definition-hash" // nodelet's hash, if AnnotationHash holds the kubelet's
+	annotationContainerSpecHash   = "nodelet.dev/definition-hash" // nodelet's container spec hash, if AnnotationHash holds the kubelet's
 	annotationManifestName        = "nodelet.dev/manifest-name"   // the pod's name, if LabelPodName holds the mirror pod's
 	annotationConfigHash          = "kubernetes.io/config.hash"   // the UID of a static pod
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
-	AnnotationOrigin              = "nodelet.dev/origin"
-	AnnotationConfigDataHash      = "nodelet.dev/uses"  // hash of the ConfigMap and Secret data; see UsesKey
-	AnnotationResources           = "nodelet.dev/sizes" // CPU and memory at creation
-	AnnotationIDRange             = "nodelet.dev/users" // host ID range of the user namespace
+	AnnotationOrigin              = "nodelet.dev/origin" // the manifest's path or URL
+	AnnotationConfigDataHash      = "nodelet.dev/uses"   // hash of the ConfigMap and Secret data
+	AnnotationResources           = "nodelet.dev/sizes"  // CPU and memory at creation
+	AnnotationIDRange             = "nodelet.dev/users"  // host ID range of the user namespace
 	AnnotationBootID              = "nodelet.dev/boot-id"
 	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON; compressed if large
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
@@ -123,7 +123,7 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	c := in.Container
 	a[AnnotationHash] = pod.DefinitionHash(in.Pod, c)
 	if pod.FromCluster(in.Pod) {
-		a[annotationDefinitionHash], a[AnnotationHash] = a[AnnotationHash], kubeletHash(c)
+		a[annotationContainerSpecHash], a[AnnotationHash] = a[AnnotationHash], kubeletHash(c)
 	}
 	a[AnnotationRestartCount] = strconv.FormatUint(uint64(in.Attempt), 10)
 	a[AnnotationContainerKind] = in.Kind.String()

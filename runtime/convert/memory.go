@@ -13,8 +13,8 @@ import (
 type MemoryPolicy struct {
 	// OOMGroup makes the OOM killer kill all of a container's processes.
 	OOMGroup bool
-	// LimitsSwap is set if the node can limit swap. Containers then get none or, with LimitedSwap, a share of
-	// SwapBytes.
+	// LimitsSwap is set if the node supports memory.swap.max. Containers then get no swap or, if swapBehavior is
+	// LimitedSwap, a share of SwapBytes.
 	LimitsSwap  bool
 	LimitedSwap bool
 	SwapBytes   int64

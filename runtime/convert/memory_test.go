@@ -14,8 +14,8 @@ import (
 func TestMemoryFiles(t *testing.T) {
 	const memory = 1 << 30
 	noSwap, quarterOfSwap := map[string]string{"memory.swap.max": "0"}, map[string]string{"memory.swap.max": "536870912"}
-	limited := MemoryPolicy{LimitsSwap: true, LimitedSwap: true, SwapBytes: 2 << 30}
-	tiered := MemoryPolicy{Reserves: true, TieredReservation: true}
+	limited := MemoryPolicy{LimitsSwap: true, LimitedSwap: true, SwapBytes: 2 << 30} // the node supports memory.swap.max
+	tiered := MemoryPolicy{Reserves: true, TieredReservation: true}                  // the node supports memory.min and memory.low
 	reserved := func(minimum, low string) map[string]string {
 		return map[string]string{"memory.min": minimum, "memory.low": low}
 	}

@@ -142,13 +142,13 @@ func sysctls(p *corev1.Pod) map[string]string {
 	return out
 }
 
-func sandboxSecurity(p *corev1.Pod, users IDRange) *runtimeapi.LinuxSandboxSecurityContext {
+func sandboxSecurity(p *corev1.Pod, idRange IDRange) *runtimeapi.LinuxSandboxSecurityContext {
 	out := &runtimeapi.LinuxSandboxSecurityContext{
 		NamespaceOptions: namespaces(p, ""),
 		// The pause process needs nothing that the default profile forbids.
 		Seccomp: &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
 	}
-	out.NamespaceOptions.UsernsOptions = userNamespace(users)
+	out.NamespaceOptions.UsernsOptions = userNamespace(idRange)
 	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
 		out.Privileged = out.Privileged || privileged(c)
 	}

@@ -184,7 +184,7 @@ func (sh *shell) hold(args []string) int {
 		sh.stderr("usage: hold BYTES\n")
 		return 2
 	}
-	sh.process.SetMemoryUsage(bytes) // sets the reported memory usage
+	sh.process.SetMemoryUsage(bytes)
 	return sh.untilTERM()
 }
 

@@ -45,9 +45,9 @@ func parseIDRange(text string) IDRange {
 	return IDRange{First: uint32(from), Length: uint32(count)}
 }
 
-// mapUsers applies the sandbox's ID mapping to a container and its mounts, so that the pod's root owns the files of the
+// applyIDMappings applies the sandbox's ID mapping to a container and its mounts, so that the pod's root owns the files of the
 // host's root. It fails rather than omit a requested user namespace.
-func mapUsers(in ContainerInput, security *runtimeapi.LinuxContainerSecurityContext, mounts []*runtimeapi.Mount) error {
+func applyIDMappings(in ContainerInput, security *runtimeapi.LinuxContainerSecurityContext, mounts []*runtimeapi.Mount) error {
 	if !UserNamespace(in.Pod) {
 		return nil
 	}
