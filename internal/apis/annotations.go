@@ -62,5 +62,5 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 			}
 		}
 	}
-	return append(all, validateVariables(p)...)
+	return append(all, validateEnvVars(p)...)
 }

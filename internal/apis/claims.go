@@ -2,8 +2,8 @@ package apis
 
 import corev1 "k8s.io/api/core/v1"
 
-// ClaimClass is the storage class of claims that name none. A PersistentVolume may name it too.
-const ClaimClass = "nodelet.dev/local"
+// DefaultStorageClass is the storage class of claims that name none. A PersistentVolume may name it too.
+const DefaultStorageClass = "nodelet.dev/local"
 
 // claimTable is the part of the support table about claims.
 func claimTable() map[string]rules {

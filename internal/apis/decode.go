@@ -53,7 +53,7 @@ func Decode(data []byte) iter.Seq2[Document, *Error] {
 type header struct {
 	apiVersion, kind, namespace, name, generateName string
 
-	hook     string // value of hookAnnotation
+	helmHook string // value of helmHookAnnotation
 	hasItems bool
 }
 
@@ -114,7 +114,7 @@ func (d *decoder) header(n *yaml3.Node) header {
 				case "name":
 					text(&h.name, f.value)
 				case "annotations":
-					h.hook = d.hook(f.value)
+					h.helmHook = d.helmHook(f.value)
 				case "generateName":
 					text(&h.generateName, f.value)
 				}
@@ -124,10 +124,10 @@ func (d *decoder) header(n *yaml3.Node) header {
 	return h
 }
 
-// hook returns the value of hookAnnotation among annotations, or "".
-func (d *decoder) hook(annotations *yaml3.Node) string {
+// helmHook returns the value of helmHookAnnotation among annotations, or "".
+func (d *decoder) helmHook(annotations *yaml3.Node) string {
 	for _, f := range d.tree.fields(annotations, 2) {
-		if f.name != hookAnnotation {
+		if f.name != helmHookAnnotation {
 			continue
 		}
 		if n := d.tree.enter(f.value, 3); n != nil && n.Tag == "!!str" {

@@ -16,10 +16,10 @@ const (
 	ReasonNeedsCluster = "NeedsCluster"
 	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
 	ReasonSkipped = "Skipped"
-	// ReasonStoredOnly marks a StoredOnlyObject whose effect depends on other objects, as an Ingress needs a
-	// controller.
+	// ReasonStoredOnly marks an object that nodelet stores but does not reconcile, and whose effect depends on other
+	// objects, as an Ingress needs a controller.
 	ReasonStoredOnly = "Passive"
-	// ReasonMalformed marks a stored-only object that is ignored because of a mistake in it.
+	// ReasonMalformed marks an object that would only be stored, but is ignored because it is invalid.
 	ReasonMalformed = "Malformed"
 )
 
@@ -33,7 +33,7 @@ type Error struct {
 	Field     string // field path; empty for the whole object
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
 	Detail    string // human-readable description
-	// StoredOnly is the object, if it is skipped but to be stored.
+	// StoredOnly is the object, if nodelet stores and serves it without reconciling it.
 	StoredOnly *StoredOnlyObject
 }
 

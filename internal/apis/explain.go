@@ -121,7 +121,7 @@ func (k kind) fieldSupport(path string, t reflect.Type, r rule) FieldSupport {
 	switch r.support {
 	case fieldSupported:
 		if t == reflect.TypeFor[corev1.ResourceList]() && k.name != KindPersistentVolume {
-			row.Reason = otherResources + " are rejected"
+			row.Reason = unsupportedResources + " are rejected"
 		}
 	case fieldRejected:
 		row.Support, row.Reason = SupportRejected, "not supported yet: "+r.reason

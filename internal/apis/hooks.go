@@ -4,12 +4,12 @@ import (
 	"strings"
 )
 
-// hookAnnotation lists the events at which Helm creates an object. `helm template` prints all hooks.
-const hookAnnotation = "helm.sh/hook"
+// helmHookAnnotation lists the events at which Helm creates an object. `helm template` prints all hooks.
+const helmHookAnnotation = "helm.sh/hook"
 
-// hookEvents reports whether an object with this value of hookAnnotation is created at an install and at
+// helmHookEvents reports whether an object with this value of helmHookAnnotation is created at an install and at
 // an upgrade.
-func hookEvents(value string) (install, upgrade bool) {
+func helmHookEvents(value string) (install, upgrade bool) {
 	if value == "" {
 		return true, true
 	}
@@ -26,19 +26,19 @@ func hookEvents(value string) (install, upgrade bool) {
 
 // IsUpgradeHook reports whether annotations mark a Helm hook that runs at upgrades but not at the first install.
 func IsUpgradeHook(annotations map[string]string) bool {
-	install, upgrade := hookEvents(annotations[hookAnnotation])
+	install, upgrade := helmHookEvents(annotations[helmHookAnnotation])
 	return upgrade && !install
 }
 
 // IsInstallHook reports whether annotations mark a Helm hook that runs at the first install but not at upgrades.
 func IsInstallHook(annotations map[string]string) bool {
-	install, upgrade := hookEvents(annotations[hookAnnotation])
+	install, upgrade := helmHookEvents(annotations[helmHookAnnotation])
 	return install && !upgrade
 }
 
 // IsInstalled reports whether Helm creates an object with these annotations at the first install.
 func IsInstalled(annotations map[string]string) bool {
-	install, _ := hookEvents(annotations[hookAnnotation])
+	install, _ := helmHookEvents(annotations[helmHookAnnotation])
 	return install
 }
 
@@ -46,5 +46,5 @@ func IsInstalled(annotations map[string]string) bool {
 // Secret only while it does not exist, and rely on Helm deleting neither hooks nor objects with the policy keep.
 func SurvivesUpgrade(kind string, annotations map[string]string) bool {
 	holdsData := kind == KindSecret || kind == KindConfigMap || kind == KindPersistentVolumeClaim
-	return annotations["helm.sh/resource-policy"] == "keep" || IsInstallHook(annotations) || holdsData && annotations[hookAnnotation] != ""
+	return annotations["helm.sh/resource-policy"] == "keep" || IsInstallHook(annotations) || holdsData && annotations[helmHookAnnotation] != ""
 }

@@ -17,7 +17,7 @@ import (
 // A typo must be an error: ignoring the object would stop the pods of its previous version.
 func checkKind(h header) (field, reason, detail string) {
 	versions := kindNamed(h.kind).versions
-	switch install, upgrade := hookEvents(h.hook); {
+	switch install, upgrade := helmHookEvents(h.helmHook); {
 	case !install && !upgrade:
 		return "", ReasonSkipped, "skipped: Helm test, delete and rollback hooks are not run"
 	case slices.Contains(versions, h.apiVersion):
@@ -62,10 +62,12 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
 }
 
-// CanTakeEffect reports whether a stored-only kind can have the effect that it has in a cluster, given suitable other objects.
+// CanTakeEffect reports whether a kind that nodelet stores without reconciling it can work as in a cluster, as an
+// Ingress does if an ingress controller runs.
 func CanTakeEffect(kind schema.GroupKind) bool {
 	if _, builtin := BuiltinResource(kind); builtin {
-		return newTyped(kind) != nil || slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())
+		return newRBACOrServiceAccount(kind) != nil ||
+			slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())
 	}
 	known, _ := ignoredKind(kind.Kind)
 	return known == "" && IsCustomGroup(kind.Group) && KruiseAdvice(kind.Group, kind.Kind) == ""

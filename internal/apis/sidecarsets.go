@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// setAsPod wraps a set's containers, volumes and pull secrets in a minimal pod, so that pod defaulting and validation
+// sidecarSetAsPod wraps a set's containers, volumes and pull secrets in a minimal pod, so that pod defaulting and validation
 // apply. Field paths are the same in both.
-func setAsPod(s *kruise.SidecarSet) *corev1.Pod {
+func sidecarSetAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "sidecars", Namespace: corev1.NamespaceDefault},
 		Spec: corev1.PodSpec{
@@ -42,12 +42,12 @@ func setAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	return p
 }
 
-// defaultSet returns a copy of a set with both the pod and the SidecarSet defaults. Revision hashes are computed from
+// defaultSidecarSet returns a copy of a set with both the pod and the SidecarSet defaults. Revision hashes are computed from
 // the result.
-func defaultSet(s *kruise.SidecarSet) *kruise.SidecarSet {
+func defaultSidecarSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	out := s.DeepCopy()
 	out.APIVersion, out.Kind = kruise.V1Beta1, kruise.Kind
-	p := Default(setAsPod(s))
+	p := Default(sidecarSetAsPod(s))
 	for i := range out.Spec.InitContainers {
 		out.Spec.InitContainers[i].Container = p.Spec.InitContainers[i]
 	}
@@ -58,27 +58,27 @@ func defaultSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	return kruise.WithDefaults(out)
 }
 
-// validateSet validates a defaulted set, applying the pod rules to its containers, volumes and pull secrets. Its name
+// validateSidecarSet validates a defaulted set, applying the pod rules to its containers, volumes and pull secrets. Its name
 // may contain upper-case letters.
-func validateSet(s *kruise.SidecarSet) field.ErrorList {
+func validateSidecarSet(s *kruise.SidecarSet) field.ErrorList {
 	meta := s.ObjectMeta
 	meta.Name = cmp.Or(meta.Name, "none") // kruise.Validate reports a missing name
 	anyName := func(string, bool) []string { return nil }
 	errs := apivalidation.ValidateObjectMeta(&meta, false, anyName, field.NewPath("metadata"))
 	errs = append(errs, kruise.Validate(s)...)
-	errs = append(errs, Validate(Default(setAsPod(s)))...)
+	errs = append(errs, Validate(Default(sidecarSetAsPod(s)))...)
 	if len(errs) == 0 {
-		errs = validateEmptySlots(s)
+		errs = validateStandbyContainers(s)
 	}
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
-// validateEmptySlots validates the containers with the overrides applied that they get in the idle hot-upgrade slot,
-// which runs hotUpgradeEmptyImage.
-func validateEmptySlots(s *kruise.SidecarSet) field.ErrorList {
+// validateStandbyContainers validates the overrides for the idle container of each hot-upgrade pair, which runs
+// hotUpgradeEmptyImage.
+func validateStandbyContainers(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)
-	for _, e := range Validate(Default(setAsPod(kruise.WithEmptySlots(s)))) {
+	for _, e := range Validate(Default(sidecarSetAsPod(kruise.WithEmptySlots(s)))) {
 		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationEmptySlot], e.Error()))
 	}
 	return all

@@ -46,8 +46,8 @@ type storedOnlyHeader struct {
 	Metadata        metav1.ObjectMeta `json:"metadata"`
 }
 
-// newTyped returns an empty value for StoredOnlyObject.Typed.
-func newTyped(kind schema.GroupKind) runtime.Object {
+// newRBACOrServiceAccount returns an empty value for StoredOnlyObject.Typed.
+func newRBACOrServiceAccount(kind schema.GroupKind) runtime.Object {
 	switch kind.String() {
 	case KindServiceAccount:
 		return &corev1.ServiceAccount{}
@@ -82,7 +82,7 @@ func (p *StoredOnlyObject) UnmarshalJSON(data []byte) error {
 	if KindOf(p) == KindCRD {
 		p.Defines = definedResource(p.Fields["spec"])
 	}
-	if p.Typed = newTyped(p.GroupKind()); p.Typed == nil {
+	if p.Typed = newRBACOrServiceAccount(p.GroupKind()); p.Typed == nil {
 		return nil
 	}
 	body, err := json.Marshal(p.Fields)
@@ -111,7 +111,7 @@ func (d *decoder) attachStoredOnlyObject(n *yaml3.Node, h header, report Error) 
 	}
 	p := &StoredOnlyObject{}
 	var problems []Error
-	switch typed := newTyped(kind.GroupKind()); {
+	switch typed := newRBACOrServiceAccount(kind.GroupKind()); {
 	case builtin && !slices.Contains(r.Versions, kind.Version):
 		problems = []Error{{Field: "apiVersion", Detail: "must be " + r.WithVersion(r.Versions[0]).GroupVersion().String()}}
 	case len(validation.IsDNS1035Label(kind.Version)) > 0:

@@ -81,9 +81,9 @@ func NoEffectMessages(object runtime.Object) []string {
 	})
 	switch o := object.(type) {
 	case *corev1.Pod:
-		messages = append(messages, variablesWithoutEffect(o)...)
+		messages = append(messages, envVarsWithoutEffect(o)...)
 	case *kruise.SidecarSet:
-		messages = append(messages, variablesWithoutEffect(setAsPod(o))...)
+		messages = append(messages, envVarsWithoutEffect(sidecarSetAsPod(o))...)
 	}
 	return messages
 }
@@ -124,8 +124,8 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 	return out
 }
 
-// otherResources describes the unsupported resource names.
-const otherResources = "resources other than cpu, memory, ephemeral-storage, hugepages and extended resources"
+// unsupportedResources describes the unsupported resource names.
+const unsupportedResources = "resources other than cpu, memory, ephemeral-storage, hugepages and extended resources"
 
 // walk visits every field that is set, and reports the rejected and ignored ones.
 func walk(table map[string]rules, v reflect.Value, path *field.Path, report func(*field.Path, rule)) {
@@ -161,7 +161,7 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 			case huge, pod.ExtendedResource(name):
 			case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:
-				report(path.Key(string(name)), rule{support: fieldRejected, reason: otherResources})
+				report(path.Key(string(name)), rule{support: fieldRejected, reason: unsupportedResources})
 			}
 		}
 		return

@@ -110,7 +110,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 		out := copyWithNamespace(o)
 		corev1api.SetObjectDefaults_PersistentVolumeClaim(out)
 		if out.Spec.StorageClassName == nil {
-			out.Spec.StorageClassName = new(ClaimClass)
+			out.Spec.StorageClassName = new(DefaultStorageClass)
 		}
 		return out
 	case *corev1.PersistentVolume:
@@ -128,7 +128,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 	case *discoveryv1.EndpointSlice:
 		return defaultEndpointSlice(o)
 	case *kruise.SidecarSet:
-		return defaultSet(o)
+		return defaultSidecarSet(o)
 	}
 	if TemplateOf(object) != nil {
 		return DefaultWorkload(object)
@@ -159,7 +159,7 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 	case *discoveryv1.EndpointSlice:
 		return validateEndpointSlice(o)
 	case *kruise.SidecarSet:
-		return validateSet(o)
+		return validateSidecarSet(o)
 	}
 	if TemplateOf(object) != nil {
 		return validateWorkload(object)
@@ -167,15 +167,15 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 	return nil
 }
 
-// dropClaimClass hides ClaimClass from upstream validation, which refuses its slash.
-func dropClaimClass(c *core.PersistentVolumeClaim) {
-	if name := c.Spec.StorageClassName; name != nil && *name == ClaimClass {
+// dropDefaultStorageClass hides DefaultStorageClass from upstream validation, which refuses its slash.
+func dropDefaultStorageClass(c *core.PersistentVolumeClaim) {
+	if name := c.Spec.StorageClassName; name != nil && *name == DefaultStorageClass {
 		c.Spec.StorageClassName = nil
 	}
 }
 
 func validateClaim(c *core.PersistentVolumeClaim) field.ErrorList {
-	dropClaimClass(c)
+	dropDefaultStorageClass(c)
 	return validation.ValidatePersistentVolumeClaim(c, validation.ValidationOptionsForPersistentVolumeClaim(c, nil))
 }
 

@@ -14,7 +14,7 @@ import (
 // validateVolume applies the API server's rules and the support table to a defaulted PersistentVolume.
 func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
 	errs := validateAs(v, corev1api.Convert_v1_PersistentVolume_To_core_PersistentVolume, func(v *core.PersistentVolume) field.ErrorList {
-		if v.Spec.StorageClassName == ClaimClass {
+		if v.Spec.StorageClassName == DefaultStorageClass {
 			v.Spec.StorageClassName = "" // upstream refuses the slash
 		}
 		return validation.ValidatePersistentVolume(v, validation.ValidationOptionsForPersistentVolume(v, nil))

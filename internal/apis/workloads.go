@@ -132,7 +132,7 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 	case *appsv1.StatefulSet:
 		errs = validateAs(o, appsapi.Convert_v1_StatefulSet_To_apps_StatefulSet, func(s *apps.StatefulSet) field.ErrorList {
 			for i := range s.Spec.VolumeClaimTemplates {
-				dropClaimClass(&s.Spec.VolumeClaimTemplates[i])
+				dropDefaultStorageClass(&s.Spec.VolumeClaimTemplates[i])
 			}
 			return appsvalidation.ValidateStatefulSet(s, appsvalidation.StatefulSetValidationOptions{},
 				podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))

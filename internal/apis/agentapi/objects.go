@@ -36,8 +36,8 @@ type ServiceState struct {
 // SidecarSetState is an active SidecarSet and its status.
 type SidecarSetState struct {
 	Name   string `json:"name"`
-	Source string `json:"source"`
-	Origin string `json:"origin"`
+	Source string `json:"source"` // the pod source, such as file or http
+	Origin string `json:"origin"` // the manifest's path or URL
 	// Since is the creation time of the oldest retained revision.
 	Since           time.Time     `json:"since,omitzero"`
 	UpdateType      string        `json:"updateType"`
@@ -68,7 +68,7 @@ type SidecarPodState struct {
 	// From and To are revisions; From is empty unless an update is in progress.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
-	// Slots maps each sidecar to its active hot-upgrade slot.
+	// Slots maps each hot-upgrade sidecar to the active one of its two containers.
 	Slots map[string]string `json:"slots,omitempty"`
 	Since time.Time         `json:"since,omitzero"`
 	Error string            `json:"error,omitempty"`
@@ -129,7 +129,7 @@ type ClaimState struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	State     string `json:"state"`
-	// Volume is the name of the PersistentVolume, empty for a claim with its own directory.
+	// Volume is the name of the PersistentVolume. It is empty if nodelet provisioned a local directory for the claim.
 	Volume string `json:"volume,omitempty"`
 	Path   string `json:"path,omitempty"`
 	// SizeBytes is the used disk space, nil if it was not measured.

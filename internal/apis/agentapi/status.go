@@ -87,8 +87,8 @@ type RuntimeState struct {
 // SourceState is the state of one source of pods.
 type SourceState struct {
 	Name     string   `json:"name"`
-	Origin   string   `json:"origin"`
-	Synced   bool     `json:"delivered"`
+	Origin   string   `json:"origin"`    // the path or URL that the source reads
+	Synced   bool     `json:"delivered"` // whether the initial sync has completed
 	Pods     int      `json:"pods"`
 	Problems []string `json:"problems,omitempty"`
 	// Warnings list ignored input that would have changed behaviour.
@@ -101,7 +101,7 @@ type WorkloadState struct {
 	Namespace string      `json:"namespace"`
 	Name      string      `json:"name"`
 	Source    string      `json:"source"`
-	Origin    string      `json:"origin"`
+	Origin    string      `json:"origin"` // the manifest's path or URL
 	Status    apps.Status `json:"status"`
 }
 

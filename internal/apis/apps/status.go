@@ -55,7 +55,7 @@ const (
 const (
 	RolloutProgressing = "Progressing"
 	RolloutComplete    = "Complete"
-	RolloutHeld        = "Held" // it needs an action of the user, such as unpausing
+	RolloutHeld        = "Held" // waiting for the user, for example to resume it
 	RolloutFailed      = "Failed"
 )
 

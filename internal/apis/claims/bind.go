@@ -1,5 +1,5 @@
-// Package claims decides where each standalone PersistentVolumeClaim keeps its data: in a directory of its own, or on a
-// PersistentVolume. It is pure. No decision moves a claim away from its data (INV-31).
+// Package claims binds each standalone PersistentVolumeClaim to a PersistentVolume or to a dynamically provisioned
+// local directory. It is pure. A claim is never rebound in a way that separates it from its data (INV-31).
 package claims
 
 import (
@@ -22,7 +22,7 @@ type Manifests struct {
 	Refused []RejectedVolume
 }
 
-// RejectedVolume is a PersistentVolume that a source did not accept.
+// RejectedVolume is a PersistentVolume whose manifest was rejected. Origin is the manifest's path or URL.
 type RejectedVolume struct{ Name, Origin string }
 
 // Input is what a binding depends on.
@@ -31,11 +31,11 @@ type Input struct {
 	Node *corev1.Node
 	// Bound holds the earlier bindings to volumes, including those of released claims.
 	Bound map[types.NamespacedName]Volume
-	// Occupied holds the claims whose own directory has data or is used by a pod.
+	// Occupied holds the claims whose provisioned directory has data or is used by a pod.
 	Occupied map[types.NamespacedName]bool
 }
 
-// Binding is the storage of one claim. The zero value is the claim's own directory.
+// Binding is the storage of one claim. The zero value means a dynamically provisioned directory.
 type Binding struct {
 	Volume Volume
 	// Pending, if set, is the reason why the claim has no storage yet.
@@ -48,7 +48,7 @@ type Binding struct {
 func Bind(in Input) map[types.NamespacedName]Binding {
 	b := newBinder(in)
 	out := make(map[types.NamespacedName]Binding, len(in.Claims))
-	var occupied []*corev1.PersistentVolumeClaim
+	var directoryInUse []*corev1.PersistentVolumeClaim
 	for _, c := range in.Claims {
 		key := pod.KeyOf(c)
 		switch v, bound := in.Bound[key]; {
@@ -57,7 +57,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier releases stored the data of such a claim there
 			out[key] = Binding{Volume: Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
 		case in.Occupied[key]:
-			occupied = append(occupied, c)
+			directoryInUse = append(directoryInUse, c)
 		default:
 			out[key] = b.choose(c)
 			if name := out[key].Volume.Name; name != "" {
@@ -65,7 +65,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 			}
 		}
 	}
-	for _, c := range occupied { // last, so that they warn only about volumes that stay unused
+	for _, c := range directoryInUse { // last, so that they warn only about volumes that stay unused
 		out[pod.KeyOf(c)] = b.keepDirectory(c)
 	}
 	return out
@@ -122,7 +122,7 @@ func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound Volume) Bindi
 	return out
 }
 
-// keepDirectory returns the binding of a claim that has data in its own directory.
+// keepDirectory returns the binding of a claim that has data in its provisioned directory.
 func (b *binder) keepDirectory(c *corev1.PersistentVolumeClaim) Binding {
 	const keeps = "keeps its own directory, which has data or is in use, and is not bound to %s; see nodelet help storage"
 	switch otherwise := b.choose(c); {

@@ -42,11 +42,11 @@ func TestBind(t *testing.T) {
 	const affinity = ssd + ", nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: zone, operator: In, values: [%s]}]}]}}"
 	volumeA := Volume{Name: "a", Path: "/mnt/a"}
 	for name, test := range map[string]struct {
-		claim    string
-		volumes  []string // named a, b, ...
-		bound    map[string]Volume
-		occupied bool
-		refused  []RejectedVolume
+		claim          string
+		volumes        []string // named a, b, ...
+		bound          map[string]Volume
+		directoryInUse bool
+		refused        []RejectedVolume
 
 		path, pending, warning string
 	}{
@@ -68,9 +68,9 @@ func TestBind(t *testing.T) {
 		"node affinity does not match":           {claim: ssd, volumes: []string{fmt.Sprintf(affinity, "there")}, pending: "nodeAffinity"},
 		"volume rejected in the claim's file":    {refused: []RejectedVolume{{"nfs", "app.yaml"}}, pending: "nfs in app.yaml is refused"},
 		"volume rejected in another file":        {refused: []RejectedVolume{{"nfs", "other.yaml"}}},
-		"claim directory has data":               {occupied: true},
-		"claim directory has data and a volume matches":  {occupied: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
-		"claim directory has data and volumeName is set": {occupied: true, claim: "volumeName: a", warning: "keeps its own directory"},
+		"claim directory has data":               {directoryInUse: true},
+		"claim directory has data and a volume matches":  {directoryInUse: true, volumes: []string{ref}, warning: "is not bound to PersistentVolume a"},
+		"claim directory has data and volumeName is set": {directoryInUse: true, claim: "volumeName: a", warning: "keeps its own directory"},
 		"a better volume appears":                        {bound: map[string]Volume{"db": volumeA}, volumes: []string{ssd, ref}, path: "/mnt/a"},
 		"bound volume is deleted":                        {bound: map[string]Volume{"db": volumeA}, path: "/mnt/a", warning: "no manifest declares"},
 		"volumeName changes":                             {bound: map[string]Volume{"db": volumeA}, claim: "volumeName: b", volumes: []string{"", ""}, path: "/mnt/a", warning: "cannot change"},
@@ -79,7 +79,7 @@ func TestBind(t *testing.T) {
 		"bound volume is renamed":                        {bound: map[string]Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, Occupied: map[types.NamespacedName]bool{keyOf("db"): test.occupied}}
+			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, Occupied: map[types.NamespacedName]bool{keyOf("db"): test.directoryInUse}}
 			in.Node.Labels = map[string]string{"zone": "here"}
 			in.Claims, in.Refused = append(in.Claims, claim(t, "db", test.claim)), test.refused
 			for i, spec := range test.volumes {

@@ -35,7 +35,8 @@ func (b *binder) match(c *corev1.PersistentVolumeClaim) (*corev1.PersistentVolum
 	return nil, strings.Join(reasons, "; ")
 }
 
-// candidates returns the volumes to consider, best first. required is false if the claim can have a directory instead.
+// candidates returns the volumes to consider, best first. required is false if the claim may fall back to dynamic
+// provisioning.
 func (b *binder) candidates(c *corev1.PersistentVolumeClaim) (list []*corev1.PersistentVolume, required bool) {
 	var named, ofClass []*corev1.PersistentVolume
 	for _, v := range b.Volumes {
@@ -108,7 +109,7 @@ func refersTo(v *corev1.PersistentVolume, c *corev1.PersistentVolumeClaim) bool 
 }
 
 func claimClass(c *corev1.PersistentVolumeClaim) string {
-	return cmp.Or(c.Annotations[corev1.BetaStorageClassAnnotation], ptr.Deref(c.Spec.StorageClassName, apis.ClaimClass))
+	return cmp.Or(c.Annotations[corev1.BetaStorageClassAnnotation], ptr.Deref(c.Spec.StorageClassName, apis.DefaultStorageClass))
 }
 
 func volumeClass(v *corev1.PersistentVolume) string {
@@ -117,10 +118,10 @@ func volumeClass(v *corev1.PersistentVolume) string {
 
 // requestsNonDefaultClass reports whether a claim requests a class other than the default; "" requests a volume without a class.
 func requestsNonDefaultClass(c *corev1.PersistentVolumeClaim) bool {
-	return claimClass(c) != apis.ClaimClass
+	return claimClass(c) != apis.DefaultStorageClass
 }
 
 // sameClass treats the default class as no class, like a cluster without a default StorageClass.
 func sameClass(c *corev1.PersistentVolumeClaim, v *corev1.PersistentVolume) bool {
-	return cmp.Or(claimClass(c), apis.ClaimClass) == cmp.Or(volumeClass(v), apis.ClaimClass)
+	return cmp.Or(claimClass(c), apis.DefaultStorageClass) == cmp.Or(volumeClass(v), apis.DefaultStorageClass)
 }

@@ -26,15 +26,15 @@ type ShutdownPriority struct {
 	ShutdownGracePeriodSeconds int32 `json:"shutdownGracePeriodSeconds"`
 }
 
-// ShutdownLevel is the grace period of the pods with a priority less than Below that are in no earlier level. The
-// last level covers all remaining priorities.
+// ShutdownLevel is a priority group of a graceful node shutdown: the pods with a priority less than Below that are in
+// no earlier group. The last group covers all remaining priorities.
 type ShutdownLevel struct {
 	Below int64
 	Grace time.Duration
 }
 
-// ShutdownLevels returns the levels in the order in which their pods stop, or nil if graceful shutdown is
-// disabled. Each level gets at least one second, the shortest grace period of a container.
+// ShutdownLevels returns the priority groups in the order in which their pods stop, or nil if graceful shutdown is
+// disabled. Each group gets at least one second, the shortest grace period of a container.
 func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	if list := c.ShutdownGracePeriodByPodPriority; len(list) > 0 {
 		list = slices.Clone(list)
@@ -60,12 +60,12 @@ func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	return []ShutdownLevel{{criticalPriority, truncateGrace(total - critical)}, {math.MaxInt64, truncateGrace(critical)}}
 }
 
-// ShutdownDelay returns how long a shutdown must be delayed to stop all levels, or zero if there are none.
+// ShutdownDelay returns how long a shutdown must be delayed to stop all groups, or zero if there are none.
 func ShutdownDelay(levels []ShutdownLevel) time.Duration {
 	if len(levels) == 0 {
 		return 0
 	}
-	totalGrace := pod.ShutdownSlack
+	totalGrace := pod.ShutdownSlack // time for killed containers to exit
 	for _, l := range levels {
 		totalGrace += l.Grace
 	}

@@ -28,7 +28,8 @@ const (
 	// take to become ready. Both are in seconds.
 	AnnotationMinReady = "nodelet.dev/min-ready-seconds"
 	AnnotationDeadline = "nodelet.dev/progress-deadline-seconds"
-	// AnnotationDrain is how many seconds the old hot-upgrade slot has to stop. The default is the pod's grace period.
+	// AnnotationDrain is the termination grace period, in seconds, of the old container in a hot upgrade. It defaults
+	// to the pod's.
 	AnnotationDrain = "nodelet.dev/drain-seconds"
 	// AnnotationOnFailure is Hold or Rollback. It applies to a pod that misses the deadline.
 	AnnotationOnFailure = "nodelet.dev/on-failure"
@@ -36,7 +37,7 @@ const (
 	// and then counts as unavailable until it matches the second.
 	AnnotationPreGate  = "nodelet.dev/pre-update-gate"
 	AnnotationPostGate = "nodelet.dev/post-update-gate"
-	// AnnotationEmptySlot is a JSON object that maps container names to an [EmptySlot].
+	// AnnotationEmptySlot is a JSON object that maps container names to an [StandbyOverrides].
 	AnnotationEmptySlot = "nodelet.dev/empty-slot"
 )
 
@@ -55,9 +56,9 @@ const (
 // deadlineDefault is the default progress deadline, the same as for Deployments.
 const deadlineDefault = 600 * time.Second
 
-// EmptySlot overrides fields of the hot-upgrade slot that runs the empty image. It replaces all probes, so an
-// omitted probe is removed.
-type EmptySlot struct {
+// StandbyOverrides overrides fields of the idle container of a hot-upgrade pair, which runs hotUpgradeEmptyImage. It
+// replaces all probes, so an omitted probe is removed.
+type StandbyOverrides struct {
 	Resources      *corev1.ResourceRequirements `json:"resources,omitempty"`
 	StartupProbe   *corev1.Probe                `json:"startupProbe,omitempty"`
 	LivenessProbe  *corev1.Probe                `json:"livenessProbe,omitempty"`
@@ -70,7 +71,7 @@ type Extension struct {
 	MinReady, Deadline                   time.Duration
 	PreGate, PostGate                    labels.Selector // nil if unset
 	DrainSeconds                         *int64          // nil if unset
-	emptySlots                           map[string]EmptySlot
+	standbyOverrides                     map[string]StandbyOverrides
 }
 
 // ExtensionOf parses the annotations of a set. Invalid values, which Validate rejects, yield the default.
@@ -91,7 +92,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 		PreGate:   r.selector(AnnotationPreGate),
 		PostGate:  r.selector(AnnotationPostGate),
 	}
-	out.emptySlots, out.DrainSeconds = r.slots(s), r.drain(s)
+	out.standbyOverrides, out.DrainSeconds = r.standbyOverrides(s), r.drain(s)
 	if out.Deadline <= out.MinReady {
 		r.invalid(AnnotationDeadline, "must be more than "+AnnotationMinReady+", or no pod could become ready in time")
 	}
@@ -178,12 +179,12 @@ func (r *annotationParser) selector(key string) labels.Selector {
 	return parsed
 }
 
-func (r *annotationParser) slots(s *SidecarSet) map[string]EmptySlot {
+func (r *annotationParser) standbyOverrides(s *SidecarSet) map[string]StandbyOverrides {
 	value, given := r.values[AnnotationEmptySlot]
 	if !given {
 		return nil
 	}
-	var out map[string]EmptySlot
+	var out map[string]StandbyOverrides
 	decoder := json.NewDecoder(strings.NewReader(value))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&out); err != nil {
@@ -198,7 +199,7 @@ func (r *annotationParser) slots(s *SidecarSet) map[string]EmptySlot {
 	return out
 }
 
-// WithEmptySlots returns a copy of the set with the EmptySlot overrides applied to its hot-upgrade containers.
+// WithEmptySlots returns a copy of the set with the StandbyOverrides overrides applied to its hot-upgrade containers.
 // Images are unchanged.
 func WithEmptySlots(s *SidecarSet) *SidecarSet {
 	out := s.DeepCopy()
@@ -210,9 +211,9 @@ func WithEmptySlots(s *SidecarSet) *SidecarSet {
 	return out
 }
 
-// ApplyEmptySlot applies the EmptySlot overrides of the container named base to c.
+// ApplyEmptySlot applies the StandbyOverrides overrides of the container named base to c.
 func ApplyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
-	overrides, given := ExtensionOf(s).emptySlots[base]
+	overrides, given := ExtensionOf(s).standbyOverrides[base]
 	if !given {
 		return
 	}

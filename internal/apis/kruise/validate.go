@@ -40,7 +40,7 @@ func Validate(s *SidecarSet) field.ErrorList {
 	for i := range s.Spec.InitContainers {
 		all = append(all, validateContainer(&s.Spec.InitContainers[i], spec.Child("initContainers").Index(i), false)...)
 	}
-	all = append(all, validateSlotNames(&s.Spec, spec)...)
+	all = append(all, validateHotUpgradeNames(&s.Spec, spec)...)
 	all = append(all, validateCanary(s)...)
 	extension, errs := readExtension(s)
 	all = append(all, errs...)
@@ -65,7 +65,7 @@ func validateSelector(s *metav1.LabelSelector, path *field.Path) field.ErrorList
 	return all
 }
 
-func validateContainer(c *Container, path *field.Path, main bool) field.ErrorList {
+func validateContainer(c *Container, path *field.Path, isRegular bool) field.ErrorList {
 	var all field.ErrorList
 	all = append(all, oneOf(path.Child("podInjectPolicy"), c.PodInjectPolicy, BeforeApp, AfterApp)...)
 	upgrade := path.Child("upgradeStrategy")
@@ -81,7 +81,7 @@ func validateContainer(c *Container, path *field.Path, main bool) field.ErrorLis
 		all = append(all, validateTransferEnv(&c.TransferEnv[i], path.Child("transferEnv").Index(i))...)
 	}
 	if c.ResourcesPolicy != nil {
-		if !main && !IsNative(*c) {
+		if !isRegular && !IsNative(*c) {
 			all = append(all, field.Forbidden(path.Child("resourcesPolicy"), "may not be set on a regular init container"))
 		}
 		if len(c.Resources.Limits)+len(c.Resources.Requests) > 0 {
@@ -142,19 +142,20 @@ func validateExpression(path *field.Path, expression, variable string) field.Err
 	return nil
 }
 
-// validateSlotNames checks that the names of hot-upgrade slots are unique and not too long.
-func validateSlotNames(spec *Spec, path *field.Path) field.ErrorList {
+// validateHotUpgradeNames checks that the two containers of each hot-upgrade sidecar, NAME-1 and NAME-2, have unique
+// names that are not too long.
+func validateHotUpgradeNames(spec *Spec, path *field.Path) field.ErrorList {
 	usedNames := map[string]bool{}
 	for _, list := range [][]Container{spec.Containers, spec.InitContainers} {
 		for i := range list {
 			usedNames[list[i].Name] = true
 		}
 	}
-	all := slotNameErrors(spec.Containers, usedNames, path.Child("containers"))
-	return append(all, slotNameErrors(spec.InitContainers, usedNames, path.Child("initContainers"))...)
+	all := hotUpgradeNameErrors(spec.Containers, usedNames, path.Child("containers"))
+	return append(all, hotUpgradeNameErrors(spec.InitContainers, usedNames, path.Child("initContainers"))...)
 }
 
-func slotNameErrors(list []Container, usedNames map[string]bool, path *field.Path) field.ErrorList {
+func hotUpgradeNameErrors(list []Container, usedNames map[string]bool, path *field.Path) field.ErrorList {
 	var all field.ErrorList
 	for i := range list {
 		c := &list[i]

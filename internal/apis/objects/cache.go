@@ -57,23 +57,23 @@ type byKey map[pod.ObjectKey]Object
 func NewCache() *Cache { return &Cache{sources: map[string]map[Kind]byKey{}} }
 
 // Replace replaces all objects of a source, and returns the changes as Update does.
-func (h *Cache) Replace(source string, all ...Object) (changes []Ref) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	before := h.sources[source]
-	h.sources[source] = byKind(all)
-	return changesOf(before, h.sources[source])
+func (c *Cache) Replace(source string, all ...Object) (changes []Ref) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.sources[source]
+	c.sources[source] = byKind(all)
+	return changesOf(before, c.sources[source])
 }
 
 // Update removes and then adds objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
-func (h *Cache) Update(source string, removed, added []Object) (changes []Ref) {
+func (c *Cache) Update(source string, removed, added []Object) (changes []Ref) {
 	before, after := byKind(removed), byKind(added)
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.sources[source] == nil {
-		h.sources[source] = map[Kind]byKey{}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.sources[source] == nil {
+		c.sources[source] = map[Kind]byKey{}
 	}
-	current := h.sources[source]
+	current := c.sources[source]
 	for kind, list := range before {
 		for key := range list {
 			list[key] = current[kind][key] // compare with the cached copy, which is defaulted
@@ -125,11 +125,11 @@ func changed(kind Kind, before, after byKey) []Ref {
 }
 
 // Get returns one object, or nil.
-func (h *Cache) Get(kind Kind, key pod.ObjectKey) Object {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for _, name := range slices.Sorted(maps.Keys(h.sources)) {
-		if o, ok := h.sources[name][kind][key]; ok {
+func (c *Cache) Get(kind Kind, key pod.ObjectKey) Object {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, name := range slices.Sorted(maps.Keys(c.sources)) {
+		if o, ok := c.sources[name][kind][key]; ok {
 			return o
 		}
 	}
@@ -137,14 +137,14 @@ func (h *Cache) Get(kind Kind, key pod.ObjectKey) Object {
 }
 
 // List returns the objects of a kind, ordered by namespace and name. A cluster object and a local one may share a name.
-func (h *Cache) List(kind Kind) []Object { return h.list(kind, true) }
+func (c *Cache) List(kind Kind) []Object { return c.list(kind, true) }
 
-func (h *Cache) list(kind Kind, withCluster bool) []Object {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
+func (c *Cache) list(kind Kind, withCluster bool) []Object {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
 	merged := byKey{}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(h.sources))) {
-		for key, o := range h.sources[name][kind] {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(c.sources))) {
+		for key, o := range c.sources[name][kind] {
 			if withCluster || !key.Cluster {
 				merged[key] = o
 			}
@@ -158,65 +158,65 @@ func (h *Cache) list(kind Kind, withCluster bool) []Object {
 }
 
 // ConfigMap returns a ConfigMap by key.
-func (h *Cache) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
-	o, ok := h.Get(ConfigMap, key).(*corev1.ConfigMap)
+func (c *Cache) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
+	o, ok := c.Get(ConfigMap, key).(*corev1.ConfigMap)
 	return o, ok
 }
 
 // Secret returns a Secret by key.
-func (h *Cache) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
-	o, ok := h.Get(Secret, key).(*corev1.Secret)
+func (c *Cache) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+	o, ok := c.Get(Secret, key).(*corev1.Secret)
 	return o, ok
 }
 
 // Claim returns a PersistentVolumeClaim by key.
-func (h *Cache) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
-	o, ok := h.Get(Claim, key).(*corev1.PersistentVolumeClaim)
+func (c *Cache) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
+	o, ok := c.Get(Claim, key).(*corev1.PersistentVolumeClaim)
 	return o, ok
 }
 
 // PriorityClasses lists the PriorityClasses.
-func (h *Cache) PriorityClasses() []*schedulingv1.PriorityClass {
-	return OfType[*schedulingv1.PriorityClass](h.List(PriorityClass))
+func (c *Cache) PriorityClasses() []*schedulingv1.PriorityClass {
+	return OfType[*schedulingv1.PriorityClass](c.List(PriorityClass))
 }
 
 // Services lists the Services.
-func (h *Cache) Services() []*corev1.Service {
-	return OfType[*corev1.Service](h.List(apis.KindService))
+func (c *Cache) Services() []*corev1.Service {
+	return OfType[*corev1.Service](c.List(apis.KindService))
 }
 
 // LocalServices lists the Services that do not come from a cluster.
-func (h *Cache) LocalServices() []*corev1.Service {
-	return OfType[*corev1.Service](h.list(apis.KindService, false))
+func (c *Cache) LocalServices() []*corev1.Service {
+	return OfType[*corev1.Service](c.list(apis.KindService, false))
 }
 
 // Endpoints lists the Endpoints and the EndpointSlices.
-func (h *Cache) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
-	return OfType[*corev1.Endpoints](h.List(apis.KindEndpoints)), OfType[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
+func (c *Cache) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
+	return OfType[*corev1.Endpoints](c.List(apis.KindEndpoints)), OfType[*discoveryv1.EndpointSlice](c.List(apis.KindEndpointSlice))
 }
 
-// StoredOnlyObjects lists the objects of all stored-only kinds.
-func (h *Cache) StoredOnlyObjects() (out []Object) {
+// StoredOnlyObjects lists the objects that nodelet stores but does not reconcile, such as Roles and Ingresses.
+func (c *Cache) StoredOnlyObjects() (out []Object) {
 	kinds := map[Kind]bool{}
-	h.mu.RLock()
-	for _, source := range h.sources {
+	c.mu.RLock()
+	for _, source := range c.sources {
 		for kind := range source {
 			kinds[kind] = true
 		}
 	}
-	h.mu.RUnlock()
+	c.mu.RUnlock()
 	for _, kind := range apis.Kinds() {
 		delete(kinds, Kind(kind))
 	}
 	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
-		out = append(out, h.List(kind)...)
+		out = append(out, c.List(kind)...)
 	}
 	return out
 }
 
 // ServiceAccount returns a local ServiceAccount without its metadata, or nil.
-func (h *Cache) ServiceAccount(key types.NamespacedName) (account *corev1.ServiceAccount) {
-	if p, ok := h.Get(apis.KindServiceAccount, pod.ObjectKey{NamespacedName: key}).(*apis.StoredOnlyObject); ok {
+func (c *Cache) ServiceAccount(key types.NamespacedName) (account *corev1.ServiceAccount) {
+	if p, ok := c.Get(apis.KindServiceAccount, pod.ObjectKey{NamespacedName: key}).(*apis.StoredOnlyObject); ok {
 		account, _ = p.Typed.(*corev1.ServiceAccount)
 	}
 	return account

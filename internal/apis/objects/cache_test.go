@@ -23,29 +23,29 @@ func secret(name, value string) *corev1.Secret {
 
 // Replace swaps all objects of a source and returns the changed ones.
 func TestReplace(t *testing.T) {
-	h := objects.NewCache()
+	cache := objects.NewCache()
 	key := func(name string) types.NamespacedName { return types.NamespacedName{Namespace: "shop", Name: name} }
 	localKey := func(name string) pod.ObjectKey { return pod.ObjectKey{NamespacedName: key(name)} }
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}, {Kind: "Secret", NamespacedName: key("s")}},
-		h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
-	require.Empty(t, h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
+		cache.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
+	require.Empty(t, cache.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}},
-		h.Replace("file", configMap("a", "2"), secret("s", "1")))
-	a, ok := h.ConfigMap(localKey("a"))
+		cache.Replace("file", configMap("a", "2"), secret("s", "1")))
+	a, ok := cache.ConfigMap(localKey("a"))
 	require.True(t, ok)
 	require.Equal(t, "2", a.Data["k"])
-	_, ok = h.ConfigMap(localKey("b"))
+	_, ok = cache.ConfigMap(localKey("b"))
 	require.False(t, ok)
-	_, ok = h.Secret(pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "other", Name: "s"}})
+	_, ok = cache.Secret(pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "other", Name: "s"}})
 	require.False(t, ok)
 
-	h.Replace("http", configMap("a", "3"), configMap("c", "3"))
-	a, _ = h.ConfigMap(localKey("a"))
+	cache.Replace("http", configMap("a", "3"), configMap("c", "3"))
+	a, _ = cache.ConfigMap(localKey("a"))
 	require.Equal(t, "2", a.Data["k"], "the first source by name wins")
-	_, ok = h.ConfigMap(localKey("c"))
+	_, ok = cache.ConfigMap(localKey("c"))
 	require.True(t, ok)
-	h.Replace("file")
-	a, _ = h.ConfigMap(localKey("a"))
+	cache.Replace("file")
+	a, _ = cache.ConfigMap(localKey("a"))
 	require.Equal(t, "3", a.Data["k"])
 }
 
@@ -57,35 +57,35 @@ func TestCluster(t *testing.T) {
 	clusterConfigMap := configMap("a", "theirs")
 	clusterConfigMap.Annotations = clusterPod.Annotations
 
-	h := objects.NewCache()
+	cache := objects.NewCache()
 	value := func(p *corev1.Pod) string {
-		o, ok := h.ConfigMap(pod.RefKey(p, "a"))
+		o, ok := cache.ConfigMap(pod.RefKey(p, "a"))
 		if !ok {
 			return ""
 		}
 		return o.Data["k"]
 	}
-	h.Replace(pod.ClusterSource, clusterConfigMap)
+	cache.Replace(pod.ClusterSource, clusterConfigMap)
 	require.Equal(t, "theirs", value(clusterPod))
 	require.Empty(t, value(localPod))
-	h.Replace("file", configMap("a", "ours"))
+	cache.Replace("file", configMap("a", "ours"))
 	require.Equal(t, "theirs", value(clusterPod))
 	require.Equal(t, "ours", value(localPod))
-	h.Replace(pod.ClusterSource)
+	cache.Replace(pod.ClusterSource)
 	require.Empty(t, value(clusterPod))
 }
 
 // If several sources declare a class, the first source by name wins.
 func TestPriorityClasses(t *testing.T) {
-	h := objects.NewCache()
+	cache := objects.NewCache()
 	class := func(name string, value int32) *schedulingv1.PriorityClass {
 		return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
 	}
-	require.Empty(t, h.PriorityClasses())
-	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", NamespacedName: types.NamespacedName{Name: "b"}}}, h.Replace("http", class("b", 1)))
-	h.Replace("file", class("b", 2), class("a", 3))
-	require.Equal(t, []*schedulingv1.PriorityClass{class("a", 3), class("b", 2)}, h.PriorityClasses())
-	require.Empty(t, h.Replace("file", class("a", 3), class("b", 2)))
-	h.Replace("file")
-	require.Equal(t, []*schedulingv1.PriorityClass{class("b", 1)}, h.PriorityClasses())
+	require.Empty(t, cache.PriorityClasses())
+	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", NamespacedName: types.NamespacedName{Name: "b"}}}, cache.Replace("http", class("b", 1)))
+	cache.Replace("file", class("b", 2), class("a", 3))
+	require.Equal(t, []*schedulingv1.PriorityClass{class("a", 3), class("b", 2)}, cache.PriorityClasses())
+	require.Empty(t, cache.Replace("file", class("a", 3), class("b", 2)))
+	cache.Replace("file")
+	require.Equal(t, []*schedulingv1.PriorityClass{class("b", 1)}, cache.PriorityClasses())
 }

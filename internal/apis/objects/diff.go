@@ -1,6 +1,6 @@
 package objects
 
-// Diff returns the objects that only before has, and those that only after has. Delivered objects are immutable, so it
+// Diff returns the objects that only before has, and those that only after has. A source's objects are immutable, so it
 // compares pointers and reads no object: an updated object is in both results.
 func Diff[T comparable](before, after []T) (removed, added []T) {
 	for len(before) > 0 && len(after) > 0 && before[0] == after[0] {

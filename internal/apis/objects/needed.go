@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Needed lists the images, claims, ConfigMaps and Secrets that are still in use, with their users sorted by owner.
+// Needed lists the images, claims, ConfigMaps and Secrets that are still in use, with their referrers sorted by owner.
 // Garbage collection and deletion check it first.
 type Needed struct {
 	// Images are keyed by the name or ID as it is written, not normalized.
@@ -20,7 +20,7 @@ type Needed struct {
 	// Objects omits objects from the API server, which manages their lifetime.
 	Objects map[Ref][]User
 
-	// UnsyncedSources names the sources that have not delivered yet.
+	// UnsyncedSources names the pod sources that have not completed their initial sync.
 	UnsyncedSources []string
 	// RuntimeListed reports whether the initial relist has completed.
 	RuntimeListed bool
@@ -28,7 +28,7 @@ type Needed struct {
 	HasUnknownPods bool
 }
 
-// User is one reason why an image or an object is needed.
+// User is a manifest, pod or revision that references an image or an object.
 type User struct {
 	// Owner is a workload, a bare Pod or a SidecarSet.
 	Owner apps.Key
@@ -60,7 +60,7 @@ func (n Needed) ObjectsComplete() bool { return n.PodsKnown() && n.UnsyncedLocal
 // PodsKnown reports whether the specs of all running pods are known.
 func (n Needed) PodsKnown() bool { return n.RuntimeListed && !n.HasUnknownPods }
 
-// UnsyncedLocalSource names a source other than the cluster that has not delivered yet, or returns "".
+// UnsyncedLocalSource names a source other than the cluster that has not synced yet, or returns "".
 func (n Needed) UnsyncedLocalSource() string {
 	for _, name := range n.UnsyncedSources {
 		if name != pod.ClusterSource {

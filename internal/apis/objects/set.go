@@ -30,7 +30,8 @@ const FileSource = "file"
 type Set struct {
 	// Source is the name that the pods carry in pod.SourceAnnotation.
 	Source string
-	// Pods are not defaulted. They have a namespace and origin annotations, and are sorted by namespace and name.
+	// Pods are not defaulted. They have a namespace, are annotated with their manifest's path or URL, and are sorted by
+	// namespace and name.
 	Pods []*corev1.Pod
 	// Objects are the objects of every kind for which IsNonWorkload is true, in a stable order. OfType selects one kind.
 	Objects []Object
@@ -59,10 +60,10 @@ func (s *Set) Equal(other *Set) bool {
 		slices.Equal(s.Blocked, other.Blocked)
 }
 
-// BlockedPod is a pod that its source cannot deliver yet.
+// BlockedPod is a pod that its source withholds until the objects that it references can be read.
 type BlockedPod struct {
 	Pod *corev1.Pod
-	Why pod.Wait
+	Why pod.Wait // the waiting reason and message
 }
 
 // IsNonWorkload reports whether an object is only looked up, unlike the pods, workloads and SidecarSets that the pod manager runs.

@@ -46,7 +46,7 @@ func New(list []objects.Object) Policy {
 			p.roles[pod.KeyOf(o)] = role{rules: typed.Rules}
 		case *rbacv1.ClusterRole:
 			r := role{labels: o.Labels, rules: typed.Rules}
-			if typed.AggregationRule != nil { // the controller of a cluster overwrites the rules
+			if typed.AggregationRule != nil { // in a cluster, the ClusterRole aggregation controller overwrites the rules
 				r.rules, r.aggregates = nil, typed.AggregationRule.ClusterRoleSelectors
 			}
 			p.roles[pod.KeyOf(o)] = r

@@ -24,7 +24,7 @@ const (
 	Metadata                 // applied to the running pod
 	ImageUpdate              // images: only those containers are replaced
 	Resize                   // cpu and memory
-	Replace                  // the old instance terminates, then a new one starts
+	Replace                  // the old pod terminates, then a new one starts
 )
 
 // Classify compares two declared versions of a pod. Both are defaulted first, so making a default explicit is not a change.
@@ -136,11 +136,10 @@ func commonContainersEqual(a, b []corev1.EphemeralContainer) bool {
 	})
 }
 
-// Apply returns the effective pod of an instance: the new version with defaults and the instance's UID. If old is
-// not nil, its creation time, node, priority and overhead are kept, even if the PriorityClass or RuntimeClass has
-// changed.
-func Apply(old, user *corev1.Pod, uid types.UID) *corev1.Pod {
-	out := apis.Default(user)
+// Apply returns the pod to run: the declared pod with defaults and the given UID. If old is not nil, its creation time,
+// node, priority and overhead are kept, even if the PriorityClass or RuntimeClass has changed.
+func Apply(old, declared *corev1.Pod, uid types.UID) *corev1.Pod {
+	out := apis.Default(declared)
 	out.UID = uid
 	if old != nil {
 		out.CreationTimestamp = old.CreationTimestamp

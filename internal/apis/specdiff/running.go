@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// RunningPod is a workload's pod, as applied and as observed.
+// RunningPod is a workload's pod with its status in the container runtime.
 type RunningPod struct {
 	Pod      *corev1.Pod
-	Observed pod.Observation
+	Observed pod.Observation // runtime pod status
 	// ConfigHash hashes the current ConfigMaps and Secrets of a container.
 	ConfigHash pod.ConfigHashFunc
 }
@@ -35,8 +35,8 @@ func (r RunningPod) recreates(next *corev1.Pod, c *corev1.Container) bool {
 	if old == nil || pod.KindOf(&next.Spec, c.Name) == pod.KindInit {
 		return false
 	}
-	if inst, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier in-place update
-		return !inst.Matches(next, c)
+	if status, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier in-place update
+		return !status.Matches(next, c)
 	}
 	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
 }
@@ -96,32 +96,34 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 	if old == nil {
 		return ""
 	}
-	inst, _ := r.Observed.Latest(c.Name)
+	status, _ := r.Observed.Latest(c.Name)
 	if r.recreates(next, c) {
 		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}
 		// An earlier update may already have created the replacement container.
-		if replacement, found := r.Observed.Successor(inst); found && replacement.Matches(next, c) {
+		if replacement, found := r.Observed.Successor(status); found && replacement.Matches(next, c) {
 			return r.configDrift(next, replacement)
 		}
 		return ""
 	}
 	isInit := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
 	switch {
-	case (isInit || !inst.TracksStartValues()) &&
+	case (isInit || !status.TracksStartValues()) &&
 		!slices.Equal(pod.StartupDownwardAPIValues(r.Pod, old), pod.StartupDownwardAPIValues(next, c)):
 		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
 	case isInit && pod.RestartsOnLowerMemoryLimit(next) && pod.ResourcesOf(&c.Resources).LowersMemoryLimit(pod.ResourcesOf(&old.Resources)):
 		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
 	}
-	return r.configDrift(next, inst)
+	return r.configDrift(next, status)
 }
 
 // configDrift checks whether a container that is not recreated was started with outdated ConfigMaps or Secrets.
-func (r RunningPod) configDrift(next *corev1.Pod, inst pod.Container) string {
-	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.ConfigHash(next, inst.Name)) {
+func (r RunningPod) configDrift(next *corev1.Pod, status pod.Container) string {
+	hashAtStart := status.Uses
+	if hashAtStart == "" || slices.Contains(pod.RestartsOnChange(next), status.Name) ||
+		pod.SameHash(hashAtStart, r.ConfigHash(next, status.Name)) {
 		return ""
 	}
-	return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", inst.Name)
+	return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", status.Name)
 }

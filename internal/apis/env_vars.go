@@ -13,8 +13,8 @@ func envPath(list string, index int, name string) *field.Path {
 	return field.NewPath("spec", list).Index(index).Child("env").Key(name)
 }
 
-// validateVariables validates the container environment variables that nodelet interprets.
-func validateVariables(p *corev1.Pod) field.ErrorList {
+// validateEnvVars validates the container environment variables that nodelet interprets.
+func validateEnvVars(p *corev1.Pod) field.ErrorList {
 	var all field.ErrorList
 	for i := range p.Spec.Containers {
 		c := &p.Spec.Containers[i]
@@ -31,8 +31,8 @@ func validateVariables(p *corev1.Pod) field.ErrorList {
 	return all
 }
 
-// variablesWithoutEffect returns a message for each of those variables that has no effect where it is set.
-func variablesWithoutEffect(p *corev1.Pod) []string {
+// envVarsWithoutEffect returns a message for each of those variables that has no effect where it is set.
+func envVarsWithoutEffect(p *corev1.Pod) []string {
 	var messages []string
 	report := func(list string, i int, name, reason string) {
 		messages = append(messages, fmt.Sprintf("%s has no effect: %s", envPath(list, i, name), reason))
