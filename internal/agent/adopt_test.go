@@ -197,8 +197,8 @@ func TestForeignSandboxes(t *testing.T) {
 	})
 }
 
-// A stored terminating instance is not mistaken for the desired one.
-func TestTwoStoredInstances(t *testing.T) {
+// A terminating pod in the state file is not mistaken for the desired pod of the same name.
+func TestTwoStoredPodsWithOneName(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.send("file", newPod("a"))
 		uid := s.uid("a")
@@ -218,9 +218,9 @@ func TestTwoStoredInstances(t *testing.T) {
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Empty(s, s.stopTimeouts("a"))
-		instances, err := s.a.store.All()
+		storedPods, err := s.a.store.All()
 		require.NoError(s, err)
-		require.Len(s, instances, 1)
+		require.Len(s, storedPods, 1)
 	})
 }
 
@@ -288,10 +288,10 @@ func TestAdoptionWaitsForPredecessor(t *testing.T) {
 		s.stop()
 		db, err := store.Open(filepath.Join(s.cfg.RootDirectory, stateFile))
 		require.NoError(s, err)
-		instances, err := db.All()
+		storedPods, err := db.All()
 		require.NoError(s, err)
 		require.NoError(s, db.Delete(uid))
-		old := instances[0]
+		old := storedPods[0]
 		old.Pod.UID, old.Record = "old", pod.Record{Stop: &pod.Stop{Delete: true}}
 		require.NoError(s, db.Put(old))
 		require.NoError(s, db.Close())
@@ -301,8 +301,8 @@ func TestAdoptionWaitsForPredecessor(t *testing.T) {
 		require.Equal(s, uid, s.uid("a"))
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Len(s, s.calls("StartContainer", "a"), 1)
-		instances, err = s.a.store.All()
+		storedPods, err = s.a.store.All()
 		require.NoError(s, err)
-		require.Len(s, instances, 1)
+		require.Len(s, storedPods, 1)
 	})
 }

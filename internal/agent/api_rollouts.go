@@ -26,10 +26,12 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 		a.WaitForSync(ctx)
 	}
 	snapshot := a.Snapshot()
-	if !snapshot.Known {
+	if !snapshot.Initialized {
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	return agentapi.RolloutList{ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.Complete, Items: a.RolloutsOf(snapshot)}, nil
+	return agentapi.RolloutList{
+		ManifestDir: a.StartupConfig.StaticPodPath, Partial: !snapshot.AllSourcesSynced, Items: a.RolloutsOf(snapshot),
+	}, nil
 }
 
 // waitForLoop waits until the sync loop has handled and published the source updates that it has received.

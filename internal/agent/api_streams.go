@@ -61,17 +61,17 @@ func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report pod
 	if kind == pod.KindUnknown {
 		return "", agentapi.NewStatusError(http.StatusNotFound, "container %q not found in pod %q", q.Container, q.Pod)
 	}
-	inst, _ := report.Observed.Latest(q.Container)
-	if inst.State != pod.StateRunning {
+	container, _ := report.Observed.Latest(q.Container)
+	if container.State != pod.StateRunning {
 		return "", agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is not running%s",
 			q.Container, q.Pod, suspensionDetail(report))
 	}
 	s := runtime.Streams{Stdin: q.Stdin, Stdout: q.Stdout, Stderr: q.Stderr, TTY: q.TTY}
 	if q.Kind == agentapi.StreamExec {
-		return a.client.Exec(ctx, inst.ID, q.Command, s)
+		return a.client.Exec(ctx, container.ID, q.Command, s)
 	}
 	// The TTY setting is fixed when the container is created.
 	s.TTY = spec.TTY
 	s.Stderr = s.Stderr && !s.TTY
-	return a.client.Attach(ctx, inst.ID, s)
+	return a.client.Attach(ctx, container.ID, s)
 }

@@ -68,11 +68,11 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		}
 		overrides.clock = &clock
 	}
-	guard, err := admission.NewGuard()
+	securityChecker, err := admission.NewGuard()
 	if err != nil {
 		return nil, err
 	}
-	db, salvage, err := store.OpenOrSalvage(filepath.Join(cfg.RootDirectory, stateFile), time.Now())
+	db, corruption, err := store.OpenOrSalvage(filepath.Join(cfg.RootDirectory, stateFile), time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -86,11 +86,11 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		cfg: cfg, store: db, events: newEvents(nodeInfo, version, db, agentMetrics.Event), backends: newGroup(), controlLoops: newGroup(),
 	}
 	a.statsProvider = sync.OnceValues(func() (*stats.Provider, error) { return a.nodeStats.NewProvider(nodeInfo.Name) })
-	if salvage != nil {
+	if corruption != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
 			Message: fmt.Sprintf("%v; the file is kept as %s for %d days, and running pods are adopted without their history",
-				salvage.Cause, salvage.MovedTo, store.DamagedDays),
+				corruption.Cause, corruption.MovedTo, store.DamagedDays),
 		})
 	}
 	if a.storedPods, err = db.All(); err != nil {
@@ -107,7 +107,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		a.ruleWatcher = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
 	a.noPlugins, a.noInotify = overrides.noPlugins, overrides.noInotify
-	if err := a.buildLoop(overrides, guard); err != nil {
+	if err := a.buildLoop(overrides, securityChecker); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
 	if newState {
@@ -117,7 +117,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(overrides hostOverrides, guard *admission.Guard) error {
+func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Guard) error {
 	r := a.components
 	statsSource := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.NodeInfo.MemoryBytes,
@@ -155,7 +155,8 @@ func (a *Agent) buildLoop(overrides hostOverrides, guard *admission.Guard) error
 	})
 	r.Metrics.Watch(view.Scrape)
 	shutdown := shutdownHandler{
-		Watcher: overrides.shutdownWatcher, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
+		Watcher: overrides.shutdownWatcher, GracePeriodsByPriority: a.cfg.ShutdownLevels(),
+		Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	host := &hostNode{
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
@@ -166,14 +167,16 @@ func (a *Agent) buildLoop(overrides hostOverrides, guard *admission.Guard) error
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
-		ConfigHash: func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") }, CheckObjects: r.checkObjects,
+		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, Guard: securityChecker,
+		AccountSecrets: r.Images.AccountSecrets,
+		ConfigHash:     func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") },
+		CheckObjects:   r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, checkpoints, shutdown)
 	r.Images.Needed = a.loop.referencedObjects
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
-		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDead: r.RemoveDead,
+		SetConditions: host.publishPressures, Stats: overrides.statsSource, RemoveDeadContainers: r.RemoveDeadContainers,
 		PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim,
 		Disk: disk,
 	})
@@ -199,7 +202,7 @@ func (a *Agent) newSyncLoop(
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
 		housekeeper: housekeeping.New(housekeeping.Options{
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
-			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, InitialListing: r.Adoption,
+			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, InitialListing: r.InitialListing,
 		}),
 		health: view.Health, objects: checkpoints, pleg: r.PLEG, claims: r.Volumes.Claims, userNamespaces: r.UserNamespaces, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(checkpoints.Services()) },
@@ -218,7 +221,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
-			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI, PLEG: r.PLEG, Adoption: r.Adoption,
+			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI, PLEG: r.PLEG, InitialListing: r.InitialListing,
 		},
 		Volumes: workerdeps.Volumes{
 			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.StartupConfig.ClusterDomain},

@@ -28,14 +28,14 @@ const (
 
 // bindClaims assigns storage to the declared PersistentVolumeClaims. It returns the claims that changed, and records
 // events for them.
-func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
-	store, superseded := l.claims, needed.SupersededClaims()
+func (l *syncLoop) bindClaims(references objects.Needed) (changed []objects.Ref) {
+	store, superseded := l.claims, references.SupersededClaims()
 	l.hasRetainedClaims = len(superseded) > 0
 	for _, key := range store.RetainForOwners(superseded) { // first, so that no pod misses a claim that Bind releases
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.NodeInfo.Name, Labels: l.config().Labels}}
-	for _, key := range store.Bind(l.objects.Storage(), node, needed.ClaimInUse) {
+	for _, key := range store.Bind(l.objects.Storage(), node, references.ClaimInUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 		switch c, found := store.Get(key); {
 		case !found:
@@ -102,11 +102,11 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 // Claims implements server.Storage.
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	out := agentapi.ClaimList{Warning: a.stateLostWarning, Items: []agentapi.ClaimState{}}
-	needed, err := a.loop.referencedObjects(ctx)
+	references, err := a.loop.referencedObjects(ctx)
 	if err != nil {
 		return out, err
 	}
-	if why := unsyncedSourceReason(needed); why != "" {
+	if why := unsyncedSourceReason(references); why != "" {
 		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
 	}
 	list, err := a.loop.claims.List()
@@ -115,7 +115,7 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 	for _, c := range list {
 		item := agentapi.ClaimState{
 			Namespace: c.Key.Namespace, Name: c.Key.Name, State: agentapi.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
-			Users: slices.Concat(needed.ClaimUsers(c.Key)), Message: claimMessage(c),
+			Users: slices.Concat(references.ClaimUsers(c.Key)), Message: claimMessage(c),
 		}
 		switch {
 		case c.Pending != "":
@@ -143,8 +143,8 @@ func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
 }
 
 // unsyncedSourceReason names a standalone source whose claims and pods are still unknown, or returns "".
-func unsyncedSourceReason(needed objects.Needed) string {
-	if name := needed.UnsyncedLocalSource(); name != "" {
+func unsyncedSourceReason(references objects.Needed) string {
+	if name := references.UnsyncedLocalSource(); name != "" {
 		return "the " + name + " source has not been read yet"
 	}
 	return ""
@@ -155,8 +155,8 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
 	return l.call(ctx, func() error {
 		c, found := store.Get(key)
-		needed := l.manager.Needed()
-		switch pods, owners := needed.ClaimUsers(key); {
+		references := l.manager.Needed()
+		switch pods, owners := references.ClaimUsers(key); {
 		case !found:
 			return agentapi.NewStatusError(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
 		case len(pods) > 0:
@@ -164,11 +164,11 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		case len(owners) > 0:
 			return agentapi.NewStatusError(http.StatusConflict, "it is in use by %s, in its manifest or in a revision that may be restored",
 				strings.Join(owners, ", "))
-		case !needed.PodsKnown():
+		case !references.PodsKnown():
 			return agentapi.NewStatusError(http.StatusConflict,
 				"it may be in use: the agent has not identified all running pods; see nodelet status")
-		case unsyncedSourceReason(needed) != "":
-			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", unsyncedSourceReason(needed))
+		case unsyncedSourceReason(references) != "":
+			return agentapi.NewStatusError(http.StatusConflict, "it may be in use: %s", unsyncedSourceReason(references))
 		}
 		if err := store.Delete(c); err != nil {
 			return agentapi.NewStatusError(http.StatusConflict, "%v", err)

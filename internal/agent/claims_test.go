@@ -18,8 +18,8 @@ import (
 
 var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
 
-// podWithClaim returns a set with pod a and its claim.
-func podWithClaim(name string) objects.Set {
+// podAndClaimManifests returns a set with pod a and its claim.
+func podAndClaimManifests(name string) objects.Set {
 	consumer := newPod("a")
 	consumer.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
@@ -55,8 +55,8 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 		broken := objects.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
 		for _, set := range []objects.Set{
 			{},
-			{Pods: podWithClaim("data").Pods},
-			podWithClaim("renamed"),
+			{Pods: podAndClaimManifests("data").Pods},
+			podAndClaimManifests("renamed"),
 			{Problems: []objects.Problem{broken}},
 			{Problems: []objects.Problem{{Origin: "/file", Reason: objects.ReasonMissing}}},
 			{IncompleteOrigins: []string{"/file/data"}},
@@ -70,7 +70,7 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 			s.sendSet(set)
 			s.advance(time.Minute)
 			require.Equal(s, agentapi.ClaimReleased, claimStates(s)["data"])
-			s.sendSet(podWithClaim("data"))
+			s.sendSet(podAndClaimManifests("data"))
 			s.advance(time.Minute)
 			require.Equal(s, []string{"a main"}, s.running())
 			require.Equal(s, agentapi.ClaimBound, claimStates(s)["data"])
@@ -97,7 +97,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-				s.sendSet(podWithClaim("data"))
+				s.sendSet(podAndClaimManifests("data"))
 				dataFile := writeClaimFile(s, "data/rows")
 				s.stop()
 				require.NoError(s, damage(filepath.Join(s.cfg.RootDirectory, stateFile)))
@@ -114,7 +114,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 
 func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
-		set := podWithClaim("data")
+		set := podAndClaimManifests("data")
 		objects.OfType[*corev1.PersistentVolumeClaim](set.Objects)[0].Spec.VolumeName = "disk"
 		s.sendSet(set)
 		s.restart() // the stored claim gets no directory either

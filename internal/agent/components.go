@@ -67,7 +67,7 @@ type components struct {
 	commonDeps
 	Client         *runtime.Client
 	PLEG           *pleg.PLEG
-	Adoption       *housekeeping.InitialListing
+	InitialListing *housekeeping.InitialListing
 	Images         *images.Manager
 	Logs           *logs.Manager
 	Activity       *activity.Tracker
@@ -95,7 +95,7 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 	r := &components{
 		commonDeps: o, UserNamespaces: node.NewUserRanges(o.Store), ProbeMetrics: metrics.NewProbes(o.Pods.Has),
 		configHashKey: loadConfigHashKey(o.Store), tracer: newTracer(o.StartupConfig, o.NodeInfo.Name, o.Version),
-		Adoption: housekeeping.NewInitialListing(),
+		InitialListing: housekeeping.NewInitialListing(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
@@ -120,7 +120,7 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 		PodLogsDir: o.StartupConfig.PodLogsDir, LinksDir: logLinksDir(o.StartupConfig),
 		OnError: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
-	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
+	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDeadContainers)
 	r.Logs = logs.New(o.StartupConfig.PodLogsDir, o.Pods, r.Volumes, overrides.noInotify)
 	r.Logs.NodeName = o.NodeInfo.Name
 	return r
@@ -206,7 +206,7 @@ func (r *components) Connect(ctx context.Context) error {
 func (r *components) Run(ctx context.Context) error {
 	tasks, ctx := errgroup.WithContext(ctx)
 	tasks.Go(func() error {
-		r.PLEG.Seed(r.Adoption.Wait(ctx))
+		r.PLEG.Seed(r.InitialListing.Wait(ctx))
 		r.PLEG.Run(ctx)
 		return nil
 	})
@@ -227,8 +227,8 @@ func (r *components) Close(ctx context.Context) {
 	r.Cgroups.Close()
 }
 
-// RemoveDead removes as many dead containers as possible.
-func (r *components) RemoveDead(ctx context.Context) error {
+// RemoveDeadContainers removes as many dead containers as possible.
+func (r *components) RemoveDeadContainers(ctx context.Context) error {
 	c := *r.containerGC
 	c.Completed = func(uid types.UID) bool { return canRemoveDeadContainers(r.Pods, uid) }
 	return c.Collect(ctx)

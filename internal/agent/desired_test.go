@@ -31,9 +31,9 @@ func TestPodLifecycle(t *testing.T) {
 		require.Equal(s, []string{"b main"}, s.running())
 		require.Len(s, s.a.Pods(s.Context()).Items, 1)
 		require.Equal(s, []int64{20}, s.stopTimeouts("a"))
-		instances, err := s.a.store.All()
+		storedPods, err := s.a.store.All()
 		require.NoError(s, err)
-		require.Len(s, instances, 1)
+		require.Len(s, storedPods, 1)
 		require.Len(s, s.cri.Snapshot().Sandboxes, 1)
 	})
 }
@@ -54,8 +54,8 @@ func TestIdleAgent(t *testing.T) {
 	})
 }
 
-// The old instance terminates first, with its own grace period. The new one has a different UID and starts after the
-// old one is cleaned up (INV-4).
+// The old pod terminates first, with its own grace period. The new one has a different UID and starts after the old one
+// is cleaned up (INV-4).
 func TestReplace(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		p := newPod("a")

@@ -247,13 +247,13 @@ func TestInitContainerDevicesAreReused(t *testing.T) {
 	})
 }
 
-func TestHotUpgradeSlotsKeepTheirDevices(t *testing.T) {
+func TestHotUpgradeContainersKeepTheirDevices(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		plugin := s.plugin("x", "y")
 		deliver := func(image string) {
 			set := s.newSidecarSet("mesh", hotUpgradeSpec(image))
 			set.Spec.Containers[0].Resources = gpus(1)
-			s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("a"))
+			s.sendWithSidecarSets([]*kruise.SidecarSet{set}, selectedPod("a"))
 			s.advance(5 * time.Minute)
 		}
 		deliver("proxy:1")
@@ -266,14 +266,14 @@ func TestHotUpgradeSlotsKeepTheirDevices(t *testing.T) {
 	})
 }
 
-func TestIdleHotUpgradeSlotReleasesDevices(t *testing.T) {
+func TestIdleHotUpgradeContainerReleasesDevices(t *testing.T) {
 	withAgent(t, fakecri.Options{}, fileSource, func(s *testAgent) {
 		s.plugin("x", "y")
 		deliver := func(image string, pods ...*corev1.Pod) {
 			set := s.newSidecarSet("mesh", hotUpgradeSpec(image))
 			set.Annotations["nodelet.dev/empty-slot"] = `{"mesh": {"resources": {}}}`
 			set.Spec.Containers[0].Resources = gpus(1)
-			s.sendWithSets([]*kruise.SidecarSet{set}, append(pods, selectedPod("a"))...)
+			s.sendWithSidecarSets([]*kruise.SidecarSet{set}, append(pods, selectedPod("a"))...)
 			s.advance(5 * time.Minute)
 		}
 		deliver("proxy:1")

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// The dump has each pod's record, last plan, in-flight actions and wait reasons, and no sensitive values.
+// The dump has each pod's checkpoint, planned and in-flight actions and waiting reasons, and no sensitive values.
 func TestStateDump(t *testing.T) {
 	images := []fakecri.Image{{Ref: "slow:1", PullLatency: time.Hour}}
 	withAgent(t, fakecri.Options{Images: images}, fileSource, func(s *testAgent) {
@@ -44,22 +44,22 @@ func TestStateDump(t *testing.T) {
 		require.True(s, d.Agent.Sources[0].Synced)
 		require.EqualValues(s, 110, d.Config.MaxPods)
 		require.Empty(s, d.PLEG.Problem)
-		require.False(s, d.PLEG.Relisted.IsZero())
+		require.False(s, d.PLEG.LastRelist.IsZero())
 		require.Len(s, d.Pods, 2)
 
 		p := d.Pods[0]
 		require.Equal(s, []string{"crash", "shop", "syncing", "file"}, []string{p.Name, p.Namespace, p.Phase, p.Source})
 		require.True(s, p.HasWorker)
 		require.Equal(s, map[string]string{"main": "app:1"}, p.Images)
-		require.Equal(s, "CrashLoopBackOff", p.Waits[0].Reason)
+		require.Equal(s, "CrashLoopBackOff", p.WaitingReasons[0].Reason)
 		require.EqualValues(s, 3, p.Record.Containers["main"].Exit.ExitCode)
 		require.Nil(s, p.Record.Status)
-		require.True(s, p.Memory.VolumesReady)
+		require.True(s, p.InMemory.VolumesReady)
 		require.WithinRange(s, p.Plan.WakeAt, time.Now(), time.Now().Add(10*time.Second))
-		require.Equal(s, "exited", p.Observed.Containers[0].State)
-		require.True(s, p.Observed.Sandboxes[0].Ready)
-		require.NotEmpty(s, p.Observed.Sandboxes[0].Spec)
-		require.NotEmpty(s, p.Observed.Containers[0].Hash)
+		require.Equal(s, "exited", p.RuntimeStatus.Containers[0].State)
+		require.True(s, p.RuntimeStatus.Sandboxes[0].Ready)
+		require.NotEmpty(s, p.RuntimeStatus.Sandboxes[0].SpecHash)
+		require.NotEmpty(s, p.RuntimeStatus.Containers[0].Hash)
 
 		p = d.Pods[1]
 		require.Equal(s, []string{"pull-image main slow:1 attempt=0"}, p.Plan.Background)

@@ -33,11 +33,11 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// release describes the state files in testdata/NAME.
+// release describes the state files in testdata/NAME, which that nodelet release wrote.
 type release struct {
 	name, format string
 	files        []string
-	kinds        string // all kinds stored in the files
+	kinds        string // the bbolt bucket names and metadata keys in the files, as that release spelled them
 }
 
 func releases() []release {
@@ -59,7 +59,7 @@ func releases() []release {
 func TestMigrationChangesOnlyTheFormat(t *testing.T) {
 	for _, r := range releases() {
 		for _, name := range r.files {
-			_, path, want := openReleased(t, r.name, name)
+			_, path, want := openReleaseFixture(t, r.name, name)
 			require.Equal(t, r.format, want["meta"]["format"])
 			want["meta"]["format"] = strconv.Itoa(store.Format)
 			require.Equal(t, want, dumpState(t, path), "%s/%s as a crash directly after Open would leave it", r.name, name)
@@ -77,7 +77,7 @@ func TestReleasedStateOpensWhole(t *testing.T) {
 func (rel release) requireLosslessDecode(t *testing.T) {
 	kinds := sets.New[string]()
 	for _, name := range rel.files {
-		db, path, released := openReleased(t, rel.name, name)
+		db, path, released := openReleaseFixture(t, rel.name, name)
 		instances, err := db.All()
 		require.NoError(t, err)
 		require.Len(t, instances, len(released["instances"]))
@@ -120,7 +120,7 @@ func (rel release) requireLosslessDecode(t *testing.T) {
 }
 
 func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
-	db, _, _ := openReleased(t, "1873f70", "standalone")
+	db, _, _ := openReleaseFixture(t, "1873f70", "standalone")
 	objectCache := objects.NewCache()
 	checkpoint.Open(db, objectCache)
 	settings, found := objectCache.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
@@ -161,8 +161,8 @@ func requireSameFields(t *testing.T, path string, old, current json.RawMessage) 
 	}
 }
 
-// openReleased opens a copy of a fixture, and returns its content from before the migration.
-func openReleased(t *testing.T, release, name string) (db *store.Store, path string, content map[string]map[string]string) {
+// openReleaseFixture opens a copy of a fixture, and returns its content from before the migration.
+func openReleaseFixture(t *testing.T, release, name string) (db *store.Store, path string, content map[string]map[string]string) {
 	t.Helper()
 	packed, err := os.ReadFile(filepath.Join("testdata", release, name+".db.gz"))
 	require.NoError(t, err)

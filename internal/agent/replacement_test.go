@@ -362,7 +362,7 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 	crash := func(context.Context, *fakecri.Process) int { return 1 }
 	withAgent(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": crash}}, fileSource, func(s *testAgent) {
 		apply := func(image string, pods ...*corev1.Pod) {
-			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image))}, pods...)
+			s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image))}, pods...)
 			s.advance(30 * time.Second)
 		}
 		apply("log:1", selectedPod("a"), selectedPod("b"))

@@ -68,7 +68,7 @@ func TestImageGCKeepsReferencedImages(t *testing.T) {
 
 // mountClaim replaces the fixture's other objects with one PersistentVolumeClaim, and mounts it in the pod template.
 func (r *rolloutFixture) mountClaim(name string) {
-	set := podWithClaim(name)
+	set := podAndClaimManifests(name)
 	r.set.Objects, r.web.Spec.Template.Spec.Volumes = set.Objects, set.Pods[0].Spec.Volumes
 	r.mainContainer().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
 }
@@ -99,7 +99,7 @@ func TestRollbackMountsReleasedClaim(t *testing.T) {
 				require.Equal(r, "+web-0=1", r.apply())
 				r.reboot()
 				r.expect(apps.ReasonRolledBack, "web-0=1")
-				r.set.Pods = podWithClaim("data").Pods
+				r.set.Pods = podAndClaimManifests("data").Pods
 				require.Empty(r, r.apply(), "another pod waits for the released claim")
 
 				r.set.Pods = nil

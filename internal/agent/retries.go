@@ -56,7 +56,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		status, err := w.runtime.Status(ctx)
 		return err == nil && status.NetworkReady
 	})
-	appeared := func(image string, need pod.ImageNeed) bool {
+	appeared := func(image string, pullOptions pod.ImageNeed) bool {
 		waiting = true
 		if _, checked := seen[image]; !checked {
 			ref, err := w.runtime.ImageRef(ctx, image)
@@ -67,7 +67,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		}
 		// With the policy Always, only an image that has just appeared justifies a retry.
 		before, known := w.imagePresent[image]
-		return seen[image] && !before && (known || !need.Always)
+		return seen[image] && !before && (known || !pullOptions.Always)
 	}
 	w.images.RetryUpdates(appeared)
 	for _, r := range w.pods.Started() {
@@ -77,8 +77,8 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		if !lacksImage(r) {
 			continue
 		}
-		for image, need := range pod.NeededImages(r.Pod) {
-			if appeared(image, need) {
+		for image, pullOptions := range pod.NeededImages(r.Pod) {
+			if appeared(image, pullOptions) {
 				unblocked = append(unblocked, r.Pod.UID)
 			}
 		}

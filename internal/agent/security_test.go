@@ -160,8 +160,8 @@ func TestPodSecuritySidecars(t *testing.T) {
 		s.reloadWith(enforce("baseline"))
 		set := []*kruise.SidecarSet{s.newSidecarSet("logs",
 			"selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'log:1', securityContext: {privileged: true}}]", "nodelet.dev/existing-pods: Inject")}
-		s.sendWithSets(nil, selectedPod("a"))
-		s.sendWithSets(set, selectedPod("a"))
+		s.sendWithSidecarSets(nil, selectedPod("a"))
+		s.sendWithSidecarSets(set, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(s, "main=app:1", s.images("a"))
 		s.reloadWith(func(c *config.Configuration) { c.PodSecurity.Warn = "restricted" })

@@ -49,12 +49,12 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 // shutdownHandler converts shutdown signals to pod manager events. It runs on the sync loop. All fields except
 // Watcher are required.
 type shutdownHandler struct {
-	Watcher shutdownWatcher // nil if graceful shutdown is disabled
-	Levels  []config.ShutdownLevel
-	Store   *store.Store
-	Events  *events.Log
-	Metrics *metrics.Metrics
-	Health  *introspection.Health
+	Watcher                shutdownWatcher // nil if graceful shutdown is disabled
+	GracePeriodsByPriority []config.ShutdownLevel
+	Store                  *store.Store
+	Events                 *events.Log
+	Metrics                *metrics.Metrics
+	Health                 *introspection.Health
 }
 
 // Changes returns the channel of shutdown signals.
@@ -91,7 +91,7 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, suspended bool) podma
 	}
 	h.Events.Node(corev1.EventTypeWarning, podmanager.ReasonShutdown, "Node is shutting down; stopping pods")
 	h.saveTimes(shutdownTimes{Start: time.Now()})
-	return podmanager.Shutdown{PriorityGroups: shutdownLevels(h.Levels, s.MaxDelay)}
+	return podmanager.Shutdown{PriorityGroups: priorityGroups(h.GracePeriodsByPriority, s.MaxDelay)}
 }
 
 // PodsStopped lets the shutdown proceed after the pods have stopped or timed out.
@@ -106,9 +106,9 @@ func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
 	h.Watcher.Release()
 }
 
-// shutdownLevels returns the grace period of each priority group, scaled down proportionally if logind allows less than
+// priorityGroups returns the grace period of each priority group, scaled down proportionally if logind allows less than
 // their total. Otherwise the highest-priority pods, which stop last, would get no time.
-func shutdownLevels(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.PriorityGroup {
+func priorityGroups(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.PriorityGroup {
 	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.PriorityGroup, 0, len(configured))
 	for _, l := range configured {

@@ -19,6 +19,6 @@ func TestShutdownGracePeriodScaling(t *testing.T) {
 		0: {20 * time.Second, 10 * time.Second}, 32 * time.Second: {20 * time.Second, 10 * time.Second}, time.Hour: {20 * time.Second, 10 * time.Second},
 		17 * time.Second: {10 * time.Second, 5 * time.Second}, 5 * time.Second: {2 * time.Second, time.Second}, time.Second: {time.Second, time.Second},
 	} {
-		require.Equal(t, []podmanager.PriorityGroup{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, shutdownLevels(configured, maxDelay), maxDelay)
+		require.Equal(t, []podmanager.PriorityGroup{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, priorityGroups(configured, maxDelay), maxDelay)
 	}
 }

@@ -23,7 +23,7 @@ func withCrashingSidecar(t *testing.T, spec func(image string) string, test func
 			for _, name := range names {
 				pods = append(pods, selectedPod(name))
 			}
-			s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", spec(image), `nodelet.dev/min-ready-seconds: "12"`)}, pods...)
+			s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", spec(image), `nodelet.dev/min-ready-seconds: "12"`)}, pods...)
 		}
 		apply("log:1", "a", "b")
 		s.advance(time.Minute)

@@ -106,16 +106,16 @@ func upgradeWithCrash(t *testing.T, crashStep string) (finalState string, r *cra
 		sets := func(version string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:"+version)), s.newSidecarSet("mesh", hotUpgradeSpec("mesh:"+version))}
 		}
-		s.sendWithSets(sets("1"), pods...)
+		s.sendWithSidecarSets(sets("1"), pods...)
 		s.advance(2 * time.Minute)
 		s.a.store.Observe(func(time.Duration, error) { r.committed() })
 		r.mu.Lock()
 		r.armed = true
 		r.mu.Unlock()
-		s.sendWithSets(sets("2"), pods...)
+		s.sendWithSidecarSets(sets("2"), pods...)
 		for range 40 {
 			if r.restartIfCrashed() {
-				s.sendWithSets(sets("2"), pods...)
+				s.sendWithSidecarSets(sets("2"), pods...)
 			}
 			s.advance(10 * time.Second)
 		}

@@ -47,7 +47,7 @@ func podWithMountsAndEnv(name string) *corev1.Pod {
 // name, label and annotation.
 func TestKruiseInjection(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("rich", fullSidecarSpec)}, podWithMountsAndEnv("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("rich", fullSidecarSpec)}, podWithMountsAndEnv("web"))
 		require.Equal(t, "early=early:1 late=late:1 main=app:1", s.images("web"))
 		p := s.getPod("web")
 		var names []string
@@ -66,7 +66,7 @@ func TestKruiseInjection(t *testing.T) {
 		require.Equal(t, []string{"/info", "/data"}, paths)
 		require.Equal(t, []string{"SUB=s", "IS_INJECTED=true", "HOME=/home", "PORT=80", "ZONE=z"}, env)
 		require.Empty(t, p.Spec.Containers[0].VolumeMounts, "this sidecar has no shareVolumePolicy")
-		s.sendWithSets(nil) // unmounts the volume
+		s.sendWithSidecarSets(nil) // unmounts the volume
 		s.advance(time.Minute)
 	})
 }
@@ -75,7 +75,7 @@ func TestKruiseInjection(t *testing.T) {
 func TestKruiseNative(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := s.newSidecarSet("native", "selector: {matchLabels: {app: web}}\ninitContainers: [{name: proxy, image: \"proxy:1\", restartPolicy: Always}]\nupdateStrategy: {type: NotUpdate}")
-		s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{set}, selectedPod("web"))
 		require.Equal(t, "main=app:1 proxy=proxy:1", s.images("web"))
 		started := s.calls("StartContainer", "web")
 		require.Equal(t, "proxy", started[0].Container)
@@ -90,14 +90,14 @@ func TestKruiseNamespaces(t *testing.T) {
 			s.newSidecarSet("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldUpgradeSpec("log:1")),
 			s.newSidecarSet("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldUpgradeSpec("log:2"), "name: log,", "name: own,", 1)),
 		}
-		s.sendWithSets(sets, selectedPod("old"))
+		s.sendWithSidecarSets(sets, selectedPod("old"))
 		require.Equal(t, "main=app:1", s.images("old"))
 		cfg := s.cfg
 		cfg.NamespaceLabels = map[string]map[string]string{"shop": {"team": "red"}}
 		s.a.current.Store(cfg)
 		s.reconfigure()
 		elsewhere := editedPod(selectedPod("far"), func(p *corev1.Pod) { p.Namespace = "other" })
-		s.sendWithSets(sets, selectedPod("old"), selectedPod("new"), elsewhere)
+		s.sendWithSidecarSets(sets, selectedPod("old"), selectedPod("new"), elsewhere)
 		require.Equal(t, "main=app:1", s.images("old"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("new"))
 		require.Equal(t, "main=app:1 own=log:2", s.images("far"))
@@ -112,11 +112,11 @@ func TestKruiseCanary(t *testing.T) {
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {app: web, canary: \"yes\"}}\ncontainers: [{name: log, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
 		canaryPod := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{base, canary}, canaryPod)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "0/0/0/0", podCounts(s.sidecarSetState("base").Status))
 		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("canary").Status))
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))
 	})
 }
@@ -129,15 +129,15 @@ func TestKruiseTwoSets(t *testing.T) {
 			return s.newSidecarSet("other", strings.Replace(coldUpgradeSpec(image), "name: log,", "name: other,", 1))
 		}
 		edited := strings.Replace(coldUpgradeSpec("log:2"), "name: log,", "name: log, args: [x],", 1)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1")), other("o:1")}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1")), other("o:1")}, selectedPod("web"))
 		s.advance(time.Minute)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", edited), other("o:2")}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", edited), other("o:2")}, selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 other=o:2", s.images("web"))
 		cond := s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.JSONEq(t, `{"logs":false,"other":true}`, cond.Message)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2")), other("o:2")}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2")), other("o:2")}, selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1 other=o:2", s.images("web"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable).Status)
@@ -150,16 +150,16 @@ func TestKruiseCustomVersion(t *testing.T) {
 		set := func(image, more string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec(image)+"\n"+more)}
 		}
-		s.sendWithSets(set("log:1", "customVersion: stable"))
+		s.sendWithSidecarSets(set("log:1", "customVersion: stable"))
 		pinned := "customVersion: next\ninjectionStrategy: {revision: {customVersion: stable}}\n"
-		s.sendWithSets(set("log:2", pinned+"updateStrategy: {paused: true}"), selectedPod("web"))
+		s.sendWithSidecarSets(set("log:2", pinned+"updateStrategy: {paused: true}"), selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Equal(t, "1/0/1/0", podCounts(s.sidecarSetState("logs").Status))
-		s.sendWithSets(set("log:2", pinned), selectedPod("web"))
+		s.sendWithSidecarSets(set("log:2", pinned), selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("web"))
-		s.sendWithSets(set("log:2", "injectionStrategy: {revision: {customVersion: gone}}"), selectedPod("web"), selectedPod("new"))
+		s.sendWithSidecarSets(set("log:2", "injectionStrategy: {revision: {customVersion: gone}}"), selectedPod("web"), selectedPod("new"))
 		require.Equal(t, "InjectionFailed", s.getPod("new").Status.Reason)
 		require.Contains(t, strings.Join(s.eventsWithReason("logs", "FailedValidation"), "\n"), `no revision has version "gone"`)
 	})
@@ -196,7 +196,7 @@ containers:
 		webPod := editedPod(selectedPod("web"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("200m")}
 		})
-		s.sendWithSets([]*kruise.SidecarSet{set}, webPod)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{set}, webPod)
 		require.Equal(t, "100m", s.getPod("web").Spec.Containers[0].Resources.Requests.Cpu().String())
 	})
 }
@@ -204,11 +204,11 @@ containers:
 // A sidecar that would change the sandbox is not injected into a running pod, and the set's status gives the reason.
 func TestLiveInjectionRefused(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets(nil, selectedPod("web"))
+		s.sendWithSidecarSets(nil, selectedPod("web"))
 		set := s.newSidecarSet("logs", `
 selector: {matchLabels: {app: web}}
 containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shareVolumeDevicePolicy: {type: enabled}}]`, "nodelet.dev/existing-pods: Inject")
-		s.sendWithSets([]*kruise.SidecarSet{set}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{set}, selectedPod("web"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1", s.images("web"))
 		require.Contains(t, s.sidecarSetState("logs").Pods[0].Error, "its QoS class would change from BestEffort to Burstable")
@@ -224,8 +224,8 @@ func TestCanaryOfExistingPods(t *testing.T) {
 		canary := s.newSidecarSet("canary", "selector: {matchLabels: {canary: 'yes'}}\ncontainers: [{name: new, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
 		canaryPod := editedPod(selectedPod("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
-		s.sendWithSets(nil, selectedPod("b"))
-		s.sendWithSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
+		s.sendWithSidecarSets(nil, selectedPod("b"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{base, canary}, canaryPod, selectedPod("b"))
 		s.advance(5 * time.Minute)
 		require.Equal(t, "main=app:1 new=log:2", s.images("a"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))
@@ -246,13 +246,13 @@ func TestLiveInjectionNeedsResources(t *testing.T) {
 		}
 		set := []*kruise.SidecarSet{s.newSidecarSet("logs",
 			"selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'log:1', resources: {requests: {cpu: 700m}}}]", "nodelet.dev/existing-pods: Inject")}
-		s.sendWithSets(nil, withCPU(selectedPod("a"), "200m"), withCPU(newPod("b"), "500m"))
-		s.sendWithSets(set, withCPU(selectedPod("a"), "200m"), withCPU(newPod("b"), "500m"))
+		s.sendWithSidecarSets(nil, withCPU(selectedPod("a"), "200m"), withCPU(newPod("b"), "500m"))
+		s.sendWithSidecarSets(set, withCPU(selectedPod("a"), "200m"), withCPU(newPod("b"), "500m"))
 		s.advance(5 * time.Minute)
 		require.Equal(t, "main=app:1", s.images("a"))
 		require.Contains(t, s.sidecarSetState("logs").Pods[0].Error, "Not enough free resources on the node: cpu: requested 900m, other pods hold 500m of 1")
 		require.Len(t, s.eventsWithReason("a", "InjectionFailed"), 1)
-		s.sendWithSets(set, withCPU(selectedPod("a"), "200m"))
+		s.sendWithSidecarSets(set, withCPU(selectedPod("a"), "200m"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"))
 	})

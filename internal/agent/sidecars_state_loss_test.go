@@ -14,7 +14,7 @@ import (
 
 // After the state file is lost, running pods keep their sidecars, even if new pods get different ones. The set's update
 // strategy decides when they change.
-func TestSidecarsOfLostState(t *testing.T) {
+func TestSidecarsSurviveStateLoss(t *testing.T) {
 	tests := []struct {
 		name, before, after string
 		state, images, end  string
@@ -40,9 +40,9 @@ func TestSidecarsOfLostState(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.before)}, selectedPod("a"))
+				s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.before)}, selectedPod("a"))
 				s.advance(time.Minute)
-				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
+				s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
 				s.advance(time.Minute)
 				require.Equal(t, test.images, s.images("a"))
 				created := len(s.calls("CreateContainer", ""))
@@ -50,14 +50,14 @@ func TestSidecarsOfLostState(t *testing.T) {
 				s.cfg.RootDirectory += "-other"
 				s.start()
 				for range 2 { // the second pass uses the records stored at adoption
-					s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
+					s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", test.after)}, selectedPod("a"))
 					s.advance(time.Minute)
 					require.Equal(t, test.images, s.images("a"))
 					require.Len(t, s.calls("CreateContainer", ""), created)
 					require.Equal(t, test.state, s.sidecarSetState("logs").Pods[0].State)
 					s.restart()
 				}
-				s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, selectedPod("a"))
+				s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, selectedPod("a"))
 				s.advance(5 * time.Minute)
 				require.Equal(t, "Updated", s.sidecarSetState("logs").Pods[0].State)
 			})
@@ -66,21 +66,21 @@ func TestSidecarsOfLostState(t *testing.T) {
 }
 
 // A hot upgrade continues after the state file is lost, and neither of its two containers is stopped early.
-func TestUpgradeOfLostState(t *testing.T) {
+func TestHotUpgradeSurvivesStateLoss(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		set := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}
-		s.sendWithSets(set("mesh:1"), selectedPod("a"))
+		s.sendWithSidecarSets(set("mesh:1"), selectedPod("a"))
 		s.advance(10 * time.Minute)
-		s.sendWithSets(set("mesh:2"), selectedPod("a"))
+		s.sendWithSidecarSets(set("mesh:2"), selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=mesh:2", s.images("a"))
 		created := len(s.calls("CreateContainer", ""))
 		s.stop()
 		s.cfg.RootDirectory += "-other"
 		s.start()
-		s.sendWithSets(set("mesh:2"), selectedPod("a"))
+		s.sendWithSidecarSets(set("mesh:2"), selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=mesh:2", s.images("a"))
 		require.Len(t, s.calls("CreateContainer", ""), created)

@@ -95,8 +95,8 @@ func podCounts(st kruise.Status) string {
 	return fmt.Sprintf("%d/%d/%d/%d", st.MatchedPods, st.UpdatedPods, st.ReadyPods, st.UpdatedReadyPods)
 }
 
-// sendWithSets sends the pods and sets of the file source.
-func (s *testAgent) sendWithSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
+// sendWithSidecarSets sends the pods and sets of the file source.
+func (s *testAgent) sendWithSidecarSets(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
 	s.sendSet(objects.Set{Source: objects.FileSource, Pods: pods, SidecarSets: sets})
 }
 
@@ -112,7 +112,7 @@ func hotUpgradeSpec(image string) string {
 func TestInjection(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		sets := []*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}
-		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
+		s.sendWithSidecarSets(sets, selectedPod("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Equal(t, "main=app:1", s.images("other"))
 		p := s.getPod("web")
@@ -127,7 +127,7 @@ func TestInjection(t *testing.T) {
 		before := len(s.calls("CreateContainer", ""))
 		s.restart()
 		require.Equal(t, "1/1/1/1", podCounts(s.sidecarSetState("logs").Status), "stored sets apply until the sources sync")
-		s.sendWithSets(sets, selectedPod("web"), newPod("other"))
+		s.sendWithSidecarSets(sets, selectedPod("web"), newPod("other"))
 		s.advance(time.Minute)
 		require.Len(t, s.calls("CreateContainer", ""), before)
 		require.Equal(t, int64(1), s.sidecarSetState("logs").Status.ObservedGeneration)
@@ -138,13 +138,13 @@ func TestInjection(t *testing.T) {
 func TestInjectionFails(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		clash := s.newSidecarSet("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
-		s.sendWithSets([]*kruise.SidecarSet{clash}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{clash}, selectedPod("web"))
 		require.Empty(t, s.images("web"))
 		p := s.getPod("web")
 		require.Equal(t, "InjectionFailed", p.Status.Reason)
 		require.Contains(t, p.Status.Message, `cannot inject SidecarSet logs: spec.containers[0] of the pod has the same name as sidecar "main"`)
 		require.Len(t, s.eventsWithReason("web", "InjectionFailed"), 1)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("other", coldUpgradeSpec("log:1"))}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("other", coldUpgradeSpec("log:1"))}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -155,7 +155,7 @@ func TestPodWaitsForSidecarSetSource(t *testing.T) {
 		s.send(source.HTTPName, selectedPod("web"))
 		require.Empty(t, s.images("web"))
 		require.Equal(t, "SourcesNotReady", s.getPod("web").Status.Reason)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))})
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))})
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -165,10 +165,10 @@ func TestPodWaitsForSidecarSetSource(t *testing.T) {
 func TestColdUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
 		s.advance(time.Minute)
 		uid, oldStatuses := s.uid("a"), s.getPod("a").Status.ContainerStatuses
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, pods...)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, pods...)
 		s.advance(2 * time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("b"))
@@ -179,7 +179,7 @@ func TestColdUpgrade(t *testing.T) {
 		}
 		require.Equal(t, "2/2/2/2", podCounts(s.sidecarSetState("logs").Status))
 		require.Equal(t, []string{"SidecarUpdate"}, reasons(s.eventsWithReason("a", "SidecarUpdate")))
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))},
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))},
 			editedPod(pods[0], func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }), pods[1])
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:2", s.images("a"))
@@ -200,10 +200,10 @@ func reasons(events []string) []string {
 func TestColdUpgradeFails(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		pods := []*corev1.Pod{selectedPod("a"), selectedPod("b")}
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, pods...)
 		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:bad", Times: -1, Err: status.Error(codes.NotFound, "no such tag")})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:bad"))}, pods...)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:bad"))}, pods...)
 		s.advance(5 * time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old sidecar keeps running")
 		set := s.sidecarSetState("logs")
@@ -211,7 +211,7 @@ func TestColdUpgradeFails(t *testing.T) {
 		require.Equal(t, "Old", set.Pods[0].State)
 		require.Contains(t, set.Pods[0].Error, "log: ErrImagePull: ")
 		require.Equal(t, "Old", set.Pods[1].State)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:3"))}, pods...)
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:3"))}, pods...)
 		s.advance(5 * time.Minute)
 		require.Equal(t, "2/2/2/2", podCounts(s.sidecarSetState("logs").Status))
 		require.Equal(t, "log=log:3 main=app:1", s.images("a"))
@@ -221,10 +221,10 @@ func TestColdUpgradeFails(t *testing.T) {
 // A change that cannot be applied in place causes a condition and an event. Reverting it clears the condition.
 func TestNotUpgradableShown(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		other := strings.Replace(coldUpgradeSpec("log:1"), "name: log,", "name: log, args: [x],", 1)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", other)}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", other)}, selectedPod("a"))
 		cond := s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.Equal(t, "UpdateImmutableField", cond.Reason)
@@ -235,7 +235,7 @@ func TestNotUpgradableShown(t *testing.T) {
 		require.Equal(t, "spec.containers[log].args", s.sidecarSetState("logs").Pods[0].Error)
 		require.Contains(t, s.eventsWithReason("a", "NotUpgradablePods")[0], "spec.containers[log].args cannot change")
 		require.Contains(t, s.eventsWithReason("logs", "NotUpgradablePods")[0], "Pod shop/a: SidecarSet logs cannot update")
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable).Status)
 		require.Empty(t, s.sidecarCondition("a", pod.ConditionSidecarSetOutdated))
 	})
@@ -254,16 +254,16 @@ func (s *testAgent) sidecarCondition(name string, kind corev1.PodConditionType) 
 // ready, even across an agent restart.
 func TestHotUpgrade(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:1"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "StartContainer", Container: "mesh-2"})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
 		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new slot does not start")
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", corev1.PodReady).Status)
 		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.sidecarSetState("mesh").Pods[0].Slots)
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:2"))}, selectedPod("a"))
 		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		require.Equal(t, map[string]string{"mesh": "mesh-2"}, s.sidecarSetState("mesh").Pods[0].Slots)
@@ -272,7 +272,7 @@ func TestHotUpgrade(t *testing.T) {
 		require.JSONEq(t, `{"mesh":"mesh-2"}`, started.Annotations[sidecarset.AnnotationWorking])
 		version := started.Annotations["version.sidecarset.kruise.io/mesh-2"]
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:3"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec("mesh:3"))}, selectedPod("a"))
 		s.advance(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:3 mesh-2=empty:1", s.images("a"))
 		require.Greater(t, s.getPod("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "version numbers are never reused")
@@ -284,20 +284,20 @@ func TestHotUpgrade(t *testing.T) {
 func TestSidecarSetDeleted(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		keep, remove := s.newSidecarSet("keep", coldUpgradeSpec("log:1")), s.newSidecarSet("remove", hotUpgradeSpec("mesh:1"), "nodelet.dev/on-delete: Remove")
-		s.sendWithSets([]*kruise.SidecarSet{keep, remove}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{keep, remove}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
-		s.sendWithSets(nil, selectedPod("a"), selectedPod("b"))
+		s.sendWithSidecarSets(nil, selectedPod("a"), selectedPod("b"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"))
 		require.Equal(t, "main=app:1", s.images("b"))
 		s.restart()
-		s.sendWithSets(nil, selectedPod("a"), selectedPod("b"))
+		s.sendWithSidecarSets(nil, selectedPod("a"), selectedPod("b"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"))
 		require.Empty(t, s.a.SidecarSets())
-		s.sendWithSets(nil, selectedPod("b"))
+		s.sendWithSidecarSets(nil, selectedPod("b"))
 		s.advance(time.Minute)
-		s.sendWithSets(nil, selectedPod("b"))
+		s.sendWithSidecarSets(nil, selectedPod("b"))
 		revisions, err := s.a.store.LoadEntries(executor.RevisionCollection)
 		require.NoError(t, err)
 		require.Empty(t, revisions, "unused revisions are deleted")
@@ -310,16 +310,16 @@ func TestSidecarsWithoutState(t *testing.T) {
 		sets := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.newSidecarSet("mesh", hotUpgradeSpec(image))}
 		}
-		s.sendWithSets(sets("mesh:1"), selectedPod("a"))
+		s.sendWithSidecarSets(sets("mesh:1"), selectedPod("a"))
 		s.advance(time.Minute)
-		s.sendWithSets(sets("mesh:2"), selectedPod("a"))
+		s.sendWithSidecarSets(sets("mesh:2"), selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		before := len(s.calls("CreateContainer", ""))
 		s.stop()
 		s.cfg.RootDirectory += "-other"
 		s.start()
-		s.sendWithSets(append(sets("mesh:2"), s.newSidecarSet("later", "selector: {matchLabels: {app: web}}\ncontainers: [{name: later, image: x}]")), selectedPod("a"))
+		s.sendWithSidecarSets(append(sets("mesh:2"), s.newSidecarSet("later", "selector: {matchLabels: {app: web}}\ncontainers: [{name: later, image: x}]")), selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		require.Len(t, s.calls("CreateContainer", ""), before)
@@ -331,11 +331,11 @@ func TestSidecarsWithoutState(t *testing.T) {
 func TestConflictingSidecarSetIsRejected(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource}, func(s *testAgent) {
 		a, b := s.newSidecarSet("a", coldUpgradeSpec("log:1")), s.newSidecarSet("b", coldUpgradeSpec("log:2"))
-		s.sendWithSets([]*kruise.SidecarSet{a, b}, selectedPod("web"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{a, b}, selectedPod("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Len(t, s.a.SidecarSets(), 1)
 		require.Contains(t, strings.Join(s.eventsWithReason("b", "FailedValidation"), "\n"), "SidecarSet a, which may select the same pods, has a container with this name")
-		s.sendWithSets([]*kruise.SidecarSet{b}, selectedPod("new"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{b}, selectedPod("new"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("new"))
 	})
 }
@@ -345,10 +345,10 @@ func TestSidecarImagesArePrePulled(t *testing.T) {
 	// An instant pull could end before the second pod joins it, which would then pull again.
 	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
 	withAgent(t, o, []string{objects.FileSource}, func(s *testAgent) {
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"), selectedPod("b"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"), selectedPod("b"))
 		s.advance(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"), selectedPod("b"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"), selectedPod("b"))
 		s.advance(30 * time.Second)
 		set := s.sidecarSetState("logs")
 		require.Equal(t, "2/0/2/0", podCounts(set.Status))
@@ -370,9 +370,9 @@ func TestUnsyncedSourceDoesNotBlockSidecarUpdate(t *testing.T) {
 	withAgent(t, fakecri.Options{}, []string{objects.FileSource, source.HTTPName}, func(s *testAgent) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:1"))}, selectedPod("a"))
 		s.advance(time.Minute)
-		s.sendWithSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"))
+		s.sendWithSidecarSets([]*kruise.SidecarSet{s.newSidecarSet("logs", coldUpgradeSpec("log:2"))}, selectedPod("a"))
 		s.advance(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.NotContains(t, s.pulled(), "ahead:1", "pre-pulls wait for the source's pods")

@@ -123,10 +123,10 @@ func (l *syncLoop) pollBusyChannels() {
 func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
-	needed := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
-	kept, changed := l.objects.Update(set, len(others) == 0, needed)
+	references := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
+	kept, changed := l.objects.Update(set, len(others) == 0, references)
 	if changed.Storage || set.Source != pod.ClusterSource && l.hasRetainedClaims {
-		changed.Objects = append(changed.Objects, l.bindClaims(needed())...)
+		changed.Objects = append(changed.Objects, l.bindClaims(references())...)
 	}
 	if changed.Services {
 		l.updateServices()
@@ -164,8 +164,8 @@ func (l *syncLoop) listRuntimePods(ctx context.Context) error {
 
 // publishSources copies the state of the sources to the status cache.
 func (l *syncLoop) publishSources() {
-	sets, listed := l.manager.SourceSnapshots()
-	v := &cache.Sources{Delivered: map[string]bool{}, Refused: map[string][]string{}, Listed: listed}
+	sets, runtimeListed := l.manager.SourceSnapshots()
+	v := &cache.Sources{Delivered: map[string]bool{}, Refused: map[string][]string{}, Listed: runtimeListed}
 	for _, set := range sets {
 		v.Delivered[set.Source], v.Refused[set.Source] = true, l.manager.RejectedSidecarSets(set)
 		for _, p := range set.Problems {
@@ -175,7 +175,7 @@ func (l *syncLoop) publishSources() {
 		}
 	}
 	for _, s := range l.health.Sources {
-		if _, delivered := v.Delivered[s.Name]; !delivered {
+		if _, synced := v.Delivered[s.Name]; !synced {
 			v.Missing = append(v.Missing, s.Name)
 		}
 	}
@@ -206,16 +206,16 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 
 // referencedObjects returns the objects and images that pods reference, for callers outside the sync loop.
 func (l *syncLoop) referencedObjects(ctx context.Context) (objects.Needed, error) {
-	var needed objects.Needed
+	var references objects.Needed
 	err := l.call(ctx, func() error {
 		l.HandleReports() // the reports list the images that workers have pulled
-		needed = l.manager.Needed()
+		references = l.manager.Needed()
 		return nil
 	})
 	if err != nil {
 		return objects.Needed{}, err
 	}
-	return needed, nil
+	return references, nil
 }
 
 // retry resets the back-off of pods.

@@ -11,7 +11,7 @@ import (
 // admit starts or resumes each waiting pod that the node accepts. A pod that does not fit blocks no others, and
 // running pods are never checked again.
 func (m *Manager) admit() {
-	m.due.admission = false
+	m.pending.admission = false
 	if !m.pods.runtimeListed {
 		return // unknown pods may hold resources
 	}
@@ -22,7 +22,7 @@ func (m *Manager) admit() {
 	admittedPods := m.pods.admittedPods()
 	for _, c := range all {
 		if e := m.pods.entries[c.key]; e.reserved != nil && !m.queue.awaitsOldPods(e.desired) {
-			e.reserved = nil // the successor takes the reserved resources now, or cannot use them
+			e.reserved = nil // the replacement takes the reserved resources now, or cannot use them
 			admittedPods = m.pods.admittedPods()
 		}
 		admitted, effects := m.queue.admit(c, admittedPods, m.now)
@@ -35,14 +35,14 @@ func (m *Manager) admit() {
 		}
 		if c.suspended == nil {
 			admitted.Pod = specdiff.Apply(nil, admitted.Pod, m.pods.unusedUID(admitted.Submitted.UID, m.node.NewUID))
-			admitted.Pod = m.startInstance(*admitted, pod.Observation{}).pod
+			admitted.Pod = m.startActivePod(*admitted, pod.Observation{}).pod
 		}
 		admittedPods = append(admittedPods, admission.NewAdmittedPod(admitted.Pod, false))
 	}
 }
 
-// startInstance creates the active instance for a pod name.
-func (m *Manager) startInstance(in pod.Instance, observed pod.Observation) *instance {
+// startActivePod starts a worker for the pod and makes it the active pod of its name.
+func (m *Manager) startActivePod(in pod.Instance, observed pod.Observation) *podInstance {
 	if in.Pod.CreationTimestamp.IsZero() {
 		in.Pod.CreationTimestamp = metav1.NewTime(m.now.Wall)
 	}
@@ -58,8 +58,8 @@ func (m *Manager) startInstance(in pod.Instance, observed pod.Observation) *inst
 	return c
 }
 
-// startWorker adds an instance to the table and starts its worker.
-func (m *Manager) startWorker(s Start, as role) *instance {
+// startWorker adds a pod to the table and starts its worker.
+func (m *Manager) startWorker(s Start, as role) *podInstance {
 	c := m.pods.add(s.Instance, as, m.now)
 	m.emit(s, c.statusUpdate())
 	m.suspensions.recoverPod(c, s.Record)
@@ -67,14 +67,14 @@ func (m *Manager) startWorker(s Start, as role) *instance {
 	return c
 }
 
-func (m *Manager) syncSuspension(c *instance) {
+func (m *Manager) syncSuspension(c *podInstance) {
 	effects, readmit := m.suspensions.sync(c)
 	m.emit(effects...)
 	m.pods.reindex(c.key)
-	m.due.admission = m.due.admission || readmit
+	m.pending.admission = m.pending.admission || readmit
 }
 
 func (m *Manager) admitResizes() {
-	m.due.resources = false
+	m.pending.resizes = false
 	m.emit(m.queue.admitResizes()...)
 }

@@ -34,19 +34,19 @@ func (e StateRecovered) apply(m *Manager) {
 	for _, in := range pods {
 		podEntry := m.pods.entry(pod.ScopedKey(in.Pod))
 		if podEntry.active != nil {
-			// Of two instances with one name, the deleted or else the older one terminates.
-			m.emit(m.startWorker(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
+			// Of two pods with one name, the deleted or else the older one terminates.
+			m.emit(m.startWorker(Start{Instance: in, Checkpointed: true}, asTerminating).delete("")...)
 			continue
 		}
 		if in.Record.Deletion() == nil {
 			podEntry.desired, in.Record.Held = in.Submitted, true
 			m.pods.sandboxBlocked[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
-			in.Sidecars = sidecarset.DeriveValues(in.Submitted, in.Sidecars, m.sidecars.revisions) // older records lack this
+			in.Sidecars = sidecarset.DeriveResourcesAndEnv(in.Submitted, in.Sidecars, m.sidecars.revisions) // older checkpoints lack these
 		}
-		if c := m.startWorker(Start{Instance: in, Stored: true}, asActive); !c.deleting {
+		if c := m.startWorker(Start{Instance: in, Checkpointed: true}, asActive); !c.deleting {
 			m.emit(m.queue.recoverResize(c, in.Record)...)
-			m.due.resources = m.due.resources || c.needsResize()
+			m.pending.resizes = m.pending.resizes || c.needsResize()
 		}
 	}
 	m.pods.reindexAll()
@@ -64,26 +64,26 @@ func compareDeletion(a, b pod.Instance) int {
 	return cmp.Compare(deleted(a), deleted(b))
 }
 
-// apply records the initial relist. Pods without a record become orphans, to be adopted or deleted.
+// apply records the initial relist. Pods without a checkpoint become orphans, to be adopted or deleted.
 func (e RuntimePodsListed) apply(m *Manager) {
 	for _, uid := range slices.Sorted(maps.Keys(e.Pods)) {
 		o := e.Pods[uid]
-		Observed{uid, o}.apply(m)
+		RuntimeStatusChanged{uid, o}.apply(m)
 		if c := m.pods.instances[uid]; c != nil && c.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
-			m.emit(ClaimPorts{c.pod}) // a crash may have lost the record of its start
+			m.emit(ClaimPorts{c.pod}) // the agent may have crashed before it checkpointed the pod's start
 		}
 	}
 	m.pods.runtimeListed, m.pods.removedBeforeListing = true, nil
-	m.correctRecords(e.Pods)
+	m.correctCheckpoints(e.Pods)
 	for _, key := range sortedKeys(m.pods.entries) {
 		m.reconcileEntry(key, m.pods.entries[key])
 	}
 	m.deleteOrphans()
-	m.due.admission, m.due.rollout = true, true
+	m.pending.admission, m.pending.rollout = true, true
 }
 
-// adopt makes an orphan the active instance for its pod name if it has the desired spec or UID, and deletes all other
-// orphans with that name. It reports whether there were any.
+// adopt makes an orphan the active pod of its name if it has the desired spec or UID, and deletes all other orphans
+// with that name. It reports whether there were any.
 func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	uids := m.pods.orphansOf(key)
 	if len(uids) == 0 {
@@ -107,18 +107,18 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	if e.desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.desired)) {
 		p := reconstruct(uid, o)
 		p.CreationTimestamp.Time, _ = sandboxTimes(o)
-		// Store the deletion with the instance, so that a restarted agent does not mistake it for the desired pod.
+		// Store the deletion with the pod, so that a restarted agent does not mistake it for the desired pod.
 		rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true, Reason: "Replaced"}, m.now)
-		m.startInstance(pod.Instance{Submitted: p, Pod: p, Record: rec}, o)
+		m.startActivePod(pod.Instance{Submitted: p, Pod: p, Record: rec}, o)
 		return true
 	}
 	injected, injections, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.emit(effects...)
 	p := specdiff.Apply(nil, injected, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.startInstance(pod.Instance{Submitted: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
+	c := m.startActivePod(pod.Instance{Submitted: e.desired, Pod: withAllocatedResources(p, o), Sidecars: injections}, o)
 	c.resize.desired = pod.WithResources(c.pod, p)
-	m.due.resources = m.due.resources || c.needsResize()
+	m.pending.resizes = m.pending.resizes || c.needsResize()
 	m.emit(ClaimPorts{c.pod})
 	m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
 	return true

@@ -49,12 +49,12 @@ func (m *Manager) staleField(key pod.ObjectKey, e *entry) string {
 }
 
 func (w *workloads) checkCaches() error {
-	suffixes := workload.Suffixes(slices.Collect(maps.Keys(w.plans)), w.members)
+	suffixes := workload.PodNameSuffixes(slices.Collect(maps.Keys(w.plans)), w.ownedPods)
 	for key, p := range w.plans {
 		switch {
-		case p.object != w.sources.workload(key) || p.suffix != suffixes[key]:
+		case p.object != w.sources.workload(key) || p.podNameSuffix != suffixes[key]:
 			return fmt.Errorf("%s: stale manifest or suffix", key)
-		case !w.pods.toPlan[key] && !maps.Equal(w.members[key], w.currentMembers(key)):
+		case !w.pods.toPlan[key] && !maps.Equal(w.ownedPods[key], w.currentOwnedPods(key)):
 			return fmt.Errorf("%s: stale members", key)
 		}
 	}
@@ -63,11 +63,11 @@ func (w *workloads) checkCaches() error {
 
 func (s *sidecars) checkCaches(now pod.Timestamp) error {
 	s.invalidateChanged()
-	for name, steady := range s.steady {
+	for name, completed := range s.completed {
 		d := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
-		if !isSteady(d) || d.Progress != steady.Progress ||
-			!reflect.DeepEqual(d.Status, steady.Status) || !reflect.DeepEqual(d.PodStatuses, steady.PodStatuses) {
-			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, steady.Decision, d)
+		if !isRolloutComplete(d) || d.Progress != completed.Progress ||
+			!reflect.DeepEqual(d.Status, completed.Status) || !reflect.DeepEqual(d.PodStatuses, completed.PodStatuses) {
+			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, completed.Decision, d)
 		}
 	}
 	return nil

@@ -17,8 +17,8 @@ import (
 // debugContainersMax limits the debug containers of a pod, including those that have exited.
 const debugContainersMax = 20
 
-// AddDebugContainer adds an ephemeral container that Check allowed. The container is part of the instance's effective
-// pod and not of the declared one, so sources and workloads see no change, and it is deleted with the instance.
+// AddDebugContainer adds an ephemeral container that Check allowed. The container is added to the running pod and not
+// to its manifest, so sources and workloads see no change, and it is deleted with the pod.
 type AddDebugContainer struct {
 	UID       types.UID
 	Container corev1.EphemeralContainer
@@ -44,7 +44,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 			debugContainersMax)
 	}
 	name := e.Container.Name
-	// A container that a manifest no longer declares keeps its record, and would not start again.
+	// A container that a manifest no longer declares keeps its stored exit status, and would not start again.
 	if pod.KindOf(&c.pod.Spec, name) != pod.KindUnknown || c.report.Record.Container(name).Exit != nil {
 		return fmt.Errorf("the container name %q is already used in the pod; choose another with -c", name)
 	}
@@ -64,7 +64,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 
 func (e AddDebugContainer) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
-	m.emit(c.setVersion(e.addTo(c.resize.desired), m.now)...)
+	m.emit(c.applyPodUpdate(e.addTo(c.resize.desired), m.now)...)
 	m.pods.reindex(c.key)
 	m.emit(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
 		fmt.Sprintf("Added debug container %s with image %s", e.Container.Name, e.Container.Image)))
@@ -86,7 +86,7 @@ func DebugFailurePrefix(container string) string {
 
 // removeFailedDebugContainers removes the debug containers whose image pull or creation failed. They are in no manifest,
 // so the user could not stop the retries without replacing the pod.
-func (m *Manager) removeFailedDebugContainers(c *instance) {
+func (m *Manager) removeFailedDebugContainers(c *podInstance) {
 	for _, debug := range c.debugContainers() {
 		i := slices.IndexFunc(c.report.Waits, func(w pod.Wait) bool { return w.Container == debug.Name && w.Reason != "ContainerCreating" })
 		if i < 0 || c.deleting || pod.FromCluster(c.pod) {
@@ -95,14 +95,14 @@ func (m *Manager) removeFailedDebugContainers(c *instance) {
 		failure, next := c.report.Waits[i], c.resize.desired.DeepCopy()
 		next.Spec.EphemeralContainers = slices.DeleteFunc(next.Spec.EphemeralContainers,
 			func(e corev1.EphemeralContainer) bool { return e.Name == debug.Name })
-		m.emit(c.setVersion(next, m.now)...)
+		m.emit(c.applyPodUpdate(next, m.now)...)
 		m.emit(podEvent(c.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
 			DebugFailurePrefix(debug.Name)+failure.Reason+": "+failure.Message))
 	}
 }
 
 // debugContainers returns the ephemeral containers that the manifest does not declare.
-func (c *instance) debugContainers() (out []corev1.EphemeralContainer) {
+func (c *podInstance) debugContainers() (out []corev1.EphemeralContainer) {
 	for _, one := range c.pod.Spec.EphemeralContainers {
 		if pod.KindOf(&c.desired.Spec, one.Name) == pod.KindUnknown {
 			out = append(out, one)
@@ -112,7 +112,7 @@ func (c *instance) debugContainers() (out []corev1.EphemeralContainer) {
 }
 
 // keepDebugContainers copies the debug containers into a new version of the pod. A declared name takes precedence.
-func (c *instance) keepDebugContainers(next *corev1.Pod) {
+func (c *podInstance) keepDebugContainers(next *corev1.Pod) {
 	for _, one := range c.debugContainers() {
 		if pod.KindOf(&next.Spec, one.Name) == pod.KindUnknown {
 			next.Spec.EphemeralContainers = append(next.Spec.EphemeralContainers, one)

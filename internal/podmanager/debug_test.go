@@ -72,14 +72,14 @@ func TestDebugContainersAreLimited(t *testing.T) {
 }
 
 func TestDebugContainerIsRefused(t *testing.T) {
-	for want, prepare := range map[string]func(*instance, *AddDebugContainer){
-		"kubectl debug -n default web": func(c *instance, _ *AddDebugContainer) { fromCluster(c.pod) },
-		"has been replaced":            func(_ *instance, e *AddDebugContainer) { e.UID = "old" },
-		"terminating":                  func(c *instance, _ *AddDebugContainer) { c.deleting = true },
-		"has terminated":               func(c *instance, _ *AddDebugContainer) { reportFailed(c) },
-		"already used":                 func(_ *instance, e *AddDebugContainer) { e.Container.Name = "main" },
-		"targetContainerName":          func(_ *instance, e *AddDebugContainer) { e.Container.TargetContainerName = "none" },
-		"resources: Forbidden":         func(_ *instance, e *AddDebugContainer) { e.Container.Resources.Limits = cpus("1") },
+	for want, prepare := range map[string]func(*podInstance, *AddDebugContainer){
+		"kubectl debug -n default web": func(c *podInstance, _ *AddDebugContainer) { fromCluster(c.pod) },
+		"has been replaced":            func(_ *podInstance, e *AddDebugContainer) { e.UID = "old" },
+		"terminating":                  func(c *podInstance, _ *AddDebugContainer) { c.deleting = true },
+		"has terminated":               func(c *podInstance, _ *AddDebugContainer) { reportFailed(c) },
+		"already used":                 func(_ *podInstance, e *AddDebugContainer) { e.Container.Name = "main" },
+		"targetContainerName":          func(_ *podInstance, e *AddDebugContainer) { e.Container.TargetContainerName = "none" },
+		"resources: Forbidden":         func(_ *podInstance, e *AddDebugContainer) { e.Container.Resources.Limits = cpus("1") },
 	} {
 		m, add := recoveredWith(t, pod.Instance{Submitted: testPod("web"), Pod: testPod("web")}), debugWith("tools")
 		prepare(m.pods.instances["web"], &add)

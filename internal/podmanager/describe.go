@@ -17,7 +17,7 @@ import (
 )
 
 // statusUpdate returns the parts of the pod's status that its worker does not know.
-func (c *instance) statusUpdate() StatusUpdate {
+func (c *podInstance) statusUpdate() StatusUpdate {
 	var d pod.Description
 	if c.needsResize() {
 		d.Resized = c.resize.desired

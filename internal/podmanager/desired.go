@@ -31,7 +31,7 @@ func (e SourceUpdated) apply(m *Manager) {
 	if first || newLabels || len(e.Changed) > 0 || !slices.Equal(before.SidecarSets, e.Set.SidecarSets) || m.sidecars.hasDeleted() {
 		effects, refused := m.sidecars.syncSets(e.Whitelist, m.now)
 		m.emit(effects...)
-		m.emit(m.problems.report(topicSidecarSets, refused)...)
+		m.emit(m.problems.report(sidecarSetProblemsKey, refused)...)
 	}
 	if first || newClasses || newLabels || !slices.Equal(before.IncompleteOrigins, e.Set.IncompleteOrigins) { // these can affect any pod
 		m.pods.reindexAll()
@@ -43,7 +43,7 @@ func (e SourceUpdated) apply(m *Manager) {
 	if newClasses {
 		m.emit(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
 	}
-	m.due.admission, m.due.rollout = true, true
+	m.pending.admission, m.pending.rollout = true, true
 }
 
 // invalidateDependents invalidates the cached decisions that depend on changed objects. With restart-on-change,
@@ -77,16 +77,16 @@ func (m *Manager) retryDependents(changed []objects.Ref) {
 // syncDesiredPods updates the desired pods from the sources and their workloads, and returns the keys of the changed or
 // pending pods. Deletions come last, so that a pod keeps running when it moves between sources.
 func (m *Manager) syncDesiredPods() []pod.ObjectKey {
-	m.due.publish = true
+	m.pending.publish = true
 	m.emit(m.workloads.plan(workload.Input{
 		Node: m.node.object(), Now: m.now, ConfigHash: m.node.ConfigHash,
-		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.updatePlanner.disruptionCheck(m.now),
+		CannotSurge: m.queue.surgeCheck(m.now), RestartsContainers: m.updatePlanner.disruptionCheck(m.now),
 	})...)
 	for _, key := range m.sources.changedPods.take() {
 		m.pods.toReconcile[key] = true
 	}
 	maps.Copy(m.pods.toReconcile, m.pods.pendingWork)
-	for p := range m.problems[topicDuplicates] {
+	for p := range m.problems[duplicateProblemsKey] {
 		m.pods.toReconcile[pod.ObjectKey{NamespacedName: p.Object}] = true
 	}
 	keys := m.pods.toReconcile.take()
@@ -96,7 +96,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 			duplicates = append(duplicates, m.setDesired(set, key)...)
 		}
 	}
-	m.emit(m.problems.report(topicDuplicates, duplicates)...)
+	m.emit(m.problems.report(duplicateProblemsKey, duplicates)...)
 	for _, key := range keys {
 		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.noLongerDeclares(e.desired) {
 			e.desired = nil
@@ -107,7 +107,7 @@ func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	return keys
 }
 
-const topicDuplicates = "duplicates"
+const duplicateProblemsKey = "duplicates"
 
 // setDesired marks the pod that a source declares under key as desired, and returns a problem for each name conflict.
 func (m *Manager) setDesired(set *sourceSnapshot, key pod.ObjectKey) (duplicates []objects.Problem) {
@@ -162,17 +162,17 @@ func (m *Manager) reconcileEntry(key pod.ObjectKey, e *entry) {
 		e.reserved = nil
 	default:
 		m.queue.add(key)
-		m.due.admission = true
+		m.pending.admission = true
 	}
 }
 
-// reconcileActive deletes or updates the active instance.
+// reconcileActive deletes or updates the active pod.
 func (m *Manager) reconcileActive(e *entry) {
 	switch c, p := e.active, e.desired; {
 	case p == nil || p.DeletionTimestamp != nil || p.UID != "" && p.UID != c.pod.UID:
 		m.emit(c.deleteWithin(m.sources.deletionGrace(c.pod, p))...)
 	case !c.deleting:
-		m.updateInstance(e)
+		m.updateActivePod(e)
 	}
 }
 
@@ -204,30 +204,30 @@ func (e WorkerReported) apply(m *Manager) {
 	c.recordTimes(m.now)
 	m.pods.reindex(c.key)
 	if len(m.sidecars.histories) > 0 || c.update.blockedBy != nil || c.hasOwner() {
-		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.reportChanged(before)
+		m.pending.rollout = c.inspectionArrived() || m.pending.rollout || c.reportChanged(before)
 	}
 	if e.Phase >= pod.PhaseTerminated && before.Phase < pod.PhaseTerminated {
-		m.startSuccessor(c)
+		m.startReplacement(c)
 	}
 	if !wasStopped && c.isStopped() {
-		m.due.admission, m.due.resources = true, true
-		m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
+		m.pending.admission, m.pending.resizes = true, true
+		m.pending.rollout = m.pending.rollout || m.pods.hasPostponedUpdate()
 		m.emit(m.suspensions.podStopped(c)...)
 		m.emit(m.pods.allowSandboxes(m.sources)...)
 	}
 }
 
-// startSuccessor releases the pod name of a terminated instance to its replacement. It does not wait for cleanup, which
+// startReplacement releases the pod name of a terminated pod to its replacement. It does not wait for cleanup, which
 // may block.
-func (m *Manager) startSuccessor(c *instance) {
+func (m *Manager) startReplacement(c *podInstance) {
 	if m.pods.releaseName(c) {
-		m.emit(FreeName{c.key.NamespacedName, c.pod.UID})
+		m.emit(ReleasePodName{c.key.NamespacedName, c.pod.UID})
 		m.reconcileEntry(c.key, m.pods.entry(c.key))
-		m.queue.prioritizeSuccessor(c.key)
+		m.queue.prioritizeReplacement(c.key)
 	}
 }
 
-// apply forgets an instance after its cleanup, and queues the pod that waits for its name.
+// apply forgets a pod after its cleanup, and queues the pod that waits for its name.
 func (e WorkerFinished) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
 	if c == nil {
@@ -236,12 +236,12 @@ func (e WorkerFinished) apply(m *Manager) {
 	podEntry := m.pods.remove(c)
 	m.sidecars.forget(e.UID)
 	m.emit(m.suspensions.podRemoved(c)...)
-	if podEntry.active == nil { // otherwise the successor has the name
-		m.emit(FreeName{c.key.NamespacedName, e.UID})
+	if podEntry.active == nil { // otherwise the replacement has the name
+		m.emit(ReleasePodName{c.key.NamespacedName, e.UID})
 	}
 	m.emit(Forget(e))
 	m.reconcileEntry(c.key, podEntry)
-	m.queue.prioritizeSuccessor(c.key)
-	m.due.admission, m.due.resources = true, true
-	m.due.rollout = m.due.rollout || c.hasOwner() // an ordered workload waits for this
+	m.queue.prioritizeReplacement(c.key)
+	m.pending.admission, m.pending.resizes = true, true
+	m.pending.rollout = m.pending.rollout || c.hasOwner() // an ordered workload waits for this
 }

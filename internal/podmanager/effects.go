@@ -13,19 +13,19 @@ type Effect interface{ effect() }
 
 // Effects on pods.
 type (
-	// Start stores an instance, unless it is Stored, and starts its worker.
+	// Start checkpoints a pod, unless it is already in the state file, and starts its worker.
 	Start struct {
 		pod.Instance
-		Stored bool
+		Checkpointed bool
 		// Observed is the runtime's view of the pod. New means that the runtime cannot have it yet.
 		Observed pod.Observation
 		New      bool
 	}
-	// Save stores a new version of an instance, except the lifecycle record, which its worker owns.
+	// Save checkpoints the specs of a pod. Its worker checkpoints the lifecycle state.
 	Save struct{ pod.Instance }
 	// Update gives a worker another version of its pod.
 	Update struct{ Pod *corev1.Pod }
-	// Resize is Update with the resize that the node has not granted, if any.
+	// Resize is Update with the deferred or infeasible resize, if any.
 	Resize struct {
 		Pod     *corev1.Pod
 		Pending *pod.PendingResize
@@ -42,7 +42,7 @@ type (
 	}
 	// Retry wakes a worker because an object that its pod needs has changed.
 	Retry struct{ UID types.UID }
-	// AllowSandbox lets a stored pod create a sandbox.
+	// AllowSandbox lets a pod that was restored from the state file create a sandbox.
 	AllowSandbox struct{ UID types.UID }
 	// Inspect asks a worker to report a pod status that it read from the runtime at After or later.
 	Inspect struct {
@@ -51,8 +51,8 @@ type (
 	}
 	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
-	// FreeName releases a pod's name for its replacement.
-	FreeName struct {
+	// ReleasePodName releases a pod's name for its replacement.
+	ReleasePodName struct {
 		Key types.NamespacedName
 		UID types.UID
 	}
@@ -67,7 +67,8 @@ type (
 		Key    types.NamespacedName
 		Reason string
 	}
-	// SaveSidecarSets stores revisions by name, and SlotVersion unless it is zero. Its result is SidecarSetsSaved.
+	// SaveSidecarSets stores revisions by name, and the last issued SIDECARSET_VERSION unless it is zero. Its result is
+	// SidecarSetsSaved.
 	SaveSidecarSets struct {
 		Put         map[string][]byte
 		Drop        []string
@@ -103,8 +104,8 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
-	// Waiting reports to the cluster why one of its pods has not started.
-	Waiting struct {
+	// ReportPendingToCluster reports to the cluster why one of its pods has not started.
+	ReportPendingToCluster struct {
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
@@ -149,7 +150,7 @@ func (Retry) effect()                  {}
 func (AllowSandbox) effect()           {}
 func (Inspect) effect()                {}
 func (ClaimPorts) effect()             {}
-func (FreeName) effect()               {}
+func (ReleasePodName) effect()         {}
 func (Forget) effect()                 {}
 func (ForgetSuspension) effect()       {}
 func (SaveSidecarSets) effect()        {}
@@ -162,7 +163,7 @@ func (StateLoadFailed) effect()        {}
 func (CountRejection) effect()         {}
 func (ResizeRequested) effect()        {}
 func (Pending) effect()                {}
-func (Waiting) effect()                {}
+func (ReportPendingToCluster) effect() {}
 func (NotPending) effect()             {}
 func (Reject) effect()                 {}
 func (ConfirmDeletion) effect()        {}

@@ -49,8 +49,8 @@ type (
 	}
 	// RuntimePodsListed carries the result of the initial relist.
 	RuntimePodsListed struct{ Pods map[types.UID]pod.Observation }
-	// Observed is the runtime's view of a pod that changed.
-	Observed struct {
+	// RuntimeStatusChanged is the runtime's view of a pod that changed.
+	RuntimeStatusChanged struct {
 		UID      types.UID
 		Observed pod.Observation
 	}
@@ -112,7 +112,7 @@ type SavedSidecarSets struct {
 	Desired []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
-	// SlotVersion is the highest number issued to a hot-upgrade slot.
+	// SlotVersion is the highest SIDECARSET_VERSION issued to a hot-upgrade container.
 	SlotVersion int64
 }
 
@@ -156,13 +156,13 @@ func (e PressureChanged) apply(m *Manager) {
 // retryRejected retries everything that the node rejected before it changed.
 func (m *Manager) retryRejected() {
 	m.sidecars.unblock()
-	m.due.admission, m.due.rollout = true, true // namespace labels may have changed
+	m.pending.admission, m.pending.rollout = true, true // namespace labels may have changed
 }
 
 func (e ImagesPulled) apply(m *Manager) {
 	m.node.images = e.States
-	clear(m.sidecars.steady)
-	m.due.rollout = true
+	clear(m.sidecars.completed)
+	m.pending.rollout = true
 }
 
 // ObjectsChanged reports that objects changed without a source update, for example that a claim was bound.
@@ -170,10 +170,10 @@ type ObjectsChanged struct{ Changed []objects.Ref }
 
 func (e ObjectsChanged) apply(m *Manager) {
 	m.retryDependents(e.Changed)
-	m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
+	m.pending.rollout = m.pending.rollout || m.pods.hasPostponedUpdate()
 }
 
-func (e Observed) apply(m *Manager) {
+func (e RuntimeStatusChanged) apply(m *Manager) {
 	m.pods.trackOrphan(e)
 	m.emit(m.pods.allowSandboxes(m.sources)...)
 }
@@ -191,7 +191,7 @@ func (e Evict) apply(m *Manager) {
 }
 
 func (e ResumeEvicted) apply(m *Manager) {
-	m.suspensionChanged(m.suspensions.restore(m.pods.keyForName(e.Key)))
+	m.suspensionChanged(m.suspensions.resumeEvicted(m.pods.keyForName(e.Key)))
 }
 
 func (e Drain) apply(m *Manager) {
@@ -210,12 +210,12 @@ func (e VolumesEmptied) apply(m *Manager) { m.emit(m.suspensions.markEmptied(e).
 // suspensionChanged emits the effects and repeats admission, because suspensions also apply to queued pods.
 func (m *Manager) suspensionChanged(effects []Effect) {
 	m.emit(effects...)
-	m.due.admission = true
+	m.pending.admission = true
 }
 
 func (e SidecarSetsSaved) apply(m *Manager) {
 	m.sidecars.finishSave(e.Err)
-	m.due.admission, m.due.rollout = true, e.Err == nil
+	m.pending.admission, m.pending.rollout = true, e.Err == nil
 }
 
 func (e WorkloadsSaved) apply(m *Manager) { m.workloads.finishSave(e, m.now) }
@@ -230,7 +230,7 @@ type RestartSidecarSet struct{ Name, Token string }
 
 func (e RestartSidecarSet) apply(m *Manager) {
 	m.sidecars.restart(e.Name, e.Token, m.now)
-	m.due.rollout = true
+	m.pending.rollout = true
 }
 
 // ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.

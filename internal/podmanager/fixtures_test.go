@@ -55,9 +55,9 @@ func fromCluster(p *corev1.Pod) { p.Annotations[pod.SourceAnnotation] = pod.Clus
 // testNode returns a node with two CPUs.
 func testNode(t *testing.T) *node {
 	t.Helper()
-	guard, err := admission.NewGuard()
+	securityChecker, err := admission.NewGuard()
 	require.NoError(t, err)
-	return &node{Settings: Settings{NodeName: "node", Guard: guard}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
+	return &node{Settings: Settings{NodeName: "node", Guard: securityChecker}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
 }
 
 // tableOf returns a table, after the initial relist, in which the pods are desired and running.
@@ -71,11 +71,11 @@ func tableOf(pods ...*corev1.Pod) *podTable {
 	return table
 }
 
-func reportSuspended(c *instance) {
+func reportSuspended(c *podInstance) {
 	c.report.Record.Suspension, c.report.Status = &pod.Suspension{}, &corev1.PodStatus{Phase: corev1.PodPending}
 }
 
-func reportFailed(c *instance) {
+func reportFailed(c *podInstance) {
 	c.report.Phase, c.report.Status = pod.PhaseTerminated, &corev1.PodStatus{Phase: corev1.PodFailed}
 }
 

@@ -14,11 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// instance is one incarnation of a pod, with its own UID and worker.
-type instance struct {
+// podInstance is one incarnation of a pod, with its own UID and worker.
+type podInstance struct {
 	key      pod.ObjectKey
 	desired  *corev1.Pod // the applied version, as declared
-	pod      *corev1.Pod // desired with defaults, sidecars and the granted resources
+	pod      *corev1.Pod // desired with defaults, sidecars and the allocated resources
 	sidecars pod.Sidecars
 	resize   resize
 	update   pendingUpdate
@@ -42,21 +42,21 @@ type instance struct {
 }
 
 // isStopped reports whether the pod has terminated or is fully suspended.
-func (c *instance) isStopped() bool {
+func (c *podInstance) isStopped() bool {
 	r := &c.report
 	return r.Phase >= pod.PhaseTerminated || r.Record.Suspension != nil && !r.Observed.Live() && r.Status.Phase != corev1.PodRunning
 }
 
 // terminated reports whether the pod has succeeded or failed.
-func (c *instance) terminated() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
+func (c *podInstance) terminated() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
 
 // holdsResources reports whether the pod holds node resources. A terminating pod still does (INV-20).
-func (c *instance) holdsResources() bool {
+func (c *podInstance) holdsResources() bool {
 	return !c.terminated() && (!c.releasesResources || !c.isStopped())
 }
 
 // asAdmitted describes the pod to admission, which compares each new pod with all others.
-func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
+func (c *podInstance) asAdmitted(terminating bool) admission.AdmittedPod {
 	if c.admittedFor != c.pod {
 		c.admitted, c.admittedFor = admission.NewAdmittedPod(c.pod, false), c.pod
 	}
@@ -65,28 +65,28 @@ func (c *instance) asAdmitted(terminating bool) admission.AdmittedPod {
 }
 
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
-func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.terminated() }
+func (c *podInstance) evictable() bool { return !c.deleting && c.suspended == nil && !c.terminated() }
 
 // canReleaseName reports whether a replacement pod may start. A replacement with the same UID must wait for cleanup.
-func (c *instance) canReleaseName(e *entry) bool {
+func (c *podInstance) canReleaseName(e *entry) bool {
 	return c.report.Phase >= pod.PhaseTerminated && c.report.Record.Deletion() != nil && (e.desired == nil || e.desired.UID != c.pod.UID)
 }
 
-// storedForm returns the stored form of the instance, without the record, which the worker owns.
-func (c *instance) storedForm() pod.Instance {
+// checkpoint returns the specs to checkpoint. The worker checkpoints the lifecycle state.
+func (c *podInstance) checkpoint() pod.Instance {
 	return pod.Instance{Submitted: c.desired, Pod: c.pod, Sidecars: c.sidecars}
 }
 
 // reportChanged reports whether the latest report differs from before in a way that can advance a rollout.
-func (c *instance) reportChanged(before podsync.Report) bool {
+func (c *podInstance) reportChanged(before podsync.Report) bool {
 	r := &c.report
 	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
 		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero() ||
-		r.Pod.Annotations[pod.HandoverAnnotation] != "" // the status does not show hot-upgrade handover probes
+		r.Pod.Annotations[pod.HandoverAnnotation] != "" // the status does not show the probes that complete a hot upgrade
 }
 
 // inspectedAt returns the latest time at which the runtime is known to have confirmed the pod's status.
-func (c *instance) inspectedAt() pod.Timestamp {
+func (c *podInstance) inspectedAt() pod.Timestamp {
 	if r := &c.report; !r.InspectedAt.IsZero() || r.Observed.TakenAt.IsZero() {
 		return r.InspectedAt
 	}
@@ -94,7 +94,7 @@ func (c *instance) inspectedAt() pod.Timestamp {
 }
 
 // inspectionArrived reports, once, that the worker has completed the requested status refresh.
-func (c *instance) inspectionArrived() bool {
+func (c *podInstance) inspectionArrived() bool {
 	if c.inspectRequestedAt.IsZero() || c.report.InspectedAt.IsZero() || !c.inspectRequestedAt.Reached(c.report.InspectedAt) {
 		return false
 	}
@@ -103,7 +103,7 @@ func (c *instance) inspectionArrived() bool {
 }
 
 // hasRun reports whether any container was ever started.
-func (c *instance) hasRun() bool {
+func (c *podInstance) hasRun() bool {
 	for _, r := range c.report.Record.Containers {
 		if r.Running != "" || r.Exit != nil {
 			return true
@@ -113,12 +113,12 @@ func (c *instance) hasRun() bool {
 }
 
 // crashLoops reports whether a container of the applied version keeps exiting.
-func (c *instance) crashLoops() bool {
+func (c *podInstance) crashLoops() bool {
 	return c.report.Pod == c.pod && slices.ContainsFunc(c.report.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
 }
 
 // delete requests the deletion once.
-func (c *instance) delete(reason string) []Effect {
+func (c *podInstance) delete(reason string) []Effect {
 	if c.deleting {
 		return nil
 	}
@@ -127,7 +127,7 @@ func (c *instance) delete(reason string) []Effect {
 }
 
 // deleteWithin is delete with an optional grace period, which later calls can only shorten.
-func (c *instance) deleteWithin(grace *int64) []Effect {
+func (c *podInstance) deleteWithin(grace *int64) []Effect {
 	if grace == nil {
 		return c.delete("")
 	}
@@ -140,7 +140,7 @@ func (c *instance) deleteWithin(grace *int64) []Effect {
 
 // setSuspended suspends the pod, or resumes it if request is nil. An evicted or preempted cluster pod fails instead, so
 // that its controller replaces it. A shutdown only suspends it: the cluster may be unreachable after the reboot.
-func (c *instance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
+func (c *podInstance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 	switch before := c.suspended; {
 	case request != nil && pod.FromCluster(c.pod) && (request.Reason == ReasonEvicted || request.Reason == ReasonPreempting):
 		c.failing = true
@@ -158,28 +158,28 @@ func (c *instance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 }
 
 // hasOwner reports whether the pod belongs to a workload.
-func (c *instance) hasOwner() bool {
+func (c *podInstance) hasOwner() bool {
 	_, owned := apps.OwnerOf(c.desired)
 	return owned
 }
 
 // startLatency returns the longest time that a running container took to start, not counting the wait for its predecessor.
-func (c *instance) startLatency() (longest time.Duration) {
-	for _, inst := range c.report.Observed.Containers {
-		if inst.State != pod.StateRunning {
+func (c *podInstance) startLatency() (longest time.Duration) {
+	for _, observed := range c.report.Observed.Containers {
+		if observed.State != pod.StateRunning {
 			continue
 		}
-		since := inst.CreatedAt
-		if exit := c.report.Record.Containers[inst.Name].Exit; exit != nil && exit.FinishedAt.After(since) {
+		since := observed.CreatedAt
+		if exit := c.report.Record.Containers[observed.Name].Exit; exit != nil && exit.FinishedAt.After(since) {
 			since = exit.FinishedAt
 		}
-		longest = max(longest, inst.StartedAt.Sub(since))
+		longest = max(longest, observed.StartedAt.Sub(since))
 	}
 	return longest
 }
 
 // recordTimes updates readySince and endedAt from the latest status.
-func (c *instance) recordTimes(now pod.Timestamp) {
+func (c *podInstance) recordTimes(now pod.Timestamp) {
 	var ready, ended time.Time
 	if st := c.report.Status; st != nil {
 		if podutil.IsPodReadyConditionTrue(*st) {
@@ -216,7 +216,7 @@ func (t *statusTime) set(wall time.Time, now pod.Timestamp) {
 
 // readyTime returns since when a ready pod has been ready with its present containers. A quick restart may never show
 // in the condition. Injected sidecars do not count: a hot upgrade replaces them without downtime.
-func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
+func (c *podInstance) readyTime(st *corev1.PodStatus) time.Time {
 	since := podutil.GetPodReadyCondition(*st).LastTransitionTime.Time
 	for _, s := range slices.Concat(st.InitContainerStatuses, st.ContainerStatuses) {
 		declared, _ := pod.Find(&c.desired.Spec, s.Name)
@@ -228,7 +228,7 @@ func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
 }
 
 // hasStaleConfig reports whether a container is about to restart for a changed ConfigMap or Secret.
-func (c *instance) hasStaleConfig(configHash pod.ConfigHashFunc) bool {
+func (c *podInstance) hasStaleConfig(configHash pod.ConfigHashFunc) bool {
 	p, owned := c.pod, c.hasOwner()
 	if owned {
 		p = c.desired
@@ -243,7 +243,7 @@ func (c *instance) hasStaleConfig(configHash pod.ConfigHashFunc) bool {
 }
 
 // isUpToDate reports whether all containers run the given version.
-func (c *instance) isUpToDate(desired *corev1.Pod) bool {
+func (c *podInstance) isUpToDate(desired *corev1.Pod) bool {
 	r := &c.report
 	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Finished() {
 		return false
@@ -267,16 +267,16 @@ type versionCheck struct {
 }
 
 // runsVersion reports whether the observed containers match the applied version.
-func (c *instance) runsVersion() bool {
+func (c *podInstance) runsVersion() bool {
 	for spec := range pod.Containers(&c.pod.Spec) {
 		if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
 			continue
 		}
-		inst, found := c.report.Observed.Latest(spec.Name)
-		if !found || inst.State == pod.StateCreated || !inst.Matches(c.pod, spec) {
+		observed, found := c.report.Observed.Latest(spec.Name)
+		if !found || observed.State == pod.StateCreated || !observed.Matches(c.pod, spec) {
 			return false
 		}
-		if inst.State == pod.StateRunning && !plan.Resized(c.pod, spec, &c.report.Record, inst) {
+		if observed.State == pod.StateRunning && !plan.Resized(c.pod, spec, &c.report.Record, observed) {
 			return false
 		}
 	}

@@ -47,7 +47,7 @@ type Manager struct {
 	// A component depends only on those above it.
 	node          *node          // the node's capacity and policies
 	sources       *sources       // declared objects
-	pods          *podTable      // desired pods, instances and orphans
+	pods          *podTable      // desired, running and orphaned pods
 	suspensions   *suspensions   // stops, evictions, drains and shutdowns
 	sidecars      *sidecars      // SidecarSet revisions, injection and rollouts
 	queue         *queue         // admission, preemption and resizes
@@ -57,14 +57,14 @@ type Manager struct {
 
 	now       pod.Timestamp // time of the current event
 	effects   []Effect      // effects of the current event
-	due       dueSteps
+	pending   pendingSteps
 	lastCheck pod.Timestamp // time of the last periodic check
 }
 
-// dueSteps marks the steps that must run again.
-type dueSteps struct {
-	admission, resources, save, publish bool // before Handle returns
-	rollout                             bool // on the next Tick
+// pendingSteps marks the steps that must run again.
+type pendingSteps struct {
+	admission, resizes, save, publish bool // before Handle returns
+	rollout                           bool // on the next Tick
 }
 
 // New returns the Manager of a node. Its first events must be ConfigChanged and StateRecovered.
@@ -85,17 +85,17 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 	e.apply(m)
 	effects, advanced := m.suspensions.advance(now)
 	m.emit(effects...)
-	m.due.admission = m.due.admission || advanced
-	if m.due.save || m.sidecars.saveErr == nil { // a failed save waits for the periodic check
-		m.due.save = false
+	m.pending.admission = m.pending.admission || advanced
+	if m.pending.save || m.sidecars.saveErr == nil { // a failed save waits for the periodic check
+		m.pending.save = false
 		if save := m.sidecars.save(); save != nil { // first, because other effects may use the new revisions
 			m.effects = slices.Insert(m.effects, 0, Effect(*save))
 		}
 	}
-	if m.due.admission && m.sidecars.saving == nil { // otherwise SidecarSetsSaved triggers it
+	if m.pending.admission && m.sidecars.saving == nil { // otherwise SidecarSetsSaved triggers it
 		m.admit()
 	}
-	if m.due.resources {
+	if m.pending.resizes {
 		m.admitResizes()
 	}
 	m.publish(e)
@@ -109,7 +109,7 @@ const checkPeriod = 10 * time.Second
 
 // WakeAt returns the deadline for the next Tick.
 func (m *Manager) WakeAt() pod.Timestamp {
-	if m.due.rollout {
+	if m.pending.rollout {
 		return m.now
 	}
 	return pod.Earliest(pod.Earliest(m.lastCheck.Add(checkPeriod), m.suspensions.nextDeadline()),
@@ -117,10 +117,10 @@ func (m *Manager) WakeAt() pod.Timestamp {
 }
 
 func (e Tick) apply(m *Manager) {
-	if m.workloads.needsPlan(m.now, m.due.rollout) {
+	if m.workloads.needsPlan(m.now, m.pending.rollout) {
 		m.syncDesiredPods()
 	}
-	if m.due.rollout || m.sidecars.wakeAt.Reached(m.now) {
+	if m.pending.rollout || m.sidecars.wakeAt.Reached(m.now) {
 		m.rollOut(e.DiskErr)
 	}
 	if m.lastCheck.Add(checkPeriod).Until(m.now) > 0 {
@@ -129,8 +129,8 @@ func (e Tick) apply(m *Manager) {
 	m.lastCheck = m.now
 	m.deleteOrphans()
 	clear(m.sidecars.injectable)
-	m.due.rollout = m.due.rollout || m.pods.hasPostponedUpdate()
-	m.due.admission, m.due.resources, m.due.save = true, true, true
+	m.pending.rollout = m.pending.rollout || m.pods.hasPostponedUpdate()
+	m.pending.admission, m.pending.resizes, m.pending.save = true, true, true
 }
 
 func (m *Manager) emit(effects ...Effect) { m.effects = append(m.effects, effects...) }

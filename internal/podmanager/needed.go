@@ -22,7 +22,7 @@ import (
 // Needed returns the images and objects that manifests, pods and restorable revisions reference. It visits all pods, so
 // it must not be called on every event.
 func (m *Manager) Needed() objects.Needed {
-	return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars)
+	return collectReferences(m.sources, m.pods, m.workloads, m.sidecars)
 }
 
 // NeededWith is like Needed, but includes a source snapshot that is not applied yet. Objects that the snapshot removes
@@ -30,7 +30,7 @@ func (m *Manager) Needed() objects.Needed {
 func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
 	from.latest[next.Source] = &sourceSnapshot{Set: next}
-	return collectNeeded(from, m.pods, m.workloads, m.sidecars)
+	return collectReferences(from, m.pods, m.workloads, m.sidecars)
 }
 
 // referenceCollector collects the result of Needed.
@@ -40,7 +40,7 @@ type referenceCollector struct {
 	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
 }
 
-func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
+func collectReferences(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
 	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
 		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
 		UnsyncedSources: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.awaitsFirstSync(name) }),
@@ -113,7 +113,7 @@ func (n *referenceCollector) addOrdinalClaims(
 	return slices.DeleteFunc(slices.Clone(all), func(v corev1.Volume) bool { return v.Name == volume })
 }
 
-// addPods adds the desired pods and every version that an instance runs or can roll back to.
+// addPods adds the desired pods, and every version that a pod runs or can roll back to.
 func (n *referenceCollector) addPods(pods *podTable) {
 	for _, e := range pods.entries {
 		if p := e.desired; p != nil {
@@ -132,8 +132,8 @@ func (n *referenceCollector) addPods(pods *podTable) {
 		user := objects.User{Owner: objects.OwnerOf(c.desired), Use: objects.InPod, Pod: c.pod.Name}
 		for _, r := range c.report.Record.Containers {
 			n.addImages(user, r.Pulled.Image, r.Pulled.Ref) // the tag may have moved since
-			if r.Swap != nil {
-				n.addImages(user, r.Swap.Good, r.Swap.GoodID)
+			if update := r.Swap; update != nil {            // the image to roll back an in-place update to
+				n.addImages(user, update.Good, update.GoodID)
 			}
 		}
 	}
@@ -256,9 +256,9 @@ func imagesOf(spec *corev1.PodSpec) (images []string) {
 
 // normalizeUsers sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
 func (n *referenceCollector) normalizeUsers(users []objects.User) []objects.User {
-	named := map[apps.Key]bool{}
+	inManifest := map[apps.Key]bool{}
 	for _, u := range users {
-		named[u.Owner] = named[u.Owner] || u.Use == objects.InManifest
+		inManifest[u.Owner] = inManifest[u.Owner] || u.Use == objects.InManifest
 	}
 	slices.SortFunc(users, func(a, b objects.User) int {
 		return cmp.Or(cmp.Compare(a.Owner.Kind, b.Owner.Kind), pod.CompareKeys(a.Owner.NamespacedName, b.Owner.NamespacedName),
@@ -268,7 +268,7 @@ func (n *referenceCollector) normalizeUsers(users []objects.User) []objects.User
 	for i, u := range users {
 		// The pods of a deleted workload terminate, but the sidecars of a deleted SidecarSet keep running.
 		ownerActive := n.declared[u.Owner] != nil || u.Owner.Kind == kruise.Kind && n.deleted(u.Owner)
-		users[i].Superseded = ownerActive && !named[u.Owner] && u.Use != objects.Injected
+		users[i].Superseded = ownerActive && !inManifest[u.Owner] && u.Use != objects.Injected
 	}
 	return users
 }

@@ -65,8 +65,8 @@ func describeUsers(users []objects.User) string {
 	return strings.Join(out, ", ")
 }
 
-func TestNeeded(t *testing.T) {
-	run := func(m *Manager, desired, actual *corev1.Pod, as role) *instance {
+func TestReferences(t *testing.T) {
+	run := func(m *Manager, desired, actual *corev1.Pod, as role) *podInstance {
 		return m.pods.add(pod.Instance{Submitted: desired, Pod: actual}, as, t0)
 	}
 	remember := func(m *Manager, kind string, state workload.State) {

@@ -163,7 +163,7 @@ func (n *node) bind(p *corev1.Pod) *corev1.Pod {
 }
 
 // warnings returns events for fields that have no effect here and for Pod Security warnings.
-func (n *node) warnings(c *instance) (out []Effect) {
+func (n *node) warnings(c *podInstance) (out []Effect) {
 	if pod.FromCluster(c.pod) { // the control plane acts on those fields
 		if c.desired.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 			out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect",

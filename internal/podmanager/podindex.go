@@ -137,7 +137,7 @@ func (e *entry) hasPendingWork() bool {
 }
 
 // liveByKeys returns the active, non-deleting instances for the given keys, in the same order.
-func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*instance) {
+func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*podInstance) {
 	for _, key := range keys {
 		if c := t.activeInstance(key); c != nil && !c.deleting {
 			out = append(out, c)
@@ -147,4 +147,6 @@ func (t *podTable) liveByKeys(keys []pod.ObjectKey) (out []*instance) {
 }
 
 // liveWithPendingWork returns the live instances that wait for admission, an update or a resize, sorted by name.
-func (t *podTable) liveWithPendingWork() []*instance { return t.liveByKeys(sortedKeys(t.pendingWork)) }
+func (t *podTable) liveWithPendingWork() []*podInstance {
+	return t.liveByKeys(sortedKeys(t.pendingWork))
+}

@@ -17,7 +17,7 @@ import (
 // podTable indexes the pods of the node. Only its methods change the maps and the instances that an entry holds.
 type podTable struct {
 	entries        map[pod.ObjectKey]*entry
-	instances      map[types.UID]*instance       // pods with a worker
+	instances      map[types.UID]*podInstance    // pods with a worker
 	orphans        map[types.UID]pod.Observation // pods in the runtime without a worker
 	sandboxBlocked map[types.UID]pod.Instance    // pods restored from the state file that may not create a sandbox yet
 	// lastRemoval is the time of the latest observation that found a pod removed. Older ones may still show that pod.
@@ -33,19 +33,19 @@ type podTable struct {
 
 // entry holds the desired and actual state of one pod name. Local and cluster pods have separate entries.
 type entry struct {
-	desired     *corev1.Pod // as declared; nil if no source declares it
-	active      *instance   // may be nil
-	terminating []*instance // no longer affected by sources
-	rejectedUID types.UID   // of the cluster pod that admission rejected
-	// reserved holds resources for the successor of a replaced instance until its admission. It may be nil.
+	desired     *corev1.Pod    // as declared; nil if no source declares it
+	active      *podInstance   // may be nil
+	terminating []*podInstance // no longer affected by sources
+	rejectedUID types.UID      // of the cluster pod that admission rejected
+	// reserved holds resources for a replacement pod until its admission. It may be nil.
 	reserved *admission.AdmittedPod
 	indexed  indexKeys
 }
 
-// reserve keeps other pods from taking the resources of the active instance, and any more that its successor needs.
-func (e *entry) reserve(successor *corev1.Pod) {
+// reserve keeps other pods from taking the resources of the active pod, and any more that its replacement needs.
+func (e *entry) reserve(replacement *corev1.Pod) {
 	if e.active.holdsResources() {
-		e.reserved = new(admission.Reservation(e.active.pod, successor))
+		e.reserved = new(admission.Reservation(e.active.pod, replacement))
 	}
 }
 
@@ -59,7 +59,7 @@ const (
 
 func newPodTable() *podTable {
 	return &podTable{
-		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
+		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*podInstance{}, orphans: map[types.UID]pod.Observation{},
 		sandboxBlocked: map[types.UID]pod.Instance{}, removedBeforeListing: map[types.UID]bool{}, podIndex: newPodIndex(),
 	}
 }
@@ -96,12 +96,12 @@ func (e *entry) isStopped() bool {
 	if e.active != nil {
 		return e.active.isStopped()
 	}
-	return !slices.ContainsFunc(e.terminating, func(c *instance) bool { return !c.canReleaseName(e) })
+	return !slices.ContainsFunc(e.terminating, func(c *podInstance) bool { return !c.canReleaseName(e) })
 }
 
 // add creates an instance.
-func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
-	c := &instance{
+func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *podInstance {
+	c := &podInstance{
 		key: pod.ScopedKey(in.Pod), desired: in.Submitted, pod: in.Pod, sidecars: in.Sidecars, resize: resize{desired: in.Pod},
 		workerStartedAt: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
 	}
@@ -117,8 +117,8 @@ func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	return c
 }
 
-// releaseName frees the name of a terminated instance if a successor can use it, and reports whether it did.
-func (t *podTable) releaseName(c *instance) bool {
+// releaseName frees the name of a terminated pod if its replacement can use it, and reports whether it did.
+func (t *podTable) releaseName(c *podInstance) bool {
 	e := t.entry(c.key)
 	if e.desired == nil || !c.canReleaseName(e) {
 		return false
@@ -130,7 +130,7 @@ func (t *podTable) releaseName(c *instance) bool {
 }
 
 // remove drops an instance and returns its entry.
-func (t *podTable) remove(c *instance) *entry {
+func (t *podTable) remove(c *podInstance) *entry {
 	delete(t.instances, c.pod.UID)
 	if at := c.report.Observed.TakenAt; at.After(t.lastRemoval) {
 		t.lastRemoval = at
@@ -139,7 +139,7 @@ func (t *podTable) remove(c *instance) *entry {
 		t.removedBeforeListing[c.pod.UID] = true
 	}
 	e := t.entry(c.key)
-	e.terminating = slices.DeleteFunc(e.terminating, func(o *instance) bool { return o == c })
+	e.terminating = slices.DeleteFunc(e.terminating, func(o *podInstance) bool { return o == c })
 	if e.active == c {
 		e.active = nil
 	}
@@ -163,7 +163,7 @@ func (t *podTable) unusedUID(requested types.UID, generate func() types.UID) typ
 }
 
 // activeInstance returns the active instance of a pod, or nil.
-func (t *podTable) activeInstance(key pod.ObjectKey) *instance {
+func (t *podTable) activeInstance(key pod.ObjectKey) *podInstance {
 	if e := t.entries[key]; e != nil {
 		return e.active
 	}
@@ -171,7 +171,7 @@ func (t *podTable) activeInstance(key pod.ObjectKey) *instance {
 }
 
 // live returns the active instances that are not being deleted, sorted by name.
-func (t *podTable) live() []*instance { return t.liveByKeys(sortedKeys(t.entries)) }
+func (t *podTable) live() []*podInstance { return t.liveByKeys(sortedKeys(t.entries)) }
 
 // updatable returns the entries that have a live instance and a desired pod, sorted by name.
 func (t *podTable) updatable() (out []*entry) {
@@ -254,7 +254,7 @@ func (t *podTable) requestInspections(names []types.NamespacedName, now pod.Time
 }
 
 // trackOrphan tracks a pod without a worker as an orphan.
-func (t *podTable) trackOrphan(e Observed) {
+func (t *podTable) trackOrphan(e RuntimeStatusChanged) {
 	switch {
 	case t.instances[e.UID] != nil: // its worker gets the change from the PLEG
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
@@ -298,7 +298,7 @@ func (t *podTable) runsAsOrphan(p *corev1.Pod) (runs, same bool) {
 	}
 	o := t.orphans[uids[0]]
 	for c := range pod.Containers(&p.Spec) {
-		if inst, found := o.Latest(c.Name); found && inst.Image != c.Image {
+		if observed, found := o.Latest(c.Name); found && observed.Image != c.Image {
 			return true, false
 		}
 	}

@@ -13,18 +13,18 @@ import (
 
 func TestTableFreesNameOfDeletedPod(t *testing.T) {
 	for name, tt := range map[string]struct {
-		phase     pod.Phase
-		successor types.UID
-		freed     bool
+		phase       pod.Phase
+		replacement types.UID
+		freed       bool
 	}{
-		"not while it runs":                {pod.PhaseSyncing, "", false},
-		"once it has terminated":           {pod.PhaseTerminated, "", true},
-		"not for a successor with its UID": {pod.PhaseTerminated, "web", false},
+		"not while it runs":                  {pod.PhaseSyncing, "", false},
+		"once it has terminated":             {pod.PhaseTerminated, "", true},
+		"not for a replacement with its UID": {pod.PhaseTerminated, "web", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"))
 			c := table.instances["web"]
-			table.entry(c.key).desired = testPod("web", func(p *corev1.Pod) { p.UID = tt.successor })
+			table.entry(c.key).desired = testPod("web", func(p *corev1.Pod) { p.UID = tt.replacement })
 			c.report.Phase, c.report.Record.Stop = tt.phase, &pod.Stop{Delete: true}
 			require.Equal(t, tt.freed, table.releaseName(c))
 			require.Equal(t, tt.freed, table.activeInstance(c.key) == nil)
@@ -52,19 +52,19 @@ func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
 	return pod.Observation{TakenAt: at, Sandboxes: []pod.Sandbox{box}, Containers: containers}
 }
 
-func TestTableRoutesObservations(t *testing.T) {
+func TestTableTracksOrphans(t *testing.T) {
 	for name, tt := range map[string]struct {
-		event  Observed
+		event  RuntimeStatusChanged
 		orphan bool
 	}{
-		"a known pod is not an orphan":     {Observed{"web", sandboxAt(t0.Wall)}, false},
-		"an unknown pod becomes an orphan": {Observed{"other", sandboxAt(t0.Wall)}, true},
-		"a vanished orphan is dropped":     {Observed{UID: "orphan"}, false},
-		"a stale observation is ignored":   {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
+		"a known pod is not an orphan":     {RuntimeStatusChanged{"web", sandboxAt(t0.Wall)}, false},
+		"an unknown pod becomes an orphan": {RuntimeStatusChanged{"other", sandboxAt(t0.Wall)}, true},
+		"a vanished orphan is dropped":     {RuntimeStatusChanged{UID: "orphan"}, false},
+		"a stale observation is ignored":   {RuntimeStatusChanged{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"), testPod("removed"))
-			table.trackOrphan(Observed{"orphan", sandboxAt(t0.Wall)})
+			table.trackOrphan(RuntimeStatusChanged{"orphan", sandboxAt(t0.Wall)})
 			table.instances["removed"].report.Observed.TakenAt = t0.Wall
 			table.remove(table.instances["removed"])
 			table.trackOrphan(tt.event)
@@ -76,9 +76,9 @@ func TestTableRoutesObservations(t *testing.T) {
 
 func TestTablePrefersOrphansWithContainersThenNewest(t *testing.T) {
 	table := tableOf()
-	table.trackOrphan(Observed{"working", sandboxAt(t0.Wall, pod.Container{Name: "main"})})
-	table.trackOrphan(Observed{"earlier", sandboxAt(t0.Wall.Add(time.Second))})
-	table.trackOrphan(Observed{"later", sandboxAt(t0.Wall.Add(time.Minute))})
+	table.trackOrphan(RuntimeStatusChanged{"working", sandboxAt(t0.Wall, pod.Container{Name: "main"})})
+	table.trackOrphan(RuntimeStatusChanged{"earlier", sandboxAt(t0.Wall.Add(time.Second))})
+	table.trackOrphan(RuntimeStatusChanged{"later", sandboxAt(t0.Wall.Add(time.Minute))})
 	require.Equal(t, []types.UID{"working", "later", "earlier"}, table.orphansOf(podKey("web")))
 	require.Empty(t, table.orphansOf(podKey("other")))
 }
@@ -94,7 +94,7 @@ func TestDeletionGraceOnlyShrinks(t *testing.T) {
 		"unset":   {nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := &instance{pod: testPod("web")}
+			c := &podInstance{pod: testPod("web")}
 			require.Equal(t, "StopPod", summary(c.deleteWithin(new(int64(10)))))
 			require.Equal(t, tt.effects, summary(c.deleteWithin(tt.grace)))
 		})

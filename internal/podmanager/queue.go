@@ -23,15 +23,15 @@ type queue struct {
 	suspensions *suspensions
 	sidecars    *sidecars
 
-	waiting map[pod.ObjectKey]*queueEntry // pods without an instance
+	waiting map[pod.ObjectKey]*queueEntry // pods without a worker
 	round   int
 }
 
 type queueEntry struct {
-	round     int       // the admission round in which the pod was queued
-	successor bool      // replaces an instance that has just terminated
-	reported  string    // cause of the last event
-	uid       types.UID // of that event's pod; a cluster can replace a waiting pod
+	round       int       // the admission round in which the pod was queued
+	replacement bool      // replaces a pod that has just terminated
+	reported    string    // cause of the last event
+	uid         types.UID // of that event's pod; a cluster can replace a waiting pod
 }
 
 func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
@@ -46,19 +46,19 @@ func (q *queue) add(key pod.ObjectKey) {
 
 func (q *queue) remove(key pod.ObjectKey) { delete(q.waiting, key) }
 
-// prioritizeSuccessor lets a replacement pod take its predecessor's resources first, for one admission round.
-func (q *queue) prioritizeSuccessor(key pod.ObjectKey) {
+// prioritizeReplacement lets a replacement pod take its predecessor's resources first, for one admission round.
+func (q *queue) prioritizeReplacement(key pod.ObjectKey) {
 	if w := q.waiting[key]; w != nil {
-		w.successor = true
+		w.replacement = true
 	}
 }
 
 // candidate is a pod that awaits admission.
 type candidate struct {
 	key       pod.ObjectKey
-	suspended *instance // nil for a new pod
+	suspended *podInstance // nil for a new pod
 	priority  int32
-	rank      int // within a priority: successors, then suspended pods, then new pods
+	rank      int // within a priority: replacements, then suspended pods, then new pods
 	round     int
 }
 
@@ -72,8 +72,8 @@ func (q *queue) nextRound() (out []candidate) {
 			continue
 		}
 		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.desired)), rank: 2, round: w.round}
-		if w.successor {
-			c.rank, w.successor = 0, false
+		if w.replacement {
+			c.rank, w.replacement = 0, false
 		}
 		out = append(out, c)
 	}
@@ -119,7 +119,7 @@ func (q *queue) admit(c candidate, admittedPods []admission.AdmittedPod, now pod
 }
 
 // readmit resumes a pod that released its resources, if they are free. Other admission rules do not apply again.
-func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admitted *pod.Instance, out []Effect) {
+func (q *queue) readmit(c *podInstance, admittedPods []admission.AdmittedPod) (admitted *pod.Instance, out []Effect) {
 	why := q.suspensions.reason(q.pods.entries[c.key].desired, c)
 	switch {
 	case why != nil && why.Reason == ReasonStopped:
@@ -134,7 +134,7 @@ func (q *queue) readmit(c *instance, admittedPods []admission.AdmittedPod) (admi
 	r := admission.Admit(q.node.forAdmission(c.pod), admittedPods, c.pod)
 	if r == nil || !r.MayFitLater {
 		c.releasesResources = false
-		return new(c.storedForm()), c.setSuspended(why)
+		return new(c.checkpoint()), c.setSuspended(why)
 	}
 	if why == nil {
 		out = q.preempt(admittedPods, c.pod)
@@ -206,7 +206,7 @@ func (q *queue) keepPending(p *corev1.Pod, kind string, why pod.Wait, cause stri
 		}
 		out = append(out, podEvent(p, kind, why.Reason, why.Message))
 		if pod.FromCluster(p) {
-			out = append(out, Waiting{p, why})
+			out = append(out, ReportPendingToCluster{p, why})
 		}
 	}
 	return out

@@ -38,7 +38,7 @@ func TestQueueOrdersByPriorityThenRankThenArrival(t *testing.T) {
 	enqueue(q, testPod("old"))
 	q.nextRound()
 	enqueue(q, testPod("new"), testPod("successor"), testPod("vital", critical))
-	q.prioritizeSuccessor(podKey("successor"))
+	q.prioritizeReplacement(podKey("successor"))
 	var order []string
 	for _, c := range q.nextRound() {
 		order = append(order, c.key.Name)
@@ -84,18 +84,18 @@ func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
 }
 
 func TestQueueDecidesOnResize(t *testing.T) {
-	for name, tt := range map[string]struct{ desired, granted, effects string }{
-		"grants a resize that fits":      {"1500m", "1500m", "Save, Resize, StatusUpdate"},
+	for name, tt := range map[string]struct{ desired, allocated, effects string }{
+		"admits a resize that fits":      {"1500m", "1500m", "Save, Resize, StatusUpdate"},
 		"defers if resources are in use": {"2", "1", "event ResizeDeferred, Resize, StatusUpdate"},
 		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, StatusUpdate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("500m")))
 			c := q.pods.instances["web"]
-			c.setVersion(testPod("web", withCPU(tt.desired)), t0)
+			c.applyPodUpdate(testPod("web", withCPU(tt.desired)), t0)
 			q.pods.reindex(c.key)
 			require.Equal(t, tt.effects, summary(q.admitResizes()))
-			require.Equal(t, tt.granted, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
+			require.Equal(t, tt.allocated, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
 			require.Empty(t, q.admitResizes(), "effects are not repeated")
 		})
 	}

@@ -9,20 +9,21 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
 
-// resize holds the requested resources. The granted ones are in instance.pod, the applied ones in the worker's record.
+// resize holds the desired resources. The allocated ones are in instance.pod, the actuated ones in the worker's
+// checkpoint.
 type resize struct {
 	desired *corev1.Pod // the pod with the requested resources
 	since   pod.Timestamp
-	pending *pod.PendingResize // the last refusal; nil once granted
+	pending *pod.PendingResize // nil unless the resize is deferred or infeasible
 }
 
-// needsResize reports whether the requested resources differ from the granted ones.
-func (c *instance) needsResize() bool {
+// needsResize reports whether the desired resources differ from the allocated ones.
+func (c *podInstance) needsResize() bool {
 	return !c.deleting && !pod.SameResources(c.resize.desired, c.pod)
 }
 
 // recoverResize restores the resize request of a stored pod.
-func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
+func (q *queue) recoverResize(c *podInstance, rec pod.Record) []Effect {
 	desired, err := q.sidecars.renderUpdate(c, c.desired, c.sidecars)
 	if err != nil {
 		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
@@ -69,7 +70,7 @@ func (q *queue) applyResizeResult(v admission.ResizeResult) (out []Effect) {
 	case v.Reason == "":
 		c.pod, c.resize.pending = c.resize.desired, nil
 		q.pods.reindex(c.key)
-		return []Effect{Save{c.storedForm()}, Resize{c.pod, nil}, c.statusUpdate()}
+		return []Effect{Save{c.checkpoint()}, Resize{c.pod, nil}, c.statusUpdate()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil
 	case old == nil || old.Reason != v.Reason:
@@ -84,8 +85,8 @@ func (q *queue) applyResizeResult(v admission.ResizeResult) (out []Effect) {
 func withAllocatedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
 	out := p.DeepCopy()
 	for c := range pod.Containers(&out.Spec) {
-		inst, _ := o.Latest(c.Name)
-		original, known := pod.DecodeResources(inst.Made)
+		observed, _ := o.Latest(c.Name)
+		original, known := pod.DecodeResources(observed.Made) // the resources at creation
 		want := pod.ResourcesOf(&c.Resources)
 		if !known || want.CPURequest <= original.CPURequest && want.MemoryRequest <= original.MemoryRequest {
 			continue

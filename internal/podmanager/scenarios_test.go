@@ -39,13 +39,13 @@ type harness struct {
 
 func newHarness(t *testing.T, sources ...string) *harness {
 	t.Helper()
-	guard, err := admission.NewGuard()
+	securityChecker, err := admission.NewGuard()
 	require.NoError(t, err)
 	w := &harness{
 		now:     pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 		desired: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
 	}
-	w.m = podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, Guard: guard, NewUID: func() types.UID {
+	w.m = podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, Guard: securityChecker, NewUID: func() types.UID {
 		w.uids++
 		return types.UID("uid-" + strconv.Itoa(w.uids))
 	}})
@@ -208,7 +208,7 @@ func (w *harness) observe(t *testing.T, name string, d *datadriven.TestData) str
 	p := w.reports[name].Pod
 	seen := w.running(p)
 	seen.TakenAt = seen.TakenAt.Add(-age)
-	return w.handle(podmanager.Observed{UID: p.UID, Observed: seen})
+	return w.handle(podmanager.RuntimeStatusChanged{UID: p.UID, Observed: seen})
 }
 
 // render formats an effect as one line, and updates the reports as a worker would. It omits effects that only publish
@@ -264,7 +264,7 @@ func (w *harness) render(effect podmanager.Effect) string {
 		return fmt.Sprintf("%s %s is deleted", e.Pod.Name, e.Pod.UID)
 	case podmanager.Pending:
 		return fmt.Sprintf("%s waits: %s", e.Pod.Name, e.Why.Reason)
-	case podmanager.Waiting:
+	case podmanager.ReportPendingToCluster:
 		return fmt.Sprintf("%s is reported as pending: %s", e.Pod.Name, e.Why.Reason)
 	case podmanager.RecordEvent:
 		return fmt.Sprintf("  %s %s: %s", e.Object.Name, e.Reason, e.Message)

@@ -38,7 +38,7 @@ func (n *node) checkInPlaceUpdate(e *entry, u *updatePlan) *rejection {
 }
 
 // warnOfViolations records an event, once, for each of the pods that its Namespace would now refuse.
-func (m *Manager) warnOfViolations(pods []*instance) {
+func (m *Manager) warnOfViolations(pods []*podInstance) {
 	for _, c := range pods {
 		violation := m.node.namespaceViolation(c.pod)
 		if violation != "" && violation != c.podSecurityViolation && !c.terminated() {

@@ -41,24 +41,24 @@ type sidecars struct {
 	dirty   bool              // the state file may be outdated
 	saveErr error             // of the last save
 
-	slotVersions      slotVersions
-	blocked           map[memberKey]blockedUpdate
-	blockedSince      map[string]pod.Timestamp         // by newest revision: since when some pod cannot get it
-	configHashes      map[memberKey]cachedConfigHashes // cleared when objects or sets change
-	announcedRollouts map[string]string                // by set: the revision whose rollout was announced
-	steady            map[string]*steadySet
-	wakeAt            pod.Timestamp // deadline for the next rollout step
+	hotUpgradeVersions hotUpgradeVersions
+	blocked            map[setPodKey]blockedUpdate
+	blockedSince       map[string]pod.Timestamp         // by newest revision: since when some pod cannot get it
+	configHashes       map[setPodKey]cachedConfigHashes // cleared when objects or sets change
+	startedRollouts    map[string]string                // by set: the revision of the last RolloutStarted event
+	completed          map[string]*completedRollout
+	wakeAt             pod.Timestamp // deadline for the next rollout step
 
 	// These caches make status queries cheap. Source updates and commands clear them.
 	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
 	injectable map[*corev1.Pod]bool           // desired pods that passed injectionFailure since the last periodic check
 }
 
-// slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
-type slotVersions struct{ used, reserved, requested int64 }
+// hotUpgradeVersions issues unique SIDECARSET_VERSION values for hot-upgrade containers. Each is stored before it is used.
+type hotUpgradeVersions struct{ used, reserved, requested int64 }
 
 // next returns an unused number. Deriving it from the clock keeps it unique if the state file is lost.
-func (v *slotVersions) next(now pod.Timestamp) int64 {
+func (v *hotUpgradeVersions) next(now pod.Timestamp) int64 {
 	if v.reserved > v.used {
 		return v.reserved
 	}
@@ -68,8 +68,8 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, revisions: sidecarset.RevisionIndex{}, saved: map[string][]byte{},
-		blocked: map[memberKey]blockedUpdate{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
-		configHashes: map[memberKey]cachedConfigHashes{}, announcedRollouts: map[string]string{}, steady: map[string]*steadySet{},
+		blocked: map[setPodKey]blockedUpdate{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		configHashes: map[setPodKey]cachedConfigHashes{}, startedRollouts: map[string]string{}, completed: map[string]*completedRollout{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
 }
@@ -77,7 +77,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 // recover loads the stored sets and revisions, which the stored pods refer to.
 func (s *sidecars) recover(from SavedSidecarSets) error {
 	var failed []error
-	s.recovered, s.slotVersions = from.Desired, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
+	s.recovered, s.hotUpgradeVersions = from.Desired, hotUpgradeVersions{used: from.SlotVersion, reserved: from.SlotVersion}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -134,8 +134,8 @@ func (s *sidecars) syncSets(whitelist *corev1.ConfigMap, now pod.Timestamp) (out
 	}
 	s.active = accepted
 	clear(s.configHashes)
-	clear(s.steady)
-	maps.DeleteFunc(s.announcedRollouts, func(name, _ string) bool { return s.find(name) == nil })
+	clear(s.completed)
+	maps.DeleteFunc(s.startedRollouts, func(name, _ string) bool { return s.find(name) == nil })
 	s.trimRevisions()
 	return out, s.problems(refusals)
 }
@@ -226,8 +226,8 @@ func (s *sidecars) save() *SaveSidecarSets {
 			save.Drop = append(save.Drop, name)
 		}
 	}
-	if s.slotVersions.requested > s.slotVersions.reserved {
-		save.SlotVersion = s.slotVersions.requested
+	if s.hotUpgradeVersions.requested > s.hotUpgradeVersions.reserved {
+		save.SlotVersion = s.hotUpgradeVersions.requested
 	}
 	if len(save.Put)+len(save.Drop) == 0 && save.SlotVersion == 0 {
 		s.dirty, s.saveErr = false, nil
@@ -240,7 +240,7 @@ func (s *sidecars) save() *SaveSidecarSets {
 // finishSave records the result of save.
 func (s *sidecars) finishSave(err error) {
 	if s.saveErr = err; err == nil {
-		s.saved, s.dirty, s.slotVersions.reserved = s.saving, false, max(s.slotVersions.reserved, s.slotVersions.requested)
+		s.saved, s.dirty, s.hotUpgradeVersions.reserved = s.saving, false, max(s.hotUpgradeVersions.reserved, s.hotUpgradeVersions.requested)
 	}
 	s.saving = nil
 }
@@ -295,14 +295,14 @@ func (s *sidecars) chooseRevisions(desired *corev1.Pod, now pod.Timestamp) (pod.
 		}
 	}
 	var versions []sidecarset.Version
-	for _, set := range sidecarset.WithoutBases(matching) {
+	for _, set := range sidecarset.PreferCanaries(matching) {
 		v, err := s.histories[set.Name].RevisionForNewPod(desired)
 		if err != nil {
 			return nil, err
 		}
 		versions = append(versions, v)
 	}
-	return sidecarset.DeriveValues(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
+	return sidecarset.DeriveResourcesAndEnv(desired, sidecarset.NewInjections(versions, now), s.revisions), nil
 }
 
 // diffFromNewPod describes how the sidecars of a running pod differ from those of a new one, or returns "". It ignores
@@ -339,8 +339,8 @@ func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1
 	return out, nil
 }
 
-// renderUpdate returns the pod that an instance would have after an in-place update to the given spec and sidecars.
-func (s *sidecars) renderUpdate(c *instance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+// renderUpdate returns the pod after an in-place update to the given spec and sidecars.
+func (s *sidecars) renderUpdate(c *podInstance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
 	injected, err := s.inject(desired, injections)
 	if err != nil {
 		return nil, err
@@ -367,11 +367,11 @@ func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timesta
 		return desired, nil, nil
 	}
 	injections := pod.Sidecars{}
-	for _, set := range sidecarset.WithoutBases(present) {
+	for _, set := range sidecarset.PreferCanaries(present) {
 		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
 	}
 	s.revisions, s.dirty = sidecarset.IndexRevisions(s.histories), true
-	injections = sidecarset.DeriveValues(desired, injections, s.revisions)
+	injections = sidecarset.DeriveResourcesAndEnv(desired, injections, s.revisions)
 	out, err := s.inject(desired, injections)
 	if err != nil {
 		message := "Adopted the running pod without its sidecars: " + err.Error()

@@ -11,12 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// topicSidecarSets is the key that groups the problems that sidecars.syncSets returns.
-const topicSidecarSets = "SidecarSets"
+// sidecarSetProblemsKey is the key that groups the problems that sidecars.syncSets returns.
+const sidecarSetProblemsKey = "SidecarSets"
 
 // RejectedSidecarSets returns why valid SidecarSets in a source snapshot are not active as declared.
 func (m *Manager) RejectedSidecarSets(delivered objects.Set) (messages []string) {
-	for p := range m.problems[topicSidecarSets] {
+	for p := range m.problems[sidecarSetProblemsKey] {
 		if slices.ContainsFunc(delivered.SidecarSets, func(s *kruise.SidecarSet) bool {
 			return s.Annotations[pod.OriginAnnotation] == p.Origin
 		}) {
@@ -51,15 +51,15 @@ func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
 		return nil
 	}
 	for _, set := range s.active {
-		steady := s.steady[set.Name]
-		if steady == nil {
+		completed := s.completed[set.Name]
+		if completed == nil {
 			out = append(out, s.view(set, now))
 			continue
 		}
-		if steady.view == nil {
-			steady.view = new(s.view(set, now))
+		if completed.view == nil {
+			completed.view = new(s.view(set, now))
 		}
-		out = append(out, *steady.view)
+		out = append(out, *completed.view)
 	}
 	return out
 }

@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
-	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -38,19 +38,19 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 
 // stepRollout returns the decision for a set, and adds the images that it needs to images.
 func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
-	if s.invalidateChanged(); s.steady[name] != nil {
-		s.decisions[name] = s.steady[name].Decision
+	if s.invalidateChanged(); s.completed[name] != nil {
+		s.decisions[name] = s.completed[name].Decision
 		return s.decisions[name]
 	}
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
 	s.wakeAt = pod.Earliest(s.wakeAt, decision.WakeAt)
-	if decision.UsedSlotVersion && in.SlotVersion > s.slotVersions.reserved {
-		s.slotVersions.requested, s.dirty = in.SlotVersion, true
-		decision.PodUpdates = nil // decided again once the hot-upgrade slot version is stored
-	} else if decision.UsedSlotVersion {
-		s.slotVersions.used = in.SlotVersion
+	if decision.UsedHotUpgradeVersion && in.HotUpgradeVersion > s.hotUpgradeVersions.reserved {
+		s.hotUpgradeVersions.requested, s.dirty = in.HotUpgradeVersion, true
+		decision.PodUpdates = nil // decided again once the hot-upgrade version is stored
+	} else if decision.UsedHotUpgradeVersion {
+		s.hotUpgradeVersions.used = in.HotUpgradeVersion
 	}
 	if set == nil {
 		return decision
@@ -58,10 +58,10 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now
 	if h := s.histories[name]; !apiequality.Semantic.DeepEqual(h[len(h)-1].Failure, decision.Failure) {
 		h[len(h)-1].Failure, s.dirty = decision.Failure, true
 	}
-	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.BlockReason != "" }) {
+	if !slices.ContainsFunc(in.Pods, func(m sidecarset.PodState) bool { return m.BlockReason != "" }) {
 		delete(s.blockedSince, s.latestRevisionName(name))
-		if isSteady(decision) {
-			s.markSteady(name, decision)
+		if isRolloutComplete(decision) {
+			s.cacheCompletedRollout(name, decision)
 		}
 	} else {
 		since := cmp.Or(in.BlockedSince, now)
@@ -80,7 +80,7 @@ func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Deleted: set == nil, Revisions: s.revisions, Namespaces: s.node.Namespaces,
-		SlotVersion: s.slotVersions.next(now), Now: now, BlockedSince: s.blockedSince[s.latestRevisionName(name)],
+		HotUpgradeVersion: s.hotUpgradeVersions.next(now), Now: now, BlockedSince: s.blockedSince[s.latestRevisionName(name)],
 		// Wait for pulls in progress. A failed pull blocks only the pods that need the image.
 		PullingImages: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
 			state := s.node.images[image]
@@ -91,21 +91,21 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		if c.key.Cluster { // never matches, and a local pod may have its name
 			continue
 		}
-		member := s.member(name, c, now)
-		if member.Injection == nil && set != nil && sidecarset.ReplacedByCanary(set, s.active, c.desired, in.Namespaces) {
+		state := s.podState(name, c, now)
+		if state.Injection == nil && set != nil && sidecarset.ReplacedByCanary(set, s.active, c.desired, in.Namespaces) {
 			continue
 		}
-		if member.BlockReason == "" && set != nil {
-			member.BlockReason = s.startBlockReason(name, c, now)
+		if state.BlockReason == "" && set != nil {
+			state.BlockReason = s.startBlockReason(name, c, now)
 		}
-		in.StabilizationPeriod = max(in.StabilizationPeriod, proof.StabilizationPeriod(c.startLatency()))
-		in.Members = append(in.Members, member)
+		in.StabilizationPeriod = max(in.StabilizationPeriod, minready.StabilizationPeriod(c.startLatency()))
+		in.Pods = append(in.Pods, state)
 	}
 	return in
 }
 
 // startBlockReason returns why the newest revision of a set cannot replace the working sidecars of a pod, or "" (INV-38).
-func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp) string {
+func (s *sidecars) startBlockReason(name string, c *podInstance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	injection := c.sidecars[name]
 	if injection.LastReadyRevision != injection.Revision || injection.Revision == latest.Name ||
@@ -131,19 +131,19 @@ func (s *sidecars) startBlockReason(name string, c *instance, now pod.Timestamp)
 	return ""
 }
 
-// member returns the state of a pod as input for a SidecarSet rollout.
-func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarset.Member {
+// podState returns the state of a pod as input for a SidecarSet rollout.
+func (s *sidecars) podState(name string, c *podInstance, now pod.Timestamp) sidecarset.PodState {
 	r := &c.report
-	out := sidecarset.Member{
+	out := sidecarset.PodState{
 		Pod: c.desired, Terminated: c.terminated() || r.Record.Stop != nil, Suspended: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
 		// A report is stale if it is for another version or precedes the first observation.
-		BlockReason: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
+		BlockReason: s.blockReason(name, c, now), StatusCurrent: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
 	}
 	if injection, ok := c.sidecars[name]; ok {
 		out.Injection = &injection
 	}
 	out.Observe(sidecarset.PodView{
-		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, ConfigHash: s.node.ConfigHash, Now: now,
+		Pod: c.pod, Observed: r.Observed, Status: r.Status, WaitingReasons: r.Waits, Record: r.Record, ConfigHash: s.node.ConfigHash, Now: now,
 	})
 	out.ConfigHashes = s.latestConfigHashes(name, c)
 	return out
@@ -156,12 +156,12 @@ type cachedConfigHashes struct {
 }
 
 // latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
-func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.ConfigHashes {
+func (s *sidecars) latestConfigHashes(name string, c *podInstance) sidecarset.ConfigHashes {
 	latest, _ := s.histories[name].Latest()
 	if !sidecarset.MayRestartOnChange(c.pod, latest.Set) || !sidecarset.Matches(latest.Set, c.desired, s.node.Namespaces) {
 		return nil
 	}
-	key := memberKey{name, c.pod.UID}
+	key := setPodKey{name, c.pod.UID}
 	if s.configHashes[key].pod != c.pod {
 		s.configHashes[key] = cachedConfigHashes{c.pod, sidecarset.ConfigHashesFor(c.desired, c.sidecars, latest, s.revisions, s.node.ConfigHash)}
 	}
@@ -169,7 +169,7 @@ func (s *sidecars) latestConfigHashes(name string, c *instance) sidecarset.Confi
 }
 
 // preparePodUpdate returns the sidecars that the pod has after an update. A set that is new to the pod must fit on the node.
-func (s *sidecars) preparePodUpdate(name string, c *instance, update sidecarset.PodUpdate, now pod.Timestamp) (pod.Sidecars, error) {
+func (s *sidecars) preparePodUpdate(name string, c *podInstance, update sidecarset.PodUpdate, now pod.Timestamp) (pod.Sidecars, error) {
 	injections := maps.Clone(c.sidecars)
 	if injections == nil {
 		injections = pod.Sidecars{}
@@ -178,7 +178,7 @@ func (s *sidecars) preparePodUpdate(name string, c *instance, update sidecarset.
 	if update.To != nil {
 		injections[name] = *update.To
 	}
-	injections = sidecarset.DeriveValues(c.desired, injections, s.revisions)
+	injections = sidecarset.DeriveResourcesAndEnv(c.desired, injections, s.revisions)
 	_, had := c.sidecars[name]
 	if _, willHave := injections[name]; had || !willHave {
 		return injections, nil
@@ -191,13 +191,13 @@ func (s *sidecars) preparePodUpdate(name string, c *instance, update sidecarset.
 }
 
 // finishPodUpdate unblocks the pod and returns the events of a successful sidecar update.
-func (s *sidecars) finishPodUpdate(name string, c *instance, update sidecarset.PodUpdate) (out []Effect) {
-	delete(s.blocked, memberKey{name, c.pod.UID})
+func (s *sidecars) finishPodUpdate(name string, c *podInstance, update sidecarset.PodUpdate) (out []Effect) {
+	delete(s.blocked, setPodKey{name, c.pod.UID})
 	for _, e := range update.Events {
 		out = append(out, podEvent(c.pod, e.Type, e.Reason, e.Message))
 		newest := s.latestRevisionName(name)
-		if s.announcedRollouts[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
-			s.announcedRollouts[name] = newest
+		if s.startedRollouts[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
+			s.startedRollouts[name] = newest
 			out = append(out, sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutStarted", "Updating pods to revision "+newest))
 		}
 		if e.Type == corev1.EventTypeWarning {
@@ -209,15 +209,15 @@ func (s *sidecars) finishPodUpdate(name string, c *instance, update sidecarset.P
 
 // finishRollout records the completion of a rollout once.
 func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
-	if s.announcedRollouts[name] == "" || p.State != sidecarset.StateUpdated {
+	if s.startedRollouts[name] == "" || p.State != sidecarset.StateUpdated {
 		return nil
 	}
-	delete(s.announcedRollouts, name)
+	delete(s.startedRollouts, name)
 	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.latestRevisionName(name)+": "+p.Message)}
 }
 
 // checkResources returns insufficientResources if the node cannot fit the additional requests of next.
-func (s *sidecars) checkResources(c *instance, next *corev1.Pod, now pod.Timestamp) error {
+func (s *sidecars) checkResources(c *podInstance, next *corev1.Pod, now pod.Timestamp) error {
 	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
 	v := admission.AdmitResizes(admission.AmountsOf(s.node.Allocatable), s.pods.admittedPods(), request)[0]
 	if v.Reason == "" {
@@ -236,8 +236,8 @@ func (e insufficientResources) Error() string {
 	return "cannot add containers to the running pod: " + e.why
 }
 
-// memberKey identifies a set and a pod.
-type memberKey struct {
+// setPodKey identifies a set and a pod.
+type setPodKey struct {
 	set string
 	uid types.UID
 }
@@ -252,8 +252,8 @@ type blockedUpdate struct {
 }
 
 // blockReason returns why the last sidecar update of a pod failed, or "" if it can be retried.
-func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
-	b := s.blocked[memberKey{name, c.pod.UID}]
+func (s *sidecars) blockReason(name string, c *podInstance, now pod.Timestamp) string {
+	b := s.blocked[setPodKey{name, c.pod.UID}]
 	if b.retry || b.desired != c.desired || b.revision != s.latestRevisionName(name) {
 		return ""
 	}
@@ -267,13 +267,13 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 }
 
 // block records a failed sidecar update and reports it once. replan means that the rollout may now choose another pod.
-func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
+func (s *sidecars) block(name string, c *podInstance, err error, now pod.Timestamp) (out []Effect, replan bool) {
 	b := blockedUpdate{desired: c.desired, revision: s.latestRevisionName(name), why: err.Error()}
 	if insufficient, ok := errors.AsType[insufficientResources](err); ok {
 		b.next = insufficient.next
 		s.wakeAt = pod.Earliest(s.wakeAt, now.Add(rolloutRetry))
 	}
-	key := memberKey{name, c.pod.UID}
+	key := setPodKey{name, c.pod.UID}
 	old := s.blocked[key]
 	s.blocked[key] = b
 	reported := old.desired == b.desired && old.revision == b.revision && (old.why == b.why || old.next != nil && b.next != nil)
@@ -293,8 +293,8 @@ func (s *sidecars) unblock() {
 
 // forget drops the cached state of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
-	maps.DeleteFunc(s.blocked, func(k memberKey, _ blockedUpdate) bool { return k.uid == uid })
-	maps.DeleteFunc(s.configHashes, func(k memberKey, _ cachedConfigHashes) bool { return k.uid == uid })
+	maps.DeleteFunc(s.blocked, func(k setPodKey, _ blockedUpdate) bool { return k.uid == uid })
+	maps.DeleteFunc(s.configHashes, func(k setPodKey, _ cachedConfigHashes) bool { return k.uid == uid })
 }
 
 // addPrePulls adds the images of a set, as each of its pods would pull them.

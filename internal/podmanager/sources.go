@@ -84,7 +84,7 @@ func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) 
 	}
 	for _, b := range next.Blocked {
 		if !running(b.Pod.UID) && !slices.Contains(before, b) {
-			out = append(out, Waiting(b), podEvent(b.Pod, corev1.EventTypeWarning, b.Why.Reason, b.Why.Message))
+			out = append(out, ReportPendingToCluster(b), podEvent(b.Pod, corev1.EventTypeWarning, b.Why.Reason, b.Why.Message))
 		}
 	}
 	return out

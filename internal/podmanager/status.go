@@ -16,13 +16,13 @@ import (
 
 // Status is the rollout progress of the latest version of each object. Other goroutines may read it.
 type Status struct {
-	// Known means that the manifest directory was read and the initial relist is done. Until then, objects may be missing.
-	Known bool
-	// Complete means that all sources have synced.
-	Complete    bool
-	Workloads   []workload.Progress
-	SidecarSets []SidecarSetView
-	BarePods    map[pod.ObjectKey]PodProgress
+	// Initialized means that the manifest directory was read and the initial relist is done. Until then, objects may be missing.
+	Initialized bool
+	// AllSourcesSynced means that all sources have synced.
+	AllSourcesSynced bool
+	Workloads        []workload.Progress
+	SidecarSets      []SidecarSetView
+	BarePods         map[pod.ObjectKey]PodProgress
 	// DesiredPods counts the declared and generated pods of each source that has synced.
 	DesiredPods map[string]int
 	// Namespaces are the labels that namespace selectors match.
@@ -88,25 +88,25 @@ func (m *Manager) publish(event Event) {
 		if podEntry := m.pods.entries[key]; podEntry != nil && podEntry.isBarePod() {
 			m.emit(PublishPod{key, podEntry.progress(m.node.ConfigHash)})
 		}
-	case Tick, Observed, WorkerFinished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
+	case Tick, RuntimeStatusChanged, WorkerFinished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
 		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
 	default:
-		m.due.publish = true
+		m.pending.publish = true
 		clear(m.sidecars.decisions)
 		clear(m.sidecars.injectable)
 		if _, is := e.(SourceUpdated); !is { // a source update invalidates only the affected SidecarSets
-			clear(m.sidecars.steady)
+			clear(m.sidecars.completed)
 		}
 	}
-	if m.due.publish && m.sidecars.saving == nil { // otherwise admission runs first, on SidecarSetsSaved
-		m.due.publish = false
+	if m.pending.publish && m.sidecars.saving == nil { // otherwise admission runs first, on SidecarSetsSaved
+		m.pending.publish = false
 		m.emit(Publish{m.status()})
 	}
 }
 
 func (m *Manager) status() Status {
 	out := Status{
-		Known: m.pods.runtimeListed && m.sources.sidecarSetsKnown(), Complete: m.sources.allSynced(),
+		Initialized: m.pods.runtimeListed && m.sources.sidecarSetsKnown(), AllSourcesSynced: m.sources.allSynced(),
 		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
 		Workloads: m.workloads.currentProgress(),
 		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},

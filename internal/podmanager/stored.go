@@ -12,8 +12,8 @@ import (
 )
 
 // The state file can be older than the runtime's pods, for example after it was restored from a backup. A stored pod
-// therefore creates no sandbox and updates no container in place until its record has been compared with the runtime,
-// and no other instance of it can be writing to its claims (INV-4).
+// therefore creates no sandbox and updates no container in place until its checkpoint has been compared with the
+// runtime, and no other pod of its name can be writing to its claims (INV-4).
 
 // allowSandboxes lets the recovered pods start unless another instance of them is running.
 func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
@@ -35,17 +35,17 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 
 // hasOtherInstance reports whether another instance of a pod is running. Until its source has synced, any unknown pod
 // may be its replacement under a new name.
-func (t *podTable) hasOtherInstance(c *instance, confirmed bool) bool {
+func (t *podTable) hasOtherInstance(c *podInstance, sourceSynced bool) bool {
 	for _, o := range t.orphans {
-		if id, known := o.Identity(); o.Live() && (!confirmed || known && pod.ScopedKey(identityPod(id)) == c.key) {
+		if id, known := o.Identity(); o.Live() && (!sourceSynced || known && pod.ScopedKey(identityPod(id)) == c.key) {
 			return true
 		}
 	}
-	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *instance) bool { return !other.isStopped() })
+	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *podInstance) bool { return !other.isStopped() })
 }
 
-// correctRecords updates the stored pod records that the initial relist shows to be outdated.
-func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
+// correctCheckpoints updates the pod checkpoints that the initial relist shows to be outdated.
+func (m *Manager) correctCheckpoints(listing map[types.UID]pod.Observation) {
 	corrected := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
 	for key, e := range m.pods.entries {
 		if e.active == nil && e.desired != nil && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
@@ -53,7 +53,7 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 		}
 	}
 	for _, c := range m.pods.live() {
-		if !c.key.Cluster && m.correctRecord(c, listing) {
+		if !c.key.Cluster && m.correctCheckpoint(c, listing) {
 			corrected = true
 		}
 	}
@@ -64,9 +64,9 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 	}
 }
 
-// correctRecord updates a stored pod that was replaced or updated in place after its record was written, and reports
-// whether it did.
-func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observation) bool {
+// correctCheckpoint updates a pod that was replaced or updated in place after its last checkpoint, and reports whether it
+// did.
+func (m *Manager) correctCheckpoint(c *podInstance, listing map[types.UID]pod.Observation) bool {
 	e, stored := m.pods.entries[c.key], m.pods.sandboxBlocked[c.pod.UID]
 	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
 	if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
@@ -86,19 +86,19 @@ func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observati
 	return true
 }
 
-// withLaterImages returns the stored pod with the images of in-place updates that followed its record, or nil if there
-// are none. Reverting them could downgrade a database.
+// withLaterImages returns the stored pod with the images of in-place updates that followed its checkpoint, or nil if
+// there are none. Reverting them could downgrade a database.
 func withLaterImages(stored pod.Instance, o pod.Observation) (out *corev1.Pod) {
 	for c := range pod.Containers(&stored.Submitted.Spec) {
-		inst, found := o.Latest(c.Name)
+		observed, found := o.Latest(c.Name)
 		applied, kind := pod.Find(&stored.Pod.Spec, c.Name)
-		if !found || applied == nil || kind == pod.KindInit || pod.Injected(applied) || inst.State == pod.StateCreated {
+		if !found || applied == nil || kind == pod.KindInit || pod.Injected(applied) || observed.State == pod.StateCreated {
 			continue
 		}
-		if inst.Attempt >= stored.Record.Container(c.Name).Attempts && !pod.SameHash(inst.Hash, pod.ContainerHash(applied)) {
+		if observed.Attempt >= stored.Record.Container(c.Name).Attempts && !pod.SameHash(observed.Hash, pod.ContainerHash(applied)) {
 			out = cmp.Or(out, stored.Submitted.DeepCopy())
 			later, _ := pod.Find(&out.Spec, c.Name)
-			later.Image = inst.Image
+			later.Image = observed.Image
 		}
 	}
 	return out

@@ -27,7 +27,7 @@ type updatePlanner struct {
 	workloads *workloads
 }
 
-// updatePlan is the smallest action that brings an instance to a desired version.
+// updatePlan is the smallest action that brings a running pod to a desired version.
 type updatePlan struct {
 	class specdiff.Class
 	// replaceReason explains a replacement that the edited fields alone do not require.
@@ -45,9 +45,9 @@ type updatePlan struct {
 // disrupts reports whether the plan stops a container because its definition changes.
 func (u updatePlan) disrupts() bool { return u.class == specdiff.Replace || len(u.recreated) > 0 }
 
-// plan compares an instance with a desired version. A workload's pod must end up equal to a new pod. Other pods follow
-// the rules of Kubernetes for updates, which compare only declared fields.
-func (s *updatePlanner) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
+// plan compares a running pod with its desired version. A workload's pod must end up equal to a new pod. Other pods
+// follow the rules of Kubernetes for updates, which compare only declared fields.
+func (s *updatePlanner) plan(c *podInstance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
 	u := updatePlan{class: specdiff.Classify(c.desired, desired), sidecars: c.sidecars}
 	owner := s.sources.ownerOf(desired)
 	switch {
@@ -68,12 +68,12 @@ func (s *updatePlanner) plan(c *instance, desired *corev1.Pod, now pod.Timestamp
 }
 
 // compareWithNew plans an update in place, and sets u.replaceReason if its result would differ from a new pod.
-func (s *updatePlanner) compareWithNew(u *updatePlan, c *instance, desired *corev1.Pod, now pod.Timestamp) {
+func (s *updatePlanner) compareWithNew(u *updatePlan, c *podInstance, desired *corev1.Pod, now pod.Timestamp) {
 	if c.suspended != nil && c.suspended.Reason == ReasonEvicted {
 		u.replaceReason = "it was evicted"
 		return
 	}
-	u.sidecars = sidecarset.RederiveValues(desired, c.sidecars, s.sidecars.revisions)
+	u.sidecars = sidecarset.RecomputeResourcesAndEnv(desired, c.sidecars, s.sidecars.revisions)
 	var fresh *corev1.Pod
 	injected, err := s.sidecars.chooseRevisions(desired, now)
 	if err == nil {
@@ -106,8 +106,8 @@ const (
 	reasonUnobserved = "RuntimeNotReady"
 )
 
-// check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the
-// instance. For a replacement, it sets u.next to the pod whose resources must be reserved.
+// check returns why the active pod must keep its version, or nil, and records the images to pull. For a replacement, it
+// sets u.next to the pod whose resources must be reserved.
 func (s *updatePlanner) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c := e.active
 	switch {
@@ -133,11 +133,11 @@ func (s *updatePlanner) check(e *entry, u *updatePlan, now pod.Timestamp) *rejec
 	if !keep || !u.disrupts() {
 		return nil
 	}
-	return s.checkInputs(c, u)
+	return s.checkDependencies(c, u)
 }
 
-// checkInputs rejects a successor that lacks a ConfigMap, Secret, claim or image.
-func (s *updatePlanner) checkInputs(c *instance, u *updatePlan) *rejection {
+// checkDependencies rejects an update that lacks a ConfigMap, Secret, claim or image.
+func (s *updatePlanner) checkDependencies(c *podInstance, u *updatePlan) *rejection {
 	if s.node.CheckObjects != nil {
 		if err := s.node.CheckObjects(u.next); err != nil {
 			return newRejection(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
@@ -146,7 +146,7 @@ func (s *updatePlanner) checkInputs(c *instance, u *updatePlan) *rejection {
 	return c.awaitImages(u, s.node.images)
 }
 
-// canServe reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
+// canServe reports whether a pod serves, or could serve again. Otherwise its update does not wait, so that a
 // fix or a revert applies at once.
 func (s *updatePlanner) canServe(e *entry) bool {
 	c := e.active
@@ -162,7 +162,7 @@ func (s *updatePlanner) canServe(e *entry) bool {
 	return !failing && c.hasRun()
 }
 
-// checkResources rejects a successor that does not fit beside the other pods.
+// checkResources rejects an update that does not fit beside the other pods.
 func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
@@ -190,8 +190,8 @@ func (s *updatePlanner) checkResources(e *entry, u *updatePlan, now pod.Timestam
 	return why
 }
 
-// checkPorts rejects a successor that needs a host port which another pod holds and is not about to give up.
-func (s *updatePlanner) checkPorts(c *instance, next *corev1.Pod) *rejection {
+// checkPorts rejects an update that needs a host port which another pod holds and is not about to give up.
+func (s *updatePlanner) checkPorts(c *podInstance, next *corev1.Pod) *rejection {
 	for _, port := range pod.HostPorts(&next.Spec) {
 		binds := func(p *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&p.Spec), port.Conflicts) }
 		if slices.Contains(pod.HostPorts(&c.pod.Spec), port) {
@@ -208,7 +208,7 @@ func (s *updatePlanner) checkPorts(c *instance, next *corev1.Pod) *rejection {
 }
 
 // awaitImages records the images that the update needs, and returns why it must wait for them, or nil.
-func (c *instance) awaitImages(u *updatePlan, states map[string]pod.ImageState) *rejection {
+func (c *podInstance) awaitImages(u *updatePlan, states map[string]pod.ImageState) *rejection {
 	spec := u.next.Spec
 	if u.class != specdiff.Replace {
 		spec.InitContainers, spec.Containers, spec.Volumes = nil, nil, nil

@@ -55,8 +55,8 @@ func (s *suspensions) recover(e StateRecovered) {
 	}
 }
 
-// recoverPod restores the suspension in a pod's record. It applies until its cause is known to be gone.
-func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
+// recoverPod restores the suspension in a pod's checkpoint. It applies until its cause is known to be gone.
+func (s *suspensions) recoverPod(c *podInstance, rec pod.Record) {
 	p := rec.Suspension
 	if p == nil {
 		return
@@ -89,7 +89,7 @@ func (e Eviction) request() *pod.SuspendRequest {
 
 // reason returns why a pod must not run, or nil. c is its instance, if any. The pod's own reason takes precedence,
 // but a node-wide suspension can shorten the grace period.
-func (s *suspensions) reason(p *corev1.Pod, c *instance) (why *pod.SuspendRequest) {
+func (s *suspensions) reason(p *corev1.Pod, c *podInstance) (why *pod.SuspendRequest) {
 	if key := pod.ScopedKey(p); pod.Stopped(p) {
 		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Pod is stopped by the annotation " + pod.StoppedAnnotation}
 	} else if stopped, ok := s.stopped[key]; ok {
@@ -115,7 +115,7 @@ func stricter(first, second *pod.SuspendRequest) *pod.SuspendRequest {
 }
 
 // sync suspends or resumes an instance. One that released its resources is left to admission, and readmit is set.
-func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
+func (s *suspensions) sync(c *podInstance) (out []Effect, readmit bool) {
 	e := s.pods.entries[c.key]
 	if c.deleting || c.failing || e.desired == nil {
 		return nil, false
@@ -160,7 +160,7 @@ func (s *suspensions) evict(key pod.ObjectKey, why Eviction) []Effect {
 	return s.syncByKey(key)
 }
 
-func (s *suspensions) restore(key pod.ObjectKey) []Effect {
+func (s *suspensions) resumeEvicted(key pod.ObjectKey) []Effect {
 	return append(s.forgetEviction(key), s.syncByKey(key)...)
 }
 
@@ -182,10 +182,10 @@ func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 	return nil
 }
 
-// podStopped drops the eviction of a pod that has terminated, because there is nothing to restore.
-func (s *suspensions) podStopped(c *instance) (out []Effect) {
+// podStopped drops the eviction of a pod that has terminated, because there is nothing to resume.
+func (s *suspensions) podStopped(c *podInstance) (out []Effect) {
 	why, evicted := s.evicted[c.key]
-	applies := s.pods.activeInstance(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
+	applies := s.pods.activeInstance(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a replacement does not inherit it
 	if evicted && applies && c.isStopped() && c.terminated() {
 		out = s.forgetEviction(c.key)
 		c.suspended = s.reason(cmp.Or(s.pods.entries[c.key].desired, c.desired), c) // the manifest may be gone
@@ -194,7 +194,7 @@ func (s *suspensions) podStopped(c *instance) (out []Effect) {
 }
 
 // podRemoved drops an eviction that concerns only this instance: that of a cluster pod, or for exceeding its own limit.
-func (s *suspensions) podRemoved(c *instance) []Effect {
+func (s *suspensions) podRemoved(c *podInstance) []Effect {
 	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && (c.key.Cluster || why.Signal.IsPodLimit()) {
 		return s.forgetEviction(c.key)
 	}
@@ -223,7 +223,7 @@ type PriorityGroup struct {
 
 // nodeSuspension is a drain or shutdown. Pods stop group by group, lowest priority first, and new pods wait.
 type nodeSuspension struct {
-	waiting, stopping pod.SuspendRequest // for pods without and with an instance
+	waiting, stopping pod.SuspendRequest // for pods without and with a worker
 	groups            []PriorityGroup
 	groupIndex        int           // index of the current group
 	since             pod.Timestamp // start of the current group
@@ -254,7 +254,7 @@ func (e Shutdown) suspension() *nodeSuspension {
 
 // request returns the suspension of a pod, or nil before its priority group is reached. A suspended pod stays
 // suspended: a restarted agent begins again with the first group, and a resumed pod would start only to be stopped.
-func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
+func (n *nodeSuspension) request(c *podInstance) *pod.SuspendRequest {
 	if c == nil {
 		waiting := n.waiting
 		return &waiting

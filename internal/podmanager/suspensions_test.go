@@ -42,7 +42,7 @@ func TestPodResumesWhenLastReasonIsGone(t *testing.T) {
 	s := newSuspensions(tableOf(testPod("web")))
 	s.evict(podKey("web"), Eviction{Signal: eviction.Memory})
 	require.Equal(t, "NodeSuspended", summary(s.suspendNode(Drain{}.suspension(), t0)))
-	require.Equal(t, "ForgetSuspension, event Drained, suspend web Drained", summary(s.restore(podKey("web"))))
+	require.Equal(t, "ForgetSuspension, event Drained, suspend web Drained", summary(s.resumeEvicted(podKey("web"))))
 	require.Equal(t, "NodeSuspended, event Resumed, resume web", summary(s.resumeNode(ReasonDrained)))
 }
 
@@ -100,22 +100,22 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 	}
 }
 
-func TestSuccessorOfClusterPodDoesNotInheritEviction(t *testing.T) {
-	for name, notify := range map[string]func(*suspensions, *instance) []Effect{
+func TestReplacementOfClusterPodDoesNotInheritEviction(t *testing.T) {
+	for name, notify := range map[string]func(*suspensions, *podInstance) []Effect{
 		"terminated": (*suspensions).podStopped, "removed": (*suspensions).podRemoved,
 	} {
 		s := newSuspensions(tableOf(testPod("web", fromCluster)))
 		c, next := s.pods.instances["web"], testPod("web", fromCluster, func(p *corev1.Pod) { p.UID = "next" })
 		s.evict(c.key, Eviction{UID: "web", Signal: eviction.Memory})
 		reportFailed(c)
-		*s.pods.entry(c.key) = entry{desired: next, terminating: []*instance{c}}
+		*s.pods.entry(c.key) = entry{desired: next, terminating: []*podInstance{c}}
 		require.Equal(t, "ForgetSuspension", summary(notify(s, c)), name)
 		require.Nil(t, s.reason(next, nil), name)
 	}
 }
 
 // ResumeEvicted does not distinguish local from cluster pods, so it would affect a local pod of the same name.
-func TestEvictedClusterPodIsNotRestored(t *testing.T) {
+func TestEvictedClusterPodIsNotResumed(t *testing.T) {
 	for _, p := range []*corev1.Pod{testPod("web"), testPod("web", fromCluster)} {
 		s := newSuspensions(tableOf(p))
 		s.evict(pod.ScopedKey(p), Eviction{UID: "web", Signal: eviction.Memory, At: t0})
@@ -131,5 +131,5 @@ func TestEvictedPodDoesNotResumeDuringDrain(t *testing.T) {
 	s.evict(podKey("dns"), Eviction{Signal: eviction.EmptyDirLimit})
 	reportSuspended(s.pods.instances["dns"])
 	s.suspendNode(Drain{}.suspension(), t0)
-	require.Equal(t, "ForgetSuspension, event Drained, suspend dns Drained", summary(s.restore(podKey("dns"))))
+	require.Equal(t, "ForgetSuspension, event Drained, suspend dns Drained", summary(s.resumeEvicted(podKey("dns"))))
 }

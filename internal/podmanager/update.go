@@ -20,8 +20,8 @@ type pendingUpdate struct {
 	images    map[string]pod.ImageNeed // to pull first
 }
 
-// updateInstance updates the active instance to the desired version, in place if possible.
-func (m *Manager) updateInstance(e *entry) {
+// updateActivePod updates the active pod to the desired version, in place if possible.
+func (m *Manager) updateActivePod(e *entry) {
 	c := e.active
 	defer m.pods.reindex(c.key)
 	c.update.images = nil
@@ -43,7 +43,7 @@ func (m *Manager) updateInstance(e *entry) {
 	}
 	if u.class == specdiff.Replace {
 		e.reserve(u.next)
-		m.emit(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
+		m.emit(m.suspensions.forgetEviction(c.key)...) // admission rejects the replacement if the pressure lasts
 		m.emit(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
 			"Replacing the pod: "+cmp.Or(u.replaceReason, describeChange(c.desired, e.desired))))
 		m.emit(c.delete("Replaced")...)
@@ -67,8 +67,8 @@ func (m *Manager) updateInstance(e *entry) {
 	m.emit(m.node.warnings(c)...)
 }
 
-// updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
-func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Sidecars) error {
+// updateTo validates a new version and applies it in place. Resource changes wait until they are admitted.
+func (m *Manager) updateTo(c *podInstance, desired *corev1.Pod, injections pod.Sidecars) error {
 	next, err := m.sidecars.renderUpdate(c, desired, injections)
 	if err != nil {
 		return err
@@ -81,18 +81,18 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Side
 	}
 	c.desired, c.sidecars = desired, injections
 	if apiequality.Semantic.DeepEqual(next, c.resize.desired) {
-		m.emit(Save{c.storedForm()}, c.statusUpdate())
+		m.emit(Save{c.checkpoint()}, c.statusUpdate())
 		m.pods.reindex(c.key)
 		return nil
 	}
-	m.emit(c.setVersion(next, m.now)...)
+	m.emit(c.applyPodUpdate(next, m.now)...)
 	m.pods.reindex(c.key)
 	m.admitResizes()
 	return nil
 }
 
 // postpone keeps the current version running because the next one cannot start.
-func (m *Manager) postpone(c *instance, why *rejection) {
+func (m *Manager) postpone(c *podInstance, why *rejection) {
 	before := c.update.blockedBy
 	if before != nil && before.Wait == why.Wait {
 		return
@@ -102,7 +102,7 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 	}
 	c.update.blockedBy = why
 	m.emit(c.statusUpdate())
-	m.due.rollout = true // rollOut requests the missing images
+	m.pending.rollout = true // rollOut requests the missing images
 	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
 		m.emit(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
 	}
@@ -111,7 +111,7 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 // rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. Workloads
 // must be planned first, because maxUnavailable may no longer allow a postponed update.
 func (m *Manager) rollOut(diskErr error) {
-	m.due.rollout, m.due.publish = false, true
+	m.pending.rollout, m.pending.publish = false, true
 	images := map[string]pod.ImageNeed{}
 	for _, c := range m.pods.liveWithPendingWork() {
 		e := m.pods.entries[c.key]
@@ -119,7 +119,7 @@ func (m *Manager) rollOut(diskErr error) {
 			continue
 		}
 		if c.update.blockedBy != nil {
-			m.updateInstance(e)
+			m.updateActivePod(e)
 		}
 		for image, need := range c.update.images {
 			addPrePull(images, image, m.node.withAccountSecrets(need, e.desired))
@@ -135,7 +135,7 @@ func (m *Manager) rollOut(diskErr error) {
 			m.applySidecarUpdate(name, update)
 		}
 		m.emit(m.sidecars.finishRollout(name, decision.Progress)...)
-		m.emit(m.pods.requestInspections(decision.Inspect, m.now)...)
+		m.emit(m.pods.requestInspections(decision.PodsToRefresh, m.now)...)
 	}
 	m.emit(PullImages{images})
 }
@@ -150,15 +150,15 @@ func (m *Manager) applySidecarUpdate(set string, update sidecarset.PodUpdate) {
 	if err != nil {
 		effects, replan := m.sidecars.block(set, c, err, m.now)
 		m.emit(effects...)
-		m.due.rollout = m.due.rollout || replan
+		m.pending.rollout = m.pending.rollout || replan
 		return
 	}
 	m.emit(m.sidecars.finishPodUpdate(set, c, update)...)
-	m.due.rollout = true
+	m.pending.rollout = true
 }
 
-// setVersion applies next, except for its resources, which become a resize request.
-func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
+// applyPodUpdate applies next, except for its resources, which become a resize request.
+func (c *podInstance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
 	resized := !pod.SameResources(c.resize.desired, next)
 	if resized {
 		out = append(out, ResizeRequested{c.resize.desired, next})
@@ -166,7 +166,7 @@ func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect
 	}
 	c.resize.desired = next
 	c.pod = pod.WithResources(next, c.pod)
-	out = append(out, Save{c.storedForm()})
+	out = append(out, Save{c.checkpoint()})
 	switch {
 	case pod.SameResources(next, c.pod):
 		out = append(out, Resize{c.pod, nil}) // cancels any pending resize
@@ -176,7 +176,7 @@ func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect
 	return append(out, c.statusUpdate())
 }
 
-func (c *instance) clearPendingUpdate() []Effect {
+func (c *podInstance) clearPendingUpdate() []Effect {
 	if c.update.blockedBy == nil {
 		return nil
 	}

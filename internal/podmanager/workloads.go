@@ -33,24 +33,24 @@ type workloads struct {
 	unsaved    map[apps.Key]bool // states that may differ from saved
 	saveFailed bool              // the last save failed
 
-	plans     map[apps.Key]*workloadPlan              // of the declared workloads
-	members   map[apps.Key]map[string]workload.Member // each workload's pods, as of the last plan
-	timers    map[apps.Key]pod.Timestamp              // when decisions expire
-	order     []*workloadPlan                         // by source and key
-	decided   map[apps.Key]bool                       // workloads that the last plan recomputed
-	progress  []workload.Progress                     // as published; nil if outdated
-	plannedAt pod.Timestamp                           // time of the last plan
-	wakeAt    pod.Timestamp                           // deadline for the next plan
+	plans     map[apps.Key]*workloadPlan                // of the declared workloads
+	ownedPods map[apps.Key]map[string]workload.OwnedPod // each workload's pods, as of the last plan
+	timers    map[apps.Key]pod.Timestamp                // when decisions expire
+	order     []*workloadPlan                           // by source and key
+	decided   map[apps.Key]bool                         // workloads that the last plan recomputed
+	progress  []workload.Progress                       // as published; nil if outdated
+	plannedAt pod.Timestamp                             // time of the last plan
+	wakeAt    pod.Timestamp                             // deadline for the next plan
 }
 
 // workloadPlan is a declared workload with its last decision.
 type workloadPlan struct {
-	key    apps.Key
-	source *sourceSnapshot
-	object apps.Object
-	refs   []objects.Ref // of its template
-	suffix string
-	valid  bool // no input has changed since the decision
+	key           apps.Key
+	source        *sourceSnapshot
+	object        apps.Object
+	refs          []objects.Ref // of its template
+	podNameSuffix string
+	valid         bool // no input has changed since the decision
 	workload.Decision
 }
 
@@ -58,7 +58,7 @@ func newWorkloads(n *node, from *sources, pods *podTable, suspended *suspensions
 	return &workloads{
 		node: n, sources: from, pods: pods, suspensions: suspended,
 		states: map[apps.Key]workload.State{}, undeclared: map[apps.Key]bool{}, saved: map[string][]byte{}, unsaved: map[apps.Key]bool{},
-		plans: map[apps.Key]*workloadPlan{}, members: map[apps.Key]map[string]workload.Member{}, timers: map[apps.Key]pod.Timestamp{},
+		plans: map[apps.Key]*workloadPlan{}, ownedPods: map[apps.Key]map[string]workload.OwnedPod{}, timers: map[apps.Key]pod.Timestamp{},
 	}
 }
 
@@ -93,8 +93,8 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 			w.invalidate(key)
 		}
 	}
-	if newKeys, newNames := w.readManifests(), w.readMembers(); newKeys || newNames {
-		w.assignSuffixes()
+	if newKeys, newNames := w.readManifests(), w.refreshOwnedPods(); newKeys || newNames {
+		w.assignPodNameSuffixes()
 	}
 	keys := slices.Collect(maps.Keys(w.pods.toPlan))
 	sort.Slice(keys, func(i, j int) bool { return keys[i].String() < keys[j].String() })
@@ -103,7 +103,7 @@ func (w *workloads) plan(in workload.Input) (out []Effect) {
 		w.progress = nil
 		if p := w.plans[key]; p != nil {
 			events := w.decide(p, in)
-			out = append(append(out, w.pods.requestInspections(p.Inspect, in.Now)...), events...)
+			out = append(append(out, w.pods.requestInspections(p.PodsToRefresh, in.Now)...), events...)
 		}
 	}
 	for _, at := range w.timers {
@@ -123,7 +123,7 @@ func (w *workloads) readManifests() (newKeys bool) {
 		if p != nil && p.source != from {
 			w.sources.replacePods(p.source, p.Pods, nil)
 			delete(w.plans, key)
-			delete(w.members, key)
+			delete(w.ownedPods, key)
 			delete(w.timers, key)
 			p, newKeys, w.undeclared[key] = nil, true, true
 		}
@@ -147,22 +147,22 @@ func (w *workloads) readManifests() (newKeys bool) {
 	return newKeys
 }
 
-// readMembers refreshes the cached pod states of changed workloads, and reports whether pod name suffixes may be
+// refreshOwnedPods refreshes the cached pod states of changed workloads, and reports whether pod name suffixes may be
 // affected.
-func (w *workloads) readMembers() (newNames bool) {
+func (w *workloads) refreshOwnedPods() (newNames bool) {
 	for key := range w.pods.toPlan {
-		if before, members := w.members[key], w.currentMembers(key); w.plans[key] != nil && !maps.Equal(before, members) {
-			w.members[key], w.plans[key].valid = members, false
-			newNames = newNames || len(before) == 0 || len(members) == 0 || workload.SuffixOf(key, before) != workload.SuffixOf(key, members)
+		if before, ownedPods := w.ownedPods[key], w.currentOwnedPods(key); w.plans[key] != nil && !maps.Equal(before, ownedPods) {
+			w.ownedPods[key], w.plans[key].valid = ownedPods, false
+			newNames = newNames || len(before) == 0 || len(ownedPods) == 0 || workload.SuffixOf(key, before) != workload.SuffixOf(key, ownedPods)
 		}
 	}
 	return newNames
 }
 
-func (w *workloads) assignSuffixes() {
-	for key, suffix := range workload.Suffixes(slices.Collect(maps.Keys(w.plans)), w.members) {
-		if p := w.plans[key]; p.suffix != suffix {
-			p.suffix = suffix
+func (w *workloads) assignPodNameSuffixes() {
+	for key, suffix := range workload.PodNameSuffixes(slices.Collect(maps.Keys(w.plans)), w.ownedPods) {
+		if p := w.plans[key]; p.podNameSuffix != suffix {
+			p.podNameSuffix = suffix
 			w.invalidate(key)
 		}
 	}
@@ -174,8 +174,8 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 	if p.valid {
 		return nil
 	}
-	in.Workload, in.Members, in.Suffix = p.object, w.members[p.key], p.suffix
-	in.State, in.Stored, in.Orphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
+	in.Workload, in.OwnedPods, in.PodNameSuffix = p.object, w.ownedPods[p.key], p.podNameSuffix
+	in.State, in.StatePersisted, in.Orphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
 	d := workload.Decide(in)
 	w.sources.replacePods(p.source, p.Pods, d.Pods)
 	p.Decision, p.valid = d, true
@@ -294,30 +294,30 @@ func (w *workloads) currentProgress() []workload.Progress {
 	}
 	w.progress = make([]workload.Progress, len(w.order))
 	for i, p := range w.order {
-		members := w.members[p.key]
+		ownedPods := w.ownedPods[p.key]
 		if w.decided[p.key] {
-			members = w.currentMembers(p.key)
+			ownedPods = w.currentOwnedPods(p.key)
 		}
 		w.progress[i] = workload.Progress{
-			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, Members: members,
+			Key: p.key, Source: p.source.Source, Object: p.object, Status: p.Status, State: p.State, OwnedPods: ownedPods,
 		}
 	}
 	return w.progress
 }
 
-// currentMembers returns the pods of a workload by name.
-func (w *workloads) currentMembers(owner apps.Key) map[string]workload.Member {
-	out := make(map[string]workload.Member, len(w.pods.byOwner[owner]))
+// currentOwnedPods returns the pods of a workload by name.
+func (w *workloads) currentOwnedPods(owner apps.Key) map[string]workload.OwnedPod {
+	out := make(map[string]workload.OwnedPod, len(w.pods.byOwner[owner]))
 	for key := range w.pods.byOwner[owner] {
 		e := w.pods.entries[key]
 		p := e.lastDesired()
-		out[key.Name] = e.member(p, w.suspensions.reason(p, nil), w.node.ConfigHash)
+		out[key.Name] = e.workloadPodState(p, w.suspensions.reason(p, nil), w.node.ConfigHash)
 	}
 	return out
 }
 
-func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, configHash pod.ConfigHashFunc) workload.Member {
-	out := workload.Member{Pod: p, Terminating: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
+func (e *entry) workloadPodState(p *corev1.Pod, suspended *pod.SuspendRequest, configHash pod.ConfigHashFunc) workload.OwnedPod {
+	out := workload.OwnedPod{Pod: p, Terminating: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
 	c := e.active
 	out.Admitted = c != nil && !c.deleting
 	if c == nil || c.report.Status == nil {

@@ -24,7 +24,7 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 	var remembered []apps.Key
 	for key := range w.undeclared {
 		before := w.states[key]
-		state := before.Corrected(now)
+		state := before.AdjustedForClockSteps(now)
 		result := state.Runs[key.Name].Result
 		if result != nil && state.ManifestRemovedAt.IsZero() {
 			state.ManifestRemovedAt = result.At.Renew(now)

@@ -101,7 +101,7 @@ func (t *Tracker) RecordChanges(before, r podsync.Report) {
 		t.metrics.Resized(was.Since.Since(t.now()), r.Record.Phase == pod.PhaseSyncing)
 	}
 	t.recordExits(before.Record, r)
-	t.recordWaits(before.Waits, r)
+	t.recordWaitingReasons(before.Waits, r)
 }
 
 // recordExits counts new container exits. A container that vanished without an exit status also gets an event, to
@@ -119,8 +119,8 @@ func (t *Tracker) recordExits(before pod.Record, r podsync.Report) {
 	}
 }
 
-// recordWaits records an event for each new PodInitializing wait. Failures already have an event per attempt.
-func (t *Tracker) recordWaits(before []pod.Wait, r podsync.Report) {
+// recordWaitingReasons records an event for each new PodInitializing wait. Failures already have an event per attempt.
+func (t *Tracker) recordWaitingReasons(before []pod.Wait, r podsync.Report) {
 	for _, w := range r.Waits {
 		if w.Reason == "PodInitializing" && !slices.Contains(before, w) {
 			t.events.Pod(r.Pod, w.Container, corev1.EventTypeNormal, w.Reason, "Waiting: "+w.Message)
@@ -268,7 +268,7 @@ func containerType(p *corev1.Pod, name string) string {
 	return metrics.TypeContainer
 }
 
-// InFlight lists a pod's in-flight actions.
+// InFlight lists a pod's in-flight actions. The JSON keys keep the fields' former names for compatibility.
 type InFlight struct {
 	Batch []string  `json:"wave,omitempty"`
 	Since time.Time `json:"since,omitzero"`

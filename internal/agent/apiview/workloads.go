@@ -25,8 +25,8 @@ import (
 func (p *projection) addWorkload(w workload.Progress) {
 	o := withDefaults(w.Object)
 	o.SetUID(apps.KeyOf(o).UID())
-	latest := earliest(p.Now, w.State.Since)
-	for _, m := range w.Members {
+	latest := earliest(p.Now, w.State.FirstSeen)
+	for _, m := range w.OwnedPods {
 		latest = earliest(latest, m.Created.Wall)
 	}
 	p.setCreated(o, latest)
@@ -156,7 +156,7 @@ func (p *projection) addCronJobRuns(o *batchv1.CronJob, w workload.Progress) {
 				apps.Annotation: "CronJob/" + o.Name, pod.OriginAnnotation: o.Annotations[pod.OriginAnnotation],
 			}),
 		}}
-		status, ready := workload.RunStatus(job, run, w.Members)
+		status, ready := workload.RunStatus(job, run, w.OwnedPods)
 		job = withDefaults(job)
 		p.add(workload.APIVersionOf(job), "Job", job)
 		p.setJobStatus(job, run, status, ready)

@@ -37,11 +37,11 @@ func (x *Executor) HandlePLEG(changes *pleg.Changes) {
 	changed, orphans := x.Workers.HandlePLEG(changes)
 	for _, c := range changed {
 		klog.V(3).InfoS("SyncLoop PLEG", "podUID", c.UID)
-		x.Handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
+		x.Handle(podmanager.RuntimeStatusChanged{UID: c.UID, Observed: c.Observed})
 	}
 	for _, c := range orphans {
 		if !x.Manager.HasPod(c.UID) { // its last change arrived while its worker was exiting
-			x.Handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
+			x.Handle(podmanager.RuntimeStatusChanged{UID: c.UID, Observed: c.Observed})
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.View.Publish(e.Status)
 	case podmanager.PublishPod:
 		x.View.PublishPod(e.Key, e.Progress)
-	case podmanager.Waiting:
+	case podmanager.ReportPendingToCluster:
 		x.Cluster.Waiting(e.Pod, e.Why)
 	case podmanager.ConfirmDeletion:
 		x.Cluster.Deleted(e.Pod)
@@ -146,7 +146,7 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.Recorder.CountRejection(e.Reason)
 	case podmanager.ResizeRequested:
 		x.Recorder.CountResize(e.Before, e.After)
-	case podmanager.FreeName:
+	case podmanager.ReleasePodName:
 		x.Recorder.DeleteMetrics(e.Key, e.UID)
 	case podmanager.StateLoadFailed:
 		klog.ErrorS(e.Err, "Cannot recover all of the stored state")
@@ -165,15 +165,15 @@ func (x *Executor) dispatch(uid types.UID, u podworkers.Update) {
 // start stores a pod and starts its worker. It does not wait for the disk: a running pod can be adopted by its labels.
 // The stored status is published at once, so that the pod is listed before it is inspected.
 func (x *Executor) start(e podmanager.Start) {
-	if !e.Stored {
+	if !e.Checkpointed {
 		logStoreError(e.UID(), x.PodStore.Put(e.Instance))
 	}
-	rec := x.Node.AddPod(e.Pod, e.Record)
+	workerState := x.Node.AddPod(e.Pod, e.Record)
 	if e.New { // there is nothing to inspect
 		now := x.Clock()
 		e.Observed = pod.Observation{TakenAt: now, DoneAt: now}
 	}
 	x.Pods.DropPending(pod.ScopedKey(e.Pod))
-	x.Pods.Put(podsync.Stored(e.Pod, rec))
-	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.Submitted), rec, e.Observed)
+	x.Pods.Put(podsync.Stored(e.Pod, workerState))
+	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.Submitted), workerState, e.Observed)
 }

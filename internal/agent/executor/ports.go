@@ -20,17 +20,17 @@ type Manager interface {
 
 // Workers is implemented by [podworkers.Workers].
 type Workers interface {
-	StartWorker(p *corev1.Pod, specHash string, rec pod.Record, observed pod.Observation)
+	StartWorker(p *corev1.Pod, specHash string, workerState pod.Record, runtimeStatus pod.Observation)
 	Dispatch(uid types.UID, u podworkers.Update) bool
 	HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change)
 	TakeReports() (reports []podsync.Report, finished []types.UID)
 	Forget(uid types.UID)
 }
 
-// PodStore stages pods in the state file, without waiting for the disk.
+// PodStore checkpoints pod specs and worker state in the state file, without waiting for the disk.
 type PodStore interface {
-	Put(in pod.Instance) error
-	PutSpecs(in pod.Instance) error
+	Put(checkpoint pod.Instance) error
+	PutSpecs(checkpoint pod.Instance) error
 	Delete(uid types.UID) error
 }
 
@@ -44,10 +44,10 @@ type EntryStore interface {
 
 // Node manages the resources of the host.
 type Node interface {
-	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial record.
-	AddPod(p *corev1.Pod, rec pod.Record) pod.Record
+	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial state.
+	AddPod(p *corev1.Pod, workerState pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
-	PullImages(needed map[string]pod.ImageNeed)
+	PullImages(images map[string]pod.ImageNeed)
 	SetSuspended(reason string)
 	PodsStopped(e podmanager.NodeSuspensionFinished)
 }

@@ -16,7 +16,7 @@ const (
 	WorkloadCollection = "WorkloadState"
 	MetaDrained        = "drained"
 
-	metaSlotVersion store.Value[int64] = "sidecarSlotVersion"
+	hotUpgradeVersionKey store.Value[int64] = "sidecarSlotVersion"
 )
 
 // logStoreError logs a failed write. Only workers wait for the disk, before an irreversible action.
@@ -29,7 +29,7 @@ func logStoreError(uid types.UID, err error) {
 func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.SidecarSetsSaved {
 	err := x.Entries.SaveEntries(RevisionCollection, e.Put, e.Drop)
 	if err == nil && e.SlotVersion > 0 {
-		err = metaSlotVersion.Save(x.Entries, e.SlotVersion)
+		err = hotUpgradeVersionKey.Save(x.Entries, e.SlotVersion)
 	}
 	if err != nil {
 		klog.ErrorS(err, "Cannot store SidecarSet revisions; injection and updates are paused until the write succeeds")
@@ -53,7 +53,7 @@ func (x *Executor) forgetSuspension(e podmanager.ForgetSuspension) {
 
 // Recover loads the manager's stored state. Unreadable parts are logged and do not block the rest.
 func Recover(db EntryStore, pods []pod.Instance, sets []*kruise.SidecarSet) podmanager.StateRecovered {
-	version, err := metaSlotVersion.Load(db)
+	version, err := hotUpgradeVersionKey.Load(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the last hot upgrade version; deriving the next one from the clock")
 	}

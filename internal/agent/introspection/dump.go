@@ -21,7 +21,8 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// Dump is the agent's internal state, for debugging. It omits pod specs, because environment values may be secret.
+// Dump is the agent's internal state, for debugging. It omits pod specs, because environment values may be secret. Some
+// JSON keys keep the former names of their fields for compatibility.
 type Dump struct {
 	TakenAt time.Time            `json:"takenAt"`
 	Agent   agentapi.Status      `json:"agent"`
@@ -33,12 +34,12 @@ type Dump struct {
 }
 
 type plegDump struct {
-	LastIteration time.Time `json:"looped,omitzero"`
-	Relisted      time.Time `json:"relisted,omitzero"`
-	Stream        bool      `json:"stream"`
-	Problem       string    `json:"problem,omitempty"`
-	Slow          string    `json:"slow,omitempty"`
-	SlowSince     time.Time `json:"slowSince,omitzero"`
+	LastIteration        time.Time `json:"looped,omitzero"`
+	LastRelist           time.Time `json:"relisted,omitzero"`
+	EventStreamConnected bool      `json:"stream"`
+	Problem              string    `json:"problem,omitempty"`
+	SlowestPod           string    `json:"slow,omitempty"`
+	SlowSince            time.Time `json:"slowSince,omitzero"`
 }
 
 type podDump struct {
@@ -48,17 +49,17 @@ type podDump struct {
 	Source    string `json:"source"`
 	Origin    string `json:"origin"`
 	// HasWorker is false for a pod that waits to be started.
-	HasWorker bool              `json:"hasWorker"`
-	Phase     string            `json:"phase"`
-	Status    corev1.PodPhase   `json:"statusPhase,omitempty"`
-	Images    map[string]string `json:"images"`
-	Waits     []pod.Wait        `json:"waits,omitempty"`
-	Plan      planDump          `json:"plan"`
-	InFlight  activity.InFlight `json:"doing"`
-	Observed  observedDump      `json:"observed"`
-	// Record is persisted. Memory is lost when the agent restarts.
-	Record pod.Record `json:"record"`
-	Memory memoryDump `json:"memory"`
+	HasWorker      bool              `json:"hasWorker"`
+	Phase          string            `json:"phase"`
+	Status         corev1.PodPhase   `json:"statusPhase,omitempty"`
+	Images         map[string]string `json:"images"`
+	WaitingReasons []pod.Wait        `json:"waits,omitempty"`
+	Plan           planDump          `json:"plan"`
+	InFlight       activity.InFlight `json:"doing"`
+	RuntimeStatus  runtimeStatusDump `json:"observed"`
+	// Record is the pod worker's checkpointed state. InMemory is lost when the agent restarts.
+	Record   pod.Record   `json:"record"`
+	InMemory inMemoryDump `json:"memory"`
 }
 
 // planDump is the pod's latest plan.
@@ -68,19 +69,19 @@ type planDump struct {
 	WakeAt     time.Time `json:"wakeAt,omitzero"`
 }
 
-// observedDump is the latest status from the runtime.
-type observedDump struct {
+// runtimeStatusDump is the latest status from the runtime.
+type runtimeStatusDump struct {
 	TakenAt    time.Time       `json:"takenAt,omitzero"`
 	Sandboxes  []sandboxDump   `json:"sandboxes,omitempty"`
 	Containers []containerDump `json:"containers,omitempty"`
 }
 
 type sandboxDump struct {
-	ID      string   `json:"id"`
-	Attempt uint32   `json:"attempt"`
-	Ready   bool     `json:"ready"`
-	IPs     []string `json:"ips,omitempty"`
-	Spec    string   `json:"specHash,omitempty"`
+	ID       string   `json:"id"`
+	Attempt  uint32   `json:"attempt"`
+	Ready    bool     `json:"ready"`
+	IPs      []string `json:"ips,omitempty"`
+	SpecHash string   `json:"specHash,omitempty"`
 }
 
 type containerDump struct {
@@ -95,8 +96,8 @@ type containerDump struct {
 	Hash     string `json:"hash,omitempty"`
 }
 
-// memoryDump holds the fields of a pod.Record that are not persisted.
-type memoryDump struct {
+// inMemoryDump holds the fields of a pod.Record that are not persisted.
+type inMemoryDump struct {
 	VolumesReady   bool                  `json:"volumesReady"`
 	VolumesFailure *pod.Failure          `json:"volumesFailure,omitempty"`
 	StopFailure    *pod.Failure          `json:"stopFailure,omitempty"`
@@ -118,8 +119,10 @@ func (v *View) dump(ctx context.Context) Dump {
 	d := Dump{
 		TakenAt: time.Now(), Agent: v.Status(ctx), Config: v.Current.Load().Redacted(),
 		IterationTime: v.sinceHeartbeat().Round(time.Millisecond).String(),
-		PLEG:          &plegDump{LastIteration: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
-		Pods:          []podDump{},
+		PLEG: &plegDump{
+			LastIteration: h.Looped, LastRelist: h.Relisted, EventStreamConnected: h.Stream, SlowestPod: string(h.Slow), SlowSince: h.SlowSince,
+		},
+		Pods: []podDump{},
 	}
 	if h.Err != nil {
 		d.PLEG.Problem = h.Err.Error()
@@ -136,11 +139,11 @@ func (v *View) dump(ctx context.Context) Dump {
 func dumpOf(r *podsync.Report) podDump {
 	d := podDump{
 		Namespace: r.Pod.Namespace, Name: r.Pod.Name, UID: string(r.Pod.UID), Source: pod.Source(r.Pod), Origin: pod.Origin(r.Pod),
-		Phase: r.Phase.String(), Status: r.Status.Phase, Images: imagesOf(&r.Pod.Spec), Waits: r.Waits,
-		Plan:     planDump{Batch: plan.Strings(r.Plan.Wave), Background: plan.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall},
-		Observed: observedDump{TakenAt: r.Observed.TakenAt},
-		Record:   r.Record,
-		Memory: memoryDump{
+		Phase: r.Phase.String(), Status: r.Status.Phase, Images: imagesOf(&r.Pod.Spec), WaitingReasons: r.Waits,
+		Plan:          planDump{Batch: plan.Strings(r.Plan.Wave), Background: plan.Strings(r.Plan.Background), WakeAt: r.Plan.WakeAt.Wall},
+		RuntimeStatus: runtimeStatusDump{TakenAt: r.Observed.TakenAt},
+		Record:        r.Record,
+		InMemory: inMemoryDump{
 			VolumesReady: r.Record.VolumesReady, VolumesFailure: r.Record.VolumesFailure,
 			StopFailure: r.Record.Sandbox.StopFailure, Stopped: r.Record.Sandbox.Stopped, Pulled: map[string]pod.Pulled{},
 		},
@@ -148,14 +151,15 @@ func dumpOf(r *podsync.Report) podDump {
 	d.Record.Status = nil // available from /pods
 	for name, c := range r.Record.Containers {
 		if c.Pulled.Image != "" {
-			d.Memory.Pulled[name] = c.Pulled
+			d.InMemory.Pulled[name] = c.Pulled
 		}
 	}
 	for _, s := range r.Observed.Sandboxes {
-		d.Observed.Sandboxes = append(d.Observed.Sandboxes, sandboxDump{ID: s.ID, Attempt: s.Attempt, Ready: s.Ready, IPs: s.IPs, Spec: s.Spec})
+		d.RuntimeStatus.Sandboxes = append(d.RuntimeStatus.Sandboxes,
+			sandboxDump{ID: s.ID, Attempt: s.Attempt, Ready: s.Ready, IPs: s.IPs, SpecHash: s.Spec})
 	}
 	for _, c := range r.Observed.Containers {
-		d.Observed.Containers = append(d.Observed.Containers, containerDump{
+		d.RuntimeStatus.Containers = append(d.RuntimeStatus.Containers, containerDump{
 			ID: c.ID, Sandbox: c.SandboxID, Name: c.Name, Attempt: c.Attempt, State: c.State.String(), ExitCode: c.ExitCode,
 			Reason: c.Reason, Image: c.Image, Hash: c.Hash,
 		})

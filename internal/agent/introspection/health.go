@@ -92,8 +92,8 @@ func (h *Health) Stalled() (loop string, since time.Duration) {
 	if since := h.sinceHeartbeat(); since > watchdogThreshold {
 		return "syncLoop", since
 	}
-	if looped := h.PLEG.Health().Looped; !looped.IsZero() && time.Since(looped) > watchdogThreshold {
-		return "pleg", time.Since(looped)
+	if lastIteration := h.PLEG.Health().Looped; !lastIteration.IsZero() && time.Since(lastIteration) > watchdogThreshold {
+		return "pleg", time.Since(lastIteration)
 	}
 	return "", 0
 }
@@ -135,10 +135,10 @@ func (h *Health) checkRuntime(ctx context.Context) (runtimeErr, networkErr error
 }
 
 func (h *Health) checkSources() error {
-	delivered := h.Cache.Sources().Delivered
+	synced := h.Cache.Sources().Delivered
 	var missing []string
 	for _, s := range h.Sources {
-		if _, ok := delivered[s.Name]; ok {
+		if _, ok := synced[s.Name]; ok {
 			continue
 		}
 		why := []string{fmt.Sprintf("source %s (%s) has not delivered yet", s.Name, s.Origin)}

@@ -29,10 +29,10 @@ func (v *View) Scrape() metrics.State {
 		}
 	}
 	for _, r := range snapshot.Pods.Pending {
-		countWaits(&s, r)
+		countWaitingReasons(&s, r)
 	}
 	for _, r := range snapshot.Pods.Started {
-		countWaits(&s, r)
+		countWaitingReasons(&s, r)
 		if !status.Terminal(r.Status.Phase) {
 			s.Active++
 			if s.Cluster != nil && pod.FromCluster(r.Pod) {
@@ -40,7 +40,7 @@ func (v *View) Scrape() metrics.State {
 			}
 		}
 		countVolumes(&s, r)
-		if newest, ok := r.Observed.Newest(); ok && newest.Ready {
+		if sandbox, ok := r.Observed.Newest(); ok && sandbox.Ready {
 			s.RunningPods++
 		}
 		for _, c := range r.Observed.Containers {
@@ -51,7 +51,7 @@ func (v *View) Scrape() metrics.State {
 	return s
 }
 
-func countWaits(s *metrics.State, r *podsync.Report) {
+func countWaitingReasons(s *metrics.State, r *podsync.Report) {
 	for _, w := range r.Waits {
 		s.Waits[w.Reason]++
 	}

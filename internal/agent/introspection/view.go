@@ -162,8 +162,8 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 	known := v.Cache.Sources()
 	list := []agentapi.SourceState{}
 	for _, s := range v.Sources {
-		pods, delivered := snapshot.DesiredPods[s.Name]
-		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Synced: delivered, Pods: pods}
+		pods, synced := snapshot.DesiredPods[s.Name]
+		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Synced: synced, Pods: pods}
 		for _, p := range s.Problems() {
 			if p.Warning() {
 				state.Warnings = append(state.Warnings, p.Message)

@@ -23,7 +23,7 @@ import (
 
 const (
 	monitoringPeriod = 10 * time.Second
-	// memoryPollPeriod is how often memory is polled between rounds. Kernel threshold notifications need cgroup v1 and
+	// memoryPollPeriod is how often memory is polled between syncs. Kernel threshold notifications need cgroup v1 and
 	// count reclaimable cache. slowPollPeriod applies while memory is plentiful: a process that exhausts it faster
 	// could not be evicted in time anyway.
 	memoryPollPeriod, slowPollPeriod = time.Second, 4 * time.Second
@@ -58,8 +58,8 @@ type Options struct {
 	SetConditions func([]eviction.Pressure)
 	// Stats measures the node. It is nil with a fake runtime.
 	Stats StatsSource
-	// RemoveDead removes as many dead containers as possible, and PurgeImages all unused images.
-	RemoveDead, PurgeImages func(ctx context.Context) error
+	// RemoveDeadContainers removes as many dead containers as possible, and PurgeImages all unused images.
+	RemoveDeadContainers, PurgeImages func(ctx context.Context) error
 	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
 	ReclaimLogs func(dir string) (removed bool, err error)
 	// Disk is nil when tests fake the node's stats.
@@ -144,7 +144,7 @@ func (e *Evictor) Run(ctx context.Context) error {
 	}
 }
 
-// memoryCritical reports whether a hard memory threshold was just crossed, which starts a round immediately.
+// memoryCritical reports whether a hard memory threshold was just crossed, which triggers an immediate sync.
 func (e *Evictor) memoryCritical(readings eviction.Readings) bool {
 	return eviction.MemoryCritical(e.history, thresholdsOf(e.Config.Load()), readings)
 }
@@ -184,7 +184,7 @@ func (e *Evictor) measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 }
 
 // synchronize measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
-// pressure, or restores an evicted pod.
+// pressure, or resumes an evicted pod.
 func (e *Evictor) synchronize(ctx context.Context) error {
 	v, _, err := e.updateConditions(ctx)
 	if err != nil {
@@ -363,7 +363,7 @@ func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 	if err := e.awaitTermination(ctx, out...); err != nil {
 		return true, err
 	}
-	return true, e.RemoveDead(ctx)
+	return true, e.RemoveDeadContainers(ctx)
 }
 
 // StatsSource measures available node resources and pod usage.

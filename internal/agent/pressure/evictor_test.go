@@ -113,9 +113,9 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		n.now = func() pod.Timestamp {
 			return pod.Timestamp{Wall: time.Now(), Boot: time.Hour + time.Since(boot), BootID: "boot"}
 		}
-		guard, err := admission.NewGuard()
+		securityChecker, err := admission.NewGuard()
 		require.NoError(t, err)
-		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileSource}})
+		n.manager = podmanager.New(podmanager.Settings{Guard: securityChecker, Sources: []string{objects.FileSource}})
 		var stored podmanager.StateRecovered
 		for _, p := range n.running {
 			stored.Pods = append(stored.Pods, pod.Instance{Submitted: p, Pod: p})
@@ -126,8 +126,8 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
 			Loop: n, Stats: n, SetConditions: func([]eviction.Pressure) {},
-			Now:        n.now,
-			RemoveDead: func(context.Context) error { return nil },
+			Now:                  n.now,
+			RemoveDeadContainers: func(context.Context) error { return nil },
 			PurgeImages: func(context.Context) error {
 				n.disk = 9 * gi
 				return nil
@@ -147,14 +147,14 @@ func TestSynchronizeTakesOneAction(t *testing.T) {
 		handled  string
 		duration time.Duration
 	}{
-		"leaves a healthy node alone":                 {func(*fakeNode) {}, "", 0},
-		"evicts only the largest pod":                 {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
-		"skips a pod removed during measurement":      {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
-		"stops waiting for a stuck pod":               {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
-		"purges images instead of evicting":           {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
-		"evicts a pod over its own limit":             {limit, "evict small", 0},
-		"restores an evicted pod":                     {evictedLongAgo, "restore large", 0},
-		"does not restore a concurrently removed pod": {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
+		"leaves a healthy node alone":                {func(*fakeNode) {}, "", 0},
+		"evicts only the largest pod":                {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
+		"skips a pod removed during measurement":     {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
+		"stops waiting for a stuck pod":              {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
+		"purges images instead of evicting":          {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
+		"evicts a pod over its own limit":            {limit, "evict small", 0},
+		"resumes an evicted pod":                     {evictedLongAgo, "restore large", 0},
+		"does not resume a concurrently removed pod": {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
@@ -208,7 +208,7 @@ func TestMemoryShortageCancelsSlowWork(t *testing.T) {
 	})
 }
 
-func TestStoredEvictionIsDeletedBeforeRestore(t *testing.T) {
+func TestStoredEvictionIsDeletedBeforeResume(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		evictedLongAgo(n)

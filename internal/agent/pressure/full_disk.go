@@ -79,7 +79,7 @@ func (d *DiskRecovery) Run(ctx context.Context) error {
 		case time.Now().After(d.refillAt):
 			d.refillReserves(ctx)
 		default:
-			d.removeUnloadedContainers(ctx)
+			d.removeLeakedContainers(ctx)
 		}
 		reported = len(full) > 0
 		select {
@@ -171,7 +171,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 	if _, err := d.Runtime.ImageFilesystem(ctx); err != nil {
 		return sets.New("runtime startup"), nil
 	}
-	causes = sets.New(d.removeUnloadedContainers(ctx)...)
+	causes = sets.New(d.removeLeakedContainers(ctx)...)
 	if d.gcFailed.Load() {
 		causes.Insert("garbage collection")
 	}
@@ -188,7 +188,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 				causes.Insert("exit in pod " + string(r.Pod.UID))
 			}
 		}
-		if deadline, discarded := terminationDeadline(r); discarded && !running {
+		if deadline, terminating := terminationDeadline(r); terminating && !running {
 			causes.Insert(fmt.Sprintf("cleanup of pod %s (deleted: %t)", r.Pod.UID, r.Deletion != nil))
 			if deadline.Before(d.Now()) { // processes that the agent cannot see may run until the grace period ends
 				exited = append(exited, r.Pod)
@@ -198,8 +198,8 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 	return causes, exited
 }
 
-// removeUnloadedContainers removes the containers that a runtime dropped when it started on a full disk, and returns their IDs.
-func (d *DiskRecovery) removeUnloadedContainers(ctx context.Context) []string {
+// removeLeakedContainers removes the containers that a runtime dropped when it started on a full disk, and returns their IDs.
+func (d *DiskRecovery) removeLeakedContainers(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
 	found, err := d.Runtime.RemoveLeakedContainers(ctx)
@@ -210,7 +210,7 @@ func (d *DiskRecovery) removeUnloadedContainers(ctx context.Context) []string {
 }
 
 // terminationDeadline returns the end of the grace period of a pod that is terminating or evicted.
-func terminationDeadline(r *podsync.Report) (deadline pod.Timestamp, discarded bool) {
+func terminationDeadline(r *podsync.Report) (deadline pod.Timestamp, terminating bool) {
 	if stop := r.Record.Stop; stop != nil {
 		return stop.Deadline, true
 	}

@@ -57,13 +57,13 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if err := e.awaitTermination(ctx, victim.Pod); err != nil {
 		return err
 	}
-	if err := e.RemoveDead(ctx); err != nil {
+	if err := e.RemoveDeadContainers(ctx); err != nil {
 		klog.InfoS("Cannot remove all dead containers", "err", err)
 	}
 	return e.reclaimEmptyDirs(ctx, t, separateImageFS)
 }
 
-// deferEviction reports whether to skip this round, because a full disk would make it evict the wrong pod.
+// deferEviction reports whether to skip this sync, because a full disk would make it evict the wrong pod.
 func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 	if full { // the runtime's sample of the writable layers may predate the writes
 		first := !e.evictionDeferred
@@ -94,7 +94,7 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 	separateImageFS := e.Stats.HasSeparateImageFS(ctx)
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images ||
 		(t.Signal.IsDiskPressure() && !separateImageFS) {
-		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
+		err := errors.Join(e.RemoveDeadContainers(ctx), e.PurgeImages(ctx))
 		if err != nil {
 			klog.InfoS("Cannot remove all dead containers and unused images", "err", err)
 		}
@@ -128,7 +128,7 @@ func (e *Evictor) reclaimLogs(s eviction.Signal, separateImageFS bool) bool {
 }
 
 // reclaimEmptyDirs clears the emptyDirs of evicted pods while the threshold is met. The kubelet always deletes them;
-// here a restored pod keeps its data if possible.
+// here a resumed pod keeps its data if possible.
 func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, separateImageFS bool) error {
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images && separateImageFS {
 		return nil // emptyDirs are on nodefs
@@ -160,7 +160,7 @@ func (e *Evictor) emptyVolumes(ctx context.Context, p *corev1.Pod, volumes []str
 		}
 	})
 	if interrupted != nil {
-		return interrupted // a later round removes the rest
+		return interrupted // a later sync removes the rest
 	}
 	return errors.Join(failed...)
 }
@@ -179,7 +179,7 @@ func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []st
 	})
 }
 
-// resume restores at most one eligible evicted pod.
+// resume resumes at most one eligible evicted pod.
 func (e *Evictor) resume(ctx context.Context) error {
 	var key types.NamespacedName
 	var record podmanager.Eviction
@@ -193,7 +193,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 		return err
 	}
 	clearVolumes := current != nil && len(record.Volumes) > 0
-	if clearVolumes { // safe: the pod is stopped, and only the evictor restores it
+	if clearVolumes { // safe: the pod is stopped, and only the evictor resumes it
 		if err := e.emptyVolumes(ctx, current, record.Volumes); errors.Is(err, errLowMemory) {
 			return err
 		} else if err != nil {

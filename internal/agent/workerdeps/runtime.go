@@ -27,23 +27,23 @@ import (
 // Runtime implements podworkers.ContainerRuntime: CRI calls, with the cgroups and images that they require.
 type Runtime struct {
 	*runtime.Client
-	Cgroups  *cgroups.Manager
-	Images   *images.Manager
-	Events   *events.Log
-	Services *proxy.Proxy
-	DNS      *poddns.Manager
-	Objects  *objects.Cache
-	Volumes  *volumes.Manager
-	Devices  *devices.Manager
-	Names    PodNamer
-	PLEG     *pleg.PLEG
-	Adoption *housekeeping.InitialListing
-	PodAPI   *access.PodGate // nil without podAPIAccess
+	Cgroups        *cgroups.Manager
+	Images         *images.Manager
+	Events         *events.Log
+	Services       *proxy.Proxy
+	DNS            *poddns.Manager
+	Objects        *objects.Cache
+	Volumes        *volumes.Manager
+	Devices        *devices.Manager
+	Names          PodNamer
+	PLEG           *pleg.PLEG
+	InitialListing *housekeeping.InitialListing
+	PodAPI         *access.PodGate // nil without podAPIAccess
 }
 
 // Inspect returns the status of a pod. At startup it comes from the initial pod list.
 func (r Runtime) Inspect(ctx context.Context, uid types.UID) (runtime.PodStatus, error) {
-	if status := r.Adoption.Wait(ctx)[uid]; !status.TakenAt.IsZero() {
+	if status := r.InitialListing.Wait(ctx)[uid]; !status.TakenAt.IsZero() {
 		return status, nil
 	}
 	status, err := r.Client.Inspect(ctx, uid)

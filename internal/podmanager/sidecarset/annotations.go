@@ -65,15 +65,15 @@ func (in *injector) annotateState() {
 	slices.Sort(injected)
 	in.annotate(AnnotationInjected, strings.Join(injected, ","))
 	in.annotateStandby(standby)
-	in.annotateHandover()
+	in.annotateHotUpgradeOverrides()
 }
 
-// annotateHandover writes the hot-upgrade slot overrides for the pod's worker.
-func (in *injector) annotateHandover() {
+// annotateHotUpgradeOverrides passes the probe and grace period overrides of hot-upgrade containers to the pod's worker.
+func (in *injector) annotateHotUpgradeOverrides() {
 	all := map[string]pod.SlotOverride{}
 	for _, p := range in.sets {
-		for base, s := range p.state.HotUpgrades {
-			maps.Copy(all, slotOverrides(base, s, p.revisions.drainSeconds(s)))
+		for sidecarName, s := range p.state.HotUpgrades {
+			maps.Copy(all, slotOverrides(sidecarName, s, p.revisions.drainSeconds(s)))
 		}
 	}
 	delete(in.out.Annotations, pod.HandoverAnnotation)
@@ -105,11 +105,12 @@ func longRunningNames(s *kruise.SidecarSet) []string {
 	return names
 }
 
-// annotateSlots writes the versions that the slots read, and returns the standby containers.
+// annotateSlots writes the versions that the two containers (slots) of each hot-upgrade sidecar read, and returns the
+// standby ones.
 func (in *injector) annotateSlots(hot map[string]pod.Slots, working map[string]string) (standby []string) {
-	for base, s := range hot {
-		names := kruise.SlotNames(base)
-		working[base] = names[s.Working]
+	for sidecarName, s := range hot {
+		names := kruise.SlotNames(sidecarName)
+		working[sidecarName] = names[s.Working]
 		standby = append(standby, names[1-s.Serving])
 		for i, name := range names {
 			in.annotate(versionPrefix+name, strconv.FormatInt(s.Slot[i].Version, 10))

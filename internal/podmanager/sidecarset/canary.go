@@ -17,8 +17,8 @@ func baseOf(s *kruise.SidecarSet) string {
 	return s.Annotations[kruise.BaseAnnotation]
 }
 
-// WithoutBases filters the sets that match one pod: it drops each base whose canary matches too.
-func WithoutBases(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
+// PreferCanaries filters the sets that match one pod: it drops each base whose canary matches too.
+func PreferCanaries(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
 	return slices.DeleteFunc(slices.Clone(matching), func(s *kruise.SidecarSet) bool {
 		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return baseOf(o) == s.Name })
 	})

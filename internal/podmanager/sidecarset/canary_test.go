@@ -14,13 +14,13 @@ func TestCanary(t *testing.T) {
 	base, other := sourceSet(t, "f", "base", "web", "x", "1"), sourceSet(t, "f", "other", "web", "z", "1")
 	canary := sourceSet(t, "f", "canary", "web", "x", "2", "base")
 	type sets = []*kruise.SidecarSet
-	require.Equal(t, sets{other, canary}, sidecarset.WithoutBases(sets{base, other, canary}))
-	require.Equal(t, sets{base, other}, sidecarset.WithoutBases(sets{base, other}))
-	require.Equal(t, sets{canary}, sidecarset.WithoutBases(sets{canary}))
+	require.Equal(t, sets{other, canary}, sidecarset.PreferCanaries(sets{base, other, canary}))
+	require.Equal(t, sets{base, other}, sidecarset.PreferCanaries(sets{base, other}))
+	require.Equal(t, sets{canary}, sidecarset.PreferCanaries(sets{canary}))
 	require.Empty(t, sidecarset.Conflicts(canary, base))
 	require.Empty(t, sidecarset.Conflicts(base, canary))
 	canary.Annotations[kruise.CanaryAnnotation] = "false"
-	require.Equal(t, sets{base, canary}, sidecarset.WithoutBases(sets{base, canary}))
+	require.Equal(t, sets{base, canary}, sidecarset.PreferCanaries(sets{base, canary}))
 	require.NotEmpty(t, sidecarset.Conflicts(base, canary))
 }
 

@@ -18,7 +18,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-func slotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
+func slotNames(sidecarName string) [2]string {
+	return [2]string{sidecarName + "-1", sidecarName + "-2"}
+}
 
 func parseVersion(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
@@ -31,12 +33,12 @@ func (h *chaosNode) step() sidecarset.Decision {
 		return sidecarset.Decision{}
 	}
 	in := sidecarset.Input{
-		Name: setName, History: h.history, Deleted: h.deleted, Revisions: h.revisions(), SlotVersion: h.slotVersion + 1, Now: h.now,
+		Name: setName, History: h.history, Deleted: h.deleted, Revisions: h.revisions(), HotUpgradeVersion: h.slotVersion + 1, Now: h.now,
 		PullingImages: !h.faultsStopped && h.chance(0.1),
 	}
 	before := map[string]*corev1.Pod{}
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
-		in.Members = append(in.Members, h.reported(name))
+		in.Pods = append(in.Pods, h.reported(name))
 		before[name] = h.pods[name].effective
 	}
 	d := h.decideOn(in)
@@ -44,8 +46,8 @@ func (h *chaosNode) step() sidecarset.Decision {
 		h.logf("%s is updated to %s %v", m.Key.Name, formatInjection(m.To), m.Events)
 		h.checkPodUpdate(in, before[m.Key.Name], m)
 	}
-	for i := range in.Members {
-		h.checkUpgradable(in, &in.Members[i])
+	for i := range in.Pods {
+		h.checkUpgradable(in, &in.Pods[i])
 	}
 	h.checkBudget(in, d)
 	h.trim()
@@ -58,10 +60,10 @@ func formatInjection(inj *pod.Injection) string {
 		return "nothing"
 	}
 	var out strings.Builder
-	fmt.Fprintf(&out, "%s good=%s refused=%s", inj.Revision, inj.LastReadyRevision, inj.RolledBackRevision)
-	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
-		s := inj.HotUpgrades[base]
-		fmt.Fprintf(&out, " %s:%s serving=%d", base, s.Phase, s.Serving+1)
+	fmt.Fprintf(&out, "%s lastReady=%s rolledBack=%s", inj.Revision, inj.LastReadyRevision, inj.RolledBackRevision)
+	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		s := inj.HotUpgrades[sidecarName]
+		fmt.Fprintf(&out, " %s:%s serving=%d", sidecarName, s.Phase, s.Serving+1)
 		for _, slot := range s.Slot {
 			fmt.Fprintf(&out, " [%s %t %d/%d]", slot.Revision, slot.Empty, slot.Version, slot.AltVersion)
 		}
@@ -73,19 +75,19 @@ func formatInjection(inj *pod.Injection) string {
 func (h *chaosNode) checkPodUpdate(in sidecarset.Input, before *corev1.Pod, m sidecarset.PodUpdate) {
 	name := m.Key.Name
 	p := h.pods[name]
-	at := slices.IndexFunc(in.Members, func(m sidecarset.Member) bool { return m.Pod == p.declared })
-	seen := in.Members[at]
+	at := slices.IndexFunc(in.Pods, func(m sidecarset.PodState) bool { return m.Pod == p.declared })
+	seen := in.Pods[at]
 	if m.To == nil {
 		h.stopRemoved(name)
 		delete(h.lastVersion, name)
 	} else {
-		for _, base := range slices.Sorted(maps.Keys(m.To.HotUpgrades)) {
+		for _, sidecarName := range slices.Sorted(maps.Keys(m.To.HotUpgrades)) {
 			if seen.Injection == nil {
 				continue
 			}
-			if old, exists := seen.Injection.HotUpgrades[base]; exists {
-				h.checkSlotTransition(name, base, seen, old, m.To.HotUpgrades[base], in.SlotVersion)
-				h.checkOneSlotChanged(name, base, before, p.effective)
+			if old, exists := seen.Injection.HotUpgrades[sidecarName]; exists {
+				h.checkSlotTransition(name, sidecarName, seen, old, m.To.HotUpgrades[sidecarName], in.HotUpgradeVersion)
+				h.checkOneSlotChanged(name, sidecarName, before, p.effective)
 			}
 		}
 	}
@@ -94,48 +96,48 @@ func (h *chaosNode) checkPodUpdate(in sidecarset.Input, before *corev1.Pod, m si
 	}
 }
 
-// checkSlotTransition checks the hot-upgrade slots of one container after a step.
-func (h *chaosNode) checkSlotTransition(name, base string, seen sidecarset.Member, old, now pod.Slots, version int64) {
+// checkSlotTransition checks the two containers (slots) of a hot-upgrade sidecar after a step.
+func (h *chaosNode) checkSlotTransition(name, sidecarName string, seen sidecarset.PodState, old, now pod.Slots, version int64) {
 	healthy := func(slot int) bool {
-		c := seen.Containers[slotNames(base)[slot]]
-		return seen.UpToDate && c.RunsCurrentSpec && c.Ready
+		c := seen.Containers[slotNames(sidecarName)[slot]]
+		return seen.StatusCurrent && c.RunsCurrentSpec && c.Ready
 	}
 	for i := range now.Slot {
 		was, is := old.Slot[i], now.Slot[i]
 		if is.Version != was.Version && is.Version != 0 {
-			require.Equal(h.t, version, is.Version, "%s/%s: the slot version is not the latest", name, base)
-			require.Greater(h.t, is.Version, h.lastVersion[name+"/"+base], "%s/%s: a slot version was reused", name, base)
+			require.Equal(h.t, version, is.Version, "%s/%s: the slot version is not the latest", name, sidecarName)
+			require.Greater(h.t, is.Version, h.lastVersion[name+"/"+sidecarName], "%s/%s: a slot version was reused", name, sidecarName)
 		}
 		if is.Empty && !was.Empty {
-			h.logf("%s empties %s", name, slotNames(base)[i])
+			h.logf("%s empties %s", name, slotNames(sidecarName)[i])
 			revert := old.Serving == 1-i && now.Serving == 1-i
-			require.True(h.t, revert || healthy(1-i), "%s/%s: a slot is emptied while the other one is unhealthy", name, base)
+			require.True(h.t, revert || healthy(1-i), "%s/%s: a slot is emptied while the other one is unhealthy", name, sidecarName)
 			if revert { // a slot that has handed over does not resume serving by itself
-				delete(h.handedOver, name+"/"+slotNames(base)[1-i])
+				delete(h.handedOver, name+"/"+slotNames(sidecarName)[1-i])
 			}
 		}
 	}
-	h.lastVersion[name+"/"+base] = max(h.lastVersion[name+"/"+base], now.Slot[0].Version, now.Slot[1].Version)
+	h.lastVersion[name+"/"+sidecarName] = max(h.lastVersion[name+"/"+sidecarName], now.Slot[0].Version, now.Slot[1].Version)
 	if now.Serving != old.Serving {
-		require.True(h.t, healthy(now.Serving), "%s/%s: the serving slot is unhealthy", name, base)
+		require.True(h.t, healthy(now.Serving), "%s/%s: the serving slot is unhealthy", name, sidecarName)
 	}
 }
 
 // checkOneSlotChanged checks that a step replaces at most one slot's container.
-func (h *chaosNode) checkOneSlotChanged(name, base string, before, after *corev1.Pod) {
+func (h *chaosNode) checkOneSlotChanged(name, sidecarName string, before, after *corev1.Pod) {
 	changed := 0
-	for _, slot := range slotNames(base) {
+	for _, slot := range slotNames(sidecarName) {
 		was, _ := pod.Find(&before.Spec, slot)
 		is, _ := pod.Find(&after.Spec, slot)
 		if was != nil && is != nil && pod.ContainerHash(was) != pod.ContainerHash(is) {
 			changed++
 		}
 	}
-	require.LessOrEqual(h.t, changed, 1, "%s/%s: both slots change at once", name, base)
+	require.LessOrEqual(h.t, changed, 1, "%s/%s: both slots change at once", name, sidecarName)
 }
 
 // checkUpgradable checks that the immutable fields behind SidecarSetUpgradable are recorded.
-func (h *chaosNode) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) {
+func (h *chaosNode) checkUpgradable(in sidecarset.Input, m *sidecarset.PodState) {
 	inj, ok := h.pods[m.Pod.Name].sidecars[setName]
 	latest, _ := in.History.Latest()
 	if !ok || in.Deleted || m.Terminated || m.Injection == nil || !sidecarset.Matches(latest.Set, m.Pod, nil) {
@@ -157,11 +159,11 @@ func (h *chaosNode) checkUpgradable(in sidecarset.Input, m *sidecarset.Member) {
 func (h *chaosNode) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	latest, _ := in.History.Latest()
 	updateStarted := false
-	for i := range in.Members {
-		m := &in.Members[i]
+	for i := range in.Pods {
+		m := &in.Pods[i]
 		name := m.Pod.Name
 		inj, ok := h.pods[name].sidecars[setName]
-		available := m.UpToDate && m.Ready && (m.Injection == nil || !hotUpgrading(*m.Injection)) && allRunCurrentSpec(m)
+		available := m.StatusCurrent && m.Ready && (m.Injection == nil || !hotUpgrading(*m.Injection)) && allRunCurrentSpec(m)
 		picked := slices.ContainsFunc(d.PodUpdates, func(mv sidecarset.PodUpdate) bool {
 			return mv.Key.Name == name && slices.ContainsFunc(mv.Events, func(e plan.Event) bool { return e.Reason == "SidecarUpdate" || e.Reason == "SidecarsInjected" })
 		})
@@ -178,7 +180,7 @@ func (h *chaosNode) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 	}
 }
 
-func allRunCurrentSpec(m *sidecarset.Member) bool {
+func allRunCurrentSpec(m *sidecarset.PodState) bool {
 	for _, c := range m.Containers {
 		if !c.RunsCurrentSpec {
 			return false
@@ -192,40 +194,40 @@ func (h *chaosNode) checkInvariants() {
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
 		p := h.pods[name]
 		inj := p.sidecars[setName]
-		for base, s := range inj.HotUpgrades {
-			h.checkSlotInvariants(name, base, s)
-			names := slotNames(base)
+		for sidecarName, s := range inj.HotUpgrades {
+			h.checkSlotInvariants(name, sidecarName, s)
+			names := slotNames(sidecarName)
 			one, other := p.running[names[0]], p.running[names[1]]
-			require.False(h.t, one.image == "empty" && other.image == "empty", "%s/%s: both run the empty image", name, base)
+			require.False(h.t, one.image == "empty" && other.image == "empty", "%s/%s: both run the empty image", name, sidecarName)
 		}
 		if hotUpgrading(inj) {
 			continue
 		}
-		for base, s := range inj.HotUpgrades {
-			serving, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Serving])
-			empty, _ := pod.Find(&p.effective.Spec, slotNames(base)[1-s.Serving])
-			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, base)
+		for sidecarName, s := range inj.HotUpgrades {
+			serving, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[s.Serving])
+			empty, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[1-s.Serving])
+			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, sidecarName)
 			for _, c := range h.revisions()[inj.Revision].Spec.Containers {
-				if c.Name == base && !inj.Failed { // otherwise the rollback may have failed too
-					require.Equal(h.t, c.Image, serving.Image, "%s/%s: the pod has %s, but this container has another revision", name, base, inj.Revision)
+				if c.Name == sidecarName && !inj.Failed { // otherwise the rollback may have failed too
+					require.Equal(h.t, c.Image, serving.Image, "%s/%s: the pod has %s, but this container has another revision", name, sidecarName, inj.Revision)
 				}
 			}
 		}
 	}
 }
 
-func (h *chaosNode) checkSlotInvariants(name, base string, s pod.Slots) {
+func (h *chaosNode) checkSlotInvariants(name, sidecarName string, s pod.Slots) {
 	serving, other := s.Slot[s.Serving], s.Slot[1-s.Serving]
-	require.False(h.t, serving.Empty, "%s/%s: the serving slot is empty", name, base)
-	require.Positive(h.t, serving.Version, "%s/%s", name, base)
+	require.False(h.t, serving.Empty, "%s/%s: the serving slot is empty", name, sidecarName)
+	require.Positive(h.t, serving.Version, "%s/%s", name, sidecarName)
 	if other.Empty {
-		require.Zero(h.t, other.Version, "%s/%s", name, base)
-		require.Zero(h.t, serving.AltVersion, "%s/%s: the serving slot has a peer version but no peer", name, base)
+		require.Zero(h.t, other.Version, "%s/%s", name, sidecarName)
+		require.Zero(h.t, serving.AltVersion, "%s/%s: the serving slot has a peer version but no peer", name, sidecarName)
 		return
 	}
-	require.Equal(h.t, serving.Version, other.AltVersion, "%s/%s: the slots disagree on their versions", name, base)
-	require.Equal(h.t, other.Version, serving.AltVersion, "%s/%s: the slots disagree on their versions", name, base)
-	require.Greater(h.t, other.Version, serving.Version, "%s/%s: the new slot must have the higher version", name, base)
+	require.Equal(h.t, serving.Version, other.AltVersion, "%s/%s: the slots disagree on their versions", name, sidecarName)
+	require.Equal(h.t, other.Version, serving.AltVersion, "%s/%s: the slots disagree on their versions", name, sidecarName)
+	require.Greater(h.t, other.Version, serving.Version, "%s/%s: the new slot must have the higher version", name, sidecarName)
 }
 
 // converge stops injecting faults and checks that the rollout reaches a steady state. In half of the runs, it
@@ -292,16 +294,16 @@ func (h *chaosNode) checkConverged(name string, good bool) {
 		require.False(h.t, matches && good && h.desired.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject, "%s has no sidecars", name)
 		return
 	}
-	for base, s := range inj.HotUpgrades {
-		working, _ := pod.Find(&p.effective.Spec, slotNames(base)[s.Working])
+	for sidecarName, s := range inj.HotUpgrades {
+		working, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[s.Working])
 		healthy := !h.neverReady[working.Image] && !h.unpullable[working.Image]
 		if s.Phase == pod.SlotStable {
-			require.False(h.t, h.handedOver[name+"/"+slotNames(base)[s.Serving]], "%s/%s: the serving slot has handed over", name, base)
+			require.False(h.t, h.handedOver[name+"/"+slotNames(sidecarName)[s.Serving]], "%s/%s: the serving slot has handed over", name, sidecarName)
 			continue
 		}
-		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.HotUpgrades)), func(o string) bool { return o != base && inj.HotUpgrades[o].Phase == pod.SlotFailed })
-		require.True(h.t, matches && (!healthy && s.Phase == pod.SlotFailed || partner && s.Phase == pod.SlotReady), "%s/%s stays in %s", name, base, s.Phase)
-		require.NotEqual(h.t, kruise.FailRollback, h.desired.annotations[kruise.AnnotationOnFailure], "%s/%s was not rolled back", name, base)
+		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.HotUpgrades)), func(o string) bool { return o != sidecarName && inj.HotUpgrades[o].Phase == pod.SlotFailed })
+		require.True(h.t, matches && (!healthy && s.Phase == pod.SlotFailed || partner && s.Phase == pod.SlotReady), "%s/%s stays in %s", name, sidecarName, s.Phase)
+		require.NotEqual(h.t, kruise.FailRollback, h.desired.annotations[kruise.AnnotationOnFailure], "%s/%s was not rolled back", name, sidecarName)
 	}
 	if !good || !matches {
 		return

@@ -143,21 +143,21 @@ func (h *chaosNode) reportRandomPod() {
 }
 
 func (h *chaosNode) reportPod(name string) {
-	m := h.member(h.pods[name])
-	h.reports[name] = &report{member: m, upToDate: true}
-	// A hot-upgrade slot that took over now has the traffic of its peer.
+	m := h.podState(h.pods[name])
+	h.reports[name] = &report{podState: m, upToDate: true}
+	// A hot-upgrade container that took over now has the traffic of its peer.
 	if m.Injection == nil {
 		return
 	}
-	for base, s := range m.Injection.HotUpgrades {
+	for sidecarName, s := range m.Injection.HotUpgrades {
 		if s.Phase == pod.SlotReverting { // the traffic does not return to a slot that has handed over
 			continue
 		}
-		for i, slot := range slotNames(base) {
+		for i, slot := range slotNames(sidecarName) {
 			r := h.pods[name].running[slot]
-			other := h.pods[name].running[slotNames(base)[1-i]]
+			other := h.pods[name].running[slotNames(sidecarName)[1-i]]
 			if m.Containers[slot].Ready && parseVersion(r.version) > parseVersion(r.peerVersion) && other.version == r.peerVersion && r.peerVersion != "0" {
-				h.handedOver[name+"/"+slotNames(base)[1-i]] = true
+				h.handedOver[name+"/"+slotNames(sidecarName)[1-i]] = true
 			}
 		}
 	}
@@ -167,14 +167,14 @@ func (h *chaosNode) reportPod(name string) {
 func (h *chaosNode) reconcile() { h.step() }
 
 // reported returns the agent's view of a pod: its current injection state and its last report.
-func (h *chaosNode) reported(name string) sidecarset.Member {
+func (h *chaosNode) reported(name string) sidecarset.PodState {
 	p := h.pods[name]
 	r := h.reports[name]
 	if r == nil {
 		r = &report{}
 	}
-	m := r.member
-	m.Pod, m.Terminated, m.Suspended, m.UpToDate, m.Injection = p.declared, p.terminated, p.suspended, r.upToDate, nil
+	m := r.podState
+	m.Pod, m.Terminated, m.Suspended, m.StatusCurrent, m.Injection = p.declared, p.terminated, p.suspended, r.upToDate, nil
 	if inj, ok := p.sidecars[setName]; ok {
 		m.Injection = &inj
 	}

@@ -126,7 +126,7 @@ type chaosNode struct {
 
 // report is the observed state of a pod. upToDate means that it reflects the pod's latest change.
 type report struct {
-	member   sidecarset.Member
+	podState sidecarset.PodState
 	upToDate bool
 }
 

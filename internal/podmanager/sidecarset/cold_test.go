@@ -276,13 +276,13 @@ func TestStaleReportIsIgnored(t *testing.T) {
 	w := newFakeNode(t, 2, coldSpec("v1", ""))
 	w.runUntilStable()
 	w.edit(coldSpec("v2", ""))
-	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), SlotVersion: 2, Now: w.now}
+	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), HotUpgradeVersion: 2, Now: w.now}
 	for _, name := range []string{"p0", "p1"} {
-		m := w.member(w.pods[name])
-		m.UpToDate = false
-		in.Members = append(in.Members, m)
+		m := w.podState(w.pods[name])
+		m.StatusCurrent = false
+		in.Pods = append(in.Pods, m)
 	}
 	require.Empty(t, sidecarset.Decide(in).PodUpdates)
-	in.Members[0].UpToDate = true
+	in.Pods[0].StatusCurrent = true
 	require.Len(t, sidecarset.Decide(in).PodUpdates, 1)
 }

@@ -84,9 +84,9 @@ func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, revisions Rev
 		return nil // the update reports it
 	}
 	out, watched := ConfigHashes{}, pod.RestartsOnChange(injected)
-	for _, base := range longRunningNames(to.Set) {
-		if name := servingName(next[to.Set.Name], base); slices.Contains(watched, name) {
-			out[base] = hashConfig(injected, name)
+	for _, sidecarName := range longRunningNames(to.Set) {
+		if name := servingName(next[to.Set.Name], sidecarName); slices.Contains(watched, name) {
+			out[sidecarName] = hashConfig(injected, name)
 		}
 	}
 	return out
@@ -98,20 +98,20 @@ func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
 }
 
 // servingName returns the pod's name for a container of the set.
-func servingName(inj pod.Injection, base string) string {
-	if s, hot := inj.HotUpgrades[base]; hot {
-		return kruise.SlotNames(base)[s.Serving]
+func servingName(inj pod.Injection, sidecarName string) string {
+	if s, hot := inj.HotUpgrades[sidecarName]; hot {
+		return kruise.SlotNames(sidecarName)[s.Serving]
 	}
-	return base
+	return sidecarName
 }
 
 // targetRevision returns the newest revision with a pod's current configuration hashes. Deleting a ConfigMap or Secret
 // does not change them.
-func (d *decider) targetRevision(m *Member) string {
+func (d *decider) targetRevision(m *PodState) string {
 	values := maps.Clone(m.ConfigHashes)
-	for base, configHash := range values {
+	for sidecarName, configHash := range values {
 		if configHash == "" && m.Injection != nil {
-			values[base] = configHashesOf(m.Injection.Revision)[base]
+			values[sidecarName] = configHashesOf(m.Injection.Revision)[sidecarName]
 		}
 	}
 	return withConfigHashes(d.latest.Name, values)
@@ -119,15 +119,15 @@ func (d *decider) targetRevision(m *Member) string {
 
 // trackConfigHashes records the configuration hashes of containers that have none yet, without restarting them. If the
 // set no longer manages the pod, it drops all hashes, and the pod worker handles configuration changes itself.
-func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
+func (h *upgradeStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 	inj := &h.injection
-	if !h.member.UpToDate || hotUpgrading(*inj) {
+	if !h.podState.StatusCurrent || hotUpgrading(*inj) {
 		return false
 	}
 	known, missing := configHashesOf(inj.Revision), ConfigHashes{}
-	for _, base := range longRunningNames(set) {
-		if configHash := h.member.Containers[servingName(*inj, base)].ConfigHash; configHash != "" && known[base] == "" {
-			missing[base] = configHash
+	for _, sidecarName := range longRunningNames(set) {
+		if configHash := h.podState.Containers[servingName(*inj, sidecarName)].ConfigHash; configHash != "" && known[sidecarName] == "" {
+			missing[sidecarName] = configHash
 		}
 	}
 	rename := func(name string) string { return withConfigHashes(name, missing) }
@@ -141,15 +141,15 @@ func (h *hotStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
 		inj.LastReadyRevision = rename(inj.LastReadyRevision)
 	}
 	inj.Revision, inj.HotUpgrades = rename(inj.Revision), maps.Clone(inj.HotUpgrades)
-	for base, s := range inj.HotUpgrades {
+	for sidecarName, s := range inj.HotUpgrades {
 		s.Slot[s.Serving].Revision = rename(s.Slot[s.Serving].Revision)
-		inj.HotUpgrades[base] = s
+		inj.HotUpgrades[sidecarName] = s
 	}
 	return true
 }
 
 // annotateConfigHashes passes the configuration hash that the rollout has assigned to each sidecar to the pod worker.
-// It also expands the name of a sidecar in the restart-on-change annotation to both hot-upgrade slots.
+// It also expands the name of a sidecar in the restart-on-change annotation to both hot-upgrade containers.
 func (in *injector) annotateConfigHashes() {
 	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
 	if !given {
@@ -158,14 +158,14 @@ func (in *injector) annotateConfigHashes() {
 	watched, assigned := strings.Split(text, ","), ConfigHashes{}
 	for _, p := range in.sets {
 		maps.Copy(assigned, configHashesOf(p.state.Revision))
-		for base, s := range p.state.HotUpgrades {
-			names := kruise.SlotNames(base)
-			if at := slices.Index(watched, base); at >= 0 {
+		for sidecarName, s := range p.state.HotUpgrades {
+			names := kruise.SlotNames(sidecarName)
+			if at := slices.Index(watched, sidecarName); at >= 0 {
 				watched = slices.Replace(watched, at, at+1, names[:]...)
 			}
-			delete(assigned, base)
+			delete(assigned, sidecarName)
 			for i, slot := range s.Slot {
-				if configHash := configHashesOf(slot.Revision)[base]; slot.Empty {
+				if configHash := configHashesOf(slot.Revision)[sidecarName]; slot.Empty {
 					assigned[names[i]] = "" // matches no configuration
 				} else if configHash != "" || s.Phase != pod.SlotStable {
 					assigned[names[i]] = configHash
@@ -180,16 +180,16 @@ func (in *injector) annotateConfigHashes() {
 }
 
 // observeConfigHash compares the configuration of a running container with the current one.
-func (s PodView) observeConfigHash(name string, inst pod.Container, out *ContainerState) {
+func (s PodView) observeConfigHash(name string, observed pod.Container, out *ContainerState) {
 	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
 		return
 	}
 	current := s.ConfigHash(s.Pod, name)
-	if pod.SameHash(inst.Uses, current) {
-		out.ConfigHash = cmp.Or(current, inst.Uses)
+	if pod.SameHash(observed.Uses, current) {
+		out.ConfigHash = cmp.Or(current, observed.Uses)
 		return
 	}
-	out.ConfigHash, out.ConfigOutdated = inst.Uses, true
+	out.ConfigHash, out.ConfigOutdated = observed.Uses, true
 	if assigned, _ := pod.RolloutConfigHash(s.Pod, name); assigned == current {
 		out.RunsCurrentSpec = false // the worker is about to restart it
 	}

@@ -12,7 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -23,26 +23,26 @@ type Input struct {
 	History    History
 	Deleted    bool
 	Revisions  RevisionIndex
-	Members    []Member
+	Pods       []PodState
 	Namespaces Namespaces
 	// PullingImages postpones new updates until the set's images are pulled.
 	PullingImages bool
 	// BlockedSince is when the latest revision became blocked for some pod, or zero.
 	BlockedSince pod.Timestamp
 	// StabilizationPeriod is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
-	// It applies to the new hot-upgrade slot in every pod, with or without a probe.
+	// It applies to the new hot-upgrade container (slot) in every pod, with or without a probe.
 	StabilizationPeriod time.Duration
-	// SlotVersion is an unused version number for the slots that start in this step.
-	SlotVersion int64
-	Now         pod.Timestamp
+	// HotUpgradeVersion is an unused SIDECARSET_VERSION for the hot-upgrade containers that start in this step.
+	HotUpgradeVersion int64
+	Now               pod.Timestamp
 }
 
 // Decision holds the pod updates to apply and the status to publish.
 type Decision struct {
 	PodUpdates []PodUpdate
-	// UsedSlotVersion means that Input.SlotVersion was assigned to a slot.
-	UsedSlotVersion bool
-	proof.Waits
+	// UsedHotUpgradeVersion means that Input.HotUpgradeVersion was assigned to a container.
+	UsedHotUpgradeVersion bool
+	minready.Requeue
 	// Failure is the failure state to store in the newest revision.
 	Failure
 	Status      kruise.Status
@@ -58,11 +58,11 @@ func Decide(in Input) Decision {
 	if !ok {
 		return d.out
 	}
-	d.latest, d.ext = latest, kruise.ExtensionOf(latest.Set)
+	d.latest, d.options = latest, kruise.ExtensionOf(latest.Set)
 	d.out.Status.LatestRevision = latest.Name
 	var matched []RolloutPod
-	for i := range in.Members {
-		if m, counts := d.syncPod(&in.Members[i]); counts {
+	for i := range in.Pods {
+		if m, counts := d.syncPod(&in.Pods[i]); counts {
 			matched = append(matched, m)
 		}
 	}
@@ -93,7 +93,7 @@ type decider struct {
 	Input
 
 	latest    Revision
-	ext       kruise.Extension
+	options   kruise.Extension
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
 	hashes    map[*kruise.SidecarSet]string
 	verified  map[version]bool // cached
@@ -117,20 +117,20 @@ func (d *decider) versionOf(revision string) version {
 }
 
 // isNewest reports whether a revision is equivalent to the one that a pod should get.
-func (d *decider) isNewest(m *Member, revision string) bool {
+func (d *decider) isNewest(m *PodState, revision string) bool {
 	target := d.targetRevision(m)
 	return revision == target || d.Revisions.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
 }
 
 // verifiedVersions returns the versions that some pod was last available with, each with and without its configuration
-// hashes. The pod records store that, so it survives a reboot.
+// hashes. The pod checkpoints store that, so it survives a reboot.
 func (d *decider) verifiedVersions() map[version]bool {
 	if d.verified != nil {
 		return d.verified
 	}
 	d.verified = map[version]bool{}
-	for i := range d.Members {
-		if m := &d.Members[i]; m.Injection != nil && d.Revisions.Of(m.Injection.LastReadyRevision) != nil &&
+	for i := range d.Pods {
+		if m := &d.Pods[i]; m.Injection != nil && d.Revisions.Of(m.Injection.LastReadyRevision) != nil &&
 			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.LastReadyRevision)) {
 			v := d.versionOf(m.Injection.LastReadyRevision)
 			d.verified[v], d.verified[version{hash: v.hash}] = true, true
@@ -144,7 +144,7 @@ func (d *decider) isVerified(revision string) bool {
 }
 
 // isUpdated reports whether a pod has the latest revision or is being updated to it.
-func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
+func (d *decider) isUpdated(m *PodState, inj pod.Injection) bool {
 	return d.isNewest(m, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
@@ -155,7 +155,7 @@ func (d *decider) addPodUpdate(key types.NamespacedName, to *pod.Injection, even
 
 // syncPod advances a pod's update in progress and returns its rollout state. counts is false if the pod takes no part
 // in the rollout.
-func (d *decider) syncPod(m *Member) (out RolloutPod, counts bool) {
+func (d *decider) syncPod(m *PodState) (out RolloutPod, counts bool) {
 	key := pod.KeyOf(m.Pod)
 	matches := !d.Deleted && !m.Terminated && Matches(d.latest.Set, m.Pod, d.Namespaces)
 	if m.Injection == nil {
@@ -185,29 +185,30 @@ func (d *decider) syncPod(m *Member) (out RolloutPod, counts bool) {
 }
 
 // syncUninjected handles a pod that was running before the set was created.
-func (d *decider) syncUninjected(m *Member, key types.NamespacedName) (out RolloutPod, counts bool) {
-	if d.ext.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
+func (d *decider) syncUninjected(m *PodState, key types.NamespacedName) (out RolloutPod, counts bool) {
+	if d.options.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
 		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: key, State: StateNotInjected})
 		return RolloutPod{}, false
 	}
-	row := PodUpdateStatus{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
+	podStatus := PodUpdateStatus{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
 	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
-		row.State, row.Error = StateNotUpgradable, strings.Join(fields, ", ")
+		podStatus.State, podStatus.Error = StateNotUpgradable, strings.Join(fields, ", ")
 	}
-	d.out.PodStatuses = append(d.out.PodStatuses, row)
+	d.out.PodStatuses = append(d.out.PodStatuses, podStatus)
 	return RolloutPod{
-		Key: key, Labels: m.Pod.Labels, UpdateApplied: true, Suspended: m.Suspended, Updatable: m.UpToDate && row.Error == "" && d.preGateOpen(m),
-		Ready: m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
+		Key: key, Labels: m.Pod.Labels, UpdateApplied: true, Suspended: m.Suspended,
+		Updatable: m.StatusCurrent && podStatus.Error == "" && d.preGateOpen(m),
+		Ready:     m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}, true
 }
 
 // removeSidecars removes the sidecars from a pod that the set no longer selects, if its delete policy requires that.
-func (d *decider) removeSidecars(m *Member, key types.NamespacedName, current *kruise.SidecarSet) {
-	ext := d.ext
+func (d *decider) removeSidecars(m *PodState, key types.NamespacedName, current *kruise.SidecarSet) {
+	options := d.options
 	if d.Deleted {
-		ext = kruise.ExtensionOf(current)
+		options = kruise.ExtensionOf(current)
 	}
-	if ext.OnDelete == kruise.DeleteRemove && !d.hasUpdate[key] && !hotUpgrading(*m.Injection) {
+	if options.OnDelete == kruise.DeleteRemove && !d.hasUpdate[key] && !hotUpgrading(*m.Injection) {
 		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
 		d.addPodUpdate(key, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}
@@ -224,19 +225,19 @@ func hotUpgrading(inj pod.Injection) bool {
 }
 
 // advance takes the next step of an update in progress, and returns the pod's new injection state.
-func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
-	step := hotStep{
-		member: m, extension: d.ext, unmanaged: !matches, now: d.Now, injection: *m.Injection,
-		waits: &d.out.Waits, minReadyWithPeer: d.StabilizationPeriod, nextSlotVersion: d.SlotVersion,
+func (d *decider) advance(m *PodState, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
+	step := upgradeStep{
+		podState: m, options: d.options, unmanaged: !matches, now: d.Now, injection: *m.Injection,
+		requeue: &d.out.Requeue, minReadyWithPeer: d.StabilizationPeriod, nextSlotVersion: d.HotUpgradeVersion,
 	}
 	if hotUpgrading(*m.Injection) && !d.isVerified(m.Injection.Revision) {
-		step.minReadyAlone = d.StabilizationPeriod
+		step.minReadyAfterPeerReset = d.StabilizationPeriod
 	}
 	if d.Deleted {
-		step.extension = kruise.ExtensionOf(current)
+		step.options = kruise.ExtensionOf(current)
 	}
 	changed := step.trackConfigHashes(current) || step.run()
-	d.out.UsedSlotVersion = d.out.UsedSlotVersion || step.usedSlotVersion
+	d.out.UsedHotUpgradeVersion = d.out.UsedHotUpgradeVersion || step.usedSlotVersion
 	if step.needsRollback {
 		d.rollbackHot(&step)
 		changed = true
@@ -253,12 +254,12 @@ func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.S
 
 // evaluate records whether the pod is ready with its revision or has missed the deadline, and which immutable fields
 // block the latest revision.
-func (d *decider) evaluate(h *hotStep) (changed bool) {
+func (d *decider) evaluate(h *upgradeStep) (changed bool) {
 	inj := &h.injection
-	if inj.LastReadyRevision != inj.Revision && !h.member.Suspended && d.slotsConsistent(*inj) {
+	if inj.LastReadyRevision != inj.Revision && !h.podState.Suspended && d.slotsConsistent(*inj) {
 		changed = d.checkStabilized(h) || !h.needsRollback && d.fallBack(h)
 	}
-	fields := d.blockingFields(h.member, *inj, d.latest.Set)
+	fields := d.blockingFields(h.podState, *inj, d.latest.Set)
 	if !slices.Equal(fields, inj.ImmutableChanges) {
 		inj.ImmutableChanges, inj.ImmutableSince, changed = fields, d.Now, true
 		if len(fields) > 0 {
@@ -272,20 +273,20 @@ func (d *decider) evaluate(h *hotStep) (changed bool) {
 
 // checkStabilized marks the pod's revision as good once it has been ready for long enough, or as failed after the progress
 // deadline.
-func (d *decider) checkStabilized(h *hotStep) (changed bool) {
+func (d *decider) checkStabilized(h *upgradeStep) (changed bool) {
 	inj := &h.injection
-	ready := h.member.UpToDate && h.member.Ready && d.runsCurrentSpec(h.member, *inj) && !hotUpgrading(*inj)
+	ready := h.podState.StatusCurrent && h.podState.Ready && d.runsCurrentSpec(h.podState, *inj) && !hotUpgrading(*inj)
 	switch {
-	case ready && (inj.ReadySince.IsZero() || inj.ReadyRestarts != h.member.Restarts):
-		inj.ReadySince, inj.ReadyRestarts, changed = d.Now, h.member.Restarts, true
+	case ready && (inj.ReadySince.IsZero() || inj.ReadyRestarts != h.podState.Restarts):
+		inj.ReadySince, inj.ReadyRestarts, changed = d.Now, h.podState.Restarts, true
 	case !ready && !inj.ReadySince.IsZero():
 		inj.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.wasReadyFor(inj.ReadySince, max(h.extension.MinReady, d.stabilizationPeriod(*inj))) {
+	if ready && h.wasReadyFor(inj.ReadySince, max(h.options.MinReady, d.stabilizationPeriod(*inj))) {
 		inj.LastReadyRevision, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
 		return true
 	}
-	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.clampToSandboxStart(inj.Updated), h.extension.Deadline) {
+	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.clampToSandboxStart(inj.Updated), h.options.Deadline) {
 		return changed
 	}
 	d.missDeadline(h)
@@ -293,12 +294,12 @@ func (d *decider) checkStabilized(h *hotStep) (changed bool) {
 }
 
 // missDeadline fails the pod's revision, and rolls it back if the set asks for that.
-func (d *decider) missDeadline(h *hotStep) {
+func (d *decider) missDeadline(h *upgradeStep) {
 	inj := &h.injection
 	inj.Failed = true
 	h.eventf(corev1.EventTypeWarning, reasonFailed,
 		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", formatRevision(inj.Revision), d.Name)
-	if h.extension.OnFailure == kruise.FailRollback && inj.LastReadyRevision != "" {
+	if h.options.OnFailure == kruise.FailRollback && inj.LastReadyRevision != "" {
 		d.rollback(h)
 	}
 }
@@ -321,7 +322,7 @@ func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
 }
 
 // runsCurrentSpec reports whether all of the set's containers were started from the current pod spec.
-func (d *decider) runsCurrentSpec(m *Member, inj pod.Injection) bool {
+func (d *decider) runsCurrentSpec(m *PodState, inj pod.Injection) bool {
 	for name := range d.containerNames(inj) {
 		if !m.Containers[name].RunsCurrentSpec {
 			return false
@@ -350,15 +351,15 @@ func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 }
 
 // rolloutPod returns the rollout state of an injected pod.
-func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Injection) RolloutPod {
+func (d *decider) rolloutPod(m *PodState, key types.NamespacedName, inj pod.Injection) RolloutPod {
 	updated := d.isUpdated(m, inj)
-	applied := m.UpToDate && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
+	applied := m.StatusCurrent && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
 	ready := m.Ready && m.Phase == corev1.PodRunning && applied && !hotUpgrading(inj) &&
 		(!updated || inj.LastReadyRevision == inj.Revision && d.postGateOpen(m))
 	return RolloutPod{
 		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.RolledBackRevision == d.targetRevision(m),
 		Suspended: m.Suspended, UpdateApplied: applied,
-		Updatable: m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
+		Updatable: m.StatusCurrent && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
 			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
 		Ready:      ready,
 		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
@@ -367,14 +368,14 @@ func (d *decider) rolloutPod(m *Member, key types.NamespacedName, inj pod.Inject
 
 // mustFinishHotUpgrade reports whether a hot upgrade must finish before another revision starts: its new slot is
 // already ready, or a slot is being reset to the empty image and is not stuck.
-func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
+func (d *decider) mustFinishHotUpgrade(m *PodState, inj pod.Injection) bool {
 	ready, starting := false, false
-	for base, s := range inj.HotUpgrades {
+	for sidecarName, s := range inj.HotUpgrades {
 		switch s.Phase {
 		case pod.SlotReady:
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
-			names := kruise.SlotNames(base)
+			names := kruise.SlotNames(sidecarName)
 			awaitsConfig := s.TakeoverVersion != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
 			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsConfig) {
 				return true
@@ -388,11 +389,11 @@ func (d *decider) mustFinishHotUpgrade(m *Member, inj pod.Injection) bool {
 }
 
 // preGateOpen reports whether the set's pre-update gate allows the pod to be updated now.
-func (d *decider) preGateOpen(m *Member) bool {
-	return d.ext.PreGate == nil || d.ext.PreGate.Matches(labels.Set(m.Pod.Labels))
+func (d *decider) preGateOpen(m *PodState) bool {
+	return d.options.PreGate == nil || d.options.PreGate.Matches(labels.Set(m.Pod.Labels))
 }
 
 // postGateOpen reports whether the set's post-update gate lets an updated pod count as available.
-func (d *decider) postGateOpen(m *Member) bool {
-	return d.ext.PostGate == nil || d.ext.PostGate.Matches(labels.Set(m.Pod.Labels))
+func (d *decider) postGateOpen(m *PodState) bool {
+	return d.options.PostGate == nil || d.options.PostGate.Matches(labels.Set(m.Pod.Labels))
 }

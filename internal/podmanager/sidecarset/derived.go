@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// DeriveValues returns the injection state with the resources and environment variables that sidecars derive from the
+// DeriveResourcesAndEnv returns the injection state with the resources and environment variables that sidecars derive from the
 // pod. Existing values are preserved: they do not follow later changes to the pod. Errors are left for Inject to
 // report.
-func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
+func DeriveResourcesAndEnv(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
 	in, err := newInjector(p, state, revisions)
 	if err != nil {
 		return state
@@ -39,14 +39,14 @@ func DeriveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) po
 	return out
 }
 
-// RederiveValues is DeriveValues for a pod that must match a newly created one: it discards the existing values first.
-func RederiveValues(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
+// RecomputeResourcesAndEnv is DeriveResourcesAndEnv for a pod that must match a newly created one: it discards the existing values first.
+func RecomputeResourcesAndEnv(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
 	state = maps.Clone(state)
 	for name, inj := range state {
 		inj.Derived, inj.Retained = nil, nil
 		state[name] = inj
 	}
-	return DeriveValues(p, state, revisions)
+	return DeriveResourcesAndEnv(p, state, revisions)
 }
 
 // derivesFromPod reports whether a sidecar's resources or environment depend on the pod's containers.

@@ -34,7 +34,7 @@ type fakeNode struct {
 	slotVersion         int64
 	neverReady          map[string]bool // images that never become ready
 	unpullable          map[string]bool // images that cannot be pulled
-	notListening        map[string]bool // images that pass a probe only while the other hot-upgrade slot answers it
+	notListening        map[string]bool // images that pass a probe only while the other hot-upgrade container (slot) answers it
 	updateBlocked       string          // a container that waits for the in-place update of others
 	stabilizationPeriod time.Duration
 	lastDecision        sidecarset.Decision
@@ -205,10 +205,10 @@ func (w *fakeNode) wait(d time.Duration) {
 	w.now = w.now.Add(d)
 }
 
-func (w *fakeNode) member(p *fakePod) sidecarset.Member {
-	m := sidecarset.Member{
+func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
+	m := sidecarset.PodState{
 		InspectedAt: w.now,
-		Pod:         p.declared, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		Pod:         p.declared, StatusCurrent: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
 		Containers: map[string]sidecarset.ContainerState{}, ConfigHashes: sidecarset.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {
@@ -233,11 +233,11 @@ func (w *fakeNode) member(p *fakePod) sidecarset.Member {
 	return m
 }
 
-// probe returns the result of a slot's Handover probe, which either slot answers.
+// probe returns the result of the probe that completes a hot upgrade. Either container can answer it.
 func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
-	base, _, _ := strings.Cut(c.Name, "-")
-	for _, slot := range slotNames(base) {
+	sidecarName, _, _ := strings.Cut(c.Name, "-")
+	for _, slot := range slotNames(sidecarName) {
 		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.neverReady[r.image] && !w.notListening[r.image] {
 			out.Handover = pod.Passed
 		}
@@ -248,10 +248,10 @@ func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 // decide runs Decide once and applies its pod updates.
 func (w *fakeNode) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Deleted: w.set == nil, Revisions: w.revisions(), SlotVersion: w.slotVersion + 1, Now: w.now, StabilizationPeriod: w.stabilizationPeriod,
+		Name: setName, History: w.history, Deleted: w.set == nil, Revisions: w.revisions(), HotUpgradeVersion: w.slotVersion + 1, Now: w.now, StabilizationPeriod: w.stabilizationPeriod,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
-		in.Members = append(in.Members, w.member(w.pods[name]))
+		in.Pods = append(in.Pods, w.podState(w.pods[name]))
 	}
 	return w.decideOn(in)
 }
@@ -264,7 +264,7 @@ func (w *fakeNode) decideOn(in sidecarset.Input) sidecarset.Decision {
 	after, err := json.Marshal(in)
 	require.NoError(w.t, err)
 	require.Equal(w.t, string(before), string(after), "the inputs are not changed")
-	if d.UsedSlotVersion {
+	if d.UsedHotUpgradeVersion {
 		w.slotVersion++
 	}
 	for _, m := range d.PodUpdates {

@@ -9,11 +9,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Both hot-upgrade slots share the pod's network, so either may answer the other's probe. After one slot is reset to
-// the empty image, the remaining one must therefore pass the probe again (INV-41).
+// The two containers (slots) of a hot-upgrade sidecar share the pod's network, so either may answer the other's probe.
+// After the old one has handed over its traffic and is reset to the empty image, the new one must therefore pass the
+// probe again (INV-41). Incrementing ProbeRound discards earlier probe results.
 
 // verifyHandover advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
-func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other ContainerState) {
+func (h *upgradeStep) verifyHandover(names [2]string, s *pod.Slots, state, other ContainerState) {
 	if s.Previous == "" { // started by a release that stored no rollback target
 		if other.RunsCurrentSpec {
 			*s = finishUpgrade(*s, h.now)
@@ -31,7 +32,7 @@ func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other Con
 	if healthy && state.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
 		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, state.Restarts, s.ProbeRound+1
 	}
-	if other.RunsCurrentSpec && h.probeAlone(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.minReadyAlone) {
+	if other.RunsCurrentSpec && h.probeAfterPeerReset(s, state) == pod.Passed && healthy && h.wasReadyFor(s.Since, h.minReadyAfterPeerReset) {
 		*s = finishUpgrade(*s, h.now)
 		h.eventf(corev1.EventTypeNormal, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image",
 			names[s.Serving], names[1-s.Serving])
@@ -42,23 +43,23 @@ func (h *hotStep) verifyHandover(names [2]string, s *pod.Slots, state, other Con
 const startupAllowance = 30 * time.Second
 
 // handoverFailure returns how the slot that took over has failed, or "".
-func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
+func (h *upgradeStep) handoverFailure(s *pod.Slots, state ContainerState) string {
 	restarted := state.Exited || state.Restarts != s.ReadyRestarts
 	switch {
 	case restarted && state.Crashed:
 		return "exited"
 	case state.handoverResult(s.ProbeRound) == pod.Failed &&
-		(!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
+		(!restarted || h.elapsed(state.Started, max(startupAllowance, h.options.MinReady))):
 		return "failed its probe"
 	case s.ProbedAfterReset && (!state.Ready || state.handoverResult(s.ProbeRound) != pod.Passed) &&
-		h.elapsed(h.clampToSandboxStart(s.Since), h.extension.Deadline):
+		h.elapsed(h.clampToSandboxStart(s.Since), h.options.Deadline):
 		return "missed the progress deadline"
 	}
 	return ""
 }
 
-// probeAlone returns the result of probes that began after the other slot was emptied. The first call requests them.
-func (h *hotStep) probeAlone(s *pod.Slots, state ContainerState) pod.ProbeResult {
+// probeAfterPeerReset returns the result of probes that began after the other slot was emptied. The first call requests them.
+func (h *upgradeStep) probeAfterPeerReset(s *pod.Slots, state ContainerState) pod.ProbeResult {
 	if !s.ProbedAfterReset {
 		s.ProbedAfterReset, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
 	}
@@ -86,7 +87,7 @@ func restorePreviousRevision(s pod.Slots, version int64, now pod.Timestamp) pod.
 }
 
 // advanceRevert advances a SlotReverting upgrade: state is the serving slot, and other the one that is emptied.
-func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other ContainerState) {
+func (h *upgradeStep) advanceRevert(names [2]string, s *pod.Slots, state, other ContainerState) {
 	if !other.RunsCurrentSpec { // a restart must wait, because the other slot may hold resources that the serving one needs
 		return
 	}
@@ -101,9 +102,9 @@ func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other Cont
 }
 
 // ensureServing restarts a slot that may have handed over its traffic, unless a network probe shows that it still serves.
-func (h *hotStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool) {
+func (h *upgradeStep) ensureServing(s *pod.Slots, state ContainerState) (serves bool) {
 	if state.Ready && state.Probe != nil && state.Probe.Exec == nil {
-		if result := h.probeAlone(s, state); result != pod.Failed {
+		if result := h.probeAfterPeerReset(s, state); result != pod.Failed {
 			return result == pod.Passed
 		}
 	}
@@ -122,7 +123,7 @@ func (l RevisionIndex) drainSeconds(s pod.Slots) *int64 {
 }
 
 // slotOverrides returns the pod worker's overrides for the slots of a container.
-func slotOverrides(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOverride {
+func slotOverrides(sidecarName string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOverride {
 	var serving, other pod.SlotOverride
 	switch {
 	case s.Phase == pod.SlotResetting:
@@ -136,6 +137,6 @@ func slotOverrides(base string, s pod.Slots, drainSeconds *int64) map[string]pod
 	default:
 		return nil
 	}
-	names := kruise.SlotNames(base)
+	names := kruise.SlotNames(sidecarName)
 	return map[string]pod.SlotOverride{names[s.Serving]: serving, names[1-s.Serving]: other}
 }

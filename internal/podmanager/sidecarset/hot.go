@@ -10,17 +10,17 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// maxCrashes is the number of restarts of a new hot-upgrade slot at which its upgrade fails.
+// maxCrashes is the number of restarts of the new container at which a hot upgrade fails.
 const maxCrashes = 3
 
 // notStarted is the restart count of a serving container that has yet to start, and will see a newer peer when it does.
 const notStarted = -1
 
-// The slots of a container have these invariants:
+// A hot-upgrade sidecar runs as two containers (slots). The serving slot handles traffic; the working slot has the newest version.
 //
 //   - The serving slot never has the empty image.
 //   - Only a ready slot becomes the serving slot.
@@ -29,99 +29,99 @@ const notStarted = -1
 
 // checkSlots panics if an invariant is violated. That is a bug in this package, and the next step could stop the
 // serving container.
-func checkSlots(base string, s pod.Slots) {
+func checkSlots(sidecarName string, s pod.Slots) {
 	serving, other := s.Slot[s.Serving], s.Slot[1-s.Serving]
 	switch {
 	case serving.Empty:
-		panic("slots of " + base + ": the serving slot has the empty image")
+		panic("slots of " + sidecarName + ": the serving slot has the empty image")
 	case s.Phase == pod.SlotStable && (!other.Empty || s.Working != s.Serving):
-		panic("slots of " + base + ": stable with two versions")
+		panic("slots of " + sidecarName + ": stable with two versions")
 	case other.Empty && other.Version != 0:
-		panic("slots of " + base + ": the empty slot has a version")
+		panic("slots of " + sidecarName + ": the empty slot has a version")
 	}
 }
 
-// hotStep advances the slots of one pod from their observed state. It stops at the first change to their containers,
+// upgradeStep advances the slots of one pod from their observed state. It stops at the first change to their containers,
 // because the next step depends on the result.
-type hotStep struct {
-	member    *Member
-	extension kruise.Extension
+type upgradeStep struct {
+	podState *PodState
+	options  kruise.Extension
 	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
 	unmanaged bool
 	now       pod.Timestamp
-	// minReadyWithPeer is how long a new slot must be ready while the old one runs, and minReadyAlone how long afterwards.
-	minReadyWithPeer, minReadyAlone time.Duration
-	nextSlotVersion                 int64 // a slot version that no slot has yet
+	// minReadyWithPeer is how long a new slot must be ready while the old one runs, and minReadyAfterPeerReset how long afterwards.
+	minReadyWithPeer, minReadyAfterPeerReset time.Duration
+	nextSlotVersion                          int64 // a slot version that no slot has yet
 
 	injection       pod.Injection // the new value
 	needsRollback   bool          // the latest revision must be rolled back
 	usedSlotVersion bool          // nextSlotVersion was assigned to a slot
 	events          []plan.Event
-	waits           *proof.Waits
+	requeue         *minready.Requeue
 }
 
 // wasReadyFor reports whether the pod is confirmed to have been ready for the given time.
-func (h *hotStep) wasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
-	return h.waits.WasReadyFor(proof.Readiness{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait,
-		h.now)
+func (h *upgradeStep) wasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
+	readiness := minready.Readiness{Pod: pod.KeyOf(h.podState.Pod), ReadySince: readySince, InspectedAt: h.podState.InspectedAt}
+	return h.requeue.WasReadyFor(readiness, wait, h.now)
 }
 
-func (h *hotStep) eventf(eventType, reason, format string, args ...any) {
+func (h *upgradeStep) eventf(eventType, reason, format string, args ...any) {
 	h.events = append(h.events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
 // run returns whether anything changed.
-func (h *hotStep) run() (changed bool) {
-	if !h.member.UpToDate || h.member.Suspended {
+func (h *upgradeStep) run() (changed bool) {
+	if !h.podState.StatusCurrent || h.podState.Suspended {
 		return false // the pod's status is stale or missing
 	}
 	before := h.injection.HotUpgrades
 	h.injection.HotUpgrades = maps.Clone(before)
 	all := true // every new slot has been ready for long enough
-	for _, base := range slices.Sorted(maps.Keys(before)) {
-		s := before[base]
-		h.advance(base, &s)
-		h.injection.HotUpgrades[base] = s
+	for _, sidecarName := range slices.Sorted(maps.Keys(before)) {
+		s := before[sidecarName]
+		h.advance(sidecarName, &s)
+		h.injection.HotUpgrades[sidecarName] = s
 		switch s.Phase {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.wasReadyFor(s.Since, max(h.extension.MinReady, h.minReadyWithPeer)) && all
+			all = h.wasReadyFor(s.Since, max(h.options.MinReady, h.minReadyWithPeer)) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
-	for base, s := range h.injection.HotUpgrades {
+	for sidecarName, s := range h.injection.HotUpgrades {
 		if s.Phase == pod.SlotReady && all && !h.needsRollback {
 			s = emptyOldSlot(s, h.now) // all sidecars switch together, so that the pod has one revision of the set
 		}
-		checkSlots(base, s)
-		h.injection.HotUpgrades[base] = s
+		checkSlots(sidecarName, s)
+		h.injection.HotUpgrades[sidecarName] = s
 	}
 	return !maps.Equal(before, h.injection.HotUpgrades)
 }
 
 // clampToSandboxStart returns the later of at and the start of the pod's sandbox, because a stopped pod cannot become ready. A time
 // from an earlier boot counts as earlier even if the clock was set back.
-func (h *hotStep) clampToSandboxStart(at pod.Timestamp) pod.Timestamp {
-	if created := h.member.SandboxCreated; !created.IsZero() && (at.BootID != created.BootID || at.Before(created)) {
+func (h *upgradeStep) clampToSandboxStart(at pod.Timestamp) pod.Timestamp {
+	if created := h.podState.SandboxCreated; !created.IsZero() && (at.BootID != created.BootID || at.Before(created)) {
 		return created
 	}
 	return at
 }
 
 // elapsed reports whether age has passed, and otherwise schedules a decision for that time.
-func (h *hotStep) elapsed(since pod.Timestamp, age time.Duration) bool {
+func (h *upgradeStep) elapsed(since pod.Timestamp, age time.Duration) bool {
 	if since.Since(h.now) >= age {
 		return true
 	}
-	h.waits.WakeAt = pod.Earliest(h.waits.WakeAt, since.Add(age))
+	h.requeue.WakeAt = pod.Earliest(h.requeue.WakeAt, since.Add(age))
 	return false
 }
 
-func (h *hotStep) advance(base string, s *pod.Slots) {
-	names := kruise.SlotNames(base)
-	state := h.member.Containers[names[s.Working]]
-	other := h.member.Containers[names[1-s.Working]]
+func (h *upgradeStep) advance(sidecarName string, s *pod.Slots) {
+	names := kruise.SlotNames(sidecarName)
+	state := h.podState.Containers[names[s.Working]]
+	other := h.podState.Containers[names[1-s.Working]]
 	healthy := state.RunsCurrentSpec && state.Ready
 	switch s.Phase {
 	case pod.SlotStarting, pod.SlotFailed:
@@ -158,11 +158,11 @@ func trackSuperseded(s *pod.Slots, working ContainerState) {
 
 // checkFailure detects that a new slot has failed to take over. It requests a rollback if the failure policy requires
 // one, if the pod is unmanaged, or if the serving slot has handed over to the failed one.
-func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving ContainerState) {
+func (h *upgradeStep) checkFailure(names [2]string, s *pod.Slots, state, serving ContainerState) {
 	outage := s.TakeoverVersion != 0 && !serving.Ready && state.Crashed
 	if s.Phase != pod.SlotFailed {
 		crashed := state.RunsCurrentSpec && state.Restarts-s.Restarts >= maxCrashes
-		if !h.elapsed(h.clampToSandboxStart(h.injection.Updated), h.extension.Deadline) &&
+		if !h.elapsed(h.clampToSandboxStart(h.injection.Updated), h.options.Deadline) &&
 			!crashed && !outage && (!h.unmanaged || state.Problem == "") {
 			return
 		}
@@ -170,7 +170,7 @@ func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving Con
 		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s did not become ready with revision %s; %s keeps serving%s",
 			names[s.Working], formatRevision(s.Slot[s.Working].Revision), names[s.Serving], colonPrefixed(state.Problem))
 	}
-	h.needsRollback = h.needsRollback || h.extension.OnFailure == kruise.FailRollback || h.unmanaged || outage
+	h.needsRollback = h.needsRollback || h.options.OnFailure == kruise.FailRollback || h.unmanaged || outage
 }
 
 func colonPrefixed(text string) string {
@@ -256,9 +256,9 @@ func emptyNewSlot(s pod.Slots, revision string, restarts [2]int32, now pod.Times
 // upgradeHot updates the slots of a container to a revision. tookOver means that the working slot is ready, so the
 // serving one may have handed over to it.
 func upgradeHot(
-	base string, s pod.Slots, revisions RevisionIndex, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
+	sidecarName string, s pod.Slots, revisions RevisionIndex, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
 ) pod.Slots {
-	same := func(slot pod.Slot) bool { return revisions.keepsContainer(base, slot.Revision, to) }
+	same := func(slot pod.Slot) bool { return revisions.keepsContainer(sidecarName, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]
 	switch {
 	case same(s.Slot[s.Serving]) && !tookOver:
@@ -278,6 +278,6 @@ func upgradeHot(
 		}
 		s = startUpgrade(s, to, version, restarts, now)
 	}
-	checkSlots(base, s)
+	checkSlots(sidecarName, s)
 	return s
 }

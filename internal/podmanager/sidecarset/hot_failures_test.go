@@ -221,11 +221,11 @@ func TestStaleReportDoesNotVerifyRevision(t *testing.T) {
 	w.edit(coldSpec("v2", ""))
 	w.decide()
 	w.runPod("p0")
-	m := w.member(w.pods["p0"])
-	m.UpToDate = false
-	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), SlotVersion: 2, Now: w.now, Members: []sidecarset.Member{m}}
+	m := w.podState(w.pods["p0"])
+	m.StatusCurrent = false
+	in := sidecarset.Input{Name: setName, History: w.history, Revisions: w.revisions(), HotUpgradeVersion: 2, Now: w.now, Pods: []sidecarset.PodState{m}}
 	require.Empty(t, sidecarset.Decide(in).PodUpdates)
-	in.Members[0].UpToDate = true
+	in.Pods[0].StatusCurrent = true
 	require.Len(t, sidecarset.Decide(in).PodUpdates, 1)
 }
 

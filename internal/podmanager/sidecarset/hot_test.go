@@ -97,7 +97,7 @@ func TestHotUpgradeRecoversWithFixedImage(t *testing.T) {
 			w.runUntilStable()
 			require.Equal(t, "2/1/1/0 p0:Updating p1:Old", w.formatStatus())
 			require.Equal(t, "v1 1/2  bad* 2/1  standby=mesh-2", w.formatSlots("p0"), "the old slot serves, and the pod stays ready")
-			require.True(t, w.member(w.pods["p0"]).Ready)
+			require.True(t, w.podState(w.pods["p0"]).Ready)
 			w.wait(time.Hour)
 			w.runUntilStable()
 			require.Equal(t, "2/1/1/0 p0:Failed p1:Old", w.formatStatus())

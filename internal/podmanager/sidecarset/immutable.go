@@ -15,14 +15,14 @@ import (
 )
 
 // blockingFields returns the fields that prevent updating a running pod to next. An update is never applied in part.
-func (d *decider) blockingFields(m *Member, inj pod.Injection, next *kruise.SidecarSet) []string {
+func (d *decider) blockingFields(m *PodState, inj pod.Injection, next *kruise.SidecarSet) []string {
 	p := injectedSet{state: inj, initial: d.Revisions.Of(inj.Base), current: d.Revisions.Of(inj.Revision), revisions: d.Revisions}
 	if p.initial == nil || p.initial == next && p.current == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
 		return nil
 	}
 	var fields []string
 	if p.current != next && d.hash(p.current) != d.hash(next) {
-		if fields = immutableChanges(p.current, next, d.ext.Scope); len(fields) == 0 {
+		if fields = immutableChanges(p.current, next, d.options.Scope); len(fields) == 0 {
 			fields = newInitContainers(slices.Concat(p.initial.Spec.InitContainers, p.current.Spec.InitContainers), next)
 		}
 	}

@@ -28,9 +28,10 @@ func (l RevisionIndex) Of(revision string) *kruise.SidecarSet {
 }
 
 // keepsContainer reports whether a container keeps running in an update between two revisions of a pod.
-func (l RevisionIndex) keepsContainer(base, from, to string) bool {
-	configHash := configHashesOf(to)[base]
-	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (configHash == "" || configHash == configHashesOf(from)[base])
+func (l RevisionIndex) keepsContainer(sidecarName, from, to string) bool {
+	configHash := configHashesOf(to)[sidecarName]
+	return l.Of(from) != nil && sameContainer(sidecarName, l.Of(from), l.Of(to)) &&
+		(configHash == "" || configHash == configHashesOf(from)[sidecarName])
 }
 
 // NewInjections returns the initial injection state of a new pod.
@@ -45,8 +46,8 @@ func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 	return out
 }
 
-// newSlots returns the hot-upgrade slots of a revision's containers. It reuses those in old; in new ones, the first
-// slot serves.
+// newSlots returns the container pair (slots) of each hot-upgrade sidecar of a revision. It reuses the pairs in old; in
+// new ones, the first container serves.
 func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
 	var out map[string]pod.Slots
 	for _, list := range [][]kruise.Container{s.Spec.Containers, s.Spec.InitContainers} {

@@ -66,8 +66,8 @@ func listsValues(r *labels.Requirement) bool {
 	return slices.Contains([]selection.Operator{selection.In, selection.Equals, selection.DoubleEquals}, r.Operator())
 }
 
-// implies reports whether every new pod that gets a is certain to get b too.
-func implies(a, b *kruise.SidecarSet) bool {
+// selectsSubsetOf reports whether every new pod that gets a is certain to get b too.
+func selectsSubsetOf(a, b *kruise.SidecarSet) bool {
 	return !a.Spec.InjectionStrategy.Paused && !b.Spec.InjectionStrategy.Paused &&
 		narrows(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && narrows(a.Spec.Selector, b.Spec.Selector)
 }

@@ -23,20 +23,20 @@ func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 		d.reportPulling()
 		return
 	}
-	members := map[types.NamespacedName]*Member{}
-	for i := range d.Members {
-		members[pod.KeyOf(d.Members[i].Pod)] = &d.Members[i]
+	podsByName := map[types.NamespacedName]*PodState{}
+	for i := range d.Pods {
+		podsByName[pod.KeyOf(d.Pods[i].Pod)] = &d.Pods[i]
 	}
 	if !slices.ContainsFunc(matched, func(m RolloutPod) bool { return !m.Updated }) {
 		return // the usual case, which needs no hashes
 	}
 	for i := range matched {
-		p, m := &matched[i], members[matched[i].Key]
+		p, m := &matched[i], podsByName[matched[i].Key]
 		p.Unverified, p.TargetVerified = m.Injection != nil && !d.isVerified(m.Injection.Revision), d.isVerified(d.targetRevision(m))
 		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedConfigs, d.targetRevision(m))
 	}
 	for _, key := range SelectPodsToUpdate(u, matched) {
-		m := members[key]
+		m := podsByName[key]
 		if m.Injection == nil {
 			inj := NewInjections([]Version{{Set: d.latest.Set, Revision: d.targetRevision(m)}}, d.Now)[d.latest.Set.Name]
 			inj.IntoRunningPod = true
@@ -53,7 +53,7 @@ func (d *decider) selectPodsToUpdate(matched []RolloutPod) {
 }
 
 // upgradeInjection returns a pod's injection state after an update to a revision.
-func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.Injection {
+func (d *decider) upgradeInjection(m *PodState, inj pod.Injection, to string) pod.Injection {
 	before, after := d.Revisions.Of(inj.Revision), d.Revisions.Of(to)
 	inj.Retained = retainedAnnotations(inj, before, after)
 	inj.LastImages = maps.Clone(inj.LastImages)
@@ -72,17 +72,17 @@ func (d *decider) upgradeInjection(m *Member, inj pod.Injection, to string) pod.
 		}
 	}
 	slots := newSlots(after, to, inj.HotUpgrades)
-	for base, s := range slots {
-		names := kruise.SlotNames(base)
+	for sidecarName, s := range slots {
+		names := kruise.SlotNames(sidecarName)
 		working := m.Containers[names[s.Working]]
 		s.SupersededVersion = supersededVersion(s, working)
-		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.RunsCurrentSpec && working.Ready
-		next := upgradeHot(base, s, d.Revisions, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
-		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.SlotVersion {
-			d.out.UsedSlotVersion = true
+		tookOver := s.Phase == pod.SlotReady && m.StatusCurrent && !m.Suspended && working.RunsCurrentSpec && working.Ready
+		next := upgradeHot(sidecarName, s, d.Revisions, to, d.HotUpgradeVersion, m.restarts(sidecarName, s), tookOver, d.Now)
+		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.HotUpgradeVersion {
+			d.out.UsedHotUpgradeVersion = true
 			recordImage(names[next.Working])
 		}
-		slots[base] = next
+		slots[sidecarName] = next
 	}
 	inj.Revision, inj.Updated, inj.ReadySince, inj.Failed, inj.HotUpgrades = to, d.Now, pod.Timestamp{}, false, slots
 	inj.ImmutableChanges, inj.ImmutableSince = nil, pod.Timestamp{}

@@ -14,7 +14,7 @@ import (
 )
 
 // addPodStatus adds a pod to the set's status.
-func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Injection) {
+func (d *decider) addPodStatus(m *PodState, key types.NamespacedName, inj pod.Injection) {
 	r := PodUpdateStatus{Key: key, State: StateUpdating, To: WithoutConfigHashes(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
 	if WithoutConfigHashes(inj.LastReadyRevision) != r.To {
 		r.From = WithoutConfigHashes(inj.LastReadyRevision)
@@ -37,26 +37,26 @@ func (d *decider) addPodStatus(m *Member, key types.NamespacedName, inj pod.Inje
 	if r.State == StateRolledBack && !m.Ready && !maps.Equal(configHashesOf(inj.RolledBackRevision), configHashesOf(inj.Revision)) {
 		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
 	}
-	for base, s := range inj.HotUpgrades {
+	for sidecarName, s := range inj.HotUpgrades {
 		if r.Slots == nil {
 			r.Slots = map[string]string{}
 		}
-		r.Slots[base] = strings.TrimSuffix(kruise.SlotNames(base)[s.Serving]+" "+string(s.Phase), " ")
+		r.Slots[sidecarName] = strings.TrimSuffix(kruise.SlotNames(sidecarName)[s.Serving]+" "+string(s.Phase), " ")
 	}
 	d.out.PodStatuses = append(d.out.PodStatuses, r)
 }
 
-// waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade slot that drains.
-func (d *decider) waitMessage(m *Member, inj pod.Injection) string {
+// waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade container that drains.
+func (d *decider) waitMessage(m *PodState, inj pod.Injection) string {
 	for _, name := range slices.Sorted(maps.Keys(d.containerNames(inj))) {
 		if p := m.Containers[name].Problem; p != "" {
 			return name + ": " + p
 		}
 	}
-	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
-		if s := inj.HotUpgrades[base]; s.Phase == pod.SlotResetting && !s.ProbedAfterReset || s.Restoring {
+	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		if s := inj.HotUpgrades[sidecarName]; s.Phase == pod.SlotResetting && !s.ProbedAfterReset || s.Restoring {
 			limit := cmp.Or(d.Revisions.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
-			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(base)[1-s.Serving], *limit)
+			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(sidecarName)[1-s.Serving], *limit)
 		}
 	}
 	return ""

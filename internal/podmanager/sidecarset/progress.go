@@ -23,14 +23,14 @@ type Progress struct {
 const stateStopped = "Stopped"
 
 func (d *decider) progress(matched []RolloutPod) Progress {
-	rows := map[types.NamespacedName]PodUpdateStatus{}
+	podStatuses := map[types.NamespacedName]PodUpdateStatus{}
 	for _, r := range d.out.PodStatuses {
-		rows[r.Key] = r
+		podStatuses[r.Key] = r
 	}
 	u := &d.latest.Set.Spec.UpdateStrategy
 	byState := map[string][]PodUpdateStatus{}
 	for i := range matched {
-		r := rows[matched[i].Key]
+		r := podStatuses[matched[i].Key]
 		state := matched[i].rolloutState(u, r.State)
 		byState[state] = append(byState[state], r)
 	}
@@ -83,7 +83,7 @@ func (d *decider) failedRevision() string {
 // waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress
 // deadline, but the rollout continues when the pod is no longer blocked.
 func (d *decider) waitingState(r PodUpdateStatus) string {
-	if r.Error != "" && !d.BlockedSince.IsZero() && d.BlockedSince.Since(d.Now) >= d.ext.Deadline {
+	if r.Error != "" && !d.BlockedSince.IsZero() && d.BlockedSince.Since(d.Now) >= d.options.Deadline {
 		return StateFailed
 	}
 	return StateUpdating
@@ -91,14 +91,14 @@ func (d *decider) waitingState(r PodUpdateStatus) string {
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
 // Its update status may still show the failure of an earlier revision.
-func (p *RolloutPod) rolloutState(u *kruise.UpdateStrategy, row string) string {
+func (p *RolloutPod) rolloutState(u *kruise.UpdateStrategy, podStatus string) string {
 	switch {
 	case p.RolledBack:
 		return StateRolledBack
 	case p.Updated && (p.Ready || p.Suspended):
 		return ""
-	case p.Updated && row == StateFailed, row == StateNotUpgradable:
-		return row
+	case p.Updated && podStatus == StateFailed, podStatus == StateNotUpgradable:
+		return podStatus
 	case p.Updated:
 		return StateUpdating
 	case u.Selector != nil && !selects(u.Selector, labels.Set(p.Labels)):

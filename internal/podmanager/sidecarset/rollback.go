@@ -12,23 +12,23 @@ import (
 )
 
 // rollback returns the pod to the last revision with which it was ready.
-func (d *decider) rollback(h *hotStep) {
+func (d *decider) rollback(h *upgradeStep) {
 	good := d.Revisions.Of(h.injection.LastReadyRevision)
 	if good == nil || d.hash(good) == d.hash(d.Revisions.Of(h.injection.Revision)) { // earlier ConfigMap and Secret data is not stored
 		return
 	}
-	refused := h.injection.Revision
-	h.injection = d.upgradeInjection(h.member, h.injection, h.injection.LastReadyRevision)
-	d.markRolledBack(h, refused)
+	failed := h.injection.Revision
+	h.injection = d.upgradeInjection(h.podState, h.injection, h.injection.LastReadyRevision)
+	d.markRolledBack(h, failed)
 	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
 		WithoutConfigHashes(h.injection.LastReadyRevision), d.Name)
 }
 
 // fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
 // return to, so it gets the one that new pods get now.
-func (d *decider) fallBack(h *hotStep) (changed bool) {
-	m, to, failed := h.member, d.latest.Fallback, h.injection.Revision
-	unavailable := m.UpToDate && !m.Ready && h.injection.LastReadyRevision == "" && h.injection.RolledBackRevision == "" &&
+func (d *decider) fallBack(h *upgradeStep) (changed bool) {
+	m, to, failed := h.podState, d.latest.Fallback, h.injection.Revision
+	unavailable := m.StatusCurrent && !m.Ready && h.injection.LastReadyRevision == "" && h.injection.RolledBackRevision == "" &&
 		!hotUpgrading(*m.Injection)
 	if !unavailable || d.Revisions[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
 		len(d.blockingFields(m, h.injection, d.Revisions[to])) > 0 {
@@ -41,24 +41,24 @@ func (d *decider) fallBack(h *hotStep) (changed bool) {
 	return true
 }
 
-// rollbackHot returns the pod to the revision of its serving hot-upgrade slots after a failed upgrade. If one sidecar
-// took over and others did not, that sidecar is rolled back by another hot upgrade.
-func (d *decider) rollbackHot(h *hotStep) {
+// rollbackHot returns the pod to the revision of its serving hot-upgrade containers (slots) after a failed upgrade. If
+// one sidecar took over and others did not, that sidecar is rolled back by another hot upgrade.
+func (d *decider) rollbackHot(h *upgradeStep) {
 	inj := &h.injection
-	refused, to := inj.Revision, d.servingRevision(*inj)
-	if refused == to {
+	failed, to := inj.Revision, d.servingRevision(*inj)
+	if failed == to {
 		d.abandonRollback(h)
 		return
 	}
 	switch {
-	case refused != inj.LastReadyRevision, refused == d.targetRevision(h.member) && h.usedSlotVersion:
-		d.markRolledBack(h, refused)
+	case failed != inj.LastReadyRevision, failed == d.targetRevision(h.podState) && h.usedSlotVersion:
+		d.markRolledBack(h, failed)
 	case inj.RolledBackRevision == to:
 		inj.RolledBackRevision = ""
 	}
 	immutable, since := inj.ImmutableChanges, inj.ImmutableSince
-	*inj = d.upgradeInjection(h.member, *inj, to)
-	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.LastReadyRevision || !d.slotsConsistent(*inj), immutable, since
+	*inj = d.upgradeInjection(h.podState, *inj, to)
+	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = failed == inj.LastReadyRevision || !d.slotsConsistent(*inj), immutable, since
 }
 
 // failure returns the failure state of the latest revision. It persists after the failed pods are deleted, and is
@@ -69,8 +69,8 @@ func (d *decider) failure() Failure {
 	if len(out.FailedConfigs) == 0 && len(d.latest.FailedConfigs) > 0 {
 		out.Fallback = ""
 	}
-	for i := range d.Members {
-		m := &d.Members[i]
+	for i := range d.Pods {
+		m := &d.Pods[i]
 		if target := d.targetRevision(m); m.Injection != nil && m.Injection.LastReadyRevision != target && d.failed(m, target) {
 			out.Fallback = cmp.Or(out.Fallback, WithoutConfigHashes(m.Injection.LastReadyRevision))
 			if target != d.latest.Name && !slices.Contains(out.FailedConfigs, target) {
@@ -87,12 +87,12 @@ func (d *decider) failure() Failure {
 
 // configChanged reports whether the set has pods, and none of them would get the given revision now.
 func (d *decider) configChanged(revision string) bool {
-	return slices.ContainsFunc(d.Members, func(m Member) bool { return m.Injection != nil }) &&
-		!slices.ContainsFunc(d.Members, func(m Member) bool { return d.targetRevision(&m) == revision })
+	return slices.ContainsFunc(d.Pods, func(m PodState) bool { return m.Injection != nil }) &&
+		!slices.ContainsFunc(d.Pods, func(m PodState) bool { return d.targetRevision(&m) == revision })
 }
 
 // failed reports whether a revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
-func (d *decider) failed(m *Member, revision string) bool {
+func (d *decider) failed(m *PodState, revision string) bool {
 	inj := m.Injection
 	if inj.Revision != revision {
 		return inj.RolledBackRevision == revision
@@ -101,14 +101,14 @@ func (d *decider) failed(m *Member, revision string) bool {
 		if s, hot := inj.HotUpgrades[name]; hot {
 			return s.Phase == pod.SlotFailed
 		}
-		return m.UpToDate && m.Containers[name].RunsCurrentSpec && m.Containers[name].CrashLoops
+		return m.StatusCurrent && m.Containers[name].RunsCurrentSpec && m.Containers[name].CrashLoops
 	})
 }
 
 // markRolledBack records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
 // until the set changes, because a retry would fail again.
-func (d *decider) markRolledBack(h *hotStep, revision string) {
-	if h.injection.RolledBackRevision != d.targetRevision(h.member) {
+func (d *decider) markRolledBack(h *upgradeStep, revision string) {
+	if h.injection.RolledBackRevision != d.targetRevision(h.podState) {
 		h.injection.RolledBackRevision = revision
 	}
 }
@@ -117,8 +117,8 @@ func (d *decider) markRolledBack(h *hotStep, revision string) {
 // since.
 func (d *decider) servingRevision(inj pod.Injection) string {
 	names := []string{inj.LastReadyRevision, inj.Base}
-	for _, base := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
-		s := inj.HotUpgrades[base]
+	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		s := inj.HotUpgrades[sidecarName]
 		names = append(names, s.Slot[s.Serving].Revision)
 	}
 	for _, name := range names {
@@ -135,8 +135,8 @@ func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which fu
 	if set == nil {
 		return false
 	}
-	for base, s := range hot {
-		if kruise.FindContainer(set, base) != nil && !d.Revisions.keepsContainer(base, s.Slot[which(s)].Revision, revision) {
+	for sidecarName, s := range hot {
+		if kruise.FindContainer(set, sidecarName) != nil && !d.Revisions.keepsContainer(sidecarName, s.Slot[which(s)].Revision, revision) {
 			return false
 		}
 	}
@@ -151,14 +151,14 @@ func (d *decider) slotsConsistent(inj pod.Injection) bool {
 
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
 // revisions. The pod is not updated again until the set has a new revision.
-func (d *decider) abandonRollback(h *hotStep) {
+func (d *decider) abandonRollback(h *upgradeStep) {
 	d.markRolledBack(h, h.injection.Revision)
 	h.injection.Failed = true
-	for base, s := range h.injection.HotUpgrades {
+	for sidecarName, s := range h.injection.HotUpgrades {
 		if s.Phase == pod.SlotFailed {
-			s = emptyNewSlot(s, s.Slot[s.Serving].Revision, h.member.restarts(base, s), h.now)
-			checkSlots(base, s)
-			h.injection.HotUpgrades[base] = s
+			s = emptyNewSlot(s, s.Slot[s.Serving].Revision, h.podState.restarts(sidecarName, s), h.now)
+			checkSlots(sidecarName, s)
+			h.injection.HotUpgrades[sidecarName] = s
 		}
 	}
 }

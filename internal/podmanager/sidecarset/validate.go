@@ -62,7 +62,7 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 			}
 		}
 	}
-	if len(all) == 0 && (implies(s, other) || implies(other, s)) {
+	if len(all) == 0 && (selectsSubsetOf(s, other) || selectsSubsetOf(other, s)) {
 		return collisions(s, other)
 	}
 	return all
@@ -102,31 +102,31 @@ func orderDependent(a, b kruise.PatchPolicy) bool {
 func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
 	var taken []string
 	for _, c := range kruise.ContainerPaths(other) {
-		taken = append(taken, exclusiveClaims(other, c)...)
+		taken = append(taken, namesAndHostPorts(other, c)...)
 	}
 	for path, c := range kruise.ContainerPaths(s) {
-		for _, claim := range exclusiveClaims(s, c) {
-			if slices.Contains(taken, claim) {
-				all = append(all, field.Forbidden(path, "SidecarSet "+other.Name+", which selects the same pods, also uses "+claim))
+		for _, item := range namesAndHostPorts(s, c) {
+			if slices.Contains(taken, item) {
+				all = append(all, field.Forbidden(path, "SidecarSet "+other.Name+", which selects the same pods, also uses "+item))
 			}
 		}
 	}
 	return all
 }
 
-// exclusiveClaims lists the names and host ports of a sidecar, which must be unique in its pod.
-func exclusiveClaims(s *kruise.SidecarSet, c *kruise.Container) (claims []string) {
+// namesAndHostPorts lists the names and host ports of a sidecar, which must be unique in its pod.
+func namesAndHostPorts(s *kruise.SidecarSet, c *kruise.Container) (out []string) {
 	names := []string{c.Name}
 	if slots := kruise.SlotNames(c.Name); c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 		names = slots[:]
 	}
 	for _, name := range names {
-		claims = append(claims, "the container name "+name)
+		out = append(out, "the container name "+name)
 	}
 	for _, port := range c.Ports {
 		if port.HostPort != 0 && slices.Contains(longRunningNames(s), c.Name) {
-			claims = append(claims, fmt.Sprintf("the host port %s:%d/%s", port.HostIP, port.HostPort, port.Protocol))
+			out = append(out, fmt.Sprintf("the host port %s:%d/%s", port.HostIP, port.HostPort, port.Protocol))
 		}
 	}
-	return claims
+	return out
 }

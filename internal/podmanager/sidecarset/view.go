@@ -14,15 +14,15 @@ type PodView struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	// Status is nil before the first report.
-	Status     *corev1.PodStatus
-	Waits      []pod.Wait
-	Record     pod.Record
-	ConfigHash pod.ConfigHashFunc
-	Now        pod.Timestamp
+	Status         *corev1.PodStatus
+	WaitingReasons []pod.Wait
+	Record         pod.Record
+	ConfigHash     pod.ConfigHashFunc
+	Now            pod.Timestamp
 }
 
-// Observe fills in the observed state of the member.
-func (m *Member) Observe(s PodView) {
+// Observe fills in the observed state of the pod.
+func (m *PodState) Observe(s PodView) {
 	m.Containers = map[string]ContainerState{}
 	if s.Status == nil {
 		return
@@ -47,17 +47,17 @@ func (m *Member) Observe(s PodView) {
 
 func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 	spec, _ := pod.Find(&s.Pod.Spec, st.Name)
-	inst, exists := s.Observed.Latest(st.Name)
+	observed, exists := s.Observed.Latest(st.Name)
 	out := ContainerState{
-		RunsCurrentSpec: exists && spec != nil && inst.State != pod.StateCreated && pod.SameHash(inst.Hash, pod.ContainerHash(spec)),
-		Exited:          inst.State == pod.StateExited,
+		RunsCurrentSpec: exists && spec != nil && observed.State != pod.StateCreated && pod.SameHash(observed.Hash, pod.ContainerHash(spec)),
+		Exited:          observed.State == pod.StateExited,
 		Ready:           st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
 	}
 	if spec != nil && pod.Injected(spec) {
-		s.observeHealth(spec, inst, &out)
-		s.observeConfigHash(st.Name, inst, &out)
+		s.observeHealth(spec, observed, &out)
+		s.observeConfigHash(st.Name, observed, &out)
 	}
-	for _, w := range s.Waits {
+	for _, w := range s.WaitingReasons {
 		if w.Container != st.Name {
 			continue
 		}
@@ -70,14 +70,14 @@ func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 	return out
 }
 
-// observeHealth adds a sidecar's exits and probe results from the worker's record.
-func (s PodView) observeHealth(spec *corev1.Container, inst pod.Container, out *ContainerState) {
+// observeHealth adds a sidecar's exits and probe results from the worker's checkpoint.
+func (s PodView) observeHealth(spec *corev1.Container, observed pod.Container, out *ContainerState) {
 	cr := s.Record.Container(spec.Name)
 	sandbox, _ := s.Observed.Newest()
 	out.Crashed = sandbox.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.IsCrash(spec, sandbox.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
-	if cr.Probed.ContainerID == inst.ID {
-		out.Probed, out.Started = cr.Probed, pod.FromWallTime(inst.StartedAt, s.Now)
+	if cr.Probed.ContainerID == observed.ID {
+		out.Probed, out.Started = cr.Probed, pod.FromWallTime(observed.StartedAt, s.Now)
 	}
 }
 

@@ -44,14 +44,14 @@ func TestObserve(t *testing.T) {
 			InitContainerStatuses: []corev1.ContainerStatus{status("native", true, 1)},
 			ContainerStatuses:     []corev1.ContainerStatus{status("main", true, 2), status("created", false, 0), status("old", true, 0), status("none", false, 4), status("gone", false, 0)},
 		},
-		Waits: []pod.Wait{
+		WaitingReasons: []pod.Wait{
 			{Reason: "ImagesWait", Message: "pod-level reason"},
 			{Container: "created", Reason: "ContainerCreating"},
 			{Container: "old", Reason: pod.ReasonUpdateBlocked, Message: "waiting for main"},
 			{Container: "none", Reason: "ErrImagePull", Message: "no such image"},
 		},
 	}
-	var m sidecarset.Member
+	var m sidecarset.PodState
 	m.Observe(view)
 	require.Equal(t, corev1.PodRunning, m.Phase)
 	require.True(t, m.Ready)
@@ -68,12 +68,12 @@ func TestObserve(t *testing.T) {
 	}, m.Containers)
 
 	view.Now.Wall = began.Add(-time.Hour) // the clock was set back
-	m = sidecarset.Member{}
+	m = sidecarset.PodState{}
 	m.Observe(view)
 	require.Zero(t, m.SandboxCreated)
 
-	m = sidecarset.Member{}
+	m = sidecarset.PodState{}
 	view.Status = nil
 	m.Observe(view)
-	require.Equal(t, sidecarset.Member{Containers: map[string]sidecarset.ContainerState{}}, m)
+	require.Equal(t, sidecarset.PodState{Containers: map[string]sidecarset.ContainerState{}}, m)
 }

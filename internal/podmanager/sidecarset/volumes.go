@@ -14,8 +14,8 @@ import (
 // revision comes first because its volumes already exist.
 func (p injectedSet) versions() []*kruise.SidecarSet {
 	out := []*kruise.SidecarSet{p.initial, p.current}
-	for _, base := range slices.Sorted(maps.Keys(p.state.HotUpgrades)) {
-		for _, slot := range p.state.HotUpgrades[base].Slot {
+	for _, sidecarName := range slices.Sorted(maps.Keys(p.state.HotUpgrades)) {
+		for _, slot := range p.state.HotUpgrades[sidecarName].Slot {
 			if s := p.revisions.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
 				out = append(out, s)
 			}

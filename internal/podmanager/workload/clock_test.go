@@ -49,7 +49,7 @@ func TestWrongClock(t *testing.T) {
 				var state workload.State
 				require.NoError(t, json.Unmarshal(stored, &state))
 				now := pod.Timestamp{BootID: r.boot, Boot: time.Duration(r.uptime) * time.Hour, Wall: epoch.Add(time.Duration(r.wall) * time.Hour)}
-				d := workload.Decide(workload.Input{Workload: c.object, State: state, Stored: true, Now: now})
+				d := workload.Decide(workload.Input{Workload: c.object, State: state, StatePersisted: true, Now: now})
 				if r.want == "" {
 					require.Empty(t, d.Events, r)
 				} else {
@@ -58,9 +58,9 @@ func TestWrongClock(t *testing.T) {
 				}
 				if r.want == behind {
 					require.Contains(t, d.Status.Message, "set the clock")
-					require.True(t, d.Status.NextScheduleTime.After(state.Since), r)
+					require.True(t, d.Status.NextScheduleTime.After(state.FirstSeen), r)
 				}
-				require.False(t, d.State.Since.Before(state.Since) || d.State.Scheduled.Before(state.Scheduled), r)
+				require.False(t, d.State.FirstSeen.Before(state.FirstSeen) || d.State.Scheduled.Before(state.Scheduled), r)
 				if _, isCronJob := c.object.(*batchv1.CronJob); isCronJob {
 					d.State.Runs = nil // a pruned history must not allow a repeat
 				}

@@ -24,13 +24,13 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 	if d.State.Runs == nil {
 		d.State.Runs = map[string]Run{}
 	}
-	if d.State.Since.IsZero() {
-		d.State.Since, d.State.Created = in.Now.Wall, in.Now
+	if d.State.FirstSeen.IsZero() {
+		d.State.FirstSeen, d.State.Created = in.Now.Wall, in.Now
 	}
 	// A forward clock jump must not trigger runs that predate the CronJob, and a backward jump must undo that
 	// correction.
 	if created := &d.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
-		created.Wall = pod.Latest(d.State.Since, created.Wall.Add(created.Stepped(in.Now)))
+		created.Wall = pod.Latest(d.State.FirstSeen, created.Wall.Add(created.Stepped(in.Now)))
 	}
 	c := cronJob{in: &in, d: &d, o: o}
 	c.startDueRun()
@@ -85,7 +85,7 @@ func (c *cronJob) dueTime() time.Time {
 		return time.Time{} // rejected by validation
 	}
 	now := c.in.Now.Wall
-	created := pod.Latest(c.d.State.Since, c.d.State.Created.Wall)
+	created := pod.Latest(c.d.State.FirstSeen, c.d.State.Created.Wall)
 	last := pod.Latest(created, c.d.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
 	if behind := last.Sub(now); behind > clockTolerance {
 		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created or last scheduled; "+
@@ -160,7 +160,7 @@ func (c *cronJob) pruneHistory() {
 	}{{true, c.o.Spec.SuccessfulJobsHistoryLimit}, {false, c.o.Spec.FailedJobsHistoryLimit}} {
 		var ended []string
 		for name, run := range c.in.State.Runs {
-			if _, found := c.d.State.Runs[name]; found && c.in.Stored && run.Result != nil && run.Result.Complete == kind.complete {
+			if _, found := c.d.State.Runs[name]; found && c.in.StatePersisted && run.Result != nil && run.Result.Complete == kind.complete {
 				ended = append(ended, name)
 			}
 		}

@@ -63,10 +63,10 @@ func (w *fakeNode) ready(p *fakePod) bool {
 	return p.phase == corev1.PodRunning && w.now >= p.changed+w.startDelay && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 }
 
-func (w *fakeNode) members() map[string]workload.Member {
-	out := map[string]workload.Member{}
+func (w *fakeNode) ownedPods() map[string]workload.OwnedPod {
+	out := map[string]workload.OwnedPod{}
 	for name, p := range w.pods {
-		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: w.at(p.created)}
+		m := workload.OwnedPod{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: w.at(p.created)}
 		if w.ready(p) {
 			m.ReadySince = w.at(p.changed + w.startDelay)
 		}
@@ -101,7 +101,7 @@ func (w *fakeNode) step() {
 	var state workload.State
 	require.NoError(w.t, json.Unmarshal(text, &state))
 	d := workload.Decide(workload.Input{
-		Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
+		Workload: w.workload, OwnedPods: w.ownedPods(), State: state, StatePersisted: true, Node: w.node, Now: w.at(w.now),
 		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge },
 		Orphan:      noOrphan,
 	})

@@ -31,7 +31,7 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 	run, started := in.State.Runs[o.Name]
 	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
 		run = Run{Started: in.Now}
-		for _, m := range in.Members {
+		for _, m := range in.OwnedPods {
 			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(m.Pod)+1)
 		}
 	}
@@ -51,17 +51,17 @@ type job struct {
 	d           *Decision
 	o           *batchv1.Job
 	run         Run
-	pods        []Member // of this run, sorted by ordinal
-	nextOrdinal int      // ordinal of the next pod
+	pods        []OwnedPod // of this run, sorted by ordinal
+	nextOrdinal int        // ordinal of the next pod
 
-	active, succeeded, failed []Member
+	active, succeeded, failed []OwnedPod
 	// terminating are terminating pods that podReplacementPolicy does not allow to replace yet.
-	terminating []Member
+	terminating []OwnedPod
 }
 
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 	j := &job{in: in, d: d, o: o, run: run, nextOrdinal: run.FirstOrdinal}
-	for _, m := range in.Members {
+	for _, m := range in.OwnedPods {
 		if ordinal := ordinalOf(m.Pod); nameOfJob(m.Pod) == o.Name {
 			j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
 			if ordinal >= run.FirstOrdinal && !m.Terminating {
@@ -88,13 +88,13 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 	return j
 }
 
-func (j *job) blocksReplacement(m Member) bool {
+func (j *job) blocksReplacement(m OwnedPod) bool {
 	policy := j.o.Spec.PodReplacementPolicy
 	return policy != nil && *policy == batchv1.Failed && m.Terminating && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
 }
 
 // indexOutOfRange reports whether an Indexed Job has shrunk below the index of a pod.
-func (j *job) indexOutOfRange(m Member) bool {
+func (j *job) indexOutOfRange(m OwnedPod) bool {
 	return j.indexed() && j.completionIndex(m) >= int(*j.o.Spec.Completions)
 }
 
@@ -164,7 +164,7 @@ func (j *job) completedIndexes() map[int]bool {
 }
 
 // completionIndex returns a pod's index in an Indexed Job, and otherwise its unique ordinal.
-func (j *job) completionIndex(m Member) int {
+func (j *job) completionIndex(m OwnedPod) int {
 	if j.indexed() {
 		index, err := strconv.Atoi(m.Pod.Annotations[batchv1.JobCompletionIndexAnnotation])
 		if err == nil {
@@ -183,7 +183,7 @@ func (j *job) indexed() bool {
 func (j *job) keepFinished() {
 	if ttl := j.o.Spec.TTLSecondsAfterFinished; ttl != nil {
 		at := j.run.Result.At.Expiry(time.Duration(*ttl)*time.Second, j.in.Now)
-		stored := j.in.Stored && j.in.State.Runs[j.o.Name].Result != nil
+		stored := j.in.StatePersisted && j.in.State.Runs[j.o.Name].Result != nil
 		if stored && at.Until(j.in.Now) == 0 {
 			return
 		}
@@ -206,7 +206,7 @@ func (s *State) Failure(p *corev1.Pod) *Result {
 	return nil
 }
 
-func (j *job) keep(list []Member) {
+func (j *job) keep(list []OwnedPod) {
 	for _, m := range list {
 		j.d.Pods = append(j.d.Pods, m.Pod)
 	}
@@ -247,7 +247,7 @@ func (j *job) scaleActive() {
 }
 
 // lastFinishTime returns when the last of the pods terminated, or zero.
-func lastFinishTime(pods []Member) (last pod.Timestamp) {
+func lastFinishTime(pods []OwnedPod) (last pod.Timestamp) {
 	for _, m := range pods {
 		if last.IsZero() || last.Before(m.FinishedAt) {
 			last = m.FinishedAt
@@ -259,7 +259,7 @@ func lastFinishTime(pods []Member) (last pod.Timestamp) {
 // backoffExpired reports whether a failed pod may be replaced. A success resets the back-off.
 func (j *job) backoffExpired() bool {
 	success := lastFinishTime(j.succeeded)
-	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m Member) bool { return !success.IsZero() && m.FinishedAt.Before(success) })
+	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m OwnedPod) bool { return !success.IsZero() && m.FinishedAt.Before(success) })
 	last := lastFinishTime(failed)
 	if last.IsZero() {
 		return true

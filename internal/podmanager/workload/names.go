@@ -26,9 +26,9 @@ func (t template) name(ordinal int) string { return apps.PodName(t.owner.GetName
 
 func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod.SurgeSuffix }
 
-// Suffixes disambiguates the pod names of workloads that differ only in kind: next to a Deployment's app-0, a Job gets
+// PodNameSuffixes disambiguates the pod names of workloads that differ only in kind: next to a Deployment's app-0, a Job gets
 // app-job-0. Existing pods keep their names.
-func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[apps.Key]string {
+func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]OwnedPod) map[apps.Key]string {
 	out, taken := map[apps.Key]string{}, map[types.NamespacedName]bool{}
 	take := func(key apps.Key, suffix string) (named bool) {
 		prefix := types.NamespacedName{Namespace: key.Namespace, Name: key.Name + suffix}
@@ -46,8 +46,8 @@ func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[a
 		return cmp.Or(cmp.Compare(precedence[a.Kind], precedence[b.Kind]), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	for _, key := range keys {
-		if len(members[key]) > 0 {
-			take(key, SuffixOf(key, members[key]))
+		if len(ownedPods[key]) > 0 {
+			take(key, SuffixOf(key, ownedPods[key]))
 		}
 	}
 	for _, key := range keys {
@@ -62,8 +62,8 @@ func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[a
 }
 
 // SuffixOf returns the longest suffix in the names of a workload's pods.
-func SuffixOf(key apps.Key, members map[string]Member) (longest string) {
-	for name := range members {
+func SuffixOf(key apps.Key, ownedPods map[string]OwnedPod) (longest string) {
+	for name := range ownedPods {
 		if suffix, ok := strings.CutPrefix(name[:max(0, strings.LastIndexByte(name, '-'))], key.Name); ok {
 			longest = max(longest, suffix)
 		}

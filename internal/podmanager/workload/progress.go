@@ -13,9 +13,9 @@ type Progress struct {
 	Source string
 	Object apps.Object
 	// Status and State are those of the latest Decision.
-	Status  apps.Status
-	State   State
-	Members map[string]Member
+	Status    apps.Status
+	State     State
+	OwnedPods map[string]OwnedPod
 }
 
 // Replicas returns the counts of the Kubernetes API. They include the surge pod and omit terminating pods. Unlike in
@@ -24,7 +24,7 @@ type Progress struct {
 //
 // It hashes every pod, so it is left to readers and not called on the sync loop.
 func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
-	for _, m := range p.Members {
+	for _, m := range p.OwnedPods {
 		if m.Terminating {
 			continue
 		}
@@ -50,8 +50,8 @@ func MinAvailable(o *appsv1.Deployment) int {
 }
 
 // RunStatus returns the status of one Job of a CronJob, and how many of its pods are ready.
-func RunStatus(o *batchv1.Job, run Run, members map[string]Member) (s apps.Status, ready int32) {
-	j := newJob(&Input{Members: members}, nil, o, run)
+func RunStatus(o *batchv1.Job, run Run, ownedPods map[string]OwnedPod) (s apps.Status, ready int32) {
+	j := newJob(&Input{OwnedPods: ownedPods}, nil, o, run)
 	for _, m := range j.active {
 		if m.ready() {
 			ready++

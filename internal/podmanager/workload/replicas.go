@@ -25,7 +25,7 @@ type replicas struct {
 	regular []*replica
 	surge   *replica
 	// substitutePods are surplus pods that keep serving in place of unavailable regular pods.
-	substitutePods []Member
+	substitutePods []OwnedPod
 }
 
 // all returns the surge replica and the regular ones.
@@ -33,7 +33,7 @@ func (r *replicas) all() []*replica { return slices.Concat([]*replica{r.surge}, 
 
 // replica is one replica position and its pod, if any.
 type replica struct {
-	Member
+	OwnedPod
 	ordinal   int
 	revision  string
 	exists    bool
@@ -75,12 +75,12 @@ func decideReplicas(in Input) Decision {
 }
 
 func (in *Input) replica(name string) *replica {
-	m, exists := in.Members[name]
+	m, exists := in.OwnedPods[name]
 	if !exists || m.Terminating {
 		return &replica{}
 	}
-	m.Pod = in.atOwnRevision(m.Pod)
-	return &replica{Member: m, revision: RevisionOf(m.Pod), exists: true}
+	m.Pod = in.withRefreshedAnnotations(m.Pod)
+	return &replica{OwnedPod: m, revision: RevisionOf(m.Pod), exists: true}
 }
 
 // assign gives the replica a pod. The pod manager recognizes an unchanged pod by its pointer.
@@ -192,7 +192,7 @@ func (r *replicas) awaitsEarlierUpdate(s *replica) bool {
 
 // onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
 func (r *replicas) onlyLabelsDiffer(s *replica) bool {
-	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s))
+	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.RestartsContainers(r.targetFor(s))
 }
 
 // exemptFromBudget reports whether a pod can be updated regardless of the budget, so that a fix or a revert applies at
@@ -271,9 +271,9 @@ func (r *replicas) findSubstitutePods() {
 }
 
 // surplus returns the pods outside the range of ordinals, in order.
-func (r *replicas) surplus() []Member {
-	var out []Member
-	for _, m := range r.in.Members {
+func (r *replicas) surplus() []OwnedPod {
+	var out []OwnedPod
+	for _, m := range r.in.OwnedPods {
 		if n := ordinalOf(m.Pod); n < r.firstOrdinal || n >= r.firstOrdinal+r.replicas {
 			out = append(out, m)
 		}

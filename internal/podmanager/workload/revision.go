@@ -115,16 +115,16 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 
 // revision returns the revision for a template from templateFrom.
 func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
-	t := template{owner: in.Workload, spec: spec, suffix: in.Suffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
+	t := template{owner: in.Workload, spec: spec, suffix: in.PodNameSuffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
 	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
 		t.hash = spec.Labels[appsv1.ControllerRevisionHashLabelKey]
 	}
 	return revision{template: t, id: RevisionOf(t.pod(0))}
 }
 
-// atOwnRevision refreshes a pod's source annotations without changing its revision. It returns p itself unless its
+// withRefreshedAnnotations refreshes a pod's source annotations without changing its revision. It returns p itself unless its
 // manifest has moved or it predates ConfigHashAnnotation.
-func (in *Input) atOwnRevision(p *corev1.Pod) *corev1.Pod {
+func (in *Input) withRefreshedAnnotations(p *corev1.Pod) *corev1.Pod {
 	annotations, configHashes := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
 	if configHashes == "" {
 		configHashes = pod.FormatConfigHashes(p, in.ConfigHash)

@@ -9,7 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -60,7 +60,7 @@ func (r *replicas) trackRevisions() {
 		state.Current = r.declared.spec
 		// Pods can predate the state. The lowest ordinal is the last to be updated.
 		if i := slices.IndexFunc(r.regular, func(s *replica) bool { return s.exists }); i >= 0 {
-			state.Current, state.Replicas = templateFrom(r.regular[i].Pod), len(r.in.Members)
+			state.Current, state.Replicas = templateFrom(r.regular[i].Pod), len(r.in.OwnedPods)
 		} else {
 			state.Unverified = []string{r.declared.id}
 		}
@@ -108,7 +108,7 @@ func (r *replicas) migrateIDs() {
 
 // wasReadyFor reports whether a pod is confirmed to have been ready for the given time.
 func (r *replicas) wasReadyFor(s *replica, wait time.Duration) bool {
-	return r.d.WasReadyFor(proof.Readiness{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
+	return r.d.WasReadyFor(minready.Readiness{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
 // observe finds the available pods, and marks their revisions as verified.
@@ -122,7 +122,7 @@ func (r *replicas) observe() {
 		}
 		wait := r.minReady
 		if r.unverified(s.revision) && s.revision != r.current.id {
-			wait = max(wait, proof.StabilizationPeriod(s.StartLatency))
+			wait = max(wait, minready.StabilizationPeriod(s.StartLatency))
 		}
 		if s.available = r.wasReadyFor(s, wait); s.available {
 			r.markVerified(s.revision)
@@ -136,7 +136,7 @@ func (r *replicas) trackFailure() {
 		r.state.Failed = false
 		return
 	}
-	for _, m := range r.in.Members { // includes the pods that a scale-down is about to remove
+	for _, m := range r.in.OwnedPods { // includes the pods that a scale-down is about to remove
 		if m.CrashLoops && RevisionOf(m.Pod) == r.declared.id {
 			r.state.Failed = true
 		}
@@ -159,7 +159,7 @@ func (r *replicas) trackCompletion() {
 	allUpdated := !slices.ContainsFunc(r.regular, func(s *replica) bool { return !r.updated(s) })
 	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not verify a failed revision
 	// The first revision becomes available without a stabilization period, so completion waits for one.
-	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, proof.StabilizationPeriod(s.StartLatency)) }
+	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, minready.StabilizationPeriod(s.StartLatency)) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.regular, stayedReady))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || allUpdated && !r.unverified(r.target.id)) {

@@ -58,12 +58,12 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 	o := surgeDeployment(2, "a:1")
 	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 	in := workload.Input{
-		Workload: o, Orphan: noOrphan, Members: map[string]workload.Member{}, ConfigHash: func(*corev1.Pod, string) string { return "sum" },
+		Workload: o, Orphan: noOrphan, OwnedPods: map[string]workload.OwnedPod{}, ConfigHash: func(*corev1.Pod, string) string { return "sum" },
 	}
 	want := workload.Decide(in).Pods
 	for _, p := range workload.Decide(in).Pods {
 		delete(p.Annotations, pod.ConfigHashAnnotation)
-		in.Members[p.Name] = workload.Member{Pod: p}
+		in.OwnedPods[p.Name] = workload.OwnedPod{Pod: p}
 	}
 	require.Equal(t, want, workload.Decide(in).Pods, "no surge pod")
 }
@@ -139,7 +139,7 @@ func TestSuffixes(t *testing.T) {
 	} {
 		want[apps.ParseKey(key)], keys = suffix, append(keys, apps.ParseKey(key))
 	}
-	require.Equal(t, want, workload.Suffixes(keys, nil))
+	require.Equal(t, want, workload.PodNameSuffixes(keys, nil))
 }
 
 // Each step starts from the stored state, as a restarted agent does.

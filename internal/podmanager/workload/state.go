@@ -17,17 +17,17 @@ type State struct {
 	Rollout Rollout `json:"rollout,omitzero"`
 	// Runs holds the runs of a Job or CronJob by Job name.
 	Runs map[string]Run `json:"runs,omitempty"`
-	// Since is when a CronJob was first seen, and Scheduled its last schedule time.
-	Since     time.Time `json:"since,omitzero"`
+	// FirstSeen is when a CronJob was first seen, and Scheduled its last schedule time.
+	FirstSeen time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
-	// Created is Since, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
+	// Created is FirstSeen, corrected for wall clock jumps during that boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
 	// ManifestRemovedAt is when the manifest of a finished Job disappeared, zero while a source declares the Job.
 	ManifestRemovedAt pod.Timestamp `json:"absent,omitzero"`
 }
 
-// Corrected returns the state with [pod.Timestamp.Corrected] applied to the times that matter after a reboot.
-func (s *State) Corrected(now pod.Timestamp) State {
+// AdjustedForClockSteps returns the state with [pod.Timestamp.Corrected] applied to the times that matter after a reboot.
+func (s *State) AdjustedForClockSteps(now pod.Timestamp) State {
 	out := *s
 	out.ManifestRemovedAt, out.Runs = s.ManifestRemovedAt.Corrected(now), maps.Clone(s.Runs)
 	for name, run := range out.Runs {

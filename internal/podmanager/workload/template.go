@@ -25,7 +25,7 @@ type template struct {
 }
 
 func (in *Input) template(owner apps.Object, spec *corev1.PodTemplateSpec) template {
-	return template{owner: owner, spec: spec, hash: hashOf(spec), suffix: in.Suffix}
+	return template{owner: owner, spec: spec, hash: hashOf(spec), suffix: in.PodNameSuffix}
 }
 
 // hashOf returns a short hash that is valid as a label value.

@@ -8,12 +8,12 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Member is an existing pod of a workload.
-type Member struct {
+// OwnedPod is an existing pod of a workload.
+type OwnedPod struct {
 	// Pod is the last desired version. Decisions return the same pointer until the rollout reaches the pod.
 	Pod *corev1.Pod
 	// RunsCurrentSpec means that all containers run this version, and that the fields below were observed since.
@@ -30,7 +30,7 @@ type Member struct {
 	CrashLoops bool
 	// Postponed means that a later version is desired and cannot start yet. Pod is then the version that runs.
 	Postponed bool
-	// ReadySince is zero for a pod that is not ready. For InspectedAt, see [proof.Readiness].
+	// ReadySince is zero for a pod that is not ready. InspectedAt is when the runtime last confirmed its status.
 	ReadySince, InspectedAt pod.Timestamp
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
@@ -41,37 +41,37 @@ type Member struct {
 	Restarts int32
 }
 
-func (m *Member) ready() bool { return !m.ReadySince.IsZero() }
+func (m *OwnedPod) ready() bool { return !m.ReadySince.IsZero() }
 
 // Input is the desired and observed state of one workload.
 type Input struct {
 	Workload apps.Object
-	// Members are its pods, by name.
-	Members map[string]Member
-	// State is that of the previous decision, and Stored means that it is in the state file.
-	State  State
-	Stored bool
+	// OwnedPods are its pods, by name.
+	OwnedPods map[string]OwnedPod
+	// State is that of the previous decision, and StatePersisted means that it is in the state file.
+	State          State
+	StatePersisted bool
 	// Node is matched against a DaemonSet's scheduling constraints.
 	Node *corev1.Node
 	Now  pod.Timestamp
-	// Suffix follows the name of the workload in the names of its pods. See [Suffixes].
-	Suffix string
+	// PodNameSuffix follows the name of the workload in the names of its pods. See [PodNameSuffixes].
+	PodNameSuffix string
 	// ConfigHash hashes the values that a container would get from ConfigMaps and Secrets now.
 	ConfigHash pod.ConfigHashFunc
 	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
-	// Disrupts reports whether updating the pod of this name to next would restart a container.
-	Disrupts func(next *corev1.Pod) bool
+	// RestartsContainers reports whether updating the pod of this name to next would restart a container.
+	RestartsContainers func(next *corev1.Pod) bool
 	// Orphan reports whether a pod of this name is running without stored state, and whether it has this version.
 	Orphan func(*corev1.Pod) (runs, same bool)
 }
 
 // Decision is the result of reconciling a workload.
 type Decision struct {
-	// Pods are the desired pods, sorted by name. All other members are deleted.
+	// Pods are the desired pods, sorted by name. All other pods are deleted.
 	Pods  []*corev1.Pod
 	State State
-	proof.Waits
+	minready.Requeue
 	Events []plan.Event
 	Status apps.Status
 }
@@ -88,7 +88,7 @@ func (d *Decision) reached(at, now pod.Timestamp) bool {
 
 // Decide returns the desired pods of a workload.
 func Decide(in Input) Decision {
-	in.State = in.State.Corrected(in.Now)
+	in.State = in.State.AdjustedForClockSteps(in.Now)
 	switch o := in.Workload.(type) {
 	case *batchv1.Job:
 		return decideJob(in, o)

@@ -4,35 +4,35 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// steadySet is a SidecarSet whose rollout is complete. Planning visits every pod, so it is skipped until the sets, the
+// completedRollout is a SidecarSet whose rollout is complete. Planning visits every pod, so it is skipped until the sets, the
 // node or one of the set's pods change.
-type steadySet struct {
+type completedRollout struct {
 	sidecarset.Decision
 	pods nameSet
 	view *SidecarSetView // nil until it is published
 }
 
-func isSteady(d sidecarset.Decision) bool {
+func isRolloutComplete(d sidecarset.Decision) bool {
 	return d.Progress.State == sidecarset.StateUpdated && d.Status.UpdatedPods >= d.Status.MatchedPods &&
-		!d.UsedSlotVersion && len(d.PodUpdates)+len(d.Inspect) == 0 && d.WakeAt.IsZero()
+		!d.UsedHotUpgradeVersion && len(d.PodUpdates)+len(d.PodsToRefresh) == 0 && d.WakeAt.IsZero()
 }
 
-func (s *sidecars) markSteady(name string, d sidecarset.Decision) {
-	steady := &steadySet{Decision: d, pods: nameSet{}}
+func (s *sidecars) cacheCompletedRollout(name string, d sidecarset.Decision) {
+	completed := &completedRollout{Decision: d, pods: nameSet{}}
 	for key, e := range s.pods.entries {
 		if s.affectsPod(name, e) {
-			steady.pods[key] = true
+			completed.pods[key] = true
 		}
 	}
-	s.steady[name] = steady
+	s.completed[name] = completed
 }
 
 // invalidateChanged drops the cached decisions of the sets whose pods have changed.
 func (s *sidecars) invalidateChanged() {
 	for _, key := range s.pods.toRollOut.take() {
-		for name, steady := range s.steady {
-			if e := s.pods.entries[key]; steady.pods[key] || e != nil && s.affectsPod(name, e) {
-				delete(s.steady, name)
+		for name, completed := range s.completed {
+			if e := s.pods.entries[key]; completed.pods[key] || e != nil && s.affectsPod(name, e) {
+				delete(s.completed, name)
 			}
 		}
 	}

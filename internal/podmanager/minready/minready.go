@@ -1,6 +1,6 @@
-// Package proof decides whether a pod has been ready for long enough to verify its revision. Workloads and SidecarSets
-// share this rule. It is pure.
-package proof
+// Package minready decides whether a pod has been ready for long enough to count as available, as with minReadySeconds.
+// Workloads and SidecarSets share this rule. It has no side effects.
+package minready
 
 import (
 	"slices"
@@ -26,17 +26,17 @@ type Readiness struct {
 	InspectedAt pod.Timestamp
 }
 
-// Waits collects the timers and status refreshes that a decision depends on.
-type Waits struct {
+// Requeue collects the timers and status refreshes that a decision depends on.
+type Requeue struct {
 	// WakeAt is when to decide again if nothing happens before, zero for never.
 	WakeAt pod.Timestamp
-	// Inspect lists the pods whose wait has elapsed, and whose status must be refreshed to confirm their readiness.
-	Inspect []types.NamespacedName
+	// PodsToRefresh lists the pods whose wait has elapsed, and whose status must be refreshed to confirm their readiness.
+	PodsToRefresh []types.NamespacedName
 }
 
 // WasReadyFor reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
 // stays ready while the runtime is unreachable: an inspection after the wait must confirm it.
-func (w *Waits) WasReadyFor(e Readiness, wait time.Duration, now pod.Timestamp) bool {
+func (w *Requeue) WasReadyFor(e Readiness, wait time.Duration, now pod.Timestamp) bool {
 	if wait == 0 {
 		return true
 	}
@@ -46,8 +46,8 @@ func (w *Waits) WasReadyFor(e Readiness, wait time.Duration, now pod.Timestamp) 
 		w.WakeAt = pod.Earliest(w.WakeAt, end)
 	case end.Reached(e.InspectedAt):
 		return true
-	case !slices.Contains(w.Inspect, e.Pod):
-		w.Inspect = append(w.Inspect, e.Pod)
+	case !slices.Contains(w.PodsToRefresh, e.Pod):
+		w.PodsToRefresh = append(w.PodsToRefresh, e.Pod)
 	}
 	return false
 }

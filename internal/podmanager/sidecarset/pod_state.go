@@ -11,15 +11,15 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Member is the state of a pod with regard to one set.
-type Member struct {
+// PodState is the state of a pod with regard to one set.
+type PodState struct {
 	// Pod is the pod as declared.
 	Pod *corev1.Pod
 	// Injection is nil if the set is not injected into the pod.
 	Injection *pod.Injection
-	// UpToDate means that this agent observed the fields below after the pod's latest change.
-	UpToDate bool
-	// InspectedAt is described at [proof.Readiness].
+	// StatusCurrent means that this agent observed the fields below after the pod's latest change.
+	StatusCurrent bool
+	// InspectedAt is when the runtime last confirmed the pod's status.
 	InspectedAt pod.Timestamp
 	// Containers holds all containers by name, including injected ones.
 	Containers map[string]ContainerState
@@ -69,9 +69,9 @@ type ContainerState struct {
 	UpdateBlocked bool
 }
 
-// restarts returns the restart counts of a container's hot-upgrade slots.
-func (m *Member) restarts(base string, s pod.Slots) [2]int32 {
-	names := kruise.SlotNames(base)
+// restarts returns the restart counts of the two containers (slots) of a hot-upgrade sidecar.
+func (m *PodState) restarts(sidecarName string, s pod.Slots) [2]int32 {
+	names := kruise.SlotNames(sidecarName)
 	out := [2]int32{m.Containers[names[0]].Restarts, m.Containers[names[1]].Restarts}
 	if c := m.Containers[names[s.Serving]]; !c.RunsCurrentSpec || c.Exited {
 		out[s.Serving] = notStarted
