@@ -117,7 +117,7 @@ linters:
             - "**/internal/pod/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
-            - "**/internal/podmanager/proof/*.go"
+            - "**/internal/podmanager/minready/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
             - "**/internal/apis/specdiff/*.go"
             - "**/internal/podmanager/workload/*.go"
