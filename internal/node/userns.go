@@ -16,8 +16,8 @@ import (
 // reasonUserNamespace is the waiting reason of a pod for which no range can be allocated.
 const reasonUserNamespace = "UserNamespacesNotSupported"
 
-// metaUserRanges is the store key for the allocated ranges.
-const metaUserRanges store.Value[map[types.UID]pod.IDRange] = "userns"
+// userRangesKey is the store key for the allocated ranges.
+const userRangesKey store.Value[map[types.UID]pod.IDRange] = "userns"
 
 // UserRanges allocates host ID ranges to pods with user namespaces. It is safe for concurrent use.
 type UserRanges struct {
@@ -39,7 +39,7 @@ func NewUserRanges(db store.MetaStore) *UserRanges {
 
 func loadUserRanges(db store.MetaStore, subUID, subGID string) *UserRanges {
 	r := &UserRanges{store: db, subUID: subUID, subGID: subGID, allocated: map[types.UID]pod.IDRange{}}
-	stored, err := metaUserRanges.Load(db)
+	stored, err := userRangesKey.Load(db)
 	maps.Copy(r.allocated, stored)
 	r.loadErr = err
 	return r
@@ -96,14 +96,14 @@ func (r *UserRanges) Release(uid types.UID) {
 	r.setRanges(next)
 }
 
-// Reconcile corrects the ranges with the runtime's pods. The ranges of sandboxes override the stored ones, and those of
-// pods that are neither in the runtime nor in the state file are freed.
-func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, hasRecord func(types.UID) bool) {
+// Reconcile corrects the ranges with the runtime's pod statuses. A sandbox's ID range (Users) overrides the stored one.
+// The ranges of pods that are neither in the runtime nor in the state file are freed.
+func (r *UserRanges) Reconcile(pods map[types.UID]pod.Observation, hasCheckpoint func(types.UID) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := maps.Clone(r.allocated)
 	for uid := range next {
-		if _, inRuntime := pods[uid]; !inRuntime && !hasRecord(uid) {
+		if _, inRuntime := pods[uid]; !inRuntime && !hasCheckpoint(uid) {
 			delete(next, uid)
 		}
 	}
@@ -132,7 +132,7 @@ func (r *UserRanges) setRanges(next map[types.UID]pod.IDRange) {
 
 func (r *UserRanges) write(ranges map[types.UID]pod.IDRange) error {
 	if len(ranges) == 0 {
-		return metaUserRanges.Delete(r.store)
+		return userRangesKey.Delete(r.store)
 	}
-	return metaUserRanges.Save(r.store, ranges)
+	return userRangesKey.Save(r.store, ranges)
 }

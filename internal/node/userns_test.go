@@ -89,21 +89,21 @@ func TestReconcileRanges(t *testing.T) {
 	d := &fakeMetaStore{}
 	r := openRanges(t, d, "", "")
 	allocate(t, r, "gone")
-	allocate(t, r, "recorded")
-	sandbox := func(first uint32) pod.Observation {
+	allocate(t, r, "checkpointed")
+	statusWithIDRange := func(first uint32) pod.Observation {
 		return pod.Observation{Sandboxes: []pod.Sandbox{{Users: pod.IDRange{First: first, Length: 1 << 16}}}}
 	}
-	r.Reconcile(map[types.UID]pod.Observation{"runs": sandbox(7 << 16), "plain": {Sandboxes: []pod.Sandbox{{}}}},
-		func(uid types.UID) bool { return uid == "recorded" })
+	r.Reconcile(map[types.UID]pod.Observation{"runs": statusWithIDRange(7 << 16), "plain": {Sandboxes: []pod.Sandbox{{}}}},
+		func(uid types.UID) bool { return uid == "checkpointed" })
 	require.Equal(t, uint32(7<<16), allocate(t, r, "runs"), "the sandbox's range takes precedence")
 	require.Equal(t, uint32(1<<16), allocate(t, r, "new"), "the range of a removed pod is freed")
-	require.Equal(t, uint32(2<<16), allocate(t, r, "recorded"))
+	require.Equal(t, uint32(2<<16), allocate(t, r, "checkpointed"))
 
 	d.corrupt = true
 	r = openRanges(t, d, "", "")
 	_, err := r.Range(podOf("runs"))
 	require.EqualError(t, err, "cannot map the users of pod n/runs: cannot load userns from the state file: it is damaged")
-	r.Reconcile(map[types.UID]pod.Observation{"runs": sandbox(1 << 16)}, func(types.UID) bool { return false })
+	r.Reconcile(map[types.UID]pod.Observation{"runs": statusWithIDRange(1 << 16)}, func(types.UID) bool { return false })
 	require.Equal(t, uint32(2<<16), allocate(t, r, "new"), "ranges are recovered from the runtime")
 }
 

@@ -40,7 +40,7 @@ func (m *Manager) CreateSandbox(ctx context.Context, p *corev1.Pod, create func(
 }
 
 // Create prepares a container's devices and calls create. It first assigns those that CreateSandbox did not, as for a
-// sidecar that was injected later. No instance of the container may be running.
+// sidecar that was injected later. The container must not be running.
 func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, create func(pod.DeviceEdits) error) error {
 	c, _ := pod.Find(&p.Spec, container)
 	if c == nil || !m.usesDevices(p, c) {
@@ -227,7 +227,8 @@ func (m *Manager) preStart(ctx context.Context, r ledger.Request, a ledger.Assig
 	return nil
 }
 
-// callFailed classifies a plug-in's error. Its gRPC code is not used, because the planner would attribute it to the runtime.
+// callFailed classifies a plug-in's error. Its gRPC code is dropped, because the pod worker would mistake it for a CRI
+// error.
 func callFailed(ctx context.Context, r ledger.Request, reason, call string, err error) error {
 	class := pod.ClassUnknown
 	if ctx.Err() != nil {

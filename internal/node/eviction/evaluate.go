@@ -18,8 +18,8 @@ type Readings map[Signal]Reading
 
 // ThresholdState is the stored state of a threshold.
 type ThresholdState struct {
-	// On is true while the threshold is met, and Since is when that began.
-	On    bool          `json:"on,omitempty"`
+	// Met is true while the threshold is met, and Since is when that began.
+	Met   bool          `json:"on,omitempty"`
 	Since pod.Timestamp `json:"since"`
 	// Last is when it was last observed to be met.
 	Last pod.Timestamp `json:"last"`
@@ -59,18 +59,18 @@ func Evaluate(before History, thresholds []Threshold, readings Readings, now pod
 		if measured {
 			state = t.nextState(old, r, now)
 		}
-		result.Changed = result.Changed || state.On != old.On
+		result.Changed = result.Changed || state.Met != old.Met
 		switch {
-		case !state.On && (!known || state.Last.Since(now) >= transitionPeriod):
+		case !state.Met && (!known || state.Last.Since(now) >= transitionPeriod):
 			result.Changed = result.Changed || known
 			continue // the threshold needs no history entry
-		case state.On && measured && state.Since.Since(now) >= t.Grace:
+		case state.Met && measured && state.Since.Since(now) >= t.Grace:
 			result.Met = append(result.Met, t)
 		}
 		result.History[t.id()] = state
 		if c := t.Signal.Condition(); messages[c] == "" {
 			messages[c] = state.Text
-			if !state.On {
+			if !state.Met {
 				messages[c] += "; now recovered, waiting for the transition period"
 			}
 		}
@@ -84,11 +84,12 @@ func Evaluate(before History, thresholds []Threshold, readings Readings, now pod
 	return result
 }
 
-// MemoryCritical reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next round.
+// MemoryCritical reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next
+// periodic check.
 func MemoryCritical(before History, thresholds []Threshold, readings Readings) bool {
 	return slices.ContainsFunc(thresholds, func(t Threshold) bool {
 		r, measured := readings[t.Signal]
-		return t.Hard && measured && t.Signal.Condition() == corev1.NodeMemoryPressure && !before[t.id()].On &&
+		return t.Hard && measured && t.Signal.Condition() == corev1.NodeMemoryPressure && !before[t.id()].Met &&
 			r.Available < t.Below.resolve(r.Capacity)
 	})
 }
@@ -118,19 +119,19 @@ func pressures(messages map[corev1.NodeConditionType]string) []Pressure {
 // nextState returns the threshold's state after a reading.
 func (t Threshold) nextState(old ThresholdState, r Reading, now pod.Timestamp) ThresholdState {
 	goal := t.Below.resolve(r.Capacity)
-	if old.On {
+	if old.Met {
 		goal += t.Reclaim.resolve(r.Capacity)
 	}
 	if r.Available >= goal {
-		if old.On {
+		if old.Met {
 			old.Last = now // it cleared since the previous reading
 		}
-		old.On = false
+		old.Met = false
 		return old
 	}
-	m := ThresholdState{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
+	m := ThresholdState{Met: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
 		t.Signal, t.Signal.format(r.Available), t.Signal.format(r.Capacity), t.Signal.format(goal))}
-	if old.On {
+	if old.Met {
 		m.Since = old.Since
 	}
 	return m

@@ -177,7 +177,7 @@ func TestRemovedThreshold(t *testing.T) {
 	require.True(t, v.Changed)
 }
 
-// Only a newly met hard memory threshold starts an early round.
+// Only a newly met hard memory threshold triggers eviction before the next periodic check.
 func TestMemoryCritical(t *testing.T) {
 	hard := []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}, {Signal: eviction.NodeFS, Hard: true, Below: bytes(100 * mi)}}
 	all := eviction.WithAllocatable(hard)

@@ -30,7 +30,8 @@ type Collector struct {
 	Runtime Runtime
 	// HasWorker reports whether a pod has a worker.
 	HasWorker func(types.UID) bool
-	// Reports returns the latest reports of the workers. With it, Run lists the runtime only if they show garbage.
+	// Reports returns the runtime pod statuses that the pod workers have cached. With it, Run lists the runtime only if
+	// they show garbage.
 	Reports func() []*podsync.Report
 	// Completed reports whether a pod has completed, so that all its dead containers can be removed. If nil, the newest are
 	// kept for debugging.
@@ -38,7 +39,7 @@ type Collector struct {
 	// PodLogsDir holds the logs, LinksDir the links to them; empty for none.
 	PodLogsDir string
 	LinksDir   string
-	// OnError receives the error of a failed round.
+	// OnError receives the error of a failed collection.
 	OnError func(error)
 }
 
@@ -58,8 +59,8 @@ func (c *Collector) Run(ctx context.Context) error {
 	}
 }
 
-// collectIfNeeded collects garbage, but lists the runtime only if the workers' reports show containers or sandboxes to
-// remove. The PLEG's relist keeps the reports current even if events are lost.
+// collectIfNeeded collects garbage, but lists the runtime only if the cached pod statuses show containers or sandboxes
+// to remove. The PLEG's relist keeps them current even if events are lost.
 func (c *Collector) collectIfNeeded(ctx context.Context) error {
 	if c.Reports == nil {
 		return c.Collect(ctx)

@@ -140,7 +140,7 @@ func TestVictims(t *testing.T) {
 	}
 }
 
-// Under disk pressure, all dead instances of a completed pod are removed, and no others.
+// Under disk pressure, all dead containers of a completed pod are removed, and no others.
 func TestVictimsOfCompletedPod(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes: []pod.Sandbox{newSandbox("s0", 0, false), newSandbox("s1", 1, false)},

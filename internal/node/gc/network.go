@@ -48,7 +48,8 @@ type NetworkState struct {
 	BootedAt time.Time
 }
 
-// NetworkStateOf builds a NetworkState from the runtime's listing.
+// NetworkStateOf builds a NetworkState from the runtime's pod statuses. foreign are the sandbox IDs of other CRI
+// clients.
 func NetworkStateOf(pods map[types.UID]pod.Observation, foreign, networks []string, now pod.Timestamp) NetworkState {
 	n := NetworkState{Dir: CNIDir, Networks: networks, Live: map[string]bool{}, Dead: map[string]bool{}, BootedAt: now.Wall.Add(-now.Boot)}
 	for _, id := range foreign {

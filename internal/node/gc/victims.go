@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// keepDead is the number of dead instances kept per container.
+// keepDead is the number of dead containers kept per container name.
 const keepDead = 1
 
 // Garbage lists the IDs to remove, in order.
@@ -20,9 +20,10 @@ type Garbage struct {
 	Sandboxes  []string
 }
 
-// Victims selects dead containers and sandboxes. It keeps anything that may run or start, and the newest instance and
-// sandbox, which the pod status needs. Pods without a worker are skipped, because orphans must be terminated first.
-// Pods for which the optional isCompleted returns true keep no dead instances.
+// Victims selects dead containers and sandboxes from the runtime's pod statuses. It keeps anything that may run or
+// start, and the newest container of each name and the newest sandbox, which the API status needs. Pods without a
+// worker are skipped, because orphans must be terminated first. Pods for which the optional isCompleted returns true
+// keep no dead containers.
 func Victims(pods map[types.UID]pod.Observation, hasWorker, isCompleted func(types.UID) bool) Garbage {
 	var c Garbage
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {

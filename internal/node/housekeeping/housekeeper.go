@@ -24,10 +24,10 @@ import (
 )
 
 const (
-	// Period is the time between two rounds.
+	// Period is the housekeeping interval.
 	Period = 10 * time.Second
-	// sweepTimeout limits the removal of pod leftovers in one round, and separately that of claims. There may be very
-	// many files; the next round continues.
+	// sweepTimeout limits the removal of orphaned pod directories in one RunOnce, and separately that of deleted
+	// claims. There may be very many files; the next call continues.
 	sweepTimeout = 300 * time.Millisecond
 	// cgroupSweepPeriod is the interval of scans for orphaned cgroups. They remain only after an agent crash, and a
 	// scan reads every directory of every hierarchy.
@@ -162,14 +162,14 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 	h.teardownErrors = teardownErrors
 }
 
-// tornDown reports whether the worker of a cluster's pod has finished with its volumes. After a crash, the record of a
-// CSI volume can still list such a pod, which would keep the volume attached until the pod is deleted.
+// tornDown reports whether the pod worker has torn down the volumes of an API server pod. After a crash, the checkpoint
+// of a CSI volume can still list such a pod, which would keep the volume attached until the pod is deleted.
 func (h *Housekeeper) tornDown(uid types.UID) bool {
 	r, found := h.Pods.Get(uid)
 	return found && r.Record.TornDown && pod.FromCluster(r.Pod)
 }
 
-// tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later round gets the result.
+// tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later call gets the result.
 func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
 	if !h.Volumes.TearDownMayBlock(uid) {
 		return TearDown(ctx, h.Cgroups, h.Volumes, uid)
@@ -182,7 +182,7 @@ func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
 	return h.Volumes.TearDown(canceledCtx, uid)
 }
 
-// SweepClaims erases the data of explicitly deleted claims for a short time; the next round continues.
+// SweepClaims erases the data of explicitly deleted claims for a short time; the next call continues.
 func (h *Housekeeper) SweepClaims(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, sweepTimeout)
 	defer cancel()
@@ -191,15 +191,15 @@ func (h *Housekeeper) SweepClaims(ctx context.Context) {
 	}
 }
 
-// Processes terminates the processes of pods.
-type Processes interface {
+// CgroupRemover removes pod cgroups.
+type CgroupRemover interface {
 	// Remove kills the remaining processes of a pod, or fails.
 	Remove(ctx context.Context, uid types.UID) error
 }
 
 // TearDown removes the volumes of a pod only after all processes that could use them have exited (INV-15).
-func TearDown(ctx context.Context, processes Processes, volumeManager *volumes.Manager, uid types.UID) error {
-	if err := processes.Remove(ctx, uid); err != nil {
+func TearDown(ctx context.Context, podCgroups CgroupRemover, volumeManager *volumes.Manager, uid types.UID) error {
+	if err := podCgroups.Remove(ctx, uid); err != nil {
 		return err
 	}
 	return volumeManager.TearDown(ctx, uid)

@@ -47,7 +47,7 @@ type knownPods map[types.UID]bool
 func (k knownPods) HasPod(uid types.UID) bool    { return k[uid] }
 func (k knownPods) PodUIDs() iter.Seq[types.UID] { return maps.Keys(k) }
 
-// TestSweepDoesNotWaitForCSI uses a volume record that lists an orphaned, a terminated and a running pod.
+// TestSweepDoesNotWaitForCSI uses a CSI volume checkpoint that lists an orphaned, a terminated and a running pod.
 func TestSweepDoesNotWaitForCSI(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		root, log := t.TempDir(), events.NewLog("test", "node")
@@ -77,6 +77,6 @@ func TestSweepDoesNotWaitForCSI(t *testing.T) {
 		require.DirExists(t, h.Volumes.PodDir("a-orphan"))
 		require.NoDirExists(t, h.Volumes.PodDir("b-orphan"))
 		require.Contains(t, fmt.Sprint(log.List()), "still waiting for CSI driver d")
-		time.Sleep(time.Minute) // the last job gives up
+		time.Sleep(time.Minute) // let the background teardown time out
 	})
 }

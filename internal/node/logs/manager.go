@@ -49,7 +49,7 @@ func New(dir string, pods *cache.Cache, volumeManager *volumes.Manager, poll boo
 	return m
 }
 
-// path returns an instance's log path. It prefers the runtime's, because the log directory may have changed.
+// path returns a container's log path. It prefers the runtime's, because the log directory may have changed.
 func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	if c.LogPath != "" {
 		return c.LogPath
@@ -60,24 +60,24 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
 }
 
-// RestoreAttemptCounts raises the attempt counters above those of existing logs, so that no log is reused after both the state
-// file and the runtime's records were lost or rolled back.
-func (m *Manager) RestoreAttemptCounts(p *corev1.Pod, rec pod.Record) pod.Record {
-	rec = rec.Clone()
+// RestoreAttemptCounts raises the attempt counters in a pod's checkpoint above those of existing logs, so that no log
+// is reused after both the state file and the runtime's containers were lost or rolled back.
+func (m *Manager) RestoreAttemptCounts(p *corev1.Pod, checkpoint pod.Record) pod.Record {
+	checkpoint = checkpoint.Clone()
 	logs, err := m.find(p)
 	if err != nil {
 		klog.ErrorS(err, "Cannot list the logs of earlier instances", "pod", klog.KObj(p))
 	}
 	for _, name := range containerNames(&p.Spec) {
 		attempts := logs[name].Attempts()
-		cr := rec.Container(name)
-		if len(attempts) == 0 || slices.Max(attempts) < cr.Attempts {
+		saved := checkpoint.Container(name)
+		if len(attempts) == 0 || slices.Max(attempts) < saved.Attempts {
 			continue
 		}
-		cr.Attempts, cr.Retry = slices.Max(attempts)+1, false
-		rec.SetContainer(name, cr)
+		saved.Attempts, saved.Retry = slices.Max(attempts)+1, false // Retry would reuse the last attempt number
+		checkpoint.SetContainer(name, saved)
 	}
-	return rec
+	return checkpoint
 }
 
 func containerNames(spec *corev1.PodSpec) []string {
@@ -97,7 +97,7 @@ func containerNames(spec *corev1.PodSpec) []string {
 // TerminationMessage returns a container's termination message file or, with FallbackToLogsOnError, its log tail.
 func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	message := m.volumes.TerminationMessage(p.UID, c.Name, c.Attempt)
-	// LogTells is set by the FallbackToLogsOnError policy. An instance that never ran has no log, and the runtime
+	// LogTells is set by the FallbackToLogsOnError policy. A container that never ran has no log, and the runtime
 	// provides its message.
 	if message != "" || !c.LogTells || c.ExitCode == 0 || c.StartedAt.IsZero() {
 		return message

@@ -21,7 +21,7 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 	}
 	var errs []error
 	for _, r := range m.pods.Started() {
-		if r.Observed.TakenAt.IsZero() {
+		if r.Observed.TakenAt.IsZero() { // the runtime status is not known yet
 			continue
 		}
 		logs, err := m.find(r.Pod)

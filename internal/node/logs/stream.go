@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// nextInstancePoll is the polling interval while waiting for a container restart.
-const nextInstancePoll = 250 * time.Millisecond
+// restartPollInterval is the polling interval while waiting for a container restart.
+const restartPollInterval = 250 * time.Millisecond
 
 // Logs resolves a request to a log stream. An invalid request returns an error with an HTTP status.
 func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
@@ -40,7 +40,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 		return nil, err
 	}
 	followRestarts := q.Options.Follow && q.Restarts
-	if !followRestarts && !slices.Contains(logs, attempt) && instanceExited(r, q.Container, attempt) {
+	if !followRestarts && !slices.Contains(logs, attempt) && attemptExited(r, q.Container, attempt) {
 		return nil, agentapi.NewStatusError(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
@@ -122,7 +122,7 @@ func (l podLog) file(index logfile.Index, attempt uint32) string {
 	return l.path(l.pod, pod.Container{Name: l.container, Attempt: attempt})
 }
 
-// send streams the log of an instance and, if requested, those of later restarts.
+// send streams the log of a container attempt and, if requested, those of later restarts.
 func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogRequest, attempt uint32, file string) error {
 	tail := int64(-1)
 	if q.Options.TailLines != nil {
@@ -151,17 +151,17 @@ func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogReq
 
 func (l podLog) exited(attempt uint32) bool {
 	r, ok := l.pods.Get(l.pod.UID)
-	return !ok || instanceExited(r, l.container, attempt)
+	return !ok || attemptExited(r, l.container, attempt)
 }
 
-// next waits for the log of the next instance; file is empty if there will be none.
+// next waits for the log of the next attempt; file is empty if there will be none.
 func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, file string, err error) {
-	ticker := time.NewTicker(nextInstancePoll)
+	ticker := time.NewTicker(restartPollInterval)
 	defer ticker.Stop()
 	for {
 		r, found := l.pods.Get(l.pod.UID)
 		finished := !found || containerFinished(r, l.container)
-		// List the logs after reading the pod, so that a short-lived instance is not missed.
+		// List the logs after reading the pod, so that a short-lived container is not missed.
 		index, err := l.index()
 		if err != nil {
 			return 0, "", err

@@ -158,7 +158,8 @@ func (g *Machine) containers(ctx context.Context, pods []*corev1.Pod) map[types.
 	return used
 }
 
-// addLogs measures the logs of running instances. Logs of earlier instances are kept for users and not charged to the pod.
+// addLogs measures the logs of running containers. Logs from before a restart are kept for users and not charged to the
+// pod.
 func addLogs(m *eviction.Pod, dirs []string, used []runtime.ContainerUsage) {
 	logs, err := logfile.Find(dirs)
 	if err != nil {

@@ -136,7 +136,7 @@ func TestUsage(t *testing.T) {
 		require.EqualValues(t, 61e9, *web.CPU.UsageCoreNanoSeconds)
 		require.EqualValues(t, 80, *web.Memory.WorkingSetBytes)
 		require.EqualValues(t, 2, *web.ProcessStats.ProcessCount)
-		require.Len(t, web.Containers, 1, "the previous instance is omitted")
+		require.Len(t, web.Containers, 1, "the exited container is omitted")
 		app := web.Containers[0]
 		require.EqualValues(t, 5e8, *app.CPU.UsageNanoCores)
 		require.EqualValues(t, 60, *app.Memory.WorkingSetBytes)

@@ -187,8 +187,8 @@ func (c *claimState) changedSince(before *claimState) (keys []types.NamespacedNa
 	return keys
 }
 
-// Delete discards the claim's own directory, or unbinds its PersistentVolume, whose files it never touches. The caller
-// ensures that no pod uses the claim.
+// Delete discards the claim's dynamically provisioned directory, or unbinds its PersistentVolume, whose files it never
+// touches. The caller ensures that no pod uses the claim.
 func (s *ClaimStore) Delete(c Claim) error {
 	if c.Volume.Path != "" {
 		return s.unbind(c.Key)

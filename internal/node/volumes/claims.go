@@ -36,7 +36,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	if _, err := volume.GroupID(); err != nil && firstSetUp {
 		return source{}, setUpError(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
 	}
-	src := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, keepLabel: keepsLabel(volume, readOnly)}
+	src := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, skipRelabel: skipsRelabel(volume, readOnly)}
 	var err error
 	switch {
 	case volume.Type == claims.TypeCSI:
@@ -64,9 +64,9 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	return src, nil
 }
 
-// keepsLabel reports whether SELinux relabelling skips a claim. As with the kubelet, a PersistentVolume is relabelled only
+// skipsRelabel reports whether SELinux relabelling skips a claim. As with the kubelet, a PersistentVolume is relabelled only
 // if it is local and writable.
-func keepsLabel(volume claims.Volume, readOnly bool) bool {
+func skipsRelabel(volume claims.Volume, readOnly bool) bool {
 	return volume.Path != "" && (volume.Type != claims.TypeLocal || readOnly)
 }
 

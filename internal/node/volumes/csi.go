@@ -59,7 +59,7 @@ func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (so
 	}
 	return source{
 		path: published.Path, name: published.Name, readOnly: r.ReadOnly, block: published.Block, remote: true,
-		keepLabel: r.ReadOnly || !hasLabels(published.Path),
+		skipRelabel: r.ReadOnly || !hasLabels(published.Path),
 	}, nil
 }
 
@@ -127,7 +127,7 @@ func (h *host) csiPods() []types.UID {
 	return h.csi.Pods()
 }
 
-// checkUnpublished fails if a target directory of a pod still has files, as when the volume's record was lost.
+// checkUnpublished fails if a target directory of a pod still has files, as when the volume's checkpoint was lost.
 // A driver may write a volume's data there without mounting anything.
 func (h *host) checkUnpublished(uid types.UID) error {
 	dir := filepath.Join(h.PodDir(uid), volumesDir, csi.PodDir)

@@ -145,7 +145,7 @@ func TestCSIVolumeModeMustMatchItsUse(t *testing.T) {
 	}
 }
 
-func TestCSIFilesWithoutRecordAreKept(t *testing.T) {
+func TestCSIFilesWithoutCheckpointAreKept(t *testing.T) {
 	m := newManager(t)
 	data := filepath.Join(m.PodDir(uid), "volumes/kubernetes.io~csi/pv/mount/data")
 	require.NoError(t, os.MkdirAll(data, 0o700))

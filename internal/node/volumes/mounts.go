@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Request asks for the mounts of one container instance.
+// Request asks for the mounts of one container attempt.
 type Request struct {
 	Pod       *corev1.Pod
 	Container string
@@ -33,7 +33,7 @@ type Request struct {
 
 const hostsPath = "/etc/hosts"
 
-// Mounts prepares and returns the mounts of a container instance: volume mounts and devices in spec order, then the
+// Mounts prepares and returns the mounts of a container attempt: volume mounts and devices in spec order, then the
 // hosts file and the termination message file, unless the spec mounts over them.
 func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 	if err := checkUID(r.Pod.UID); err != nil {
@@ -105,7 +105,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	mount := pod.Mount{
 		HostPath: src.path, Image: src.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || src.readOnly,
 		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
-		KeepLabel: src.keepLabel,
+		KeepLabel: src.skipRelabel,
 	}
 	if src.path == "" {
 		mount.ImageSubPath = subPath
@@ -175,12 +175,12 @@ func replaceFile(path string, data []byte, mode fs.FileMode) error {
 // messagesKept is the number of old termination message files that are kept.
 const messagesKept = 5
 
-// TerminationMessagePath returns the host path of an instance's termination message file.
+// TerminationMessagePath returns the host path of a container attempt's termination message file.
 func (m *Manager) TerminationMessagePath(uid types.UID, container string, attempt uint32) string {
 	return filepath.Join(m.PodDir(uid), "containers", container, strconv.FormatUint(uint64(attempt), 10))
 }
 
-// prepareTerminationLog creates an instance's message file if needed and removes the oldest. It truncates the previous one,
+// prepareTerminationLog creates an attempt's message file if needed and removes the oldest. It truncates the previous one,
 // which has been read and may be arbitrarily large.
 func (m *Manager) prepareTerminationLog(uid types.UID, container string, attempt uint32) (string, error) {
 	file := m.TerminationMessagePath(uid, container, attempt)

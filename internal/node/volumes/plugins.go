@@ -21,7 +21,7 @@ type source struct {
 	path, image string
 	name        string // of the PersistentVolume, if there is one
 	readOnly    bool
-	keepLabel   bool // see pod.Mount
+	skipRelabel bool // see pod.Mount
 	generated   bool // nodelet writes the files, so a missing subPath is awaited instead of created
 	optional    bool // a missing subPath is mounted empty
 	block       bool // path is a device

@@ -49,7 +49,8 @@ func (l *Ledger) BeginAllocation(p *corev1.Pod, c *corev1.Container) (out []Requ
 // Confirmed returns the assignment that satisfies a request without another call of Allocate. A response from an
 // earlier boot does not: device nodes may have changed, and the plug-in may have to prepare the device again.
 func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
-	if a := l.find(r.Pod.UID, r.Container, r.Resource); a != nil && a.Boot != "" && a.Boot == l.bootID && len(a.IDs) == r.Count {
+	a := l.find(r.Pod.UID, r.Container, r.Resource)
+	if a != nil && a.ConfirmedBootID != "" && a.ConfirmedBootID == l.bootID && len(a.IDs) == r.Count {
 		return *a, true
 	}
 	return Assignment{}, false
@@ -117,7 +118,7 @@ func neverRunTogether(spec *corev1.PodSpec, a, b string) bool {
 	return first >= 0 && !pod.IsSidecar(&spec.InitContainers[first])
 }
 
-// Reserve assigns devices to a request in place of any earlier ones, so no instance of the container may be running.
+// Reserve assigns devices to a request in place of any earlier ones, so the container must not be running.
 // The plug-in's preferred devices are a hint: those that are not free are ignored.
 func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
 	ids, free, err := l.Candidates(r)
@@ -145,7 +146,7 @@ func (l *Ledger) Confirm(r Request, edits pod.DeviceEdits, preStart bool) (Assig
 	if a == nil {
 		return Assignment{}, r.Errorf(pod.ClassMissing, pod.ReasonNoDevices, "the pod released its devices during the allocation")
 	}
-	a.Boot, a.Edits, a.PreStart = l.bootID, edits, preStart
+	a.ConfirmedBootID, a.Edits, a.PreStart = l.bootID, edits, preStart
 	return *a, nil
 }
 

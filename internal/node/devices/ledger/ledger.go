@@ -34,10 +34,10 @@ type Assignment struct {
 	Container string              `json:"container"`
 	Resource  corev1.ResourceName `json:"resource"`
 	IDs       []string            `json:"ids"`
-	// Boot is the boot ID at the time that the plug-in returned Edits. It is empty for a reservation.
-	Boot     string          `json:"boot,omitempty"`
-	Edits    pod.DeviceEdits `json:"edits,omitzero"`
-	PreStart bool            `json:"preStart,omitempty"`
+	// ConfirmedBootID is the boot ID at the time that the plug-in returned Edits. It is empty for a reservation.
+	ConfirmedBootID string          `json:"boot,omitempty"`
+	Edits           pod.DeviceEdits `json:"edits,omitzero"`
+	PreStart        bool            `json:"preStart,omitempty"`
 }
 
 // Ledger is the device allocation state: the node's devices and their assignments. It is not safe for concurrent use.

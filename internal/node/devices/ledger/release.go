@@ -11,7 +11,7 @@ import (
 )
 
 // Observe releases devices that are no longer in use, and reports whether it did. done means that the pod has
-// terminated or given up its resources. The observation must include every container that was created for the pod.
+// terminated or given up its resources. The runtime status o must include every container that was created for the pod.
 func (l *Ledger) Observe(p *corev1.Pod, o pod.Observation, done bool) bool {
 	done = done && !o.Live()
 	if done && l.releasedBeforeReconcile != nil {
@@ -70,8 +70,8 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 	})
 	for _, uid := range before.PodsWithDevices() {
 		for _, a := range before.pods[uid] {
-			if outdated[uid] { // another container of the pod may have these devices now, which Reserve checks
-				a.Boot = ""
+			if outdated[uid] { // force a new allocation: another container of the pod may have these devices now
+				a.ConfirmedBootID = ""
 			}
 			add(uid, a, false)
 		}

@@ -76,7 +76,7 @@ func (w *simNode) newPod() *simPod {
 	return p
 }
 
-func (p *simPod) observe() pod.Observation {
+func (p *simPod) runtimeStatus() pod.Observation {
 	o := pod.Observation{Sandboxes: []pod.Sandbox{{ID: "sandbox", Ready: p.sandbox}}}
 	for _, c := range p.containers {
 		if c.instance != nil {
@@ -164,14 +164,14 @@ func (w *simNode) restart(state []byte) {
 	w.checkpoints = append(w.checkpoints, state)
 	runtimePods := map[types.UID]pod.Observation{}
 	for _, p := range w.pods {
-		runtimePods[p.UID] = p.observe()
+		runtimePods[p.UID] = p.runtimeStatus()
 		for _, c := range p.containers {
 			c.stage = idle
 		}
 	}
 	if p := w.pods[w.IntN(len(w.pods))]; p.stopped { // its worker reports before the initial pod list arrives
 		p.killSandbox()
-		w.ledger.Observe(p.Pod, p.observe(), true)
+		w.ledger.Observe(p.Pod, p.runtimeStatus(), true)
 	}
 	w.ledger.Reconcile(runtimePods)
 }
@@ -207,7 +207,7 @@ func (w *simNode) step() {
 	default:
 		w.fault(n - 195)
 	}
-	w.ledger.Observe(p.Pod, p.observe(), p.stopped)
+	w.ledger.Observe(p.Pod, p.runtimeStatus(), p.stopped)
 }
 
 func (w *simNode) fault(kind int) {
@@ -273,11 +273,11 @@ func (w *simNode) recover() {
 		require.True(w.t, c.finished || c.instance != nil && c.instance.Live(), "seed %d: %s does not run", w.seed, c.spec.Name)
 	}
 	p.killSandbox()
-	w.ledger.Observe(p.Pod, p.observe(), true)
+	w.ledger.Observe(p.Pod, p.runtimeStatus(), true)
 	require.Empty(w.t, slices.Collect(maps.Keys(w.ledger.pods)), "seed %d: devices leaked", w.seed)
 }
 
-// TestNoDeviceIsAssignedTwice checks INV-36.
+// TestNoDeviceIsAssignedTwice checks under random faults that no two running containers share a device (INV-36).
 func TestNoDeviceIsAssignedTwice(t *testing.T) {
 	exhausted := 0
 	for seed := range uint64(100) {

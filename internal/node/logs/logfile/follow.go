@@ -13,9 +13,9 @@ import (
 const pollTime = 500 * time.Millisecond
 
 // Read writes the last tail lines of the log at path, or all if tail is negative. It returns fs.ErrNotExist if there is
-// no segment.
+// neither a current nor a rotated file.
 func Read(out *Output, path string, tail int64) error {
-	out.beginInstance()
+	out.beginAttempt()
 	r := &reader{path: path}
 	defer r.close()
 	if err := r.open(tail, out); err != nil {
@@ -27,7 +27,7 @@ func Read(out *Output, path string, tail int64) error {
 // Follow is like Read, but waits for the log to appear and streams it until exited, which is polled, returns true. It
 // reads on each signal from changes, and every pollTime.
 func Follow(ctx context.Context, out *Output, path string, tail int64, changes <-chan struct{}, exited func() bool) error {
-	out.beginInstance()
+	out.beginAttempt()
 	r := &reader{path: path}
 	defer r.close()
 	if err := r.open(tail, out); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -35,7 +35,7 @@ type Output struct {
 	// midLine means that the last write did not end a line.
 	midLine bool
 	newest  time.Time // of the lines seen, for lines without a time
-	// needsNewline means that the previous instance left its last line unterminated.
+	// needsNewline means that the previous container attempt left its last line unterminated.
 	needsNewline bool
 }
 
@@ -47,8 +47,8 @@ func NewOutput(w io.Writer, flush func() error, o Options) *Output {
 // Full reports whether the limit is reached.
 func (o *Output) Full() bool { return o.o.LimitBytes >= 0 && o.remaining <= 0 }
 
-// beginInstance marks the start of another instance's log.
-func (o *Output) beginInstance() { o.needsNewline, o.midLine = o.needsNewline || o.midLine, false }
+// beginAttempt marks the start of another container attempt's log.
+func (o *Output) beginAttempt() { o.needsNewline, o.midLine = o.needsNewline || o.midLine, false }
 
 // line filters and writes a line. Partial lines are joined, as by `kubectl logs`.
 func (o *Output) line(l line) error {

@@ -53,7 +53,7 @@ func referenceOutput(total int, tail int64, o Options) string {
 	return text
 }
 
-// Reads across segments match an in-memory reference implementation.
+// Reads across rotated files match an in-memory reference implementation.
 func TestReadMatchesReference(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 7)) //nolint:gosec // a seed that can be replayed
@@ -138,7 +138,7 @@ func TestLineEdgeCases(t *testing.T) {
 	}
 }
 
-// An unterminated last line counts as a line, and is not joined with the next instance's output.
+// An unterminated last line counts as a line, and is not joined with the restarted container's output.
 func TestUnfinishedLine(t *testing.T) {
 	const timestamp = "2026-01-02T03:04:05.5Z "
 	c := newContainer(t)
@@ -155,7 +155,7 @@ func TestUnfinishedLine(t *testing.T) {
 	require.Equal(t, "a\ncd", c.read(2, Options{Stream: Stdout}))
 
 	// A line that spans a rotation is joined.
-	for i := range 2 { // the second rotation compresses the first segment
+	for i := range 2 { // the second rotation compresses the first file
 		r := c.rotator(rotationTime(i))
 		r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
 		_, err := r.Check(t.Context(), c.path)
@@ -242,7 +242,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 	require.Equal(t, lines(0, c.next), output.String())
 }
 
-// A stalled reader resumes after its segment was rotated and compressed.
+// A stalled reader resumes after its file was rotated and compressed.
 func TestFollowSlowly(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
@@ -262,7 +262,7 @@ func TestFollowSlowly(t *testing.T) {
 	require.Equal(t, lines(0, 51), b.String())
 }
 
-// TestFollowSlowlyFromTheStart covers a segment that was empty when it was opened.
+// TestFollowSlowlyFromTheStart covers a file that was empty when it was opened.
 func TestFollowSlowlyFromTheStart(t *testing.T) {
 	c := newContainer(t)
 	r := &reader{path: c.path}
@@ -284,7 +284,7 @@ func TestFollowSlowlyFromTheStart(t *testing.T) {
 	require.Equal(t, lines(0, 41), b.String())
 }
 
-// TestFollowTooSlowly checks that a slow follower skips removed segments and repeats no line.
+// TestFollowTooSlowly checks that a slow follower skips removed files and repeats no line.
 func TestFollowTooSlowly(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
@@ -301,7 +301,7 @@ func TestFollowTooSlowly(t *testing.T) {
 	c.write(1)
 	require.NoError(t, r.finish(out, time.Now()))
 	require.NoError(t, out.Flush())
-	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "the open segment and the remaining ones")
+	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "the open file and the remaining ones")
 }
 
 // TestLateLines covers writes to the old file just after a rotation.

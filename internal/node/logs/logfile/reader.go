@@ -16,18 +16,18 @@ import (
 
 // Limits for following a rotation.
 const (
-	// A rotated segment is polled for writers every writerPollInterval, for up to writerWaitTimeout. The runtime creates the new file
-	// before flushing the old one, and a line may span both.
+	// A rotated file is polled for writers every writerPollInterval, for up to writerWaitTimeout. The runtime creates
+	// the new file before flushing the old one, and a line may span both.
 	writerPollInterval = 50 * time.Millisecond
 	writerWaitTimeout  = 5 * time.Second
-	// oldSegmentGracePeriod is how long the old segment is still read after that, in case the runtime is slower.
+	// oldSegmentGracePeriod is how long the rotated file is still read after that, in case the runtime is slower.
 	oldSegmentGracePeriod = 5 * time.Second
-	// openTries limits the retries for a segment that is renamed concurrently.
+	// openTries limits the retries for a file that is renamed concurrently.
 	openTries = 20
 )
 
-// reader reads the log of one instance, in order, from segment to segment. It
-// belongs to one goroutine.
+// reader reads the segments (the rotated files, then the current one) of a container attempt's log in order. It belongs
+// to one goroutine.
 type reader struct {
 	path    string         // of the current file
 	current *segmentReader // nil until the first segment exists

@@ -21,10 +21,11 @@ func (r *reader) seek(tail int64, o Options) error {
 	return nil
 }
 
-// seekTail scans segments backward until it has enough lines. At most one extra segment is read.
+// seekTail scans the segments (the current and rotated files) backward until it has enough lines. At most one extra
+// segment is read.
 func (r *reader) seekTail(tail int64, stream string) error {
 	remaining := tail
-	before := "" // stamp of the last segment visited
+	before := "" // rotation timestamp of the last segment visited
 	for {
 		t, err := r.previous(before)
 		if err != nil || t == nil {

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// Usage returns the disk usage of an instance's log segments, ignoring concurrently removed files.
+// Usage returns the disk usage of a container attempt's current and rotated log files, ignoring concurrently removed
+// ones.
 func Usage(dir string, attempt uint32) (bytes, files int64, err error) {
 	names, err := list(dir)
 	if err != nil {

@@ -271,7 +271,7 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 func TestDriverIsNotCalledIfRecordWriteFails(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.publish(claimRequest("a", "1"))
-		dir := n.o.recordDir()
+		dir := n.o.checkpointDir()
 		require.NoError(n.t, os.Rename(dir, dir+".moved"))
 		require.NoError(n.t, os.WriteFile(dir, nil, 0o600))
 		n.requirePublishError(claimRequest("b", "1"), "cannot write the record")
@@ -287,7 +287,7 @@ func TestDriverIsNotCalledIfRecordWriteFails(t *testing.T) {
 func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.publish(claimRequest("a", "1"))
-		record := n.o.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
+		record := n.o.checkpointPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
 		require.NoError(n.t, os.WriteFile(record, []byte("{"), 0o600))
 		n.restart()
 		n.register()

@@ -16,7 +16,7 @@ import (
 )
 
 // The kubelet keeps a vol_data.json beside each staging and target path, and links block devices into the pod's directory.
-// Drivers and backup tools read them. nodelet derives them from its records.
+// Drivers and backup tools read them. nodelet derives them from its volume checkpoints.
 
 const volumeDataFile = "vol_data.json"
 
@@ -110,7 +110,7 @@ func (o *Options) restoreLayout(v *lifecycle.Volume) (err error) {
 		if u.Ready() {
 			err = errors.Join(err, o.prepareTarget(v, u))
 		} else if !v.Block && !u.Target.Mounted && !exists(filepath.Join(filepath.Dir(u.Target.Path), volumeDataFile)) {
-			u.Refused = true // that release did not record final publish errors, which may have left the pod stuck in teardown
+			u.PublishRejected = true // that release did not record final publish errors, which may have left the pod stuck in teardown
 		}
 	}
 	return err

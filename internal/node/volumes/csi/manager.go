@@ -46,12 +46,12 @@ type Options struct {
 // Manager stages and publishes volumes. Each volume has one goroutine that makes all its calls, so a hung driver
 // blocks no other volume, and a caller that gives up does not interrupt a call. It is safe for concurrent use.
 type Manager struct {
-	o                 Options
-	dial              plugins.Dialer
-	mountsBelow       func(path string) ([]string, error)
-	added             chan struct{} // wakes Run
-	stopped           chan struct{}
-	unreadableRecords map[string]error // unreadable records by path; constant after New
+	o                     Options
+	dial                  plugins.Dialer
+	mountsBelow           func(path string) ([]string, error)
+	added                 chan struct{} // wakes Run
+	stopped               chan struct{}
+	unreadableCheckpoints map[string]error // by path; constant after New
 
 	mu      sync.Mutex // guards the maps and the volumes; never held while waiting for a driver, the API server or a write
 	drivers map[string]driver
@@ -69,7 +69,7 @@ type volume struct {
 	interrupt context.CancelFunc
 	stats     *statsapi.FsStats
 
-	// stored is the content of the record file. Only the volume's goroutine uses it.
+	// stored is the content of the checkpoint file. Only the volume's goroutine uses it.
 	stored []byte
 }
 
@@ -82,7 +82,7 @@ func New(o Options) *Manager {
 	m := &Manager{
 		o: o, dial: plugins.DialUnix, mountsBelow: mountsBelow,
 		added: make(chan struct{}, 1), stopped: make(chan struct{}),
-		unreadableRecords: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
+		unreadableCheckpoints: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
 	}
 	m.load()
 	return m

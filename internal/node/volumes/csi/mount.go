@@ -60,14 +60,14 @@ func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) 
 	if errors.Is(err, errObsolete) {
 		return err
 	}
-	withdraw := at.State == lifecycle.Absent && (!called || isFinal(err)) && o.removePath(at.Path, nil) == nil
+	rollBack := at.State == lifecycle.Absent && (!called || isFinal(err)) && o.removePath(at.Path, nil) == nil
 	o.m.mu.Lock()
 	defer o.m.mu.Unlock()
 	if called {
 		o.liveVolume.RecordFailure(o.step, isFinal(err))
 	}
-	if withdraw {
-		o.liveVolume.Withdraw(o.step)
+	if rollBack {
+		o.liveVolume.RollBackIntent(o.step)
 	}
 	return err
 }
@@ -111,7 +111,7 @@ func (o *operation) unpublish(ctx context.Context) error {
 	}
 	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.publication.Target.Path}
 	_, err := call(ctx, o.m, o.driver, "NodeUnpublishVolume", spec.NodeClient.NodeUnpublishVolume, r)
-	if o.publication.Refused && isFinal(err) && o.removePath(r.GetTargetPath(), nil) == nil {
+	if o.publication.PublishRejected && isFinal(err) && o.removePath(r.GetTargetPath(), nil) == nil {
 		return nil
 	}
 	return o.removePath(r.GetTargetPath(), err)

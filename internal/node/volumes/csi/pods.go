@@ -48,7 +48,7 @@ func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
 	return Published{Name: specName(u), Path: u.Target.Path}, nil
 }
 
-// verify returns the publication of a request, if there is one, and whether it is still published.
+// verify returns the pod's use of the volume (its publication), if there is one, and whether it is still published.
 func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Publication, ready bool, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,9 +69,10 @@ func (m *Manager) verifyMounts(v *volume, u *lifecycle.Publication) (err error) 
 	return err
 }
 
-// ensurePublication adds or updates the publication of a request from the API server. Without the API server, an existing record is used.
+// ensurePublication adds or updates a pod's use of the volume (its publication) from the API server. Without the API
+// server, the checkpointed one is used.
 func (m *Manager) ensurePublication(ctx context.Context, r Request) (*volume, *lifecycle.Publication, error) {
-	record, publication, err := m.o.resolve(ctx, r)
+	resolved, publication, err := m.o.resolve(ctx, r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, u := m.find(r)
@@ -83,26 +84,26 @@ func (m *Manager) ensurePublication(ctx context.Context, r Request) (*volume, *l
 	case err != nil:
 		return nil, nil, err
 	case u == nil:
-		if v, err = m.addPublication(record, publication); err != nil {
+		if v, err = m.addPublication(resolved, publication); err != nil {
 			return nil, nil, err
 		}
 		u = publication
-	case uniqueName(&v.Volume) != uniqueName(&record):
+	case uniqueName(&v.Volume) != uniqueName(&resolved):
 		return nil, nil, fmt.Errorf("claim %s is now bound to another volume; delete the pod", r.Name)
 	}
 	u.Spec = publication.Spec
 	// A volume that may be staged stays attachable, even if its CSIDriver object was replaced.
 	unused := v.Staging.State == lifecycle.Absent && len(v.Publications) == 1 && u.Target.State == lifecycle.Absent
-	if attachable := record.Attachable || v.Attachable && !unused; attachable != v.Attachable {
+	if attachable := resolved.Attachable || v.Attachable && !unused; attachable != v.Attachable {
 		v.Attachable = attachable
 		m.o.Changed()
 	}
 	return v, u, m.verifyMounts(v, u)
 }
 
-func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Publication) (*volume, error) {
-	for _, path := range []string{m.o.recordDir(), m.o.recordPath(&record)} {
-		if err := m.unreadableRecords[path]; err != nil {
+func (m *Manager) addPublication(resolved lifecycle.Volume, u *lifecycle.Publication) (*volume, error) {
+	for _, path := range []string{m.o.checkpointDir(), m.o.checkpointPath(&resolved)} {
+		if err := m.unreadableCheckpoints[path]; err != nil {
 			return nil, err
 		}
 	}
@@ -111,12 +112,12 @@ func (m *Manager) addPublication(record lifecycle.Volume, u *lifecycle.Publicati
 			return nil, fmt.Errorf("it needs the same directory as %q: an inline volume must not be named like a PersistentVolume", other.Source)
 		}
 	}
-	v := m.volumes[uniqueName(&record)]
+	v := m.volumes[uniqueName(&resolved)]
 	if v == nil {
-		v = m.add(record)
+		v = m.add(resolved)
 		m.o.Changed()
 	}
-	if v.Block != record.Block {
+	if v.Block != resolved.Block {
 		return nil, fmt.Errorf("volume %s is in use on this node with another volumeMode", v.Handle)
 	}
 	return v, v.Add(u)

@@ -20,11 +20,11 @@ const (
 	PodDir = "kubernetes.io~csi"
 	// PluginDir has the staged volumes and the block devices, below the root directory.
 	PluginDir = "plugins/kubernetes.io/csi"
-	// RecordDir has the records of volumes, below the root directory.
+	// RecordDir has the checkpoints of volumes, below the root directory.
 	RecordDir = "csi-volumes"
 )
 
-// resolve reads the objects behind a request, and returns the record of its volume and the pod's publication.
+// resolve reads the objects behind a request, and returns the checkpoint of its volume and the pod's publication.
 func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Publication, err error) {
 	p := r.Pod
 	u = &lifecycle.Publication{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}

@@ -28,7 +28,7 @@ type operation struct {
 // errObsolete ends an unneeded step before the driver is called.
 var errObsolete = errors.New("the step is no longer wanted")
 
-// serve runs a volume's operations until its record is deleted or ctx is done.
+// serve runs a volume's operations until its checkpoint is deleted or ctx is done.
 func (m *Manager) serve(ctx context.Context, v *volume) {
 	for ctx.Err() == nil {
 		podCtx, interrupt := context.WithCancel(ctx)
@@ -80,7 +80,7 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 // run performs the step. podCtx is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
 // driver could complete a cancelled call after the call that undoes it.
 func (o *operation) run(ctx, podCtx context.Context) error {
-	if !o.driver.Registered && o.step.Op != lifecycle.Forget {
+	if !o.driver.Registered && o.step.Op != lifecycle.DeleteCheckpoint {
 		return fmt.Errorf("CSI driver %s %w", o.volume.Driver, errNoDriver)
 	}
 	switch o.step.Op {
@@ -92,11 +92,11 @@ func (o *operation) run(ctx, podCtx context.Context) error {
 		return o.unpublish(ctx)
 	case lifecycle.Unstage:
 		return o.unstage(ctx)
-	case lifecycle.Check:
+	case lifecycle.ExpandAndMeasure:
 		o.expand(ctx, podCtx)
 		return o.measure(podCtx)
 	default:
-		return o.m.removeRecord(o.liveVolume)
+		return o.m.removeCheckpoint(o.liveVolume)
 	}
 }
 
@@ -119,7 +119,7 @@ func (o *operation) recordResult(err error) bool {
 	if !errors.Is(err, errObsolete) {
 		v.End(time.Now(), o.step, o.mounted, err)
 	}
-	removed := o.step.Op == lifecycle.Forget && err == nil && v.Begin(o.step)
+	removed := o.step.Op == lifecycle.DeleteCheckpoint && err == nil && v.Begin(o.step)
 	if removed {
 		delete(m.volumes, uniqueName(&v.Volume))
 		m.o.Changed()

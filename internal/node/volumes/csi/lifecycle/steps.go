@@ -16,17 +16,17 @@ type Op string
 
 // The operations.
 const (
-	None      Op = ""
-	Stage     Op = "NodeStageVolume"
-	Publish   Op = "NodePublishVolume"
-	Republish Op = "republish"
-	Unpublish Op = "NodeUnpublishVolume"
-	Unstage   Op = "NodeUnstageVolume"
-	Check     Op = "check"  // expand the volume if needed, and measure it
-	Forget    Op = "forget" // delete the record; the volume may then be detached
+	None             Op = ""
+	Stage            Op = "NodeStageVolume"
+	Publish          Op = "NodePublishVolume"
+	Republish        Op = "republish"
+	Unpublish        Op = "NodeUnpublishVolume"
+	Unstage          Op = "NodeUnstageVolume"
+	ExpandAndMeasure Op = "check"  // expand the volume if needed, and measure it
+	DeleteCheckpoint Op = "forget" // delete the checkpoint; the volume may then be detached
 )
 
-// Step is an operation and, except for Unstage and Forget, the publication that it is for.
+// Step is an operation and, except for Unstage and DeleteCheckpoint, the publication that it is for.
 type Step struct {
 	Op          Op
 	Publication *Publication
@@ -57,7 +57,7 @@ func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.
 	case v.Staging.State != Absent:
 		return Step{Op: Unstage}, wake // INV-34: no publication is left
 	}
-	return Step{Op: Forget}, wake
+	return Step{Op: DeleteCheckpoint}, wake
 }
 
 func (v *Volume) needsStage(driver Capabilities) bool {
@@ -84,7 +84,7 @@ func (v *Volume) nextPeriodicStep(now time.Time, driver Capabilities) (step Step
 		}
 	}
 	if toCheck != nil && (driver.Stats || driver.Expand && !toCheck.Inline) && due(v.checkAt) {
-		return Step{Check, toCheck}, time.Time{}
+		return Step{ExpandAndMeasure, toCheck}, time.Time{}
 	}
 	return step, wake
 }
@@ -96,7 +96,7 @@ func (v *Volume) Begin(s Step) (needed bool) {
 		needed = s.Publication.request == Publish
 	case Republish:
 		needed = s.Publication.Ready()
-	case Unstage, Forget:
+	case Unstage, DeleteCheckpoint:
 		needed = len(v.Publications) == 0
 	default:
 		needed = true
@@ -121,13 +121,13 @@ func (v *Volume) affectedMount(s Step) *Mount {
 // RecordFailure records whether the driver's error for a step was final.
 func (v *Volume) RecordFailure(s Step, final bool) {
 	if s.Op == Publish {
-		s.Publication.Refused = final && !s.Publication.Target.Mounted
+		s.Publication.PublishRejected = final && !s.Publication.Target.Mounted
 	}
 }
 
-// Withdraw reverts Begin for a first Stage or Publish that failed permanently and left nothing at its path. As with the
+// RollBackIntent reverts Begin for a first Stage or Publish that failed permanently and left nothing at its path. As with the
 // kubelet, the driver is then not asked to undo it.
-func (v *Volume) Withdraw(s Step) {
+func (v *Volume) RollBackIntent(s Step) {
 	v.affectedMount(s).State = Absent
 	if s.Op == Publish && s.Publication.request == Unpublish { // the pod was deleted during the call
 		v.remove(s.Publication)
@@ -135,11 +135,11 @@ func (v *Volume) Withdraw(s Step) {
 }
 
 // End records the result of a step, even one that failed before Begin. mounted is whether the step's path is now a
-// mount point. A failed call leaves its path uncertain, unless Withdraw was called.
+// mount point. A failed call leaves its path uncertain, unless RollBackIntent was called.
 func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	u := s.Publication
 	switch {
-	case s.Op == Check:
+	case s.Op == ExpandAndMeasure:
 		v.checkAt = now.Add(Period)
 	case s.Op == Republish:
 		u.republishAt = now.Add(Period)
@@ -153,7 +153,7 @@ func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	case s.Op == Stage:
 		v.Staging.State, v.Staging.Mounted = Done, mounted
 	case s.Op == Publish:
-		u.Target.State, u.Target.Mounted, u.Refused, u.Err = Done, mounted, false, nil
+		u.Target.State, u.Target.Mounted, u.PublishRejected, u.Err = Done, mounted, false, nil
 		u.republishAt, v.checkAt = now.Add(Period), now
 		if u.request == Publish {
 			u.request = None

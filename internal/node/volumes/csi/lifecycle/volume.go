@@ -1,5 +1,5 @@
 // Package lifecycle decides which call a CSI volume needs next. It is pure: the caller supplies the time, stores the
-// record and calls the driver.
+// checkpoint and calls the driver.
 //
 // For each step from Next, the caller collects the arguments, calls Begin, stores the volume, calls the driver, calls End
 // and stores the volume again. A volume has one step at a time.
@@ -34,7 +34,7 @@ type Mount struct {
 	Mounted bool `json:"mounted,omitempty"`
 }
 
-// Volume is the record of one volume on this node. It holds references to Secrets, never their data.
+// Volume is the checkpoint of one volume on this node. It holds references to Secrets, never their data.
 type Volume struct {
 	Driver     string `json:"driver"`
 	Handle     string `json:"handle"`
@@ -62,9 +62,9 @@ type Publication struct {
 	Inline bool   `json:"inline,omitempty"`
 	Target Mount  `json:"target"`
 	Spec   Spec   `json:"spec"`
-	// Refused means that the target was never mounted and its last publish ended with a final error. If an interrupted call
+	// PublishRejected means that the target was never mounted and its last publish ended with a final error. If an interrupted call
 	// has left it uncertain, the driver is asked to unpublish it, but may refuse that too.
-	Refused bool `json:"refused,omitempty"`
+	PublishRejected bool `json:"refused,omitempty"`
 	// Err is the result of the last request.
 	Err error `json:"-"`
 
@@ -93,7 +93,7 @@ func (u *Publication) Ready() bool { return u.Target.State == Done && u.request 
 // Pending reports whether a request has no result yet.
 func (u *Publication) Pending() bool { return u.request != None }
 
-// SetBootID adapts a stored record to the current boot. Mounts of an earlier boot are gone, but the driver may have
+// SetBootID adapts a checkpoint to the current boot. Mounts of an earlier boot are gone, but the driver may have
 // other state, so they still have to be undone.
 func (v *Volume) SetBootID(boot string) {
 	if v.Boot == boot {

@@ -31,18 +31,19 @@ func statusOf(r podsync.Report, name string) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// newestInstance returns the attempt number of the latest container instance that ran, according to the runtime and the
-// persisted pod state. It falls back to logs, the attempts that have a log file.
-func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint32, ran bool) {
-	cr := r.Record.Container(name)
-	inst, seen := r.Observed.Latest(name)
+// latestAttempt returns the number of a container's latest attempt that ran, according to the runtime status
+// (r.Observed) and the checkpoint (r.Record). It falls back to logs, the attempts that have a log file.
+func latestAttempt(r podsync.Report, name string, logs []uint32) (attempt uint32, ran bool) {
+	saved := r.Record.Container(name)
+	latest, seen := r.Observed.Latest(name)
 	switch {
-	case seen && (cr.Exit == nil || inst.Attempt > cr.Exit.Attempt) && (inst.State == pod.StateRunning || inst.State == pod.StateExited):
-		return inst.Attempt, true
-	case !seen && cr.Running != "" && cr.Attempts > 0:
-		return cr.Attempts - 1, true // the runtime's status has not been queried yet
-	case cr.Exit != nil:
-		return cr.Exit.Attempt, true
+	case seen && (saved.Exit == nil || latest.Attempt > saved.Exit.Attempt) &&
+		(latest.State == pod.StateRunning || latest.State == pod.StateExited):
+		return latest.Attempt, true
+	case !seen && saved.Running != "" && saved.Attempts > 0:
+		return saved.Attempts - 1, true // the runtime's status has not been queried yet
+	case saved.Exit != nil:
+		return saved.Exit.Attempt, true
 	case len(logs) > 0:
 		return slices.Max(logs), true
 	}
@@ -53,22 +54,22 @@ func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint3
 func requestedAttempt(r podsync.Report, name string, previous bool, logs []uint32) (uint32, error) {
 	key := pod.KeyOf(r.Pod)
 	st := statusOf(r, name)
-	newest, ran := newestInstance(r, name, logs)
+	newest, ran := latestAttempt(r, name, logs)
 	if !previous {
 		if !ran {
 			return 0, waitingToStartError(r, name)
 		}
 		return newest, nil
 	}
-	cr := r.Record.Container(name)
+	saved := r.Record.Container(name)
 	if t := st.LastTerminationState.Terminated; t != nil {
-		for _, e := range []*pod.Exit{cr.Exit, cr.Previous} {
+		for _, e := range []*pod.Exit{saved.Exit, saved.Previous} {
 			if e != nil && strings.HasSuffix(t.ContainerID, "://"+e.ContainerID) {
 				return e.Attempt, nil
 			}
 		}
 	}
-	// An instance that is no longer recorded may still have a log.
+	// An attempt that is no longer in the checkpoint may still have a log.
 	older := slices.DeleteFunc(slices.Clone(logs), func(n uint32) bool { return ran && n >= newest })
 	if len(older) == 0 {
 		return 0, agentapi.NewStatusError(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
@@ -82,7 +83,7 @@ func waitingToStartError(r podsync.Report, name string) error {
 	switch w := statusOf(r, name).State.Waiting; {
 	case w != nil:
 		reason = w.Reason
-	case len(r.Waits) > 0:
+	case len(r.Waits) > 0: // the reasons why the pod's sync is blocked
 		reason = r.Waits[0].Reason
 	}
 	if reason == "" {
@@ -91,17 +92,17 @@ func waitingToStartError(r podsync.Report, name string) error {
 	return agentapi.NewStatusError(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
 }
 
-// instanceExited reports whether an instance has exited, as far as is known.
-func instanceExited(r podsync.Report, name string, attempt uint32) bool {
-	cr := r.Record.Container(name)
-	if cr.Exit != nil && cr.Exit.Attempt >= attempt {
+// attemptExited reports whether a container attempt has exited, as far as is known.
+func attemptExited(r podsync.Report, name string, attempt uint32) bool {
+	saved := r.Record.Container(name)
+	if saved.Exit != nil && saved.Exit.Attempt >= attempt {
 		return true
 	}
-	inst, seen := r.Observed.Latest(name)
+	latest, seen := r.Observed.Latest(name)
 	if !seen {
-		return cr.Running == "" // a recorded running container may not have been queried yet
+		return saved.Running == "" // the runtime's status may not have been queried yet
 	}
-	return inst.Attempt > attempt || (inst.Attempt == attempt && inst.State == pod.StateExited)
+	return latest.Attempt > attempt || (latest.Attempt == attempt && latest.State == pod.StateExited)
 }
 
 // containerFinished reports whether a container will not be restarted.
