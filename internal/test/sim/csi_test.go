@@ -226,7 +226,7 @@ func (n *csiNode) reconcile(v *csiVolume) {
 		s.Op == lifecycle.Publish && s.Publication.Target.State == lifecycle.Absent
 	finish := func(err error) {
 		if first && errors.Is(err, errFinal) {
-			v.Withdraw(s) // the call had no effect, so it needs no cleanup
+			v.RollBackIntent(s)
 		}
 		v.End(n.w.monotonic(), s, n.driver.mounts, err)
 		n.afterCrashPoint(func() {
@@ -238,13 +238,13 @@ func (n *csiNode) reconcile(v *csiVolume) {
 	}
 	n.afterCrashPoint(func() {
 		switch isTeardown := s.Op == lifecycle.Unpublish || s.Publication == nil; {
-		case !driver.Registered && s.Op != lifecycle.Forget:
+		case !driver.Registered && s.Op != lifecycle.DeleteCheckpoint:
 			finish(errors.New("the driver is not registered"))
 		case !isTeardown && !n.driver.attached[v.Handle]:
 			finish(errors.New("the volume is not attached"))
 		case !v.Begin(s):
 			next()
-		case s.Op == lifecycle.Forget:
+		case s.Op == lifecycle.DeleteCheckpoint:
 			delete(n.records, v.Handle)
 			delete(n.volumes, v.Handle)
 		case n.store(v) != nil:
