@@ -49,7 +49,7 @@ func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
 	}
 }
 
-// Pulling implements runtime.ImageAccess. A failure to save the pin does not block the pull.
+// Pulling implements runtime.ImageAccess. A failure to save the image's containerd labels does not block the pull.
 func (s *Sources) Pulling(ctx context.Context, image, currentRef string) error {
 	if currentRef != "" {
 		s.pins.save(ctx, image)

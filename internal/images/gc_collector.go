@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// GCPeriod is the interval of image garbage collection. gcRetry applies instead while the pods are unknown or the
-// runtime is unavailable.
+// GCPeriod is the interval of image garbage collection. gcRetry applies instead until all pod sources have synced, and
+// while the runtime is unavailable.
 const (
 	GCPeriod = 5 * time.Minute
 	gcRetry  = 5 * time.Second
@@ -134,14 +134,14 @@ func (c *garbageCollector) load() error {
 	if c.history != nil {
 		return nil
 	}
-	notes, err := store.Collection[map[string]ImageUse](kindImageUse).Load(c.Store)
-	if notes == nil {
+	entries, err := store.Collection[map[string]ImageUse](kindImageUse).Load(c.Store)
+	if entries == nil {
 		return fmt.Errorf("cannot collect images: %w", err)
 	} else if err != nil {
 		klog.ErrorS(err, "Cannot decode the image usage history; treating all images as new")
 	}
 	c.history = map[string]ImageUse{}
-	maps.Copy(c.history, notes[keyImageUse])
+	maps.Copy(c.history, entries[keyImageUse])
 	return nil
 }
 

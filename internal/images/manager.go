@@ -40,10 +40,10 @@ type Manager struct {
 	prepuller *prepuller
 	collector *garbageCollector
 	purges    chan chan<- error
-	// updates are the images that pending pod updates need.
-	updates            atomic.Pointer[map[string]pod.ImageNeed]
+	// updateImages are the images that pending pod updates need.
+	updateImages       atomic.Pointer[map[string]pod.ImageNeed]
 	prepullListChanged chan struct{} // signals a change of the pre-pull list
-	pulled             chan struct{} // see StatesChanged
+	statesChanged      chan struct{} // see StatesChanged
 
 	// PrepullsChanged is notified when the set of pre-pulled images or their state changes.
 	PrepullsChanged host.Broadcast
@@ -56,9 +56,9 @@ func New(
 ) *Manager {
 	m := &Manager{
 		Sources: s, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(),
-		purges: make(chan chan<- error), prepullListChanged: make(chan struct{}, 1), pulled: make(chan struct{}, 1),
+		purges: make(chan chan<- error), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
 	}
-	m.updates.Store(&map[string]pod.ImageNeed{})
+	m.updateImages.Store(&map[string]pod.ImageNeed{})
 	m.prepuller = m.newPrepuller()
 	m.collector = m.newCollector(counts, removeDead)
 	return m

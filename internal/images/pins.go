@@ -39,12 +39,12 @@ func (p pins) save(ctx context.Context, name string) {
 
 // restore reapplies the stored labels. After a failure, the next pull or restart tries again.
 func (p pins) restore(ctx context.Context, name string) {
-	notes, err := store.Collection[local.SavedLabels](kindSavedLabels).Load(p.store)
-	if notes[name] == nil {
+	entries, err := store.Collection[local.SavedLabels](kindSavedLabels).Load(p.store)
+	if entries[name] == nil {
 		p.log(name, err)
 		return
 	}
-	err = p.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.Restore(ctx, name, notes[name]) })
+	err = p.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.Restore(ctx, name, entries[name]) })
 	if err == nil {
 		err = p.store.SaveEntries(kindSavedLabels, nil, []string{name})
 	}
@@ -59,12 +59,12 @@ func (pins) log(name string, err error) {
 
 // pending returns the images whose labels have not been restored.
 func (p pins) pending() []string {
-	notes, err := p.store.LoadEntries(kindSavedLabels)
+	entries, err := p.store.LoadEntries(kindSavedLabels)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the saved image pins")
 	}
 	var names []string
-	for name := range notes {
+	for name := range entries {
 		names = append(names, name)
 	}
 	return names

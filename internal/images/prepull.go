@@ -36,9 +36,9 @@ type prepuller struct {
 	Concurrent func(image string) bool
 	// MayPull reports whether any other image can be pulled now without delaying a pod's pull.
 	MayPull func() bool
-	// Pull ensures that an image is present, and reports whether it pulled. fresh is true until the first success
+	// Pull ensures that an image is present, and reports whether it pulled. firstPull is true until the first success
 	// since the agent started or the image was listed; after that, only a missing image is pulled.
-	Pull func(ctx context.Context, image string, fresh bool) (pulled bool, err error)
+	Pull func(ctx context.Context, image string, firstPull bool) (pulled bool, err error)
 	// OnPulled and OnFailed are called after a successful and a failed pull.
 	OnPulled func(image string)
 	OnFailed func(image string, err error)
@@ -157,12 +157,12 @@ func (p *prepuller) start(ctx context.Context, e *prepullEntry) {
 		e.state = prepullPulling
 		p.publish()
 	}
-	r, fresh := prepullResult{entry: e, serial: !p.Concurrent(e.image)}, !e.succeeded
+	r, firstPull := prepullResult{entry: e, serial: !p.Concurrent(e.image)}, !e.succeeded
 	ctx, e.cancel = context.WithCancel(ctx)
 	p.running++
 	p.serial = p.serial || r.serial
 	go func() {
-		r.pulled, r.err = p.Pull(ctx, e.image, fresh)
+		r.pulled, r.err = p.Pull(ctx, e.image, firstPull)
 		p.results <- r
 	}()
 }

@@ -17,8 +17,8 @@ import (
 func (m *Manager) newPrepuller() *prepuller {
 	return &prepuller{
 		Images: m.prepullImages, Changed: m.Config.Notify(m.prepullListChanged), MayPull: m.mayPrepull, Pull: m.prepull,
-		Concurrent:    func(image string) bool { return (*m.updates.Load())[image].Pod != nil },
-		OnStateChange: func() { host.Notify(m.pulled); m.PrepullsChanged.Notify() },
+		Concurrent:    func(image string) bool { return (*m.updateImages.Load())[image].Pod != nil },
+		OnStateChange: func() { host.Notify(m.statesChanged); m.PrepullsChanged.Notify() },
 		OnPulled: func(image string) {
 			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pre-pulled image %q", image))
 		},
@@ -32,7 +32,7 @@ func (m *Manager) newPrepuller() *prepuller {
 // prepullImages returns the images to pre-pull: the configured ones, and those of pending pod updates.
 func (m *Manager) prepullImages() []string {
 	out := slices.Clone(m.Config.Load().PrepullImages)
-	for _, image := range slices.Sorted(maps.Keys(*m.updates.Load())) {
+	for _, image := range slices.Sorted(maps.Keys(*m.updateImages.Load())) {
 		if !slices.Contains(out, image) {
 			out = append(out, image)
 		}
@@ -46,8 +46,8 @@ func (m *Manager) mayPrepull() bool {
 }
 
 // prepull pulls one image. The pull for a pod's update is queued and reported like the pod's own.
-func (m *Manager) prepull(ctx context.Context, image string, fresh bool) (pulled bool, err error) {
-	need := (*m.updates.Load())[image]
+func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pulled bool, err error) {
+	need := (*m.updateImages.Load())[image]
 	if need.Never {
 		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
 			return false, err
@@ -57,7 +57,7 @@ func (m *Manager) prepull(ctx context.Context, image string, fresh bool) (pulled
 	auths, _ := m.secretAuths(need.Secrets, image) // the pods report invalid secrets
 	if need.Pod != nil {
 		c := &corev1.Container{Image: image, ImagePullPolicy: corev1.PullIfNotPresent}
-		if need.Always && fresh { // verify registry access, which the pod needs to start even with a local copy
+		if need.Always && firstPull { // verify registry access, which the pod needs to start even with a local copy
 			c.ImagePullPolicy = corev1.PullAlways
 		}
 		found, err := m.pullWith(ctx, need.Pod, c, auths, func() {
@@ -69,14 +69,14 @@ func (m *Manager) prepull(ctx context.Context, image string, fresh bool) (pulled
 		eventType, reason := eventOf(kind)
 		m.Events.Node(eventType, reason, message)
 	})()
-	found, err := m.runtime.PrePullImage(ctx, image, auths, fresh)
+	found, err := m.runtime.PrePullImage(ctx, image, auths, firstPull)
 	return err == nil && !found.Present, err
 }
 
 // RetryUpdates ends the back-off of failed pulls if an image that an update waits for has appeared.
 func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) bool) {
 	for _, s := range m.Prepulls() {
-		if need, waits := (*m.updates.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
+		if need, waits := (*m.updateImages.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
 			host.Notify(m.prepullListChanged)
 		}
 	}
@@ -88,15 +88,15 @@ func (m *Manager) SetUpdateImages(images map[string]pod.ImageNeed) {
 		return a.Never == b.Never && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
 			(!a.Always || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
 	}
-	if !maps.EqualFunc(images, *m.updates.Load(), same) {
-		m.updates.Store(&images)
+	if !maps.EqualFunc(images, *m.updateImages.Load(), same) {
+		m.updateImages.Store(&images)
 		m.PrepullsChanged.Notify()
 		host.Notify(m.prepullListChanged)
 	}
 }
 
 // StatesChanged signals that the result of States may have changed.
-func (m *Manager) StatesChanged() <-chan struct{} { return m.pulled }
+func (m *Manager) StatesChanged() <-chan struct{} { return m.statesChanged }
 
 // Prepulls returns the state of each pre-pulled image.
 func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }

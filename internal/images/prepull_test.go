@@ -47,10 +47,10 @@ func (r *fakeRegistry) takeLog() (out []string) {
 	return out
 }
 
-func (r *fakeRegistry) pull(ctx context.Context, image string, fresh bool) (bool, error) {
+func (r *fakeRegistry) pull(ctx context.Context, image string, firstPull bool) (bool, error) {
 	var took time.Duration
 	r.do(func() {
-		r.logf("%s %v", image, fresh)
+		r.logf("%s %v", image, firstPull)
 		r.inFlight++
 		require.Equal(r.t, 1, r.inFlight, "pulls must be serial")
 		took = r.took
@@ -104,8 +104,8 @@ func withPrepuller(t *testing.T, r *fakeRegistry, test func(p *prepuller, change
 	})
 }
 
-// TestPuller checks that images are pulled serially in order, and rechecked periodically.
-func TestPuller(t *testing.T) {
+// TestPrepuller checks that images are pulled serially in order, and rechecked periodically.
+func TestPrepuller(t *testing.T) {
 	r := &fakeRegistry{list: []string{"a", "b"}, took: 3 * time.Second}
 	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
@@ -127,8 +127,8 @@ func TestPuller(t *testing.T) {
 	})
 }
 
-// TestPullerBackoff checks that back-off is per image, and that a configuration change resets it.
-func TestPullerBackoff(t *testing.T) {
+// TestPrepullerBackoff checks that back-off is per image, and that a configuration change resets it.
+func TestPrepullerBackoff(t *testing.T) {
 	r := &fakeRegistry{list: []string{"a", "b"}, pullErrors: map[string]error{"a": errors.New("no network")}}
 	withPrepuller(t, r, func(p *prepuller, change func(...string)) {
 		change("a", "b")
@@ -152,8 +152,8 @@ func TestPullerBackoff(t *testing.T) {
 	})
 }
 
-// TestPullerYieldsToPods checks that no pre-pull starts while pods wait for pulls.
-func TestPullerYieldsToPods(t *testing.T) {
+// TestPrepullerYieldsToPods checks that no pre-pull starts while pods wait for pulls.
+func TestPrepullerYieldsToPods(t *testing.T) {
 	r := &fakeRegistry{list: []string{"a"}, busy: true}
 	withPrepuller(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
@@ -165,8 +165,8 @@ func TestPullerYieldsToPods(t *testing.T) {
 	})
 }
 
-// TestPullerSkipsDeferredImage checks that a deferred image does not block others.
-func TestPullerSkipsDeferredImage(t *testing.T) {
+// TestPrepullerSkipsDeferredImage checks that a deferred image does not block others.
+func TestPrepullerSkipsDeferredImage(t *testing.T) {
 	r := &fakeRegistry{list: []string{"a", "b"}, busy: true, update: "b"}
 	withPrepuller(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)

@@ -27,7 +27,7 @@ type Store interface {
 const (
 	kindIntent = "ImagePullIntent" // by image name
 	kindRecord = "ImagePullRecord" // by image ID
-	metaSalt   = "pullRecordSalt"
+	saltKey    = "pullRecordSalt"
 )
 
 // intent marks a started pull. pulls counts the running pulls of the name, and is zero after a restart.
@@ -60,7 +60,7 @@ func Open(s, async Store, now func() pod.Timestamp) (*Manager, error) {
 		records: map[string]Record{},
 	}
 	var failed error
-	if k.salt, failed = s.RandomKey(metaSalt); failed != nil {
+	if k.salt, failed = s.RandomKey(saltKey); failed != nil {
 		failed = fmt.Errorf("cannot store the key for credential hashes: %w", failed)
 	}
 	intents, intentsErr := store.Collection[intent](kindIntent).Load(s)
@@ -125,7 +125,7 @@ func (k *Manager) Begin(image, before string) error {
 	return nil
 }
 
-// Done records a successful pull. by is nil for an anonymous pull or the node's credentials. If the write fails, the
+// Done records a successful pull. pulledWith is nil for an anonymous pull or the node's credentials. If the write fails, the
 // intent remains.
 func (k *Manager) Done(image, ref string, pulledWith *Credential) error {
 	if err := k.put(ref, image, pulledWith); err != nil {
