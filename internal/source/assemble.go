@@ -14,7 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// setBuilder holds the last set of a source, and builds the next by applying the changed objects.
+// setBuilder holds a source's last desired state (an objects.Set), and builds the next by applying the changed objects.
+// An origin is the manifest file or URL that defines an object.
 type setBuilder struct {
 	last objects.Set // without problems
 	// byID indexes the objects of last. Only a Namespace can have several copies.
@@ -30,7 +31,7 @@ type setBuilder struct {
 func newSetBuilder() setBuilder {
 	return setBuilder{
 		byID: map[id][]objects.Object{}, owner: map[id]string{},
-		budget: workloadBudget{admitted: map[id]objects.Object{}, stored: map[id]objects.Object{}},
+		budget: workloadBudget{admitted: map[id]objects.Object{}, checkpointed: map[id]objects.Object{}},
 	}
 }
 
@@ -59,7 +60,7 @@ func (h *lastGoodStore) buildSet(extra ...objects.Problem) objects.Set {
 	return s
 }
 
-// resolve returns the definitions of an object to deliver, and adds a problem to s for each skipped or duplicate one.
+// resolve returns the definitions of an object to use, and adds a problem to s for each skipped or duplicate one.
 func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) {
 	definedIn := h.definedIn[i]
 	if len(definedIn) == 0 {

@@ -36,7 +36,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 			}
 		}
 		fresh := newLastGoodStore(objects.FileSource, nil)
-		fresh.owner, fresh.budget.stored = maps.Clone(h.owner), maps.Clone(h.budget.admitted) // the only state that depends on earlier updates
+		fresh.owner, fresh.budget.checkpointed = maps.Clone(h.owner), maps.Clone(h.budget.admitted) // the only state that depends on earlier updates
 		for name, o := range h.origins {
 			fresh.put(name, o)
 		}

@@ -29,7 +29,7 @@ func CompatibilityWarnings(all []objects.Object, podAPIAccess bool) []objects.Pr
 }
 
 // compatChecker tracks the objects that behave differently than in a cluster. The zero value reports nothing, which is
-// correct if there is no apis.StoredOnlyObject.
+// correct without stored-only objects: those of kinds that nodelet does not reconcile, such as Ingress.
 type compatChecker struct {
 	policy          rbac.Policy
 	kinds           map[string]bool // built in, or defined by a CustomResourceDefinition

@@ -48,8 +48,8 @@ func TestCompatibilityWarnings(t *testing.T) {
 	} {
 		h := newLastGoodStore(objects.FileSource, nil)
 		h.podAPIAccess = tt.access
-		deliver(h, "/pod", document("v1", "Pod", "p", "containers: [{name: c, image: i, ports: [{name: http, containerPort: 80}]}]"))
-		problems := deliver(h, "/m", tt.text).Problems
+		loadManifest(h, "/pod", document("v1", "Pod", "p", "containers: [{name: c, image: i, ports: [{name: http, containerPort: 80}]}]"))
+		problems := loadManifest(h, "/m", tt.text).Problems
 		require.Len(t, problems, min(len(tt.want), 1), tt.text)
 		require.Contains(t, messages(problems), tt.want)
 		require.True(t, tt.want == "" || problems[0].Warning())
@@ -58,13 +58,13 @@ func TestCompatibilityWarnings(t *testing.T) {
 
 func TestApplicationsMayDuplicateAStoredOnlyObject(t *testing.T) {
 	h := newLastGoodStore(objects.FileSource, nil)
-	first := deliver(h, "/b", role("r", "verbs: [get], resources: [pods]")).Objects
+	first := loadManifest(h, "/b", role("r", "verbs: [get], resources: [pods]")).Objects
 	require.Len(t, first, 1)
-	require.Empty(t, deliver(h, "/a", role("r", "resources: [pods], verbs: [get]")).Problems)
-	s := deliver(h, "/a", role("r", "resources: [secrets], verbs: [get]"))
+	require.Empty(t, loadManifest(h, "/a", role("r", "resources: [pods], verbs: [get]")).Problems)
+	s := loadManifest(h, "/a", role("r", "resources: [secrets], verbs: [get]"))
 	require.Contains(t, messages(s.Problems), "differs from its copy in /b")
 	require.Equal(t, first, s.Objects)
-	require.Equal(t, first, deliver(h, "/b", "{").Objects, "the last good version stays")
+	require.Equal(t, first, loadManifest(h, "/b", "{").Objects, "the last good version stays")
 	h.forget("/b")
 	require.Equal(t, "/a", h.buildSet().Objects[0].GetAnnotations()[pod.OriginAnnotation])
 }

@@ -47,14 +47,14 @@ func TestRunRecognizesADeletion(t *testing.T) {
 	for range 20 {
 		write(t, deleted, manifest("deleted", "i"))
 		write(t, vanished, manifest("vanished", "i"))
-		waitForSet(t, out, "deleted=i vanished=i")
+		waitForUpdate(t, out, "deleted=i vanished=i")
 		require.NoError(t, os.Remove(vanished))
 		require.NoError(t, os.Rename(deleted, atomicfile.DeletedName(deleted)))
 		switch summary(<-out) {
 		case "vanished=i":
 			return
 		case "deleted=i":
-			waitForSet(t, out, "")
+			waitForUpdate(t, out, "")
 		}
 	}
 	t.Fatal("the removal delay was applied to a file deleted by the CLI")

@@ -33,8 +33,8 @@ func TestInvalidEndpointsKeepLastGoodVersion(t *testing.T) {
 		{"ports[0].port", endpointSlice(endpoint, "{port: 65616}")},
 	} {
 		h := newLastGoodStore(objects.FileSource, nil)
-		require.Empty(t, deliver(h, "/m", endpoints("db", address, port)+endpointSlice(endpoint, port)).Problems)
-		s := deliver(h, "/m", c.text)
+		require.Empty(t, loadManifest(h, "/m", endpoints("db", address, port)+endpointSlice(endpoint, port)).Problems)
+		s := loadManifest(h, "/m", c.text)
 		require.NotEmpty(t, s.Problems, c.field)
 		require.Equal(t, c.field, s.Problems[0].Field)
 		require.True(t, s.Problems[0].KeptLastGood, c.field)

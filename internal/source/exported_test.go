@@ -18,14 +18,14 @@ import (
 func TestControlledObjects(t *testing.T) {
 	web := deployment("web, namespace: shop", 2, "i")
 	h := newLastGoodStore(objects.FileSource, nil)
-	require.Equal(t, "!Skipped", summary(deliver(h, "/m", exported+web)))
-	require.Len(t, deliver(h, "/m", exported+deployment("web", 2, "i")).Pods, 1, "a Deployment in another namespace is not the pod's controller")
-	require.Equal(t, "!Skipped", summary(deliver(h, "/other", web)))
+	require.Equal(t, "!Skipped", summary(loadManifest(h, "/m", exported+web)))
+	require.Len(t, loadManifest(h, "/m", exported+deployment("web", 2, "i")).Pods, 1, "a Deployment in another namespace is not the pod's controller")
+	require.Equal(t, "!Skipped", summary(loadManifest(h, "/other", web)))
 
 	job := document("batch/v1", "Job", "j, ownerReferences: [{apiVersion: batch/v1, kind: CronJob, name: absent, uid: u, controller: true}]", jobTemplate)
 	h = newLastGoodStore(objects.FileSource, nil)
-	require.Empty(t, deliver(h, "/m", job+"status: {conditions: [{type: Failed, status: 'True'}]}").Workloads)
-	orphan := deliver(h, "/m", job).Workloads[0]
+	require.Empty(t, loadManifest(h, "/m", job+"status: {conditions: [{type: Failed, status: 'True'}]}").Workloads)
+	orphan := loadManifest(h, "/m", job).Workloads[0]
 	owner, _ := apps.OwnerOf(workload.Decide(workload.Input{Workload: orphan}).Pods[0])
 	require.Equal(t, apps.KeyOf(orphan), owner, "a Job without its CronJob owns its pods")
 }
@@ -56,7 +56,7 @@ func TestRealExport(t *testing.T) {
 	require.Eventually(t, func() bool { return len(strings.Fields(kubectl("", "get ep,endpointslices -o name"))) == 6 }, time.Minute, 500*time.Millisecond)
 
 	for _, format := range []string{"yaml", "json --show-managed-fields"} {
-		s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", kubectl("", "get all,pv,pvc,ep,endpointslices -o "+format))
+		s := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", kubectl("", "get all,pv,pvc,ep,endpointslices -o "+format))
 		for _, p := range s.Problems {
 			require.True(t, p.IsInformational() && !p.Warning(), p.Message)
 		}

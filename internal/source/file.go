@@ -17,7 +17,7 @@ type File struct {
 	Path string
 	// ScanPeriod is the period of the full directory listing. The default is 20 s.
 	ScanPeriod time.Duration
-	// LastGood are the objects delivered before the agent restarted, by origin. They are used in place of broken files.
+	// LastGood are the objects loaded before the agent restarted, by file path. They are used in place of broken files.
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
@@ -25,7 +25,7 @@ type File struct {
 	problems
 	rescans latestValue[time.Duration]
 	syncs   latestValue[struct{}]
-	synced  atomic.Pointer[time.Time] // start of the last complete scan whose set was delivered
+	synced  atomic.Pointer[time.Time] // start of the last complete scan whose result was received
 	// newWatcher and parse replace the watcher and the parser in tests.
 	newWatcher func() (watcher, error)
 	parse      func(source, origin string, data []byte) parsedManifest
@@ -60,8 +60,9 @@ const (
 // Rescan triggers a full scan and sets the period of later ones.
 func (f *File) Rescan(period time.Duration) { f.rescans.put(period) }
 
-// Run sends the set after each change until ctx is done. A newer set replaces one that has not been received, so a slow
-// receiver never delays scans. A missing directory is an empty set; an unreadable one keeps the last set.
+// Run sends the full set of objects after each change until ctx is done. A newer set replaces one that has not been
+// received, so a slow receiver never delays scans. A missing directory is an empty set; an unreadable one keeps the
+// last set.
 func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	if !filepath.IsAbs(f.Path) {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)

@@ -53,7 +53,8 @@ func start(t *testing.T, r runner) chan objects.Set {
 	return out
 }
 
-// summary formats a set as "name=image" for each pod and "!Reason" for each problem. "(kept)" marks KeptLastGood.
+// summary formats a source's update as "name=image" for each pod and "!Reason" for each problem. "(kept)" marks
+// KeptLastGood.
 func summary(s objects.Set) string {
 	var b strings.Builder
 	for _, p := range s.Pods {
@@ -69,8 +70,8 @@ func summary(s objects.Set) string {
 	return strings.TrimSpace(b.String())
 }
 
-// waitForSet receives sets until one has the given summary.
-func waitForSet(t *testing.T, out <-chan objects.Set, want string) objects.Set {
+// waitForUpdate receives updates until one has the given summary.
+func waitForUpdate(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	t.Helper()
 	deadline := time.After(testTimeout)
 	last := "no set"
@@ -86,8 +87,8 @@ func waitForSet(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	}
 }
 
-// requireNoSet fails if a set that matches bad arrives within d.
-func requireNoSet(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objects.Set) bool) {
+// requireNoUpdate fails if an update that matches bad arrives within d.
+func requireNoUpdate(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objects.Set) bool) {
 	t.Helper()
 	end := time.After(d)
 	for {
@@ -102,7 +103,7 @@ func requireNoSet(t *testing.T, out <-chan objects.Set, d time.Duration, bad fun
 	}
 }
 
-func anySet(objects.Set) bool { return true }
+func anyUpdate(objects.Set) bool { return true }
 
 // TestDirectory covers the choice of files, and files with several documents.
 func TestDirectory(t *testing.T) {
@@ -152,24 +153,24 @@ func TestLastGoodStays(t *testing.T) {
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("a", "one")+"---\n"+manifest("b", "one"))
 	out := start(t, &File{Path: dir})
-	waitForSet(t, out, "a=one b=one")
+	waitForUpdate(t, out, "a=one b=one")
 
 	write(t, file, manifest("a", "two")+"---\n"+strings.Replace(manifest("b", "two"), "spec:", "spec:\n  schedulingGates: [{name: wait}]", 1))
-	s := waitForSet(t, out, "a=two b=one !Unsupported(kept)")
+	s := waitForUpdate(t, out, "a=two b=one !Unsupported(kept)")
 	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force`, s.Problems[0].Message)
 	require.Empty(t, s.IncompleteOrigins, "all objects in the file were identified")
 
 	write(t, file, manifest("a", "three")+"---\n{broken")
-	s = waitForSet(t, out, "a=three b=one !Syntax(kept)")
+	s = waitForUpdate(t, out, "a=three b=one !Syntax(kept)")
 	require.Equal(t, []string{file}, s.IncompleteOrigins)
 
 	write(t, file, "")
-	waitForSet(t, out, "a=three b=one !Empty(kept)")
+	waitForUpdate(t, out, "a=three b=one !Empty(kept)")
 
 	write(t, file, manifest("a", "four"))
-	waitForSet(t, out, "a=four")
+	waitForUpdate(t, out, "a=four")
 	require.NoError(t, os.Remove(file))
-	waitForSet(t, out, "")
+	waitForUpdate(t, out, "")
 }
 
 // TestOtherKinds checks that kinds other than Pod are not errors.
@@ -178,13 +179,13 @@ func TestOtherKinds(t *testing.T) {
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("a", "i")+"---\napiVersion: v1\nkind: Ingress\nmetadata: {name: web}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: old}\n---\nkind: PodDisruptionBudget\napiVersion: policy/v1\nmetadata: {name: reader}\n")
 	out := start(t, &File{Path: dir})
-	s := waitForSet(t, out, "a=i !NeedsCluster !WithoutEffect")
+	s := waitForUpdate(t, out, "a=i !NeedsCluster !WithoutEffect")
 	require.Equal(t, file+`: no effect on one node: Namespace old, PodDisruptionBudget reader`, s.Problems[1].Message)
 	require.Contains(t, s.Problems[0].Message, file+": Ingress web: ignored")
 	require.True(t, s.Problems[0].IsInformational())
 	require.Empty(t, s.IncompleteOrigins)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))
-	waitForSet(t, out, "a=i !Kind")
+	waitForUpdate(t, out, "a=i !Kind")
 }
 
 // TestSlowFile checks that a file that is slow to parse keeps its pods and delays no other file. Files that disappear
@@ -200,14 +201,14 @@ func TestSlowFile(t *testing.T) {
 		}
 		return parse(source, origin, data)
 	}})
-	waitForSet(t, out, "slow=one")
+	waitForUpdate(t, out, "slow=one")
 	write(t, slow, manifest("slow", "two"))
 	write(t, next, manifest("next", "i"))
-	waitForSet(t, out, "next=i slow=one")
+	waitForUpdate(t, out, "next=i slow=one")
 	require.NoError(t, os.Remove(next))
-	requireNoSet(t, out, 2*removalDelay, anySet)
+	requireNoUpdate(t, out, 2*removalDelay, anyUpdate)
 	close(done)
-	waitForSet(t, out, "slow=two")
+	waitForUpdate(t, out, "slow=two")
 }
 
 // The file that first defined an object keeps it, regardless of the order of file names.
@@ -215,14 +216,14 @@ func TestDuplicates(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "m.yaml"), manifest("p", "m"))
 	out := start(t, &File{Path: dir})
-	waitForSet(t, out, "p=m")
+	waitForUpdate(t, out, "p=m")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a"))
-	s := waitForSet(t, out, "p=m !Duplicate")
+	s := waitForUpdate(t, out, "p=m !Duplicate")
 	require.Equal(t, fmt.Sprintf("cannot use Pod default/p of %s/a.yaml: %s/m.yaml already defines it; remove or rename one of them", dir, dir), s.Problems[0].Message)
 	require.NoError(t, os.Remove(filepath.Join(dir, "m.yaml")))
-	waitForSet(t, out, "p=a")
+	waitForUpdate(t, out, "p=a")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a")+"---\n"+manifest("p", "b"))
-	s = waitForSet(t, out, "p=a !Duplicate")
+	s = waitForUpdate(t, out, "p=a !Duplicate")
 	require.Contains(t, s.Problems[0].Message, "the first is at line 1")
 }
 
@@ -231,7 +232,7 @@ func TestRenamedFile(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "i"))
 	out := start(t, &File{Path: dir})
-	waitForSet(t, out, "p=i")
+	waitForUpdate(t, out, "p=i")
 	require.NoError(t, os.Rename(filepath.Join(dir, "a.yaml"), filepath.Join(dir, "b.yaml")))
 	for {
 		s := <-out
@@ -248,7 +249,7 @@ func TestMoveAwayThenWrite(t *testing.T) {
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("p", "one"))
 	out := start(t, &File{Path: dir})
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	require.NoError(t, os.Rename(file, file+"~"))
 	f, err := os.Create(file)
 	require.NoError(t, err)
@@ -267,16 +268,16 @@ func TestMoveAwayThenWrite(t *testing.T) {
 func TestHalfWritten(t *testing.T) {
 	dir := t.TempDir()
 	out := start(t, &File{Path: dir})
-	waitForSet(t, out, "")
+	waitForUpdate(t, out, "")
 	f, err := os.Create(filepath.Join(dir, "a.yaml"))
 	require.NoError(t, err)
 	_, err = f.WriteString(manifest("p", "i"))
 	require.NoError(t, err)
-	requireNoSet(t, out, 300*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 300*time.Millisecond, anyUpdate)
 	_, err = f.WriteString("  - {name: second, image: i}\n")
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	s := waitForSet(t, out, "p=i")
+	s := waitForUpdate(t, out, "p=i")
 	require.Len(t, s.Pods[0].Spec.Containers, 2)
 }
 
@@ -303,9 +304,9 @@ func TestConfigMapSymlinkUpdate(t *testing.T) {
 	version("..1", "one")
 	require.NoError(t, os.Symlink("..data/a.yaml", filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	version("..2", "two")
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 }
 
 // A change to a symlink's target outside the directory is detected.
@@ -314,59 +315,59 @@ func TestLinkTarget(t *testing.T) {
 	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(targetDir, "real.yaml"), filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "two"))
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 	require.NoError(t, os.Remove(filepath.Join(targetDir, "real.yaml")))
-	waitForSet(t, out, "p=two !Unreadable(kept)")
+	waitForUpdate(t, out, "p=two !Unreadable(kept)")
 }
 
 // A path that does not exist is an empty set; it may appear later.
 func TestMissing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "manifests")
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
-	waitForSet(t, out, "!Missing")
+	waitForUpdate(t, out, "!Missing")
 	next := filepath.Join(filepath.Dir(dir), "next")
 	require.NoError(t, os.Mkdir(next, 0o700))
 	write(t, filepath.Join(next, "a.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Rename(next, dir))
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "two"))
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 	require.NoError(t, os.RemoveAll(dir))
-	waitForSet(t, out, "!Missing")
+	waitForUpdate(t, out, "!Missing")
 }
 
 func TestMissingAncestors(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b", "c")
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
-	waitForSet(t, out, "!Missing")
+	waitForUpdate(t, out, "!Missing")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "one"))
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "two"))
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 }
 
 // A symlink that is created later is followed too.
 func TestSymlinkCreatedAfterStart(t *testing.T) {
 	dir, targetDir := t.TempDir(), t.TempDir()
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
-	waitForSet(t, out, "")
+	waitForUpdate(t, out, "")
 	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(targetDir, "real.yaml"), filepath.Join(dir, "a.yaml")))
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	write(t, filepath.Join(targetDir, "real.yaml"), manifest("p", "two"))
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 }
 
 func TestSingleFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pods")
 	write(t, file, manifest("p", "one"))
 	out := start(t, &File{Path: file, ScanPeriod: time.Hour})
-	waitForSet(t, out, "p=one")
+	waitForUpdate(t, out, "p=one")
 	write(t, file, manifest("p", "two"))
-	waitForSet(t, out, "p=two")
+	waitForUpdate(t, out, "p=two")
 }
 
 // INV-6: an unreadable path is not an empty set. The test uses a symlink loop, because root ignores permissions.
@@ -375,7 +376,7 @@ func TestUnreadable(t *testing.T) {
 	require.NoError(t, os.Symlink("m", dir))
 	f := &File{Path: dir, ScanPeriod: 20 * time.Millisecond}
 	out := start(t, f)
-	requireNoSet(t, out, 300*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 300*time.Millisecond, anyUpdate)
 	require.Equal(t, "Unreadable", f.Problems()[0].Reason)
 	good := filepath.Join(filepath.Dir(dir), "good")
 	require.NoError(t, os.Mkdir(good, 0o700))
@@ -385,9 +386,9 @@ func TestUnreadable(t *testing.T) {
 		require.NoError(t, os.Rename(dir+".new", dir))
 	}
 	swap("good")
-	waitForSet(t, out, "p=i")
+	waitForUpdate(t, out, "p=i")
 	swap("m")
-	waitForSet(t, out, "p=i !Unreadable(kept)")
+	waitForUpdate(t, out, "p=i !Unreadable(kept)")
 }
 
 func TestUnreadableFileTypes(t *testing.T) {
@@ -450,10 +451,10 @@ func TestInotifyLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			out := start(t, &File{Path: dir, ScanPeriod: time.Hour, newWatcher: open})
-			s := waitForSet(t, out, "!NoEvents")
+			s := waitForUpdate(t, out, "!NoEvents")
 			require.Contains(t, s.Problems[0].Message, "an inotify limit is reached")
 			write(t, filepath.Join(dir, "a.yaml"), manifest("p", "i"))
-			waitForSet(t, out, "p=i !NoEvents")
+			waitForUpdate(t, out, "p=i !NoEvents")
 		})
 	}
 }
@@ -469,10 +470,10 @@ func TestLatestWins(t *testing.T) {
 		time.Sleep(30 * time.Millisecond)
 	}
 	require.Eventually(t, func() bool { return summary(<-out) == "p=i4" }, testTimeout, 50*time.Millisecond)
-	requireNoSet(t, out, 200*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
 	now := time.Now()
 	require.NoError(t, os.Chtimes(file, now, now))
-	requireNoSet(t, out, 200*time.Millisecond, anySet) // an equal set is not sent again
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate) // an equal set is not sent again
 }
 
 func TestRelativePath(t *testing.T) {

@@ -36,7 +36,7 @@ func statefulSet(name, more string, claims ...string) string {
 	return document("apps/v1", "StatefulSet", name, more+selector+template+", volumeClaimTemplates: ["+strings.Join(claims, ",")+"]")
 }
 
-func deliver(h *lastGoodStore, origin, text string) objects.Set {
+func loadManifest(h *lastGoodStore, origin, text string) objects.Set {
 	h.replace(origin, parse(objects.FileSource, origin, []byte(text)))
 	return h.buildSet()
 }

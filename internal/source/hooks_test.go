@@ -19,16 +19,16 @@ func TestHelmHooks(t *testing.T) {
 	upgraded := append([]string{"post-upgrade.pre-rollback", "pre-upgrade"}, installed...)
 
 	h := newLastGoodStore(objects.FileSource, nil)
-	s := deliver(h, "/m", chart("a:1"))
+	s := loadManifest(h, "/m", chart("a:1"))
 	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](s.Objects)))
 	require.Equal(t, "!Skipped !Skipped", summary(s))
 	require.Contains(t, messages(s.Problems), "ConfigMap pre-delete")
 
 	h = storeAfterRestart(t, s)
-	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](deliver(h, "/m", "# comment\n"+chart("a:1")).Objects)))
-	s = deliver(h, "/m", chart("a:2"))
+	require.ElementsMatch(t, installed, names(objects.OfType[*corev1.ConfigMap](loadManifest(h, "/m", "# comment\n"+chart("a:1")).Objects)))
+	s = loadManifest(h, "/m", chart("a:2"))
 	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](s.Objects)))
-	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](deliver(storeAfterRestart(t, s), "/m", chart("a:2")).Objects)))
+	require.ElementsMatch(t, upgraded, names(objects.OfType[*corev1.ConfigMap](loadManifest(storeAfterRestart(t, s), "/m", chart("a:2")).Objects)))
 }
 
 func TestInstallHookKeepsFirstVersion(t *testing.T) {
@@ -36,10 +36,10 @@ func TestInstallHookKeepsFirstVersion(t *testing.T) {
 		return "{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: pre-install}}, data: {k: " + value + "}}"
 	}
 	for origin, want := range map[string]string{"/m": "one", "http://host/shop" + AppSuffix: "one", "/shop" + AppSuffix: "two"} {
-		s := deliver(newLastGoodStore(objects.FileSource, nil), origin, chart("one"))
-		require.Empty(t, deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
+		s := loadManifest(newLastGoodStore(objects.FileSource, nil), origin, chart("one"))
+		require.Empty(t, loadManifest(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
 		for range 2 {
-			s = deliver(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
+			s = loadManifest(newLastGoodStore(objects.FileSource, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
 			require.Equal(t, want, objects.OfType[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
 		}
 	}

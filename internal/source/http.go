@@ -49,8 +49,8 @@ func (h *HTTP) Fetch(header http.Header, period time.Duration) {
 	h.settings.put(fetchSettings{header.Clone(), period})
 }
 
-// Run sends the set after each change until ctx is done. It sends nothing before the first successful fetch, and keeps
-// the last set while the URL is unreachable.
+// Run sends the full set of objects after each change until ctx is done. It sends nothing before the first successful
+// fetch, and keeps the last set while the URL is unreachable.
 func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 	settings := fetchSettings{h.Header, h.Period}
 	if _, err := url.Parse(h.URL); err != nil { // the error quotes the URL

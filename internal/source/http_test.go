@@ -44,13 +44,13 @@ func TestHTTP(t *testing.T) {
 	defer server.Close()
 	h := &HTTP{URL: server.URL, Period: 10 * time.Millisecond, Header: http.Header{"x-token": {"secret"}}}
 	out := start(t, h)
-	requireNoSet(t, out, 200*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
 	require.Contains(t, h.Problems()[0].Message, "503")
 	p.set(http.StatusOK, "<html>please log in</html>")
-	requireNoSet(t, out, 200*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
 
 	p.set(http.StatusOK, manifest("a", "one"))
-	s := waitForSet(t, out, "a=one")
+	s := waitForUpdate(t, out, "a=one")
 	require.Equal(t, "http", pod.Source(s.Pods[0]))
 	require.Equal(t, server.URL, pod.Origin(s.Pods[0]))
 	p.mu.Lock()
@@ -58,17 +58,17 @@ func TestHTTP(t *testing.T) {
 	p.mu.Unlock()
 
 	p.set(http.StatusOK, `{"apiVersion":"v1","kind":"PodList","items":[{"metadata":{"name":"b"},"spec":{"containers":[{"name":"x","image":"y"}]}}]}`)
-	waitForSet(t, out, "b=y")
+	waitForUpdate(t, out, "b=y")
 	p.set(http.StatusOK, "{broken")
-	waitForSet(t, out, "b=y !Syntax(kept)")
+	waitForUpdate(t, out, "b=y !Syntax(kept)")
 	p.set(http.StatusNotFound, "")
-	waitForSet(t, out, "b=y !Unreachable(kept) !Syntax(kept)")
+	waitForUpdate(t, out, "b=y !Unreachable(kept) !Syntax(kept)")
 	p.set(http.StatusOK, "")
-	waitForSet(t, out, "b=y !Empty(kept)")
+	waitForUpdate(t, out, "b=y !Empty(kept)")
 	p.set(http.StatusOK, `{"apiVersion":"v1","kind":"PodList","items":[]}`)
-	waitForSet(t, out, "")
+	waitForUpdate(t, out, "")
 	server.Close()
-	waitForSet(t, out, "!Unreachable(kept)")
+	waitForUpdate(t, out, "!Unreachable(kept)")
 }
 
 // A password in the URL is never shown.
@@ -90,7 +90,7 @@ func TestHTTPRedirect(t *testing.T) {
 	defer first.Close()
 	defer secure.Close()
 
-	waitForSet(t, start(t, &HTTP{URL: first.URL, Period: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
+	waitForUpdate(t, start(t, &HTTP{URL: first.URL, Period: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
 	elsewhere.mu.Lock()
 	require.Empty(t, elsewhere.header.Get("X-Token"))
 	elsewhere.mu.Unlock()

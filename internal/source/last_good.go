@@ -22,7 +22,7 @@ type lastGoodStore struct {
 	// definedIn are the sorted origins of each object, and skipped counts the origins that skip it.
 	definedIn map[id][]string
 	skipped   map[id]int
-	// changed are the objects that the next set must resolve again. anyRemoved means that one of them has left an origin.
+	// changed are the objects that the next buildSet must resolve again. anyRemoved means that one of them has left an origin.
 	changed    map[id]bool
 	anyRemoved bool
 
@@ -33,10 +33,10 @@ type origin struct {
 	items      map[id]item
 	skipped    []id
 	problems   []objects.Problem
-	incomplete bool
+	incomplete bool // it could not be parsed in full, so it may define more objects
 }
 
-// newLastGoodStore returns a store with the objects that were delivered before the agent restarted.
+// newLastGoodStore returns a store with the objects that were checkpointed before the agent restarted.
 func newLastGoodStore(source string, lastGood map[string][]objects.Object) *lastGoodStore {
 	h := &lastGoodStore{
 		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
@@ -53,7 +53,7 @@ func newLastGoodStore(source string, lastGood map[string][]objects.Object) *last
 				if strings.Contains(i.key.Namespace+i.key.Name, "/") {
 					continue // an earlier release stored Jobs whose names escape the log directory
 				}
-				h.budget.stored[i] = value
+				h.budget.checkpointed[i] = value
 			}
 			o.items[i] = item{id: i, value: value}
 			h.owner[i] = name
@@ -79,7 +79,7 @@ func (h *lastGoodStore) replace(name string, content parsedManifest) {
 	next := map[id]item{}
 	for _, it := range slices.Concat(content.items, content.storedOnly, o.activeUpgradeHooks(&content)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
-			it.value = old.value // share: equal sets then compare by pointer
+			it.value = old.value // unchanged objects keep their pointer, for cheap comparison
 		}
 		next[it.id] = it
 	}
@@ -105,7 +105,7 @@ func (h *lastGoodStore) replace(name string, content parsedManifest) {
 		if p.Object == (types.NamespacedName{}) {
 			kept = content.incomplete && len(o.items) > 0
 		}
-		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.IsInformational() {
+		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonOmittedErrors && !p.IsInformational() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}

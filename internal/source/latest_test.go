@@ -17,12 +17,12 @@ func TestRescan(t *testing.T) {
 	out := start(t, f)
 	require.Equal(t, "", summary(<-out))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("a", "one"))
-	requireNoSet(t, out, 200*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
 	f.Rescan(time.Hour)
-	waitForSet(t, out, "a=one")
+	waitForUpdate(t, out, "a=one")
 	f.Rescan(10 * time.Millisecond)
 	write(t, filepath.Join(dir, "b.yaml"), manifest("b", "two"))
-	waitForSet(t, out, "a=one b=two")
+	waitForUpdate(t, out, "a=one b=two")
 }
 
 // TestFetch checks that Fetch triggers a request and changes the headers and the period.
@@ -32,19 +32,19 @@ func TestFetch(t *testing.T) {
 	defer server.Close()
 	h := &HTTP{URL: server.URL, Period: time.Hour, Header: http.Header{"X-Token": {"old"}}}
 	out := start(t, h)
-	waitForSet(t, out, "a=one")
+	waitForUpdate(t, out, "a=one")
 	p.set(http.StatusOK, manifest("a", "two"))
-	requireNoSet(t, out, 200*time.Millisecond, anySet)
+	requireNoUpdate(t, out, 200*time.Millisecond, anyUpdate)
 	h.Fetch(http.Header{"X-Token": {"new"}}, time.Hour)
-	waitForSet(t, out, "a=two")
+	waitForUpdate(t, out, "a=two")
 	p.mu.Lock()
 	require.Equal(t, "new", p.header.Get("X-Token"))
 	p.mu.Unlock()
 	p.set(http.StatusOK, manifest("a", "three"))
 	h.Fetch(nil, 10*time.Millisecond)
-	waitForSet(t, out, "a=three")
+	waitForUpdate(t, out, "a=three")
 	p.set(http.StatusOK, manifest("a", "four"))
-	waitForSet(t, out, "a=four")
+	waitForUpdate(t, out, "a=four")
 }
 
 // TestLatestValue checks that only the last value is received, once.

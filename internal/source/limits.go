@@ -27,8 +27,8 @@ func CheckTotal(objects []objects.Object) error {
 type workloadBudget struct {
 	total    apps.Demand
 	admitted map[id]objects.Object
-	// stored are the workloads persisted before the agent restarted. It is cleared once the first set is built.
-	stored map[id]objects.Object
+	// checkpointed are the workloads persisted before the agent restarted. The first call of enforce clears it.
+	checkpointed map[id]objects.Object
 }
 
 // admit adds a workload, or replaces its previous version, if the result is within the limits.
@@ -61,11 +61,11 @@ func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set
 	}
 	sort.Slice(declared, func(i, j int) bool { return declared[i].String() < declared[j].String() })
 	for _, i := range declared {
-		if previous := b.stored[i]; previous != nil {
+		if previous := b.checkpointed[i]; previous != nil {
 			_ = b.admit(i, previous) // the final loop reports errors
 		}
 	}
-	b.stored = nil
+	b.checkpointed = nil
 	for _, i := range declared {
 		_ = b.admit(i, changed[i][0]) // admit scale-downs first, which frees budget for the final loop
 	}
@@ -91,7 +91,7 @@ func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	if kept {
 		p.Message += "; the last good version stays in force"
 	} else if !slices.Contains(s.IncompleteOrigins, origin) {
-		s.IncompleteOrigins = append(s.IncompleteOrigins, origin) // keeps the pods that an earlier release started for it
+		s.IncompleteOrigins = append(s.IncompleteOrigins, origin) // keeps this manifest's pods, which an earlier release started
 	}
 	s.Problems = append(s.Problems, p)
 }

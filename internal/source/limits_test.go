@@ -21,26 +21,26 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 	}
 	h := newLastGoodStore(objects.FileSource, nil)
 	with := func(b, z int) string { return full.String() + deployment("b", b, "i") + deployment("z", z, "i") }
-	require.Empty(t, deliver(h, "/m", with(400, 600)).Problems)
-	require.Empty(t, deliver(h, "/m", with(600, 400)).Problems, "one workload scales down as the other scales up")
+	require.Empty(t, loadManifest(h, "/m", with(400, 600)).Problems)
+	require.Empty(t, loadManifest(h, "/m", with(600, 400)).Problems, "one workload scales down as the other scales up")
 	require.NoError(t, CheckTotal(Parse("/m", []byte(with(600, 400))).Objects))
 	require.EqualError(t, CheckTotal(Parse("/m", []byte(with(601, 400))).Objects), "all workloads together would have 5001 pods; the limit is 5000")
 
-	s := deliver(h, "/m", with(601, 400))
+	s := loadManifest(h, "/m", with(601, 400))
 	require.Equal(t, "!TooLarge(kept)", summary(s))
 	require.EqualValues(t, 600, apps.DemandOf(s.Workloads[0]).Pods)
 
 	h = storeAfterRestart(t, s)
-	require.Equal(t, names(s.Workloads), names(deliver(h, "/a", deployment("a", 1, "i")).Workloads))
-	require.Contains(t, names(deliver(h, "/m", with(1, 1)).Workloads), "a", "admitted once the total is below the limit")
+	require.Equal(t, names(s.Workloads), names(loadManifest(h, "/a", deployment("a", 1, "i")).Workloads))
+	require.Contains(t, names(loadManifest(h, "/m", with(1, 1)).Workloads), "a", "admitted once the total is below the limit")
 }
 
 func TestUnsafeStoredWorkloadsAreNotDelivered(t *testing.T) {
-	s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", deployment("web", 1, "i")+document("batch/v1", "Job", "j", jobTemplate))
+	s := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", deployment("web", 1, "i")+document("batch/v1", "Job", "j", jobTemplate))
 	s.Workloads[0].(*appsv1.Deployment).Spec.Replicas = new(int32(math.MaxInt32))
 	s.Workloads[1].SetNamespace("../up")
 	for _, text := range []string{deployment("web", math.MaxInt32, "i"), "{broken"} {
-		got := deliver(storeAfterRestart(t, s), "/m", text)
+		got := loadManifest(storeAfterRestart(t, s), "/m", text)
 		require.Empty(t, got.Workloads)
 		require.Equal(t, []string{"/m"}, got.IncompleteOrigins, "running pods are not removed")
 		require.Contains(t, messages(got.Problems), "the limit is 1000")

@@ -49,7 +49,7 @@ type item struct {
 // parsedManifest is the content of one file or HTTP response.
 type parsedManifest struct {
 	items      []item
-	storedOnly []item
+	storedOnly []item // of kinds that nodelet does not reconcile, such as Ingress
 	problems   []objects.Problem
 	skipped    []id // objects that are recognised but not run
 	broken     []id // invalid objects with a known name
@@ -275,7 +275,7 @@ func normalize(object metav1.Object, kind, source, origin string) {
 	}
 	annotations := map[string]string{}
 	maps.Copy(annotations, object.GetAnnotations())
-	delete(annotations, apps.Annotation) // of a pod that was exported from a node
+	delete(annotations, apps.Annotation) // the owning workload of a pod exported from nodelet
 	annotations[pod.SourceAnnotation] = source
 	annotations[pod.OriginAnnotation] = origin
 	object.SetAnnotations(annotations)

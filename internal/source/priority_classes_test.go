@@ -52,7 +52,7 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	waitForClasses(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
-	s = waitForSet(t, out, "!Duplicate !Invalid(kept)")
+	s = waitForUpdate(t, out, "!Duplicate !Invalid(kept)")
 	require.Equal(t, int32(501), objects.OfType[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
 	waitForClasses(t, out, "silver=7")

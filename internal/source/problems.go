@@ -18,8 +18,8 @@ const (
 	problemsMax = 100
 	// skippedNamesMax is how many skipped objects one message names.
 	skippedNamesMax = 20
-	// reasonMore is the reason of the problem that counts unlisted errors.
-	reasonMore = "More"
+	// reasonOmittedErrors is the reason of the problem that counts unlisted errors.
+	reasonOmittedErrors = "More"
 )
 
 // problemCount counts the problems of one severity.
@@ -100,7 +100,7 @@ func (p *parsedManifest) summarize(origin string) {
 			})
 		}
 	}
-	count(p.errors, reasonMore, "problems")
+	count(p.errors, reasonOmittedErrors, "problems")
 	count(p.warnings, apis.ReasonNeedsCluster, "warnings")
 	count(p.infos, apis.ReasonWithoutEffect, "notes")
 }

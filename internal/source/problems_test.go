@@ -84,7 +84,7 @@ func TestSeverities(t *testing.T) {
 
 func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
-	s := deliver(newLastGoodStore(objects.FileSource, nil), "/m", text+"status: {phase: Bound}\n")
+	s := loadManifest(newLastGoodStore(objects.FileSource, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
 	require.Empty(t, objects.OfType[*corev1.PersistentVolume](s.Objects)[0].Namespace)
 	require.Empty(t, objects.OfType[*corev1.PersistentVolume](s.Objects)[0].Status)
@@ -141,7 +141,7 @@ func TestFilesThatAreNotManifests(t *testing.T) {
 	write(t, filepath.Join(dir, "b.yaml.txt"), manifest("b", "i"))
 	write(t, filepath.Join(dir, "c.json.yaml"), manifest("c", "i"))
 	out := start(t, &File{Path: dir})
-	require.Empty(t, waitForSet(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).IncompleteOrigins)
+	require.Empty(t, waitForUpdate(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).IncompleteOrigins)
 	write(t, filepath.Join(dir, "a.conf"), "")
-	waitForSet(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
+	waitForUpdate(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
 }

@@ -46,7 +46,7 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 	write(t, outside, manifest("a", "1"))
 	require.NoError(t, os.Link(outside, filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanPeriod: 200 * time.Millisecond})
-	waitForSet(t, out, "a=1")
+	waitForUpdate(t, out, "a=1")
 	time.Sleep(3 * mtimeGranularity)
 	require.NoError(t, os.WriteFile(outside, []byte(manifest("a", "2")), 0o600)) // causes no event in dir
 	for i, end := 0, time.Now().Add(testTimeout); ; i++ {
@@ -63,7 +63,7 @@ func TestWatchSurvivesDirectoryRename(t *testing.T) {
 	out := start(t, &File{Path: dir, ScanPeriod: time.Hour})
 	for _, image := range []string{"1", "2", "3"} {
 		write(t, filepath.Join(dir, "a.yaml"), manifest("a", image))
-		waitForSet(t, out, "a="+image)
+		waitForUpdate(t, out, "a="+image)
 		require.NoError(t, errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)))
 		time.Sleep(4 * mtimeGranularity) // for the scans that the renames cause
 	}

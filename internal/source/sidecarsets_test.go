@@ -47,19 +47,19 @@ func TestSidecarSetsOfFiles(t *testing.T) {
 	waitForImages(t, out, map[string]string{"mesh": "v1"})
 
 	write(t, file, setManifest("mesh", "proxy", " v2"))
-	s := waitForSet(t, out, "!Invalid(kept)")
+	s := waitForUpdate(t, out, "!Invalid(kept)")
 	require.Equal(t, file+`: cannot accept SidecarSet mesh at line 7: spec.containers[0].image: Invalid value: " v2": must not have leading or trailing whitespace; the last good version stays in force`, s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "mesh"}, s.Problems[0].Object)
 	require.Equal(t, "v1", s.SidecarSets[0].Spec.Containers[0].Image)
 
 	write(t, file, "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: mesh, namespace: x}\nspec: {containres: []}\n")
-	s = waitForSet(t, out, "!UnknownField(kept)")
+	s = waitForUpdate(t, out, "!UnknownField(kept)")
 	require.Len(t, s.SidecarSets, 1)
 
 	write(t, file, setManifest("mesh", "proxy", "v3"))
 	waitForImages(t, out, map[string]string{"mesh": "v3"})
 	write(t, filepath.Join(dir, "a.yaml"), setManifest("mesh", "proxy", "v4"))
-	s = waitForSet(t, out, "!Duplicate")
+	s = waitForUpdate(t, out, "!Duplicate")
 	require.Equal(t, "v3", s.SidecarSets[0].Spec.Containers[0].Image)
 	require.Equal(t, "cannot use SidecarSet mesh of "+filepath.Join(dir, "a.yaml")+": "+file+" already defines it; remove or rename one of them", s.Problems[0].Message)
 	require.NoError(t, os.Remove(file))

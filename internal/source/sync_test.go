@@ -17,12 +17,12 @@ func TestSyncWaitsForDelivery(t *testing.T) {
 		defer cancel()
 		return f.Sync(ctx)
 	}
-	waitForSet(t, out, "")
+	waitForUpdate(t, out, "")
 	require.NoError(t, sync(testTimeout))
 	require.NoError(t, sync(testTimeout), "an idle source scans on request")
 
 	write(t, filepath.Join(f.Path, "a.yaml"), manifest("a", "i"))
 	require.ErrorIs(t, sync(200*time.Millisecond), context.DeadlineExceeded, "the set was not received")
-	waitForSet(t, out, "a=i")
+	waitForUpdate(t, out, "a=i")
 	require.NoError(t, sync(testTimeout))
 }

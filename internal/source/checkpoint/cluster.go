@@ -16,9 +16,9 @@ import (
 
 // ForgetCluster deletes the stored pods and objects of a cluster.
 func ForgetCluster(disk *store.Store) error {
-	instances, _ := disk.All() // an unreadable pod is not started either
+	pods, _ := disk.All() // an unreadable pod is not started either
 	var failures []error
-	for _, in := range instances {
+	for _, in := range pods {
 		if pod.FromCluster(in.Pod) {
 			failures = append(failures, disk.Async().Delete(in.UID()))
 		}

@@ -41,8 +41,8 @@ func (s *Store) revertImmutable(set objects.Set) objects.Set {
 // revertClaimTemplates reverts the StatefulSets whose pods would lose their claims.
 func (s *Store) revertClaimTemplates(set *objects.Set) {
 	const kind = "StatefulSet"
-	last, delivered := s.localSets[set.Source]
-	if !delivered {
+	last, synced := s.localSets[set.Source]
+	if !synced {
 		last.Workloads = load[apps.Object](s.disk, kind, func(o store.Object) bool { return o.Origin == set.Source })
 	}
 	current := map[apps.Key]apps.Object{}

@@ -47,7 +47,7 @@ func (s *Store) loadRetired() {
 	s.cacheRetired()
 }
 
-// retire keeps the needed objects that a new set no longer has. It must run before the set replaces the previous one.
+// retire keeps the objects that a source has removed but pods still need. It must run before the update is cached.
 func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, needed objects.Needed) (changed []objects.Ref) {
 	for ref, users := range needed.Objects {
 		if declared[ref] != nil {
@@ -92,8 +92,8 @@ func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
 	return retiredObject{}
 }
 
-// visibleToPods reports whether pods can use a retired object. While its users have no manifest, the previous result
-// applies.
+// visibleToPods reports whether pods can use a retired object, which is the case if an old workload revision needs it.
+// While its users have no manifest, the previous result applies.
 func visibleToPods(users []objects.User, wasVisible bool) bool {
 	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
 		wasVisible && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })

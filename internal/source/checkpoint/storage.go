@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Storage returns the claims and volumes of the standalone sources that have delivered.
+// Storage returns the claims and volumes of the file and HTTP sources that have synced.
 func (s *Store) Storage() claims.Manifests {
 	var sets []objects.Set
 	for _, name := range slices.Sorted(maps.Keys(s.localSets)) {
@@ -24,7 +24,7 @@ func (s *Store) Storage() claims.Manifests {
 	return StorageOf(sets...)
 }
 
-// StorageOf returns the claims and volumes that sets declare. The first object of a name counts, and a claim with a
+// StorageOf returns the claims and volumes in the sources' desired states. The first object of a name counts, and a claim with a
 // manifest of its own takes precedence over the template of a StatefulSet.
 func StorageOf(sets ...objects.Set) claims.Manifests {
 	var out claims.Manifests
@@ -49,7 +49,7 @@ func templateClaims(workloads []apps.Object) (out []*corev1.PersistentVolumeClai
 	for _, o := range workloads {
 		if set, is := o.(*appsv1.StatefulSet); is {
 			for _, c := range defaulted(apps.Claims(set)) {
-				c.Annotations[pod.SourceAnnotation], c.Annotations[pod.OriginAnnotation] = retainedSource, set.Annotations[pod.OriginAnnotation]
+				c.Annotations[pod.SourceAnnotation], c.Annotations[pod.OriginAnnotation] = claimTemplateSource, set.Annotations[pod.OriginAnnotation]
 				out = append(out, c)
 			}
 		}

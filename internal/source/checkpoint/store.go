@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// storedSource is the pseudo-source of the objects loaded from disk, which restarting pods need before the sources
-// deliver. It sorts after all real sources, so they take precedence.
+// storedSource is the pseudo-source of the objects loaded from disk, which restarting pods need before the sources have
+// synced. It sorts after all real sources, so they take precedence.
 const storedSource = "~stored"
 
 // Store caches and persists the non-pod objects of all sources. It is not safe for concurrent use.
@@ -33,16 +33,16 @@ type Store struct {
 	cache *objects.Cache
 	// retainedClaims are the defaulted claims from volumeClaimTemplates. They outlive their pods and their StatefulSet.
 	retainedClaims map[types.NamespacedName]objects.Object
-	// localSets holds the newest set of each source except the cluster, which binds its own claims.
+	// localSets holds the latest desired state of each source except the cluster, which binds its own claims.
 	localSets map[string]objects.Set
-	retired   map[objects.Ref]retiredObject
-	// Sources never modify a delivered object, so changes are detected by comparing pointers with these.
+	retired   map[objects.Ref]retiredObject // removed from the manifests, but still used by pods
+	// Sources never modify an object after sending it, so changes are detected by comparing pointers with these.
 	lastObjects map[string][]objects.Object // by source
 	saved       map[bool]savedSet           // by whether the source is the cluster
 }
 
-// retainedSource is the pseudo-source of the retained claims.
-const retainedSource = "StatefulSet"
+// claimTemplateSource is the pseudo-source of the retained claims.
+const claimTemplateSource = "StatefulSet"
 
 // Open loads the stored objects into cache.
 func Open(disk *store.Store, cache *objects.Cache) *Store {
@@ -57,11 +57,11 @@ func Open(disk *store.Store, cache *objects.Cache) *Store {
 		}
 	}
 	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](stored) {
-		if c.Annotations[pod.SourceAnnotation] == retainedSource {
+		if c.Annotations[pod.SourceAnnotation] == claimTemplateSource {
 			s.retainedClaims[pod.KeyOf(c)] = c
 		}
 	}
-	cache.Replace(retainedSource, slices.Collect(maps.Values(s.retainedClaims))...)
+	cache.Replace(claimTemplateSource, slices.Collect(maps.Values(s.retainedClaims))...)
 	cache.Replace(storedSource, stored...)
 	s.loadRetired()
 	return s
@@ -77,11 +77,11 @@ func (s *Store) Whitelist() *corev1.ConfigMap {
 // PriorityClasses returns the PriorityClasses of all sources.
 func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.cache.PriorityClasses() }
 
-// NamespaceLabels returns the labels of the Namespace manifests. The stored ones apply until their source delivers.
+// NamespaceLabels returns the labels of the Namespace manifests. The stored ones apply until their source has synced.
 func (s *Store) NamespaceLabels() map[string]map[string]string {
 	current := slices.DeleteFunc(s.cache.List(apis.KindNamespace), func(o objects.Object) bool {
-		_, delivered := s.localSets[o.GetAnnotations()[pod.SourceAnnotation]]
-		return delivered
+		_, synced := s.localSets[o.GetAnnotations()[pod.SourceAnnotation]]
+		return synced
 	})
 	for _, set := range s.localSets {
 		current = objects.Append(current, objects.OfType[*corev1.Namespace](set.Objects)...)
@@ -145,8 +145,9 @@ func load[T objects.Object](disk *store.Store, kind string, filters ...func(stor
 	return list
 }
 
-// LastGood returns the stored objects by source and origin, so that a file that is broken at startup keeps its objects.
-func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objects.Object {
+// LastGood returns the checkpointed objects by source and then by file or URL, so that a file that is broken at startup
+// keeps its objects. It omits pods that belong to a workload or are being deleted.
+func (s *Store) LastGood(pods []pod.Instance) map[string]map[string][]objects.Object {
 	good := map[string]map[string][]objects.Object{}
 	add := func(o objects.Object) {
 		annotations := o.GetAnnotations()
@@ -156,7 +157,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 		}
 		good[name][origin] = append(good[name][origin], o)
 	}
-	for _, in := range instances {
+	for _, in := range pods {
 		if _, owned := apps.OwnerOf(in.Submitted); !owned && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
 			add(in.Submitted)
 		}
@@ -180,7 +181,8 @@ func storedKinds() []string {
 	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), storedOnlyKind)
 }
 
-// storedOnlyKind is the stored kind of all stored-only objects. Earlier releases do not read it.
+// storedOnlyKind is the storage kind of all objects that nodelet does not reconcile, such as Ingresses. Earlier
+// releases do not read it.
 const storedOnlyKind = "Passive"
 
 // storedKey returns the kind and the key under which an object is stored.
@@ -198,12 +200,14 @@ func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
-// Update stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
-// sources have delivered. It returns the set with changes to immutable objects reverted, and what has changed.
-// needed must already reflect the set. It visits all pods, so it is called only if a local object may have to be retired.
+// Update stores the non-pod objects of a source's desired state, and forgets those that it no longer has. allSynced
+// means that all other sources have synced. It returns the set with changes to immutable objects reverted, and what has
+// changed. needed must already reflect the set. It visits all pods, so it is called only if a removed object may still
+// be in use.
 //
-// While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
-func (s *Store) Update(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
+// While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are
+// kept.
+func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
 	set = s.revertImmutable(set)
 	if set.Source == pod.ClusterSource && len(set.IncompleteOrigins) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
@@ -225,7 +229,7 @@ func (s *Store) Update(set objects.Set, last bool, needed func() objects.Needed)
 		c.Objects = append(c.Objects, s.retainClaims(set.Workloads)...)
 	}
 	c.Objects = append(c.Objects, s.cache.Update(set.Source, removed, defaulted(added))...)
-	if last {
+	if allSynced {
 		s.cache.Replace(storedSource)
 	}
 	c.Objects = append(c.Objects, s.accountsUsing(c.Objects)...)
@@ -246,9 +250,9 @@ func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 	}
 }
 
-// withStored adds the stored ConfigMaps, Secrets and claims of a source that it did not deliver.
-func (s *Store) withStored(from string, delivered []objects.Object) []objects.Object {
-	has, all := byRef(delivered), slices.Clone(delivered)
+// withStored adds the stored ConfigMaps, Secrets and claims of a source that its update lacks.
+func (s *Store) withStored(from string, current []objects.Object) []objects.Object {
+	has, all := byRef(current), slices.Clone(current)
 	for _, kind := range []objects.Kind{objects.ConfigMap, objects.Secret, objects.Claim} {
 		all = append(all, load[objects.Object](s.disk, string(kind), func(o store.Object) bool {
 			return o.Origin == from && has[objects.Ref{Kind: kind, NamespacedName: o.Key}] == nil
@@ -272,8 +276,8 @@ func (s *Store) retainClaims(workloads []apps.Object) []objects.Ref {
 	const kind = apis.KindPersistentVolumeClaim
 	all, stored := slices.Collect(maps.Values(s.retainedClaims)), map[string]map[string][]byte{kind: {}}
 	encode(stored, all)
-	if err := s.disk.Async().ReplaceObjects(kind, retainedSource, stored[kind]); err != nil {
+	if err := s.disk.Async().ReplaceObjects(kind, claimTemplateSource, stored[kind]); err != nil {
 		klog.ErrorS(err, "Cannot store the claims of StatefulSets")
 	}
-	return s.cache.Replace(retainedSource, all...)
+	return s.cache.Replace(claimTemplateSource, all...)
 }

@@ -41,7 +41,7 @@ func TestNonWorkloadKindsSurviveRestartUntilRemoved(t *testing.T) {
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			disk, o := newDisk(t), newObject(kind, "file")
-			_, changed := Open(disk, objects.NewCache()).Update(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nothingNeeded)
+			_, changed := Open(disk, objects.NewCache()).Update(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nothingInUse)
 			require.Equal(t, slices.Contains([]string{"ConfigMap", "Secret", "PersistentVolumeClaim", "PriorityClass"}, kind), len(changed.Objects) == 1)
 			raw, err := json.Marshal(o)
 			require.NoError(t, err)
@@ -54,7 +54,7 @@ func TestNonWorkloadKindsSurviveRestartUntilRemoved(t *testing.T) {
 			require.Equal(t, apis.DefaultObject(o), cache.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
 			require.Equal(t, []objects.Object{o}, restarted.LastGood(nil)["file"]["/m/web.yaml"])
 
-			restarted.Update(objects.Set{Source: "file"}, true, nothingNeeded)
+			restarted.Update(objects.Set{Source: "file"}, true, nothingInUse)
 			require.Empty(t, cache.List(objects.Kind(kind)))
 			require.Empty(t, restarted.LastGood(nil))
 		})
@@ -79,8 +79,8 @@ func TestIncrementalSaveMatchesFullSave(t *testing.T) {
 			current[source][n] = o
 		}
 		set := objects.Set{Source: source, Objects: slices.Collect(maps.Values(current[source]))}
-		s.Update(set, true, nothingNeeded)
-		Open(reference, objects.NewCache()).Update(set, true, nothingNeeded)
+		s.Update(set, true, nothingInUse)
+		Open(reference, objects.NewCache()).Update(set, true, nothingInUse)
 		for _, kind := range kinds {
 			want, err := reference.Objects(storageKind(kind, source))
 			require.NoError(t, err)
@@ -95,12 +95,12 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 	s := Open(newDisk(t), objects.NewCache())
 	before, secret := newObject("ConfigMap", "file").(*corev1.ConfigMap), newObject("Secret", "file")
 	before.Immutable, before.Data = new(true), map[string]string{"key": "old"}
-	s.Update(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nothingNeeded)
+	s.Update(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nothingInUse)
 
 	after := before.DeepCopy()
 	after.Data["key"] = "new"
 	set := objects.Set{Source: "file", Objects: []objects.Object{after, secret}}
-	kept, changed := s.Update(set, true, nothingNeeded)
+	kept, changed := s.Update(set, true, nothingInUse)
 	require.Empty(t, changed.Objects)
 	require.Equal(t, []objects.Object{before, secret}, kept.Objects)
 	require.Len(t, kept.Problems, 1)
@@ -111,15 +111,15 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
 	s := Open(newDisk(t), objects.NewCache())
 	all := []objects.Object{newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource), newObject("Service", pod.ClusterSource)}
-	s.Update(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingNeeded)
-	s.Update(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingNeeded)
+	s.Update(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingInUse)
+	s.Update(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingInUse)
 
-	kept, changed := s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1], IncompleteOrigins: []string{"shop/web"}}, true, nothingNeeded)
+	kept, changed := s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1], IncompleteOrigins: []string{"shop/web"}}, true, nothingInUse)
 	require.Empty(t, changed.Objects)
 	require.Equal(t, all[:2], kept.Objects)
 
-	_, changed = s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, nothingNeeded)
+	_, changed = s.Update(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, nothingInUse)
 	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed.Objects)
 }
 
-func nothingNeeded() objects.Needed { return objects.Needed{} }
+func nothingInUse() objects.Needed { return objects.Needed{} }

@@ -93,8 +93,8 @@ func (a *applier) prune(plan *Plan, kept []*Manifest) error {
 			return fmt.Errorf("cannot replace %s: %w", f.name, err)
 		}
 		for _, ref := range f.refs {
-			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.isActive(ref) || m.has(ref) && !f.isActive(ref) }) {
-				plan.recordDeleted(ref, f.active[ref])
+			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.isReconciled(ref) || m.has(ref) && !f.isReconciled(ref) }) {
+				plan.recordDeleted(ref, f.reconciled[ref])
 			}
 		}
 	}
@@ -116,7 +116,8 @@ func (p *Plan) warnLabelConflicts() {
 	}
 }
 
-// addCompatWarnings adds the warnings that depend on stored-only objects. An installed workload gets one if the inputs cause it.
+// addCompatWarnings adds the warnings that depend on stored-only (not reconciled) objects, such as RBAC rules. An
+// installed workload gets one if the inputs cause it.
 func (p *Plan) addCompatWarnings(inputs, kept []objects.Object, podAPIAccess bool) {
 	others := slices.Concat(p.Kept, kept)
 	all := slices.Concat(p.Inputs, inputs, others)
@@ -155,20 +156,20 @@ func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 // index fills inputOf, and merges the inputs of a named application into one.
 func (a *applier) index() error {
 	a.inputOf = map[Ref]*Manifest{}
-	var parts []apis.Part
+	var documents []apis.Part
 	for _, in := range a.inputs {
-		for _, ref := range filter(in.refs, in.isActive) {
+		for _, ref := range filter(in.refs, in.isReconciled) {
 			if first := a.inputOf[ref]; first != nil {
 				return fmt.Errorf("cannot apply %s twice: it is in %s and in %s", ref, first.name, in.name)
 			}
 			a.inputOf[ref] = in
 		}
-		parts = append(parts, in.parts...)
+		documents = append(documents, in.documents...)
 	}
 	if a.App == "" || len(a.inputs) == 1 {
 		return nil
 	}
-	all, err := join(a.App, parts)
+	all, err := join(a.App, documents)
 	if err != nil {
 		return err
 	}
@@ -182,19 +183,19 @@ func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.di
 func (a *applier) match(f *Manifest) bool {
 	replaced := a.isApp(f)
 	for _, in := range a.inputs {
-		if in.isVersionOf(f) && (a.App == "" || len(f.active) > 0) {
+		if in.isVersionOf(f) && (a.App == "" || len(f.reconciled) > 0) {
 			a.versions[in] = append(a.versions[in], f)
 			replaced = true
 		}
-		replaced = replaced || includesInactiveFile(in, f)
+		replaced = replaced || coversUnreconciledFile(in, f)
 	}
 	return replaced
 }
 
-// includesInactiveFile reports whether an input has all objects of a file that holds only skipped objects, such as an
+// coversUnreconciledFile reports whether an input has all objects of a file that holds only unreconciled objects, such as an
 // Ingress whose Deployment was deleted. A separate file with only a Namespace does not count.
-func includesInactiveFile(in, f *Manifest) bool {
-	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
+func coversUnreconciledFile(in, f *Manifest) bool {
+	return len(f.reconciled) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
 		!strings.HasSuffix(f.name, source.AppSuffix) &&
 		(f.identifyingRefs()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
 }
@@ -202,9 +203,9 @@ func includesInactiveFile(in, f *Manifest) bool {
 // checkReplace returns why replacing a file would lose something that the user did not ask to delete.
 func (a *applier) checkReplace(f *Manifest) error {
 	supplied := func(r Ref) bool {
-		return a.inputOf[r] != nil || !f.isActive(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
+		return a.inputOf[r] != nil || !f.isReconciled(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
 	}
-	if err := f.errorOutside(supplied); err != nil {
+	if err := f.firstErrorExcept(supplied); err != nil {
 		return fmt.Errorf("correct or remove it first: %w", err)
 	}
 	shared := formatRefs(filter(f.identifyingRefs(), supplied))
@@ -253,7 +254,7 @@ func (a *applier) compare(plan *Plan) error {
 		for _, ref := range in.refs {
 			result := "created"
 			if i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.has(ref) }); i >= 0 {
-				before, after := installed[i].active[ref], in.active[ref]
+				before, after := installed[i].reconciled[ref], in.reconciled[ref]
 				unchanged := installed[i].byRef[ref].Equal(in.byRef[ref])
 				if before != nil && after != nil && !unchanged {
 					if errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after)); len(errs) > 0 {
@@ -322,8 +323,8 @@ func (a *applier) mayOverwrite(in, f *Manifest) bool {
 	if a.App != "" {
 		return a.isApp(f)
 	}
-	return (slices.Contains(a.versions[in], f) || len(a.versions[in]) == 0 && includesInactiveFile(in, f)) &&
-		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.isActive(r) && a.inputOf[r] != nil && a.inputOf[r] != in })
+	return (slices.Contains(a.versions[in], f) || len(a.versions[in]) == 0 && coversUnreconciledFile(in, f)) &&
+		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.isReconciled(r) && a.inputOf[r] != nil && a.inputOf[r] != in })
 }
 
 // fileName returns the nth candidate name for a new file. It is never a name that the agent ignores.

@@ -69,7 +69,7 @@ func (s *Selection) sort(changes []Change) {
 // resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.
 func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	for _, f := range d.files {
-		if err := f.errorOutside(f.has); err != nil {
+		if err := f.firstErrorExcept(f.has); err != nil {
 			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", formatRefs(missing), err)
 		}
 	}
@@ -114,7 +114,7 @@ func (d *Dir) locate(s Selection) (targets map[*Manifest][]Ref, missing []Ref) {
 	for _, in := range s.Inputs {
 		refs = append(refs, in.identifyingRefs()...)
 		// Other applications keep their copies of a shared object, such as a Namespace.
-		own := filter(d.files, func(f *Manifest) bool { return in.isVersionOf(f) || includesInactiveFile(in, f) })
+		own := filter(d.files, func(f *Manifest) bool { return in.isVersionOf(f) || coversUnreconciledFile(in, f) })
 		for _, ref := range in.refs {
 			add(ref, own)
 		}
@@ -139,16 +139,16 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	for len(refs) > 0 {
 		for _, ref := range refs {
 			gone[ref] = true
-			p.recordDeleted(ref, f.active[ref])
+			p.recordDeleted(ref, f.reconciled[ref])
 		}
 		var err error
-		if rest, err = join(f.name, filter(f.parts, func(part apis.Part) bool { return !gone[refOfPart(&part)] })); err != nil {
+		if rest, err = join(f.name, filter(f.documents, func(part apis.Part) bool { return !gone[refOfDocument(&part)] })); err != nil {
 			return err
 		}
 		// An object that was skipped because its controller was present would start now. Kubernetes deletes such dependents.
-		refs = filter(rest.refs, func(r Ref) bool { return rest.isActive(r) && !f.isActive(r) && !gone[r] })
+		refs = filter(rest.refs, func(r Ref) bool { return rest.isReconciled(r) && !f.isReconciled(r) && !gone[r] })
 	}
-	if err := f.errorOutside(func(r Ref) bool { return gone[r] }); err != nil {
+	if err := f.firstErrorExcept(func(r Ref) bool { return gone[r] }); err != nil {
 		return fmt.Errorf("cannot change %s: correct or remove it first: %w", f.name, err)
 	}
 	e := edit{path: f.name, before: f.Data}
@@ -164,7 +164,9 @@ func (d *Dir) warnNonEmptyNamespaces(plan *Plan) {
 	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == apis.KindNamespace }) {
 		var kept []Ref
 		for _, f := range d.files {
-			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.isActive(r) && !plan.deletedRefs[r] })...)
+			kept = append(kept, filter(f.refs, func(r Ref) bool {
+				return r.namespace == c.Object.name && f.isReconciled(r) && !plan.deletedRefs[r]
+			})...)
 		}
 		if len(kept) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, formatRefs(kept)))

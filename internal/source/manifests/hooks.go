@@ -13,13 +13,13 @@ import (
 func (a *applier) pinInstallHooks(plan *Plan) error {
 	a.inputs = slices.Clone(a.inputs)
 	for i, in := range a.inputs {
-		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.active) > 0 && in.isVersionOf(f) })
-		parts, ignored := a.upgradeParts(in, installed)
+		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.reconciled) > 0 && in.isVersionOf(f) })
+		documents, ignored := a.upgradeDocuments(in, installed)
 		survivors, kept := a.survivors(in, installed)
 		if len(ignored)+len(kept) == 0 {
 			continue
 		}
-		pinned, err := join(in.name, append(parts, survivors...))
+		pinned, err := join(in.name, append(documents, survivors...))
 		if err != nil {
 			return err
 		}
@@ -41,12 +41,12 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 	return a.index()
 }
 
-// upgradeParts returns the parts to install for an input, and the hooks whose addition or change is ignored.
-func (a *applier) upgradeParts(in *Manifest, installed []*Manifest) (parts []apis.Part, ignored []Ref) {
+// upgradeDocuments returns the YAML documents to install for an input, and the hooks whose addition or change is ignored.
+func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documents []apis.Part, ignored []Ref) {
 	upgraded := slices.ContainsFunc(installed, func(f *Manifest) bool { return upgrades(in, f) && !a.dropsFailedHook(in, f) })
-	for _, p := range in.parts {
-		if ref := refOfPart(&p); apis.IsInstallHook(p.Annotations()) {
-			switch old, valid := installedPart(installed, ref); {
+	for _, p := range in.documents {
+		if ref := refOfDocument(&p); apis.IsInstallHook(p.Annotations()) {
+			switch old, valid := installedDocument(installed, ref); {
 			case old == nil && upgraded:
 				ignored = append(ignored, ref)
 				continue
@@ -54,9 +54,9 @@ func (a *applier) upgradeParts(in *Manifest, installed []*Manifest) (parts []api
 				p, ignored = *old, append(ignored, ref)
 			}
 		}
-		parts = append(parts, p)
+		documents = append(documents, p)
 	}
-	return parts, ignored
+	return documents, ignored
 }
 
 // dropsFailedHook reports whether an input retries a failed install with a hook of another name.
@@ -67,31 +67,31 @@ func (a *applier) dropsFailedHook(in, f *Manifest) bool {
 }
 
 // survivors returns the objects of the application that the input lacks, but that Helm would not delete.
-func (a *applier) survivors(in *Manifest, installed []*Manifest) (parts []apis.Part, refs []Ref) {
+func (a *applier) survivors(in *Manifest, installed []*Manifest) (documents []apis.Part, refs []Ref) {
 	for _, f := range filter(installed, func(f *Manifest) bool { return a.isApp(f) && upgrades(in, f) }) {
-		for _, p := range f.parts {
-			if ref := refOfPart(&p); !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !a.mayRetry(ref) {
-				parts, refs = append(parts, p), append(refs, ref)
+		for _, p := range f.documents {
+			if ref := refOfDocument(&p); !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !a.mayRetry(ref) {
+				documents, refs = append(documents, p), append(refs, ref)
 			}
 		}
 	}
-	return parts, refs
+	return documents, refs
 }
 
 // upgrades reports whether replacing a file is an upgrade. Moving an application to another namespace is an install, and
 // so is replacing a file that runs nothing, such as the CustomResourceDefinitions of a chart.
-func upgrades(in, f *Manifest) bool { return len(f.active) > 0 && !inOtherNamespaces(in, f) }
+func upgrades(in, f *Manifest) bool { return len(f.reconciled) > 0 && !inOtherNamespaces(in, f) }
 
 func (a *applier) mayRetry(hook Ref) bool {
 	return a.App != "" && a.IsHookFailing != nil && a.IsHookFailing(hook)
 }
 
-// installedPart finds an object, ignoring an upgrade hook of the same name.
-func installedPart(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {
+// installedDocument finds an object, ignoring an upgrade hook of the same name.
+func installedDocument(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {
 	for _, f := range files {
-		for i := range f.parts {
-			if p := &f.parts[i]; refOfPart(p) == ref && apis.IsInstalled(p.Annotations()) {
-				return p, !f.isActive(ref) || f.active[ref] != nil
+		for i := range f.documents {
+			if p := &f.documents[i]; refOfDocument(p) == ref && apis.IsInstalled(p.Annotations()) {
+				return p, !f.isReconciled(ref) || f.reconciled[ref] != nil
 			}
 		}
 	}

@@ -19,46 +19,46 @@ import (
 type Manifest struct {
 	source.Manifest
 
-	name     string // the path, for an installed file
-	parts    []apis.Part
-	partsErr error // why parts is incomplete
-	refs     []Ref // all objects, in order
-	byRef    map[Ref]*apis.Part
-	// active are the objects that the agent does not skip. An invalid one is nil: its last good version may be running.
+	name         string // the path, for an installed file
+	documents    []apis.Part
+	documentsErr error // why documents is incomplete
+	refs         []Ref // all objects, in order
+	byRef        map[Ref]*apis.Part
+	// reconciled are the objects that the agent acts on. An invalid one is nil: its last good version may be running.
 	// Namespaces are left out, because several files may have the same one.
-	active map[Ref]objects.Object
+	reconciled map[Ref]objects.Object
 }
 
 func parse(name string, data []byte) *Manifest { return newManifest(name, source.Parse(name, data)) }
 
 func newManifest(name string, parsed source.Manifest) *Manifest {
-	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, active: map[Ref]objects.Object{}}
-	m.parts, m.partsErr = apis.Parts(m.Data)
-	for i := range m.parts {
-		if ref := refOfPart(&m.parts[i]); ref.kind != "" && !m.has(ref) {
-			m.refs, m.byRef[ref] = append(m.refs, ref), &m.parts[i]
+	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, reconciled: map[Ref]objects.Object{}}
+	m.documents, m.documentsErr = apis.Parts(m.Data)
+	for i := range m.documents {
+		if ref := refOfDocument(&m.documents[i]); ref.kind != "" && !m.has(ref) {
+			m.refs, m.byRef[ref] = append(m.refs, ref), &m.documents[i]
 		}
 	}
 	for _, p := range m.Errors() {
 		if p.Object.Name != "" {
-			m.active[NewRef(p.Kind, p.Object.Namespace, p.Object.Name)] = nil
+			m.reconciled[NewRef(p.Kind, p.Object.Namespace, p.Object.Name)] = nil
 		}
 	}
 	for _, o := range slices.Concat(m.Objects, m.UpgradeHooks) {
-		m.active[refOf(o)] = o
+		m.reconciled[refOf(o)] = o
 	}
-	maps.DeleteFunc(m.active, func(r Ref, _ objects.Object) bool { return r.kind == apis.KindNamespace })
+	maps.DeleteFunc(m.reconciled, func(r Ref, _ objects.Object) bool { return r.kind == apis.KindNamespace })
 	return m
 }
 
 func (m *Manifest) hasEffect(ref Ref) bool {
-	return m.isActive(ref) ||
+	return m.isReconciled(ref) ||
 		ref.kind == apis.KindNamespace && slices.ContainsFunc(m.Objects, func(o objects.Object) bool { return refOf(o) == ref })
 }
 
 func (m *Manifest) isServedByAPI(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.kind, ".")
-	return !m.isActive(ref) && kind != "NetworkPolicy" && apis.CanTakeEffect(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
+	return !m.isReconciled(ref) && kind != "NetworkPolicy" && apis.CanTakeEffect(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
 		slices.ContainsFunc(m.StoredOnly, func(o objects.Object) bool { return o.GetName() == ref.name })
 }
 
@@ -76,8 +76,8 @@ func Unsupported(inputs []*Manifest) (err error) {
 
 func (m *Manifest) has(ref Ref) bool { return m.byRef[ref] != nil }
 
-func (m *Manifest) isActive(ref Ref) bool {
-	_, ok := m.active[ref]
+func (m *Manifest) isReconciled(ref Ref) bool {
+	_, ok := m.reconciled[ref]
 	return ok
 }
 
@@ -87,28 +87,28 @@ func (m *Manifest) err() error {
 	for _, p := range m.Errors() {
 		errs = append(errs, errors.New(p.Message))
 	}
-	if len(errs) == 0 && m.partsErr != nil {
-		return fmt.Errorf("%s: %w", m.name, m.partsErr)
+	if len(errs) == 0 && m.documentsErr != nil {
+		return fmt.Errorf("%s: %w", m.name, m.documentsErr)
 	}
 	return errors.Join(errs...)
 }
 
-// errorOutside returns the first error that is not confined to an object for which named is true. The objects of a file
+// firstErrorExcept returns the first error that is not confined to an object for which named is true. The objects of a file
 // with such an error are unknown: a duplicate field, for example, can be a second object whose "---" is missing.
-func (m *Manifest) errorOutside(named func(Ref) bool) error {
+func (m *Manifest) firstErrorExcept(named func(Ref) bool) error {
 	for _, p := range m.Errors() {
 		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""
 		if !confined || !named(NewRef(p.Kind, p.Object.Namespace, p.Object.Name)) {
 			return errors.New(p.Message)
 		}
 	}
-	return m.partsErr
+	return m.documentsErr
 }
 
 // identifyingRefs returns the objects by which a manifest is recognised when it is applied again. Different applications often
 // repeat a Namespace or a ClusterRole, so those count only if there is nothing more specific.
 func (m *Manifest) identifyingRefs() []Ref {
-	refs := filter(m.refs, m.isActive)
+	refs := filter(m.refs, m.isReconciled)
 	if len(refs) == 0 {
 		refs = filter(m.refs, func(r Ref) bool { return r.kind != apis.KindNamespace })
 	}
@@ -120,8 +120,8 @@ func (m *Manifest) identifyingRefs() []Ref {
 
 // isVersionOf reports whether an input is another version of an installed file, or of a part of it.
 func (m *Manifest) isVersionOf(f *Manifest) bool {
-	if len(m.active)+len(f.active) > 0 {
-		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.isActive(r) && f.isActive(r) })
+	if len(m.reconciled)+len(f.reconciled) > 0 {
+		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.isReconciled(r) && f.isReconciled(r) })
 	}
 	return slices.ContainsFunc(m.identifyingRefs(), f.has) && slices.ContainsFunc(f.identifyingRefs(), m.has)
 }
@@ -156,14 +156,14 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 // LoadForDelete parses an input to delete. Its objects need not be valid, but each must be identifiable.
 func LoadForDelete(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data)
-	if err := cmp.Or(m.errorOutside(m.has), m.checkNamespace(namespace)); err != nil {
+	if err := cmp.Or(m.firstErrorExcept(m.has), m.checkNamespace(namespace)); err != nil {
 		return nil, err
 	}
 	return m.inNamespace(namespace)
 }
 
 func (m *Manifest) checkNamespace(namespace string) error {
-	for _, p := range m.parts {
+	for _, p := range m.documents {
 		if namespace != "" && p.Namespace != "" && p.Namespace != namespace && m.namespaced(&p) && !clusterScoped(p.Kind) {
 			return fmt.Errorf("%s: the namespace %q of %s %q does not match --namespace %q", m.name, p.Namespace, p.Kind, p.Name, namespace)
 		}
@@ -171,7 +171,7 @@ func (m *Manifest) checkNamespace(namespace string) error {
 	return nil
 }
 
-// namespaced reports whether -n applies to a part. A custom kind that is defined elsewhere is assumed to be namespaced;
+// namespaced reports whether -n applies to a document. A custom kind that is defined elsewhere is assumed to be namespaced;
 // if it is not, the API ignores the namespace.
 func (m *Manifest) namespaced(p *apis.Part) bool {
 	kind, _, _ := strings.Cut(p.Kind, ".")
@@ -185,9 +185,9 @@ func (m *Manifest) namespaced(p *apis.Part) bool {
 	return p.Kind != "" && (custom || !clusterScoped(p.Kind))
 }
 
-// namespaces returns the sorted namespaces of the active objects.
+// namespaces returns the sorted namespaces of the reconciled objects.
 func (m *Manifest) namespaces() (names []string) {
-	for ref := range m.active {
+	for ref := range m.reconciled {
 		if ref.namespace != "" {
 			names = append(names, ref.namespace)
 		}
@@ -199,7 +199,7 @@ func (m *Manifest) namespaces() (names []string) {
 // equivalent reports whether two manifests have the same objects, however they are formatted and ordered.
 func (m *Manifest) equivalent(other *Manifest) bool {
 	return len(m.refs) == len(other.refs) && !slices.ContainsFunc(m.refs, func(r Ref) bool {
-		a, b := m.active[r], other.active[r]
+		a, b := m.reconciled[r], other.reconciled[r]
 		if a != nil && b != nil {
 			return !equalIgnoringOrigin(a, b)
 		}
@@ -212,8 +212,8 @@ func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
 		return nil, fmt.Errorf("cannot find any object in %s", m.name)
 	}
 	changed := false
-	for i := range m.parts {
-		if p := &m.parts[i]; namespace != "" && p.Namespace == "" && m.namespaced(p) {
+	for i := range m.documents {
+		if p := &m.documents[i]; namespace != "" && p.Namespace == "" && m.namespaced(p) {
 			if err := p.SetNamespace(namespace); err != nil {
 				return nil, fmt.Errorf("%s: %w", m.name, err)
 			}
@@ -223,11 +223,11 @@ func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
 	if !changed {
 		return m, nil
 	}
-	return join(m.name, m.parts)
+	return join(m.name, m.documents)
 }
 
-func join(name string, parts []apis.Part) (*Manifest, error) {
-	data, err := apis.Join(parts)
+func join(name string, documents []apis.Part) (*Manifest, error) {
+	data, err := apis.Join(documents)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}

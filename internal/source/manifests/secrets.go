@@ -26,8 +26,8 @@ func (a *applier) warnChangedSecrets(plan *Plan) {
 		advice = "running containers keep the value in their environment until nodelet restart"
 	}
 	in := a.inputs[0] // an application is one input
-	for _, ref := range filter(in.refs, func(r Ref) bool { return r.kind == apis.KindSecret && in.isActive(r) }) {
-		i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.isActive(ref) && f.has(ref) })
+	for _, ref := range filter(in.refs, func(r Ref) bool { return r.kind == apis.KindSecret && in.isReconciled(r) }) {
+		i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.isReconciled(ref) && f.has(ref) })
 		if i < 0 {
 			continue
 		}
