@@ -87,7 +87,7 @@ func (s *fixture) settle() {
 	synctest.Wait()
 }
 
-// updates returns all sets delivered so far.
+// updates returns all desired-state updates that the Source has sent.
 func (s *fixture) updates() []objects.Set {
 	synctest.Wait()
 	s.mu.Lock()
@@ -95,7 +95,7 @@ func (s *fixture) updates() []objects.Set {
 	return slices.Clone(s.delivered)
 }
 
-// lastUpdate returns the newest set that was delivered.
+// lastUpdate returns the latest update.
 func (s *fixture) lastUpdate() objects.Set {
 	s.Helper()
 	all := s.updates()
@@ -125,11 +125,11 @@ func names(set objects.Set) string {
 	return strings.Join(out, " ")
 }
 
-// pod returns a pod of the newest set.
+// pod returns a pod of the latest update.
 func (s *fixture) pod(name string) *corev1.Pod {
 	s.Helper()
 	i := slices.IndexFunc(s.lastUpdate().Pods, func(p *corev1.Pod) bool { return p.Name == name })
-	require.GreaterOrEqual(s, i, 0, "pod %s is not delivered", name)
+	require.GreaterOrEqual(s, i, 0, "pod %s is not in the latest update", name)
 	return s.lastUpdate().Pods[i]
 }
 

@@ -28,8 +28,8 @@ func pemOf(contents ...string) string {
 	return string(text)
 }
 
-// projectedCertificates returns the certificates and the error of the only projection. The pod is delivered in either case, so
-// that it gets a status and an event.
+// projectedCertificates returns the certificates and the error of the only projection. The Source emits the pod in
+// either case, so that it gets a status and an event.
 func (s *fixture) projectedCertificates() (certificates, problem string) {
 	s.Helper()
 	require.Equal(s, "web", names(s.lastUpdate()))
@@ -87,12 +87,12 @@ func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
 		requireIssued(pemOf("a"))
 		s.api.Update(b, func() { b.Spec.TrustBundle = pemOf("b") })
 		requireIssued(pemOf("b"))
-		sets := len(s.updates())
+		updateCount := len(s.updates())
 		s.api.Stop()
 		requireIssued(pemOf("b"))
 		s.api.Start()
 		requireIssued(pemOf("b"))
-		require.Len(s, s.updates(), sets, "unchanged content is not delivered again")
+		require.Len(s, s.updates(), updateCount, "unchanged content causes no update")
 	})
 }
 

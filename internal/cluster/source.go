@@ -120,7 +120,7 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 	}
 }
 
-// setBuilder builds sets from the API objects. It is owned by Run's goroutine.
+// setBuilder builds the desired state (an objects.Set) from the API objects. It is owned by Run's goroutine.
 type setBuilder struct {
 	*Source
 	podWatch, services, classes *watch
@@ -145,8 +145,8 @@ type dependencies struct {
 	claims     fetchFuncs[*corev1.PersistentVolumeClaim]
 }
 
-// build builds the current set. complete is false until the watches have synced. next is the time of the next fetch, or
-// zero.
+// build returns the current desired state. complete is false until the watches have synced. next is the time of the
+// next fetch, or zero.
 func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set, complete bool, next time.Time) {
 	list, synced, failure := r.podWatch.get()
 	services, servicesSynced, servicesFailure := r.services.get()
@@ -187,7 +187,7 @@ func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set,
 	set.Node = r.nodes.node
 	for _, p := range pods {
 		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.resolved(p, n, &set) {
-			set.IncompleteOrigins = append(set.IncompleteOrigins, pod.Origin(p)) // so that it is not killed if it already runs
+			set.IncompleteOrigins = append(set.IncompleteOrigins, pod.Origin(p)) // marks it as unresolved, so it is not killed if it runs
 			continue
 		}
 		set.Pods = append(set.Pods, p)
