@@ -14,7 +14,7 @@ import (
 // injected returns a container as injected by a SidecarSet.
 func injected(name, level string) corev1.Container {
 	c := container(name)
-	c.Env = []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.VariableTrue}, {Name: "LEVEL", Value: level}}
+	c.Env = []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.EnvTrue}, {Name: "LEVEL", Value: level}}
 	return c
 }
 

@@ -119,7 +119,7 @@ func (w *podWorker) applyUpdate(u Update) {
 		w.record = plan.RetryNow(w.record, w.now)
 	}
 	if u.AllowSandbox {
-		w.record.Held = false
+		w.record.SandboxBlocked = false
 	}
 	if u.Restart != nil {
 		w.record = plan.RequestRestart(w.record, w.pod, *u.Restart, w.now)

@@ -65,7 +65,7 @@ func inheritedResolvConf(conf hostnet.ResolvConf, r SandboxRequest, podIPs []str
 		return conf.Text
 	}
 	var routable, sameFamily []string
-	for _, server := range convert.ParseResolvConf(conf.Uplinks + "\n" + conf.Text).GetServers() {
+	for _, server := range convert.ParseResolvConf(conf.SystemdUpstreams + "\n" + conf.Text).GetServers() {
 		ip, err := netip.ParseAddr(server)
 		if err != nil || ip.IsLoopback() || ip.IsUnspecified() || ip.Is6() && ip.IsLinkLocalUnicast() {
 			continue
@@ -84,7 +84,7 @@ func inheritedResolvConf(conf hostnet.ResolvConf, r SandboxRequest, podIPs []str
 	default:
 		config.Servers = routable // a secondary interface may reach them
 	}
-	if conf.Uplinks != "" {
+	if conf.SystemdUpstreams != "" {
 		// The options of systemd-resolved's stub file include trust-ad, which is unsafe with a remote server.
 		config.Options = slices.DeleteFunc(config.Options, func(o string) bool { return o == "trust-ad" })
 	}

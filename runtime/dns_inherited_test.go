@@ -30,7 +30,7 @@ func TestPodsInheritReachableResolvers(t *testing.T) {
 		"only IPv6 resolvers": {host: "2001:db8::1", podIPs: "10.88.0.2", forwarder: "10.96.0.10", want: "10.96.0.10"},
 		"IPv6, no forwarder":  {host: "2001:db8::1", podIPs: "10.88.0.2", want: "2001:db8::1"},
 	} {
-		conf := hostnet.ResolvConf{Path: "/etc/resolv.conf", Text: lines(c.host), Uplinks: lines(c.uplinks)}
+		conf := hostnet.ResolvConf{Path: "/etc/resolv.conf", Text: lines(c.host), SystemdUpstreams: lines(c.uplinks)}
 		r := SandboxRequest{Pod: &corev1.Pod{Spec: corev1.PodSpec{HostNetwork: c.hostNetwork}}, Forwarder: c.forwarder}
 		require.Equal(t, lines(c.want), inheritedResolvConf(conf, r, strings.Fields(c.podIPs)), name)
 	}

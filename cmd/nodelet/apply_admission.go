@@ -42,7 +42,7 @@ func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *m
 // admitPods applies the Pod Security labels. As with kubectl, a new Pod is refused, while a workload gets a warning, as
 // does an installed object that violates a new label.
 func admitPods(c *config.Configuration, plan *manifests.Plan) error {
-	guard, err := admission.NewGuard()
+	guard, err := admission.NewSecurityChecker()
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func restartSidecarSet(cmd *cobra.Command, f *lifecycleFlags, q target.Query) er
 	if err := w.wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
 		return err
 	}
-	if r := w.rollouts[0]; r.state.Phase == apps.RolloutHeld {
+	if r := w.rollouts[0]; r.state.Phase == apps.RolloutPaused {
 		return r.failure("was not restarted in all pods")
 	}
 	fmt.Fprintf(w.out, "%s restarted\n", q)

@@ -95,7 +95,7 @@ func (r *watchedRollout) failure(outcome string) error {
 func progressLine(s agentapi.Rollout) string {
 	line := withDetail(s.Reason, s.Message)
 	switch {
-	case s.Phase == apps.RolloutHeld:
+	case s.Phase == apps.RolloutPaused:
 		return "is held: " + line
 	case s.Reason == apps.ReasonAvailable:
 		return withDetail("successfully rolled out", s.Message)

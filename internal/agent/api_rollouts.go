@@ -22,7 +22,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 	if sync && a.waitForLoop(ctx) != nil {
 		return agentapi.RolloutList{Pending: "the agent is shutting down"}, nil //nolint:nilerr // clients wait for the next agent
 	}
-	if a.Cache.Sources().Listed { // otherwise the response is Pending anyway
+	if a.Cache.Sources().RuntimeListed { // otherwise the response is Pending anyway
 		a.WaitForSync(ctx)
 	}
 	snapshot := a.Snapshot()

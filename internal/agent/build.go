@@ -68,7 +68,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 		}
 		overrides.clock = &clock
 	}
-	securityChecker, err := admission.NewGuard()
+	securityChecker, err := admission.NewSecurityChecker()
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func build(cfg config.Configuration, version string, overrides hostOverrides) (*
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Guard) error {
+func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.SecurityChecker) error {
 	r := a.components
 	statsSource := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.NodeInfo.MemoryBytes,
@@ -155,7 +155,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Gu
 	})
 	r.Metrics.Watch(view.Scrape)
 	shutdown := shutdownHandler{
-		Watcher: overrides.shutdownWatcher, GracePeriodsByPriority: a.cfg.ShutdownLevels(),
+		Watcher: overrides.shutdownWatcher, GracePeriodsByPriority: a.cfg.ShutdownGroups(),
 		Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	host := &hostNode{
@@ -167,7 +167,7 @@ func (a *Agent) buildLoop(overrides hostOverrides, securityChecker *admission.Gu
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, Guard: securityChecker,
+		NodeName: r.NodeInfo.Name, Sources: sourceNames(overrides.sources), NewUID: newUID, SecurityChecker: securityChecker,
 		AccountSecrets: r.Images.AccountSecrets,
 		ConfigHash:     func(p *corev1.Pod, container string) string { return r.hashContainerConfig(p, container, "") },
 		CheckObjects:   r.checkObjects,

@@ -28,7 +28,7 @@ const (
 
 // bindClaims assigns storage to the declared PersistentVolumeClaims. It returns the claims that changed, and records
 // events for them.
-func (l *syncLoop) bindClaims(references objects.Needed) (changed []objects.Ref) {
+func (l *syncLoop) bindClaims(references objects.InUse) (changed []objects.Ref) {
 	store, superseded := l.claims, references.SupersededClaims()
 	l.hasRetainedClaims = len(superseded) > 0
 	for _, key := range store.RetainForOwners(superseded) { // first, so that no pod misses a claim that Bind releases
@@ -54,7 +54,7 @@ func (l *syncLoop) bindClaims(references objects.Needed) (changed []objects.Ref)
 
 // rebindClaims runs bindClaims between source updates, and notifies the pod manager.
 func (l *syncLoop) rebindClaims() {
-	l.Handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.Needed())})
+	l.Handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.InUse())})
 }
 
 func (l *syncLoop) recordClaim(key types.NamespacedName, kind, reason, message string) {
@@ -143,7 +143,7 @@ func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
 }
 
 // unsyncedSourceReason names a standalone source whose claims and pods are still unknown, or returns "".
-func unsyncedSourceReason(references objects.Needed) string {
+func unsyncedSourceReason(references objects.InUse) string {
 	if name := references.UnsyncedLocalSource(); name != "" {
 		return "the " + name + " source has not been read yet"
 	}
@@ -155,7 +155,7 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
 	return l.call(ctx, func() error {
 		c, found := store.Get(key)
-		references := l.manager.Needed()
+		references := l.manager.InUse()
 		switch pods, owners := references.ClaimUsers(key); {
 		case !found:
 			return agentapi.NewStatusError(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)

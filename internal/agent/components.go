@@ -103,8 +103,8 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
 	}
 	r.Services = r.newServices(overrides)
-	sources := images.NewSources(images.Options{
-		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: overrides.noContainerdAPI,
+	sources := images.NewPullHooks(images.Options{
+		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, FakeRuntime: overrides.noContainerdAPI,
 	})
 	// Cgroups are opened for the first pod, by which time the client exists.
 	driver := func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }
@@ -126,7 +126,7 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 	return r
 }
 
-func (r *components) newClient(overrides hostOverrides, sources *images.Sources) *runtime.Client {
+func (r *components) newClient(overrides hostOverrides, sources *images.PullHooks) *runtime.Client {
 	o := runtimeOptions(r.StartupConfig, r.NodeInfo)
 	o.Node.HostIPs = r.Network.NodeIPs() // watchAddresses updates them
 	o.Dialer, o.CgroupParent = overrides.dial, r.Cgroups.Parent

@@ -155,7 +155,7 @@ func (s *testAgent) workloadResult(set objects.Set) string {
 		return "Rejected"
 	}
 	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {
-	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, apps.ReasonStuck, apps.ReasonRolledBack:
+	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, apps.ReasonProgressDeadlineExceeded, apps.ReasonRolledBack:
 		return reason
 	}
 	return ""

@@ -29,7 +29,7 @@ func TestDifferencesAreDocumented(t *testing.T) {
 		switch _, how, differs := strings.Cut(f.Reason, "unlike Kubernetes: "); {
 		case f.Support == apis.SupportRejected:
 			explained[key] = "rejected"
-		case f.Support == apis.SupportNone:
+		case f.Support == apis.SupportIgnored:
 			explained[key] = "ignored"
 		case differs:
 			explained[key], different = how, append(different, key)

@@ -43,13 +43,13 @@ func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
 			n.ports.Adopt(p)
 		}
 	}
-	n.activity.TrackPod(p.UID, podsync.Stored(p, rec).Status.Phase)
+	n.activity.TrackPod(p.UID, podsync.ReportFromCheckpoint(p, rec).Status.Phase)
 	return n.logs.RestoreAttemptCounts(p, rec)
 }
 
 func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
 
-func (n *hostNode) PullImages(needed map[string]pod.ImageNeed) { n.images.SetUpdateImages(needed) }
+func (n *hostNode) PullImages(needed map[string]pod.PrePullOptions) { n.images.SetUpdateImages(needed) }
 
 func (n *hostNode) SetSuspended(reason string) {
 	n.view.SetSuspended(reason)

@@ -29,7 +29,7 @@ func logRequest(name string, change ...func(*agentapi.LogRequest)) agentapi.LogR
 
 func previous(q *agentapi.LogRequest)       { q.Options.Previous = true }
 func following(q *agentapi.LogRequest)      { q.Options.Follow = true }
-func followRestarts(q *agentapi.LogRequest) { q.Options.Follow, q.Restarts = true, true }
+func followRestarts(q *agentapi.LogRequest) { q.Options.Follow, q.FollowRestarts = true, true }
 
 // log returns the response to a log request.
 func (s *testAgent) log(q agentapi.LogRequest) (string, error) {

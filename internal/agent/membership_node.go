@@ -54,8 +54,8 @@ func (n *podNetwork) update(ctx context.Context, cidrs []string) {
 	n.failing = err != nil
 }
 
-// Waiting reports why a cluster pod has not started.
-func (m *clusterMembership) Waiting(p *corev1.Pod, why pod.Wait) {
+// ReportPending reports why a cluster pod has not started.
+func (m *clusterMembership) ReportPending(p *corev1.Pod, why pod.Wait) {
 	if m.source != nil {
 		m.reporter.ReportPending(p, why)
 	}

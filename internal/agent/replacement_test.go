@@ -186,12 +186,12 @@ func TestFailedRevisionStaysBlockedAfterScaleDown(t *testing.T) {
 		r.web.Spec.Replicas = new(int32(2))
 		require.Empty(r, r.apply())
 		r.reboot()
-		r.expect(apps.ReasonStuck, "web-0=1", "web-1=1")
+		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1", "web-1=1")
 		for _, n := range []int32{0, 1} {
 			r.web.Spec.Replicas = &n
 			r.apply()
 		}
-		r.expect(apps.ReasonStuck, "web-0=1")
+		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1")
 		require.Equal(r, "-web-0 +web-0=2", r.applyImage("2"))
 	})
 }

@@ -56,7 +56,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		status, err := w.runtime.Status(ctx)
 		return err == nil && status.NetworkReady
 	})
-	appeared := func(image string, pullOptions pod.ImageNeed) bool {
+	appeared := func(image string, pullOptions pod.PrePullOptions) bool {
 		waiting = true
 		if _, checked := seen[image]; !checked {
 			ref, err := w.runtime.ImageRef(ctx, image)
@@ -67,9 +67,9 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool
 		}
 		// With the policy Always, only an image that has just appeared justifies a retry.
 		before, known := w.imagePresent[image]
-		return seen[image] && !before && (known || !pullOptions.Always)
+		return seen[image] && !before && (known || !pullOptions.PullAlways)
 	}
-	w.images.RetryUpdates(appeared)
+	w.images.RetryPrePulls(appeared)
 	for _, r := range w.pods.Started() {
 		if f := r.Record.Sandbox.Failure; f != nil && f.Class == pod.ClassNetwork && networkReady() {
 			unblocked = append(unblocked, r.Pod.UID)

@@ -131,7 +131,7 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 		require.Equal(r, "-web-1", r.applyImage("bad"))
 		r.reboot()
 		r.advance(11 * time.Minute)
-		r.expect(apps.ReasonStuck, "web-0=1")
+		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1")
 		require.Equal(r, "+web-1=1", r.applyImage("1"), "a revert does not wait for the back-off")
 		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
 	})
@@ -148,7 +148,7 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 			require.NotEqual(r, apps.RolloutComplete, list.Items[0].Phase)
 			r.advance(250 * time.Millisecond)
 		}
-		r.expect(apps.ReasonStuck)
+		r.expect(apps.ReasonProgressDeadlineExceeded)
 	})
 }
 

@@ -104,7 +104,7 @@ func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
 		r.apply()
 		r.setEnvFrom("late")
 		require.Empty(r, r.apply())
-		r.expect(apps.ReasonStuck, "web-0=1")
+		r.expect(apps.ReasonProgressDeadlineExceeded, "web-0=1")
 		r.setConfig("late", "x")
 		require.Equal(r, "-web-0 +web-0=1x", r.apply())
 		r.expect(apps.ReasonAvailable, "web-0=1x")

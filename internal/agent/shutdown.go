@@ -28,7 +28,7 @@ type shutdownWatcher interface {
 
 // newShutdownWatcher returns a logind watcher, or nil if graceful shutdown is disabled.
 func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
-	levels := c.ShutdownLevels()
+	levels := c.ShutdownGroups()
 	if len(levels) == 0 {
 		return nil
 	}
@@ -50,7 +50,7 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 // Watcher are required.
 type shutdownHandler struct {
 	Watcher                shutdownWatcher // nil if graceful shutdown is disabled
-	GracePeriodsByPriority []config.ShutdownLevel
+	GracePeriodsByPriority []config.ShutdownGroup
 	Store                  *store.Store
 	Events                 *events.Log
 	Metrics                *metrics.Metrics
@@ -108,7 +108,7 @@ func (h shutdownHandler) PodsStopped(remaining []types.NamespacedName) {
 
 // priorityGroups returns the grace period of each priority group, scaled down proportionally if logind allows less than
 // their total. Otherwise the highest-priority pods, which stop last, would get no time.
-func priorityGroups(configured []config.ShutdownLevel, maxDelay time.Duration) []podmanager.PriorityGroup {
+func priorityGroups(configured []config.ShutdownGroup, maxDelay time.Duration) []podmanager.PriorityGroup {
 	total := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.PriorityGroup, 0, len(configured))
 	for _, l := range configured {

@@ -13,7 +13,7 @@ import (
 
 // If logind allows less time than configured, the grace periods shrink proportionally.
 func TestShutdownGracePeriodScaling(t *testing.T) {
-	configured := []config.ShutdownLevel{{Below: 10, Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second}}
+	configured := []config.ShutdownGroup{{Below: 10, Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second}}
 	require.Equal(t, 32*time.Second, config.ShutdownDelay(configured))
 	for maxDelay, want := range map[time.Duration][2]time.Duration{
 		0: {20 * time.Second, 10 * time.Second}, 32 * time.Second: {20 * time.Second, 10 * time.Second}, time.Hour: {20 * time.Second, 10 * time.Second},

@@ -123,7 +123,7 @@ func (l *syncLoop) pollBusyChannels() {
 func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
-	references := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
+	references := sync.OnceValue(func() objects.InUse { return l.manager.InUseWith(set) })
 	kept, changed := l.objects.Update(set, len(others) == 0, references)
 	if changed.Storage || set.Source != pod.ClusterSource && l.hasRetainedClaims {
 		changed.Objects = append(changed.Objects, l.bindClaims(references())...)
@@ -141,7 +141,7 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	l.housekeeper.RunOnce(ctx, l.manager)
 	l.devices.Retain(l.manager.HasPod)
-	l.objects.DropUnused(l.manager.Needed)
+	l.objects.DropUnused(l.manager.InUse)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()
 	}
@@ -165,17 +165,17 @@ func (l *syncLoop) listRuntimePods(ctx context.Context) error {
 // publishSources copies the state of the sources to the status cache.
 func (l *syncLoop) publishSources() {
 	sets, runtimeListed := l.manager.SourceSnapshots()
-	v := &cache.Sources{Delivered: map[string]bool{}, Refused: map[string][]string{}, Listed: runtimeListed}
+	v := &cache.Sources{Synced: map[string]bool{}, Rejections: map[string][]string{}, RuntimeListed: runtimeListed}
 	for _, set := range sets {
-		v.Delivered[set.Source], v.Refused[set.Source] = true, l.manager.RejectedSidecarSets(set)
+		v.Synced[set.Source], v.Rejections[set.Source] = true, l.manager.RejectedSidecarSets(set)
 		for _, p := range set.Problems {
 			if p.Reason == checkpoint.ReasonImmutable {
-				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)
+				v.Rejections[set.Source] = append(v.Rejections[set.Source], p.Message)
 			}
 		}
 	}
 	for _, s := range l.health.Sources {
-		if _, synced := v.Delivered[s.Name]; !synced {
+		if _, synced := v.Synced[s.Name]; !synced {
 			v.Missing = append(v.Missing, s.Name)
 		}
 	}
@@ -205,15 +205,15 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 }
 
 // referencedObjects returns the objects and images that pods reference, for callers outside the sync loop.
-func (l *syncLoop) referencedObjects(ctx context.Context) (objects.Needed, error) {
-	var references objects.Needed
+func (l *syncLoop) referencedObjects(ctx context.Context) (objects.InUse, error) {
+	var references objects.InUse
 	err := l.call(ctx, func() error {
 		l.HandleReports() // the reports list the images that workers have pulled
-		references = l.manager.Needed()
+		references = l.manager.InUse()
 		return nil
 	})
 	if err != nil {
-		return objects.Needed{}, err
+		return objects.InUse{}, err
 	}
 	return references, nil
 }

@@ -40,7 +40,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	}{
 		{pod.UpdateOrderAnnotation, []string{pod.UpdateOrderSerial}},
 		{pod.KeepEmptyDirsAnnotation, []string{"true", "false"}},
-		{pod.LaunchAnnotation, []string{pod.LaunchOrdered}},
+		{pod.LaunchPriorityAnnotation, []string{pod.LaunchOrdered}},
 		{pod.StoppedAnnotation, []string{pod.StoppedTrue, pod.StoppedFalse}},
 	} {
 		if value, given := p.Annotations[a.name]; given && !slices.Contains(a.values, value) {

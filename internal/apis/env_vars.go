@@ -19,12 +19,12 @@ func validateEnvVars(p *corev1.Pod) field.ErrorList {
 	for i := range p.Spec.Containers {
 		c := &p.Spec.Containers[i]
 		if _, err := pod.LaunchPriority(p, i); err != nil {
-			value, _ := pod.Env(c, pod.LaunchEnv)
-			all = append(all, field.Invalid(envPath("containers", i, pod.LaunchEnv), value, err.Error()))
+			value, _ := pod.Env(c, pod.LaunchPriorityEnv)
+			all = append(all, field.Invalid(envPath("containers", i, pod.LaunchPriorityEnv), value, err.Error()))
 		}
 		for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv} {
-			if value, given := pod.Env(c, name); given && value != pod.VariableTrue && value != pod.VariableFalse {
-				all = append(all, field.NotSupported(envPath("containers", i, name), value, []string{pod.VariableTrue, pod.VariableFalse}))
+			if value, given := pod.Env(c, name); given && value != pod.EnvTrue && value != pod.EnvFalse {
+				all = append(all, field.NotSupported(envPath("containers", i, name), value, []string{pod.EnvTrue, pod.EnvFalse}))
 			}
 		}
 	}
@@ -38,7 +38,7 @@ func envVarsWithoutEffect(p *corev1.Pod) []string {
 		messages = append(messages, fmt.Sprintf("%s has no effect: %s", envPath(list, i, name), reason))
 	}
 	for i := range p.Spec.InitContainers {
-		for _, name := range []string{pod.LaunchEnv, pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.JobImageEnv} {
+		for _, name := range []string{pod.LaunchPriorityEnv, pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.JobSidecarExitImageEnv} {
 			if _, given := pod.Env(&p.Spec.InitContainers[i], name); given {
 				report("initContainers", i, name, "it applies only to regular containers")
 			}
@@ -49,7 +49,7 @@ func envVarsWithoutEffect(p *corev1.Pod) []string {
 		c := &p.Spec.Containers[i]
 		value, _ := pod.Env(c, pod.JobSidecarEnv)
 		switch {
-		case value != pod.VariableTrue || sidecars[c.Name]:
+		case value != pod.EnvTrue || sidecars[c.Name]:
 		case p.Spec.RestartPolicy == corev1.RestartPolicyAlways || p.Spec.RestartPolicy == "":
 			report("containers", i, pod.JobSidecarEnv, "with the restart policy Always the other containers never complete")
 		default:
@@ -58,8 +58,8 @@ func envVarsWithoutEffect(p *corev1.Pod) []string {
 		if pod.IgnoresExitCode(c) && !sidecars[c.Name] {
 			report("containers", i, pod.JobIgnoreExitCodeEnv, "it applies only to a job sidecar, marked with "+pod.JobSidecarEnv)
 		}
-		if _, given := pod.Env(c, pod.JobImageEnv); given {
-			report("containers", i, pod.JobImageEnv, "nodelet stops sidecars directly and needs no exit image")
+		if _, given := pod.Env(c, pod.JobSidecarExitImageEnv); given {
+			report("containers", i, pod.JobSidecarExitImageEnv, "nodelet stops sidecars directly and needs no exit image")
 		}
 	}
 	return messages

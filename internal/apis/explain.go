@@ -14,7 +14,7 @@ import (
 const (
 	SupportHonoured = "honoured"
 	SupportRejected = "rejected"
-	SupportNone     = "without meaning"
+	SupportIgnored  = "without meaning"
 )
 
 // FieldSupport describes the support for one field.
@@ -126,7 +126,7 @@ func (k kind) fieldSupport(path string, t reflect.Type, r rule) FieldSupport {
 	case fieldRejected:
 		row.Support, row.Reason = SupportRejected, "not supported yet: "+r.reason
 	case fieldIgnored:
-		row.Support = SupportNone
+		row.Support = SupportIgnored
 	}
 	return row
 }

@@ -22,7 +22,7 @@ func TestExplainIsComplete(t *testing.T) {
 		path := row.Kind + "." + strings.ReplaceAll(row.Field, "[]", "")
 		require.NotContains(t, rows, path)
 		rows[path] = row
-		require.Contains(t, []string{SupportHonoured, SupportRejected, SupportNone}, row.Support)
+		require.Contains(t, []string{SupportHonoured, SupportRejected, SupportIgnored}, row.Support)
 		if row.Support != SupportHonoured {
 			require.NotEmpty(t, row.Reason, path)
 		}
@@ -79,16 +79,16 @@ func TestExplain(t *testing.T) {
 	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.containers[].image", Support: SupportHonoured}, firstRow("pod.spec.containers.image"))
 	require.Equal(t, firstRow("Pod.spec.containers.image"), firstRow("po.spec.containers[].image"))
 	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.os", Support: SupportRejected, Reason: "not supported yet: operating systems other than linux", Accepts: "name: linux"}, firstRow("pods.spec.os"))
-	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportNone, Reason: firstRow("pod.spec.affinity.podAffinity").Reason}, firstRow("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
+	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportIgnored, Reason: firstRow("pod.spec.affinity.podAffinity").Reason}, firstRow("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
 		"descendants inherit the row")
 	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, firstRow("cm.data"))
 	require.Equal(t, FieldSupport{
-		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportNone, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
+		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportIgnored, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
 	}, firstRow("pvc.spec.accessModes"))
 	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "spec.containers[].upgradeStrategy.upgradeType", Support: SupportHonoured}, firstRow("sidecarsets.spec.containers.upgradeStrategy.upgradeType"))
 	require.Equal(t, SupportRejected, firstRow("sidecarset.spec.containers.volumeDevices").Support)
-	require.Equal(t, SupportNone, firstRow("sidecarset.spec.initContainers.shareVolumeDevicePolicy.type").Support)
-	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "metadata.namespace", Support: SupportNone, Reason: "a SidecarSet is for the whole node"}, firstRow("sidecarset.metadata.namespace"))
+	require.Equal(t, SupportIgnored, firstRow("sidecarset.spec.initContainers.shareVolumeDevicePolicy.type").Support)
+	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "metadata.namespace", Support: SupportIgnored, Reason: "a SidecarSet is for the whole node"}, firstRow("sidecarset.metadata.namespace"))
 	require.Equal(t, SupportHonoured, firstRow("pod.metadata.namespace").Support)
 	require.Equal(t, FieldSupport{Kind: "Deployment", Field: "spec.template", Support: SupportHonoured, Reason: "its fields are those of a Pod"}, firstRow("deploy.spec.template"))
 	require.Equal(t, firstRow("pod.spec.os"), firstRow("cronjob.spec.jobTemplate.spec.template.spec.os"))

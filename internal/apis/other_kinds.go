@@ -56,15 +56,15 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if path, problems := checkNames(h); len(problems) > 0 {
 		return path, "Invalid", problems[0]
 	}
-	if h.name != "" && CanTakeEffect(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind}) {
+	if h.name != "" && CanWorkStandalone(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind}) {
 		return "", ReasonStoredOnly, "stored for the Kubernetes API"
 	}
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
 }
 
-// CanTakeEffect reports whether a kind that nodelet stores without reconciling it can work as in a cluster, as an
+// CanWorkStandalone reports whether a kind that nodelet stores without reconciling it can work as in a cluster, as an
 // Ingress does if an ingress controller runs.
-func CanTakeEffect(kind schema.GroupKind) bool {
+func CanWorkStandalone(kind schema.GroupKind) bool {
 	if _, builtin := BuiltinResource(kind); builtin {
 		return newRBACOrServiceAccount(kind) != nil ||
 			slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())

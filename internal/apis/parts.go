@@ -18,8 +18,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Part is one object of a manifest, of any kind and not validated. A part without a kind holds only comments.
-type Part struct {
+// RawDocument is one object of a manifest, of any kind and not validated. A part without a kind holds only comments.
+type RawDocument struct {
 	// Kind includes the group if it could be confused with a kind that nodelet runs: Service.serving.knative.dev.
 	Kind                   string
 	Group, Namespace, Name string
@@ -28,8 +28,8 @@ type Part struct {
 	value map[string]any // nil if the object has no JSON form
 }
 
-// Parts splits a manifest into its objects. If a document cannot be identified, it returns the others and an error.
-func Parts(data []byte) (parts []Part, err error) {
+// RawDocuments splits a manifest into its objects. If a document cannot be identified, it returns the others and an error.
+func RawDocuments(data []byte) (parts []RawDocument, err error) {
 	d := decoder{bytes: len(data), yield: func(_ Document, e *Error) bool {
 		err = cmp.Or(err, error(e))
 		return true
@@ -49,14 +49,14 @@ func Parts(data []byte) (parts []Part, err error) {
 		if syntaxErr != nil {
 			d.fail(*syntaxErr)
 		} else if len(roots) == 0 {
-			parts = append(parts, Part{text: text})
+			parts = append(parts, RawDocument{text: text})
 		}
 	}
 	return parts, err
 }
 
 // parts returns an object, or the objects of a list. defaults is the header that the items of a typed list may omit.
-func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Part) {
+func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []RawDocument) {
 	h := d.header(n)
 	if h.kind == "" {
 		h.kind, h.apiVersion = defaults.kind, cmp.Or(h.apiVersion, defaults.apiVersion)
@@ -76,7 +76,7 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 		return nil
 	}
 	_, reason, _ := checkKind(h)
-	p := Part{
+	p := RawDocument{
 		Kind: h.distinctKind(reason), Group: groupOf(h.apiVersion), Namespace: h.namespace, Name: cmp.Or(h.name, h.generateName), text: text,
 	}
 	var raw bytes.Buffer
@@ -85,11 +85,11 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 		value["kind"], value["apiVersion"] = h.kind, h.apiVersion
 		p.value = value
 	}
-	return []Part{p}
+	return []RawDocument{p}
 }
 
 // SecretValues returns the decoded values of a Secret, even if the object is invalid, and nil for other kinds.
-func (p *Part) SecretValues() map[string]string {
+func (p *RawDocument) SecretValues() map[string]string {
 	if p.Kind != KindSecret {
 		return nil
 	}
@@ -105,13 +105,13 @@ func (p *Part) SecretValues() map[string]string {
 }
 
 // Equal reports whether two parts have the same fields and values, however they are formatted.
-func (p *Part) Equal(other *Part) bool {
+func (p *RawDocument) Equal(other *RawDocument) bool {
 	return reflect.DeepEqual(p.value, other.value) &&
 		(p.value != nil || p.text != nil && bytes.Equal(trimDocumentMarker(p.text), trimDocumentMarker(other.text)))
 }
 
 // Annotations returns metadata.annotations, or nil if they are malformed.
-func (p *Part) Annotations() map[string]string {
+func (p *RawDocument) Annotations() map[string]string {
 	return (&unstructured.Unstructured{Object: p.value}).GetAnnotations()
 }
 
@@ -126,7 +126,7 @@ var (
 )
 
 // SetNamespace sets metadata.namespace.
-func (p *Part) SetNamespace(namespace string) error {
+func (p *RawDocument) SetNamespace(namespace string) error {
 	if _, found, _ := unstructured.NestedFieldNoCopy(p.value, "metadata", "namespace"); found {
 		p.text = nil // the edit below would duplicate the field
 	}
@@ -145,7 +145,7 @@ func (p *Part) SetNamespace(namespace string) error {
 }
 
 // Join serializes parts as one manifest. A part keeps its original text if that still decodes to the same object.
-func Join(parts []Part) ([]byte, error) {
+func Join(parts []RawDocument) ([]byte, error) {
 	var out []byte
 	for i := range parts {
 		text, ok := parts[i].document()
@@ -161,7 +161,7 @@ func Join(parts []Part) ([]byte, error) {
 var unprintable = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
 // document returns the first encoding of the part that survives a round trip: the original text, YAML or JSON.
-func (p *Part) document() ([]byte, bool) {
+func (p *RawDocument) document() ([]byte, bool) {
 	if text, ok := p.roundTrips(p.text); ok || p.Kind == "" {
 		return text, true
 	}
@@ -179,15 +179,15 @@ func (p *Part) document() ([]byte, bool) {
 }
 
 // roundTrips adds a start marker and a final newline to text, and returns it if it decodes to the part.
-func (p *Part) roundTrips(text []byte) ([]byte, bool) {
+func (p *RawDocument) roundTrips(text []byte) ([]byte, bool) {
 	if !isMarker(text, "---") {
 		text = slices.Concat([]byte("---\n"), text)
 	}
 	if !bytes.HasSuffix(text, []byte("\n")) {
 		text = slices.Concat(text, []byte("\n"))
 	}
-	got, err := Parts(text)
-	got = slices.DeleteFunc(got, func(q Part) bool { return q.Kind == "" })
+	got, err := RawDocuments(text)
+	got = slices.DeleteFunc(got, func(q RawDocument) bool { return q.Kind == "" })
 	if err == nil && (p.Kind == "" && len(got) == 0 || len(got) == 1 && got[0].text != nil && p.Equal(&got[0])) {
 		return text, true
 	}

@@ -36,9 +36,9 @@ func FuzzParts(f *testing.F) {
 		return objects, nil
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		parts, errParts := Parts(data)
+		parts, errParts := RawDocuments(data)
 		want, err := decode(data)
-		if err != nil || len(want) == 0 || slices.ContainsFunc(parts, func(p Part) bool { return p.Kind != "" && p.Name == "" }) {
+		if err != nil || len(want) == 0 || slices.ContainsFunc(parts, func(p RawDocument) bool { return p.Kind != "" && p.Name == "" }) {
 			return
 		}
 		require.NoError(t, errParts)

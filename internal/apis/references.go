@@ -14,14 +14,14 @@ func References(p *corev1.Pod) (configMaps, secrets, claims map[string]bool) {
 	for i := range p.Spec.Volumes {
 		switch name, _, ok := pod.ClaimOf(p, &p.Spec.Volumes[i]); {
 		case ok && pod.FromCluster(p):
-			claims[pod.ResolvedClaimName(p, name)] = true
+			claims[pod.PerPodClaimName(p, name)] = true
 		case ok:
 			claims[name] = true
 		}
 	}
 	podutil.VisitPodConfigmapNames(p, func(name string) bool { configMaps[name] = true; return true })
 	podutil.VisitPodSecretNames(p, func(name string) bool { secrets[name] = true; return true })
-	for name := range pod.IssuedSources(p) {
+	for name := range pod.CredentialProjections(p) {
 		secrets[name] = true
 	}
 	return configMaps, secrets, claims

@@ -77,9 +77,9 @@ func validateSidecarSet(s *kruise.SidecarSet) field.ErrorList {
 // hotUpgradeEmptyImage.
 func validateStandbyContainers(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
-	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)
-	for _, e := range Validate(Default(sidecarSetAsPod(kruise.WithEmptySlots(s)))) {
-		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationEmptySlot], e.Error()))
+	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationStandbyOverrides)
+	for _, e := range Validate(Default(sidecarSetAsPod(kruise.WithStandbyOverrides(s)))) {
+		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationStandbyOverrides], e.Error()))
 	}
 	return all
 }

@@ -135,10 +135,10 @@ func TestValidateSidecarSet(t *testing.T) {
 		})
 	}
 	_, hot := loadSidecarSet(t, "hot-v1alpha1.yaml")
-	hot.Annotations = map[string]string{kruise.AnnotationEmptySlot: `{"proxy": {"livenessProbe": {"tcpSocket": {"port": 0}}}}`}
+	hot.Annotations = map[string]string{kruise.AnnotationStandbyOverrides: `{"proxy": {"livenessProbe": {"tcpSocket": {"port": 0}}}}`}
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), "metadata.annotations[nodelet.dev/empty-slot]: Invalid value: ")
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), ".livenessProbe.tcpSocket.port: Invalid value: 0")
-	hot.Annotations[kruise.AnnotationEmptySlot] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
+	hot.Annotations[kruise.AnnotationStandbyOverrides] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
 	require.Empty(t, ValidateObject(hot))
 	_, cold := loadSidecarSet(t, "cold-v1beta1.yaml")
 	require.Empty(t, NoEffectMessages(cold))

@@ -33,7 +33,7 @@ func claimsOf(client *kubeclient.Client, p *corev1.Pod) fetchFuncs[*corev1.Persi
 		if !ok {
 			continue
 		}
-		if key := (types.NamespacedName{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name)}); out[key] == nil || v.Ephemeral != nil {
+		if key := (types.NamespacedName{Namespace: p.Namespace, Name: pod.PerPodClaimName(p, name)}); out[key] == nil || v.Ephemeral != nil {
 			out[key] = func(ctx context.Context) (*corev1.PersistentVolumeClaim, time.Time, error) {
 				return resolveClaim(ctx, client, p, name, v.Ephemeral != nil)
 			}
@@ -48,7 +48,7 @@ func resolveClaim(
 ) (out *corev1.PersistentVolumeClaim, refreshAt time.Time, _ error) {
 	annotations := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 	out = &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name), Annotations: annotations},
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.PerPodClaimName(p, name), Annotations: annotations},
 	}
 	claim, volume, err := readClaim(ctx, client, types.NamespacedName{Namespace: p.Namespace, Name: name})
 	if err == nil && mustOwn {

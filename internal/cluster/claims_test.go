@@ -45,7 +45,7 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 func (s *fixture) claim(podName, name string) map[string]string {
 	s.Helper()
 	for _, c := range objects.OfType[*corev1.PersistentVolumeClaim](s.lastUpdate().Objects) {
-		if c.Name == pod.ResolvedClaimName(s.pod(podName), name) {
+		if c.Name == pod.PerPodClaimName(s.pod(podName), name) {
 			return c.Annotations
 		}
 	}

@@ -36,7 +36,7 @@ func unavailable(retry time.Duration, format string, args ...any) projectionCont
 // fetchFuncs returns the fetch functions for a pod's projected volumes.
 func (i *issuer) fetchFuncs(p *corev1.Pod) fetchFuncs[*corev1.Secret] {
 	out := fetchFuncs[*corev1.Secret]{}
-	for name, source := range pod.IssuedSources(p) {
+	for name, source := range pod.CredentialProjections(p) {
 		key := types.NamespacedName{Namespace: p.Namespace, Name: name}
 		if source.PodCertificate != nil && i.certificates[key] == nil {
 			i.certificates[key] = &podCertificate{}

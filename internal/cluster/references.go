@@ -26,7 +26,7 @@ type references struct {
 // referencesOf returns the objects that a pod refers to and that are read by a watch.
 func referencesOf(p *corev1.Pod) map[objects.Ref]bool {
 	configMaps, secrets, _ := apis.References(p)
-	for name := range pod.IssuedSources(p) {
+	for name := range pod.CredentialProjections(p) {
 		delete(secrets, name) // the issuer requests it
 	}
 	out := map[objects.Ref]bool{}

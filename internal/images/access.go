@@ -10,10 +10,10 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-var _ runtime.ImageAccess = &Sources{}
+var _ runtime.ImageAccess = &PullHooks{}
 
 // MayUse implements runtime.ImageAccess, using the verification policy and the pull records.
-func (s *Sources) MayUse(ctx context.Context, image, ref string, podAuths []runtime.Auth) bool {
+func (s *PullHooks) MayUse(ctx context.Context, image, ref string, podAuths []runtime.Auth) bool {
 	c := s.Config.Load()
 	q := pullrecords.Request{
 		Image: image, Policy: pullrecords.Policy(c.ImagePullCredentialsVerificationPolicy), Allowlist: c.PreloadedImagesVerificationAllowlist,
@@ -29,7 +29,7 @@ func (s *Sources) MayUse(ctx context.Context, image, ref string, podAuths []runt
 	return q.Policy != pullrecords.AlwaysVerify && s.imported(ctx, image)
 }
 
-func (s *Sources) imported(ctx context.Context, image string) bool {
+func (s *PullHooks) imported(ctx context.Context, image string) bool {
 	client, err := s.connect(ctx)
 	if err != nil {
 		klog.V(2).InfoS("Cannot check whether an image was imported", "image", image, "err", err)
@@ -42,7 +42,7 @@ func (s *Sources) imported(ctx context.Context, image string) bool {
 	return imported
 }
 
-func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
+func (s *PullHooks) credential(auth runtime.Auth) pullrecords.Credential {
 	return pullrecords.Credential{
 		Kind: pullrecords.KindSecret, Namespace: auth.Secret.Namespace, Name: auth.Secret.Name, UID: auth.Secret.UID,
 		Hash: s.records.Hash(auth.Username, auth.Password, auth.Auth, auth.IdentityToken, auth.RegistryToken),
@@ -50,7 +50,7 @@ func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
 }
 
 // Pulling implements runtime.ImageAccess. A failure to save the image's containerd labels does not block the pull.
-func (s *Sources) Pulling(ctx context.Context, image, currentRef string) error {
+func (s *PullHooks) Pulling(ctx context.Context, image, currentRef string) error {
 	if currentRef != "" {
 		s.pins.save(ctx, image)
 	}
@@ -59,7 +59,7 @@ func (s *Sources) Pulling(ctx context.Context, image, currentRef string) error {
 
 // Pulled implements runtime.ImageAccess. If the record cannot be stored, the pull intent remains and the next pod must
 // pull again, which is safe.
-func (s *Sources) Pulled(ctx context.Context, image, ref string, auth runtime.Auth) {
+func (s *PullHooks) Pulled(ctx context.Context, image, ref string, auth runtime.Auth) {
 	s.pins.restore(ctx, image)
 	var credential *pullrecords.Credential
 	if auth.Secret != (runtime.SecretID{}) {
@@ -72,7 +72,7 @@ func (s *Sources) Pulled(ctx context.Context, image, ref string, auth runtime.Au
 }
 
 // NotPulled implements runtime.ImageAccess.
-func (s *Sources) NotPulled(ctx context.Context, image, ref string) {
+func (s *PullHooks) NotPulled(ctx context.Context, image, ref string) {
 	s.pins.restore(ctx, image)
 	if err := s.records.Failed(image, ref); err != nil {
 		klog.ErrorS(err, "Cannot record that a pull failed", "image", image)

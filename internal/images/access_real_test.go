@@ -27,7 +27,7 @@ type accessFixture struct {
 	t    *testing.T
 	c    *testenv.Containerd
 	path string
-	s    *Sources
+	s    *PullHooks
 	stop func()
 
 	runtime *runtime.Client
@@ -40,7 +40,7 @@ func (r *accessFixture) start() {
 	require.NoError(r.t, err)
 	cfg := config.Default()
 	cfg.ContainerRuntimeEndpoint = r.c.Endpoint()
-	r.s = NewSources(Options{
+	r.s = NewPullHooks(Options{
 		Config: config.NewCurrent(cfg), Store: db, Objects: objects.NewCache(), Events: events.NewLog("nodelet", "edge"), Now: func() pod.Timestamp { return pod.Timestamp{} },
 	})
 	r.runtime = runtime.New(runtime.Options{RuntimeEndpoint: r.c.Endpoint(), Access: r.s})
@@ -48,7 +48,7 @@ func (r *accessFixture) start() {
 	errCh := make(chan error, 1)
 	go func() { errCh <- r.runtime.Run(ctx) }()
 	require.NoError(r.t, r.runtime.Connect(r.t.Context()))
-	(&Manager{Sources: r.s, runtime: r.runtime}).recoverPulls(r.t.Context())
+	(&Manager{PullHooks: r.s, runtime: r.runtime}).recoverPulls(r.t.Context())
 	r.stop = func() {
 		cancel()
 		require.NoError(r.t, <-errCh)

@@ -83,7 +83,7 @@ func (m *Manager) protectedImages(ctx context.Context) (names []string, known bo
 	if st.SandboxImage != "" {
 		names = append(names, st.SandboxImage)
 	}
-	if st.Name != "containerd" || m.NoSocket {
+	if st.Name != "containerd" || m.FakeRuntime {
 		return names, st.SandboxImage != "", nil
 	}
 	client, err := m.connect(ctx)

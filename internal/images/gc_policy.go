@@ -108,14 +108,14 @@ func updateUse(
 	for _, i := range images {
 		before, known := history[i.ID]
 		u := before
-		u.Detected, u.LastUsed = u.Detected.Corrected(now), u.LastUsed.Corrected(now)
+		u.Detected, u.LastUsed = u.Detected.AdjustedForClockSteps(now), u.LastUsed.AdjustedForClockSteps(now)
 		changed = changed || u != before
 		if !known {
 			u.Detected = now
 		}
 		u.InUse = needed.contains(i)
 		if u.InUse || before.InUse { // a use may have ended at any time since the last pass
-			u.LastUsed = u.LastUsed.Renew(now)
+			u.LastUsed = u.LastUsed.AdvanceTo(now)
 		}
 		next[i.ID] = u
 		changed = changed || !known || u.InUse != before.InUse

@@ -28,9 +28,9 @@ type PullObserver interface {
 
 // Manager pulls, prepulls and removes images. Its methods are safe for concurrent use.
 type Manager struct {
-	*Sources
+	*PullHooks
 	// Needed returns the images and objects that are in use. It must be set before Run.
-	Needed func(context.Context) (objects.Needed, error)
+	Needed func(context.Context) (objects.InUse, error)
 
 	runtime   *runtime.Client
 	pods      *cache.Cache
@@ -41,7 +41,7 @@ type Manager struct {
 	collector *garbageCollector
 	purges    chan chan<- error
 	// updateImages are the images that pending pod updates need.
-	updateImages       atomic.Pointer[map[string]pod.ImageNeed]
+	updateImages       atomic.Pointer[map[string]pod.PrePullOptions]
 	prepullListChanged chan struct{} // signals a change of the pre-pull list
 	statesChanged      chan struct{} // see StatesChanged
 
@@ -51,14 +51,14 @@ type Manager struct {
 
 // New returns a Manager. removeDead removes all removable dead containers, so that their images can be collected.
 func New(
-	s *Sources, client *runtime.Client, pods *cache.Cache, counts *metrics.Metrics, observer PullObserver,
+	s *PullHooks, client *runtime.Client, pods *cache.Cache, counts *metrics.Metrics, observer PullObserver,
 	removeDead func(context.Context) error,
 ) *Manager {
 	m := &Manager{
-		Sources: s, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(),
+		PullHooks: s, runtime: client, pods: pods, observer: observer, completed: newCompletedPulls(),
 		purges: make(chan chan<- error), prepullListChanged: make(chan struct{}, 1), statesChanged: make(chan struct{}, 1),
 	}
-	m.updateImages.Store(&map[string]pod.ImageNeed{})
+	m.updateImages.Store(&map[string]pod.PrePullOptions{})
 	m.prepuller = m.newPrepuller()
 	m.collector = m.newCollector(counts, removeDead)
 	return m
@@ -149,5 +149,5 @@ func eventOf(kind pullprogress.Kind) (eventType, reason string) {
 	return corev1.EventTypeNormal, "Pulling"
 }
 
-// Waiting returns the progress message for a container that waits for an image, or "".
-func (m *Manager) Waiting(image string) string { return m.progress.Waiting(image) }
+// ProgressMessage returns the progress message for a container that waits for an image, or "".
+func (m *Manager) ProgressMessage(image string) string { return m.progress.Waiting(image) }

@@ -48,7 +48,7 @@ func (m *Manager) mayPrepull() bool {
 // prepull pulls one image. The pull for a pod's update is queued and reported like the pod's own.
 func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pulled bool, err error) {
 	need := (*m.updateImages.Load())[image]
-	if need.Never {
+	if need.PullNever {
 		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
 			return false, err
 		}
@@ -57,7 +57,7 @@ func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pu
 	auths, _ := m.secretAuths(need.Secrets, image) // the pods report invalid secrets
 	if need.Pod != nil {
 		c := &corev1.Container{Image: image, ImagePullPolicy: corev1.PullIfNotPresent}
-		if need.Always && firstPull { // verify registry access, which the pod needs to start even with a local copy
+		if need.PullAlways && firstPull { // verify registry access, which the pod needs to start even with a local copy
 			c.ImagePullPolicy = corev1.PullAlways
 		}
 		found, err := m.pullWith(ctx, need.Pod, c, auths, func() {
@@ -73,8 +73,8 @@ func (m *Manager) prepull(ctx context.Context, image string, firstPull bool) (pu
 	return err == nil && !found.Present, err
 }
 
-// RetryUpdates ends the back-off of failed pulls if an image that an update waits for has appeared.
-func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) bool) {
+// RetryPrePulls ends the back-off of failed pulls if an image that an update waits for has appeared.
+func (m *Manager) RetryPrePulls(appeared func(image string, need pod.PrePullOptions) bool) {
 	for _, s := range m.Prepulls() {
 		if need, waits := (*m.updateImages.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
 			host.Notify(m.prepullListChanged)
@@ -83,10 +83,10 @@ func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) b
 }
 
 // SetUpdateImages sets the images that pending pod updates need.
-func (m *Manager) SetUpdateImages(images map[string]pod.ImageNeed) {
-	same := func(a, b pod.ImageNeed) bool {
-		return a.Never == b.Never && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
-			(!a.Always || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
+func (m *Manager) SetUpdateImages(images map[string]pod.PrePullOptions) {
+	same := func(a, b pod.PrePullOptions) bool {
+		return a.PullNever == b.PullNever && a.PullAlways == b.PullAlways && slices.Equal(a.Secrets, b.Secrets) &&
+			(!a.PullAlways || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
 	}
 	if !maps.EqualFunc(images, *m.updateImages.Load(), same) {
 		m.updateImages.Store(&images)

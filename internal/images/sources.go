@@ -33,13 +33,13 @@ type Options struct {
 	Objects *objects.Cache
 	Events  *events.Log
 	Now     func() pod.Timestamp
-	// NoSocket means that the runtime is an in-process fake without containerd's own API.
-	NoSocket bool
+	// FakeRuntime means that the runtime is an in-process fake without containerd's own API.
+	FakeRuntime bool
 }
 
-// Sources provides registry credentials, image archives and pull records to the CRI client. It implements
+// PullHooks provides registry credentials, image archives and pull records to the CRI client. It implements
 // runtime.ImageAccess.
-type Sources struct {
+type PullHooks struct {
 	Options
 	keyring  *credentials.Keyring
 	archives *local.Directory // nil without a socket
@@ -48,9 +48,9 @@ type Sources struct {
 	progress *pullprogress.Watcher
 }
 
-// NewSources loads the credentials and the pull records. Invalid credentials are reported as node events.
-func NewSources(o Options) *Sources {
-	s := &Sources{Options: o}
+// NewPullHooks loads the credentials and the pull records. Invalid credentials are reported as node events.
+func NewPullHooks(o Options) *PullHooks {
+	s := &PullHooks{Options: o}
 	c := o.Config.Load()
 	s.keyring = credentials.New(credentials.Options{
 		Files:              registryFiles(c),
@@ -63,7 +63,7 @@ func NewSources(o Options) *Sources {
 	}
 	s.records, s.pins = records, pins{o.Store, s.connect}
 	s.progress = pullprogress.New(s.watchPulls)
-	if !o.NoSocket {
+	if !o.FakeRuntime {
 		s.archives = s.newArchives(filepath.Join(c.RootDirectory, archivesDir))
 	}
 	return s
@@ -77,7 +77,7 @@ func registryFiles(c *config.Configuration) []string {
 	return []string{filepath.Join(c.RootDirectory, "config.json"), "/root/.docker/config.json"}
 }
 
-func (s *Sources) newArchives(dir string) *local.Directory {
+func (s *PullHooks) newArchives(dir string) *local.Directory {
 	return local.NewDirectory(dir,
 		func(ctx context.Context) (local.Store, error) { return s.connect(ctx) },
 		func(archive string, imported []local.Imported) {
@@ -99,8 +99,8 @@ func (s *Sources) newArchives(dir string) *local.Directory {
 var errNoSocket = errors.New("the container runtime has no socket")
 
 // connect connects to containerd's own API.
-func (s *Sources) connect(ctx context.Context) (*local.Client, error) {
-	if s.NoSocket {
+func (s *PullHooks) connect(ctx context.Context) (*local.Client, error) {
+	if s.FakeRuntime {
 		return nil, errNoSocket
 	}
 	c := s.Config.Load()
@@ -114,7 +114,7 @@ func unsupported(ctx context.Context, err error) bool {
 }
 
 // Credentials returns the node's credentials for an image.
-func (s *Sources) Credentials(ctx context.Context, image string) ([]runtime.Auth, error) {
+func (s *PullHooks) Credentials(ctx context.Context, image string) ([]runtime.Auth, error) {
 	found, err := s.keyring.Lookup(ctx, image)
 	return runtimeAuths(found, runtime.SecretID{}), err
 }
@@ -131,20 +131,20 @@ func runtimeAuths(found []credentials.Auth, secret runtime.SecretID) []runtime.A
 }
 
 // AwaitImport waits for the next archive. It returns false when none is being imported.
-func (s *Sources) AwaitImport(ctx context.Context) bool {
+func (s *PullHooks) AwaitImport(ctx context.Context) bool {
 	return s.archives != nil && s.archives.Await(ctx)
 }
 
 // BeginPull starts tracking a pull. stalled is called if the registry stops sending data.
-func (s *Sources) BeginPull(image string, stalled func()) (end func()) {
+func (s *PullHooks) BeginPull(image string, stalled func()) (end func()) {
 	return s.progress.Begin(image, stalled)
 }
 
 // Progress returns the progress of the running pulls, by image.
-func (s *Sources) Progress() map[string]pullprogress.Sample { return s.progress.Samples() }
+func (s *PullHooks) Progress() map[string]pullprogress.Sample { return s.progress.Samples() }
 
 // watchPulls connects to containerd, the only runtime that exposes pull progress.
-func (s *Sources) watchPulls(ctx context.Context) (pullprogress.Source, error) {
+func (s *PullHooks) watchPulls(ctx context.Context) (pullprogress.Source, error) {
 	client, err := s.connect(ctx)
 	if unsupported(ctx, err) {
 		return nil, fmt.Errorf("%w: %w", pullprogress.ErrUnsupported, err)

@@ -23,7 +23,7 @@ func newOptions(t *testing.T, c config.Configuration) Options {
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return Options{
 		Config: config.NewCurrent(c), Store: db, Objects: objects.NewCache(), Events: events.NewLog("nodelet", "edge"),
-		Now: func() pod.Timestamp { return pod.Timestamp{} }, NoSocket: true,
+		Now: func() pod.Timestamp { return pod.Timestamp{} }, FakeRuntime: true,
 	}
 }
 
@@ -36,7 +36,7 @@ func TestRegistryFiles(t *testing.T) {
 }
 
 // TestImageSources checks that all credential fields reach the runtime, that invalid files cause events, and that
-// NoSocket disables imports.
+// FakeRuntime disables imports.
 func TestImageSources(t *testing.T) {
 	c := config.Default()
 	c.RootDirectory = t.TempDir()
@@ -45,7 +45,7 @@ func TestImageSources(t *testing.T) {
 		"a.example.com": {"username": "u", "password": "p"}, "b.example.com": {"identitytoken": "i"}, "c.example.com": {"registrytoken": "r"}}}`), 0o600))
 	c.ImageCredentialProviderConfigFile, c.ImageCredentialProviderBinDir = filepath.Join(c.RootDirectory, "none.yaml"), "/bin"
 	o := newOptions(t, c)
-	s := NewSources(o)
+	s := NewPullHooks(o)
 	recorded := o.Events.List()
 	require.Len(t, recorded, 1)
 	require.Equal(t, "CredentialProviderInvalid", recorded[0].Reason)

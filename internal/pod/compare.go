@@ -42,8 +42,8 @@ func containersEqual(a, b *corev1.Pod, same func(c, d corev1.Container) bool) bo
 		slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, same)
 }
 
-// Description is the part of a pod's status that comes from the pod manager and not from the worker.
-type Description struct {
+// StatusOverlay is the part of a pod's status that comes from the pod manager and not from the worker.
+type StatusOverlay struct {
 	// Resized is the pod with its desired resources, or nil if they are allocated.
 	Resized *corev1.Pod
 	// Conditions report updates and SidecarSets.

@@ -30,10 +30,10 @@ func ContainerHash(c *corev1.Container) string {
 // downwardAPISeparator separates the container spec's hash from that of its downward API values.
 const downwardAPISeparator = "+"
 
-// DefinitionHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
+// ContainerSpecHash is the spec hash recorded on a CRI container. In the pods of a local workload, such as a Deployment,
 // it extends ContainerHash with the [StartupDownwardAPIValues]: the labels and resources that a container reads from the downward
 // API only at startup. Changing them therefore recreates the container. Injected containers use ContainerHash alone.
-func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
+func ContainerSpecHash(p *corev1.Pod, c *corev1.Container) string {
 	if !FromWorkload(p) || Injected(c) {
 		return ContainerHash(c)
 	}
@@ -45,19 +45,21 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 
 // Definition identifies the spec and image that a CRI container was created from.
 type Definition struct {
-	Hash    string `json:"hash,omitempty"` // DefinitionHash
+	Hash    string `json:"hash,omitempty"` // ContainerSpecHash
 	Image   string `json:"image,omitempty"`
 	ImageID string `json:"imageID,omitempty"`
 }
 
 // Matches reports whether a CRI container was created from the current container spec.
 func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
-	return SameHash(c.Hash, DefinitionHash(p, spec))
+	return SameHash(c.Hash, ContainerSpecHash(p, spec))
 }
 
-// TracksStartValues reports whether the container's hash covers the downward API values read at startup. Older agents
+// HashCoversDownwardAPI reports whether the container's hash covers the downward API values read at startup. Older agents
 // omitted them.
-func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, downwardAPISeparator) }
+func (c Container) HashCoversDownwardAPI() bool {
+	return strings.Contains(c.Hash, downwardAPISeparator)
+}
 
 // hashedSpec is the hashed form of an injected container, including its probes but not its image.
 type hashedSpec struct {

@@ -2,11 +2,11 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// ImageNeed describes how to pre-pull an image before a pod is updated.
-type ImageNeed struct {
-	Secrets []ObjectKey // image pull secrets
-	Never   bool        // every use has the pull policy Never
-	Always  bool        // some use has the pull policy Always
+// PrePullOptions describes how to pre-pull an image before a pod is updated.
+type PrePullOptions struct {
+	Secrets    []ObjectKey // image pull secrets
+	PullNever  bool        // every use has the pull policy Never
+	PullAlways bool        // some use has the pull policy Always
 	// Pod is a pod that needs the image. Pull events are recorded on it, and its annotation decides whether a failed
 	// pull with the policy Always may fall back to the cached image.
 	Pod *corev1.Pod
@@ -20,13 +20,13 @@ type ImageState struct {
 }
 
 // NeededImages returns the images that a pod needs to start, including image volumes.
-func NeededImages(p *corev1.Pod) map[string]ImageNeed {
-	out := map[string]ImageNeed{}
+func NeededImages(p *corev1.Pod) map[string]PrePullOptions {
+	out := map[string]PrePullOptions{}
 	add := func(image string, policy corev1.PullPolicy) {
 		previous, found := out[image]
-		out[image] = ImageNeed{
-			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (previous.Never || !found),
-			Always: policy == corev1.PullAlways || previous.Always, Pod: p,
+		out[image] = PrePullOptions{
+			Secrets: PullSecrets(p), PullNever: policy == corev1.PullNever && (previous.PullNever || !found),
+			PullAlways: policy == corev1.PullAlways || previous.PullAlways, Pod: p,
 		}
 	}
 	for c := range Containers(&p.Spec) {

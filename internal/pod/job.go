@@ -2,18 +2,18 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// OpenKruise's environment variables for job sidecars. The boolean ones take VariableTrue or VariableFalse.
+// OpenKruise's environment variables for job sidecars. The boolean ones take EnvTrue or EnvFalse.
 const (
 	// JobSidecarEnv marks a normal container that is terminated when the main containers have completed.
 	JobSidecarEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT"
 	// JobIgnoreExitCodeEnv excludes the exit code of a job sidecar from the pod phase.
 	JobIgnoreExitCodeEnv = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
-	// JobImageEnv names an image that exits immediately, for kubelets that cannot stop a sidecar otherwise. It has no
+	// JobSidecarExitImageEnv names an image that exits immediately, for kubelets that cannot stop a sidecar otherwise. It has no
 	// effect here.
-	JobImageEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
+	JobSidecarExitImageEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
 
-	VariableTrue  = "true"
-	VariableFalse = "false"
+	EnvTrue  = "true"
+	EnvFalse = "false"
 )
 
 // JobSidecars returns the names of a pod's job sidecars, or nil. A pod has none if its restart policy is Always,
@@ -24,7 +24,7 @@ func JobSidecars(spec *corev1.PodSpec) map[string]bool {
 	}
 	var names map[string]bool
 	for i := range spec.Containers {
-		if value, _ := Env(&spec.Containers[i], JobSidecarEnv); value == VariableTrue {
+		if value, _ := Env(&spec.Containers[i], JobSidecarEnv); value == EnvTrue {
 			if names == nil {
 				names = map[string]bool{}
 			}
@@ -40,5 +40,5 @@ func JobSidecars(spec *corev1.PodSpec) map[string]bool {
 // IgnoresExitCode reports whether the exit code of a job sidecar is excluded from the pod phase.
 func IgnoresExitCode(c *corev1.Container) bool {
 	value, _ := Env(c, JobIgnoreExitCodeEnv)
-	return value == VariableTrue
+	return value == EnvTrue
 }

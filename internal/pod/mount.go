@@ -18,8 +18,8 @@ type Mount struct {
 	// RecursiveReadOnly applies ReadOnly to submounts. Empty means Disabled.
 	RecursiveReadOnly corev1.RecursiveReadOnlyMode
 	Propagation       corev1.MountPropagationMode
-	// KeepLabel exempts HostPath from SELinux relabelling.
-	KeepLabel bool `json:"-"`
+	// SkipSELinuxRelabel exempts HostPath from SELinux relabelling.
+	SkipSELinuxRelabel bool `json:"-"`
 
 	// DevicePermissions, if set, makes HostPath a device node that the container gets at ContainerPath
 	// instead of a bind mount. It holds the letters r (read), w (write) and m (mknod).

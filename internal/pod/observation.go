@@ -121,7 +121,7 @@ type Container struct {
 	Image string
 	// ImageID is the digest form that the runtime reports.
 	ImageID string
-	Hash    string // see DefinitionHash
+	Hash    string // see ContainerSpecHash
 	Made    string // resources at creation, from Resources.Encode; empty if unknown
 	// Uses is the hash of the ConfigMap and Secret values at creation. It is empty if unknown.
 	Uses string

@@ -16,9 +16,9 @@ const (
 	PrivateKeyKey   = "key"
 )
 
-// IssuedSources yields a pod's service account token, trust bundle and pod certificate projections, keyed by
+// CredentialProjections yields a pod's service account token, trust bundle and pod certificate projections, keyed by
 // IssuedName.
-func IssuedSources(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjection] {
+func CredentialProjections(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjection] {
 	return func(yield func(string, *corev1.VolumeProjection) bool) {
 		for i := range p.Spec.Volumes {
 			projected := p.Spec.Volumes[i].Projected

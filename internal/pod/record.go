@@ -45,9 +45,9 @@ type Record struct {
 	// TornDown means that the pod's volumes and directories are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
-	// Held blocks sandbox creation and in-place updates of a pod restored from disk, until its record
+	// SandboxBlocked blocks sandbox creation and in-place updates of a pod restored from disk, until its record
 	// is known to be up to date.
-	Held bool `json:"-"`
+	SandboxBlocked bool `json:"-"`
 	// VolumesReady means that this agent process has set up the volumes.
 	VolumesReady bool `json:"-"`
 	// VolumesOf is the comma-separated list of those volumes.

@@ -16,15 +16,15 @@ const HandoverAnnotation = "nodelet.dev/handover"
 type SlotOverride struct {
 	// GraceSeconds replaces the pod's grace period when a container with an outdated spec is stopped.
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
-	// Urgent means that the slot should be serving traffic but is not, so it is recreated without waiting for other
+	// RecreateImmediately means that the slot should be serving traffic but is not, so it is recreated without waiting for other
 	// containers.
-	Urgent bool `json:"urgent,omitempty"`
+	RecreateImmediately bool `json:"urgent,omitempty"`
 	// ProbeRound, if not zero, runs the Handover probe. A new round discards earlier results.
 	ProbeRound int32 `json:"probeRound,omitempty"`
 }
 
-// OverrideFor returns the overrides for a container. Only slots have any.
-func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
+// HotUpgradeOverride returns the overrides for a container. Only slots have any.
+func HotUpgradeOverride(p *corev1.Pod, c *corev1.Container) SlotOverride {
 	var overrides map[string]SlotOverride
 	text := p.Annotations[HandoverAnnotation]
 	if text == "" || FromCluster(p) || !Injected(c) || json.Unmarshal([]byte(text), &overrides) != nil {
@@ -35,7 +35,7 @@ func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
 
 // UpdateGracePeriod returns the grace period of the old container in an in-place update to c.
 func UpdateGracePeriod(p *corev1.Pod, c *corev1.Container) time.Duration {
-	if grace := OverrideFor(p, c).GraceSeconds; grace != nil {
+	if grace := HotUpgradeOverride(p, c).GraceSeconds; grace != nil {
 		return time.Duration(*grace) * time.Second
 	}
 	return time.Duration(GracePeriod(p)) * time.Second

@@ -16,15 +16,15 @@ func Latest(stored, next time.Time) time.Time {
 	return next
 }
 
-// Renew returns now as the replacement for s, without moving the wall time back.
-func (s Timestamp) Renew(now Timestamp) Timestamp {
+// AdvanceTo returns now as the replacement for s, without moving the wall time back.
+func (s Timestamp) AdvanceTo(now Timestamp) Timestamp {
 	now.Wall = Latest(s.Wall, now.Wall)
 	return now
 }
 
-// Corrected adds later forward steps of the clock to a timestamp of the current boot. Only the wall time survives a
+// AdjustedForClockSteps adds later forward steps of the clock to a timestamp of the current boot. Only the wall time survives a
 // reboot, after which an uncorrected step would count as elapsed time.
-func (s Timestamp) Corrected(now Timestamp) Timestamp {
+func (s Timestamp) AdjustedForClockSteps(now Timestamp) Timestamp {
 	if step := s.Stepped(now); !s.IsZero() && step > MinClockStep {
 		s.Wall = s.Wall.Add(step)
 	}

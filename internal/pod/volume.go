@@ -31,8 +31,8 @@ func ClaimOf(p *corev1.Pod, v *corev1.Volume) (name string, readOnly, ok bool) {
 	return "", false, false
 }
 
-// ResolvedClaimName returns the name under which the cluster source delivers a claim to one pod. Each pod has its own
+// PerPodClaimName returns the name under which the cluster source delivers a claim to one pod. Each pod has its own
 // copy, because a claim can be deleted and created again with another volume.
-func ResolvedClaimName(p *corev1.Pod, claim string) string {
+func PerPodClaimName(p *corev1.Pod, claim string) string {
 	return "claim:" + string(p.UID) + ":" + claim
 }

@@ -39,7 +39,7 @@ func (e StateRecovered) apply(m *Manager) {
 			continue
 		}
 		if in.Record.Deletion() == nil {
-			podEntry.desired, in.Record.Held = in.Submitted, true
+			podEntry.desired, in.Record.SandboxBlocked = in.Submitted, true
 			m.pods.sandboxBlocked[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
 			in.Sidecars = sidecarset.DeriveResourcesAndEnv(in.Submitted, in.Sidecars, m.sidecars.revisions) // older checkpoints lack these

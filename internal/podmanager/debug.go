@@ -56,7 +56,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 	if len(errs) > 0 {
 		return errs.ToAggregate()
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.SecurityChecker.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
 		return fmt.Errorf("%s; choose another --profile", strings.TrimPrefix(why.Message, "cannot start pod "+pod.KeyOf(next).String()+": "))
 	}
 	return nil

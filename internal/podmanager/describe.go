@@ -18,7 +18,7 @@ import (
 
 // statusUpdate returns the parts of the pod's status that its worker does not know.
 func (c *podInstance) statusUpdate() StatusUpdate {
-	var d pod.Description
+	var d pod.StatusOverlay
 	if c.needsResize() {
 		d.Resized = c.resize.desired
 	}

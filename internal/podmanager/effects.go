@@ -70,9 +70,9 @@ type (
 	// SaveSidecarSets stores revisions by name, and the last issued SIDECARSET_VERSION unless it is zero. Its result is
 	// SidecarSetsSaved.
 	SaveSidecarSets struct {
-		Put         map[string][]byte
-		Drop        []string
-		SlotVersion int64
+		Put               map[string][]byte
+		Drop              []string
+		HotUpgradeVersion int64
 	}
 	// SaveWorkloads stores workload states by Key.String. Its result is WorkloadsSaved.
 	SaveWorkloads struct {
@@ -80,7 +80,7 @@ type (
 		Drop []string
 	}
 	// PullImages lists the images to pull before pods are updated.
-	PullImages struct{ Images map[string]pod.ImageNeed }
+	PullImages struct{ Images map[string]pod.PrePullOptions }
 	// RecordEvent records an event of a pod or of a SidecarSet.
 	RecordEvent struct {
 		Object                corev1.ObjectReference
@@ -121,7 +121,7 @@ type (
 	// StatusUpdate publishes the parts of a pod's status that its worker does not know.
 	StatusUpdate struct {
 		UID types.UID
-		pod.Description
+		pod.StatusOverlay
 	}
 	// Publish updates the published status through [Status.Apply]: BarePods has only the changes. It is the last effect
 	// of its event.

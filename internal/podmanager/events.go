@@ -112,8 +112,8 @@ type SavedSidecarSets struct {
 	Desired []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
-	// SlotVersion is the highest SIDECARSET_VERSION issued to a hot-upgrade container.
-	SlotVersion int64
+	// HotUpgradeVersion is the highest SIDECARSET_VERSION issued to a hot-upgrade container.
+	HotUpgradeVersion int64
 }
 
 // Stopped records a nodelet stop command, which keeps a pod from running.

@@ -55,9 +55,9 @@ func fromCluster(p *corev1.Pod) { p.Annotations[pod.SourceAnnotation] = pod.Clus
 // testNode returns a node with two CPUs.
 func testNode(t *testing.T) *node {
 	t.Helper()
-	securityChecker, err := admission.NewGuard()
+	securityChecker, err := admission.NewSecurityChecker()
 	require.NoError(t, err)
-	return &node{Settings: Settings{NodeName: "node", Guard: securityChecker}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
+	return &node{Settings: Settings{NodeName: "node", SecurityChecker: securityChecker}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
 }
 
 // tableOf returns a table, after the initial relist, in which the pods are desired and running.

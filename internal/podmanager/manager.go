@@ -19,8 +19,8 @@ type Settings struct {
 	Sources []string
 	// NewUID returns a UID for a pod whose manifest has none.
 	NewUID func() types.UID
-	// Guard checks pods against Config.Security.
-	Guard *admission.Guard
+	// SecurityChecker checks pods against Config.Security.
+	SecurityChecker *admission.SecurityChecker
 	// ConfigHash reads the latest ConfigMaps and Secrets.
 	ConfigHash pod.ConfigHashFunc
 	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.

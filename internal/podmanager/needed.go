@@ -19,30 +19,30 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// Needed returns the images and objects that manifests, pods and restorable revisions reference. It visits all pods, so
+// InUse returns the images and objects that manifests, pods and restorable revisions reference. It visits all pods, so
 // it must not be called on every event.
-func (m *Manager) Needed() objects.Needed {
+func (m *Manager) InUse() objects.InUse {
 	return collectReferences(m.sources, m.pods, m.workloads, m.sidecars)
 }
 
-// NeededWith is like Needed, but includes a source snapshot that is not applied yet. Objects that the snapshot removes
+// InUseWith is like InUse, but includes a source snapshot that is not applied yet. Objects that the snapshot removes
 // must be retained before its pods are updated.
-func (m *Manager) NeededWith(next objects.Set) objects.Needed {
+func (m *Manager) InUseWith(next objects.Set) objects.InUse {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
 	from.latest[next.Source] = &sourceSnapshot{Set: next}
 	return collectReferences(from, m.pods, m.workloads, m.sidecars)
 }
 
-// referenceCollector collects the result of Needed.
+// referenceCollector collects the result of InUse.
 type referenceCollector struct {
-	objects.Needed
+	objects.InUse
 	declared   map[apps.Key]objects.Object // the owners that have a manifest
 	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
 }
 
-func collectReferences(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
-	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
-		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
+func collectReferences(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.InUse {
+	n := &referenceCollector{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, InUse: objects.InUse{
+		Images: map[string][]objects.Referrer{}, Objects: map[objects.Ref][]objects.Referrer{},
 		UnsyncedSources: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.awaitsFirstSync(name) }),
 		RuntimeListed:   pods.runtimeListed, HasUnknownPods: len(pods.orphans) > 0,
 	}}
@@ -58,7 +58,7 @@ func collectReferences(from *sources, pods *podTable, w *workloads, sets *sideca
 	for ref, users := range n.Objects {
 		n.Objects[ref] = n.normalizeUsers(users)
 	}
-	return n.Needed
+	return n.InUse
 }
 
 // addManifests adds the pods and workloads of a source snapshot.
@@ -73,7 +73,7 @@ func (n *referenceCollector) addManifests(set *objects.Set) {
 		n.addPod(b.Pod, objects.InManifest)
 	}
 	for _, o := range set.Workloads {
-		user, spec := objects.User{Owner: apps.KeyOf(o), Use: objects.InManifest}, apis.TemplateOf(o).Spec
+		user, spec := objects.Referrer{Owner: apps.KeyOf(o), Use: objects.InManifest}, apis.TemplateOf(o).Spec
 		n.declare(user.Owner, o)
 		if stateful, is := o.(*appsv1.StatefulSet); is {
 			for i := range stateful.Spec.VolumeClaimTemplates {
@@ -101,7 +101,7 @@ func (n *referenceCollector) deleted(owner apps.Key) bool {
 
 // addOrdinalClaims adds the claim that each replica gets for a volume, and returns the other volumes.
 func (n *referenceCollector) addOrdinalClaims(
-	user objects.User, o *appsv1.StatefulSet, volume string, all []corev1.Volume,
+	user objects.Referrer, o *appsv1.StatefulSet, volume string, all []corev1.Volume,
 ) []corev1.Volume {
 	first := 0
 	if o.Spec.Ordinals != nil {
@@ -129,7 +129,7 @@ func (n *referenceCollector) addPods(pods *podTable) {
 		if applied := c.report.Pod; applied != nil && applied != c.pod {
 			n.addPod(applied, objects.Injected)
 		}
-		user := objects.User{Owner: objects.OwnerOf(c.desired), Use: objects.InPod, Pod: c.pod.Name}
+		user := objects.Referrer{Owner: objects.OwnerOf(c.desired), Use: objects.InPod, Pod: c.pod.Name}
 		for _, r := range c.report.Record.Containers {
 			n.addImages(user, r.Pulled.Image, r.Pulled.Ref) // the tag may have moved since
 			if update := r.Swap; update != nil {            // the image to roll back an in-place update to
@@ -148,7 +148,7 @@ func (n *referenceCollector) addRevisions(w *workloads) {
 		if n.deleted(owner) {
 			continue
 		}
-		user, state := objects.User{Owner: owner, Use: objects.InRevision}, w.states[owner]
+		user, state := objects.Referrer{Owner: owner, Use: objects.InRevision}, w.states[owner]
 		for _, run := range state.Runs {
 			n.addSpec(user, owner.Namespace, &run.Spec.Template.Spec)
 		}
@@ -186,15 +186,17 @@ func (n *referenceCollector) addSidecarSets(from *sources, s *sidecars) {
 	for namespace, all := range byNamespace {
 		for name := range sidecarset.RevisionsInUse(all) {
 			if set := s.revisions[name]; set != nil {
-				n.addSpec(objects.User{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
+				n.addSpec(objects.Referrer{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
 			}
 		}
 	}
 }
 
 // addInSelectedNamespaces adds a revision of a set in each namespace that the set selects.
-func (n *referenceCollector) addInSelectedNamespaces(set, revision *kruise.SidecarSet, use objects.Use, labels sidecarset.Namespaces) {
-	user, spec := objects.User{Owner: sidecarSetOwner(set), Use: use}, sidecarset.AsPodSpec(revision)
+func (n *referenceCollector) addInSelectedNamespaces(
+	set, revision *kruise.SidecarSet, use objects.ReferenceKind, labels sidecarset.Namespaces,
+) {
+	user, spec := objects.Referrer{Owner: sidecarSetOwner(set), Use: use}, sidecarset.AsPodSpec(revision)
 	n.addImages(user, imagesOf(spec)...)
 	for namespace := range n.namespaces {
 		if namespace != "" && sidecarset.SelectsNamespace(set, namespace, labels) {
@@ -207,8 +209,8 @@ func sidecarSetOwner(set *kruise.SidecarSet) apps.Key {
 	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: set.Name}}
 }
 
-func (n *referenceCollector) addPod(p *corev1.Pod, use objects.Use) {
-	user := objects.User{Owner: objects.OwnerOf(p), Use: use, Pod: p.Name}
+func (n *referenceCollector) addPod(p *corev1.Pod, use objects.ReferenceKind) {
+	user := objects.Referrer{Owner: objects.OwnerOf(p), Use: use, Pod: p.Name}
 	if pod.FromCluster(p) {
 		n.addImages(user, imagesOf(&p.Spec)...)
 		return
@@ -216,24 +218,24 @@ func (n *referenceCollector) addPod(p *corev1.Pod, use objects.Use) {
 	n.addSpec(user, p.Namespace, &p.Spec)
 }
 
-func (n *referenceCollector) addSpec(user objects.User, namespace string, spec *corev1.PodSpec) {
+func (n *referenceCollector) addSpec(user objects.Referrer, namespace string, spec *corev1.PodSpec) {
 	n.namespaces[namespace] = true
 	n.addImages(user, imagesOf(spec)...)
 	n.addObjects(user, namespace, spec)
 }
 
-func (n *referenceCollector) addObjects(user objects.User, namespace string, spec *corev1.PodSpec) {
+func (n *referenceCollector) addObjects(user objects.Referrer, namespace string, spec *corev1.PodSpec) {
 	for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec}) {
 		n.addObject(user, ref.Kind, namespace, ref.Name)
 	}
 }
 
-func (n *referenceCollector) addObject(user objects.User, kind objects.Kind, namespace, name string) {
+func (n *referenceCollector) addObject(user objects.Referrer, kind objects.Kind, namespace, name string) {
 	ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 	n.Objects[ref] = append(n.Objects[ref], user)
 }
 
-func (n *referenceCollector) addImages(user objects.User, images ...string) {
+func (n *referenceCollector) addImages(user objects.Referrer, images ...string) {
 	for _, image := range images {
 		if image != "" {
 			n.Images[image] = append(n.Images[image], user)
@@ -255,16 +257,16 @@ func imagesOf(spec *corev1.PodSpec) (images []string) {
 }
 
 // normalizeUsers sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
-func (n *referenceCollector) normalizeUsers(users []objects.User) []objects.User {
+func (n *referenceCollector) normalizeUsers(users []objects.Referrer) []objects.Referrer {
 	inManifest := map[apps.Key]bool{}
 	for _, u := range users {
 		inManifest[u.Owner] = inManifest[u.Owner] || u.Use == objects.InManifest
 	}
-	slices.SortFunc(users, func(a, b objects.User) int {
+	slices.SortFunc(users, func(a, b objects.Referrer) int {
 		return cmp.Or(cmp.Compare(a.Owner.Kind, b.Owner.Kind), pod.CompareKeys(a.Owner.NamespacedName, b.Owner.NamespacedName),
 			cmp.Compare(a.Pod, b.Pod), cmp.Compare(a.Use, b.Use))
 	})
-	users = slices.CompactFunc(users, func(a, b objects.User) bool { return a.Owner == b.Owner && a.Pod == b.Pod })
+	users = slices.CompactFunc(users, func(a, b objects.Referrer) bool { return a.Owner == b.Owner && a.Pod == b.Pod })
 	for i, u := range users {
 		// The pods of a deleted workload terminate, but the sidecars of a deleted SidecarSet keep running.
 		ownerActive := n.declared[u.Owner] != nil || u.Owner.Kind == kruise.Kind && n.deleted(u.Owner)

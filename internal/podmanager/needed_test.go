@@ -53,7 +53,7 @@ func managerAfterInitialRelist(sources ...string) *Manager {
 	return m
 }
 
-func describeUsers(users []objects.User) string {
+func describeUsers(users []objects.Referrer) string {
 	var out []string
 	for _, u := range users {
 		text := fmt.Sprintf("%s %s", u.Owner.Kind, []string{"manifest", "pod", "revision", "injected"}[u.Use])
@@ -170,10 +170,10 @@ func TestReferences(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m, set := managerAfterInitialRelist(objects.FileSource), objects.Set{Source: objects.FileSource}
 			tt.prepare(m, &set)
-			needed := m.NeededWith(set)
-			require.Equal(t, objects.FileSource, m.Needed().UnsyncedLocalSource(), "NeededWith must not apply the snapshot")
+			needed := m.InUseWith(set)
+			require.Equal(t, objects.FileSource, m.InUse().UnsyncedLocalSource(), "NeededWith must not apply the snapshot")
 			m.sources.put(set)
-			require.Equal(t, needed, m.Needed())
+			require.Equal(t, needed, m.InUse())
 			require.Len(t, needed.Images, len(tt.want))
 			require.Len(t, needed.Objects, 3*len(tt.want))
 			for name, want := range tt.want {
@@ -206,8 +206,8 @@ func TestNeededImagesOfEveryKind(t *testing.T) {
 	m.sources.put(objects.Set{Source: pod.ClusterSource, Blocked: []objects.BlockedPod{{Pod: blocked}}})
 	m.sources.put(objects.Set{Source: objects.FileSource, SidecarSets: []*kruise.SidecarSet{set}, Objects: []objects.Object{&corev1.Secret{ObjectMeta: webMeta}}})
 	require.ElementsMatch(t, strings.Fields("main init debug volume blocked sidecar sidecar-init empty web:3 sha256:3 web:1 sha256:1"),
-		slices.Collect(maps.Keys(m.Needed().Images)))
-	require.Empty(t, m.Needed().Objects)
+		slices.Collect(maps.Keys(m.InUse().Images)))
+	require.Empty(t, m.InUse().Objects)
 }
 
 func TestNeededClaimsFollowOrdinals(t *testing.T) {
@@ -222,7 +222,7 @@ func TestNeededClaimsFollowOrdinals(t *testing.T) {
 			Spec: corev1.PodSpec{Hostname: "web-0", Volumes: []corev1.Volume{claimVolume("old", "old-web-0")}},
 		}}}
 		var got []string
-		for ref := range m.NeededWith(objects.Set{Source: objects.FileSource, Workloads: []apps.Object{o}}).Objects {
+		for ref := range m.InUseWith(objects.Set{Source: objects.FileSource, Workloads: []apps.Object{o}}).Objects {
 			got = append(got, ref.Name)
 		}
 		require.ElementsMatch(t, strings.Fields(want), got)
@@ -244,7 +244,7 @@ func TestNeededReportsCompleteness(t *testing.T) {
 	} {
 		m := managerAfterInitialRelist()
 		tt.change(m)
-		require.Equal(t, tt.images, m.Needed().ImagesComplete(), name)
-		require.Equal(t, tt.objects, m.Needed().ObjectsComplete(), name)
+		require.Equal(t, tt.images, m.InUse().ImagesComplete(), name)
+		require.Equal(t, tt.objects, m.InUse().ObjectsComplete(), name)
 	}
 }

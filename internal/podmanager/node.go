@@ -70,7 +70,7 @@ func (n *node) check(injected *corev1.Pod, admittedPods []admission.AdmittedPod)
 			return p, why
 		}
 	}
-	if why := n.Guard.Forbids(p, n.policyFor(p)); why != nil {
+	if why := n.SecurityChecker.Forbids(p, n.policyFor(p)); why != nil {
 		return p, newRejection(why.Reason, why.Message)
 	}
 	if why := eviction.RejectionMessage(n.pressures, p); why != "" {
@@ -174,7 +174,7 @@ func (n *node) warnings(c *podInstance) (out []Effect) {
 	for _, message := range apis.NoEffectMessages(c.desired) {
 		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", message))
 	}
-	if warning := n.Guard.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
+	if warning := n.SecurityChecker.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity, warning))
 	}
 	return out

@@ -103,7 +103,7 @@ func (e *entry) isStopped() bool {
 func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *podInstance {
 	c := &podInstance{
 		key: pod.ScopedKey(in.Pod), desired: in.Submitted, pod: in.Pod, sidecars: in.Sidecars, resize: resize{desired: in.Pod},
-		workerStartedAt: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
+		workerStartedAt: now, deleting: in.Record.Deletion() != nil, report: podsync.ReportFromCheckpoint(in.Pod, in.Record),
 	}
 	c.failing = in.Record.Stop != nil && !c.deleting
 	c.recordTimes(now)

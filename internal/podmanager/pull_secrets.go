@@ -16,7 +16,7 @@ func (n *node) accountSecrets(p *corev1.Pod) []pod.ObjectKey {
 }
 
 // withAccountSecrets adds the pull secrets of a pod's ServiceAccount to a pre-pull for that pod.
-func (n *node) withAccountSecrets(need pod.ImageNeed, p *corev1.Pod) pod.ImageNeed {
+func (n *node) withAccountSecrets(need pod.PrePullOptions, p *corev1.Pod) pod.PrePullOptions {
 	need.Secrets = slices.Concat(need.Secrets, n.accountSecrets(p))
 	return need
 }

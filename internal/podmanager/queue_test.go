@@ -53,9 +53,9 @@ func TestQueueDecidesOnNewPod(t *testing.T) {
 		first, second string
 	}{
 		"admits one that fits":                          {testPod("web"), true, "", ""},
-		"keeps a local pod pending and reports it once": {testPod("web", withCPU("2")), false, "Pending, Rejected, event OutOfcpu", "Pending"},
-		"fails a cluster pod":                           {testPod("web", withCPU("2"), fromCluster), false, "Rejected, Reject, event OutOfcpu", ""},
-		"preempts for a critical pod":                   {testPod("web", withCPU("2"), critical), false, "Pending, Rejected, event OutOfcpu, event Preempting, suspend other Preempting", "Pending"},
+		"keeps a local pod pending and reports it once": {testPod("web", withCPU("2")), false, "Pending, CountRejection, event OutOfcpu", "Pending"},
+		"fails a cluster pod":                           {testPod("web", withCPU("2"), fromCluster), false, "CountRejection, Reject, event OutOfcpu", ""},
+		"preempts for a critical pod":                   {testPod("web", withCPU("2"), critical), false, "Pending, CountRejection, event OutOfcpu, event Preempting, suspend other Preempting", "Pending"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			q := queueWithRunning(t, testPod("other"))

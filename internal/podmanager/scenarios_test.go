@@ -39,13 +39,13 @@ type harness struct {
 
 func newHarness(t *testing.T, sources ...string) *harness {
 	t.Helper()
-	securityChecker, err := admission.NewGuard()
+	securityChecker, err := admission.NewSecurityChecker()
 	require.NoError(t, err)
 	w := &harness{
 		now:     pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},
 		desired: map[string]map[string]*corev1.Pod{}, reports: map[string]podsync.Report{},
 	}
-	w.m = podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, Guard: securityChecker, NewUID: func() types.UID {
+	w.m = podmanager.New(podmanager.Settings{NodeName: "node", Sources: sources, SecurityChecker: securityChecker, NewUID: func() types.UID {
 		w.uids++
 		return types.UID("uid-" + strconv.Itoa(w.uids))
 	}})
@@ -216,7 +216,7 @@ func (w *harness) observe(t *testing.T, name string, d *datadriven.TestData) str
 func (w *harness) render(effect podmanager.Effect) string {
 	switch e := effect.(type) {
 	case podmanager.Start:
-		w.reports[e.Pod.Name] = podsync.Stored(e.Pod, e.Record)
+		w.reports[e.Pod.Name] = podsync.ReportFromCheckpoint(e.Pod, e.Record)
 		if e.Record.Deletion() != nil {
 			return fmt.Sprintf("start %s as %s, to terminate it", e.Pod.Name, e.Pod.UID)
 		}

@@ -22,7 +22,7 @@ func (n *node) policyFor(p *corev1.Pod) admission.Policy {
 }
 
 func (n *node) namespaceViolation(p *corev1.Pod) string {
-	return n.Guard.NamespaceViolation(p, n.policyFor(p).NamespaceLabels)
+	return n.SecurityChecker.NamespaceViolation(p, n.policyFor(p).NamespaceLabels)
 }
 
 // checkInPlaceUpdate applies the labels of the Namespace to an in-place update that Kubernetes would evaluate in full: a new

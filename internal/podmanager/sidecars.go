@@ -77,7 +77,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 // recover loads the stored sets and revisions, which the stored pods refer to.
 func (s *sidecars) recover(from SavedSidecarSets) error {
 	var failed []error
-	s.recovered, s.hotUpgradeVersions = from.Desired, hotUpgradeVersions{used: from.SlotVersion, reserved: from.SlotVersion}
+	s.recovered, s.hotUpgradeVersions = from.Desired, hotUpgradeVersions{used: from.HotUpgradeVersion, reserved: from.HotUpgradeVersion}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -227,9 +227,9 @@ func (s *sidecars) save() *SaveSidecarSets {
 		}
 	}
 	if s.hotUpgradeVersions.requested > s.hotUpgradeVersions.reserved {
-		save.SlotVersion = s.hotUpgradeVersions.requested
+		save.HotUpgradeVersion = s.hotUpgradeVersions.requested
 	}
-	if len(save.Put)+len(save.Drop) == 0 && save.SlotVersion == 0 {
+	if len(save.Put)+len(save.Drop) == 0 && save.HotUpgradeVersion == 0 {
 		s.dirty, s.saveErr = false, nil
 		return nil
 	}

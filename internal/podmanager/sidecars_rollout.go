@@ -37,7 +37,7 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 }
 
 // stepRollout returns the decision for a set, and adds the images that it needs to images.
-func (s *sidecars) stepRollout(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
+func (s *sidecars) stepRollout(name string, images map[string]pod.PrePullOptions, now pod.Timestamp) sidecarset.Decision {
 	if s.invalidateChanged(); s.completed[name] != nil {
 		s.decisions[name] = s.completed[name].Decision
 		return s.decisions[name]
@@ -298,7 +298,7 @@ func (s *sidecars) forget(uid types.UID) {
 }
 
 // addPrePulls adds the images of a set, as each of its pods would pull them.
-func (s *sidecars) addPrePulls(images map[string]pod.ImageNeed, set *kruise.SidecarSet) {
+func (s *sidecars) addPrePulls(images map[string]pod.PrePullOptions, set *kruise.SidecarSet) {
 	for _, c := range s.pods.live() {
 		if !sidecarset.Matches(set, c.desired, s.node.Namespaces) {
 			continue

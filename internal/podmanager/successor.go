@@ -221,7 +221,7 @@ func (c *podInstance) awaitImages(u *updatePlan, states map[string]pod.ImageStat
 	next.UID = c.pod.UID // for the events of the pull
 	needed := pod.NeededImages(next)
 	for _, running := range c.report.Observed.Containers {
-		if running.Live() && !needed[running.Image].Always {
+		if running.Live() && !needed[running.Image].PullAlways {
 			delete(needed, running.Image)
 		}
 	}

@@ -55,7 +55,7 @@ func TestShutdownAdvancesByPriorityGroup(t *testing.T) {
 		"waits for the current priority group": {nil, 9 * time.Second, ""},
 		"continues when the group has stopped": {[]types.UID{"web"}, 0, "event Terminated, suspend dns Terminated"},
 		"continues when the group times out":   {nil, 10 * time.Second, "event Terminated, suspend dns Terminated"},
-		"finishes after the last group":        {[]types.UID{"web", "dns"}, 0, "event Terminated, suspend dns Terminated, NodeDown"},
+		"finishes after the last group":        {[]types.UID{"web", "dns"}, 0, "event Terminated, suspend dns Terminated, NodeSuspensionFinished"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) })))

@@ -17,7 +17,7 @@ import (
 type pendingUpdate struct {
 	blockedBy *rejection // nil if no update is pending
 	since     metav1.Time
-	images    map[string]pod.ImageNeed // to pull first
+	images    map[string]pod.PrePullOptions // to pull first
 }
 
 // updateActivePod updates the active pod to the desired version, in place if possible.
@@ -76,7 +76,7 @@ func (m *Manager) updateTo(c *podInstance, desired *corev1.Pod, injections pod.S
 	if err := specdiff.ValidateUpdate(c.resize.desired, next); err != nil {
 		return err
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.SecurityChecker.ForbidsChange(c.resize.desired, next, m.node.policyFor(c.pod)); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
 	c.desired, c.sidecars = desired, injections
@@ -112,7 +112,7 @@ func (m *Manager) postpone(c *podInstance, why *rejection) {
 // must be planned first, because maxUnavailable may no longer allow a postponed update.
 func (m *Manager) rollOut(diskErr error) {
 	m.pending.rollout, m.pending.publish = false, true
-	images := map[string]pod.ImageNeed{}
+	images := map[string]pod.PrePullOptions{}
 	for _, c := range m.pods.liveWithPendingWork() {
 		e := m.pods.entries[c.key]
 		if e.desired == nil {
@@ -185,12 +185,12 @@ func (c *podInstance) clearPendingUpdate() []Effect {
 }
 
 // addPrePull merges the pull settings for an image into images. The image is pulled if any pull policy allows it.
-func addPrePull(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
+func addPrePull(images map[string]pod.PrePullOptions, image string, need pod.PrePullOptions) {
 	before, found := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
-	images[image] = pod.ImageNeed{
-		Secrets: slices.Compact(secrets), Always: need.Always || before.Always, Pod: cmp.Or(before.Pod, need.Pod),
-		Never: need.Never && (before.Never || !found),
+	images[image] = pod.PrePullOptions{
+		Secrets: slices.Compact(secrets), PullAlways: need.PullAlways || before.PullAlways, Pod: cmp.Or(before.Pod, need.Pod),
+		PullNever: need.PullNever && (before.PullNever || !found),
 	}
 }

@@ -175,7 +175,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 		return nil
 	}
 	in.Workload, in.OwnedPods, in.PodNameSuffix = p.object, w.ownedPods[p.key], p.podNameSuffix
-	in.State, in.StatePersisted, in.Orphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
+	in.State, in.StatePersisted, in.RunsAsOrphan = w.states[p.key], !w.saveFailed, w.pods.runsAsOrphan
 	d := workload.Decide(in)
 	w.sources.replacePods(p.source, p.Pods, d.Pods)
 	p.Decision, p.valid = d, true

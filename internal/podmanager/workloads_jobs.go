@@ -27,7 +27,7 @@ func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 		state := before.AdjustedForClockSteps(now)
 		result := state.Runs[key.Name].Result
 		if result != nil && state.ManifestRemovedAt.IsZero() {
-			state.ManifestRemovedAt = result.At.Renew(now)
+			state.ManifestRemovedAt = result.At.AdvanceTo(now)
 		}
 		expiry := state.ManifestRemovedAt.Expiry(rememberJobsFor, now)
 		if key.Kind != "Job" || result == nil || expiry.Reached(now) {

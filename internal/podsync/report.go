@@ -23,8 +23,8 @@ type Report struct {
 	InspectedAt pod.Timestamp
 }
 
-// Stored returns the report of a pod that has not been inspected yet.
-func Stored(p *corev1.Pod, rec pod.Record) Report {
+// ReportFromCheckpoint returns the report of a pod that has not been inspected yet.
+func ReportFromCheckpoint(p *corev1.Pod, rec pod.Record) Report {
 	status := rec.Status
 	if status == nil {
 		status = &corev1.PodStatus{Phase: corev1.PodPending}

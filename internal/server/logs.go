@@ -67,7 +67,7 @@ func logRequest(r *http.Request) (agentapi.LogRequest, error) {
 	o := &q.Options
 	o.Container = q.Container
 	o.Follow, o.Previous, o.Timestamps = p.flag("follow"), p.flag("previous"), p.flag("timestamps")
-	q.Restarts = p.flag(agentapi.RestartsParameter)
+	q.FollowRestarts = p.flag(agentapi.RestartsParameter)
 	o.TailLines = p.number("tailLines", 0)
 	o.LimitBytes = p.number("limitBytes", 1)
 	o.SinceSeconds = p.number("sinceSeconds", 1)

@@ -31,7 +31,7 @@ func TestContainerLogs(t *testing.T) {
 	require.Equal(t, "text/plain; charset=utf-8", kind)
 	require.Equal(t, "hello\n", body)
 	require.Equal(t, agentapi.LogRequest{
-		Namespace: "shop", Pod: "web", Container: "app", Restarts: true,
+		Namespace: "shop", Pod: "web", Container: "app", FollowRestarts: true,
 		Options: corev1.PodLogOptions{
 			Container: "app", Follow: true, Timestamps: true, TailLines: new(int64(0)), LimitBytes: new(int64(5)),
 			SinceTime: &metav1.Time{Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}, Stream: new("Stderr"),

@@ -106,7 +106,7 @@ func (r compatChecker) difference(o objects.Object) string {
 	}
 	p, isStoredOnly := o.(*apis.StoredOnlyObject)
 	switch kind := apis.KindOf(o); {
-	case !isStoredOnly || !apis.CanTakeEffect(p.GroupKind()):
+	case !isStoredOnly || !apis.CanWorkStandalone(p.GroupKind()):
 	case kind == apis.KindIngress && !r.hasClass(p):
 		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
 	case kind == apis.KindNetworkPolicy && r.restricts(p):

@@ -70,7 +70,7 @@ func TestRealExport(t *testing.T) {
 		var pods []string
 		noOrphan := func(*corev1.Pod) (runs, same bool) { return false, false }
 		for _, o := range s.Workloads {
-			pods = append(pods, names(workload.Decide(workload.Input{Workload: o, Orphan: noOrphan}).Pods)...)
+			pods = append(pods, names(workload.Decide(workload.Input{Workload: o, RunsAsOrphan: noOrphan}).Pods)...)
 		}
 		require.ElementsMatch(t, []string{"web-0", "web-1", "db-0", "old-0", "old-1", "active-0"}, pods)
 	}

@@ -16,16 +16,16 @@ const reasonTooLarge = "TooLarge"
 
 // CheckTotal returns an error if the workloads among the objects exceed the limit of one source.
 func CheckTotal(objects []objects.Object) error {
-	var total apps.Demand
+	var total apps.WorkloadSize
 	for _, o := range objects {
-		total = total.Add(apps.DemandOf(o))
+		total = total.Add(apps.WorkloadSizeOf(o))
 	}
 	return total.CheckTotal()
 }
 
 // workloadBudget is a set of workloads that stays within the limits.
 type workloadBudget struct {
-	total    apps.Demand
+	total    apps.WorkloadSize
 	admitted map[id]objects.Object
 	// checkpointed are the workloads persisted before the agent restarted. The first call of enforce clears it.
 	checkpointed map[id]objects.Object
@@ -39,7 +39,7 @@ func (b *workloadBudget) admit(i id, o objects.Object) error {
 	if err := apps.CheckLimit(o); err != nil { // an earlier release may have stored it
 		return err
 	}
-	total := b.total.Sub(apps.DemandOf(b.admitted[i])).Add(apps.DemandOf(o))
+	total := b.total.Sub(apps.WorkloadSizeOf(b.admitted[i])).Add(apps.WorkloadSizeOf(o))
 	if err := total.CheckTotal(); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set
 		if len(list) > 0 && apis.TemplateOf(list[0]) != nil {
 			declared = append(declared, i)
 		} else if before := b.admitted[i]; before != nil {
-			b.total = b.total.Sub(apps.DemandOf(before))
+			b.total = b.total.Sub(apps.WorkloadSizeOf(before))
 			delete(b.admitted, i)
 		}
 	}

@@ -28,7 +28,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 
 	s := loadManifest(h, "/m", with(601, 400))
 	require.Equal(t, "!TooLarge(kept)", summary(s))
-	require.EqualValues(t, 600, apps.DemandOf(s.Workloads[0]).Pods)
+	require.EqualValues(t, 600, apps.WorkloadSizeOf(s.Workloads[0]).Pods)
 
 	h = storeAfterRestart(t, s)
 	require.Equal(t, names(s.Workloads), names(loadManifest(h, "/a", deployment("a", 1, "i")).Workloads))

@@ -88,8 +88,8 @@ const (
 	damagedTime   = "20060102T150405Z"
 )
 
-// RemoveDamaged removes the damaged files that have been there for DamagedDays.
-func (s *Store) RemoveDamaged(now time.Time) error {
+// RemoveOldCorruptFiles removes the damaged files that have been there for DamagedDays.
+func (s *Store) RemoveOldCorruptFiles(now time.Time) error {
 	dir, name := filepath.Split(s.path)
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -121,7 +121,7 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	a := deviceAnnotations(in.Devices)
 	maps.Copy(a, identityAnnotations(in.Pod, in.SpecHash))
 	c := in.Container
-	a[AnnotationHash] = pod.DefinitionHash(in.Pod, c)
+	a[AnnotationHash] = pod.ContainerSpecHash(in.Pod, c)
 	if pod.FromCluster(in.Pod) {
 		a[annotationContainerSpecHash], a[AnnotationHash] = a[AnnotationHash], kubeletHash(c)
 	}

@@ -98,7 +98,7 @@ func seLinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 // needsRelabel reports whether a mount gets the container's SELinux label. Files that the pod shares with
 // the host or other nodes do not, because their other users would lose access.
 func needsRelabel(in ContainerInput, mount Mount) bool {
-	if !in.Node.SELinux || mount.KeepLabel {
+	if !in.Node.SELinux || mount.SkipSELinuxRelabel {
 		return false
 	}
 	for _, m := range in.Container.VolumeMounts {

@@ -377,7 +377,7 @@ func TestSharedFilesAreNotRelabelled(t *testing.T) {
 			Pod:       &corev1.Pod{Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: tt.source}}}},
 			Container: &corev1.Container{VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "relative"}}},
 		}
-		require.Equal(t, tt.want, needsRelabel(in, Mount{ContainerPath: "/relative", KeepLabel: tt.keep}), "%+v", tt)
+		require.Equal(t, tt.want, needsRelabel(in, Mount{ContainerPath: "/relative", SkipSELinuxRelabel: tt.keep}), "%+v", tt)
 	}
 }
 

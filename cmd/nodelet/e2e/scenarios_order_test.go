@@ -22,7 +22,7 @@ func orderScenarios() []scenario {
 	}
 }
 
-func priority(n string) containerOption { return withEnv(pod.LaunchEnv, n) }
+func priority(n string) containerOption { return withEnv(pod.LaunchPriorityEnv, n) }
 
 func withEnv(name, value string) containerOption {
 	return func(c *corev1.Container) { c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: value}) }
@@ -64,7 +64,7 @@ func launchByPriority(s *scenarioT) {
 
 // launchInOrder: the annotation starts containers in spec order.
 func launchInOrder(s *scenarioT) {
-	s.apply(s.pod(corev1.RestartPolicyAlways, annotation(pod.LaunchAnnotation, pod.LaunchOrdered),
+	s.apply(s.pod(corev1.RestartPolicyAlways, annotation(pod.LaunchPriorityAnnotation, pod.LaunchOrdered),
 		regular("one", "sleep 0.5; "+runUntilTerm("one", 0), startupProbe("up", 1000)), regular("two", runUntilTerm("two", 0)), regular("three", runUntilTerm("three", 0))))
 	s.awaitOutputLines("one")
 	s.touch("up")
@@ -75,7 +75,7 @@ func launchInOrder(s *scenarioT) {
 
 // launchAfterFailed: the pod fails if a container waits for one that has failed permanently.
 func launchAfterFailed(s *scenarioT) {
-	s.apply(s.pod(corev1.RestartPolicyNever, annotation(pod.LaunchAnnotation, pod.LaunchOrdered),
+	s.apply(s.pod(corev1.RestartPolicyNever, annotation(pod.LaunchPriorityAnnotation, pod.LaunchOrdered),
 		regular("job", exitWith("job", 0)), regular("one", exitWith("one", 3), startupProbe("up", 1000)), regular("two", exitWith("two", 0))))
 	p := s.awaitPhase(corev1.PodFailed)
 	require.Equal(s, []string{"job", "one"}, s.podOutput())
@@ -85,9 +85,9 @@ func launchAfterFailed(s *scenarioT) {
 
 func asJobSidecar(ignoreExitCode bool) containerOption {
 	return func(c *corev1.Container) {
-		withEnv(pod.JobSidecarEnv, pod.VariableTrue)(c)
+		withEnv(pod.JobSidecarEnv, pod.EnvTrue)(c)
 		if ignoreExitCode {
-			withEnv(pod.JobIgnoreExitCodeEnv, pod.VariableTrue)(c)
+			withEnv(pod.JobIgnoreExitCodeEnv, pod.EnvTrue)(c)
 		}
 	}
 }
@@ -107,7 +107,7 @@ func jobSidecar(s *scenarioT, policy corev1.RestartPolicy, ignoreExitCode bool, 
 	s.consistently(quietPeriod, "no container restarts", func() bool { return len(s.podOutput()) == 7 })
 }
 
-func injected() containerOption { return withEnv(pod.InjectedEnv, pod.VariableTrue) }
+func injected() containerOption { return withEnv(pod.InjectedEnv, pod.EnvTrue) }
 
 // slowExit is like runUntilTerm, but takes 0.3 s to exit.
 func slowExit(name string) string {

@@ -94,7 +94,7 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress,
 	}
 	switch phase := apps.RolloutPhase(w.Key.Kind, &w.Status); {
 	case phase == apps.RolloutFailed:
-		progress.Status, progress.Reason = corev1.ConditionFalse, apps.ReasonStuck
+		progress.Status, progress.Reason = corev1.ConditionFalse, apps.ReasonProgressDeadlineExceeded
 	case o.Spec.Paused:
 		progress.Status, progress.Reason = corev1.ConditionUnknown, "DeploymentPaused"
 	case phase == apps.RolloutComplete:

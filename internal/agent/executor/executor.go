@@ -127,13 +127,13 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	case podmanager.Reject:
 		x.Pods.PutRejected(e.Pod, e.Why)
 	case podmanager.StatusUpdate:
-		x.Pods.Describe(e.UID, e.Description)
+		x.Pods.Describe(e.UID, e.StatusOverlay)
 	case podmanager.Publish:
 		x.View.Publish(e.Status)
 	case podmanager.PublishPod:
 		x.View.PublishPod(e.Key, e.Progress)
 	case podmanager.ReportPendingToCluster:
-		x.Cluster.Waiting(e.Pod, e.Why)
+		x.Cluster.ReportPending(e.Pod, e.Why)
 	case podmanager.ConfirmDeletion:
 		x.Cluster.Deleted(e.Pod)
 
@@ -174,6 +174,6 @@ func (x *Executor) start(e podmanager.Start) {
 		e.Observed = pod.Observation{TakenAt: now, DoneAt: now}
 	}
 	x.Pods.DropPending(pod.ScopedKey(e.Pod))
-	x.Pods.Put(podsync.Stored(e.Pod, workerState))
+	x.Pods.Put(podsync.ReportFromCheckpoint(e.Pod, workerState))
 	x.Workers.StartWorker(e.Pod, pod.SpecHash(e.Submitted), workerState, e.Observed)
 }

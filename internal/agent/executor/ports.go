@@ -47,7 +47,7 @@ type Node interface {
 	// AddPod adopts a pod's existing cgroup, host ports and logs, and returns its worker's initial state.
 	AddPod(p *corev1.Pod, workerState pod.Record) pod.Record
 	ClaimPorts(p *corev1.Pod)
-	PullImages(images map[string]pod.ImageNeed)
+	PullImages(images map[string]pod.PrePullOptions)
 	SetSuspended(reason string)
 	PodsStopped(e podmanager.NodeSuspensionFinished)
 }
@@ -58,7 +58,7 @@ type PodCache interface {
 	PutPending(p *corev1.Pod, why pod.Wait)
 	PutRejected(p *corev1.Pod, why pod.Wait)
 	DropPending(key pod.ObjectKey)
-	Describe(uid types.UID, d pod.Description)
+	Describe(uid types.UID, d pod.StatusOverlay)
 	Forget(uid types.UID)
 }
 
@@ -70,7 +70,7 @@ type View interface {
 
 // Cluster reports to the API server, if there is one.
 type Cluster interface {
-	Waiting(p *corev1.Pod, why pod.Wait)
+	ReportPending(p *corev1.Pod, why pod.Wait)
 	Deleted(p *corev1.Pod)
 	Forget(uid types.UID)
 }

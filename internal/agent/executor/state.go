@@ -28,8 +28,8 @@ func logStoreError(uid types.UID, err error) {
 
 func (x *Executor) saveSidecarSets(e podmanager.SaveSidecarSets) podmanager.SidecarSetsSaved {
 	err := x.Entries.SaveEntries(RevisionCollection, e.Put, e.Drop)
-	if err == nil && e.SlotVersion > 0 {
-		err = hotUpgradeVersionKey.Save(x.Entries, e.SlotVersion)
+	if err == nil && e.HotUpgradeVersion > 0 {
+		err = hotUpgradeVersionKey.Save(x.Entries, e.HotUpgradeVersion)
 	}
 	if err != nil {
 		klog.ErrorS(err, "Cannot store SidecarSet revisions; injection and updates are paused until the write succeeds")
@@ -63,7 +63,7 @@ func Recover(db EntryStore, pods []pod.Instance, sets []*kruise.SidecarSet) podm
 		Evicted:      loadSuspensions[podmanager.Eviction](db, podmanager.ReasonEvicted),
 		DrainedSince: LoadMeta(db, MetaDrained),
 		Workloads:    loadEntries(db, WorkloadCollection),
-		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, RevisionCollection), SlotVersion: version},
+		SidecarSets:  podmanager.SavedSidecarSets{Desired: sets, Revisions: loadEntries(db, RevisionCollection), HotUpgradeVersion: version},
 	}
 }
 

@@ -135,7 +135,7 @@ func (h *Health) checkRuntime(ctx context.Context) (runtimeErr, networkErr error
 }
 
 func (h *Health) checkSources() error {
-	synced := h.Cache.Sources().Delivered
+	synced := h.Cache.Sources().Synced
 	var missing []string
 	for _, s := range h.Sources {
 		if _, ok := synced[s.Name]; ok {

@@ -31,6 +31,6 @@ func TestSourceProblemsFailReadinessOnlyBeforeTheFirstDelivery(t *testing.T) {
 		Name: "file", Origin: "/manifests", Problems: func() []objects.Problem { return []objects.Problem{{Message: "permission denied"}} },
 	}}})
 	require.EqualError(t, h.checkSources(), "source file (/manifests) has not delivered yet: permission denied")
-	h.Cache.PutSources(&cache.Sources{Delivered: map[string]bool{"file": true}})
+	h.Cache.PutSources(&cache.Sources{Synced: map[string]bool{"file": true}})
 	require.NoError(t, h.checkSources())
 }

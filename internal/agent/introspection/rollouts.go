@@ -57,7 +57,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	s := &w.Status
 	r := agentapi.Rollout{Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
-	if s.Unconfirmed {
+	if s.Stabilizing {
 		r.Reason, r.Message = apps.ReasonStarting, "checking that the pods stay ready"
 	}
 	if r.Phase == apps.RolloutComplete {
@@ -81,11 +81,11 @@ func sidecarSetRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentap
 	case sidecarset.StateUpdated:
 		r.Phase, r.Reason = apps.RolloutComplete, apps.ReasonAvailable
 	case sidecarset.StateOld:
-		r.Phase, r.Reason = apps.RolloutHeld, apps.ReasonPaused
+		r.Phase, r.Reason = apps.RolloutPaused, apps.ReasonPaused
 	case sidecarset.StateNotUpgradable:
-		r.Phase = apps.RolloutHeld
+		r.Phase = apps.RolloutPaused
 	case sidecarset.StateFailed:
-		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonStuck
+		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonProgressDeadlineExceeded
 	case sidecarset.StateRolledBack:
 		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonRolledBack
 	default:
@@ -106,7 +106,7 @@ func podRollout(key types.NamespacedName, p podmanager.PodProgress, pods []corev
 		failed := blockingPod(pods, hasKey(key))
 		return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: "Failed", Message: cmp.Or(failed.Why, failed.Status), Pod: failed}
 	case p.Stopped:
-		return agentapi.Rollout{Phase: apps.RolloutHeld, Reason: podmanager.ReasonStopped}
+		return agentapi.Rollout{Phase: apps.RolloutPaused, Reason: podmanager.ReasonStopped}
 	case p.Ready:
 		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: "Ready"}
 	}

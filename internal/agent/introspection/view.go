@@ -171,7 +171,7 @@ func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 				state.Problems = append(state.Problems, p.Message)
 			}
 		}
-		state.Problems = append(state.Problems, known.Refused[s.Name]...)
+		state.Problems = append(state.Problems, known.Rejections[s.Name]...)
 		list = append(list, state)
 	}
 	return list
@@ -222,7 +222,7 @@ func (v *View) withProgress(statuses []corev1.ContainerStatus, slow map[string]s
 		if st.State.Waiting == nil || st.State.Waiting.Message != "" || st.State.Waiting.Reason != "ContainerCreating" {
 			continue
 		}
-		text := cmp.Or(v.Images.Waiting(st.Image), slow[st.Name], slow[""])
+		text := cmp.Or(v.Images.ProgressMessage(st.Image), slow[st.Name], slow[""])
 		if text == "" {
 			continue
 		}

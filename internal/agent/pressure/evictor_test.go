@@ -68,7 +68,7 @@ func (n *fakeNode) evict(name string, at pod.Timestamp) {
 	p := testPod(name)
 	n.manager.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), Eviction: podmanager.Eviction{UID: p.UID, Signal: eviction.Memory, At: at}})
 	if !n.stuck {
-		n.manager.Handle(n.now(), podmanager.WorkerReported{Report: podsync.Stored(p, pod.Record{Suspension: &pod.Suspension{}})})
+		n.manager.Handle(n.now(), podmanager.WorkerReported{Report: podsync.ReportFromCheckpoint(p, pod.Record{Suspension: &pod.Suspension{}})})
 	}
 }
 
@@ -113,9 +113,9 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		n.now = func() pod.Timestamp {
 			return pod.Timestamp{Wall: time.Now(), Boot: time.Hour + time.Since(boot), BootID: "boot"}
 		}
-		securityChecker, err := admission.NewGuard()
+		securityChecker, err := admission.NewSecurityChecker()
 		require.NoError(t, err)
-		n.manager = podmanager.New(podmanager.Settings{Guard: securityChecker, Sources: []string{objects.FileSource}})
+		n.manager = podmanager.New(podmanager.Settings{SecurityChecker: securityChecker, Sources: []string{objects.FileSource}})
 		var stored podmanager.StateRecovered
 		for _, p := range n.running {
 			stored.Pods = append(stored.Pods, pod.Instance{Submitted: p, Pod: p})

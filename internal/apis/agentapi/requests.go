@@ -31,8 +31,8 @@ const RestartsParameter = "followRestarts"
 type LogRequest struct {
 	Namespace, Pod, Container string
 	Options                   corev1.PodLogOptions
-	// Restarts follows the log across container restarts.
-	Restarts bool
+	// FollowRestarts follows the log across container restarts.
+	FollowRestarts bool
 }
 
 // LogStream writes a log to w until the log ends or ctx is done. It calls flush whenever it has caught up.

@@ -19,23 +19,23 @@ const (
 	TotalBytesMax = 32 << 20
 )
 
-// Demand is the number and size of the pods and claims that workloads expand to.
-type Demand struct{ Pods, Claims, Bytes int64 }
+// WorkloadSize is the number and size of the pods and claims that workloads expand to.
+type WorkloadSize struct{ Pods, Claims, Bytes int64 }
 
 // Add returns the sum of two demands.
-func (d Demand) Add(e Demand) Demand {
-	return Demand{d.Pods + e.Pods, d.Claims + e.Claims, d.Bytes + e.Bytes}
+func (d WorkloadSize) Add(e WorkloadSize) WorkloadSize {
+	return WorkloadSize{d.Pods + e.Pods, d.Claims + e.Claims, d.Bytes + e.Bytes}
 }
 
 // Sub returns the difference of two demands.
-func (d Demand) Sub(e Demand) Demand {
-	return Demand{d.Pods - e.Pods, d.Claims - e.Claims, d.Bytes - e.Bytes}
+func (d WorkloadSize) Sub(e WorkloadSize) WorkloadSize {
+	return WorkloadSize{d.Pods - e.Pods, d.Claims - e.Claims, d.Bytes - e.Bytes}
 }
 
 // CheckTotal returns an error if d exceeds the limits for all workloads of a source.
-func (d Demand) CheckTotal() error { return d.check("all workloads together", TotalMax) }
+func (d WorkloadSize) CheckTotal() error { return d.check("all workloads together", TotalMax) }
 
-func (d Demand) check(subject string, limit int64) error {
+func (d WorkloadSize) check(subject string, limit int64) error {
 	switch {
 	case d.Pods > limit:
 		return fmt.Errorf("%s would have %d pods; the limit is %d", subject, d.Pods, limit)
@@ -49,7 +49,7 @@ func (d Demand) check(subject string, limit int64) error {
 
 // CheckLimit returns an error if a workload is too large by itself, else nil.
 func CheckLimit(o Object) *field.Error {
-	err := DemandOf(o).check("the workload", PodsMax)
+	err := WorkloadSizeOf(o).check("the workload", PodsMax)
 	if err == nil {
 		return nil
 	}
@@ -63,8 +63,8 @@ func CheckLimit(o Object) *field.Error {
 	return field.Forbidden(path, err.Error())
 }
 
-// DemandOf returns the demand of a workload, and zero for nil or another kind. A CronJob counts as one run.
-func DemandOf(o Object) Demand {
+// WorkloadSizeOf returns the demand of a workload, and zero for nil or another kind. A CronJob counts as one run.
+func WorkloadSizeOf(o Object) WorkloadSize {
 	switch o := o.(type) {
 	case *appsv1.Deployment:
 		return podDemand(CountOrDefault(o.Spec.Replicas), &o.Spec.Template)
@@ -77,7 +77,7 @@ func DemandOf(o Object) Demand {
 	case *appsv1.StatefulSet:
 		d := podDemand(CountOrDefault(o.Spec.Replicas), &o.Spec.Template)
 		for i := range o.Spec.VolumeClaimTemplates {
-			d = d.Add(Demand{Claims: d.Pods, Bytes: d.Pods * int64(o.Spec.VolumeClaimTemplates[i].Size())})
+			d = d.Add(WorkloadSize{Claims: d.Pods, Bytes: d.Pods * int64(o.Spec.VolumeClaimTemplates[i].Size())})
 		}
 		return d
 	case *batchv1.Job:
@@ -85,10 +85,10 @@ func DemandOf(o Object) Demand {
 	case *batchv1.CronJob:
 		return jobDemand(&o.Spec.JobTemplate.Spec)
 	}
-	return Demand{}
+	return WorkloadSize{}
 }
 
-func jobDemand(spec *batchv1.JobSpec) Demand {
+func jobDemand(spec *batchv1.JobSpec) WorkloadSize {
 	pods := CountOrDefault(spec.Parallelism)
 	if spec.Completions != nil {
 		pods = min(pods, CountOrDefault(spec.Completions))
@@ -96,6 +96,6 @@ func jobDemand(spec *batchv1.JobSpec) Demand {
 	return podDemand(pods, &spec.Template)
 }
 
-func podDemand(pods int, t *corev1.PodTemplateSpec) Demand {
-	return Demand{Pods: int64(pods), Bytes: int64(pods) * int64(t.Size())}
+func podDemand(pods int, t *corev1.PodTemplateSpec) WorkloadSize {
+	return WorkloadSize{Pods: int64(pods), Bytes: int64(pods) * int64(t.Size())}
 }

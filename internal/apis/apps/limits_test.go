@@ -35,13 +35,13 @@ func TestCheckLimitRejectsOversizedWorkloads(t *testing.T) {
 
 func TestCompletionsCapJobDemand(t *testing.T) {
 	job := &batchv1.Job{Spec: batchv1.JobSpec{Parallelism: new(int32(2000)), Completions: new(int32(3))}}
-	require.Equal(t, int64(3), apps.DemandOf(job).Pods)
+	require.Equal(t, int64(3), apps.WorkloadSizeOf(job).Pods)
 }
 
 func TestTotalLimitsAreInclusive(t *testing.T) {
-	full := apps.Demand{Pods: 5000, Claims: 5000, Bytes: 32 << 20}
+	full := apps.WorkloadSize{Pods: 5000, Claims: 5000, Bytes: 32 << 20}
 	require.NoError(t, full.CheckTotal())
-	for want, extra := range map[string]apps.Demand{"5001 pods": {Pods: 1}, "5001 claims": {Claims: 1}, "32 MiB": {Bytes: 1}} {
+	for want, extra := range map[string]apps.WorkloadSize{"5001 pods": {Pods: 1}, "5001 claims": {Claims: 1}, "32 MiB": {Bytes: 1}} {
 		require.ErrorContains(t, full.Add(extra).CheckTotal(), want)
 		require.Equal(t, full, full.Add(extra).Sub(extra))
 	}

@@ -28,23 +28,23 @@ type Status struct {
 	Message string `json:"message,omitempty"`
 	// Pod is the pod that a rollout waits for, or that caused its failure.
 	Pod string `json:"pod,omitempty"`
-	// Unconfirmed means that all pods are available, but none for long enough to rule out a crash at startup.
-	Unconfirmed bool `json:"-"`
+	// Stabilizing means that all pods are available, but none for long enough to rule out a crash at startup.
+	Stabilizing bool `json:"-"`
 }
 
 // Reasons of a Status.
 const (
-	ReasonAvailable  = "Available"
-	ReasonUpdating   = "Updating"
-	ReasonStarting   = "Starting"
-	ReasonStopped    = "Stopped"
-	ReasonPaused     = "Paused"
-	ReasonStuck      = "ProgressDeadlineExceeded"
-	ReasonRunning    = "Running"
-	ReasonCompleted  = "Completed"
-	ReasonSuspended  = "Suspended"
-	ReasonScheduled  = "Scheduled"
-	ReasonScaledDown = "ScaledToZero"
+	ReasonAvailable                = "Available"
+	ReasonUpdating                 = "Updating"
+	ReasonStarting                 = "Starting"
+	ReasonStopped                  = "Stopped"
+	ReasonPaused                   = "Paused"
+	ReasonProgressDeadlineExceeded = "ProgressDeadlineExceeded"
+	ReasonRunning                  = "Running"
+	ReasonCompleted                = "Completed"
+	ReasonSuspended                = "Suspended"
+	ReasonScheduled                = "Scheduled"
+	ReasonScaledDown               = "ScaledToZero"
 	// ReasonPartitioned: all pods are available, and those at or above the partition are updated.
 	ReasonPartitioned = "Partitioned"
 	// ReasonRolledBack: the template missed its progress deadline, and the previous revision was restored.
@@ -55,7 +55,7 @@ const (
 const (
 	RolloutProgressing = "Progressing"
 	RolloutComplete    = "Complete"
-	RolloutHeld        = "Held" // waiting for the user, for example to resume it
+	RolloutPaused      = "Held" // waiting for the user, for example to resume it
 	RolloutFailed      = "Failed"
 )
 
@@ -63,13 +63,13 @@ const (
 func RolloutPhase(kind string, s *Status) string {
 	switch s.Reason {
 	case ReasonAvailable, ReasonPartitioned, ReasonScaledDown, ReasonCompleted:
-		if s.Unconfirmed {
+		if s.Stabilizing {
 			return RolloutProgressing
 		}
 		return RolloutComplete
 	case ReasonPaused, ReasonSuspended:
-		return RolloutHeld
-	case ReasonStuck, ReasonRolledBack:
+		return RolloutPaused
+	case ReasonProgressDeadlineExceeded, ReasonRolledBack:
 		return RolloutFailed
 	}
 	switch {

@@ -17,9 +17,9 @@ const VolumesMax = 1000
 
 // Manifests is the storage that the sources declare, with defaults.
 type Manifests struct {
-	Claims  []*corev1.PersistentVolumeClaim
-	Volumes []*corev1.PersistentVolume
-	Refused []RejectedVolume
+	Claims   []*corev1.PersistentVolumeClaim
+	Volumes  []*corev1.PersistentVolume
+	Rejected []RejectedVolume
 }
 
 // RejectedVolume is a PersistentVolume whose manifest was rejected. Origin is the manifest's path or URL.
@@ -31,8 +31,8 @@ type Input struct {
 	Node *corev1.Node
 	// Bound holds the earlier bindings to volumes, including those of released claims.
 	Bound map[types.NamespacedName]Volume
-	// Occupied holds the claims whose provisioned directory has data or is used by a pod.
-	Occupied map[types.NamespacedName]bool
+	// DirectoryInUse holds the claims whose provisioned directory has data or is used by a pod.
+	DirectoryInUse map[types.NamespacedName]bool
 }
 
 // Binding is the storage of one claim. The zero value means a dynamically provisioned directory.
@@ -56,7 +56,7 @@ func Bind(in Input) map[types.NamespacedName]Binding {
 			out[key] = b.keepVolume(c, v)
 		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier releases stored the data of such a claim there
 			out[key] = Binding{Volume: Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
-		case in.Occupied[key]:
+		case in.DirectoryInUse[key]:
 			directoryInUse = append(directoryInUse, c)
 		default:
 			out[key] = b.choose(c)
@@ -116,7 +116,7 @@ func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound Volume) Bindi
 	switch {
 	case c.Spec.VolumeName != "" && c.Spec.VolumeName != v.Name:
 		out.Warning = fmt.Sprintf("stays bound to PersistentVolume %s: spec.volumeName cannot change", v.Name)
-	case b.Occupied[pod.KeyOf(c)]:
+	case b.DirectoryInUse[pod.KeyOf(c)]:
 		out.Warning = fmt.Sprintf("is bound to PersistentVolume %s and does not use the files in its own directory", v.Name)
 	}
 	return out
@@ -144,7 +144,7 @@ func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
 	if v != nil {
 		return Binding{Volume: VolumeOf(v)}
 	}
-	for _, r := range b.Refused {
+	for _, r := range b.Rejected {
 		if reason == "" && mayReferTo(c, r) {
 			reason = fmt.Sprintf("PersistentVolume %s in %s is refused; correct or remove it", r.Name, r.Origin)
 		}

@@ -79,9 +79,9 @@ func TestBind(t *testing.T) {
 		"bound volume is renamed":                        {bound: map[string]Volume{"old": {Name: "z", Path: "/mnt/a"}}, claim: ssd, volumes: []string{ssd}, pending: "is bound to claim default/old"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, Occupied: map[types.NamespacedName]bool{keyOf("db"): test.directoryInUse}}
+			in := Input{Node: &corev1.Node{}, Bound: map[types.NamespacedName]Volume{}, DirectoryInUse: map[types.NamespacedName]bool{keyOf("db"): test.directoryInUse}}
 			in.Node.Labels = map[string]string{"zone": "here"}
-			in.Claims, in.Refused = append(in.Claims, claim(t, "db", test.claim)), test.refused
+			in.Claims, in.Rejected = append(in.Claims, claim(t, "db", test.claim)), test.refused
 			for i, spec := range test.volumes {
 				in.Volumes = append(in.Volumes, volume(t, string(rune('a'+i)), spec))
 			}

@@ -34,7 +34,7 @@ func TestKubeadmConfigurationIsFullySupported(t *testing.T) {
 		c.RootDirectory, c.CertDir(), c.ClaimsDirectory, c.StaticPodPath, c.HealthzAddress(), c.CgroupRoot, c.NodeName, c.ContainerRuntimeEndpoint,
 	})
 	require.True(t, c.RotateCertificates && c.EnforcesPods())
-	require.Empty(t, c.ShutdownLevels())
+	require.Empty(t, c.ShutdownGroups())
 }
 
 func TestKubeletFlagsOverrideDropInsAndFile(t *testing.T) {

@@ -26,26 +26,26 @@ type ShutdownPriority struct {
 	ShutdownGracePeriodSeconds int32 `json:"shutdownGracePeriodSeconds"`
 }
 
-// ShutdownLevel is a priority group of a graceful node shutdown: the pods with a priority less than Below that are in
+// ShutdownGroup is a priority group of a graceful node shutdown: the pods with a priority less than Below that are in
 // no earlier group. The last group covers all remaining priorities.
-type ShutdownLevel struct {
+type ShutdownGroup struct {
 	Below int64
 	Grace time.Duration
 }
 
-// ShutdownLevels returns the priority groups in the order in which their pods stop, or nil if graceful shutdown is
+// ShutdownGroups returns the priority groups in the order in which their pods stop, or nil if graceful shutdown is
 // disabled. Each group gets at least one second, the shortest grace period of a container.
-func (c *Configuration) ShutdownLevels() []ShutdownLevel {
+func (c *Configuration) ShutdownGroups() []ShutdownGroup {
 	if list := c.ShutdownGracePeriodByPodPriority; len(list) > 0 {
 		list = slices.Clone(list)
 		sort.Slice(list, func(i, j int) bool { return list[i].Priority < list[j].Priority })
-		levels := make([]ShutdownLevel, 0, len(list))
+		levels := make([]ShutdownGroup, 0, len(list))
 		for i, entry := range list {
 			below := int64(math.MaxInt64)
 			if i+1 < len(list) {
 				below = int64(list[i+1].Priority)
 			}
-			levels = append(levels, ShutdownLevel{below, truncateGrace(time.Duration(entry.ShutdownGracePeriodSeconds) * time.Second)})
+			levels = append(levels, ShutdownGroup{below, truncateGrace(time.Duration(entry.ShutdownGracePeriodSeconds) * time.Second)})
 		}
 		return levels
 	}
@@ -57,11 +57,11 @@ func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	if d := c.ShutdownGracePeriodCriticalPods; d != nil {
 		critical = d.Duration
 	}
-	return []ShutdownLevel{{criticalPriority, truncateGrace(total - critical)}, {math.MaxInt64, truncateGrace(critical)}}
+	return []ShutdownGroup{{criticalPriority, truncateGrace(total - critical)}, {math.MaxInt64, truncateGrace(critical)}}
 }
 
 // ShutdownDelay returns how long a shutdown must be delayed to stop all groups, or zero if there are none.
-func ShutdownDelay(levels []ShutdownLevel) time.Duration {
+func ShutdownDelay(levels []ShutdownGroup) time.Duration {
 	if len(levels) == 0 {
 		return 0
 	}

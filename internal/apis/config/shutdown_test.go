@@ -12,13 +12,13 @@ import (
 )
 
 func TestShutdown(t *testing.T) {
-	twoLevels := func(ordinary, critical time.Duration) []config.ShutdownLevel {
-		return []config.ShutdownLevel{{Below: 2_000_000_000, Grace: ordinary}, {Below: math.MaxInt64, Grace: critical}}
+	twoLevels := func(ordinary, critical time.Duration) []config.ShutdownGroup {
+		return []config.ShutdownGroup{{Below: 2_000_000_000, Grace: ordinary}, {Below: math.MaxInt64, Grace: critical}}
 	}
 	const s = time.Second
 	for name, tc := range map[string]struct {
 		text    string
-		want    []config.ShutdownLevel
+		want    []config.ShutdownGroup
 		message string
 	}{
 		"defaults":                       {head, twoLevels(20*s, 10*s), ""},
@@ -30,16 +30,16 @@ func TestShutdown(t *testing.T) {
 		"fractional seconds":             {head + "shutdownGracePeriod: 10500ms\n", twoLevels(7*s, 3*s), ""},
 		"by priority, in any order": {
 			kubeletHead + "shutdownGracePeriodByPodPriority:\n- {priority: 1000, shutdownGracePeriodSeconds: 5}\n- {priority: -10, shutdownGracePeriodSeconds: 30}\n- {priority: 2000000000, shutdownGracePeriodSeconds: 0}\n",
-			[]config.ShutdownLevel{{Below: 1000, Grace: 30 * s}, {Below: 2_000_000_000, Grace: 5 * s}, {Below: math.MaxInt64, Grace: s}},
+			[]config.ShutdownGroup{{Below: 1000, Grace: 30 * s}, {Below: 2_000_000_000, Grace: 5 * s}, {Below: math.MaxInt64, Grace: s}},
 			"",
 		},
 		"consecutive priorities": {
 			head + "shutdownGracePeriodByPodPriority: [{priority: 1, shutdownGracePeriodSeconds: 10}, {priority: 2, shutdownGracePeriodSeconds: 20}, {priority: 3, shutdownGracePeriodSeconds: 30}, {priority: 4, shutdownGracePeriodSeconds: 40}]\n",
-			[]config.ShutdownLevel{{Below: 2, Grace: 10 * s}, {Below: 3, Grace: 20 * s}, {Below: 4, Grace: 30 * s}, {Below: math.MaxInt64, Grace: 40 * s}},
+			[]config.ShutdownGroup{{Below: 2, Grace: 10 * s}, {Below: 3, Grace: 20 * s}, {Below: 4, Grace: 30 * s}, {Below: math.MaxInt64, Grace: 40 * s}},
 			"",
 		},
-		"one priority":                  {head + "shutdownGracePeriodByPodPriority: [{priority: 0, shutdownGracePeriodSeconds: 9}]\n", []config.ShutdownLevel{{Below: math.MaxInt64, Grace: 9 * s}}, ""},
-		"priority list and zero period": {kubeletHead + "shutdownGracePeriod: 0s\nshutdownGracePeriodByPodPriority: [{priority: 0, shutdownGracePeriodSeconds: 9}]\n", []config.ShutdownLevel{{Below: math.MaxInt64, Grace: 9 * s}}, ""},
+		"one priority":                  {head + "shutdownGracePeriodByPodPriority: [{priority: 0, shutdownGracePeriodSeconds: 9}]\n", []config.ShutdownGroup{{Below: math.MaxInt64, Grace: 9 * s}}, ""},
+		"priority list and zero period": {kubeletHead + "shutdownGracePeriod: 0s\nshutdownGracePeriodByPodPriority: [{priority: 0, shutdownGracePeriodSeconds: 9}]\n", []config.ShutdownGroup{{Below: math.MaxInt64, Grace: 9 * s}}, ""},
 		"negative period":               {head + "shutdownGracePeriod: -1s\n", nil, "shutdownGracePeriod: -1s is neither 0s nor at least 1s"},
 		"period too short":              {head + "shutdownGracePeriod: 900ms\n", nil, "shutdownGracePeriod: 900ms is neither 0s nor at least 1s"},
 		"critical period too short":     {head + "shutdownGracePeriodCriticalPods: 900ms\n", nil, "shutdownGracePeriodCriticalPods: 900ms is neither 0s nor at least 1s"},
@@ -62,7 +62,7 @@ func TestShutdown(t *testing.T) {
 				return
 			}
 			require.NoError(t, err)
-			require.Equal(t, tc.want, l.Config.ShutdownLevels())
+			require.Equal(t, tc.want, l.Config.ShutdownGroups())
 			_, err = l.YAML(true, true)
 			require.NoError(t, err)
 		})

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// SidecarSet annotations that enable extensions to OpenKruise. None affects a hash; AnnotationEmptySlot is part of
+// SidecarSet annotations that enable extensions to OpenKruise. None affects a hash; AnnotationStandbyOverrides is part of
 // a revision, as volumes are.
 const (
 	// AnnotationUpdateScope is Image, as in OpenKruise, or Container, which updates every field of a sidecar in
@@ -37,8 +37,8 @@ const (
 	// and then counts as unavailable until it matches the second.
 	AnnotationPreGate  = "nodelet.dev/pre-update-gate"
 	AnnotationPostGate = "nodelet.dev/post-update-gate"
-	// AnnotationEmptySlot is a JSON object that maps container names to an [StandbyOverrides].
-	AnnotationEmptySlot = "nodelet.dev/empty-slot"
+	// AnnotationStandbyOverrides is a JSON object that maps container names to an [StandbyOverrides].
+	AnnotationStandbyOverrides = "nodelet.dev/empty-slot"
 )
 
 // The values of these annotations.
@@ -103,7 +103,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 func UnknownAnnotations(s *SidecarSet) []string {
 	known := []string{
 		AnnotationUpdateScope, AnnotationExistingPods, AnnotationOnDelete, AnnotationMinReady, AnnotationDeadline, AnnotationDrain,
-		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationEmptySlot,
+		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationStandbyOverrides,
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Annotations)), func(key string) bool {
 		return !strings.HasPrefix(key, "nodelet.dev/") || strings.HasPrefix(key, "nodelet.dev/config.") || slices.Contains(known, key)
@@ -180,7 +180,7 @@ func (r *annotationParser) selector(key string) labels.Selector {
 }
 
 func (r *annotationParser) standbyOverrides(s *SidecarSet) map[string]StandbyOverrides {
-	value, given := r.values[AnnotationEmptySlot]
+	value, given := r.values[AnnotationStandbyOverrides]
 	if !given {
 		return nil
 	}
@@ -188,31 +188,31 @@ func (r *annotationParser) standbyOverrides(s *SidecarSet) map[string]StandbyOve
 	decoder := json.NewDecoder(strings.NewReader(value))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&out); err != nil {
-		r.invalid(AnnotationEmptySlot, "must map container names to resources and probes: "+err.Error())
+		r.invalid(AnnotationStandbyOverrides, "must map container names to resources and probes: "+err.Error())
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(out)) {
 		if c := FindContainer(s, name); c == nil || c.UpgradeStrategy.UpgradeType != HotUpgrade {
-			r.invalid(AnnotationEmptySlot, fmt.Sprintf("the set has no container %q with upgradeType HotUpgrade", name))
+			r.invalid(AnnotationStandbyOverrides, fmt.Sprintf("the set has no container %q with upgradeType HotUpgrade", name))
 		}
 	}
 	return out
 }
 
-// WithEmptySlots returns a copy of the set with the StandbyOverrides overrides applied to its hot-upgrade containers.
+// WithStandbyOverrides returns a copy of the set with the StandbyOverrides overrides applied to its hot-upgrade containers.
 // Images are unchanged.
-func WithEmptySlots(s *SidecarSet) *SidecarSet {
+func WithStandbyOverrides(s *SidecarSet) *SidecarSet {
 	out := s.DeepCopy()
 	for _, list := range [][]Container{out.Spec.Containers, out.Spec.InitContainers} {
 		for i := range list {
-			ApplyEmptySlot(s, list[i].Name, &list[i].Container)
+			ApplyStandbyOverrides(s, list[i].Name, &list[i].Container)
 		}
 	}
 	return out
 }
 
-// ApplyEmptySlot applies the StandbyOverrides overrides of the container named base to c.
-func ApplyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
+// ApplyStandbyOverrides applies the StandbyOverrides overrides of the container named base to c.
+func ApplyStandbyOverrides(s *SidecarSet, base string, c *corev1.Container) {
 	overrides, given := ExtensionOf(s).standbyOverrides[base]
 	if !given {
 		return

@@ -142,7 +142,7 @@ func validateExpression(path *field.Path, expression, variable string) field.Err
 	return nil
 }
 
-// validateHotUpgradeNames checks that the two containers of each hot-upgrade sidecar, NAME-1 and NAME-2, have unique
+// validateHotUpgradeNames checks that the two containers of each hot-upgrade sidecar, <name>-1 and <name>-2, have unique
 // names that are not too long.
 func validateHotUpgradeNames(spec *Spec, path *field.Path) field.ErrorList {
 	usedNames := map[string]bool{}

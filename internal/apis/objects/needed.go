@@ -12,13 +12,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Needed lists the images, claims, ConfigMaps and Secrets that are still in use, with their referrers sorted by owner.
+// InUse lists the images, claims, ConfigMaps and Secrets that are still in use, with their referrers sorted by owner.
 // Garbage collection and deletion check it first.
-type Needed struct {
+type InUse struct {
 	// Images are keyed by the name or ID as it is written, not normalized.
-	Images map[string][]User
+	Images map[string][]Referrer
 	// Objects omits objects from the API server, which manages their lifetime.
-	Objects map[Ref][]User
+	Objects map[Ref][]Referrer
 
 	// UnsyncedSources names the pod sources that have not completed their initial sync.
 	UnsyncedSources []string
@@ -28,40 +28,40 @@ type Needed struct {
 	HasUnknownPods bool
 }
 
-// User is a manifest, pod or revision that references an image or an object.
-type User struct {
+// Referrer is a manifest, pod or revision that references an image or an object.
+type Referrer struct {
 	// Owner is a workload, a bare Pod or a SidecarSet.
 	Owner apps.Key
-	Use   Use
+	Use   ReferenceKind
 	// Pod is the name of the pod, or "" for a template or a revision.
 	Pod string
 	// Superseded means that only an earlier version of the owner needs it: its manifest no longer names it.
 	Superseded bool
 }
 
-// Use is where an owner references an image or an object.
-type Use int
+// ReferenceKind is where an owner references an image or an object.
+type ReferenceKind int
 
 // Values of Use.
 const (
-	InManifest Use = iota // in the owner's manifest
-	InPod                 // in a pending, running, stopped or terminating pod
-	InRevision            // in a revision or a Job run from which pods may still be created
-	Injected              // a sidecar or a debug container added it to a pod
+	InManifest ReferenceKind = iota // in the owner's manifest
+	InPod                           // in a pending, running, stopped or terminating pod
+	InRevision                      // in a revision or a Job run from which pods may still be created
+	Injected                        // a sidecar or a debug container added it to a pod
 )
 
 // ImagesComplete reports whether Images is complete. Pods with unknown specs do not matter, because the runtime reports
 // their images.
-func (n Needed) ImagesComplete() bool { return n.RuntimeListed && len(n.UnsyncedSources) == 0 }
+func (n InUse) ImagesComplete() bool { return n.RuntimeListed && len(n.UnsyncedSources) == 0 }
 
 // ObjectsComplete reports whether Objects is complete. It does not wait for a cluster, whose pods use no local objects.
-func (n Needed) ObjectsComplete() bool { return n.PodsKnown() && n.UnsyncedLocalSource() == "" }
+func (n InUse) ObjectsComplete() bool { return n.PodsKnown() && n.UnsyncedLocalSource() == "" }
 
 // PodsKnown reports whether the specs of all running pods are known.
-func (n Needed) PodsKnown() bool { return n.RuntimeListed && !n.HasUnknownPods }
+func (n InUse) PodsKnown() bool { return n.RuntimeListed && !n.HasUnknownPods }
 
 // UnsyncedLocalSource names a source other than the cluster that has not synced yet, or returns "".
-func (n Needed) UnsyncedLocalSource() string {
+func (n InUse) UnsyncedLocalSource() string {
 	for _, name := range n.UnsyncedSources {
 		if name != pod.ClusterSource {
 			return name
@@ -72,7 +72,7 @@ func (n Needed) UnsyncedLocalSource() string {
 
 // ClaimUsers returns the sorted names of the pods that need a claim, and then, as kind/name, the owners that need it
 // without having such a pod.
-func (n Needed) ClaimUsers(key types.NamespacedName) (pods, owners []string) {
+func (n InUse) ClaimUsers(key types.NamespacedName) (pods, owners []string) {
 	users := n.Objects[Ref{Claim, key}]
 	hasPod := map[apps.Key]bool{}
 	for _, u := range users {
@@ -90,12 +90,12 @@ func (n Needed) ClaimUsers(key types.NamespacedName) (pods, owners []string) {
 }
 
 // ClaimInUse reports whether a pod may be using a claim. A template or a revision without pods writes no data.
-func (n Needed) ClaimInUse(key types.NamespacedName) bool {
-	return !n.PodsKnown() || slices.ContainsFunc(n.Objects[Ref{Claim, key}], func(u User) bool { return u.Pod != "" })
+func (n InUse) ClaimInUse(key types.NamespacedName) bool {
+	return !n.PodsKnown() || slices.ContainsFunc(n.Objects[Ref{Claim, key}], func(u Referrer) bool { return u.Pod != "" })
 }
 
 // SupersededClaims returns the claims that earlier versions need, with the owners of those versions.
-func (n Needed) SupersededClaims() map[types.NamespacedName][]apps.Key {
+func (n InUse) SupersededClaims() map[types.NamespacedName][]apps.Key {
 	out := map[types.NamespacedName][]apps.Key{}
 	for ref, users := range n.Objects {
 		for _, u := range users {

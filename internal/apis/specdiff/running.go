@@ -38,7 +38,7 @@ func (r RunningPod) recreates(next *corev1.Pod, c *corev1.Container) bool {
 	if status, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier in-place update
 		return !status.Matches(next, c)
 	}
-	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
+	return pod.ContainerSpecHash(r.Pod, old) != pod.ContainerSpecHash(next, c)
 }
 
 // Drift describes how a pod updated in place (next) would still differ from a newly created one (fresh). It returns ""
@@ -109,7 +109,7 @@ func (r RunningPod) containerDrift(next *corev1.Pod, c *corev1.Container) string
 	}
 	isInit := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
 	switch {
-	case (isInit || !status.TracksStartValues()) &&
+	case (isInit || !status.HashCoversDownwardAPI()) &&
 		!slices.Equal(pod.StartupDownwardAPIValues(r.Pod, old), pod.StartupDownwardAPIValues(next, c)):
 		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
 	case isInit && pod.RestartsOnLowerMemoryLimit(next) && pod.ResourcesOf(&c.Resources).LowersMemoryLimit(pod.ResourcesOf(&old.Resources)):

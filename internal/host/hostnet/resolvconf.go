@@ -27,8 +27,8 @@ type ResolvConf struct {
 	// Path is empty if the node is configured to use no resolvers.
 	Path string
 	Text string
-	// Uplinks is the resolv.conf with the servers of systemd-resolved, if Text names its stub.
-	Uplinks string
+	// SystemdUpstreams is the resolv.conf with the servers of systemd-resolved, if Text names its stub.
+	SystemdUpstreams string
 	// Problem is the reason why the file cannot be read. That is normal while a host is offline.
 	Problem string
 }
@@ -46,7 +46,7 @@ func ReadResolvConf(path string) ResolvConf {
 	if resolvedStub.Match(text) {
 		uplinks, _ = readlimit.File(resolvedUplinks, readlimit.System) // callers report the lack of a usable server
 	}
-	return ResolvConf{Path: path, Text: string(text), Uplinks: string(uplinks)}
+	return ResolvConf{Path: path, Text: string(text), SystemdUpstreams: string(uplinks)}
 }
 
 // watchFiles watches files, which may be missing, and every directory and symlink on the way to them.

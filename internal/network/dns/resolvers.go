@@ -76,7 +76,7 @@ func (r *Resolvers) refresh() {
 		return // without the file, the last servers are the best available
 	}
 	r.servers = r.parse(conf.Text)
-	servers := slices.Concat(r.servers, r.parse(conf.Uplinks))
+	servers := slices.Concat(r.servers, r.parse(conf.SystemdUpstreams))
 	var next Upstream
 	switch at := slices.IndexFunc(servers, func(ip netip.Addr) bool { return ip.Is4() && !ip.IsLoopback() && !ip.IsUnspecified() }); {
 	case conf.Problem != "":

@@ -22,7 +22,7 @@ func TestResolversTrackResolvConf(t *testing.T) {
 	} {
 		conf = hostnet.ResolvConf{Path: conf.Path, Text: step.text}
 		if strings.Contains(step.text, "127.0.0.53") {
-			conf.Uplinks = "nameserver 2001:db8::1\nnameserver 192.0.2.9\n"
+			conf.SystemdUpstreams = "nameserver 2001:db8::1\nnameserver 192.0.2.9\n"
 		}
 		require.Equal(t, step.servers, fmt.Sprint(r.current()))
 		require.Equal(t, step.fallback, r.Upstream().Fallback.String())

@@ -79,7 +79,7 @@ func New(o Options) *Housekeeper {
 func (h *Housekeeper) RunOnce(ctx context.Context, m KnownPods) {
 	h.recordReadiness(time.Now())
 	h.Logs.RetryRemovals()
-	if err := h.Store.RemoveDamaged(time.Now()); err != nil {
+	if err := h.Store.RemoveOldCorruptFiles(time.Now()); err != nil {
 		klog.V(2).InfoS("Cannot tidy up the state directory", "err", err)
 	}
 	h.SweepClaims(ctx)

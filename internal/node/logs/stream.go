@@ -39,7 +39,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	followRestarts := q.Options.Follow && q.Restarts
+	followRestarts := q.Options.Follow && q.FollowRestarts
 	if !followRestarts && !slices.Contains(logs, attempt) && attemptExited(r, q.Container, attempt) {
 		return nil, agentapi.NewStatusError(http.StatusBadRequest, "the log of container %q in pod %q has been removed", q.Container, q.Pod)
 	}
@@ -139,7 +139,7 @@ func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogReq
 		changes, stop, _ := l.watch(filepath.Dir(file)) // without a watch, the log is polled
 		err := logfile.Follow(ctx, out, file, tail, changes, func() bool { return l.exited(attempt) })
 		stop()
-		if err != nil || !q.Restarts || out.Full() {
+		if err != nil || !q.FollowRestarts || out.Full() {
 			return err
 		}
 		if attempt, file, err = l.next(ctx, attempt); err != nil || file == "" {

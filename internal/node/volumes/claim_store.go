@@ -112,12 +112,12 @@ func (s *ClaimStore) Unresolved() (list []Claim) {
 func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(types.NamespacedName) bool) []types.NamespacedName {
 	before := s.state.Load()
 	onDisk, err := s.readBindings() // again, because a backup may have been restored
-	in := claims.Input{Manifests: m, Node: node, Bound: maps.Clone(before.bound), Occupied: map[types.NamespacedName]bool{}}
+	in := claims.Input{Manifests: m, Node: node, Bound: maps.Clone(before.bound), DirectoryInUse: map[types.NamespacedName]bool{}}
 	maps.Copy(in.Bound, onDisk)
 	for _, c := range m.Claims {
 		key := pod.KeyOf(c)
 		previous, found := s.Get(key)
-		in.Occupied[key] = mayHaveData(s.dir(key)) || found && previous.Path == s.dir(key) && inUse(key)
+		in.DirectoryInUse[key] = mayHaveData(s.dir(key)) || found && previous.Path == s.dir(key) && inUse(key)
 	}
 	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
 	for key, b := range next.declared {
@@ -166,7 +166,7 @@ func (c *claimState) deferNewBindings(in claims.Input, err error) {
 	for key := range c.declared {
 		if v, bound := in.Bound[key]; bound {
 			c.declared[key] = claims.Binding{Volume: v, Warning: "keeps its last binding: " + err.Error()}
-		} else if !in.Occupied[key] {
+		} else if !in.DirectoryInUse[key] {
 			c.declared[key] = claims.Binding{Pending: err.Error()}
 		}
 	}

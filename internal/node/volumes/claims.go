@@ -118,7 +118,7 @@ func (cp claimPlugin) setUpDirectory(
 // nodelet-managed directory. firstSetUp is false for a pod that already uses the claim.
 func (cp claimPlugin) resolveClaim(p *corev1.Pod, name string, firstSetUp bool) (volume claims.Volume, problem string) {
 	key := pod.RefKey(p, name)
-	o, stored := cp.objects.Claim(pod.RefKey(p, pod.ResolvedClaimName(p, name)))
+	o, stored := cp.objects.Claim(pod.RefKey(p, pod.PerPodClaimName(p, name)))
 	if !stored { // a standalone claim, or a cluster's claim that an earlier release stored
 		o, stored = cp.objects.Claim(key)
 	}

@@ -19,7 +19,7 @@ func TestProjectedCredentials(t *testing.T) {
 	require.ErrorIs(t, err, errNotSynced)
 
 	var last *corev1.Secret
-	for name := range pod.IssuedSources(p) {
+	for name := range pod.CredentialProjections(p) {
 		last = &corev1.Secret{Data: map[string][]byte{pod.CertificatesKey: []byte("C"), pod.PrivateKeyKey: []byte("K"), pod.TokenKey: []byte("T")}}
 		objects.secrets[p.Namespace+"/"+name] = last
 	}

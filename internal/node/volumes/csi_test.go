@@ -179,7 +179,7 @@ func TestHungJobRunsOnceAndKeepsItsFailure(t *testing.T) {
 func TestCSIVolumeIsRelabelledOnlyIfWritableAndLabelled(t *testing.T) {
 	m, p, _ := withCSIClaim(t, corev1.PersistentVolumeFilesystem)
 	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = true
-	require.True(t, firstMount(t, m, p).KeepLabel)
+	require.True(t, firstMount(t, m, p).SkipSELinuxRelabel)
 
 	table := []*mountinfo.Info{{Mountpoint: "/nfs", VFSOptions: "rw"}, {Mountpoint: "/", VFSOptions: "rw,seclabel"}}
 	for path, want := range map[string]bool{"/nfs": false, "/nfs/a": false, "/nfs2": true} {

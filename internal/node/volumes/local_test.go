@@ -130,7 +130,7 @@ func TestOnlyWritableLocalVolumesAreRelabelled(t *testing.T) {
 		for _, readOnly := range []bool{false, true} {
 			m, p := withClusterClaim(t, map[string]string{pod.VolumePathAnnotation: t.TempDir(), pod.VolumeTypeAnnotation: kind})
 			p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = readOnly
-			require.Equal(t, kind != claims.TypeLocal || readOnly, firstMount(t, m, p).KeepLabel, kind)
+			require.Equal(t, kind != claims.TypeLocal || readOnly, firstMount(t, m, p).SkipSELinuxRelabel, kind)
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	mount := pod.Mount{
 		HostPath: src.path, Image: src.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || src.readOnly,
 		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
-		KeepLabel: src.skipRelabel,
+		SkipSELinuxRelabel: src.skipRelabel,
 	}
 	if src.path == "" {
 		mount.ImageSubPath = subPath

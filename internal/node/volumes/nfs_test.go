@@ -107,7 +107,7 @@ func TestNFSClaim(t *testing.T) {
 	}
 	p = testPod([]corev1.Volume{volumeOf(t, `ephemeral: {}`)}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
 	p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
-	objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/" + pod.ResolvedClaimName(p, "p-v"): claim}
+	objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/" + pod.PerPodClaimName(p, "p-v"): claim}
 	m = contentManager(t, objects)
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.True(t, strings.HasSuffix(textOf(t, "/sbin/calls"), "kubernetes.io~nfs/shared -o rw,soft"))

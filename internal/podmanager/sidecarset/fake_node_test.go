@@ -235,7 +235,7 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 
 // probe returns the result of the probe that completes a hot upgrade. Either container can answer it.
 func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
-	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
+	out := pod.ProbeResults{Round: pod.HotUpgradeOverride(p.effective, c).ProbeRound, Handover: pod.Failed}
 	sidecarName, _, _ := strings.Cut(c.Name, "-")
 	for _, slot := range slotNames(sidecarName) {
 		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.neverReady[r.image] && !w.notListening[r.image] {

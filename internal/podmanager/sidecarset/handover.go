@@ -129,7 +129,7 @@ func slotOverrides(sidecarName string, s pod.Slots, drainSeconds *int64) map[str
 	case s.Phase == pod.SlotResetting:
 		serving.ProbeRound, other.GraceSeconds = s.ProbeRound, drainSeconds
 	case s.Restoring:
-		serving.Urgent, serving.GraceSeconds, other.GraceSeconds = true, new(int64), drainSeconds
+		serving.RecreateImmediately, serving.GraceSeconds, other.GraceSeconds = true, new(int64), drainSeconds
 	case s.ProbedAfterReset:
 		serving.ProbeRound = s.ProbeRound
 	case s.Phase == pod.SlotStarting && s.SupersededVersion == 0 && s.TakeoverVersion == 0 && s.Slot[s.Working].ForceRestartVersion == 0:

@@ -262,7 +262,7 @@ func TestEmptySlot(t *testing.T) {
   resources: {requests: {cpu: "1"}}
   livenessProbe: {exec: {command: [check]}}`
 	w := newFakeNode(t, 0, spec)
-	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
+	w.annotate(kruise.AnnotationStandbyOverrides, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	serving, _ := pod.Find(&p.effective.Spec, "mesh-1")
 	empty, _ := pod.Find(&p.effective.Spec, "mesh-2")
@@ -281,14 +281,14 @@ func TestEmptySlot(t *testing.T) {
 // reason.
 func TestEmptySlotEdited(t *testing.T) {
 	w := newFakeNode(t, 0, hotSpec("v1"))
-	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
+	w.annotate(kruise.AnnotationStandbyOverrides, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	w.runUntilStable()
 	cpuRequest := func(slot string) string {
 		c, _ := pod.Find(&p.effective.Spec, slot)
 		return c.Resources.Requests.Cpu().String()
 	}
-	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "2m"}}}}`)
+	w.annotate(kruise.AnnotationStandbyOverrides, `{"mesh": {"resources": {"requests": {"cpu": "2m"}}}}`)
 	w.runUntilStable()
 	w.injectSidecars(p)
 	require.Equal(t, "1m", cpuRequest("mesh-2"))

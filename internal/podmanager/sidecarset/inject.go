@@ -247,7 +247,7 @@ func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.C
 			p.Lifecycle, p.StartupProbe, p.LivenessProbe, p.ReadinessProbe = nil, nil, nil, nil
 			p.Env = append(p.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
 		}
-		kruise.ApplyEmptySlot(set, definition.Name, &p.Container)
+		kruise.ApplyStandbyOverrides(set, definition.Name, &p.Container)
 	case state.ForceRestartVersion != 0:
 		p.Env = append(p.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.ForceRestartVersion, 10)})
 	}

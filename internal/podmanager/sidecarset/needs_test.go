@@ -15,5 +15,5 @@ func TestEmptyImageHasPullPolicyOfItsSidecar(t *testing.T) {
 	c := kruise.Container{Container: corev1.Container{Name: "proxy", Image: "proxy:1", ImagePullPolicy: corev1.PullNever}}
 	c.UpgradeStrategy.UpgradeType, c.UpgradeStrategy.HotUpgradeEmptyImage = kruise.HotUpgrade, "empty:1"
 	spec := sidecarset.AsPodSpec(&kruise.SidecarSet{Spec: kruise.Spec{Containers: []kruise.Container{c}}})
-	require.True(t, pod.NeededImages(&corev1.Pod{Spec: *spec})["empty:1"].Never)
+	require.True(t, pod.NeededImages(&corev1.Pod{Spec: *spec})["empty:1"].PullNever)
 }

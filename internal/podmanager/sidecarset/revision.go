@@ -63,7 +63,7 @@ func revisionName(s *kruise.SidecarSet) string {
 		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
 	})
 	// The overrides for empty hot-upgrade slots and the restart token are injected too.
-	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]+RestartToken(s)...))
+	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationStandbyOverrides]+RestartToken(s)...))
 	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }
 

@@ -37,7 +37,7 @@ func TestWhitelist(t *testing.T) {
 		"the stopped annotation":         {nil, pod.StoppedAnnotation, "reserved for nodelet"},
 		"the allow-replace annotation":   {nil, sidecarset.AllowReplaceAnnotation, "reserved for nodelet"},
 		"restart settings":               {nil, pod.RestartOnChangeAnnotation, ""},
-		"launch priority":                {nil, pod.LaunchAnnotation, ""},
+		"launch priority":                {nil, pod.LaunchPriorityAnnotation, ""},
 		"a third-party annotation":       {nil, "kubernetes.io/egress-bandwidth", ""},
 		"a kubectl annotation":           {nil, "kubectl.kubernetes.io/default-container", ""},
 	} {

@@ -33,9 +33,9 @@ func (r *replicas) recordEvents() {
 		recordOnce(corev1.EventTypeNormal, eventStarted, "Rolling out revision %s", revision)
 	}
 	switch {
-	case status.Reason == apps.ReasonStuck:
-		recordOnce(corev1.EventTypeWarning, apps.ReasonStuck, "%s", status.Message)
-	case state.Failed && !slices.Contains(state.RecordedEvents, apps.ReasonStuck):
+	case status.Reason == apps.ReasonProgressDeadlineExceeded:
+		recordOnce(corev1.EventTypeWarning, apps.ReasonProgressDeadlineExceeded, "%s", status.Message)
+	case state.Failed && !slices.Contains(state.RecordedEvents, apps.ReasonProgressDeadlineExceeded):
 		recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", revision)
 	case status.Reason == apps.ReasonPartitioned:
 		recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", revision, status.Message)

@@ -102,8 +102,8 @@ func (w *fakeNode) step() {
 	require.NoError(w.t, json.Unmarshal(text, &state))
 	d := workload.Decide(workload.Input{
 		Workload: w.workload, OwnedPods: w.ownedPods(), State: state, StatePersisted: true, Node: w.node, Now: w.at(w.now),
-		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge },
-		Orphan:      noOrphan,
+		CannotSurge:  func(*corev1.Pod, int) string { return w.cannotSurge },
+		RunsAsOrphan: noOrphan,
 	})
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {

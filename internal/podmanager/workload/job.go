@@ -36,7 +36,7 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 		}
 	}
 	if was := run.Spec.Suspend; was != nil && *was {
-		run.Started = run.Started.Renew(in.Now) // the deadline counts from the resumption
+		run.Started = run.Started.AdvanceTo(in.Now) // the deadline counts from the resumption
 	}
 	run.Spec = o.Spec
 	j := newJob(&in, &d, o, run)
@@ -116,7 +116,7 @@ func (j *job) decide() {
 func (j *job) checkFinished() {
 	spec := &j.o.Spec
 	setResult := func(complete bool, reason, message string) {
-		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.run.Started.Renew(j.in.Now)}
+		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.run.Started.AdvanceTo(j.in.Now)}
 		eventType := corev1.EventTypeWarning
 		if complete {
 			eventType = corev1.EventTypeNormal

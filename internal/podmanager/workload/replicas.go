@@ -113,7 +113,7 @@ func (r *replicas) assignMissingPods() {
 			continue
 		}
 		from := r.target
-		runs, updated := r.in.Orphan(from.pod(s.ordinal))
+		runs, updated := r.in.RunsAsOrphan(from.pod(s.ordinal))
 		if r.startsAtCurrent(i) && !updated {
 			from = r.current
 		}

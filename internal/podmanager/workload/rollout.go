@@ -173,9 +173,9 @@ func (r *replicas) trackDeadline() {
 	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the node does not count
-		state.Started = state.Started.Renew(r.in.Now)
+		state.Started = state.Started.AdvanceTo(r.in.Now)
 	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.regular, r.updated): // nor does waiting for an image or object
-		state.Started, state.Tried = state.Started.Renew(r.in.Now), true
+		state.Started, state.Tried = state.Started.AdvanceTo(r.in.Now), true
 	case (state.InPlace || r.maxUnavailable == 0) && r.deadlineExceeded(): // an earlier rollout may have taken the pod down
 		r.rollBack()
 	}

@@ -58,7 +58,7 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 	o := surgeDeployment(2, "a:1")
 	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
 	in := workload.Input{
-		Workload: o, Orphan: noOrphan, OwnedPods: map[string]workload.OwnedPod{}, ConfigHash: func(*corev1.Pod, string) string { return "sum" },
+		Workload: o, RunsAsOrphan: noOrphan, OwnedPods: map[string]workload.OwnedPod{}, ConfigHash: func(*corev1.Pod, string) string { return "sum" },
 	}
 	want := workload.Decide(in).Pods
 	for _, p := range workload.Decide(in).Pods {
@@ -104,7 +104,7 @@ func TestFailedFirstRevision(t *testing.T) {
 	w := newFakeNode(t, surgeDeployment(2, "a:1"))
 	w.broken, w.cannotSurge = "a:1", "of a host port"
 	w.run(30)
-	require.Equal(t, apps.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
+	require.Equal(t, apps.ReasonProgressDeadlineExceeded, w.status.Reason, "there is nothing to roll back to")
 	w.workload = surgeDeployment(2, "a:2")
 	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.run(10))
 }
@@ -119,7 +119,7 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 	w.run(20)
 	require.Equal(t, apps.ReasonUpdating, w.status.Reason)
 	w.run(1)
-	require.Equal(t, apps.ReasonStuck, w.status.Reason)
+	require.Equal(t, apps.ReasonProgressDeadlineExceeded, w.status.Reason)
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
@@ -153,8 +153,8 @@ func TestRolloutEvents(t *testing.T) {
 	}
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(1, "a:1"))
 	require.Empty(t, apply(2, "a:1"), "scaling is not a rollout")
-	require.Equal(t, []string{"RolloutStarted", apps.ReasonStuck}, apply(2, "hangs"))
-	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonStuck}, apply(2, "crashes"))
+	require.Equal(t, []string{"RolloutStarted", apps.ReasonProgressDeadlineExceeded}, apply(2, "hangs"))
+	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonProgressDeadlineExceeded}, apply(2, "crashes"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(2, "a:2"))
 	w.state.Rollout.RecordedEvents = nil
 	require.Empty(t, apply(2, "a:2"), "an earlier release completed it")

@@ -26,15 +26,15 @@ type State struct {
 	ManifestRemovedAt pod.Timestamp `json:"absent,omitzero"`
 }
 
-// AdjustedForClockSteps returns the state with [pod.Timestamp.Corrected] applied to the times that matter after a reboot.
+// AdjustedForClockSteps returns the state with [pod.Timestamp.AdjustedForClockSteps] applied to the times that matter after a reboot.
 func (s *State) AdjustedForClockSteps(now pod.Timestamp) State {
 	out := *s
-	out.ManifestRemovedAt, out.Runs = s.ManifestRemovedAt.Corrected(now), maps.Clone(s.Runs)
+	out.ManifestRemovedAt, out.Runs = s.ManifestRemovedAt.AdjustedForClockSteps(now), maps.Clone(s.Runs)
 	for name, run := range out.Runs {
-		run.Started = run.Started.Corrected(now)
+		run.Started = run.Started.AdjustedForClockSteps(now)
 		if run.Result != nil {
 			run.Result = new(*run.Result)
-			run.Result.At = run.Result.At.Corrected(now)
+			run.Result.At = run.Result.At.AdjustedForClockSteps(now)
 		}
 		out.Runs[name] = run
 	}

@@ -34,7 +34,7 @@ func (r *replicas) status() apps.Status {
 	case !steady:
 		r.describeWait(&s, updated)
 	case s.Updated == s.Replicas:
-		s.Reason, s.Unconfirmed = apps.ReasonAvailable, !r.state.Complete
+		s.Reason, s.Stabilizing = apps.ReasonAvailable, !r.state.Complete
 	case r.paused:
 		s.Reason, s.Message = apps.ReasonPaused, updated+"; spec.paused is set"
 	case r.onDelete:
@@ -69,10 +69,11 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 		s.Message += ", which is stopped"
 	}
 	if r.deadlineExceeded() {
-		s.Reason = apps.ReasonStuck
+		s.Reason = apps.ReasonProgressDeadlineExceeded
 	}
 	if r.state.Failed && !slices.ContainsFunc(r.all(), r.updated) {
-		s.Reason, s.Message = apps.ReasonStuck, updated+"; the revision failed, and is tried again after an edit or `nodelet restart`"
+		s.Reason = apps.ReasonProgressDeadlineExceeded
+		s.Message = updated + "; the revision failed, and is tried again after an edit or `nodelet restart`"
 	}
 }
 

@@ -62,8 +62,8 @@ type Input struct {
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// RestartsContainers reports whether updating the pod of this name to next would restart a container.
 	RestartsContainers func(next *corev1.Pod) bool
-	// Orphan reports whether a pod of this name is running without stored state, and whether it has this version.
-	Orphan func(*corev1.Pod) (runs, same bool)
+	// RunsAsOrphan reports whether a pod of this name is running without stored state, and whether it has this version.
+	RunsAsOrphan func(*corev1.Pod) (runs, same bool)
 }
 
 // Decision is the result of reconciling a workload.

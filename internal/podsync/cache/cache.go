@@ -28,7 +28,7 @@ type Cache struct {
 	mu           sync.Mutex // guards the fields below
 	reports      map[types.UID]*podsync.Report
 	pending      map[pod.ObjectKey]*podsync.Report
-	descriptions map[types.UID]pod.Description
+	descriptions map[types.UID]pod.StatusOverlay
 	// uninspected counts the recovered pods that await their first inspection. synced is closed when it reaches zero.
 	uninspected int
 	synced      chan struct{}
@@ -38,7 +38,7 @@ type Cache struct {
 func New() *Cache {
 	c := &Cache{
 		reports: map[types.UID]*podsync.Report{}, pending: map[pod.ObjectKey]*podsync.Report{},
-		descriptions: map[types.UID]pod.Description{}, synced: make(chan struct{}), onUpdate: func(*podsync.Report) {},
+		descriptions: map[types.UID]pod.StatusOverlay{}, synced: make(chan struct{}), onUpdate: func(*podsync.Report) {},
 	}
 	c.sources.Store(&Sources{})
 	return c
@@ -166,7 +166,7 @@ func (c *Cache) Forget(uid types.UID) {
 }
 
 // Describe stores the pod manager's additions to the status of a pod.
-func (c *Cache) Describe(uid types.UID, d pod.Description) {
+func (c *Cache) Describe(uid types.UID, d pod.StatusOverlay) {
 	defer c.Changed.Notify()
 	c.mu.Lock()
 	c.descriptions[uid] = d

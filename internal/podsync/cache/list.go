@@ -20,7 +20,7 @@ import (
 type Pods struct {
 	// Started are the pods that have a worker, and Pending the others. Neither is sorted.
 	Started, Pending []*podsync.Report
-	descriptions     map[types.UID]pod.Description
+	descriptions     map[types.UID]pod.StatusOverlay
 }
 
 // List returns all pods atomically. Readers pay for the copy, so that a write takes constant time.

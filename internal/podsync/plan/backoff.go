@@ -12,7 +12,7 @@ import (
 // it. Resources are normalized because the text of a quantity can change when it is stored and read back.
 func (b *builder) backoffKey(c *corev1.Container) string {
 	key := c.Image + " " + pod.ResourcesOf(&c.Resources).String()
-	if hash := pod.DefinitionHash(b.Pod, c); pod.Injected(c) || hash != pod.ContainerHash(c) {
+	if hash := pod.ContainerSpecHash(b.Pod, c); pod.Injected(c) || hash != pod.ContainerHash(c) {
 		key += " " + hash
 	}
 	return key
@@ -29,7 +29,7 @@ func (b *builder) backoffExpired(c *corev1.Container) bool {
 	if exit == nil || cr.Backoff.Charged == exit.ContainerID {
 		return true
 	}
-	if cr.Replacing == exit.ContainerID && (exit.Image != c.Image || !pod.SameHash(exit.Hash, pod.DefinitionHash(b.Pod, c))) {
+	if cr.Replacing == exit.ContainerID && (exit.Image != c.Image || !pod.SameHash(exit.Hash, pod.ContainerSpecHash(b.Pod, c))) {
 		return true // nor is an in-place update
 	}
 	if exit.SandboxID != b.sandbox.ID && exit.HasExternalCause() {

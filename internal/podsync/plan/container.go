@@ -102,7 +102,7 @@ func (b *builder) syncRunningContainer(c *corev1.Container, inst pod.Container) 
 		b.killUnhealthy(c, inst, c.LivenessProbe, "liveness")
 	case probed && cr.Probed.Startup == pod.Failed && c.StartupProbe != nil:
 		b.killUnhealthy(c, inst, c.StartupProbe, "startup")
-	case !inst.Matches(b.Pod, c) && !b.rec.Held && inPlaceUpdate{b, c, inst}.advance():
+	case !inst.Matches(b.Pod, c) && !b.rec.SandboxBlocked && inPlaceUpdate{b, c, inst}.advance():
 	case cr.PostStart.ContainerID == inst.ID && cr.PostStart.Stage == pod.HookFailed:
 		b.stopContainer(inst, grace, fmt.Sprintf("Container %s failed its postStart hook", c.Name))
 	case stopping:
@@ -133,7 +133,7 @@ func (b *builder) killUnhealthy(c *corev1.Container, inst pod.Container, probe *
 	}
 	message := fmt.Sprintf("Container %s failed %s probe", c.Name, kind)
 	specChanged := !inst.Matches(b.Pod, c)
-	if specChanged && pod.OverrideFor(b.Pod, c).Urgent {
+	if specChanged && pod.HotUpgradeOverride(b.Pod, c).RecreateImmediately {
 		grace = 0
 	}
 	if specChanged && b.ensureImage(c) {
@@ -193,7 +193,7 @@ func (b *builder) startContainer(c *corev1.Container) bool {
 	if !b.shouldStart(c, cr) {
 		return b.hasLiveInstance(c.Name)
 	}
-	if last := lastExit(cr); b.rec.Held && last != nil && last.Image != c.Image {
+	if last := lastExit(cr); b.rec.SandboxBlocked && last != nil && last.Image != c.Image {
 		return true // the restored spec may be older than that instance
 	}
 	if b.hasLiveInstance(c.Name) || b.restartWithPreviousImage(c) || !b.backoffExpired(c) {

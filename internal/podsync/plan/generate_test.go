@@ -32,11 +32,11 @@ func drawPod(t *rapid.T) *corev1.Pod {
 		c := drawContainer(t, fmt.Sprintf("main%d", i))
 		drawProbes(t, &c)
 		if oneIn(t, 4, "priority") {
-			c.Env = append(c.Env, corev1.EnvVar{Name: pod.LaunchEnv, Value: rapid.SampledFrom([]string{"-1", "1", "2", "high"}).Draw(t, "priority value")})
+			c.Env = append(c.Env, corev1.EnvVar{Name: pod.LaunchPriorityEnv, Value: rapid.SampledFrom([]string{"-1", "1", "2", "high"}).Draw(t, "priority value")})
 		}
 		for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.InjectedEnv} {
 			if oneIn(t, 5, name) {
-				c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: pod.VariableTrue})
+				c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: pod.EnvTrue})
 			}
 		}
 		p.Spec.Containers = append(p.Spec.Containers, c)
@@ -123,7 +123,7 @@ func drawEdit(t *rapid.T, old *corev1.Pod) *corev1.Pod {
 // editInjected prepends or appends an injected container, or changes or removes the existing one.
 func editInjected(t *rapid.T, list []corev1.Container, name string) []corev1.Container {
 	i := slices.IndexFunc(list, func(c corev1.Container) bool { return c.Name == name })
-	c := corev1.Container{Name: name, Image: name + ":1", Env: []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.VariableTrue}}}
+	c := corev1.Container{Name: name, Image: name + ":1", Env: []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.EnvTrue}}}
 	switch {
 	case i < 0 && oneIn(t, 2, "front"):
 		return append([]corev1.Container{c}, list...)

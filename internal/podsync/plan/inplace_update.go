@@ -75,7 +75,7 @@ func (b *builder) updateBlocker(c *corev1.Container) string {
 // isUpdateOrdered reports whether the in-place update of c may have to wait for others. A hot-upgrade sidecar that has
 // stopped serving traffic never does.
 func (b *builder) isUpdateOrdered(c *corev1.Container) bool {
-	return (pod.UpdatesSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
+	return (pod.UpdatesSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.HotUpgradeOverride(b.Pod, c).RecreateImmediately
 }
 
 // minUptimeWithoutProbe is how long a container without a readiness probe must run before a lower priority is updated.

@@ -28,7 +28,7 @@ func recordSandboxes(rec *pod.Record, in Input) {
 	if rec.Started.IsZero() {
 		rec.Started = started
 	}
-	if at := activeSince(rec).Corrected(in.Now); in.Pod.Spec.ActiveDeadlineSeconds != nil && at.Wall.After(rec.Started.Wall) {
+	if at := activeSince(rec).AdjustedForClockSteps(in.Now); in.Pod.Spec.ActiveDeadlineSeconds != nil && at.Wall.After(rec.Started.Wall) {
 		rec.CorrectedStart = at
 	}
 	newest, _ := in.Observed.Newest()

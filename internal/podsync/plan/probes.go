@@ -92,7 +92,7 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 // SidecarSet requests one.
 func (in *ProbeInput) handoverTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
-	round := pod.OverrideFor(in.Pod, c).ProbeRound
+	round := pod.HotUpgradeOverride(in.Pod, c).ProbeRound
 	stopping := in.Record.Stop != nil || in.Record.Suspension != nil || in.Record.Restart.InProgress(c.Name)
 	if round == 0 || inst.State != pod.StateRunning || stopping {
 		return nil

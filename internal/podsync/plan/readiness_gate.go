@@ -11,7 +11,7 @@ import (
 // period has elapsed. A container that serves no traffic needs no draining.
 func (b inPlaceUpdate) drain() bool {
 	c := b.c
-	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OverrideFor(b.Pod, c).Urgent {
+	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.HotUpgradeOverride(b.Pod, c).RecreateImmediately {
 		return true
 	}
 	b.closeGate()
@@ -65,7 +65,7 @@ func (b inPlaceUpdate) closeGate() {
 		u.Since = old.Since
 		maps.Copy(u.Containers, old.Containers)
 	}
-	u.Containers[c.Name] = pod.DefinitionHash(b.Pod, c)
+	u.Containers[c.Name] = pod.ContainerSpecHash(b.Pod, c)
 	b.rec.InPlace = &u
 }
 
@@ -77,7 +77,7 @@ func (b inPlaceUpdate) releaseGateIfBlocked() {
 		return
 	}
 	f := b.rec.Container(c.Name).Failure
-	if !pod.SameHash(b.rec.InPlace.Containers[c.Name], pod.DefinitionHash(b.Pod, c)) || f != nil && f.Key == pullKey(c.Image) {
+	if !pod.SameHash(b.rec.InPlace.Containers[c.Name], pod.ContainerSpecHash(b.Pod, c)) || f != nil && f.Key == pullKey(c.Image) {
 		b.keepGateClosedOnlyFor(func(name string) bool { return name != c.Name })
 	}
 }

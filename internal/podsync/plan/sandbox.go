@@ -131,7 +131,7 @@ func (b *builder) createSandbox() {
 		b.finishPod()
 		return
 	}
-	if b.rec.Held {
+	if b.rec.SandboxBlocked {
 		b.setWaiting("", "ContainerCreating", "checking that no other instance of the pod is running")
 		return
 	}

@@ -90,5 +90,5 @@ func applyVolumes(rec *pod.Record, r Result, now pod.Timestamp) {
 func (b *builder) shouldResetEmptyDirs(c *corev1.Container) bool {
 	last := lastExit(b.rec.Container(c.Name))
 	exclusive, _ := pod.EmptyDirsToReset(b.Pod, c)
-	return last != nil && len(exclusive) > 0 && !pod.SameHash(last.Hash, pod.DefinitionHash(b.Pod, c))
+	return last != nil && len(exclusive) > 0 && !pod.SameHash(last.Hash, pod.ContainerSpecHash(b.Pod, c))
 }

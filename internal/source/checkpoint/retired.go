@@ -48,7 +48,7 @@ func (s *Store) loadRetired() {
 }
 
 // retire keeps the objects that a source has removed but pods still need. It must run before the update is cached.
-func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, needed objects.Needed) (changed []objects.Ref) {
+func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, needed objects.InUse) (changed []objects.Ref) {
 	for ref, users := range needed.Objects {
 		if declared[ref] != nil {
 			continue
@@ -94,13 +94,13 @@ func (s *Store) cachedFrom(from string, ref objects.Ref) retiredObject {
 
 // visibleToPods reports whether pods can use a retired object, which is the case if an old workload revision needs it.
 // While its users have no manifest, the previous result applies.
-func visibleToPods(users []objects.User, wasVisible bool) bool {
-	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
-		wasVisible && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
+func visibleToPods(users []objects.Referrer, wasVisible bool) bool {
+	return slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Superseded }) ||
+		wasVisible && !slices.ContainsFunc(users, func(u objects.Referrer) bool { return u.Use == objects.InManifest })
 }
 
 // DropUnused forgets the retired objects that are known not to be needed. It calls list only if there are retired objects.
-func (s *Store) DropUnused(list func() objects.Needed) {
+func (s *Store) DropUnused(list func() objects.InUse) {
 	if len(s.retired) == 0 {
 		return
 	}

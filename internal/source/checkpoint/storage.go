@@ -36,7 +36,7 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 		templated = append(templated, templateClaims(set.Workloads)...)
 		for _, p := range set.Problems {
 			if p.Kind == apis.KindPersistentVolume && !p.IsInformational() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {
-				out.Refused = append(out.Refused, claims.RejectedVolume{Name: p.Object.Name, Origin: p.Origin})
+				out.Rejected = append(out.Rejected, claims.RejectedVolume{Name: p.Object.Name, Origin: p.Origin})
 			}
 		}
 	}

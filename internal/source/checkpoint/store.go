@@ -207,7 +207,7 @@ func isInvalidSidecarSet(s *kruise.SidecarSet) bool {
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are
 // kept.
-func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
+func (s *Store) Update(set objects.Set, allSynced bool, needed func() objects.InUse) (kept objects.Set, c Changes) {
 	set = s.revertImmutable(set)
 	if set.Source == pod.ClusterSource && len(set.IncompleteOrigins) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)

@@ -122,4 +122,4 @@ func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
 	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed.Objects)
 }
 
-func nothingInUse() objects.Needed { return objects.Needed{} }
+func nothingInUse() objects.InUse { return objects.InUse{} }

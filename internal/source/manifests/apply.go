@@ -156,7 +156,7 @@ func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 // index fills inputOf, and merges the inputs of a named application into one.
 func (a *applier) index() error {
 	a.inputOf = map[Ref]*Manifest{}
-	var documents []apis.Part
+	var documents []apis.RawDocument
 	for _, in := range a.inputs {
 		for _, ref := range filter(in.refs, in.isReconciled) {
 			if first := a.inputOf[ref]; first != nil {

@@ -142,7 +142,7 @@ func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 			p.recordDeleted(ref, f.reconciled[ref])
 		}
 		var err error
-		if rest, err = join(f.name, filter(f.documents, func(part apis.Part) bool { return !gone[refOfDocument(&part)] })); err != nil {
+		if rest, err = join(f.name, filter(f.documents, func(part apis.RawDocument) bool { return !gone[refOfDocument(&part)] })); err != nil {
 			return err
 		}
 		// An object that was skipped because its controller was present would start now. Kubernetes deletes such dependents.

@@ -42,7 +42,7 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 }
 
 // upgradeDocuments returns the YAML documents to install for an input, and the hooks whose addition or change is ignored.
-func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documents []apis.Part, ignored []Ref) {
+func (a *applier) upgradeDocuments(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, ignored []Ref) {
 	upgraded := slices.ContainsFunc(installed, func(f *Manifest) bool { return upgrades(in, f) && !a.dropsFailedHook(in, f) })
 	for _, p := range in.documents {
 		if ref := refOfDocument(&p); apis.IsInstallHook(p.Annotations()) {
@@ -67,7 +67,7 @@ func (a *applier) dropsFailedHook(in, f *Manifest) bool {
 }
 
 // survivors returns the objects of the application that the input lacks, but that Helm would not delete.
-func (a *applier) survivors(in *Manifest, installed []*Manifest) (documents []apis.Part, refs []Ref) {
+func (a *applier) survivors(in *Manifest, installed []*Manifest) (documents []apis.RawDocument, refs []Ref) {
 	for _, f := range filter(installed, func(f *Manifest) bool { return a.isApp(f) && upgrades(in, f) }) {
 		for _, p := range f.documents {
 			if ref := refOfDocument(&p); !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !a.mayRetry(ref) {
@@ -87,7 +87,7 @@ func (a *applier) mayRetry(hook Ref) bool {
 }
 
 // installedDocument finds an object, ignoring an upgrade hook of the same name.
-func installedDocument(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {
+func installedDocument(files []*Manifest, ref Ref) (part *apis.RawDocument, valid bool) {
 	for _, f := range files {
 		for i := range f.documents {
 			if p := &f.documents[i]; refOfDocument(p) == ref && apis.IsInstalled(p.Annotations()) {

@@ -20,10 +20,10 @@ type Manifest struct {
 	source.Manifest
 
 	name         string // the path, for an installed file
-	documents    []apis.Part
+	documents    []apis.RawDocument
 	documentsErr error // why documents is incomplete
 	refs         []Ref // all objects, in order
-	byRef        map[Ref]*apis.Part
+	byRef        map[Ref]*apis.RawDocument
 	// reconciled are the objects that the agent acts on. An invalid one is nil: its last good version may be running.
 	// Namespaces are left out, because several files may have the same one.
 	reconciled map[Ref]objects.Object
@@ -32,8 +32,8 @@ type Manifest struct {
 func parse(name string, data []byte) *Manifest { return newManifest(name, source.Parse(name, data)) }
 
 func newManifest(name string, parsed source.Manifest) *Manifest {
-	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, reconciled: map[Ref]objects.Object{}}
-	m.documents, m.documentsErr = apis.Parts(m.Data)
+	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.RawDocument{}, reconciled: map[Ref]objects.Object{}}
+	m.documents, m.documentsErr = apis.RawDocuments(m.Data)
 	for i := range m.documents {
 		if ref := refOfDocument(&m.documents[i]); ref.kind != "" && !m.has(ref) {
 			m.refs, m.byRef[ref] = append(m.refs, ref), &m.documents[i]
@@ -58,7 +58,8 @@ func (m *Manifest) hasEffect(ref Ref) bool {
 
 func (m *Manifest) isServedByAPI(ref Ref) bool {
 	kind, _, _ := strings.Cut(ref.kind, ".")
-	return !m.isReconciled(ref) && kind != "NetworkPolicy" && apis.CanTakeEffect(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
+	return !m.isReconciled(ref) && kind != "NetworkPolicy" &&
+		apis.CanWorkStandalone(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
 		slices.ContainsFunc(m.StoredOnly, func(o objects.Object) bool { return o.GetName() == ref.name })
 }
 
@@ -173,7 +174,7 @@ func (m *Manifest) checkNamespace(namespace string) error {
 
 // namespaced reports whether -n applies to a document. A custom kind that is defined elsewhere is assumed to be namespaced;
 // if it is not, the API ignores the namespace.
-func (m *Manifest) namespaced(p *apis.Part) bool {
+func (m *Manifest) namespaced(p *apis.RawDocument) bool {
 	kind, _, _ := strings.Cut(p.Kind, ".")
 	for _, o := range m.StoredOnly {
 		if crd, ok := o.(*apis.StoredOnlyObject); ok && crd.Defines != nil &&
@@ -226,7 +227,7 @@ func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
 	return join(m.name, m.documents)
 }
 
-func join(name string, documents []apis.Part) (*Manifest, error) {
+func join(name string, documents []apis.RawDocument) (*Manifest, error) {
 	data, err := apis.Join(documents)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -28,7 +28,7 @@ func NewRef(kind, namespace, name string) Ref {
 
 func refOf(o objects.Object) Ref { return NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()) }
 
-func refOfDocument(p *apis.Part) Ref { return NewRef(p.Kind, p.Namespace, p.Name) }
+func refOfDocument(p *apis.RawDocument) Ref { return NewRef(p.Kind, p.Namespace, p.Name) }
 
 // String returns the name as users write it, such as deployment/web or shop/pod/web.
 func (r Ref) String() string {

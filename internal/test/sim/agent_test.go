@@ -53,7 +53,7 @@ type agent struct {
 	lastAddedPod types.UID // the last pod that was new to the state file
 	sidecarSets  []podmanager.SidecarSetView
 	pending      map[types.NamespacedName]string // why pods have no worker
-	descriptions map[types.UID]pod.Description
+	descriptions map[types.UID]pod.StatusOverlay
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
@@ -64,8 +64,8 @@ func sortedByKey[V any](m map[types.NamespacedName]V) []types.NamespacedName {
 
 func compareUIDs(a, b types.UID) int { return cmp.Compare(a, b) }
 
-var admissionGuard = sync.OnceValue(func() *admission.Guard {
-	g, err := admission.NewGuard()
+var admissionGuard = sync.OnceValue(func() *admission.SecurityChecker {
+	g, err := admission.NewSecurityChecker()
 	if err != nil {
 		panic(err)
 	}
@@ -81,14 +81,14 @@ func (w *simulation) startAgent() {
 	a := &agent{
 		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
 		probes:       map[probeKey]*probeWorker{},
-		descriptions: map[types.UID]pod.Description{},
+		descriptions: map[types.UID]pod.StatusOverlay{},
 	}
 	w.agent = a
 	w.workloads.agentStarts()
 	w.storage.agentStarts()
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.agentGeneration)
-	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, Guard: admissionGuard()}
+	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileSource}, NewUID: w.user.newUID, SecurityChecker: admissionGuard()}
 	allocatable := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	if w.updates != nil {
 		allocatable[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)

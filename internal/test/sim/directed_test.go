@@ -319,8 +319,8 @@ func (d *scriptedScenario) sidecarSetState() {
 	mesh.containers[0].Image = "good-2"
 	r.apply(mesh)
 	d.sleep(time.Minute)
-	if saved := executor.Recover(d.disk, nil, nil).SidecarSets; len(saved.Revisions) == 0 || saved.SlotVersion == 0 {
-		d.violate("INV-42", "a hot upgrade stored %d revisions and slot version %d", len(saved.Revisions), saved.SlotVersion)
+	if saved := executor.Recover(d.disk, nil, nil).SidecarSets; len(saved.Revisions) == 0 || saved.HotUpgradeVersion == 0 {
+		d.violate("INV-42", "a hot upgrade stored %d revisions and slot version %d", len(saved.Revisions), saved.HotUpgradeVersion)
 	}
 }
 

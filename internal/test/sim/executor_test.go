@@ -78,7 +78,7 @@ func (s podStore) Delete(uid types.UID) error {
 	return nil
 }
 
-func (p executorDeps) PullImages(needed map[string]pod.ImageNeed) { p.a.prepull(needed) }
+func (p executorDeps) PullImages(needed map[string]pod.PrePullOptions) { p.a.prepull(needed) }
 
 func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 	p.a.pending[pod.KeyOf(pending)] = why.Reason
@@ -88,7 +88,7 @@ func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
 	}
 }
 
-func (p executorDeps) Describe(uid types.UID, d pod.Description) { p.a.descriptions[uid] = d }
+func (p executorDeps) Describe(uid types.UID, d pod.StatusOverlay) { p.a.descriptions[uid] = d }
 
 func (p executorDeps) Publish(s podmanager.Status) {
 	p.a.sidecarSets = s.SidecarSets
@@ -117,7 +117,7 @@ func (p executorDeps) PutRejected(rejected *corev1.Pod, _ pod.Wait) {
 	p.w.cluster.report(rejected, &corev1.PodStatus{Phase: corev1.PodFailed})
 }
 
-func (p executorDeps) Waiting(waiting *corev1.Pod, _ pod.Wait) {
+func (p executorDeps) ReportPending(waiting *corev1.Pod, _ pod.Wait) {
 	p.w.cluster.report(waiting, &corev1.PodStatus{Phase: corev1.PodPending})
 }
 

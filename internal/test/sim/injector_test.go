@@ -83,7 +83,7 @@ func (s *injector) container(name string) corev1.Container {
 	programs := [][]string{{"forever"}, {"forever~2s=0"}, {"forever!"}, {"40s:1", "forever"}}
 	c := corev1.Container{
 		Name: name, Image: []string{"good-a", "good-b", "slow-d"}[s.rng.IntN(3)], Args: programs[s.rng.IntN(len(programs))],
-		Env:           []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.VariableTrue}, {Name: "VERSION", Value: strconv.Itoa(s.count)}},
+		Env:           []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.EnvTrue}, {Name: "VERSION", Value: strconv.Itoa(s.count)}},
 		RestartPolicy: new(corev1.ContainerRestartPolicyAlways),
 	}
 	return c

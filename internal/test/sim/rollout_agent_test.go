@@ -53,7 +53,7 @@ type prePulls struct {
 	states  map[string]pod.ImageState // results of attempted pulls
 }
 
-func (a *agent) prepull(images map[string]pod.ImageNeed) {
+func (a *agent) prepull(images map[string]pod.PrePullOptions) {
 	p := &a.pulls
 	desired := sortedKeys(images)
 	if slices.Equal(desired, p.desired) {

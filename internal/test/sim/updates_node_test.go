@@ -68,7 +68,7 @@ func (n *updateNode) housekeep(a *agent) {
 		if !a.alive() {
 			return
 		}
-		n.objects.DropUnused(a.manager.Needed)
+		n.objects.DropUnused(a.manager.InUse)
 		if key, _, _, found := a.manager.NextEvictedToResume(n.w.timestamp(), evictionResumeDelay); found {
 			a.handle(podmanager.ResumeEvicted{Key: key})
 		}
@@ -78,8 +78,8 @@ func (n *updateNode) housekeep(a *agent) {
 
 // storeObjects stores the objects of a set and binds its claims, as the sync loop does.
 func (n *updateNode) storeObjects(set *objects.Set) (changed []objects.Ref) {
-	needed := n.w.agent.manager.NeededWith(*set)
-	accepted, changes := n.objects.Update(*set, true, func() objects.Needed { return needed })
+	needed := n.w.agent.manager.InUseWith(*set)
+	accepted, changes := n.objects.Update(*set, true, func() objects.InUse { return needed })
 	*set, changed = accepted, changes.Objects
 	set.Problems = slices.DeleteFunc(slices.Clone(set.Problems), func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
 	kept := n.volumes.Claims.RetainForOwners(needed.SupersededClaims())
@@ -109,7 +109,7 @@ func (n *updateNode) garbageCollectImages() (removed []string) {
 	if a == nil || m.down {
 		return nil
 	}
-	needed := a.manager.Needed()
+	needed := a.manager.InUse()
 	for _, image := range sortedKeys(m.presentImages) {
 		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.Image == image })
 		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.desired, image) {

@@ -168,7 +168,7 @@ func Merge(assignments []Assignment) pod.DeviceEdits {
 		for _, m := range a.Edits.Mounts {
 			if t := (target{m.ContainerPath, m.DevicePermissions != ""}); !targets.Has(t) {
 				targets.Insert(t)
-				m.KeepLabel = true // these are the host's files, such as a driver's libraries
+				m.SkipSELinuxRelabel = true // these are the host's files, such as a driver's libraries
 				out.Mounts = append(out.Mounts, m)
 			}
 		}

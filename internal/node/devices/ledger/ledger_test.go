@@ -112,7 +112,7 @@ func TestFirstPluginWinsAConflict(t *testing.T) {
 		}}
 	}
 	want := assignmentFor("a").Edits
-	want.Mounts[0].KeepLabel = true
+	want.Mounts[0].SkipSELinuxRelabel = true
 	want.Annotations, want.IDs = map[string]string{}, pod.DeviceIDs{"a": {"a"}, "b": {"b"}}
 	require.Equal(t, want, Merge([]Assignment{assignmentFor("a"), assignmentFor("b")}))
 }

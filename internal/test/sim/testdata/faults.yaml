@@ -106,8 +106,8 @@
 
 - name: save/slot-version
   file: internal/agent/executor/state.go
-  old: 'e.SlotVersion > 0'
-  new: 'false && e.SlotVersion > 0'
+  old: 'e.HotUpgradeVersion > 0'
+  new: 'false && e.HotUpgradeVersion > 0'
   test: TestDirected
 
 - name: relist/result-ignored

@@ -27,22 +27,22 @@ type Policy struct {
 	Kernel string
 }
 
-// Guard checks pods against a Policy. It is safe for concurrent use.
-type Guard struct {
+// SecurityChecker checks pods against a Policy. It is safe for concurrent use.
+type SecurityChecker struct {
 	evaluator policy.Evaluator
 }
 
-// NewGuard returns a Guard with the default Pod Security checks.
-func NewGuard() (*Guard, error) {
+// NewSecurityChecker returns a SecurityChecker with the default Pod Security checks.
+func NewSecurityChecker() (*SecurityChecker, error) {
 	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the Pod Security Standards: %w", err)
 	}
-	return &Guard{evaluator: evaluator}, nil
+	return &SecurityChecker{evaluator: evaluator}, nil
 }
 
 // Forbids returns why the policy rejects a pod, or nil.
-func (g *Guard) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
+func (g *SecurityChecker) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
 	if violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel); len(violations) > 0 {
 		return reject(p, reasonSysctl, strings.Join(violations, "; "))
 	}
@@ -58,7 +58,7 @@ func (g *Guard) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
 
 // ForbidsChange returns why the policy rejects an update of a running pod, or nil. Existing violations are tolerated,
 // but new ones are not.
-func (g *Guard) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait {
+func (g *SecurityChecker) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait {
 	why := g.Forbids(after, rules)
 	if why == nil {
 		return nil
@@ -71,7 +71,7 @@ func (g *Guard) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait
 }
 
 // violations returns each rule that a pod violates, with its details.
-func (g *Guard) violations(p *corev1.Pod, rules Policy) []string {
+func (g *SecurityChecker) violations(p *corev1.Pod, rules Policy) []string {
 	violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel)
 	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
 	for _, level := range []api.LevelVersion{latestVersionOf(rules.Enforce), namespace.Enforce} {
@@ -84,7 +84,7 @@ func (g *Guard) violations(p *corev1.Pod, rules Policy) []string {
 }
 
 // Warns returns the Pod Security warning for an admitted pod, or "".
-func (g *Guard) Warns(p *corev1.Pod, rules Policy) string {
+func (g *SecurityChecker) Warns(p *corev1.Pod, rules Policy) string {
 	if detail := g.violationDetail(p, latestVersionOf(rules.Warn)); detail != "" {
 		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", rules.Warn, detail)
 	}
@@ -100,7 +100,7 @@ func reject(p *corev1.Pod, reason, why string) *pod.Wait {
 }
 
 // violationDetail returns the Pod Security library's description of how a pod violates a level, or "".
-func (g *Guard) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
+func (g *SecurityChecker) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
 	all := g.evaluate(p, level)
 	if all.Allowed {
 		return ""
@@ -108,7 +108,7 @@ func (g *Guard) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
 	return all.ForbiddenDetail()
 }
 
-func (g *Guard) evaluate(p *corev1.Pod, level api.LevelVersion) policy.AggregateCheckResult {
+func (g *SecurityChecker) evaluate(p *corev1.Pod, level api.LevelVersion) policy.AggregateCheckResult {
 	if level.Level == "" {
 		return policy.AggregateCheckResult{Allowed: true}
 	}
@@ -128,7 +128,7 @@ func NamespacePolicy(labels map[string]string) (api.Policy, error) {
 }
 
 // NamespaceViolation describes how a pod violates the level that the labels of its Namespace enforce, or returns "".
-func (g *Guard) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
+func (g *SecurityChecker) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
 	namespace, err := NamespacePolicy(labels)
 	detail := g.violationDetail(p, namespace.Enforce)
 	if detail == "" {

@@ -21,7 +21,7 @@ func sysctlPod(change func(*corev1.PodSpec), names ...string) *corev1.Pod {
 }
 
 func TestSysctls(t *testing.T) {
-	guard, err := NewGuard()
+	guard, err := NewSecurityChecker()
 	require.NoError(t, err)
 	hostNetwork := func(s *corev1.PodSpec) { s.HostNetwork = true }
 	hostIPC := func(s *corev1.PodSpec) { s.HostIPC = true }
@@ -82,7 +82,7 @@ func TestSysctls(t *testing.T) {
 
 // The library implements the Pod Security levels, so this test covers only their use and the messages.
 func TestPodSecurityLevels(t *testing.T) {
-	guard, err := NewGuard()
+	guard, err := NewSecurityChecker()
 	require.NoError(t, err)
 	defaultPod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "p"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "a"}}}}
 	hostNetworkPod := defaultPod.DeepCopy()
