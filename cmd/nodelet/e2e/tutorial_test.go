@@ -44,6 +44,18 @@ func TestRealTutorial(t *testing.T) {
 	})
 }
 
+// The README's first screen quotes the tutorial, so its output is tested too.
+func TestReadmeQuotesTutorial(t *testing.T) {
+	readme, err := os.ReadFile(filepath.Join(repoRoot, "README.md"))
+	require.NoError(t, err)
+	page, err := os.ReadFile(filepath.Join(repoRoot, "cmd", "nodelet", "help", "tutorial.md"))
+	require.NoError(t, err)
+	introduction, _, _ := strings.Cut(string(readme), "\n## ")
+	quoted := fencedBlocks(introduction, "console")
+	require.NotEmpty(t, quoted)
+	require.Subset(t, fencedBlocks(string(page), "console"), quoted)
+}
+
 func fencedBlocks(page, language string) []string {
 	var blocks []string
 	for _, match := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(page, -1) {

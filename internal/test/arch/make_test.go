@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -23,6 +24,15 @@ func TestMakeChecksGoVersion(t *testing.T) {
 			require.Regexp(t, `^Makefile.* Go 1\.\S+ or later must be in PATH.*\n$`, string(out))
 		}
 	}
+}
+
+func TestReadmeNamesGoVersion(t *testing.T) {
+	module, err := os.ReadFile("../../../go.mod")
+	require.NoError(t, err)
+	readme, err := os.ReadFile("../../../README.md")
+	require.NoError(t, err)
+	version := regexp.MustCompile(`(?m)^go (.*)`).FindStringSubmatch(string(module))[1]
+	require.Contains(t, string(readme), "Go "+version+" or later")
 }
 
 func TestReleaseTestsResume(t *testing.T) {
