@@ -1,7 +1,6 @@
 package main
 
 import (
-	"embed"
 	"errors"
 	"fmt"
 	"slices"
@@ -103,36 +102,6 @@ func commandList(cmd *cobra.Command, group *cobra.Group) string {
 	return b.String()
 }
 
-// guide is a text on one topic, in Markdown.
-type guide struct {
-	Topic string `json:"topic"`
-	Title string `json:"title"`
-	Text  string `json:"text"` // without its title
-}
-
-//go:embed help/*.md
-var guideFiles embed.FS
-
-// guides returns all guides by topic.
-func guides() []guide {
-	files, _ := guideFiles.ReadDir("help") // embedded, so it cannot fail
-	all := make([]guide, 0, len(files))
-	for _, f := range files {
-		text, _ := guideFiles.ReadFile("help/" + f.Name())
-		title, body, _ := strings.Cut(string(text), "\n")
-		all = append(all, guide{strings.TrimSuffix(f.Name(), ".md"), strings.TrimPrefix(title, "# "), strings.TrimSpace(body)})
-	}
-	return all
-}
-
-func guideList() string {
-	var b strings.Builder
-	for _, g := range guides() {
-		fmt.Fprintf(&b, "\n  %-16s  %s", g.Topic, g.Title)
-	}
-	return b.String()
-}
-
 // helpCommand replaces cobra's help command with one that also shows the guides.
 func helpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
@@ -144,7 +113,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 			if len(args) == 1 {
 				for _, g := range guides() {
 					if g.Topic == args[0] {
-						_, err := fmt.Fprintf(cmd.OutOrStdout(), "# %s\n\n%s\n", g.Title, g.Text)
+						_, err := fmt.Fprint(cmd.OutOrStdout(), g.plainText())
 						return err
 					}
 				}

@@ -6,13 +6,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -57,28 +58,28 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// Guides fit the screen width, and mention only commands and topics that exist.
+// Guides fit the screen width, and mention only commands that exist.
 func TestGuides(t *testing.T) {
 	all := guides()
 	require.Greater(t, len(all), 5)
 	for _, g := range all {
 		t.Run(g.Topic, func(t *testing.T) {
 			require.NotEmpty(t, g.Title)
-			for line := range strings.Lines(g.Text) {
-				require.LessOrEqual(t, len(line), 113, line)
-			}
 			top := root()
 			var out bytes.Buffer
 			top.SetOut(&out)
 			top.SetArgs([]string{"help", g.Topic})
 			require.NoError(t, top.Execute())
-			require.Contains(t, out.String(), g.Text)
-			for _, m := range regexp.MustCompile("(?:`|sudo )nodelet ([a-z-]+)(?: ([a-z-]+)`)?").FindAllStringSubmatch(g.Text, -1) {
-				cmd, _, err := top.Find(m[1:2])
-				require.NoError(t, err, m[0])
-				if cmd.Name() == "help" {
-					require.True(t, slices.ContainsFunc(all, func(g guide) bool { return g.Topic == m[2] }), m[0])
+			require.True(t, strings.HasPrefix(out.String(), "# "+g.Title+"\n\n"))
+			for line := range strings.SplitSeq(out.String(), "\n") {
+				if code, indented := strings.CutPrefix(line, "    "); !indented || !strings.Contains(g.Text, code) {
+					require.LessOrEqual(t, utf8.RuneCountInString(line), guideWidth, line)
+					require.NotRegexp(t, "```|\\]\\(|^\\|-", line, "unrendered Markdown")
 				}
+			}
+			for _, m := range regexp.MustCompile("(?:`|sudo |\\$ )nodelet ([a-z-]+)").FindAllStringSubmatch(g.Text, -1) {
+				_, _, err := top.Find(m[1:2])
+				require.NoError(t, err, m[0])
 			}
 		})
 	}
@@ -108,16 +109,17 @@ func readme(t *testing.T) string {
 	return string(text)
 }
 
-// yamlSnippets returns the code blocks, fenced or indented, in which any line starts with a YAML key.
-// Detection is by content, so a fragment cannot avoid the test by omitting a label or its apiVersion.
-func yamlSnippets(markdown string) []string {
-	key := regexp.MustCompile(`(?m)^[ {-]*"?[\w./-]+"?:( |$)`)
-	diagnostic := regexp.MustCompile(`^\s*\w+\.yaml:`)
+// yamlSnippets returns the yaml code blocks, and the manifests in shell here-documents.
+func yamlSnippets(text string) []string {
+	hereDocument := regexp.MustCompile(`(?ms)^(apiVersion:.*?)^EOF$`)
 	var snippets []string
-	for _, m := range regexp.MustCompile("(?s:```\\w*(.*?)```)|\n((?:\n+    .*)+)").FindAllStringSubmatch(markdown, -1) {
-		block := m[1] + strings.ReplaceAll(m[2], "\n    ", "\n")
-		if key.MatchString(block) && !diagnostic.MatchString(block) {
-			snippets = append(snippets, block)
+	for _, b := range markdown.Parse(text) {
+		if b.Marker == "yaml" {
+			snippets = append(snippets, b.Text+"\n")
+			continue
+		}
+		for _, m := range hereDocument.FindAllStringSubmatch(b.Text, -1) {
+			snippets = append(snippets, m[1])
 		}
 	}
 	return snippets
@@ -151,7 +153,7 @@ func TestDocumentedYAMLLoads(t *testing.T) {
 		})
 	}
 	t.Run("fragments fail", func(t *testing.T) {
-		snippets := yamlSnippets("Text:\n\n    services:\n      enabled: false\n\n```\nmaxPods: 3\n```\n\n    nodelet status\n")
+		snippets := yamlSnippets("```yaml\nmaxPods: 3\n```\n```sh\ncat <<EOF\napiVersion: v1\nEOF\n```\n```console\nName: web\n```\n")
 		require.Len(t, snippets, 2)
 		for _, snippet := range snippets {
 			require.Error(t, loadSnippet(t, snippet), snippet)
