@@ -131,6 +131,9 @@ docs: build ## write the manual pages and the example configuration into bin/doc
 	@rm -rf $(BIN)/docs
 	go run ./cmd/nodelet/packaging/mkdocs $(BIN)/nodelet ./internal/apis/config $(BIN)/docs
 
+reference: docs ## rewrite docs/commands.md and docs/settings.md
+	cp $(BIN)/docs/commands.md $(BIN)/docs/settings.md docs/
+
 ## Installation
 
 # The files below PREFIX, shared by install, uninstall and the packages.
@@ -432,4 +435,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help

@@ -97,6 +97,7 @@ func TestInstall(t *testing.T) {
 		require.Contains(t, generated, "-rw-r--r-- /usr/local/share/"+name)
 	}
 	checkExample(t, filepath.Join(dest, "etc/nodelet/config.yaml"))
+	checkReferences(t, filepath.Join(bin, "docs"))
 	checkPages(t, filepath.Join(dest, "usr/local/share/man"))
 	command(t, "bash", "-n", filepath.Join(dest, "usr/local/share/bash-completion/completions/nodelet"))
 
@@ -142,6 +143,20 @@ func checkExample(t *testing.T, path string) {
 	full := filepath.Join(t.TempDir(), "config.yaml")
 	require.NoError(t, os.WriteFile(full, []byte(all.String()), 0o600))
 	require.Equal(t, config.Default(), load(full), all.String())
+}
+
+// checkReferences checks that the references in docs/ equal freshly generated ones.
+func checkReferences(t *testing.T, generated string) {
+	t.Helper()
+	for _, name := range []string{"commands.md", "settings.md"} {
+		want, err := os.ReadFile(filepath.Join(generated, name))
+		require.NoError(t, err)
+		got, err := os.ReadFile("../../../docs/" + name)
+		require.NoError(t, err)
+		if !slices.Equal(want, got) {
+			t.Errorf("docs/%s is stale: run make reference", name)
+		}
+	}
 }
 
 // checkPages checks that groff renders every page without warnings.

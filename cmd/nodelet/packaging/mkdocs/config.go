@@ -17,13 +17,18 @@ import (
 
 // field is a configuration field. In a list, a struct's fields follow the struct.
 type field struct {
-	path  string // such as logging.format
-	name  string // Go field name
-	kind  string // human-readable type
-	doc   string
-	value any // default value, or nil
-	group bool
+	path    string // such as logging.format
+	name    string // Go field name
+	kind    string // human-readable type
+	doc     string
+	value   any // default value, or nil
+	group   bool
+	live    bool // applied on reload
+	pointer bool // unset differs from the zero value
 }
+
+// inList reports whether the field belongs to the entries of a list, like runtimeClasses[].name.
+func (f field) inList() bool { return strings.Contains(f.path, "[]") }
 
 // configFields reads the fields of config.Configuration, with the comments in the
 // source of the package and the values of config.Default.
@@ -98,7 +103,8 @@ func fieldsOf(types map[string]*ast.StructType, name, prefix string, defaults ma
 		if len(f.Names) == 0 || f.Tag == nil {
 			continue // the embedded TypeMeta
 		}
-		key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
+		tag := reflect.StructTag(strings.Trim(f.Tag.Value, "`"))
+		key, _, _ := strings.Cut(tag.Get("json"), ",")
 		// A field without a comment shares that of the previous field.
 		if f.Doc != nil {
 			doc = strings.Join(strings.Fields(f.Doc.Text()), " ")
@@ -106,6 +112,11 @@ func fieldsOf(types map[string]*ast.StructType, name, prefix string, defaults ma
 		one := field{path: prefix + key, name: f.Names[0].Name, kind: kindOf(f.Type), doc: doc, value: defaults[key]}
 		inner := fieldsOf(types, typeName(f.Type), one.path+".", mapOf(defaults[key]))
 		one.group = len(inner) > 0
+		one.live = tag.Get("live") == "true"
+		_, one.pointer = f.Type.(*ast.StarExpr)
+		if list, ok := f.Type.(*ast.ArrayType); ok {
+			inner = fieldsOf(types, typeName(list.Elt), one.path+"[].", nil)
+		}
 		out = append(append(out, one), inner...)
 	}
 	return out
@@ -141,7 +152,7 @@ func kindOf(t ast.Expr) string {
 		return strings.ToLower(t.Sel.Name)
 	case *ast.Ident:
 		switch t.Name {
-		case "int32", "int64", "int":
+		case "int32", "int64", "int", "float64":
 			return "number"
 		case "bool", "string":
 			return t.Name
@@ -198,6 +209,9 @@ func configExample(fields []field) string {
 		"apiVersion: %s\nkind: %s\n", config.APIVersion, config.Kind)
 	last := ""
 	for _, f := range fields {
+		if f.inList() {
+			continue
+		}
 		depth := strings.Repeat("  ", strings.Count(f.path, "."))
 		if f.doc != last && f.doc != "" {
 			out.WriteString("\n" + wrap(f.doc, depth+"# "))

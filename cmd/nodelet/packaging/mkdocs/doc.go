@@ -1,3 +1,3 @@
-// Command mkdocs generates the installed documentation: command manual pages from the output of nodelet docs, and the
-// configuration's manual page and example from the field comments of package config.
+// Command mkdocs generates the manual pages, the example configuration and the references in docs/. Its inputs are the
+// output of nodelet docs and the field comments of package config.
 package main

@@ -16,7 +16,7 @@ func main() {
 	}
 }
 
-// run writes DIR/man and DIR/config.yaml.
+// run writes DIR/man, DIR/config.yaml, DIR/commands.md and DIR/settings.md.
 func run(ctx context.Context, args []string) error {
 	if len(args) != 3 {
 		return fmt.Errorf("usage: mkdocs NODELET_BINARY CONFIG_PACKAGE_DIR OUTPUT_DIR (want 3 arguments, got %d)", len(args))
@@ -37,6 +37,8 @@ func run(ctx context.Context, args []string) error {
 	files := map[string]string{
 		"man/man5/nodelet.yaml.5": configPage(fields),
 		"config.yaml":             configExample(fields),
+		"commands.md":             commandReference(&top),
+		"settings.md":             settingsReference(fields),
 	}
 	for name, page := range commandPages(&top) {
 		files["man/man8/"+name] = page

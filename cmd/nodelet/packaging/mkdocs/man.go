@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-
-	"github.com/cpuguy83/go-md2man/v2/md2man"
+	"unicode"
 )
 
 // command is an entry in the output of nodelet docs.
@@ -30,6 +29,8 @@ type page struct{ strings.Builder }
 func header(name, section, short string) *page {
 	p := &page{}
 	fmt.Fprintf(p, ".TH %s %s \"\" nodelet \"nodelet manual\"\n", escape(strings.ToUpper(name)), section)
+	// Hyphenation would break names and paths. The man macros restore both modes from HY and AD.
+	p.WriteString(".nr HY 0\n.nh\n.ds AD l\n.ad l\n")
 	p.section("NAME")
 	fmt.Fprintf(p, "%s \\- %s\n", escape(name), escape(short))
 	return p
@@ -82,7 +83,15 @@ func escape(text string) string {
 	if strings.HasPrefix(text, ".") {
 		text = `\&` + text
 	}
-	return text
+	var ascii strings.Builder
+	for _, r := range text {
+		if r > unicode.MaxASCII {
+			fmt.Fprintf(&ascii, `\[u%04X]`, r)
+		} else {
+			ascii.WriteRune(r)
+		}
+	}
+	return ascii.String()
 }
 
 // pageName is the name of a command's page: nodelet-config-view.
@@ -95,17 +104,6 @@ func commandPages(c *command) map[string]string {
 		maps.Copy(pages, commandPages(&c.Commands[i]))
 	}
 	return pages
-}
-
-// guidePage returns the page of a guide, nodelet-TOPIC(7).
-func guidePage(g guide) string {
-	p := header("nodelet-"+g.Topic, "7", g.Title)
-	p.section("DESCRIPTION")
-	// roff renders an unescaped dash as a hyphen, which cannot be pasted into a shell.
-	p.WriteString(strings.ReplaceAll(string(md2man.Render([]byte(g.Text))), "-", `\-`))
-	p.section("SEE ALSO")
-	p.WriteString(bold("nodelet") + "(8), " + bold("nodelet.yaml") + "(5)\n")
-	return p.String()
 }
 
 func commandPage(c *command) string {

@@ -53,3 +53,16 @@ func TestConfigFields(t *testing.T) {
 	_, err = configFields(t.TempDir())
 	require.ErrorContains(t, err, "cannot find the type Configuration in ")
 }
+
+func TestGuidePage(t *testing.T) {
+	for given, want := range map[string]string{
+		"## One\n### Two":            ".SH ONE\n.SS Two\n",
+		"[A](pods.md), `--wait`":     ".PP\nA (\\fBnodelet\\-pods(7)\\fR), \\fB\\-\\-wait\\fR\n",
+		"- a\n  1. **µ**":            ".IP \\(bu 2\na\n.RS 2\n.IP 1. 3\n\\fB\\[u00B5]\\fR\n.RE\n",
+		"```sh\n./a -b 'c'\n```":     ".PP\n.RS 4\n.EX\n\\&./a \\-b \\(aqc\\(aq\n.EE\n.RE\n",
+		"|A|B|\n|-|-|\n|`a`|b|":      ".PP\n.RS 0\n.EX\nA  B\n\\-  \\-\na  b\n.EE\n.RE\n",
+		"![a](b)\n```mermaid\n```\n": "",
+	} {
+		require.Contains(t, guidePage(guide{Text: given}), ".SH DESCRIPTION\n"+want+".SH SEE ALSO\n")
+	}
+}
