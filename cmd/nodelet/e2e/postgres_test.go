@@ -104,18 +104,18 @@ func (d *database) awaitReleased() {
 	d.eventually("housekeeping has run", func() bool { _, err := os.Stat(marker); return os.IsNotExist(err) })
 }
 
-// guideSnippet returns the code block of a section of the storage guide, with the paths of this node.
+// guideSnippet returns the first code block of a section of the storage guide, with the paths of this node.
 func (d *database) guideSnippet(section string) string {
 	d.t.Helper()
 	text, err := os.ReadFile("../help/storage.md")
 	require.NoError(d.t, err)
 	_, rest, _ := strings.Cut(string(text), "\n## "+section+"\n")
-	block := regexp.MustCompile(`(\n    .*)+`).FindString(rest)
+	block := regexp.MustCompile("(?s)```\\w+(\n.*?)\n```").FindStringSubmatch(rest)
 	require.NotEmpty(d.t, block, section)
 	return strings.NewReplacer(
-		"\n    ", "\n", "sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir,
+		"sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir,
 		`"/default/`, `"/`+filepath.Base(d.dir)+"/root/claims/default/", // a parallel test has a claim of the same name
-	).Replace(block)
+	).Replace(block[1])
 }
 
 func (d *database) runGuideSnippet(section string) {
