@@ -65,15 +65,15 @@ func (r RuleWatcher) reportLostRules(ctx context.Context, before map[string][]st
 	}
 	reported := map[string][]string{}
 	for uid, o := range listing.Pods {
-		report, known := r.Pods.Get(uid)
+		cached, known := r.Pods.Get(uid)
 		for _, s := range o.Sandboxes {
 			if !known || !s.Ready || lost[s.ID] == nil {
 				continue
 			}
 			if reported[s.ID] = lost[s.ID]; !slices.Equal(before[s.ID], lost[s.ID]) {
-				r.Events.Pod(report.Pod, "", corev1.EventTypeWarning, "NetworkRulesLost", fmt.Sprintf(
+				r.Events.Pod(cached.Pod, "", corev1.EventTypeWarning, "NetworkRulesLost", fmt.Sprintf(
 					"Another program removed the pod's %s rules; to restore them, run: nodelet stop %[2]s && nodelet start %[2]s",
-					strings.Join(lost[s.ID], " and "), pod.KeyOf(report.Pod)))
+					strings.Join(lost[s.ID], " and "), pod.KeyOf(cached.Pod)))
 			}
 		}
 	}

@@ -109,6 +109,6 @@ func attribute(m netlink.Message, number uint16) []byte {
 	return nil
 }
 
-// RemoteMark is the conntrack mark of connections that a Service sends to another machine, and of DNS
+// MasqueradeMark is the conntrack mark of connections that a Service sends to another machine, and of DNS
 // queries. kube-proxy, which never runs beside nodelet's Services, uses the same bit as a packet mark.
-const RemoteMark = "0x4000"
+const MasqueradeMark = "0x4000"

@@ -53,7 +53,7 @@ func (p *projection) loadBalancer() (status corev1.LoadBalancerStatus) {
 // slicesOf returns one slice for each combination of target ports, and an empty one if no pod has an address.
 func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 	byPorts := map[string]*discoveryv1.EndpointSlice{}
-	for _, m := range s.Matched {
+	for _, m := range s.SelectedPods {
 		if !m.Address.IsValid() {
 			continue
 		}
@@ -73,7 +73,7 @@ func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 		e := discoveryv1.Endpoint{
 			Addresses: []string{m.Address.String()}, NodeName: new(p.Node.Name),
 			Conditions: discoveryv1.EndpointConditions{
-				Ready: new(s.Spec.PublishNotReadyAddresses || m.Ready && !m.Stopping), Serving: new(m.Ready), Terminating: new(m.Stopping),
+				Ready: new(s.Spec.PublishNotReadyAddresses || m.Ready && !m.Draining), Serving: new(m.Ready), Terminating: new(m.Draining),
 			},
 			TargetRef: &corev1.ObjectReference{Kind: apis.KindPod, Namespace: m.Namespace, Name: m.Name, UID: m.UID},
 		}

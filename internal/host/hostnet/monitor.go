@@ -81,7 +81,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	defer watchers.Wait()
 	watchers.Go(func() { follow(ctx, "addresses", watchRoutes, m.refreshAddresses) })
 	if m.resolvConfPath != "" {
-		watch := func() (waitFunc, error) { return watchFiles(m.resolvConfPath, resolvedUplinks) }
+		watch := func() (waitFunc, error) { return watchFiles(m.resolvConfPath, systemdResolvConf) }
 		follow(ctx, "resolv.conf", watch, m.refreshResolvConf)
 	}
 	return nil

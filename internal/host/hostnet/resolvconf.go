@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// resolvedUplinks lists the servers behind the stub resolver of systemd-resolved.
-	resolvedUplinks = "/run/systemd/resolve/resolv.conf"
+	// systemdResolvConf lists the servers behind the stub resolver of systemd-resolved.
+	systemdResolvConf = "/run/systemd/resolve/resolv.conf"
 	// maxSymlinks is the kernel's limit for one path.
 	maxSymlinks = 40
 )
@@ -42,11 +42,11 @@ func ReadResolvConf(path string) ResolvConf {
 	if err != nil {
 		return ResolvConf{Path: path, Problem: err.Error()}
 	}
-	var uplinks []byte
+	var upstreams []byte
 	if resolvedStub.Match(text) {
-		uplinks, _ = readlimit.File(resolvedUplinks, readlimit.System) // callers report the lack of a usable server
+		upstreams, _ = readlimit.File(systemdResolvConf, readlimit.System) // callers report the lack of a usable server
 	}
-	return ResolvConf{Path: path, Text: string(text), SystemdUpstreams: string(uplinks)}
+	return ResolvConf{Path: path, Text: string(text), SystemdUpstreams: string(upstreams)}
 }
 
 // watchFiles watches files, which may be missing, and every directory and symlink on the way to them.

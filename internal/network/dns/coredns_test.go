@@ -82,13 +82,13 @@ func endpointSlice(s *services.State) discoveryv1.EndpointSlice {
 	for _, p := range s.Spec.Ports {
 		out.Ports = append(out.Ports, discoveryv1.EndpointPort{Name: &p.Name, Protocol: &p.Protocol, Port: &p.TargetPort.IntVal})
 	}
-	for _, b := range s.Backends {
+	for _, b := range s.ManualEndpoints {
 		out.Ports = b.Ports
 		out.Endpoints = append(out.Endpoints, discoveryv1.Endpoint{Addresses: []string{b.Address.String()}, Hostname: &b.Hostname})
 	}
-	for _, p := range s.Matched {
+	for _, p := range s.SelectedPods {
 		e := discoveryv1.Endpoint{Addresses: []string{p.Address.String()}}
-		e.Conditions.Ready = new(s.Spec.PublishNotReadyAddresses || p.Ready && !p.Stopping)
+		e.Conditions.Ready = new(s.Spec.PublishNotReadyAddresses || p.Ready && !p.Draining)
 		if p.Spec.Subdomain == s.Name {
 			e.Hostname = &p.Spec.Hostname
 		}

@@ -39,14 +39,14 @@ func NewZone(domain string, states []services.State) *Zone {
 	z.add(z.soa)
 	z.add(&dns.NS{Hdr: header(z.origin, dns.TypeNS), Ns: server})
 	z.add(&dns.TXT{Hdr: header("dns-version."+z.origin, dns.TypeTXT), Txt: []string{schemaVersion}})
-	named := map[netip.Addr]bool{}
+	hasHostname := map[netip.Addr]bool{}
 	for i := range states {
 		for _, e := range states[i].DNSEndpoints() {
-			named[e.Address] = named[e.Address] || e.Hostname != ""
+			hasHostname[e.Address] = hasHostname[e.Address] || e.Hostname != ""
 		}
 	}
 	for i := range states {
-		z.addService(&states[i], named)
+		z.addService(&states[i], hasHostname)
 	}
 	for name, records := range z.records {
 		if len(records) > 1 { // pods can share an address or a hostname
@@ -78,9 +78,9 @@ func (z *Zone) add(r dns.RR) {
 	}
 }
 
-// addService adds the records of a Service. The addresses in named have a hostname in some Service. They get no
+// addService adds the records of a Service. The addresses in hasHostname have a hostname in some Service. They get no
 // generated reverse name, since clients use only one PTR record.
-func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
+func (z *Zone) addService(s *services.State, hasHostname map[netip.Addr]bool) {
 	name := s.Name + "." + s.Namespace + ".svc." + z.origin
 	if s.Spec.Type == corev1.ServiceTypeExternalName {
 		target := dns.CanonicalName(s.Spec.ExternalName)
@@ -93,7 +93,7 @@ func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
 	clusterIP, err := netip.ParseAddr(s.Spec.ClusterIP)
 	if err == nil {
 		z.add(addressRecord(name, clusterIP))
-		z.addPointer(clusterIP, name)
+		z.addPTR(clusterIP, name)
 		for i := range s.Ports {
 			z.addPort(name, &s.Ports[i], name, uint16(s.Ports[i].Port)) //nolint:gosec // it was validated
 		}
@@ -103,8 +103,8 @@ func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
 	for _, e := range s.DNSEndpoints() {
 		host := e.Label() + "." + name
 		z.add(addressRecord(host, e.Address))
-		if e.Hostname != "" || !named[e.Address] {
-			z.addPointer(e.Address, host)
+		if e.Hostname != "" || !hasHostname[e.Address] {
+			z.addPTR(e.Address, host)
 		}
 		if s.Spec.ClusterIP != corev1.ClusterIPNone {
 			continue
@@ -118,7 +118,7 @@ func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
 	}
 }
 
-func (z *Zone) addPointer(ip netip.Addr, target string) {
+func (z *Zone) addPTR(ip netip.Addr, target string) {
 	name, _ := dns.ReverseAddr(ip.String()) // the address is valid
 	z.add(&dns.PTR{Hdr: header(name, dns.TypePTR), Ptr: target})
 }

@@ -21,8 +21,8 @@ func testZone() *Zone { return NewZone("Cluster.Local", testStates()) }
 
 func testStates() []services.State {
 	labels := map[string]string{"app": "db"}
-	service := func(name, clusterIP string, selector map[string]string, backends ...services.Backend) services.Service {
-		return services.Service{Backends: backends, Service: &corev1.Service{
+	service := func(name, clusterIP string, selector map[string]string, endpoints ...services.Endpoint) services.Service {
+		return services.Service{ManualEndpoints: endpoints, Service: &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name},
 			Spec: corev1.ServiceSpec{ClusterIP: clusterIP, Selector: selector, Ports: []corev1.ServicePort{
 				{Name: "sql", Protocol: corev1.ProtocolTCP, Port: 80, TargetPort: intstr.FromInt32(5432)},
@@ -39,20 +39,20 @@ func testStates() []services.State {
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Labels: labels}, Spec: corev1.PodSpec{Hostname: hostname, Subdomain: "db"},
 		}}
 	}
-	var many []services.Backend
+	var many []services.Endpoint
 	for i := range byte(200) {
-		many = append(many, services.Backend{Address: netip.AddrFrom4([4]byte{198, 51, 100, i})})
+		many = append(many, services.Endpoint{Address: netip.AddrFrom4([4]byte{198, 51, 100, i})})
 	}
 	peers := service("peers", "None", map[string]string{"app": "peer"})
 	peers.Spec.PublishNotReadyAddresses = true
 	terminating, front := pod("last", "10.1.0.5", false), pod("", "10.1.0.6", true)
-	terminating.Labels, terminating.Spec.Subdomain, terminating.Stopping, terminating.Terminating = peers.Spec.Selector, "peers", true, true
+	terminating.Labels, terminating.Spec.Subdomain, terminating.Draining, terminating.Terminating = peers.Spec.Selector, "peers", true, true
 	front.Labels = map[string]string{"app": "front"}
 	states := services.Resolve([]services.Service{
 		peers, service("front", "10.96.1.2", front.Labels), service("read", "10.96.1.3", labels),
 		service("web", "10.96.1.1", nil), service("db", "None", labels), service("empty", "None", map[string]string{"app": "none"}),
 		service("unallocated", "", labels), service("many", "None", nil, many...),
-		service("manual", "None", nil, services.Backend{
+		service("manual", "None", nil, services.Endpoint{
 			Address: netip.MustParseAddr("192.0.2.7"), Hostname: "one",
 			Ports: []discoveryv1.EndpointPort{{Name: new("sql"), Protocol: new(corev1.ProtocolTCP), Port: new(int32(7))}},
 		}),

@@ -98,18 +98,19 @@ func (m *Manager) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		serverChanged := m.services.DNSChanged()
 		var failure error
-		uninspected := false
+		statusUnknown := false
 		for _, r := range m.pods.Started() {
-			uninspected = uninspected || r.Observed.TakenAt.IsZero()
-			if s, found := r.Observed.Newest(); found && s.Ready && r.Deletion == nil {
-				failure = cmp.Or(failure, m.sync(ctx, r.Pod, s.ID, r.Record.Sandbox.IPs))
+			runtimeStatus, checkpoint := &r.Observed, &r.Record
+			statusUnknown = statusUnknown || runtimeStatus.TakenAt.IsZero()
+			if s, found := runtimeStatus.Newest(); found && s.Ready && r.Deletion == nil {
+				failure = cmp.Or(failure, m.sync(ctx, r.Pod, s.ID, checkpoint.Sandbox.IPs))
 			}
 		}
 		if ctx.Err() == nil {
 			report(failure)
 		}
 		var retry <-chan time.Time
-		if failure != nil || uninspected {
+		if failure != nil || statusUnknown {
 			retry = time.After(retryPeriod)
 		}
 		select {

@@ -22,8 +22,8 @@ func TestLeavesRulesUnchanged(t *testing.T) {
 	p.snapshot.Store(&snapshot{})
 	require.False(t, p.leavesRulesUnchanged(reportWithIPs(), reportWithIPs()), "the DNS server has not started")
 	p.snapshot.Store(&snapshot{dns: dnsStatus{
-		address: netip.MustParseAddr("10.96.0.10"),
-		clients: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("192.0.2.5/32")},
+		address:     netip.MustParseAddr("10.96.0.10"),
+		podNetworks: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("192.0.2.5/32")},
 	}})
 	require.True(t, p.leavesRulesUnchanged(reportWithIPs(), reportWithIPs("10.88.0.2")))
 	require.True(t, p.leavesRulesUnchanged(reportWithIPs("10.88.0.2"), reportWithIPs()))

@@ -47,9 +47,9 @@ type storedDNSAddress struct {
 // dnsStatus is the result of the last sync.
 type dnsStatus struct {
 	// attempted is false until the first attempt to serve, and address is valid if the last one succeeded.
-	attempted bool
-	address   netip.Addr
-	clients   []netip.Prefix
+	attempted   bool
+	address     netip.Addr
+	podNetworks []netip.Prefix
 	// timedOut means that the last attempt timed out. The other fields then keep their previous values.
 	timedOut bool
 }
@@ -87,7 +87,7 @@ func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) 
 	// Many programs read resolv.conf only once, so wait for another sync if nft timed out.
 	for last := chan struct{}(nil); ctx.Err() == nil; {
 		synced, f := p.dnsRequests.add(target.UID, client), p.snapshot.Load().dns
-		pending := p.DNS.Serve && !f.attempted || client.IsValid() && !contains(f.clients, client)
+		pending := p.DNS.Serve && !f.attempted || client.IsValid() && !contains(f.podNetworks, client)
 		if !pending || synced == last || last != nil && !f.timedOut {
 			break
 		}
@@ -113,12 +113,12 @@ func contains(networks []netip.Prefix, ip netip.Addr) bool {
 
 // nameserver runs the DNS server and computes its route. It is owned by Run's goroutine.
 type nameserver struct {
-	proxy     *Proxy
-	route     DNSRoute
-	clients   []netip.Prefix // the networks of all pods
-	resolvers *dns.Resolvers
-	link      *dns.Link
-	server    *dns.Server
+	proxy       *Proxy
+	route       DNSRoute
+	podNetworks []netip.Prefix // the networks of all pods
+	resolvers   *dns.Resolvers
+	link        *dns.Link
+	server      *dns.Server
 	// listenErr is why the server does not listen.
 	listenErr error
 	// dnsRulesErr is the error of the last attempt to add the DNS rules. It stays nil once the kernel has accepted them.
@@ -158,46 +158,46 @@ func (n *nameserver) store() {
 	}
 }
 
-// takeClients returns the IPs of all pods (the zero Addr for a pod without its own IP), and a function that unblocks
+// takePodIPs returns the IPs of all pods (the zero Addr for a pod without its own IP), and a function that unblocks
 // the callers of AwaitDNS.
-func (n *nameserver) takeClients() (clients []netip.Addr, release func()) {
+func (n *nameserver) takePodIPs() (podIPs []netip.Addr, release func()) {
 	p := n.proxy
 	if p.tracksPods() || n.route.Address.IsValid() {
 		for _, one := range p.pods() {
 			if one.Spec.HostNetwork {
 				one.Address = netip.Addr{}
 			}
-			clients = append(clients, one.Address)
+			podIPs = append(podIPs, one.Address)
 		}
 	}
 	r := &p.dnsRequests
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for uid, ip := range r.pods {
-		clients = append(clients, ip)
-		if report, known := p.Pods.Get(uid); !known || report.Status != nil && status.Terminal(report.Status.Phase) {
+		podIPs = append(podIPs, ip)
+		if cached, known := p.Pods.Get(uid); !known || cached.Status != nil && status.Terminal(cached.Status.Phase) {
 			delete(r.pods, uid)
 		}
 	}
 	synced := r.synced
 	r.synced = make(chan struct{})
-	return clients, func() { close(synced) }
+	return podIPs, func() { close(synced) }
 }
 
 // needed reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
 // one starts without delay.
-func (n *nameserver) needed(clients []netip.Addr) bool {
-	return n.server != nil || len(clients) > 0 && (n.proxy.DNS.Serve || n.route.Address.IsValid())
+func (n *nameserver) needed(podIPs []netip.Addr) bool {
+	return n.server != nil || len(podIPs) > 0 && (n.proxy.DNS.Serve || n.route.Address.IsValid())
 }
 
-// prepare starts or stops the server, and updates the route.
-func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states []services.State) {
+// prepare starts or stops the server, and updates where the rules send DNS queries.
+func (n *nameserver) prepare(ctx context.Context, podIPs []netip.Addr, states []services.State) {
 	p := n.proxy
-	if len(clients) == 0 && n.server == nil {
-		n.clients = nil
+	if len(podIPs) == 0 && n.server == nil {
+		n.podNetworks = nil
 	}
-	n.clients = clientNetworks(n.clients, clients, p.Host.Addresses(), currentNetworks)
-	if n.listenErr = nil; !n.needed(clients) || p.snapshot.Load().otherProxy != "" {
+	n.podNetworks = clientNetworks(n.podNetworks, podIPs, p.Host.Addresses(), currentNetworks)
+	if n.listenErr = nil; !n.needed(podIPs) || p.snapshot.Load().otherProxy != "" {
 		n.stop()
 		n.releaseAddress()
 		return
@@ -225,12 +225,12 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		p.Events.Node(corev1.EventTypeWarning, "DNSUpstreamProblem", upstream.Problem)
 	}
 	n.upstreamProblem, n.route.Fallback = upstream.Problem, upstream.Fallback
-	n.route.Clients = n.clients
+	n.route.Clients = n.podNetworks
 }
 
 // apply programs the Service and DNS rules. If the kernel rejects the DNS rules, it applies the Service rules alone.
 func (n *nameserver) apply(ctx context.Context, states []services.State) error {
-	rules, access := n.proxy.Rules, n.proxy.access(n.clients)
+	rules, access := n.proxy.Rules, n.proxy.access(n.podNetworks)
 	needsFIB := n.route.Address.IsValid() || len(access.LocalNetworks) > 0
 	if n.dnsRulesErr == nil || time.Since(n.rulesFailedAt) >= retryPeriod {
 		rules.SetDNS(n.route)
@@ -255,7 +255,7 @@ func (n *nameserver) zone(states []services.State) *dns.Zone {
 // publish updates the zone after the rules were applied, so that no name resolves to an address without rules.
 func (n *nameserver) publish(states []services.State, rulesErr error) dnsStatus {
 	if n.server == nil && n.listenErr == nil {
-		return dnsStatus{attempted: n.proxy.snapshot.Load().otherProxy != "", clients: n.clients}
+		return dnsStatus{attempted: n.proxy.snapshot.Load().otherProxy != "", podNetworks: n.podNetworks}
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))
@@ -265,9 +265,9 @@ func (n *nameserver) publish(states []services.State, rulesErr error) dnsStatus 
 		f.timedOut = true
 		return f
 	}
-	f, problem := dnsStatus{attempted: true, address: n.route.Address, clients: n.clients}, ""
+	f, problem := dnsStatus{attempted: true, address: n.route.Address, podNetworks: n.podNetworks}, ""
 	if err := cmp.Or(n.listenErr, rulesErr, n.dnsRulesErr); err != nil {
-		f, problem = dnsStatus{attempted: true, clients: n.clients}, err.Error()
+		f, problem = dnsStatus{attempted: true, podNetworks: n.podNetworks}, err.Error()
 	}
 	switch {
 	case problem == n.problem:

@@ -36,7 +36,7 @@ type DNSRoute struct {
 // a client that reuses its socket switches to the fallback resolver.
 func writeDNS(tx *tableContents, r DNSRoute) {
 	query := fmt.Sprintf("ip daddr %s meta l4proto { tcp, udp } th dport %d", r.Address, dns.Port)
-	mark := "ct mark set ct mark or " + network.RemoteMark
+	mark := "ct mark set ct mark or " + network.MasqueradeMark
 	tx.Add(&knftables.Element{Set: setIPs, Key: []string{r.Address.String()}})
 	tx.Add(&knftables.Chain{Name: chainDNSPods})
 	tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: mark})
@@ -49,5 +49,5 @@ func writeDNS(tx *tableContents, r DNSRoute) {
 	Access{LocalNetworks: r.Clients}.writeLocalClientChain(tx, chainDNSClients, "goto "+chainDNSPods)
 	tx.addBaseChain("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
 	tx.addBaseChain("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
-	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", isRemote, r.Address)})
+	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", hasMasqueradeMark, r.Address)})
 }

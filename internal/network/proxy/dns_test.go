@@ -89,7 +89,7 @@ func TestSandboxWaitsForSlowRules(t *testing.T) {
 			got := make(chan string, 1)
 			go func() { got <- p.AwaitDNS(t.Context(), &corev1.Pod{}, nil) }()
 			for synctest.Wait(); len(got) == 0; synctest.Wait() {
-				_, release := n.takeClients()
+				_, release := n.takePodIPs()
 				states := services.Resolve([]services.Service{service()}, nil, nil)
 				served := n.publish(states, n.apply(t.Context(), states))
 				p.snapshot.Store(&snapshot{dns: served})

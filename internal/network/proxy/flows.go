@@ -16,15 +16,15 @@ import (
 // udpFlows deletes stale UDP conntrack entries. The kernel evaluates NAT rules only for the first packet of a flow, so
 // a client that keeps sending stays pinned to a deleted pod, or is never DNATed if it started before the rules existed.
 type udpFlows struct {
-	// targets are those of the last successful update.
-	targets udpTargets
-	// dirty means that entries may be stale even if the targets are unchanged.
+	// endpoints are those of the last successful update.
+	endpoints udpEndpoints
+	// dirty means that entries may be stale even if the endpoints are unchanged.
 	dirty bool
 	// dns is the address of the DNS server, if it has rules.
 	dns netip.Addr
 }
 
-type udpTargets map[udpPort]map[netip.AddrPort]bool
+type udpEndpoints map[udpPort]map[netip.AddrPort]bool
 
 // udpPort is a Service port. For a node port the address is the zero value.
 type udpPort struct {
@@ -32,8 +32,8 @@ type udpPort struct {
 	port    uint16
 }
 
-func udpTargetsOf(states []services.State) udpTargets {
-	next := udpTargets{}
+func udpEndpointsOf(states []services.State) udpEndpoints {
+	next := udpEndpoints{}
 	for i := range states {
 		s := &states[i]
 		ip, err := netip.ParseAddr(s.Spec.ClusterIP)
@@ -45,13 +45,13 @@ func udpTargetsOf(states []services.State) udpTargets {
 			if p.Protocol != corev1.ProtocolUDP {
 				continue
 			}
-			targets := map[netip.AddrPort]bool{}
-			for _, t := range p.Targets {
-				targets[t] = true
+			endpoints := map[netip.AddrPort]bool{}
+			for _, t := range p.Endpoints {
+				endpoints[t] = true
 			}
-			next[udpPort{ip, uint16(p.Port)}] = targets //nolint:gosec // it was validated
-			for _, port := range p.HostPorts {
-				next[udpPort{port: uint16(port)}] = targets //nolint:gosec // it was validated
+			next[udpPort{ip, uint16(p.Port)}] = endpoints //nolint:gosec // it was validated
+			for _, port := range p.NodePorts {
+				next[udpPort{port: uint16(port)}] = endpoints //nolint:gosec // it was validated
 			}
 		}
 	}
@@ -60,8 +60,8 @@ func udpTargetsOf(states []services.State) udpTargets {
 
 // update deletes the stale entries after the rules for states were applied.
 func (f *udpFlows) update(states []services.State) error {
-	next := udpTargetsOf(states)
-	if len(next)+len(f.targets) == 0 && !f.dns.IsValid() || !f.dirty && maps.EqualFunc(next, f.targets, maps.Equal) {
+	next := udpEndpointsOf(states)
+	if len(next)+len(f.endpoints) == 0 && !f.dns.IsValid() || !f.dirty && maps.EqualFunc(next, f.endpoints, maps.Equal) {
 		return nil
 	}
 	f.dirty = true
@@ -69,7 +69,7 @@ func (f *udpFlows) update(states []services.State) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the host's addresses: %w", err)
 	}
-	stale := staleFlows{before: f.targets, now: next, dns: f.dns, local: map[netip.Addr]bool{}}
+	stale := staleFlows{before: f.endpoints, now: next, dns: f.dns, local: map[netip.Addr]bool{}}
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP.To4())
 		stale.local[ip] = !ip.IsLoopback()
@@ -77,13 +77,13 @@ func (f *udpFlows) update(states []services.State) error {
 	if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, stale); err != nil {
 		return fmt.Errorf("cannot delete conntrack entries: %w", err)
 	}
-	f.targets, f.dirty = next, false
+	f.endpoints, f.dirty = next, false
 	return nil
 }
 
-// staleFlows matches UDP flows to a Service that do not reach one of its targets.
+// staleFlows matches UDP flows to a Service that do not reach one of its endpoints.
 type staleFlows struct {
-	before, now udpTargets
+	before, now udpEndpoints
 	local       map[netip.Addr]bool // addresses that have node ports
 	dns         netip.Addr
 }
@@ -95,15 +95,15 @@ func (f staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	}
 	to, _ := netip.AddrFromSlice(flow.Forward.DstIP.To4())
 	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP.To4())
-	port, target := udpPort{to, flow.Forward.DstPort}, netip.AddrPortFrom(from, flow.Reverse.SrcPort)
+	port, endpoint := udpPort{to, flow.Forward.DstPort}, netip.AddrPortFrom(from, flow.Reverse.SrcPort)
 	if f.local[to] {
 		port.address = netip.Addr{}
 	}
-	if targets, served := f.now[port]; served {
-		return !targets[target]
+	if endpoints, exists := f.now[port]; exists {
+		return !endpoints[endpoint]
 	}
 	if port == (udpPort{f.dns, dns.Port}) && f.dns.IsValid() {
 		return !flow.Reverse.DstIP.Equal(dns.HostAddress().AsSlice()) // the flow uses the fallback resolver or predates the rules
 	}
-	return f.before[port][target] // the port was removed
+	return f.before[port][endpoint] // the port was removed
 }

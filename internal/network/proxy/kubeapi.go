@@ -48,11 +48,11 @@ func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
 
 func isAPI(s services.Service) bool { return s.IsAPIServer }
 
-// withAPIBackend points the kubernetes Service at APIAddress.
-func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {
+// withAPIEndpoint points the kubernetes Service at APIAddress.
+func (p *Proxy) withAPIEndpoint(list []services.Service) []services.Service {
 	if i := slices.IndexFunc(list, isAPI); i >= 0 {
 		list = slices.Clone(list)
-		list[i].Backends = []services.Backend{{
+		list[i].ManualEndpoints = []services.Endpoint{{
 			Address: p.APIAddress(),
 			Ports:   []discoveryv1.EndpointPort{{Name: new(apiPortName), Protocol: new(corev1.ProtocolTCP), Port: &p.APIPort}},
 		}}

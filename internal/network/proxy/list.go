@@ -42,7 +42,7 @@ func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
 			text += fmt.Sprintf(":%d", p.NodePort)
 		}
 		out.Ports = append(out.Ports, text+"/"+string(p.Protocol))
-		for _, t := range p.Targets {
+		for _, t := range p.Endpoints {
 			out.Endpoints = append(out.Endpoints, t.String())
 		}
 	}
@@ -52,7 +52,7 @@ func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
 		}
 	}
 	if len(out.Endpoints) == 0 && !s.HasRules() {
-		for _, b := range s.Backends {
+		for _, b := range s.ManualEndpoints {
 			out.Endpoints = append(out.Endpoints, b.Address.String())
 		}
 	}

@@ -30,7 +30,7 @@ import (
 // Keys in the state file.
 const (
 	allocationEntryKind = "ServiceAllocation"
-	metaActive          = "servicesActive" // set while rules or hosts entries may exist
+	mayHaveRulesKey     = "servicesActive" // set while rules or hosts entries may exist
 )
 
 // Options configures a Proxy.
@@ -59,11 +59,11 @@ type Options struct {
 // SetEndpoints.
 type Proxy struct {
 	Options
-	wake        chan struct{} // requests a sync
-	wakeLater   chan struct{} // requests a sync within batchDelay
-	stops       *stopTracker
-	dnsRequests dnsRequests
-	dnsChanged  host.Broadcast
+	wake           chan struct{} // requests a sync
+	wakeLater      chan struct{} // requests a sync within batchDelay
+	containerStops *stopTracker
+	dnsRequests    dnsRequests
+	dnsChanged     host.Broadcast
 	// allocated mirrors the state file. It is owned by the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
 	// endpointSlices is owned by the same goroutine.
@@ -88,7 +88,10 @@ type snapshot struct {
 
 // New returns a Proxy without Services.
 func New(o Options) *Proxy {
-	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStopTracker(), allocated: map[types.NamespacedName]services.Allocation{}}
+	p := &Proxy{
+		Options: o, wake: make(chan struct{}, 1), containerStops: newStopTracker(),
+		allocated: map[types.NamespacedName]services.Allocation{},
+	}
 	p.wakeLater = make(chan struct{}, 1)
 	p.services.Store(&[]services.Service{})
 	p.snapshot.Store(&snapshot{})
@@ -122,7 +125,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 	if len(next) > manifests {
 		next[manifests].IsAPIServer = true
 	}
-	p.endpointSlices.AttachBackends(next)
+	p.endpointSlices.AttachEndpoints(next)
 	put, previous := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
 	for i := range next {
@@ -152,7 +155,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 // Wake requests a sync.
 func (p *Proxy) Wake() { host.Notify(p.wake) }
 
-// PodChanged handles a pod's new report, which must already be in the cache.
+// PodChanged handles a pod status update, which must already be in the cache.
 func (p *Proxy) PodChanged(before, r podsync.Report) {
 	phaseOrIPsChanged := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
 		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
@@ -167,7 +170,7 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 		return
 	}
 	if !isReady(r.Status) {
-		p.stops.clearFinished(r.Pod.UID)
+		p.containerStops.clearFinished(r.Pod.UID)
 	}
 	if phaseOrIPsChanged || p.affectsEndpoints(before.Pod, r.Pod) ||
 		isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
@@ -198,7 +201,7 @@ func (p *Proxy) leavesRulesUnchanged(before, r podsync.Report) bool {
 	}
 	ip := firstIPv4(append(old, current...))
 	return r.Pod.Spec.HostNetwork || !ip.IsValid() ||
-		slices.ContainsFunc(f.clients, func(n netip.Prefix) bool { return !n.IsSingleIP() && n.Contains(ip) })
+		slices.ContainsFunc(f.podNetworks, func(n netip.Prefix) bool { return !n.IsSingleIP() && n.Contains(ip) })
 }
 
 // activeServices returns the Services that this node serves itself.
@@ -232,7 +235,7 @@ func (p *Proxy) names(states []services.State) services.Names {
 
 // States returns the Services that this node serves, with their addresses and current pods.
 func (p *Proxy) States() []services.State {
-	return services.Resolve(p.withAPIBackend(p.activeServices()), p.pods(), p.snapshot.Load().listening)
+	return services.Resolve(p.withAPIEndpoint(p.activeServices()), p.pods(), p.snapshot.Load().listening)
 }
 
 // pods returns the non-terminal pods, sorted by name.
@@ -242,8 +245,8 @@ func (p *Proxy) pods() []services.Pod {
 		if r.Status == nil || status.Terminal(r.Status.Phase) {
 			continue
 		}
-		stopping, terminating := p.stops.state(r.Pod.UID)
-		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Terminating: terminating}
+		draining, terminating := p.containerStops.state(r.Pod.UID)
+		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Draining: r.Deletion != nil || draining, Terminating: terminating}
 		one.Address = firstIPv4(podIPs(r.Status))
 		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
 			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)

@@ -24,10 +24,10 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// fakeRules records the targets of a single Service.
+// fakeRules records the endpoints of a single Service.
 type fakeRules struct {
 	mu         sync.Mutex // guards the fields below
-	targets    string
+	endpoints  string
 	applied    int
 	otherProxy string
 	latency    time.Duration
@@ -41,10 +41,10 @@ func (r *fakeRules) Apply(_ context.Context, states []services.State) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.applied++
-	r.targets = ""
+	r.endpoints = ""
 	for _, s := range states {
 		for _, p := range s.Endpoints {
-			r.targets += p.Name
+			r.endpoints += p.Name
 		}
 	}
 	return nil
@@ -64,10 +64,10 @@ func (*fakeRules) Watch(context.Context, func()) {}
 
 func (*fakeRules) Listening() map[services.LocalPort]bool { return nil }
 
-func (r *fakeRules) currentTargets() string {
+func (r *fakeRules) currentEndpoints() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.targets
+	return r.endpoints
 }
 
 // fixture is a Proxy with a Service and its pods.
@@ -104,7 +104,7 @@ func (b *fixture) start() (stop func()) {
 	}
 }
 
-func (b *fixture) reportPod(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
+func (b *fixture) setPodStatus(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
 	r := podsync.Report{
 		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}},
 		Status: &corev1.PodStatus{
@@ -116,9 +116,9 @@ func (b *fixture) reportPod(name string, ready corev1.ConditionStatus, stop *pod
 	b.PodChanged(b.Pods.Put(r), r)
 }
 
-func (b *fixture) waitForTargets(targets string) {
+func (b *fixture) waitForEndpoints(targets string) {
 	b.t.Helper()
-	require.Eventually(b.t, func() bool { return b.rules.currentTargets() == targets }, 10*time.Second, time.Millisecond, "last targets: %q", b.rules.currentTargets())
+	require.Eventually(b.t, func() bool { return b.rules.currentEndpoints() == targets }, 10*time.Second, time.Millisecond, "last targets: %q", b.rules.currentEndpoints())
 }
 
 func web() []*corev1.Service { return []*corev1.Service{service().Service} }
@@ -128,50 +128,50 @@ func web() []*corev1.Service { return []*corev1.Service{service().Service} }
 func TestContainerStopDrainsTraffic(t *testing.T) {
 	b := newFixture(t)
 	defer b.start()()
-	b.reportPod("a", corev1.ConditionTrue, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	b.waitForTargets("a")
+	b.waitForEndpoints("a")
 	began := time.Now()
 	b.BeginContainerStop("a", false)()
 	require.Less(t, time.Since(began), drainTime, "there is no other pod")
 	began = time.Now()
 	done := b.BeginContainerStop("a", true)
-	require.Empty(t, b.rules.currentTargets(), "connections wait for the next endpoint")
+	require.Empty(t, b.rules.currentEndpoints(), "connections wait for the next endpoint")
 	require.GreaterOrEqual(t, time.Since(began), drainTime/2)
 	done()
-	b.reportPod("a", corev1.ConditionFalse, nil)
-	b.reportPod("a", corev1.ConditionTrue, nil)
+	b.setPodStatus("a", corev1.ConditionFalse, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 
-	b.reportPod("b", corev1.ConditionTrue, nil)
-	b.waitForTargets("ab")
+	b.setPodStatus("b", corev1.ConditionTrue, nil)
+	b.waitForEndpoints("ab")
 	b.BeginContainerStop("unknown", true)()
 	b.rules.mu.Lock()
 	b.rules.latency = 50 * time.Millisecond
 	b.rules.mu.Unlock()
 	began = time.Now()
 	done = b.BeginContainerStop("a", true)
-	require.Equal(t, "b", b.rules.currentTargets())
+	require.Equal(t, "b", b.rules.currentEndpoints())
 	require.GreaterOrEqual(t, time.Since(began), 50*time.Millisecond+drainTime)
-	b.reportPod("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
+	b.setPodStatus("a", corev1.ConditionTrue, nil) // a readiness report races with the stop
 	time.Sleep(100 * time.Millisecond)
-	require.Equal(t, "b", b.rules.currentTargets())
+	require.Equal(t, "b", b.rules.currentEndpoints())
 	done()
-	b.reportPod("a", corev1.ConditionFalse, nil)
-	b.reportPod("a", corev1.ConditionTrue, nil)
-	b.waitForTargets("ab")
+	b.setPodStatus("a", corev1.ConditionFalse, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
+	b.waitForEndpoints("ab")
 
 	// The other pod has just become ready, and is not in the rules yet.
-	b.reportPod("b", corev1.ConditionFalse, nil)
-	b.waitForTargets("a")
-	b.reportPod("b", corev1.ConditionTrue, nil)
+	b.setPodStatus("b", corev1.ConditionFalse, nil)
+	b.waitForEndpoints("a")
+	b.setPodStatus("b", corev1.ConditionTrue, nil)
 	b.BeginContainerStop("a", false)()
-	require.Equal(t, "b", b.rules.currentTargets())
-	b.reportPod("a", corev1.ConditionFalse, nil)
-	b.reportPod("a", corev1.ConditionTrue, nil)
-	b.waitForTargets("ab")
+	require.Equal(t, "b", b.rules.currentEndpoints())
+	b.setPodStatus("a", corev1.ConditionFalse, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
+	b.waitForEndpoints("ab")
 
-	b.reportPod("b", corev1.ConditionTrue, &pod.Stop{})
-	b.waitForTargets("a")
+	b.setPodStatus("b", corev1.ConditionTrue, &pod.Stop{})
+	b.waitForEndpoints("a")
 	began = time.Now()
 	b.BeginContainerStop("b", true)()
 	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
@@ -214,12 +214,12 @@ func TestMarkWaiting(t *testing.T) {
 func TestWithoutServices(t *testing.T) {
 	b := newFixture(t)
 	stop := b.start()
-	b.reportPod("a", corev1.ConditionTrue, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(nil)
 	time.Sleep(50 * time.Millisecond)
 	require.Zero(t, b.rules.applied)
 	b.Set(web())
-	b.waitForTargets("a")
+	b.waitForEndpoints("a")
 	ip := (*b.services.Load())[0].Spec.ClusterIP
 	stop()
 
@@ -229,7 +229,7 @@ func TestWithoutServices(t *testing.T) {
 	stop()
 	stop = b.start()
 	require.Eventually(t, func() bool {
-		left, err := b.store.Meta(metaActive)
+		left, err := b.store.Meta(mayHaveRulesKey)
 		return err == nil && len(left) == 0
 	}, 10*time.Second, time.Millisecond)
 	stop()
@@ -245,25 +245,25 @@ func TestKubeProxy(t *testing.T) {
 	b := newFixture(t)
 	b.rules.otherProxy = "kube-proxy"
 	defer b.start()()
-	b.reportPod("a", corev1.ConditionTrue, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
 	require.Eventually(t, func() bool { return b.List().Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
 	require.Empty(t, b.Hosts("shop"))
-	require.Empty(t, b.rules.currentTargets())
+	require.Empty(t, b.rules.currentEndpoints())
 }
 
 // TestDisablingServicesRemovesRules checks that disabling Services removes the existing rules.
 func TestDisablingServicesRemovesRules(t *testing.T) {
 	b := newFixture(t)
 	stop := b.start()
-	b.reportPod("a", corev1.ConditionTrue, nil)
+	b.setPodStatus("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	b.waitForTargets("a")
+	b.waitForEndpoints("a")
 	stop()
 	b.disabledReason = "Services are off"
 	defer b.start()()
 	b.Set(web())
-	b.waitForTargets("")
+	b.waitForEndpoints("")
 	require.Equal(t, "Services are off", b.List().Problem)
 	require.Empty(t, b.Env(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}))
 }

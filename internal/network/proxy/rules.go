@@ -26,8 +26,8 @@ const (
 	setHairpin     = "hairpin"
 )
 
-// isRemote matches connections with network.RemoteMark.
-const isRemote = "ct mark and " + network.RemoteMark + " != 0"
+// hasMasqueradeMark matches connections with network.MasqueradeMark.
+const hasMasqueradeMark = "ct mark and " + network.MasqueradeMark + " != 0"
 
 // topology is the host configuration on which the rules depend.
 type topology struct {
@@ -47,9 +47,9 @@ func readNetwork(states []services.State) topology {
 	var out topology
 	for _, p := range currentNetworks() {
 		for i := range states {
-			inside := func(e services.Pod) bool { return !e.Spec.HostNetwork && p.Contains(e.Address) }
-			declared := func(b services.Backend) bool { return p.Contains(b.Address) }
-			if slices.ContainsFunc(states[i].Endpoints, inside) || slices.ContainsFunc(states[i].Backends, declared) {
+			podInSubnet := func(e services.Pod) bool { return !e.Spec.HostNetwork && p.Contains(e.Address) }
+			endpointInSubnet := func(b services.Endpoint) bool { return p.Contains(b.Address) }
+			if slices.ContainsFunc(states[i].Endpoints, podInSubnet) || slices.ContainsFunc(states[i].ManualEndpoints, endpointInSubnet) {
 				out.bridges = append(out.bridges, p)
 				break
 			}
@@ -88,13 +88,13 @@ func contentsOf(states []services.State, n topology) tableContents {
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
 	tx.Add(&knftables.Map{Name: mapServices, Type: "ipv4_addr . inet_proto . inet_service : verdict"})
-	hasNodePorts := anyPort(states, func(p services.Port) bool { return len(p.HostPorts) > 0 })
+	hasNodePorts := anyPort(states, func(p services.Port) bool { return len(p.NodePorts) > 0 })
 	if hasNodePorts {
 		tx.Add(&knftables.Map{Name: mapNodePorts, Type: "inet_proto . inet_service : verdict"})
 	}
 	writeBase(tx, hasNodePorts, n)
-	if anyPort(states, func(p services.Port) bool { return p.HasRemoteTarget }) {
-		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat " + isRemote + " masquerade"})
+	if anyPort(states, func(p services.Port) bool { return p.HasRemoteEndpoint }) {
+		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat " + hasMasqueradeMark + " masquerade"})
 	}
 	if n.dns.Address.IsValid() {
 		writeDNS(tx, n.dns)
@@ -143,7 +143,7 @@ func writeBase(tx *tableContents, hasNodePorts bool, n topology) {
 	// Reject untranslated packets to a ClusterIP, so that clients fail fast.
 	reject := []string{"ip daddr @" + setIPs + " reject"}
 	if n.dns.Address.IsValid() {
-		reject = slices.Insert(reject, 0, fmt.Sprintf("oifname %q %s accept", n.dns.Link, isRemote))
+		reject = slices.Insert(reject, 0, fmt.Sprintf("oifname %q %s accept", n.dns.Link, hasMasqueradeMark))
 	}
 	tx.addBaseChain("filter-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, reject...)
 	tx.addBaseChain("filter-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, reject...)
@@ -156,7 +156,7 @@ func writeService(tx *tableContents, s *services.State, hairpin map[netip.Addr]b
 		p := &s.Ports[i]
 		protocol := strings.ToLower(string(p.Protocol))
 		verdict := "drop" // the client retransmits
-		if len(p.Targets) > 0 {
+		if len(p.Endpoints) > 0 {
 			writePort(tx, s, p)
 			verdict = "goto " + portChain(s, p)
 		} else if !s.AwaitingEndpoints {
@@ -166,10 +166,10 @@ func writeService(tx *tableContents, s *services.State, hairpin map[netip.Addr]b
 			Map: mapServices, Key: []string{s.Spec.ClusterIP, protocol, strconv.Itoa(int(p.Port))},
 			Value: []string{verdict},
 		})
-		for _, port := range p.HostPorts {
+		for _, port := range p.NodePorts {
 			tx.Add(&knftables.Element{Map: mapNodePorts, Key: []string{protocol, strconv.Itoa(int(port))}, Value: []string{verdict}})
 		}
-		for _, t := range p.Targets {
+		for _, t := range p.Endpoints {
 			if ip := t.Addr(); !hairpin[ip] {
 				hairpin[ip] = true
 				tx.Add(&knftables.Element{Set: setHairpin, Key: []string{ip.String(), ip.String()}})
@@ -182,35 +182,35 @@ func portChain(s *services.State, p *services.Port) string {
 	return fmt.Sprintf("service/%s/%s/%s/%d", s.Namespace, s.Name, strings.ToLower(string(p.Protocol)), p.Port)
 }
 
-// writePort adds the chain that chooses among the targets of a port.
+// writePort adds the chain that chooses among the endpoints of a port.
 func writePort(tx *tableContents, s *services.State, p *services.Port) {
 	chain := portChain(s, p)
 	tx.Add(&knftables.Chain{Name: chain})
-	if p.HasRemoteTarget {
-		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + network.RemoteMark})
+	if p.HasRemoteEndpoint {
+		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + network.MasqueradeMark})
 	}
 	if s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
 		writeAffinity(tx, s, p)
 		return
 	}
-	tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Targets...)})
-	if len(p.Targets) > 1 {
+	tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Endpoints...)})
+	if len(p.Endpoints) > 1 {
 		// During an update, a packet can still run the old rule after the kernel has emptied its map.
-		tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Targets[0])})
+		tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Endpoints[0])})
 	}
 }
 
-// dnat returns the rule that sends a connection to a random one of the targets.
-func dnat(p *services.Port, targets ...netip.AddrPort) string {
+// dnat returns the rule that sends a connection to a random one of the endpoints.
+func dnat(p *services.Port, endpoints ...netip.AddrPort) string {
 	rule := "meta l4proto " + strings.ToLower(string(p.Protocol)) + " dnat to "
-	if len(targets) == 1 {
-		return rule + targets[0].String()
+	if len(endpoints) == 1 {
+		return rule + endpoints[0].String()
 	}
-	choices := make([]string, len(targets))
-	for i, t := range targets {
+	choices := make([]string, len(endpoints))
+	for i, t := range endpoints {
 		choices[i] = fmt.Sprintf("%d : %s . %d", i, t.Addr(), t.Port())
 	}
-	return fmt.Sprintf("%snumgen random mod %d map { %s }", rule, len(targets), strings.Join(choices, ", "))
+	return fmt.Sprintf("%snumgen random mod %d map { %s }", rule, len(endpoints), strings.Join(choices, ", "))
 }
 
 func anyPort(states []services.State, is func(services.Port) bool) bool {

@@ -82,12 +82,12 @@ type loop struct {
 
 // Run syncs until ctx is done.
 func (p *Proxy) Run(ctx context.Context) error {
-	defer p.stops.close()
+	defer p.containerStops.close()
 	l := &loop{Proxy: p, reported: map[types.NamespacedName][]string{}, lookupResults: make(chan lookupResult, 1)}
 	defer l.lookups.Wait()
 	l.nameserver = newNameserver(p)
 	defer l.shutdown(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
-	meta, err := p.Store.Meta(metaActive)
+	meta, err := p.Store.Meta(mayHaveRulesKey)
 	l.mayHaveRules = err != nil || len(meta) > 0
 	syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
 	p.Pods.WaitForSync(syncCtx)
@@ -146,22 +146,22 @@ func (l *loop) shutdown(ctx context.Context) {
 
 // sync updates the rules, DNS and hosts files. It returns the delay until the next sync, or 0 if none is needed.
 func (l *loop) sync(ctx context.Context) time.Duration {
-	waiting, hasRecentStops := l.stops.takeWaiters()
+	waiting, hasRecentStops := l.containerStops.takeWaiters()
 	release := sync.OnceFunc(func() {
 		for _, c := range waiting {
 			close(c)
 		}
 	})
 	defer release()
-	clients, releaseClients := l.nameserver.takeClients()
-	defer releaseClients()
+	podIPs, unblockPods := l.nameserver.takePodIPs()
+	defer unblockPods()
 	hasServices := len(*l.services.Load()) > 0
-	needed := hasServices || l.nameserver.needed(clients) || len(clients) > 0 && l.isolatesPods()
+	needed := hasServices || l.nameserver.needed(podIPs) || len(podIPs) > 0 && l.isolatesPods()
 	if !needed && !l.mayHaveRules {
 		return 0
 	}
 	if needed && !l.mayHaveRules {
-		l.setActive(true)
+		l.setMayHaveRules(true)
 	}
 	if time.Since(l.lastHostCheck) >= checkPeriod {
 		l.checkHost()
@@ -169,35 +169,35 @@ func (l *loop) sync(ctx context.Context) time.Duration {
 	states := l.States()
 	expires := l.markWaiting(states, time.Now())
 	l.states = states
-	l.nameserver.prepare(ctx, clients, states)
+	l.nameserver.prepare(ctx, podIPs, states)
 	err := l.apply(ctx, states)
 	release()
 	if ctx.Err() != nil {
 		return 0
 	}
-	served := l.nameserver.publish(states, err)
-	l.setDNS(served)
+	dnsState := l.nameserver.publish(states, err)
+	l.setDNS(dnsState)
 	l.updateHosts(states)
 	l.recordProblems(states)
 	if !needed && err == nil {
-		l.setActive(false)
+		l.setMayHaveRules(false)
 		return 0
 	}
 	l.lookUp(ctx)
-	if !hasServices && !hasRecentStops && served.address.IsValid() {
+	if !hasServices && !hasRecentStops && dnsState.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
 	return l.nextSync(cmp.Or(err, l.nameserver.listenErr, l.nameserver.dnsRulesErr) != nil, hasRecentStops, expires)
 }
 
 // nextSync returns the time until the earliest check, retry, lookup or expiry.
-func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Duration {
+func (l *loop) nextSync(failed, draining bool, expires time.Duration) time.Duration {
 	next := time.Until(l.lastHostCheck.Add(checkPeriod))
 	if failed {
 		next = min(next, retryPeriod)
 	}
-	if stopping {
-		next = min(next, stoppingHoldTime)
+	if draining {
+		next = min(next, drainingHoldTime)
 	}
 	if expires > 0 {
 		next = min(next, expires)
@@ -215,7 +215,7 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 	l.emptySince = map[types.NamespacedName]time.Time{}
 	for i := range states {
 		s := &states[i]
-		if len(s.Endpoints)+len(s.Backends) > 0 {
+		if len(s.Endpoints)+len(s.ManualEndpoints) > 0 {
 			continue
 		}
 		key := pod.KeyOf(s.Service.Service)
@@ -234,16 +234,16 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 	return expires
 }
 
-// setActive persists whether there may be rules to clean up.
-func (l *loop) setActive(active bool) {
+// setMayHaveRules persists whether there may be rules to clean up.
+func (l *loop) setMayHaveRules(mayHaveRules bool) {
 	var value []byte
-	if active {
+	if mayHaveRules {
 		value = []byte("true")
 	}
-	if err := l.Store.Async().PutMeta(metaActive, value); err != nil {
+	if err := l.Store.Async().PutMeta(mayHaveRulesKey, value); err != nil {
 		klog.ErrorS(err, "Cannot store whether there are Services")
 	}
-	l.mayHaveRules = active
+	l.mayHaveRules = mayHaveRules
 }
 
 // updateSnapshot publishes a modified copy of the snapshot.
@@ -291,7 +291,7 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	if err != nil {
 		problem = err.Error()
 	} else {
-		l.stops.recordEndpoints(states)
+		l.containerStops.recordEndpoints(states)
 	}
 	if before := l.snapshot.Load().problem; problem != before {
 		l.updateSnapshot(func(f *snapshot) { f.problem = problem })

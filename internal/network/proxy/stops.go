@@ -14,14 +14,14 @@ const (
 	applyTimeout = time.Second
 	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
-	// stoppingHoldTime is how long a pod that stays ready counts as stopping after one of its containers was stopped.
-	stoppingHoldTime = time.Second
+	// drainingHoldTime is how long a pod that stays ready counts as draining after one of its containers was stopped.
+	drainingHoldTime = time.Second
 )
 
 // stopTracker tracks the pods in which a container is being stopped.
 type stopTracker struct {
 	mu      sync.Mutex // guards the fields below
-	pods    map[types.UID]stop
+	pods    map[types.UID]drainState
 	waiting []chan struct{} // closed after the next rule sync
 	// endpoints are the pods that are endpoints in the applied rules.
 	endpoints map[types.UID]bool
@@ -30,14 +30,14 @@ type stopTracker struct {
 	closed    bool
 }
 
-type stop struct {
+type drainState struct {
 	inProgress  int       // stops in progress
 	ended       time.Time // when the last one finished
 	terminating bool      // a serving container is getting its stop signal
 }
 
 func newStopTracker() *stopTracker {
-	return &stopTracker{pods: map[types.UID]stop{}, removedAt: map[types.UID]time.Time{}}
+	return &stopTracker{pods: map[types.UID]drainState{}, removedAt: map[types.UID]time.Time{}}
 }
 
 // BeginContainerStop must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
@@ -47,21 +47,21 @@ func (p *Proxy) BeginContainerStop(uid types.UID, terminating bool) (done func()
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}
-	if applied := p.stops.begin(uid, terminating); applied != nil {
+	if applied := p.containerStops.begin(uid, terminating); applied != nil {
 		p.Wake()
 		select {
 		case <-applied:
 		case <-time.After(applyTimeout):
 		}
 	}
-	time.Sleep(time.Until(p.stops.drainDeadline(uid)))
+	time.Sleep(time.Until(p.containerStops.drainDeadline(uid)))
 	return func() {
-		p.stops.end(uid)
+		p.containerStops.end(uid)
 		p.Wake()
 	}
 }
 
-// begin records a stop. The result is closed once the rules reflect it, and is nil if the pod is not an endpoint. Even
+// begin records a container stop. The result is closed once the rules reflect it, and is nil if the pod is not an endpoint. Even
 // a sole endpoint waits for a sync, because another pod may have just become ready.
 func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struct{}) {
 	s.mu.Lock()
@@ -106,8 +106,8 @@ func (s *stopTracker) clearFinished(uid types.UID) {
 	}
 }
 
-// state returns the Stopping and Terminating fields of a pod's services.Pod.
-func (s *stopTracker) state(uid types.UID) (stopping, terminating bool) {
+// state returns the Draining and Terminating fields of a pod's services.Pod.
+func (s *stopTracker) state(uid types.UID) (draining, terminating bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	entry, known := s.pods[uid]
@@ -119,12 +119,12 @@ func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for uid, entry := range s.pods {
-		if entry.inProgress == 0 && time.Since(entry.ended) >= stoppingHoldTime {
+		if entry.inProgress == 0 && time.Since(entry.ended) >= drainingHoldTime {
 			delete(s.pods, uid)
 		}
 	}
 	for uid, at := range s.removedAt {
-		if time.Since(at) >= stoppingHoldTime {
+		if time.Since(at) >= drainingHoldTime {
 			delete(s.removedAt, uid)
 		}
 	}

@@ -41,8 +41,8 @@ type Allocation struct {
 // Service is a Service with the address and the node ports that it has on this node.
 type Service struct {
 	*corev1.Service
-	// Backends get the traffic of a Service without a selector.
-	Backends []Backend
+	// ManualEndpoints get the traffic of a Service without a selector.
+	ManualEndpoints []Endpoint
 	// Problems are messages for the user.
 	Problems []string
 	// IsAPIServer marks the Service for the agent's built-in Kubernetes API. It has no manifest.

@@ -14,26 +14,26 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Limits on backends, each counted once for every port of its Service. They bound the size of the rules.
+// Limits on manually defined endpoints, each counted once for every port of its Service. They bound the size of the rules.
 const (
-	serviceTargetsMax = 1000
-	nodeTargetsMax    = 2000
+	maxEndpointsPerService = 1000
+	maxEndpointsPerNode    = 2000
 )
 
-// Backend is an endpoint of a Service, as an EndpointSlice lists it.
-type Backend struct {
+// Endpoint is an endpoint of a Service, as an EndpointSlice lists it.
+type Endpoint struct {
 	Address  netip.Addr
 	Hostname string
 	Ports    []discoveryv1.EndpointPort
 }
 
-// Label returns the backend's DNS label below the name of its Service.
-func (b Backend) Label() string {
+// Label returns the endpoint's DNS label below the name of its Service.
+func (b Endpoint) Label() string {
 	return cmp.Or(b.Hostname, strings.ReplaceAll(b.Address.String(), ".", "-"))
 }
 
-// Port returns the backend's port with the name and protocol of a Service port, or 0.
-func (b Backend) Port(p *corev1.ServicePort) uint16 {
+// Port returns the endpoint's port with the name and protocol of a Service port, or 0.
+func (b Endpoint) Port(p *corev1.ServicePort) uint16 {
 	for _, port := range b.Ports {
 		if port.Port != nil && *port.Name == p.Name && *port.Protocol == p.Protocol {
 			return uint16(*port.Port) //nolint:gosec // it was validated
@@ -70,48 +70,48 @@ func IndexEndpointSlices(endpoints []*corev1.Endpoints, endpointSlices []*discov
 	return d
 }
 
-// AttachBackends sets the backends of the Services that have no selector.
-func (d EndpointSliceIndex) AttachBackends(list []Service) {
-	remainingTargets := nodeTargetsMax
+// AttachEndpoints sets the endpoints of the Services that have no selector.
+func (d EndpointSliceIndex) AttachEndpoints(list []Service) {
+	remaining := maxEndpointsPerNode
 	for i := range list {
 		s := &list[i]
-		switch declared := d[pod.KeyOf(s.Service)]; {
+		switch endpointSlices := d[pod.KeyOf(s.Service)]; {
 		case s.IsAPIServer, s.Spec.Type == corev1.ServiceTypeExternalName:
 		case len(s.Spec.Selector) > 0:
 			// Endpoints (unnamed slices) get no warning: manifests exported from a cluster contain them, and a cluster
 			// overwrites them too.
-			if len(declared) > 0 && declared[0].Name != "" {
-				s.addProblem("EndpointSlice %s is ignored because the Service has a spec.selector", declared[0].Name)
+			if len(endpointSlices) > 0 && endpointSlices[0].Name != "" {
+				s.addProblem("EndpointSlice %s is ignored because the Service has a spec.selector", endpointSlices[0].Name)
 			}
-		case len(declared) == 0:
+		case len(endpointSlices) == 0:
 			s.addProblem("it has no spec.selector and no endpoints; add Endpoints of the same name, or an EndpointSlice with the label %s=%s",
 				discoveryv1.LabelServiceName, s.Name)
 		default:
-			s.chooseBackends(declared)
+			s.chooseManualEndpoints(endpointSlices)
 			ports := max(len(s.Spec.Ports), 1)
-			if maxBackends := min(serviceTargetsMax, remainingTargets) / ports; len(s.Backends) > maxBackends {
+			if limit := min(maxEndpointsPerService, remaining) / ports; len(s.ManualEndpoints) > limit {
 				s.addProblem("only %d of %d endpoints are used: addresses times ports are limited to %d for a Service and %d for the node",
-					maxBackends, len(s.Backends), serviceTargetsMax, nodeTargetsMax)
-				s.Backends = s.Backends[:maxBackends]
+					limit, len(s.ManualEndpoints), maxEndpointsPerService, maxEndpointsPerNode)
+				s.ManualEndpoints = s.ManualEndpoints[:limit]
 			}
-			remainingTargets -= len(s.Backends) * ports
+			remaining -= len(s.ManualEndpoints) * ports
 		}
 	}
 }
 
-// chooseBackends follows kube-proxy: ready endpoints or, without any, terminating ones that still serve.
-func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
-	var terminating []Backend
+// chooseManualEndpoints follows kube-proxy: ready endpoints or, without any, terminating ones that still serve.
+func (s *Service) chooseManualEndpoints(endpointSlices []*discoveryv1.EndpointSlice) {
+	var terminating []Endpoint
 	unusable := ""
-	for _, slice := range declared {
+	for _, slice := range endpointSlices {
 		for _, e := range slice.Endpoints {
 			ip, _ := netip.ParseAddr(e.Addresses[0]) // the API defines no meaning for additional addresses
-			b := Backend{Address: ip, Hostname: ptr.Deref(e.Hostname, ""), Ports: slice.Ports}
+			b := Endpoint{Address: ip, Hostname: ptr.Deref(e.Hostname, ""), Ports: slice.Ports}
 			switch {
 			case !ip.Is4() || slice.AddressType == discoveryv1.AddressTypeFQDN:
 				unusable = e.Addresses[0]
 			case ptr.Deref(e.Conditions.Ready, true):
-				s.Backends = append(s.Backends, b)
+				s.ManualEndpoints = append(s.ManualEndpoints, b)
 			case ptr.Deref(e.Conditions.Serving, true) && ptr.Deref(e.Conditions.Terminating, false):
 				terminating = append(terminating, b)
 			}
@@ -120,23 +120,23 @@ func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
 	if unusable != "" {
 		s.addProblem("IPv6 and FQDN endpoints, such as %s, are ignored", unusable)
 	}
-	if len(s.Backends) == 0 {
-		s.Backends = terminating
+	if len(s.ManualEndpoints) == 0 {
+		s.ManualEndpoints = terminating
 	}
 }
 
-// addBackendTargets sets the targets of a port from the backends.
-func (s *State) addBackendTargets(p *Port, pods []Pod) {
-	for _, b := range s.Backends {
+// addManualEndpoints adds the manually defined endpoints to a port.
+func (s *State) addManualEndpoints(p *Port, pods []Pod) {
+	for _, b := range s.ManualEndpoints {
 		if number := b.Port(&p.ServicePort); number != 0 {
-			p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, number))
-			p.HasRemoteTarget = p.HasRemoteTarget || !s.IsAPIServer &&
+			p.Endpoints = append(p.Endpoints, netip.AddrPortFrom(b.Address, number))
+			p.HasRemoteEndpoint = p.HasRemoteEndpoint || !s.IsAPIServer &&
 				!slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
 		}
 	}
-	slices.SortFunc(p.Targets, netip.AddrPort.Compare)
-	p.Targets = slices.Compact(p.Targets)
-	if len(p.Targets) == 0 && s.hasIP() {
+	slices.SortFunc(p.Endpoints, netip.AddrPort.Compare)
+	p.Endpoints = slices.Compact(p.Endpoints)
+	if len(p.Endpoints) == 0 && s.hasIP() {
 		s.addProblem("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
 	}
 }

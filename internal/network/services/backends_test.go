@@ -19,12 +19,12 @@ func slice(t *testing.T, service, endpoints string) *discoveryv1.EndpointSlice {
 	return s
 }
 
-func TestBackends(t *testing.T) {
+func TestManualEndpoints(t *testing.T) {
 	const port, ready = "ports: [{port: 80, protocol: TCP}]", "{addresses: [192.0.2.1], hostname: one},"
 	const down, terminating = "{addresses: [192.0.2.2], conditions: {ready: false}},", "{addresses: [192.0.2.3], conditions: {ready: false, terminating: true}},"
 	resolve := func(spec, owner, endpoints string) []State {
 		list := Allocate([]*corev1.Service{newService(t, "db", spec)}, nil, ranges)
-		IndexEndpointSlices(nil, []*discoveryv1.EndpointSlice{slice(t, owner, endpoints)}).AttachBackends(list)
+		IndexEndpointSlices(nil, []*discoveryv1.EndpointSlice{slice(t, owner, endpoints)}).AttachEndpoints(list)
 		return Resolve(list, nil, nil)
 	}
 	for _, c := range []struct{ spec, owner, endpoints, want string }{
@@ -38,21 +38,21 @@ func TestBackends(t *testing.T) {
 		{"ports: [{port: 80, protocol: UDP}]", "db", ready, "[] [port 80 has no target"},
 	} {
 		s := resolve("{"+c.spec+"}", c.owner, c.endpoints)[0]
-		require.Contains(t, fmt.Sprint(s.Ports[0].Targets, s.Problems), c.want)
+		require.Contains(t, fmt.Sprint(s.Ports[0].Endpoints, s.Problems), c.want)
 	}
 	require.Equal(t, "192.0.2.1\tone.db.shop.svc\tone.db.shop\n192.0.2.1\tdb.shop.svc\tdb.shop\n",
 		NamesOf(resolve("{clusterIP: None}", "db", ready+down), "", nil).Hosts("default"))
 }
 
-func TestBackendLimits(t *testing.T) {
+func TestManualEndpointLimits(t *testing.T) {
 	var list []Service
-	var declared []*discoveryv1.EndpointSlice
+	var endpointSlices []*discoveryv1.EndpointSlice
 	for _, name := range []string{"a", "b", "c"} {
 		list = append(list, Service{Service: newService(t, name, "{ports: [{port: 1}, {port: 2}]}")})
-		declared = append(declared, slice(t, name, strings.Repeat("{addresses: [192.0.2.1]},", 501)))
+		endpointSlices = append(endpointSlices, slice(t, name, strings.Repeat("{addresses: [192.0.2.1]},", 501)))
 	}
-	IndexEndpointSlices(nil, declared).AttachBackends(list)
-	require.Len(t, list[1].Backends, 500)
+	IndexEndpointSlices(nil, endpointSlices).AttachEndpoints(list)
+	require.Len(t, list[1].ManualEndpoints, 500)
 	require.Contains(t, list[1].Problems[0], "only 500 of 501")
-	require.Empty(t, list[2].Backends)
+	require.Empty(t, list[2].ManualEndpoints)
 }

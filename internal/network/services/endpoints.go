@@ -19,9 +19,9 @@ type Pod struct {
 	// Address is the pod's IPv4 address, or the zero value while it has none.
 	Address netip.Addr
 	Ready   bool
-	// Stopping means that the pod is deleted or that a container is about to stop, so other endpoints are preferred.
+	// Draining means that the pod is deleted or that a container is about to stop, so other endpoints are preferred.
 	// Terminating means that it is getting the stop signal and must receive no traffic.
-	Stopping, Terminating bool
+	Draining, Terminating bool
 }
 
 // LocalPort is a port on the host.
@@ -33,21 +33,21 @@ type LocalPort struct {
 // State is a Service with its endpoints.
 type State struct {
 	Service
-	// Matched are the pods that the selector matches, and Endpoints those that receive traffic.
-	Matched, Endpoints []Pod
-	Ports              []Port
+	// SelectedPods are the pods that the selector matches, and Endpoints those that receive traffic.
+	SelectedPods, Endpoints []Pod
+	Ports                   []Port
 	// AwaitingEndpoints means that an endpoint is expected soon, so new connections are delayed instead of refused.
 	AwaitingEndpoints bool
 }
 
-// Port is a Service port with its targets.
+// Port is a Service port with its ready endpoints.
 type Port struct {
 	corev1.ServicePort
-	Targets []netip.AddrPort
-	// HostPorts are the host's ports that forward to the same targets.
-	HostPorts []int32
-	// HasRemoteTarget means that a target is not a pod of this node, so its replies may bypass this node.
-	HasRemoteTarget bool
+	Endpoints []netip.AddrPort
+	// NodePorts are the host's ports that forward to the same endpoints.
+	NodePorts []int32
+	// HasRemoteEndpoint means that an endpoint is not a pod of this node, so its replies may bypass this node.
+	HasRemoteEndpoint bool
 }
 
 // Resolve computes the endpoints of Services from the non-terminal pods. A port in listening belongs to a host process,
@@ -63,16 +63,16 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 			p := Port{ServicePort: s.Spec.Ports[i]}
 			for _, e := range st.Endpoints {
 				if number := TargetPort(e.Pod, &p.ServicePort); number != 0 {
-					p.Targets = append(p.Targets, netip.AddrPortFrom(e.Address, number))
+					p.Endpoints = append(p.Endpoints, netip.AddrPortFrom(e.Address, number))
 				}
 			}
-			if len(p.Targets) == 0 && len(st.Endpoints) > 0 {
+			if len(p.Endpoints) == 0 && len(st.Endpoints) > 0 {
 				st.addProblem("port %d has no target: no ready pod has a port named %s", p.Port, p.TargetPort.String())
 			}
-			if len(st.Backends) > 0 {
-				st.addBackendTargets(&p, pods)
+			if len(st.ManualEndpoints) > 0 {
+				st.addManualEndpoints(&p, pods)
 			}
-			p.HostPorts = local.assign(&st, &p)
+			p.NodePorts = local.assign(&st, &p)
 			st.Ports = append(st.Ports, p)
 		}
 		out = append(out, st)
@@ -80,42 +80,42 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	return out
 }
 
-// choosePods selects the ready pods. Stopping ones are used only if there are no others.
+// choosePods selects the ready pods. Draining ones are used only if there are no others.
 func (s *State) choosePods(pods []Pod) {
 	if s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0 {
 		return
 	}
 	selector := labels.Set(s.Spec.Selector).AsSelectorPreValidated()
-	var stopping []Pod
+	var draining []Pod
 	for _, p := range pods {
 		if p.Namespace != s.Namespace || !selector.Matches(labels.Set(p.Labels)) {
 			continue
 		}
-		s.Matched = append(s.Matched, p)
+		s.SelectedPods = append(s.SelectedPods, p)
 		switch {
 		case p.Terminating || !p.Address.IsValid() || !p.Ready && !s.Spec.PublishNotReadyAddresses:
-		case p.Stopping:
-			stopping = append(stopping, p)
+		case p.Draining:
+			draining = append(draining, p)
 		default:
 			s.Endpoints = append(s.Endpoints, p)
 		}
 	}
 	if len(s.Endpoints) == 0 {
-		s.Endpoints = stopping
+		s.Endpoints = draining
 	}
 }
 
 // NoEndpointsReason returns the reason why a Service has no endpoints, or "".
 func (s *State) NoEndpointsReason() string {
 	switch {
-	case len(s.Endpoints) > 0 || len(s.Backends) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName:
+	case len(s.Endpoints) > 0 || len(s.ManualEndpoints) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName:
 		return ""
 	case len(s.Spec.Selector) == 0:
 		return "no ready endpoint"
-	case len(s.Matched) == 0:
+	case len(s.SelectedPods) == 0:
 		return "no pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
 	}
-	return "the selector matches " + printable.Count(len(s.Matched), "pod") + ", but none is ready"
+	return "the selector matches " + printable.Count(len(s.SelectedPods), "pod") + ", but none is ready"
 }
 
 // TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.
@@ -167,7 +167,7 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 		s.addProblem("host port %d is used by Service %s; use another port", number, other)
 		return false
 	}
-	for _, e := range s.Matched {
+	for _, e := range s.SelectedPods {
 		if e.Spec.HostNetwork && int32(TargetPort(e.Pod, &p.ServicePort)) == number {
 			return false // the pod itself listens there
 		}
@@ -176,7 +176,7 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 		if !slices.ContainsFunc(pod.HostPorts(&other.Spec), func(h pod.HostPort) bool { return h.Protocol == p.Protocol && h.Port == number }) {
 			continue
 		}
-		if !slices.ContainsFunc(s.Matched, func(m Pod) bool { return m.UID == other.UID }) {
+		if !slices.ContainsFunc(s.SelectedPods, func(m Pod) bool { return m.UID == other.UID }) {
 			s.addProblem("host port %d is used by pod %s; use another port", number, pod.KeyOf(other.Pod))
 		}
 		return false // the host port mapping takes the traffic

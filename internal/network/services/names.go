@@ -89,16 +89,16 @@ func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Na
 
 // DNSEndpoints returns the endpoints that have DNS records. With publishNotReadyAddresses these include terminating
 // pods, which their peers must still find although they get no new traffic.
-func (s *State) DNSEndpoints() []Backend {
-	out, pods := slices.Clone(s.Backends), s.Endpoints
+func (s *State) DNSEndpoints() []Endpoint {
+	out, pods := slices.Clone(s.ManualEndpoints), s.Endpoints
 	if s.Spec.PublishNotReadyAddresses {
-		pods = s.Matched
+		pods = s.SelectedPods
 	}
 	for _, p := range pods {
 		if !p.Address.IsValid() {
 			continue
 		}
-		b := Backend{Address: p.Address}
+		b := Endpoint{Address: p.Address}
 		if p.Spec.Subdomain == s.Name {
 			b.Hostname = p.Spec.Hostname
 		}
@@ -115,12 +115,12 @@ func (s *State) DNSEndpoints() []Backend {
 
 // addHostnames adds the names of the endpoints that have a hostname.
 func (n *Names) addHostnames(s *State) {
-	for _, b := range s.Backends {
+	for _, b := range s.ManualEndpoints {
 		if b.Hostname != "" && !s.hasIP() {
 			n.add(s, b.Hostname+"."+s.Name, b.Address)
 		}
 	}
-	for _, p := range s.Matched {
+	for _, p := range s.SelectedPods {
 		if p.Spec.Subdomain == s.Name && p.Spec.Hostname != "" && p.Address.IsValid() {
 			n.add(s, p.Spec.Hostname+"."+s.Name, p.Address)
 		}

@@ -122,7 +122,7 @@ func TestEndpoints(t *testing.T) {
 	other, none := newPod(t, "o", "10.1.0.3", ports), newPod(t, "n", "", ports)
 	other.Namespace = "elsewhere"
 	with := func(p Pod, change func(*Pod)) Pod { change(&p); return p }
-	unready, stopping := func(p *Pod) { p.Ready = false }, func(p *Pod) { p.Stopping = true }
+	unready, stopping := func(p *Pod) { p.Ready = false }, func(p *Pod) { p.Draining = true }
 	for _, tt := range []struct {
 		name string
 		spec string
@@ -136,7 +136,7 @@ func TestEndpoints(t *testing.T) {
 		{name: "publishNotReadyAddresses", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, unready)}, want: "10.1.0.1:1"},
 		{name: "one pod is stopping", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
 		{name: "all pods are stopping", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "the only pod is terminating", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
+		{name: "the only pod is terminating", pods: []Pod{with(a, func(p *Pod) { p.Draining, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
 		{name: "all pods are stopping, and one is not ready", pods: []Pod{with(with(a, stopping), unready), with(b, stopping)}, want: "10.1.0.2:8080"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -146,7 +146,7 @@ func TestEndpoints(t *testing.T) {
 			}
 			s := resolveOne(t, text, nil, tt.pods...)
 			var got []string
-			for _, target := range s.Ports[0].Targets {
+			for _, target := range s.Ports[0].Endpoints {
 				got = append(got, target.String())
 			}
 			require.Equal(t, tt.want, strings.Join(got, " "))
@@ -164,14 +164,14 @@ func TestEndpoints(t *testing.T) {
 func TestHostPortsInUse(t *testing.T) {
 	const spec = `{type: LoadBalancer, selector: {app: web}, allocateLoadBalancerNodePorts: false, ports: [{port: 22, targetPort: 22}]}`
 	a := newPod(t, "a", "10.1.0.1", `{}`)
-	require.Equal(t, []int32{22}, resolveOne(t, spec, nil, a).Ports[0].HostPorts)
+	require.Equal(t, []int32{22}, resolveOne(t, spec, nil, a).Ports[0].NodePorts)
 	ssh := map[LocalPort]bool{{corev1.ProtocolTCP, 22}: true}
 	s := resolveOne(t, spec, ssh, a)
-	require.Empty(t, s.Ports[0].HostPorts)
+	require.Empty(t, s.Ports[0].NodePorts)
 	require.Equal(t, []string{"a host process listens on port 22; use another port"}, s.Problems)
 	onHost := newPod(t, "a", "192.0.2.1", `{hostNetwork: true}`)
 	s = resolveOne(t, spec, ssh, onHost)
-	require.Empty(t, s.Ports[0].HostPorts)
+	require.Empty(t, s.Ports[0].NodePorts)
 	require.Empty(t, s.Problems, "the pod itself listens")
 	holder := newPod(t, "h", "10.1.0.2", `{containers: [{name: a, ports: [{containerPort: 1, hostPort: 22}]}]}`)
 	holder.Labels = nil
@@ -229,7 +229,7 @@ func TestEnv(t *testing.T) {
 
 func TestTerminatingPodsStayPublished(t *testing.T) {
 	running, terminating := newPod(t, "a", "10.1.0.1", `{}`), newPod(t, "b", "10.1.0.2", `{}`)
-	terminating.Stopping, terminating.Terminating = true, true
+	terminating.Draining, terminating.Terminating = true, true
 	const spec = `{clusterIP: None, selector: {app: web}, ports: [{port: 80, targetPort: 80}], publishNotReadyAddresses: `
 	s := resolveOne(t, spec+"false}", nil, running, terminating)
 	require.Len(t, s.DNSEndpoints(), 1)

@@ -42,7 +42,7 @@ func (r *runtimeInfo) checkFirewall(ctx context.Context, m Machine) []Result {
 		return nil // the running kernel's rules do not apply to an alternate root
 	}
 	_, network := checkCNIConfig(m, r.config.CNIConfDir())
-	return slices.Concat(checkForwardPolicy(ctx, m, network.bridge()), checkNFTablesPolicy(), r.checkPodRules(ctx))
+	return slices.Concat(checkForwardPolicy(ctx, m, network.bridge()), checkNFTablesPolicy(), r.checkPodNATRules(ctx))
 }
 
 // bridge returns the bridge of a network, or "" if it has none whose name is safe in a rule and a unit.
@@ -63,7 +63,7 @@ func forwardRules(bridge string) []string {
 	return []string{
 		"-i " + bridge + " -j ACCEPT",
 		"-o " + bridge + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT",
-		"-m conntrack --ctstate DNAT -m connmark --mark " + network.RemoteMark + "/" + network.RemoteMark + " -j ACCEPT",
+		"-m conntrack --ctstate DNAT -m connmark --mark " + network.MasqueradeMark + "/" + network.MasqueradeMark + " -j ACCEPT",
 	}
 }
 
@@ -167,8 +167,8 @@ func checkNFTablesPolicy() (results []Result) {
 	return results
 }
 
-// checkPodRules finds running pods whose NAT rules were removed.
-func (r *runtimeInfo) checkPodRules(ctx context.Context) []Result {
+// checkPodNATRules finds running pods whose NAT rules were removed.
+func (r *runtimeInfo) checkPodNATRules(ctx context.Context) []Result {
 	lost, _ := network.LostRules(ctx, "/var/lib/cni") // no iptables, or not root
 	var pods []string
 	for _, s := range r.sandboxes {

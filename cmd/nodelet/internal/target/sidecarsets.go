@@ -33,15 +33,15 @@ func (t *Target) selectSidecarSet(in Objects) error {
 	return nil
 }
 
-// Sidecars returns the serving containers that the target's SidecarSet injected into a pod, or its init containers if
-// there are no others. With all, it returns both, and the idle hot-upgrade slots too.
+// Sidecars returns the active containers that the target's SidecarSet injected into a pod, or its init containers if
+// there are no others. With all, it returns both, and the idle hot-upgrade containers too.
 func (t *Target) Sidecars(p *corev1.Pod, all bool) ([]string, error) {
 	sidecars, _ := sidecarset.InjectedSidecars(p, t.Name)
 	var names []string
 	for _, name := range sidecars {
-		serving, slots := sidecarset.ServingContainer(p, name), kruise.SlotNames(name)
-		if names = append(names, serving); all && serving != name {
-			names = append(names, slots[:]...)
+		active, hotUpgradePair := sidecarset.ServingContainer(p, name), kruise.SlotNames(name)
+		if names = append(names, active); all && active != name {
+			names = append(names, hotUpgradePair[:]...)
 		}
 	}
 	if all || len(names) == 0 {
