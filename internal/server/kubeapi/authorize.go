@@ -88,7 +88,7 @@ func (h *handler) review(w *response, q request) error {
 
 func (s *state) reviewAccess(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
 	if a := spec.NonResourceAttributes; a != nil && a.Verb == "get" &&
-		(s.catalog.documents[a.Path] != nil || isHealthPath(a.Path) || isMetricsPath(a.Path)) {
+		(s.catalog.discovery[a.Path] != nil || isHealthPath(a.Path) || isMetricsPath(a.Path)) {
 		return s.authorizePod(user, rbac.Request{Verb: a.Verb, Path: a.Path})
 	}
 	if a := spec.ResourceAttributes; a != nil {

@@ -15,7 +15,7 @@ type catalog struct {
 	version   string
 	custom    []apis.Resource
 	kinds     []*kind
-	documents map[string]any // by path
+	discovery map[string]any // by path
 }
 
 // newCatalog returns the built-in kinds and the custom ones. Of two resources with the same name, the first is served.
@@ -32,10 +32,11 @@ func newCatalog(custom []apis.Resource, version string) *catalog {
 			c.kinds = append(c.kinds, storedOnlyKinds(r, i >= len(builtin))...)
 		}
 	}
-	c.documents = documents(c.kinds, version)
+	c.discovery = discoveryDocuments(c.kinds, version)
 	return c
 }
 
+// storedOnlyKinds returns the kinds of a resource whose objects are stored but not reconciled.
 func storedOnlyKinds(r apis.Resource, custom bool) (out []*kind) {
 	for _, version := range r.Versions {
 		out = append(out, group(schema.GroupVersion{Group: r.Group, Version: version}, &kind{

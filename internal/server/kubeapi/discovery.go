@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/version"
 )
 
-// documents returns the responses by path: the version, discovery and OpenAPI.
-func documents(all []*kind, gitVersion string) map[string]any {
+// discoveryDocuments returns the responses by path: the version, discovery and OpenAPI.
+func discoveryDocuments(all []*kind, gitVersion string) map[string]any {
 	v := utilversion.MustParseGeneric(gitVersion)
 	typeMeta := func(kind string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v1", Kind: kind} }
 	groups, openAPI := &metav1.APIGroupList{TypeMeta: typeMeta("APIGroupList")}, map[string]any{}

@@ -132,7 +132,7 @@ func (h *handler) servePath(w *response, q request, c *catalog) error {
 	if q.Method != http.MethodGet {
 		return errNoRoute()
 	}
-	if document, ok := c.documents[strings.TrimSuffix(q.URL.Path, "/")]; ok {
+	if document, ok := c.discovery[strings.TrimSuffix(q.URL.Path, "/")]; ok {
 		writeJSON(w, http.StatusOK, document)
 		return nil
 	}

@@ -62,7 +62,7 @@ type Gate struct {
 // caller must close it.
 func Open(ctx context.Context, o Options) *Gate {
 	g := &Gate{o: o, baseCtx: ctx, stop: func() {}}
-	g.o.Report = g.recording(o.Report)
+	g.o.Report = g.trackErrors(o.Report)
 	if s, err := g.load(); err != nil {
 		g.o.Report(err)
 	} else if s != nil {

@@ -7,7 +7,7 @@ import (
 // health stores the last error that a listener reported.
 type health struct{ lastErr atomic.Pointer[error] }
 
-func (h *health) recording(report func(error)) func(error) {
+func (h *health) trackErrors(report func(error)) func(error) {
 	return func(err error) {
 		h.lastErr.Store(&err)
 		report(err)

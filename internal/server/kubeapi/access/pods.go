@@ -69,7 +69,7 @@ func (g *PodGate) Issue(p *corev1.Pod, ips []string) map[string][]byte {
 
 // Serve serves api until ctx is done. hosts returns the names and addresses for the certificate. report is like Options.Report.
 func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []string, api http.Handler, report func(error)) {
-	report = g.recording(report)
+	report = g.trackErrors(report)
 	err := server.Endpoint{
 		Name: "the Kubernetes API for pods", Setting: "podAPIAccess and port", Address: address, Network: "tcp4", // like Services
 		Handler: g.authenticate(api), Limit: limitConnections(maxPodConnections, g.allowsSource),
@@ -83,7 +83,8 @@ func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []stri
 // activePod returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
 func (g *PodGate) activePod(uid types.UID) *corev1.Pod {
 	r, _ := g.pods.Get(uid)
-	if r.Status != nil && status.Terminal(r.Status.Phase) || r.Record.Suspension != nil && !r.Observed.Live() {
+	stopRequested, running := r.Record.Suspension != nil, r.Observed.Live()
+	if r.Status != nil && status.Terminal(r.Status.Phase) || stopRequested && !running {
 		return nil
 	}
 	return r.Pod
