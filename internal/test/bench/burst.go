@@ -10,7 +10,7 @@ import (
 // kernelCleanupDelay is how long the kernel needs to clean up after many pods, which would slow the next measurement.
 const kernelCleanupDelay = 8 * time.Second
 
-// burstConcurrency is how many pods the direct CRI client starts at a time. It saturates a small host.
+// burstConcurrency is how many pods the raw CRI client starts at a time. It saturates a small host.
 const burstConcurrency = 8
 
 func burstMetric(n int) metric {
@@ -31,7 +31,7 @@ func (b *bench) burst(ctx context.Context) error {
 	if err := b.footprint(strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
 		return err
 	}
-	if err := stackMemory(ctx, b.results, b.agent.subject, b.runtime.Dir(), n, b.agent.pid()); err != nil {
+	if err := recordTotalMemory(ctx, b.results, b.agent.subject, b.runtime.Dir(), n, b.agent.pid()); err != nil {
 		return err
 	}
 	// nodelet's CPU time includes the cleanup, which the kubelet defers.
@@ -48,15 +48,15 @@ func (b *bench) burst(ctx context.Context) error {
 	if b.isNodelet() {
 		b.results.addDuration(cleanupMetric(n), b.agent.subject, took.removed)
 	}
-	if !b.measuresDirect() {
+	if !b.measuresRawCRI() {
 		return nil
 	}
 	started, stopped, err := b.cri.burst(ctx, n, burstConcurrency)
 	if err != nil {
 		return err
 	}
-	b.results.addDuration(last, subjectDirect, started)
-	b.results.addDuration(stop, subjectDirect, stopped)
+	b.results.addDuration(last, subjectRawCRI, started)
+	b.results.addDuration(stop, subjectRawCRI, stopped)
 	return nil
 }
 
@@ -85,11 +85,11 @@ func (b *bench) burstOnce(ctx context.Context, last metric) error {
 	}
 	b.results.addDuration(last, b.agent.subject, longest)
 	b.results.addDuration(last.agentCPU(), b.agent.subject, spent)
-	b.results.add(metric{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
+	b.results.add(metric{key: last.key + "Median", title: "pod start in that burst, median", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }
 
 // agentCPU returns the metric for the agent's CPU time during m.
 func (m metric) agentCPU() metric {
-	return metric{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}
+	return metric{key: m.key + "CPU", title: "CPU time of the agent during that step", unit: unitTime}
 }

@@ -25,8 +25,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// directClient runs pods through direct CRI calls, with the same requests as nodelet. It is the lower bound for any agent.
-type directClient struct {
+// rawCRIClient runs pods through raw CRI calls, with the same requests as nodelet. It is the lower bound for any agent.
+type rawCRIClient struct {
 	rt          runtimeapi.RuntimeServiceClient
 	images      runtimeapi.ImageServiceClient
 	dir         string // for the files that containers mount
@@ -35,7 +35,7 @@ type directClient struct {
 	hostNetwork bool
 }
 
-func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*directClient, error) {
+func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*rawCRIClient, error) {
 	nodeInfo, err := node.ReadInfo("")
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*dire
 	if err != nil {
 		return nil, err
 	}
-	r := &directClient{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
+	r := &rawCRIClient{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
 	r.hostNetwork = hostNetwork
 	r.node = convert.Node{
 		Name: nodeInfo.Name, HostIPs: hostnet.ReadAddresses().NodeIPs, PodLogsDir: dir,
@@ -54,8 +54,8 @@ func newDirectClient(conn *grpc.ClientConn, dir string, hostNetwork bool) (*dire
 	return r, os.MkdirAll(dir, 0o755)
 }
 
-// directPod is a pod created by direct calls.
-type directPod struct {
+// rawCRIPod is a pod created by raw CRI calls.
+type rawCRIPod struct {
 	name      string
 	sandbox   string
 	container string
@@ -64,14 +64,14 @@ type directPod struct {
 	main   *runtimeapi.ContainerConfig
 }
 
-func (r *directClient) nextPodName() string {
+func (r *rawCRIClient) nextPodName() string {
 	r.serial++
 	return fmt.Sprintf("raw-%d", r.serial)
 }
 
 // runPod creates and starts a pod with one container.
-func (r *directClient) runPod(ctx context.Context, name string) (directPod, error) {
-	p := directPod{name: name}
+func (r *rawCRIClient) runPod(ctx context.Context, name string) (rawCRIPod, error) {
+	p := rawCRIPod{name: name}
 	spec, err := r.spec(name)
 	if err != nil {
 		return p, err
@@ -115,7 +115,7 @@ func (r *directClient) runPod(ctx context.Context, name string) (directPod, erro
 }
 
 // create creates an instance of the container.
-func (r *directClient) create(ctx context.Context, p *directPod) error {
+func (r *rawCRIClient) create(ctx context.Context, p *rawCRIPod) error {
 	container, err := r.rt.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: p.sandbox, SandboxConfig: p.config,
 		Config: p.main,
@@ -128,7 +128,7 @@ func (r *directClient) create(ctx context.Context, p *directPod) error {
 }
 
 // start creates an instance of the container and starts it.
-func (r *directClient) start(ctx context.Context, p *directPod) error {
+func (r *rawCRIClient) start(ctx context.Context, p *rawCRIPod) error {
 	if err := r.create(ctx, p); err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *directClient) start(ctx context.Context, p *directPod) error {
 
 // restart kills the container, and starts another as soon as the runtime reports the exit. It returns the time from the
 // exit to the start.
-func (r *directClient) restart(ctx context.Context, p *directPod) (time.Duration, error) {
+func (r *rawCRIClient) restart(ctx context.Context, p *rawCRIPod) (time.Duration, error) {
 	pid, err := r.pid(ctx, p.container)
 	if err != nil {
 		return 0, err
@@ -169,7 +169,7 @@ func (r *directClient) restart(ctx context.Context, p *directPod) (time.Duration
 }
 
 // spec returns the pod with nodelet's defaults.
-func (r *directClient) spec(name string) (*corev1.Pod, error) {
+func (r *rawCRIClient) spec(name string) (*corev1.Pod, error) {
 	var p corev1.Pod
 	if err := yaml.Unmarshal([]byte(manifest(name, r.hostNetwork)), &p); err != nil {
 		return nil, err
@@ -180,7 +180,7 @@ func (r *directClient) spec(name string) (*corev1.Pod, error) {
 }
 
 // files creates the files that every container mounts.
-func (r *directClient) files(name string) ([]pod.Mount, error) {
+func (r *rawCRIClient) files(name string) ([]pod.Mount, error) {
 	var mounts []pod.Mount
 	for _, at := range []string{"/etc/hosts", "/dev/termination-log"} {
 		path := filepath.Join(r.dir, name+filepath.Base(at))
@@ -193,7 +193,7 @@ func (r *directClient) files(name string) ([]pod.Mount, error) {
 }
 
 // started returns when a container started, by the runtime's clock.
-func (r *directClient) started(ctx context.Context, id string) (time.Time, error) {
+func (r *rawCRIClient) started(ctx context.Context, id string) (time.Time, error) {
 	s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id})
 	if err != nil {
 		return time.Time{}, fmt.Errorf("cannot get the status of a container: %w", err)
@@ -202,7 +202,7 @@ func (r *directClient) started(ctx context.Context, id string) (time.Time, error
 }
 
 // stop stops a pod as an agent does: the container first.
-func (r *directClient) stop(ctx context.Context, p directPod) error {
+func (r *rawCRIClient) stop(ctx context.Context, p rawCRIPod) error {
 	if _, err := r.rt.StopContainer(ctx, &runtimeapi.StopContainerRequest{ContainerId: p.container, Timeout: 2}); err != nil {
 		return fmt.Errorf("cannot stop a container: %w", err)
 	}
@@ -213,7 +213,7 @@ func (r *directClient) stop(ctx context.Context, p directPod) error {
 }
 
 // remove stops a pod and removes it.
-func (r *directClient) remove(ctx context.Context, p directPod) error {
+func (r *rawCRIClient) remove(ctx context.Context, p rawCRIPod) error {
 	if err := r.stop(ctx, p); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (r *directClient) remove(ctx context.Context, p directPod) error {
 }
 
 // startAndStopPod starts one pod and stops it, and returns how long each took.
-func (r *directClient) startAndStopPod(ctx context.Context) (started, stopped time.Duration, err error) {
+func (r *rawCRIClient) startAndStopPod(ctx context.Context) (started, stopped time.Duration, err error) {
 	began := time.Now()
 	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
@@ -245,12 +245,12 @@ func (r *directClient) startAndStopPod(ctx context.Context) (started, stopped ti
 }
 
 // burst starts n pods and then stops them, with limited concurrency. It returns the times to the last start and the last stop.
-func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
-	pods := make([]directPod, n)
+func (r *rawCRIClient) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
+	pods := make([]rawCRIPod, n)
 	for i := range pods {
 		pods[i].name = r.nextPodName()
 	}
-	each := func(do func(p *directPod) error) error {
+	each := func(do func(p *rawCRIPod) error) error {
 		var calls errgroup.Group
 		calls.SetLimit(concurrency)
 		for i := range pods {
@@ -260,7 +260,7 @@ func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, sto
 	}
 	time.Sleep(kernelCleanupDelay)
 	began := time.Now()
-	if err := each(func(p *directPod) (err error) {
+	if err := each(func(p *rawCRIPod) (err error) {
 		*p, err = r.runPod(ctx, p.name)
 		return err
 	}); err != nil {
@@ -275,13 +275,13 @@ func (r *directClient) burst(ctx context.Context, n, concurrency int) (last, sto
 	}
 	time.Sleep(5 * time.Second) // as long as the agents' pods run
 	began = time.Now()
-	err = each(func(p *directPod) error { return r.stop(ctx, *p) })
+	err = each(func(p *rawCRIPod) error { return r.stop(ctx, *p) })
 	stopped = time.Since(began)
-	return last, stopped, errors.Join(err, each(func(p *directPod) error { return r.remove(ctx, *p) }))
+	return last, stopped, errors.Join(err, each(func(p *rawCRIPod) error { return r.remove(ctx, *p) }))
 }
 
 // removeSandboxes removes the sandboxes that a kubelet leaves to its garbage collection.
-func (r *directClient) removeSandboxes(ctx context.Context) error {
+func (r *rawCRIClient) removeSandboxes(ctx context.Context) error {
 	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
 	for _, s := range list.GetItems() {
 		_, failure := r.rt.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: s.GetId()})
@@ -291,7 +291,7 @@ func (r *directClient) removeSandboxes(ctx context.Context) error {
 }
 
 // pid returns the first process of a container.
-func (r *directClient) pid(ctx context.Context, id string) (int, error) {
+func (r *rawCRIClient) pid(ctx context.Context, id string) (int, error) {
 	s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
 	if err != nil {
 		return 0, err

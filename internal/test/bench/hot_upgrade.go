@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// upgradeImageNames returns the images that upgrades alternate between. The empty hot-upgrade slot runs the default busybox image.
+// upgradeImageNames returns the images that upgrades alternate between. The idle hot-upgrade container runs the default busybox image.
 func upgradeImageNames() []string {
 	return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"}
 }
@@ -58,7 +58,7 @@ spec:
     command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
 `
 
-// hotUpgrade compares a hot upgrade with the equivalent direct CRI calls: a stop, create and start in each slot.
+// hotUpgrade compares a hot upgrade with the equivalent raw CRI calls: a stop, create and start of both containers.
 func (b *bench) hotUpgrade(ctx context.Context) error {
 	m := metric{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime}
 	if err := b.agent.write("hot-set", hotUpgradeSidecarSet(upgradeImageNames()[0])); err != nil {
@@ -67,7 +67,7 @@ func (b *bench) hotUpgrade(ctx context.Context) error {
 	if err := b.agent.write("hot", hotUpgradePod); err != nil {
 		return err
 	}
-	if err := b.awaitSlotsStarted(ctx, time.Time{}, new(time.Time)); err != nil {
+	if err := b.awaitBothStarted(ctx, time.Time{}, new(time.Time)); err != nil {
 		return err
 	}
 	time.Sleep(2 * time.Second) // let the agent observe the first version as ready
@@ -76,13 +76,13 @@ func (b *bench) hotUpgrade(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.results.addDuration(m, subjectDirect, took)
+		b.results.addDuration(m, subjectRawCRI, took)
 		began := time.Now()
 		if err := b.agent.write("hot-set", hotUpgradeSidecarSet(upgradeImageNames()[(i+1)%2])); err != nil {
 			return err
 		}
 		var at time.Time
-		if err := b.awaitSlotsStarted(ctx, began, &at); err != nil {
+		if err := b.awaitBothStarted(ctx, began, &at); err != nil {
 			return err
 		}
 		b.results.addDuration(m, b.agent.subject, at.Sub(began))
@@ -90,8 +90,8 @@ func (b *bench) hotUpgrade(ctx context.Context) error {
 	return b.clear(ctx)
 }
 
-// awaitSlotsStarted waits until both slots have started after since, and stores the later start time in at.
-func (b *bench) awaitSlotsStarted(ctx context.Context, since time.Time, at *time.Time) error {
+// awaitBothStarted waits until both hot-upgrade containers have started after since, and stores the later start time in at.
+func (b *bench) awaitBothStarted(ctx context.Context, since time.Time, at *time.Time) error {
 	return b.agent.await(ctx, pollCoarse, func() (bool, error) {
 		list, err := b.cri.containerStatuses(ctx, "hot")
 		started := map[string]bool{}
@@ -110,7 +110,7 @@ func (b *bench) awaitSlotsStarted(ctx context.Context, since time.Time, at *time
 }
 
 // hotUpgrade replaces one container twice, which takes the same CRI calls as a hot upgrade.
-func (r *directClient) hotUpgrade(ctx context.Context) (took time.Duration, err error) {
+func (r *rawCRIClient) hotUpgrade(ctx context.Context) (took time.Duration, err error) {
 	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, err

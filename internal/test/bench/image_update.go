@@ -12,8 +12,8 @@ import (
 )
 
 func imageUpdateMetrics() (downtime, total metric) {
-	return metric{key: "Swap", title: "image swap: old exit to new start", unit: unitTime},
-		metric{key: "SwapTotal", title: "image swap: manifest written to new start", unit: unitTime}
+	return metric{key: "Swap", title: "image update: old exit to new start", unit: unitTime},
+		metric{key: "SwapTotal", title: "image update: manifest written to new start", unit: unitTime}
 }
 
 func imageUpdateManifest(image string, hostNetwork bool) string {
@@ -31,12 +31,12 @@ func (b *bench) imageUpdate(ctx context.Context) error {
 	}
 	for i := range b.o.samples {
 		time.Sleep(pollCoarse) // let the shell install its SIGTERM trap
-		if b.measuresDirect() {
+		if b.measuresRawCRI() {
 			down, err := b.cri.updateImage(ctx)
 			if err != nil {
 				return err
 			}
-			b.results.addDuration(downtime, subjectDirect, down)
+			b.results.addDuration(downtime, subjectRawCRI, down)
 		}
 		began := time.Now()
 		if err := b.agent.write("swap", imageUpdateManifest(upgradeImageNames()[i%2], b.o.hostNetwork)); err != nil {
@@ -57,7 +57,7 @@ func (b *bench) imageUpdate(ctx context.Context) error {
 }
 
 // updateImage creates a replacement container, stops the old one and starts the replacement. It returns the downtime.
-func (r *directClient) updateImage(ctx context.Context) (time.Duration, error) {
+func (r *rawCRIClient) updateImage(ctx context.Context) (time.Duration, error) {
 	p, err := r.runPod(ctx, r.nextPodName())
 	if err != nil {
 		return 0, err

@@ -12,7 +12,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Labels that distinguish the agents' pods from those created by direct calls.
+// Labels that distinguish the agents' pods from those created by raw CRI calls.
 const (
 	labelNamespace = "io.kubernetes.pod.namespace"
 	labelName      = "io.kubernetes.pod.name"
@@ -24,7 +24,7 @@ const inspectConcurrency = 8
 func isAgentPod(labels map[string]string) bool { return !strings.HasPrefix(labels[labelName], "raw-") }
 
 // running returns the names of the agent's pods that have a running container.
-func (r *directClient) running(ctx context.Context) (map[string]bool, error) {
+func (r *rawCRIClient) running(ctx context.Context) (map[string]bool, error) {
 	list, err := r.rt.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 		State:         &runtimeapi.ContainerStateValue{State: runtimeapi.ContainerState_CONTAINER_RUNNING},
@@ -42,7 +42,7 @@ func (r *directClient) running(ctx context.Context) (map[string]bool, error) {
 }
 
 // countSandboxes counts the sandboxes of the agent's pods, or only those that are ready.
-func (r *directClient) countSandboxes(ctx context.Context, ready bool) (int, error) {
+func (r *rawCRIClient) countSandboxes(ctx context.Context, ready bool) (int, error) {
 	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{Filter: &runtimeapi.PodSandboxFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 	}})
@@ -59,7 +59,7 @@ func (r *directClient) countSandboxes(ctx context.Context, ready bool) (int, err
 }
 
 // containerStatuses returns the runtime statuses of a pod's containers. A kubelet appends its node name to the pod name.
-func (r *directClient) containerStatuses(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
+func (r *rawCRIClient) containerStatuses(ctx context.Context, name string) ([]*runtimeapi.ContainerStatus, error) {
 	list, err := r.rt.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{
 		LabelSelector: map[string]string{labelNamespace: "bench"},
 	}})
@@ -85,7 +85,7 @@ func (r *directClient) containerStatuses(ctx context.Context, name string) ([]*r
 
 // inspectAll times the minimum calls for discovering all pods: two lists, and the status of every sandbox and
 // container.
-func (r *directClient) inspectAll(ctx context.Context) (time.Duration, error) {
+func (r *rawCRIClient) inspectAll(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
 	sandboxes, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
 	if err != nil {
@@ -114,7 +114,7 @@ func (r *directClient) inspectAll(ctx context.Context) (time.Duration, error) {
 }
 
 // startTime returns when the newest container of a pod started.
-func (r *directClient) startTime(ctx context.Context, name string) (time.Time, error) {
+func (r *rawCRIClient) startTime(ctx context.Context, name string) (time.Time, error) {
 	list, err := r.containerStatuses(ctx, name)
 	if err != nil {
 		return time.Time{}, err

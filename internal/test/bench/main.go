@@ -1,4 +1,4 @@
-// Command bench compares nodelet with the kubelet, podman and direct CRI calls in one run, because figures of two runs
+// Command bench compares nodelet with the kubelet, podman and raw CRI calls in one run, because figures of two runs
 // on a shared machine are not comparable. It is the program behind make bench.
 package main
 

@@ -16,7 +16,7 @@ const (
 )
 
 // awaitRunning waits until exactly n of the agent's pods run. It polls less often for many pods, because listing loads the
-// runtime and the direct calls do not poll.
+// runtime and the raw CRI calls do not poll.
 func (b *bench) awaitRunning(ctx context.Context, n int) error {
 	return b.agent.await(ctx, max(pollCoarse, time.Duration(n)*pollPerPod), func() (bool, error) {
 		names, err := b.cri.running(ctx)
@@ -30,9 +30,9 @@ type removal struct{ stopped, removed time.Duration }
 
 // cleanupMetric is the time until n pods are removed from the runtime, which is when podman kube down returns.
 func cleanupMetric(n int) metric {
-	title := fmt.Sprintf("%d pods removed, to an empty runtime", n)
+	title := fmt.Sprintf("%d pods removed, to last sandbox removed", n)
 	if n == 1 {
-		title = "delete command to an empty runtime"
+		title = "delete command to last sandbox removed"
 	}
 	return metric{key: fmt.Sprint("Cleanup", n), title: title, unit: unitTime}
 }
@@ -83,20 +83,20 @@ func (b *bench) footprint(key, title string) error {
 	return err
 }
 
-// singlePod starts and stops one pod at a time. It alternates with the direct calls, so that both see the same noise.
+// singlePod starts and stops one pod at a time. It alternates with the raw CRI calls, so that both see the same noise.
 func (b *bench) singlePod(ctx context.Context) error {
 	start := startMetric()
 	remove := metric{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
-	command := metric{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime}
+	command := metric{key: "Delete", title: "delete command to pod stopped", unit: unitTime}
 	for i := range 2 * b.o.samples {
 		stop := []metric{remove, command}[i%2]
-		if b.measuresDirect() {
+		if b.measuresRawCRI() {
 			started, stopped, err := b.cri.startAndStopPod(ctx)
 			if err != nil {
 				return err
 			}
-			b.results.addDuration(start, subjectDirect, started)
-			b.results.addDuration(stop, subjectDirect, stopped)
+			b.results.addDuration(start, subjectRawCRI, started)
+			b.results.addDuration(stop, subjectRawCRI, stopped)
 		}
 		byCommand := b.isNodelet() && stop == command
 		started, took, err := b.startAndStopPod(ctx, fmt.Sprint("single-", i), byCommand)
@@ -138,12 +138,12 @@ func (b *bench) startAndStopPod(ctx context.Context, name string, byCommand bool
 	return at.Sub(began), took, err
 }
 
-// restart kills containers, and measures the time from the exit to the next start. The direct calls also wait until the
+// restart kills containers, and measures the time from the exit to the next start. The raw CRI calls also wait until the
 // runtime reports the exit, which takes a while.
 func (b *bench) restart(ctx context.Context) error {
 	m := metric{key: "Restart", title: "container exit to its first restart", unit: unitTime}
 	for i := range b.o.samples {
-		if b.measuresDirect() {
+		if b.measuresRawCRI() {
 			p, err := b.cri.runPod(ctx, b.cri.nextPodName())
 			if err != nil {
 				return err
@@ -152,7 +152,7 @@ func (b *bench) restart(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			b.results.addDuration(m, subjectDirect, took)
+			b.results.addDuration(m, subjectRawCRI, took)
 			if err := b.cri.remove(ctx, p); err != nil {
 				return err
 			}
@@ -223,7 +223,7 @@ func (b *bench) idle(ctx context.Context) error {
 	if err := b.measureIdle(ctx, n, strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
 		return err
 	}
-	if b.measuresDirect() {
+	if b.measuresRawCRI() {
 		if err := b.adoption(ctx); err != nil {
 			return err
 		}
@@ -274,7 +274,7 @@ func (b *bench) adoption(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.results.addDuration(m, subjectDirect, took)
+		b.results.addDuration(m, subjectRawCRI, took)
 		began := time.Now()
 		if err := b.agent.start(ctx); err != nil {
 			return err

@@ -160,7 +160,7 @@ func (p *podman) burst(ctx context.Context) error {
 		return err
 	}
 	p.results.addDuration(burstMetric(len(names)), p.subject, started)
-	if err := stackMemory(ctx, p.results, p.subject, p.dir, len(names)); err != nil {
+	if err := recordTotalMemory(ctx, p.results, p.subject, p.dir, len(names)); err != nil {
 		return err
 	}
 	removed, err := p.down(ctx, names...)

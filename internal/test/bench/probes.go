@@ -57,7 +57,7 @@ func probeCost(ctx context.Context, o options, dir string, r *results) (err erro
 			return err
 		}
 	}
-	return p.measureDirect(ctx, cri, "unix://"+socket)
+	return p.measureRawCRI(ctx, cri, "unix://"+socket)
 }
 
 // prober measures a node with many pods, with and without probes.
@@ -72,7 +72,7 @@ type prober struct {
 func (p *prober) record(subject string, spent time.Duration, probes int64) {
 	p.results.addDuration(metric{
 		key: fmt.Sprint("Probe", p.n), unit: unitTime,
-		title: fmt.Sprintf("%d pods in memory, three probes each: CPU time of a probe, the runtime's included", p.n),
+		title: fmt.Sprintf("%d pods on a fake runtime, three probes each: CPU time of a probe, the runtime's included", p.n),
 	}, subject, spent/time.Duration(max(probes, 1)))
 }
 
@@ -116,13 +116,13 @@ func (p *prober) measureIdle(ctx context.Context, probed bool) error {
 	p.record(subjectNodelet, after-before-p.idle, probes)
 	p.results.addDuration(metric{
 		key: fmt.Sprint("ProbesIdle", p.n), unit: unitTime,
-		title: fmt.Sprintf("the same: CPU time beside the %d probes of a minute", probes),
+		title: fmt.Sprintf("CPU time excluding the %d probes of a minute", probes),
 	}, subjectNodelet, p.idle)
 	return nil
 }
 
-// measureDirect calls ExecSync directly at the probes' rate, for half the measurement period.
-func (p *prober) measureDirect(ctx context.Context, cri *fakecri.Server, endpoint string) error {
+// measureRawCRI calls ExecSync directly at the probes' rate, for half the measurement period.
+func (p *prober) measureRawCRI(ctx context.Context, cri *fakecri.Server, endpoint string) error {
 	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err
@@ -155,6 +155,6 @@ func (p *prober) measureDirect(ctx context.Context, cri *fakecri.Server, endpoin
 		return *err
 	}
 	after, err := cpu(os.Getpid())
-	p.record(subjectDirect, after-before, int64(calls))
+	p.record(subjectRawCRI, after-before, int64(calls))
 	return err
 }

@@ -10,7 +10,7 @@ import (
 
 // The subjects of a measurement.
 const (
-	subjectDirect     = "direct" // the CRI calls that every agent must make
+	subjectRawCRI     = "direct" // the CRI calls that every agent must make
 	subjectNodelet    = "nodelet"
 	subjectKubelet    = "kubelet"
 	subjectCrun       = "nodelet-crun"
@@ -59,12 +59,12 @@ func (r *results) addDuration(m metric, subject string, d time.Duration) {
 	r.add(m, subject, float64(d))
 }
 
-// writeComparison writes nodelet's results beside those of the direct calls and the kubelet.
+// writeComparison writes nodelet's results beside those of the raw CRI calls and the kubelet.
 func (r *results) writeComparison(w io.Writer) {
 	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet |\n|---|---|---|---|---|---|")
 	for _, m := range r.order {
 		v := r.values[m.key]
-		if direct, ours, kubelet := v[subjectDirect], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
+		if direct, ours, kubelet := v[subjectRawCRI], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s |\n",
 				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet))
 		}
@@ -84,7 +84,7 @@ func (r *results) writePair(w io.Writer, a, b string) {
 
 // writeScaling writes the cost of one change at two sizes.
 func (r *results) writeScaling(w io.Writer) {
-	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
+	fmt.Fprintln(w, "\n| CPU time of one label change with | base size | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
 	for _, m := range r.order {
 		if baseSize, tenfold := r.values[m.key][subjectBaseSize], r.values[m.key][subjectTenfold]; len(baseSize) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %.3g |\n",

@@ -14,7 +14,7 @@ import (
 // bench measures one agent at a time on a private containerd.
 type bench struct {
 	o       options
-	cri     *directClient
+	cri     *rawCRIClient
 	results *results
 	agent   *agent
 	runtime *testenv.Containerd
@@ -48,9 +48,9 @@ func (b *bench) stages(subject string, round int) []stage {
 	})
 }
 
-// measuresDirect reports whether the direct CRI baseline is measured alongside this agent. A kubelet would delete the
+// measuresRawCRI reports whether the raw CRI baseline is measured alongside this agent. A kubelet would delete the
 // baseline's pods.
-func (b *bench) measuresDirect() bool { return b.agent.subject == subjectNodelet }
+func (b *bench) measuresRawCRI() bool { return b.agent.subject == subjectNodelet }
 
 // isNodelet reports whether the agent is nodelet, on any OCI runtime.
 func (b *bench) isNodelet() bool { return b.agent.subject != subjectKubelet }

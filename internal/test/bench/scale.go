@@ -55,7 +55,7 @@ type largeNode struct {
 }
 
 func (s *largeNode) add(key, title, unit string, value float64) {
-	s.results.add(metric{key: fmt.Sprintf("%s%d", key, s.n), title: fmt.Sprintf("%d pods in memory: %s", s.n, title), unit: unit},
+	s.results.add(metric{key: fmt.Sprintf("%s%d", key, s.n), title: fmt.Sprintf("%d pods on a fake runtime: %s", s.n, title), unit: unit},
 		subjectNodelet, value)
 }
 

@@ -45,9 +45,9 @@ func (t processTable) find(dir string, programs ...string) (pids []int) {
 	return pids
 }
 
-// stackMemory records the proportional set size of the agent, if any, and of the runtime whose files are in dir.
+// recordTotalMemory records the proportional set size of the agent, if any, and of the runtime whose files are in dir.
 // PSS counts a shared page once, so the parts add up. The pods' own containers are left out.
-func stackMemory(ctx context.Context, r *results, subject, dir string, pods int, agent ...int) error {
+func recordTotalMemory(ctx context.Context, r *results, subject, dir string, pods int, agent ...int) error {
 	image, err := testenv.Pause(ctx)
 	if err != nil {
 		return err
