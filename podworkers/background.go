@@ -53,7 +53,7 @@ func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
 	w.startBackground(ctx)
 }
 
-// startBackground starts the desired tasks that are not running. Hooks and stops wait until the record is on disk.
+// startBackground starts the desired tasks that are not running. Hooks and stops wait until the pod's state is on disk.
 func (w *podWorker) startBackground(ctx context.Context) {
 	for _, t := range w.background.desired {
 		running := slices.ContainsFunc(w.background.running, func(r *runningTask) bool { return r.sameTarget(t) })
@@ -68,14 +68,14 @@ func (w *podWorker) startTask(ctx context.Context, queued *task) {
 	t := &runningTask{task: queued, deadline: w.now.Add(time.Duration(queued.GraceSeconds) * time.Second)}
 	w.background.running = append(w.background.running, t)
 	if t.Op == plan.OpPreStop {
-		ctx, t.cancel = scheduler.WithTimeout(ctx, w.record.Container(t.Container).PreStop.Until.Until(w.now)+preStopSlack)
+		ctx, t.cancel = scheduler.WithTimeout(ctx, w.podState.Container(t.Container).PreStop.Until.Until(w.now)+preStopSlack)
 	} else {
 		ctx, t.cancel = context.WithCancel(ctx)
 	}
 	done := func([]ActionResult) {}
 	if t.Op != plan.OpPullImage {
 		w.background.started[t.ID] = true
-		ctx, done = w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.record.Phase, Actions: []Action{t.Action}, Background: true})
+		ctx, done = w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.podState.Phase, Actions: []Action{t.Action}, Background: true})
 	}
 	w.goroutines.Go(func() {
 		defer t.cancel()
@@ -92,7 +92,7 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	b.running = slices.DeleteFunc(b.running, func(r *runningTask) bool { return r == t })
 	b.desired = slices.DeleteFunc(b.desired, t.sameTarget)
 	if t.Op == plan.OpStopContainer {
-		// The other tasks were computed from a status that is now stale (INV-13).
+		// The other tasks were computed from a status that is now stale (invariant INV-13).
 		w.cache.requireInspection(finishedAt)
 		b.desired = nil
 		if err == nil {
@@ -104,14 +104,14 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 		return
 	}
 	if interrupted {
-		if rec, restarts := plan.InterruptHook(w.record, w.pod, t.Action); restarts {
-			w.record = rec
+		if rec, restarts := plan.InterruptHook(w.podState, w.pod, t.Action); restarts {
+			w.podState = rec
 			w.recordEvent(hookWarning(t.Action, "was interrupted because nodelet is shutting down; the container restarts when nodelet is back"))
 		}
 		return
 	}
 	result := ActionResult{Action: t.Action, Err: err, Image: t.image.Ref}
-	w.record = plan.ApplyResults(w.record, []ActionResult{result}, w.config.Limits(), w.now)
+	w.podState = plan.ApplyResults(w.podState, []ActionResult{result}, w.config.Limits(), w.now)
 	if t.Op == plan.OpPullImage && err == nil {
 		w.recordEvent(pulledEvent(t.Action, t.image))
 	} else {

@@ -31,27 +31,27 @@ func withHooks(name string, kinds ...pod.HookKind) corev1.Container {
 // A hook's start is flushed to disk first, so that a restarted agent does not run it again.
 func TestHookIsOnDiskFirst(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
-		b.disk.set(false, 3*time.Second)
+		b.disk.setFlushDelay(3 * time.Second)
 		p := newPod("p", withHooks("main", pod.PostStart, pod.PreStop))
 		queue := b.start(p)
 		time.Sleep(time.Minute)
 		started, startedAt := b.callTimes("start")[0], b.callTimes("hook")[0]
 		require.GreaterOrEqual(b, startedAt.Sub(started), 3*time.Second)
-		require.Equal(b, pod.HookDone, b.disk.record(p.UID).Containers["main"].PostStart.Stage)
+		require.Equal(b, pod.HookDone, b.disk.latestState(p.UID).Containers["main"].PostStart.Stage)
 
 		b.delay["hook"] = 10 * time.Second
 		requestedAt := time.Now()
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(9 * time.Second)
 		require.Equal(b, 3*time.Second, b.callTimes("hook")[1].Sub(requestedAt))
-		require.Equal(b, pod.HookStarted, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
+		require.Equal(b, pod.HookStarted, b.disk.flushedState(p.UID).Containers["main"].PreStop.Stage)
 		time.Sleep(time.Minute)
 		require.Equal(b, []string{"main 17s"}, b.stopCalls(), "the 30s grace period minus the flush and hook durations")
 		require.Equal(b, 2, b.callCount("hook"))
 	})
 }
 
-// A preStop hook is canceled when the grace period expires (INV-26).
+// A preStop hook is canceled when the grace period expires (invariant INV-26).
 func TestHookTimesOut(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p", withHooks("main", pod.PreStop))
@@ -65,7 +65,7 @@ func TestHookTimesOut(t *testing.T) {
 		require.InDelta(b, 5, b.callTimes("stop")[0].Sub(startedAt).Seconds(), 0.1)
 		require.Equal(b, []string{"main 2s"}, b.stopCalls())
 		require.Equal(b, pod.ClassCancelled, pod.ClassOf(b.errs("hook")[0]))
-		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook did not finish within the grace period and was canceled")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedPreStopHook main: PreStop hook did not finish within the grace period and was canceled")
 	})
 }
 
@@ -76,13 +76,13 @@ func TestFailedHooks(t *testing.T) {
 		b.fails["hook"] = []error{errors.New("no"), errors.New("not now")}
 		b.start(p)
 		time.Sleep(time.Second)
-		events := b.sink.take()
+		events := b.sink.takeEvents()
 		require.Contains(b, events, "Warning FailedPostStartHook main: PostStart hook failed: no")
 		require.Contains(b, events, "Normal Killing main: Container main failed its postStart hook")
 		require.Contains(b, events, "Warning FailedPreStopHook main: PreStop hook failed: not now")
 		require.Equal(b, []string{"main 30s"}, b.stopCalls())
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
-		st := b.sink.report(p.UID).Status.ContainerStatuses[0]
+		st := b.sink.lastPublished(p.UID).Status.ContainerStatuses[0]
 		require.EqualValues(b, 1, st.RestartCount)
 		require.True(b, st.Ready)
 	})
@@ -159,11 +159,11 @@ func TestShutdownDuringHook(t *testing.T) {
 		timeoutCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		b.workers.Stop(timeoutCtx)
 		cancel()
-		require.Equal(b, pod.HookStarted, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
+		require.Equal(b, pod.HookStarted, b.disk.flushedState(p.UID).Containers["main"].PreStop.Stage)
 		require.Empty(b, b.stopCalls())
 
 		// Only the stored record survives the restart.
-		rec := b.disk.record(p.UID)
+		rec := b.disk.latestState(p.UID)
 		main := rec.Containers["main"]
 		main.PreStop.Mine = false // the hook now belongs to a previous agent process
 		rec = rec.Clone()
@@ -173,7 +173,7 @@ func TestShutdownDuringHook(t *testing.T) {
 		b.settle()
 		require.Equal(b, []string{"main 9m50s"}, b.stopCalls())
 		require.Equal(b, 1, b.callCount("hook"))
-		require.Contains(b, b.sink.take(), "Warning FailedPreStopHook main: PreStop hook was interrupted when nodelet exited, and is not run again")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedPreStopHook main: PreStop hook was interrupted when nodelet exited, and is not run again")
 	})
 }
 
@@ -189,16 +189,16 @@ func TestShutdownDuringPostStart(t *testing.T) {
 		timeoutCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		b.workers.Stop(timeoutCtx)
 		cancel()
-		require.Contains(b, b.sink.take(), "Warning FailedPostStartHook main: PostStart hook was interrupted because nodelet is shutting down; the container restarts when nodelet is back")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedPostStartHook main: PostStart hook was interrupted because nodelet is shutting down; the container restarts when nodelet is back")
 
 		b.restart()
-		b.resume(p, b.disk.record(p.UID))
+		b.resume(p, b.disk.latestState(p.UID))
 		time.Sleep(30 * time.Second)
 		require.Equal(b, 2, b.callCount("start", "main"))
-		require.False(b, b.sink.report(p.UID).Status.ContainerStatuses[1].Ready)
+		require.False(b, b.sink.lastPublished(p.UID).Status.ContainerStatuses[1].Ready)
 		time.Sleep(time.Minute)
 		require.Equal(b, 2, b.callCount("hook"))
-		require.True(b, b.sink.report(p.UID).Status.ContainerStatuses[1].Ready)
+		require.True(b, b.sink.lastPublished(p.UID).Status.ContainerStatuses[1].Ready)
 		require.Equal(b, map[string]string{"main": "running", "db": "running"}, b.states(p.UID))
 	})
 }
@@ -232,8 +232,8 @@ func TestHookWithoutRuntime(t *testing.T) {
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		require.Equal(b, 1, b.callCount("hook"))
 		require.Equal(b, 1, b.callCount("start"))
-		require.True(b, b.sink.report(p.UID).Status.ContainerStatuses[0].Ready)
-		require.Contains(b, b.sink.take(), "Warning FailedPostStartHook main: PostStart hook was interrupted because the container runtime became unavailable; it is not retried")
+		require.True(b, b.sink.lastPublished(p.UID).Status.ContainerStatuses[0].Ready)
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedPostStartHook main: PostStart hook was interrupted because the container runtime became unavailable; it is not retried")
 
 		b.locked(func() { b.down = true })
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
@@ -243,6 +243,6 @@ func TestHookWithoutRuntime(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Equal(b, 2, b.callCount("hook"))
 		require.Equal(b, []string{"main 24s"}, b.stopCalls())
-		require.Empty(b, warnings(b.sink.take()))
+		require.Empty(b, warnings(b.sink.takeEvents()))
 	})
 }

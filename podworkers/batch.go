@@ -27,7 +27,7 @@ const (
 )
 
 // batchState tracks a worker's batches. At most one is in flight, and each that calls the runtime ends with an
-// inspection of the pod.
+// inspection: a read of the pod's status from the runtime.
 type batchState struct {
 	cancel    context.CancelFunc // cancels the actions, but not the inspection; nil between batches
 	notBefore Timestamp          // the end of the back-off
@@ -68,13 +68,13 @@ func (w *podWorker) shouldStartBatch(p plan.Plan) bool {
 	return len(p.Wave) > 0 || p.InspectFirst || inspectionRequested
 }
 
-// startBatch flushes the record if necessary, runs the actions and inspects the pod, all in a goroutine.
+// startBatch checkpoints the pod's state if necessary, runs the actions and inspects the pod, all in a goroutine.
 func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 	flush := func() error { return nil }
 	if w.hasUnpersistedDecisions() && slices.ContainsFunc(p.Wave, isIrreversible) {
 		flush = w.prepareFlush()
 	} else {
-		w.saveRecord()
+		w.savePodState()
 	}
 	if len(p.Wave) > 0 {
 		w.batch.repeats++
@@ -82,14 +82,14 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 	}
 	w.cache.beginInspection()
 	startedAt := w.now
-	ctx, done := w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.record.Phase, Actions: p.Wave})
+	ctx, done := w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.podState.Phase, Actions: p.Wave})
 	actionCtx, cancel := context.WithCancel(ctx)
 	w.batch.cancel = cancel
 
 	w.goroutines.Go(func() {
 		defer cancel()
 		var results []ActionResult
-		if flush() == nil || proceedsWithoutDisk(s.record) {
+		if flush() == nil || proceedsWithoutDisk(s.podState) {
 			results = s.runBatch(actionCtx, p.Wave)
 		}
 		if onlyChangedVolumes(results) {
@@ -143,7 +143,7 @@ func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult
 }
 
 func (w *podWorker) applyBatchResults(results []ActionResult) {
-	w.record = plan.ApplyResults(w.record, results, w.config.Limits(), w.now)
+	w.podState = plan.ApplyResults(w.podState, results, w.config.Limits(), w.now)
 	for _, r := range results {
 		w.recordEvent(resultEvent(r))
 	}

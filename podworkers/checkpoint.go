@@ -16,21 +16,21 @@ import (
 // flushRetryPeriod is the delay after a failed flush.
 const flushRetryPeriod = 5 * time.Second
 
-// checkpointState tracks what is on disk. The record is buffered in the store (staged) after every sync. To spare flash
+// checkpointState tracks what is on disk. The pod's state is buffered in the store after every sync. To spare flash
 // storage, it is flushed only for probe results and for decisions that a restarted agent could not recover from the
 // runtime.
 type checkpointState struct {
-	record  Record
-	pod     *corev1.Pod // nil before the first flush
-	flushes int         // in flight
-	err     error       // of the last flush
-	retryAt Timestamp
-	// mayHaveStaleRecord means that the disk may still have the record of a deleted pod with this UID, whose sandbox appeared late.
-	mayHaveStaleRecord bool
+	podState Record
+	pod      *corev1.Pod // nil before the first flush
+	flushes  int         // in flight
+	err      error       // of the last flush
+	retryAt  Timestamp
+	// mayHaveStaleState means that the disk may still have the state of a deleted pod with this UID, whose sandbox appeared late.
+	mayHaveStaleState bool
 }
 
-// saveRecord stages the record and, if necessary, flushes it asynchronously.
-func (w *podWorker) saveRecord() {
+// savePodState buffers the pod's state and, if necessary, flushes it asynchronously.
+func (w *podWorker) savePodState() {
 	c := &w.checkpoint
 	switch {
 	case !w.hasUnpersistedDecisions() && !w.hasUnpersistedProbeResults():
@@ -40,20 +40,20 @@ func (w *podWorker) saveRecord() {
 		w.goroutines.Go(func() { _ = flush() }) // applyFlush handles the error
 		return
 	}
-	w.stageRecord()
+	w.bufferPodState()
 }
 
-func (w *podWorker) stageRecord() {
-	if err := w.config.Store.PutRecord(w.pod.UID, w.record); err != nil {
+func (w *podWorker) bufferPodState() {
+	if err := w.config.Store.PutRecord(w.pod.UID, w.podState); err != nil {
 		klog.ErrorS(err, "Cannot store the record of a pod", "pod", klog.KObj(w.pod))
 	}
 }
 
-// prepareFlush stages the record. Another goroutine must call flush, which waits for the disk.
+// prepareFlush buffers the pod's state. Another goroutine must call flush, which waits for the disk.
 func (w *podWorker) prepareFlush() (flush func() error) {
-	w.stageRecord()
+	w.bufferPodState()
 	w.checkpoint.flushes++
-	p, rec := w.pod, w.record
+	p, rec := w.pod, w.podState
 	return func() error {
 		err := w.config.Store.Sync(p.UID)
 		w.updates.complete(func() { w.applyFlush(p, rec, err) })
@@ -65,7 +65,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 	c := &w.checkpoint
 	c.flushes--
 	if err == nil {
-		c.record, c.pod, c.err, c.mayHaveStaleRecord = rec, p, nil, false
+		c.podState, c.pod, c.err, c.mayHaveStaleState = rec, p, nil, false
 		return
 	}
 	if c.err == nil {
@@ -77,7 +77,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 
 // mayActWithoutFlush reports whether an irreversible action may start without a flush.
 func (w *podWorker) mayActWithoutFlush() bool {
-	return !w.hasUnpersistedDecisions() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
+	return !w.hasUnpersistedDecisions() || w.checkpoint.err != nil && proceedsWithoutDisk(w.podState)
 }
 
 // proceedsWithoutDisk reports whether actions run although the flush failed. A full disk must not block termination
@@ -93,13 +93,13 @@ func isIrreversible(a Action) bool {
 }
 
 func (w *podWorker) hasUnpersistedDecisions() bool {
-	return w.checkpoint.mayHaveStaleRecord || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) ||
-		decisionsChanged(w.checkpoint.record, w.record)
+	return w.checkpoint.mayHaveStaleState || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) ||
+		decisionsChanged(w.checkpoint.podState, w.podState)
 }
 
 func (w *podWorker) hasUnpersistedProbeResults() bool {
-	for name, c := range w.record.Containers {
-		if w.checkpoint.record.Containers[name].Probed != c.Probed {
+	for name, c := range w.podState.Containers {
+		if w.checkpoint.podState.Containers[name].Probed != c.Probed {
 			return true
 		}
 	}
@@ -110,15 +110,16 @@ func (w *podWorker) hasUnpersistedProbeResults() bool {
 // changed while the disk was full, so the planner decides again.
 func (w *podWorker) rollBackUnpersistedKillDecisions() {
 	if w.checkpoint.flushes > 0 {
-		return // the flush would write the reverted record, and the decision would count as stored (INV-42)
+		return // the flush would write the reverted state, and the decision would count as stored (invariant INV-42)
 	}
 	started := w.background.started
 	maps.DeleteFunc(started, func(id string, _ bool) bool {
 		_, exists := w.cache.status.ByID(id)
 		return !exists
 	})
-	for name, c := range w.record.Containers {
-		stored, reverted := w.checkpoint.record.Containers[name], false
+	for name, c := range w.podState.Containers {
+		stored, reverted := w.checkpoint.podState.Containers[name], false
+		// Replacing is the ID of a container that is being stopped so that it can be recreated.
 		if id := c.Replacing; id != "" && id == c.Running && id != stored.Replacing && !started[id] {
 			c.Replacing, reverted = stored.Replacing, true
 		}
@@ -127,8 +128,8 @@ func (w *podWorker) rollBackUnpersistedKillDecisions() {
 			c.PreStop, reverted = stored.PreStop, true
 		}
 		if reverted {
-			w.record = w.record.Clone()
-			w.record.SetContainer(name, c)
+			w.podState = w.podState.Clone()
+			w.podState.SetContainer(name, c)
 		}
 	}
 }
@@ -155,7 +156,7 @@ func containerDecisionsChanged(stored, c pod.ContainerRecord) bool {
 		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)
 }
 
-// resizeBegins reports whether r has a new resize target. It must be flushed, because containerd 1.6 does not report a
+// resizeBegins reports whether r has a new resize target (Intent). It must be flushed, because containerd 1.6 does not report a
 // container's resources.
 func resizeBegins(stored, r *pod.AppliedResources) bool {
 	return r != nil && r.Intent != nil && !reflect.DeepEqual(stored, r)

@@ -131,7 +131,7 @@ func (s *podSync) removeContainer(ctx context.Context, a Action) error {
 
 // runHook runs a postStart or preStop hook.
 func (s *podSync) runHook(ctx context.Context, a Action) error {
-	r := HookRequest{Pod: s.pod, ContainerID: a.ID, Address: plan.Address(s.pod, &s.record, s.config.CurrentHostIPs())}
+	r := HookRequest{Pod: s.pod, ContainerID: a.ID, Address: plan.Address(s.pod, &s.podState, s.config.CurrentHostIPs())}
 	if r.Container, _ = pod.Find(&s.pod.Spec, a.Container); r.Container == nil {
 		r.Container = &corev1.Container{Name: a.Container}
 	}

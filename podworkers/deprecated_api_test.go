@@ -64,16 +64,16 @@ func TestDeprecatedAPIRunsAPod(t *testing.T) {
 		b.workers.Each(func(_ types.UID, other *podworkers.Mailbox) { require.Same(b, queue, other) })
 		b.workers.Poke()
 		b.settle()
-		st := b.sink.report(p.UID).Status
+		st := b.sink.lastPublished(p.UID).Status
 		require.Equal(b, "192.0.2.9", st.HostIP)
 		require.Contains(b, st.ContainerStatuses[0].ContainerID, "cri://")
 		require.True(b, st.ContainerStatuses[0].Ready)
-		require.Contains(b, b.sink.take()[0], "in 1s (3s including waiting)")
+		require.Contains(b, b.sink.takeEvents()[0], "in 1s (3s including waiting)")
 
 		queue.PutStop(pod.StopRequest{Delete: true})
 		time.Sleep(time.Minute)
 		require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
-		require.NotNil(b, podworkers.Deletion(b.disk.record(p.UID)))
+		require.NotNil(b, podworkers.Deletion(b.disk.latestState(p.UID)))
 		require.Equal(b, 1, background)
 	})
 }

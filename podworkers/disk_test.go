@@ -18,42 +18,42 @@ func TestDecisionIsFlushedBeforeAction(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(false, 3*time.Second)
+		b.disk.setFlushDelay(3 * time.Second)
 		startedAt := time.Now()
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Second)
 		require.Empty(b, b.stopCalls())
 		time.Sleep(2 * time.Second)
 		require.Equal(b, 3*time.Second, b.callTimes("stop", "main 27s")[0].Sub(startedAt))
-		require.NotNil(b, b.disk.onDisk(p.UID).Stop)
-		require.Equal(b, pod.PhaseTerminating, b.disk.onDisk(p.UID).Phase)
+		require.NotNil(b, b.disk.flushedState(p.UID).Stop)
+		require.Equal(b, pod.PhaseTerminating, b.disk.flushedState(p.UID).Phase)
 	})
 	withWorkers(t, func(b *fixture) { // an exit is flushed before the replacement starts, but creating it need not wait
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(false, 3*time.Second)
+		b.disk.setFlushDelay(3 * time.Second)
 		exitedAt := time.Now()
 		b.exit(p.UID, "main", 4)
 		b.sendStatus(queue, p)
 		time.Sleep(5 * time.Second)
 		require.InDelta(b, 0, b.callTimes("create")[1].Sub(exitedAt).Seconds(), 0.1)
 		require.InDelta(b, 3, b.callTimes("start")[1].Sub(exitedAt).Seconds(), 0.1)
-		require.EqualValues(b, 4, b.disk.onDisk(p.UID).Containers["main"].Exit.ExitCode)
+		require.EqualValues(b, 4, b.disk.flushedState(p.UID).Containers["main"].Exit.ExitCode)
 	})
 }
 
-// Recoverable state is staged, but starting a pod neither triggers nor waits for a flush.
+// Recoverable state is buffered, but starting a pod neither triggers nor waits for a flush.
 func TestStartDoesNotWaitForFlush(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
-		b.disk.set(false, time.Minute)
+		b.disk.setFlushDelay(time.Minute)
 		p := newPod("p")
 		b.start(p)
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		time.Sleep(3 * time.Minute)
 		require.Zero(b, b.disk.flushCount())
-		require.EqualValues(b, 1, b.disk.record(p.UID).Containers["main"].Attempts)
+		require.EqualValues(b, 1, b.disk.latestState(p.UID).Containers["main"].Attempts)
 	})
 }
 
@@ -65,7 +65,7 @@ func TestCheckpointBeforeStart(t *testing.T) {
 	withSidecar.Spec.Containers = append(withSidecar.Spec.Containers, injected("mesh", "info"))
 	for _, p := range []*corev1.Pod{clusterPod, withSidecar} {
 		withWorkers(t, func(b *fixture) {
-			b.disk.set(false, 3*time.Second)
+			b.disk.setFlushDelay(3 * time.Second)
 			started := time.Now()
 			queue := b.start(p)
 			time.Sleep(time.Minute)
@@ -94,7 +94,7 @@ func TestConcurrentFlushes(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(false, 10*time.Second)
+		b.disk.setFlushDelay(10 * time.Second)
 		b.exit(p.UID, "main", 1)
 		b.sendStatus(queue, p)
 		b.settle() // the exit is being flushed
@@ -103,7 +103,7 @@ func TestConcurrentFlushes(t *testing.T) {
 		require.Equal(b, 1, b.callCount("start"))
 		time.Sleep(time.Minute)
 		require.Len(b, b.sink.finishedPods(), 1)
-		require.NotNil(b, b.disk.onDisk(p.UID).Stop, "the latest record wins")
+		require.NotNil(b, b.disk.flushedState(p.UID).Stop, "the latest record wins")
 	})
 }
 
@@ -114,7 +114,7 @@ func TestFullDiskBlocksRestarts(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(true, 0)
+		b.disk.setFull(true)
 		b.exit(p.UID, "main", 1)
 		b.sendStatus(queue, p)
 		before := b.disk.flushCount()
@@ -128,12 +128,12 @@ func TestFullDiskBlocksRestarts(t *testing.T) {
 		require.LessOrEqual(b, b.disk.flushCount()-before, 126, "updates do not shorten the retry delay")
 		require.Equal(b, 1, b.callCount("start"))
 		require.LessOrEqual(b, b.callCount("create"), 2, "the replacement is created only once")
-		b.disk.set(false, 0)
+		b.disk.setFull(false)
 		time.Sleep(6 * time.Second)
 		require.Equal(b, 2, b.callCount("start"))
 		require.Equal(b, 2, b.callCount("create"))
 		require.Equal(b, "running", b.states(p.UID)["main"])
-		require.NotNil(b, b.disk.record(p.UID).Containers["main"].Exit)
+		require.NotNil(b, b.disk.latestState(p.UID).Containers["main"].Exit)
 	})
 }
 
@@ -143,7 +143,7 @@ func TestFullDiskAllowsTermination(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(true, 0)
+		b.disk.setFull(true)
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.stopCalls())
@@ -158,7 +158,7 @@ func TestFullDiskWhileIdle(t *testing.T) {
 		p.Spec.RestartPolicy = "Never"
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(true, 0)
+		b.disk.setFull(true)
 		b.exit(p.UID, "main", 1)
 		b.sendStatus(queue, p)
 		b.settle()
@@ -166,12 +166,12 @@ func TestFullDiskWhileIdle(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		require.Equal(b, calls, b.totalCalls())
 		require.InDelta(b, 120, b.disk.flushCount()-writes, 5)
-		b.disk.set(false, 0)
+		b.disk.setFull(false)
 		time.Sleep(10 * time.Second)
 		writes = b.disk.flushCount()
 		time.Sleep(time.Hour)
 		require.Equal(b, writes, b.disk.flushCount())
-		require.NotNil(b, b.disk.onDisk(p.UID).Containers["main"].Exit)
+		require.NotNil(b, b.disk.flushedState(p.UID).Containers["main"].Exit)
 	})
 }
 
@@ -181,7 +181,7 @@ func TestFinishedWaitsForTheDisk(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(false, 5*time.Second)
+		b.disk.setFlushDelay(5 * time.Second)
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		deadline := time.Now().Add(5 * time.Minute)
 		for len(b.sink.finishedPods()) == 0 && time.Now().Before(deadline) {
@@ -207,7 +207,7 @@ func TestShutdownStoresResults(t *testing.T) {
 		b.start(p)
 		b.settle()
 		b.shutdown()
-		rec := b.disk.record(p.UID)
+		rec := b.disk.latestState(p.UID)
 		require.EqualValues(b, 1, rec.Containers["main"].Attempts)
 		b.restart()
 		b.resume(p, rec)
@@ -227,27 +227,27 @@ func TestStopStoresThePendingUpdate(t *testing.T) {
 			queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		}()
 		b.shutdown()
-		require.NotNil(b, b.disk.record(p.UID).Stop)
+		require.NotNil(b, b.disk.latestState(p.UID).Stop)
 	})
 }
 
-// INV-42: a flush writes the latest staged record, so a sync during the flush must not revert the decision.
+// INV-42: a flush writes the latest buffered pod state, so a sync during the flush must not revert the decision.
 func TestSyncDuringFlushKeepsDecision(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.disk.set(false, 5*time.Second)
+		b.disk.setFlushDelay(5 * time.Second)
 		updated := p.DeepCopy()
 		updated.Spec.Containers[0].Image = "main:2"
 		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
-		replacing := b.disk.record(p.UID).Containers["main"].Replacing
+		replacing := b.disk.latestState(p.UID).Containers["main"].Replacing
 		require.NotEmpty(b, replacing)
 
 		b.locked(func() { b.delay["inspect"] = time.Second })
-		queue.AddRelisted(pod.Observation{TakenAt: time.Now()}) // invalidates the cached status
+		queue.AddRelisted(podworkers.PodStatus{TakenAt: time.Now()}) // invalidates the cached status
 		b.settle()
-		require.Equal(b, replacing, b.disk.record(p.UID).Containers["main"].Replacing)
+		require.Equal(b, replacing, b.disk.latestState(p.UID).Containers["main"].Replacing)
 	})
 }

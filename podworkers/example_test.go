@@ -51,7 +51,7 @@ func Example() {
 			workers.HandlePLEG(generator.Changes())
 		case <-syncCh:
 			workers.Resync()
-		case <-workers.ReportsReady():
+		case <-workers.ReportsReady(): // there are pod status updates
 			reports, finished := workers.TakeReports()
 			for _, r := range reports {
 				if editWhenReady(web, r.Status.ContainerStatuses[0]) {

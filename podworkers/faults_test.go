@@ -27,9 +27,9 @@ func TestRestartBackoff(t *testing.T) {
 		started := b.callTimes("start")
 		time.Sleep(time.Until(started[len(started)-1].Add(299 * time.Second)))
 		require.Equal(b, calls, b.totalCalls(), "no polling")
-		require.Equal(b, "CrashLoopBackOff", b.sink.report(p.UID).Waits[0].Reason)
+		require.Equal(b, "CrashLoopBackOff", b.sink.waitingReasons(p.UID)[0].Reason)
 		n := 0
-		for _, e := range b.sink.take() {
+		for _, e := range b.sink.takeEvents() {
 			if e == "Warning BackOff main: Back-off restarting failed container main in pod shop/p" {
 				n++
 			}
@@ -38,7 +38,7 @@ func TestRestartBackoff(t *testing.T) {
 	})
 }
 
-// Neither an agent restart nor an update changes a pending back-off (INV-14).
+// Neither an agent restart nor an update changes a pending back-off (invariant INV-14).
 func TestBackoffSurvivesAgentRestart(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.crashes["main"] = 1
@@ -53,7 +53,7 @@ func TestBackoffSurvivesAgentRestart(t *testing.T) {
 		b.shutdown()
 		time.Sleep(10 * time.Second)
 		b.restart()
-		b.resume(p, b.disk.record(p.UID))
+		b.resume(p, b.disk.latestState(p.UID))
 		time.Sleep(90 * time.Second)
 		require.Equal(b, []int{0, 10, 20, 40, 80}, intervals(b.callTimes("start")))
 	})
@@ -115,7 +115,7 @@ func TestFailedInspections(t *testing.T) {
 	})
 }
 
-// A hung inspection times out and does not delay other pods (INV-23).
+// A hung inspection times out and does not delay other pods (invariant INV-23).
 func TestHungInspection(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p, q := newPod("stuck"), newPod("fine")
@@ -161,7 +161,7 @@ func TestRetriesAreNotSlowed(t *testing.T) {
 	})
 }
 
-// A call that took effect is not repeated if its response is lost (INV-1).
+// A call that took effect is not repeated if its response is lost (invariant INV-1).
 func TestLostReply(t *testing.T) {
 	for op, rpc := range map[string]string{"create-sandbox": "RunPodSandbox", "create": "CreateContainer", "start": "StartContainer"} {
 		withWorkers(t, func(b *fixture) {
@@ -175,7 +175,7 @@ func TestLostReply(t *testing.T) {
 	}
 }
 
-// A liveness failure restarts only the container instance that was probed (INV-10).
+// A liveness failure restarts only the container instance that was probed (invariant INV-10).
 func TestLivenessFailure(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		c := container("main")
@@ -191,7 +191,7 @@ func TestLivenessFailure(t *testing.T) {
 		b.settle()
 		require.Equal(b, []string{"main 7s"}, b.stopCalls())
 		require.Equal(b, 2, b.callCount("start"))
-		require.Contains(b, b.sink.take(), "Normal Killing main: Container main failed liveness probe, will be restarted")
+		require.Contains(b, b.sink.takeEvents(), "Normal Killing main: Container main failed liveness probe, will be restarted")
 	})
 }
 
@@ -201,7 +201,7 @@ func TestSandboxGone(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.sink.take()
+		b.sink.takeEvents()
 		require.NoError(b, b.cri.KillSandbox(b.podStatus(p.UID).Sandboxes[0].ID))
 		b.exit(p.UID, "main", 137)
 		b.sendStatus(queue, p)
@@ -209,7 +209,7 @@ func TestSandboxGone(t *testing.T) {
 		require.Equal(b, "running", b.states(p.UID)["main"])
 		require.Equal(b, 1, b.callCount("stop-sandbox", "sandbox-0"))
 		n := 0
-		for _, e := range b.sink.take() {
+		for _, e := range b.sink.takeEvents() {
 			if e == "Normal SandboxChanged : Pod sandbox changed, it will be killed and re-created: it is no longer ready." {
 				n++
 			}

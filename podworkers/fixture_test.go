@@ -58,7 +58,7 @@ func withWorkers(t *testing.T, test func(b *fixture)) {
 func newFixture(t *testing.T, m *testRuntime) *fixture {
 	t.Helper()
 	b := &fixture{
-		TB: t, testRuntime: m, disk: &disk{staged: map[types.UID]pod.Record{}, records: map[types.UID]pod.Record{}}, sink: &sink{startedAt: time.Now(), reports: map[types.UID]podworkers.Report{}},
+		TB: t, testRuntime: m, disk: &disk{buffered: map[types.UID]pod.Record{}, flushed: map[types.UID]pod.Record{}}, sink: &sink{startedAt: time.Now(), reports: map[types.UID]podworkers.Report{}},
 		ports: &ports{holders: map[int32]types.UID{}}, volumes: &volumes{}, prober: &prober{calls: map[types.UID][][]pod.ProbeTarget{}}, startedAt: time.Now(),
 	}
 	b.config = podworkers.Config{
@@ -88,7 +88,7 @@ func (b *fixture) now() pod.Timestamp {
 func (b *fixture) start(p *corev1.Pod) *podworkers.UpdateQueue { return b.resume(p, pod.Record{}) }
 
 func (b *fixture) resume(p *corev1.Pod, rec pod.Record) *podworkers.UpdateQueue {
-	b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
+	b.workers.StartWorker(p, pod.SpecHash(p), rec, podworkers.PodStatus{})
 	return b.workers.Queue(p.UID)
 }
 
@@ -122,12 +122,12 @@ func newPod(name string, containers ...corev1.Container) *corev1.Pod {
 
 // disk is a store that can be full or slow.
 type disk struct {
-	mu      sync.Mutex // guards the fields below
-	staged  map[types.UID]pod.Record
-	records map[types.UID]pod.Record
-	writes  []time.Time // the start of each Sync
-	full    bool
-	delay   time.Duration
+	mu       sync.Mutex // guards the fields below
+	buffered map[types.UID]pod.Record
+	flushed  map[types.UID]pod.Record
+	writes   []time.Time // the start of each Sync
+	full     bool
+	delay    time.Duration
 }
 
 var errFull = errors.New("no space left")
@@ -135,13 +135,13 @@ var errFull = errors.New("no space left")
 func (d *disk) PutRecord(uid types.UID, rec pod.Record) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.staged[uid] = rec
+	d.buffered[uid] = rec
 	return nil
 }
 
 func (d *disk) Sync(uid types.UID) error {
 	d.mu.Lock()
-	rec := d.staged[uid]
+	rec := d.buffered[uid]
 	d.writes = append(d.writes, time.Now())
 	delay := d.delay
 	d.mu.Unlock()
@@ -151,28 +151,34 @@ func (d *disk) Sync(uid types.UID) error {
 	if d.full {
 		return errFull
 	}
-	d.records[uid] = rec
+	d.flushed[uid] = rec
 	return nil
 }
 
-func (d *disk) set(full bool, delay time.Duration) {
+func (d *disk) setFull(full bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.full, d.delay = full, delay
+	d.full = full
 }
 
-// record returns the latest staged record, which survives a clean shutdown.
-func (d *disk) record(uid types.UID) pod.Record {
+func (d *disk) setFlushDelay(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.staged[uid]
+	d.delay = delay
 }
 
-// onDisk returns the latest flushed record, which survives a crash.
-func (d *disk) onDisk(uid types.UID) pod.Record {
+// latestState returns the latest buffered pod state, which survives a clean shutdown.
+func (d *disk) latestState(uid types.UID) pod.Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.records[uid]
+	return d.buffered[uid]
+}
+
+// flushedState returns the latest flushed pod state, which survives a crash.
+func (d *disk) flushedState(uid types.UID) pod.Record {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.flushed[uid]
 }
 
 func (d *disk) flushCount() int {
@@ -211,11 +217,13 @@ func (s *sink) Finished(p *corev1.Pod) {
 	s.finished = append(s.finished, p.UID)
 }
 
-func (s *sink) report(uid types.UID) podworkers.Report {
+func (s *sink) lastPublished(uid types.UID) podworkers.Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reports[uid]
 }
+
+func (s *sink) waitingReasons(uid types.UID) []pod.Wait { return s.lastPublished(uid).Waits }
 
 func (s *sink) finishedPods() []types.UID {
 	s.mu.Lock()
@@ -223,8 +231,8 @@ func (s *sink) finishedPods() []types.UID {
 	return s.finished
 }
 
-// take returns and clears the recorded events.
-func (s *sink) take() []string {
+// takeEvents returns and clears the recorded events.
+func (s *sink) takeEvents() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.events
@@ -321,9 +329,9 @@ func (r *prober) Set(p *corev1.Pod, targets []pod.ProbeTarget, _ probes.Inbox) {
 	r.calls[p.UID] = append(r.calls[p.UID], targets)
 }
 
-// take returns and clears a pod's calls. Each target is formatted as "kind container lastResult", followed by
+// takeCalls returns and clears a pod's calls. Each target is formatted as "kind container lastResult", followed by
 // "inherited" if a previous agent started the container.
-func (r *prober) take(uid types.UID) []string {
+func (r *prober) takeCalls(uid types.UID) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []string

@@ -49,19 +49,19 @@ func TestIdleWorkerHasNoGoroutine(t *testing.T) {
 
 			b.exit(p.UID, "main", 0)
 			b.sendStatus(queue, p)
-			require.Equal(b, corev1.PodSucceeded, b.sink.report(p.UID).Status.Phase)
+			require.Equal(b, corev1.PodSucceeded, b.sink.lastPublished(p.UID).Status.Phase)
 			require.Zero(b, syncs(b.workers.ResyncActive))
 			require.Positive(b, syncs(b.workers.Resync))
 
 			started := scheduler.started.Load()
 			queue.AddRelisted(b.podStatus(p.UID))
 			require.Equal(b, started, scheduler.started.Load(), "the relist shows nothing new")
-			require.Positive(b, syncs(func() { queue.AddRelisted(pod.Observation{TakenAt: time.Now()}) }))
+			require.Positive(b, syncs(func() { queue.AddRelisted(podworkers.PodStatus{TakenAt: time.Now()}) }))
 
 			labeled := p.DeepCopy()
 			labeled.Labels = map[string]string{"a": "b"}
 			syncs(func() { queue.Add(podworkers.Update{Pod: labeled}) })
-			require.Same(b, labeled, b.sink.report(p.UID).Pod)
+			require.Same(b, labeled, b.sink.lastPublished(p.UID).Pod)
 
 			syncs(func() { queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}}) })
 			require.Zero(b, syncs(b.workers.Resync))
@@ -78,7 +78,7 @@ func TestUpdateAfterStopIsIgnored(t *testing.T) {
 		b.workers.Stop(b.Context())
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
-		require.Nil(b, b.disk.staged[p.UID].Stop, "the store may be closed")
+		require.Nil(b, b.disk.buffered[p.UID].Stop, "the store may be closed")
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 	})
 }

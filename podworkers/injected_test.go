@@ -42,7 +42,7 @@ func TestInjected(t *testing.T) {
 		setUps := b.volumes.setUps
 		require.Equal(b, []string{"pull mesh:1", "create mesh", "start mesh"}, after(with("certificates", injected("mesh", "info"))))
 		require.Equal(b, setUps+1, b.volumes.setUps, "the sidecar's volume must be set up")
-		require.Len(b, b.sink.report(p.UID).Status.ContainerStatuses, 2)
+		require.Len(b, b.sink.lastPublished(p.UID).Status.ContainerStatuses, 2)
 
 		require.Empty(b, after(with("certificates", injected("mesh", "info"))))
 		debug := with("certificates", injected("mesh", "debug"))
@@ -54,12 +54,12 @@ func TestInjected(t *testing.T) {
 		b.settle()
 		b.shutdown()
 		b.restart()
-		queue = b.resume(with("certificates", injected("mesh", "trace")), b.disk.record(p.UID))
+		queue = b.resume(with("certificates", injected("mesh", "trace")), b.disk.latestState(p.UID))
 		b.sendStatus(queue, p)
 		time.Sleep(10 * time.Second)
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running", "mesh": "running"}, b.states(p.UID))
-		mesh := b.sink.report(p.UID).Status.ContainerStatuses[1]
+		mesh := b.sink.lastPublished(p.UID).Status.ContainerStatuses[1]
 		require.EqualValues(b, 2, mesh.RestartCount)
 
 		before := len(b.ops())
@@ -70,7 +70,7 @@ func TestInjected(t *testing.T) {
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		require.Len(b, b.podStatus(p.UID).Sandboxes, 1)
 		require.Len(b, b.podStatus(p.UID).Containers, 1)
-		require.Equal(b, pod.ContainerRecord{Attempts: 3}, b.disk.record(p.UID).Containers["mesh"])
-		require.EqualValues(b, 0, b.sink.report(p.UID).Status.ContainerStatuses[0].RestartCount)
+		require.Equal(b, pod.ContainerRecord{Attempts: 3}, b.disk.latestState(p.UID).Containers["mesh"])
+		require.EqualValues(b, 0, b.sink.lastPublished(p.UID).Status.ContainerStatuses[0].RestartCount)
 	})
 }

@@ -37,15 +37,15 @@ func TestPodLifecycle(t *testing.T) {
 			`Normal Pulled side: Successfully pulled image "side:1" in 0s (0s including waiting). Image size: 4096 bytes.`,
 			"Normal Created main: Container created", "Normal Created side: Container created",
 			"Normal Started main: Container started", "Normal Started side: Container started",
-		}, b.sink.take())
-		require.Equal(b, corev1.PodRunning, b.sink.report(p.UID).Status.Phase)
-		require.Empty(b, b.sink.report(p.UID).Waits)
+		}, b.sink.takeEvents())
+		require.Equal(b, corev1.PodRunning, b.sink.lastPublished(p.UID).Status.Phase)
+		require.Empty(b, b.sink.waitingReasons(p.UID))
 
 		before := len(b.ops())
 		b.exitDelay["main"], b.exitDelay["side"] = 2*time.Second, 5*time.Second
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
-		require.EqualValues(b, 30, b.sink.report(p.UID).Deletion.GraceSeconds)
+		require.EqualValues(b, 30, b.sink.lastPublished(p.UID).Deletion.GraceSeconds)
 		time.Sleep(10 * time.Second)
 		b.settle()
 		require.ElementsMatch(b, []string{
@@ -53,10 +53,10 @@ func TestPodLifecycle(t *testing.T) {
 		}, b.ops()[before:])
 		require.ElementsMatch(b, []string{
 			"Normal Killing main: Stopping container main", "Normal Killing side: Stopping container side",
-		}, b.sink.take())
+		}, b.sink.takeEvents())
 		require.Equal(b, []types.UID{p.UID}, b.volumes.tornDown)
 		require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
-		require.Equal(b, pod.PhaseTerminated, b.disk.record(p.UID).Phase, "the last stored phase before removal")
+		require.Equal(b, pod.PhaseTerminated, b.disk.latestState(p.UID).Phase, "the last stored phase before removal")
 		require.Empty(b, b.podStatus(p.UID).Sandboxes)
 	})
 }
@@ -108,7 +108,7 @@ func TestUpdatesAreCoalesced(t *testing.T) {
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = fmt.Sprint("main:", i)
 			queue.Add(podworkers.Update{Pod: next})
-			queue.Add(podworkers.Update{Status: &pod.Observation{TakenAt: b.startedAt.Add(time.Duration(i))}})
+			queue.Add(podworkers.Update{Status: &podworkers.PodStatus{TakenAt: b.startedAt.Add(time.Duration(i))}})
 			queue.Add(podworkers.Update{})
 		}
 		time.Sleep(20 * time.Second)
@@ -122,7 +122,7 @@ func TestUpdatesAreCoalesced(t *testing.T) {
 }
 
 // A PLEG inspection that overlaps the worker's may be newer although it started earlier. The worker inspects once more,
-// but only if the two differ (INV-22).
+// but only if the two differ (invariant INV-22).
 func TestOverlappingInspections(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.delay["inspect"] = time.Second
@@ -132,7 +132,7 @@ func TestOverlappingInspections(t *testing.T) {
 		b.settle()
 		inspections := b.callTimes("inspect")
 		startedAt := inspections[len(inspections)-1]
-		overlapping := func() pod.Observation {
+		overlapping := func() podworkers.PodStatus {
 			o := b.podStatus(p.UID)
 			o.TakenAt, o.DoneAt = startedAt.Add(-time.Millisecond), startedAt.Add(2*time.Second)
 			return o
@@ -180,8 +180,8 @@ func TestRelistCatchesMissedEvent(t *testing.T) {
 	})
 }
 
-// A status that predates the end of the last batch must not cause a duplicate start (INV-13).
-func TestStaleObservation(t *testing.T) {
+// A status that predates the end of the last batch must not cause a duplicate start (invariant INV-13).
+func TestStaleRuntimeStatus(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("web")
 		stale := b.podStatus(p.UID)
@@ -217,7 +217,7 @@ func TestRunsToCompletion(t *testing.T) {
 			b.volumes.messages = map[string]string{"main0": "all counted"}
 			queue := b.start(p)
 			b.settle()
-			r := b.sink.report(p.UID)
+			r := b.sink.lastPublished(p.UID)
 			require.Equal(b, phase, r.Status.Phase)
 			require.Equal(b, "all counted", r.Status.ContainerStatuses[0].State.Terminated.Message)
 			require.Nil(b, r.Deletion)
@@ -237,7 +237,7 @@ func TestRunsToCompletion(t *testing.T) {
 	}
 }
 
-// A worker that resumes a running pod from its record takes no action (INV-7).
+// A worker that resumes a running pod from its record takes no action (invariant INV-7).
 func TestResume(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("web")
@@ -245,7 +245,7 @@ func TestResume(t *testing.T) {
 		b.crashes["first"] = 0
 		queue := b.start(p)
 		b.settle()
-		rec := b.disk.record(p.UID)
+		rec := b.disk.latestState(p.UID)
 		require.Equal(b, b.podStatus(p.UID).Sandboxes[0].ID, rec.Initialized.SandboxID)
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
@@ -256,16 +256,16 @@ func TestResume(t *testing.T) {
 		b.start(q)
 		b.settle()
 		b.shutdown()
-		rec = b.disk.record(q.UID)
+		rec = b.disk.latestState(q.UID)
 		ops := len(b.ops())
-		b.sink.take()
+		b.sink.takeEvents()
 		require.NoError(b, b.client.RemoveContainer(b.Context(), b.containerID(q.UID, "first"))) // garbage collected
 		b.restart()
 		b.resume(q, rec)
 		b.settle()
 		require.Empty(b, b.ops()[ops:])
-		require.Empty(b, b.sink.take())
-		require.Equal(b, corev1.PodRunning, b.sink.report(q.UID).Status.Phase)
+		require.Empty(b, b.sink.takeEvents())
+		require.Equal(b, corev1.PodRunning, b.sink.lastPublished(q.UID).Status.Phase)
 	})
 }
 
@@ -340,20 +340,20 @@ func TestFailureEvents(t *testing.T) {
 			p := newPod("web")
 			b.start(p)
 			b.settle()
-			got := b.sink.take()
+			got := b.sink.takeEvents()
 			require.Contains(b, got, c.want)
 			require.Len(b, warnings(got), 1)
 			time.Sleep(time.Minute)
 			b.settle()
 			require.Equal(b, "running", b.states(p.UID)["main"], c.want)
-			require.Empty(b, warnings(b.sink.take()))
+			require.Empty(b, warnings(b.sink.takeEvents()))
 		})
 	}
 	withWorkers(t, func(b *fixture) {
 		b.volumes.fails = []error{errors.New("no such volume")}
 		b.start(newPod("web"))
 		b.settle()
-		require.Contains(b, b.sink.take(), "Warning FailedMount : no such volume")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedMount : no such volume")
 		time.Sleep(time.Minute)
 		b.settle()
 		require.Equal(b, 2, b.volumes.setUps)
@@ -381,8 +381,8 @@ func TestHostPorts(t *testing.T) {
 		b.start(second)
 		b.settle()
 		require.Zero(b, b.callCount("create-sandbox", "second"))
-		require.Contains(b, b.sink.take(), "Warning FailedCreatePodSandBox : cannot use port 8080: uid-first has it")
-		why := b.sink.report(second.UID).Waits
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedCreatePodSandBox : cannot use port 8080: uid-first has it")
+		why := b.sink.waitingReasons(second.UID)
 		require.Contains(b, why, pod.Wait{Reason: "HostPortConflict", Message: "cannot use port 8080: uid-first has it"})
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Minute)

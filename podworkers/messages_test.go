@@ -21,7 +21,7 @@ func TestTerminationMessages(t *testing.T) {
 		b.exit(p.UID, "main", 1)
 		queue.Add(podworkers.Update{Status: new(b.podStatus(p.UID))})
 		b.settle()
-		require.Equal(b, "first", b.disk.record(p.UID).Containers["main"].Exit.Message)
+		require.Equal(b, "first", b.disk.latestState(p.UID).Containers["main"].Exit.Message)
 		require.Equal(b, []string{firstID}, b.volumes.messageReads)
 
 		// Restart the agent with both attempts exited.
@@ -34,17 +34,17 @@ func TestTerminationMessages(t *testing.T) {
 				}
 			}
 		})
-		rec := b.disk.record(p.UID)
+		rec := b.disk.latestState(p.UID)
 		b.shutdown()
 		b.restart()
-		b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
+		b.workers.StartWorker(p, pod.SpecHash(p), rec, podworkers.PodStatus{})
 		b.settle()
 		time.Sleep(time.Minute)
-		cr := b.disk.record(p.UID).Containers["main"]
+		cr := b.disk.latestState(p.UID).Containers["main"]
 		require.Equal(b, "killed: second", cr.Exit.Message)
 		require.Equal(b, "first", cr.Previous.Message)
 		require.Equal(b, []string{firstID, secondID}, b.volumes.messageReads)
-		st := b.sink.report(p.UID).Status.ContainerStatuses[0]
+		st := b.sink.lastPublished(p.UID).Status.ContainerStatuses[0]
 		require.NotNil(b, st.State.Running)
 		require.Equal(b, "killed: second", st.LastTerminationState.Terminated.Message)
 	})

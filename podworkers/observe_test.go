@@ -28,7 +28,7 @@ type traced struct {
 	batches []any // guarded by mu
 }
 
-func (m *traced) Inspect(ctx context.Context, uid types.UID) (pod.Observation, error) {
+func (m *traced) Inspect(ctx context.Context, uid types.UID) (podworkers.PodStatus, error) {
 	m.mu.Lock()
 	m.batches = append(m.batches, ctx.Value(traceKey{}))
 	m.mu.Unlock()
@@ -70,7 +70,7 @@ func TestOnBatch(t *testing.T) {
 		queue := b.start(p)
 		time.Sleep(time.Minute)
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
-		r := b.sink.report(p.UID)
+		r := b.sink.lastPublished(p.UID)
 		require.Equal(b, pod.StateRunning, r.Observed.Containers[0].State)
 		require.EqualValues(b, 1, r.Record.Containers["main"].Attempts)
 		require.NotNil(b, r.Record.Status)

@@ -24,8 +24,8 @@ import (
 // and the images of normal and sidecar containers change in place; any other change is an error and needs a new UID.
 //
 // It performs no admission: the caller decides whether the pod fits the node and whether its name is free.
-func (w *Workers) UpdatePod(declared *corev1.Pod) error {
-	in := pod.Instance{Submitted: declared.DeepCopy(), Pod: apis.Default(declared)}
+func (w *Workers) UpdatePod(submitted *corev1.Pod) error {
+	in := pod.Instance{Submitted: submitted.DeepCopy(), Pod: apis.Default(submitted)}
 	if err := w.updatePod(in); err != nil {
 		return fmt.Errorf("cannot update pod %s: %w", pod.KeyOf(in.Pod), err)
 	}
@@ -46,7 +46,7 @@ func (w *Workers) updatePod(in pod.Instance) error {
 		w.Dispatch(in.UID(), Update{Stop: deletion})
 		return file.PutSpecs(pod.Instance{Submitted: in.Submitted, Pod: entry.pod})
 	case deletion != nil: // it may still run after the state file was lost
-	case entry != nil && !entry.deleted && equality.Semantic.DeepEqual(entry.declared, in.Submitted):
+	case entry != nil && !entry.deleted && equality.Semantic.DeepEqual(entry.submitted, in.Submitted):
 		return nil // an update would end the pod's back-off
 	default:
 		if err := cmp.Or(w.validatePod(in.Pod), validateUpdate(entry, in.Submitted)); err != nil {
@@ -60,10 +60,10 @@ func (w *Workers) updatePod(in pod.Instance) error {
 		}
 		return err
 	}
-	if err := file.PutSpecs(in); err != nil { // the worker owns the record
+	if err := file.PutSpecs(in); err != nil { // the worker owns the pod's state
 		return err
 	}
-	entry.declared = in.Submitted
+	entry.submitted = in.Submitted
 	w.Dispatch(in.UID(), Update{Pod: in.Pod})
 	return nil
 }
@@ -100,12 +100,12 @@ func (w *Workers) validatePod(p *corev1.Pod) error {
 	return nil
 }
 
-func validateUpdate(current *podEntry, declared *corev1.Pod) error {
+func validateUpdate(current *podEntry, submitted *corev1.Pod) error {
 	switch {
 	case current == nil:
 	case current.deleted:
 		return errors.New("it is being deleted")
-	case specdiff.Classify(current.declared, declared) == specdiff.Replace:
+	case specdiff.Classify(current.submitted, submitted) == specdiff.Replace:
 		return errors.New("spec: the change cannot be applied in place; delete the pod and create one with a new UID")
 	}
 	return nil
@@ -133,5 +133,5 @@ func (w *Workers) startInstance(in pod.Instance) {
 		in.Record = plan.RequestStop(in.Record, in.Pod, *deletion, w.config().Now())
 	}
 	w.StartWorker(in.Pod, pod.SpecHash(in.Submitted), in.Record, PodStatus{})
-	w.pods[in.UID()].declared = in.Submitted
+	w.pods[in.UID()].submitted = in.Submitted
 }

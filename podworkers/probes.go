@@ -28,13 +28,13 @@ func newProbeState(rec Record) probeState {
 // applyProbeResults records results for the next sync.
 func (w *podWorker) applyProbeResults(results map[string]pod.ProbeResults) {
 	for _, id := range slices.Sorted(maps.Keys(results)) {
-		w.record = plan.ApplyProbeResults(w.record, w.cache.status, results[id])
+		w.podState = plan.ApplyProbeResults(w.podState, w.cache.status, results[id])
 	}
 }
 
 func (w *podWorker) syncProbes() {
 	w.setProbes(plan.Probes(plan.ProbeInput{
-		Pod: w.pod, Observed: w.lastSync.status, Record: w.record, HostIPs: w.config.CurrentHostIPs(), Now: w.now,
+		Pod: w.pod, Observed: w.lastSync.status, Record: w.podState, HostIPs: w.config.CurrentHostIPs(), Now: w.now,
 	}))
 }
 

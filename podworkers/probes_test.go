@@ -20,7 +20,7 @@ func probed(name string) corev1.Container {
 
 func ready(b *fixture, p *corev1.Pod, name string) bool {
 	b.Helper()
-	for _, s := range b.sink.report(p.UID).Status.ContainerStatuses {
+	for _, s := range b.sink.lastPublished(p.UID).Status.ContainerStatuses {
 		if s.Name == name {
 			return s.Ready
 		}
@@ -35,20 +35,20 @@ func TestProbeLifecycle(t *testing.T) {
 		p := newPod("p", probed("main"))
 		queue := b.start(p)
 		b.settle()
-		require.Equal(b, []string{"Startup main none"}, b.prober.take(p.UID))
+		require.Equal(b, []string{"Startup main none"}, b.prober.takeCalls(p.UID))
 		first := b.podStatus(p.UID).Containers[0].ID
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed})
 		b.settle()
-		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.take(p.UID))
+		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.takeCalls(p.UID))
 		require.False(b, ready(b, p, "main"))
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"))
-		require.Empty(b, b.prober.take(p.UID), "the probes keep running")
+		require.Empty(b, b.prober.takeCalls(p.UID), "the probes keep running")
 
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Liveness: pod.Failed})
 		b.settle()
-		require.Equal(b, []string{"Readiness main passed", "", "Startup main none"}, b.prober.take(p.UID),
+		require.Equal(b, []string{"Readiness main passed", "", "Startup main none"}, b.prober.takeCalls(p.UID),
 			"the targets during the stop, after the exit and after the restart")
 		second := b.podStatus(p.UID).Containers[0].ID
 		require.NotEqual(b, first, second)
@@ -58,16 +58,16 @@ func TestProbeLifecycle(t *testing.T) {
 
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: second, Startup: pod.Passed, Readiness: pod.Passed})
 		b.settle()
-		b.prober.take(p.UID)
+		b.prober.takeCalls(p.UID)
 		b.exitDelay["main"] = 20 * time.Second
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
-		require.Equal(b, []string{"Readiness main passed"}, b.prober.take(p.UID))
+		require.Equal(b, []string{"Readiness main passed"}, b.prober.takeCalls(p.UID))
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: second, Readiness: pod.Failed})
 		b.settle()
 		require.False(b, ready(b, p, "main"), "readiness is reported during the stop")
 		time.Sleep(time.Minute)
-		require.Equal(b, []string{""}, b.prober.take(p.UID))
+		require.Equal(b, []string{""}, b.prober.takeCalls(p.UID))
 	})
 }
 
@@ -87,20 +87,20 @@ func TestProbeResultDuringStop(t *testing.T) {
 		queue.Add(podworkers.Update{Pod: updated})
 		b.settle()
 		require.Equal(b, []string{"side 30s"}, b.stopCalls())
-		b.prober.take(p.UID)
+		b.prober.takeCalls(p.UID)
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
 		b.settle()
-		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.take(p.UID))
+		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.takeCalls(p.UID))
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"))
-		require.Equal(b, pod.Passed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "the result is stored immediately")
+		require.Equal(b, pod.Passed, b.disk.latestState(p.UID).Containers["main"].Probed.Readiness, "the result is stored immediately")
 		time.Sleep(time.Minute)
 	})
 }
 
 // Probe results survive an agent restart: readiness is unchanged from the first report, and the startup probe is not
-// repeated (INV-10).
+// repeated (invariant INV-10).
 func TestProbeResultsSurviveRestart(t *testing.T) {
 	for _, readiness := range []pod.ProbeResult{pod.Passed, pod.Failed, pod.NoResult} {
 		t.Run(readiness.String(), func(t *testing.T) {
@@ -112,20 +112,20 @@ func TestProbeResultsSurviveRestart(t *testing.T) {
 				queue.PutProbeResults(pod.ProbeResults{ContainerID: id, Startup: pod.Passed, Readiness: readiness})
 				b.settle()
 				b.shutdown()
-				b.prober.take(p.UID)
-				rec := b.disk.record(p.UID)
+				b.prober.takeCalls(p.UID)
+				rec := b.disk.latestState(p.UID)
 				b.restart()
 				b.resume(p, rec)
 				b.settle()
-				require.Equal(b, []string{"Liveness main none inherited, Readiness main " + readiness.String() + " inherited"}, b.prober.take(p.UID))
+				require.Equal(b, []string{"Liveness main none inherited, Readiness main " + readiness.String() + " inherited"}, b.prober.takeCalls(p.UID))
 				require.Equal(b, readiness == pod.Passed, ready(b, p, "main"))
-				require.True(b, *b.sink.report(p.UID).Status.ContainerStatuses[0].Started)
+				require.True(b, *b.sink.lastPublished(p.UID).Status.ContainerStatuses[0].Started)
 			})
 		})
 	}
 }
 
-// Probe results are published only once they are flushed, so that a crash cannot revert them (INV-10). A full disk does
+// Probe results are published only once they are flushed, so that a crash cannot revert them (invariant INV-10). A full disk does
 // not block publishing.
 func TestProbeResultsPublishedAfterFlush(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
@@ -138,7 +138,7 @@ func TestProbeResultsPublishedAfterFlush(t *testing.T) {
 		}
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
 		b.settle()
-		b.disk.set(false, time.Second)
+		b.disk.setFlushDelay(time.Second)
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
 		require.False(b, ready(b, p, "main"), "the flush is in flight")
@@ -158,15 +158,16 @@ func TestProbeResultsPublishedAfterFlush(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		b.settle()
 		require.False(b, ready(b, p, "main"))
-		require.Equal(b, pod.Failed, b.disk.record(p.UID).Containers["main"].Probed.Readiness)
+		require.Equal(b, pod.Failed, b.disk.latestState(p.UID).Containers["main"].Probed.Readiness)
 		time.Sleep(time.Minute)
-		require.Equal(b, pod.Failed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "an older record must not overwrite it")
+		require.Equal(b, pod.Failed, b.disk.latestState(p.UID).Containers["main"].Probed.Readiness, "an older record must not overwrite it")
 
-		b.disk.set(true, 0)
+		b.disk.setFlushDelay(0)
+		b.disk.setFull(true)
 		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"), "a full disk must not block readiness")
-		b.disk.set(false, 0)
+		b.disk.setFull(false)
 		time.Sleep(time.Minute)
 	})
 }
@@ -192,6 +193,6 @@ func TestProbesUseNewNodeIPDuringSlowAction(t *testing.T) {
 		b.settle()
 		calls := b.prober.calls[p.UID]
 		require.Equal(b, "192.0.2.2", calls[len(calls)-1][0].IP)
-		require.Equal(b, "192.0.2.2", b.sink.report(p.UID).Status.PodIP)
+		require.Equal(b, "192.0.2.2", b.sink.lastPublished(p.UID).Status.PodIP)
 	})
 }

@@ -20,7 +20,7 @@ func TestSlowPull(t *testing.T) {
 		queue := b.start(p)
 		b.settle()
 		require.Equal(b, map[string]string{"quick": "running"}, b.states(p.UID))
-		require.Contains(b, b.sink.report(p.UID).Waits, pod.Wait{Container: "slow", Reason: "ContainerCreating"})
+		require.Contains(b, b.sink.waitingReasons(p.UID), pod.Wait{Container: "slow", Reason: "ContainerCreating"})
 		b.exit(p.UID, "quick", 1)
 		b.sendStatus(queue, p)
 		require.Equal(b, 2, b.callCount("start", "quick"))
@@ -38,7 +38,7 @@ func TestImageChangesDuringPull(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		b.sink.take()
+		b.sink.takeEvents()
 		next := p.DeepCopy()
 		next.Spec.Containers[0].Image = "main:2"
 		queue.Add(podworkers.Update{Pod: next})
@@ -46,7 +46,7 @@ func TestImageChangesDuringPull(t *testing.T) {
 		require.Equal(b, "main:2", b.podStatus(p.UID).Containers[0].Image)
 		require.Equal(b, 1, b.callCount("pull", "main:1"))
 		require.Equal(b, pod.ClassCancelled, pod.ClassOf(b.result("pull", "main:1")))
-		for _, e := range b.sink.take() {
+		for _, e := range b.sink.takeEvents() {
 			require.NotContains(b, e, "main:1")
 		}
 	})
@@ -85,11 +85,11 @@ func TestInPlaceUpdateWaitsForPull(t *testing.T) {
 		b.settle()
 		require.Empty(b, b.stopCalls())
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
-		require.Contains(b, warnings(b.sink.take()), `Warning Failed main: Failed to pull image "main:2": no such tag`)
+		require.Contains(b, warnings(b.sink.takeEvents()), `Warning Failed main: Failed to pull image "main:2": no such tag`)
 		time.Sleep(2 * time.Minute)
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.stopCalls())
-		require.Contains(b, b.sink.take(), "Normal Killing main: Container main definition changed, will be restarted")
+		require.Contains(b, b.sink.takeEvents(), "Normal Killing main: Container main definition changed, will be restarted")
 		o := b.podStatus(p.UID)
 		require.Equal(b, "main:2", o.Containers[0].Image)
 		require.Equal(b, pod.StateRunning, o.Containers[0].State)

@@ -52,7 +52,7 @@ func TestRetryDelays(t *testing.T) {
 	}
 }
 
-// activeDeadlineSeconds terminates a pod without any update (INV-28).
+// activeDeadlineSeconds terminates a pod without any update (invariant INV-28).
 func TestActiveDeadlineTriggersSync(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
@@ -61,7 +61,7 @@ func TestActiveDeadlineTriggersSync(t *testing.T) {
 		b.start(p)
 		time.Sleep(2 * time.Minute)
 		require.InDelta(b, 90, b.callTimes("stop", "main 30s")[0].Sub(startedAt).Seconds(), 0.1)
-		r := b.sink.report(p.UID)
+		r := b.sink.lastPublished(p.UID)
 		require.Equal(b, "DeadlineExceeded", r.Status.Reason)
 		require.Nil(b, r.Deletion)
 	})

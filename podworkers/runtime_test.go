@@ -138,7 +138,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (m *testRuntime) Inspect(ctx context.Context, uid types.UID) (status pod.Observation, err error) {
+func (m *testRuntime) Inspect(ctx context.Context, uid types.UID) (status podworkers.PodStatus, err error) {
 	startedAt := time.Now()
 	err = m.do(ctx, "inspect", string(uid), func() error {
 		status, err = m.client.Inspect(ctx, uid)
@@ -154,14 +154,14 @@ func (m *testRuntime) Inspect(ctx context.Context, uid types.UID) (status pod.Ob
 }
 
 // podStatus returns a pod's current status without recording a call.
-func (m *testRuntime) podStatus(uid types.UID) pod.Observation {
+func (m *testRuntime) podStatus(uid types.UID) podworkers.PodStatus {
 	status, err := m.client.Inspect(m.t.Context(), uid)
 	require.NoError(m.t, err)
 	return status
 }
 
 // relistStatus returns the container states without details, like a relist.
-func (m *testRuntime) relistStatus(uid types.UID) pod.Observation {
+func (m *testRuntime) relistStatus(uid types.UID) podworkers.PodStatus {
 	o := m.podStatus(uid)
 	for i, c := range o.Containers {
 		o.Containers[i] = pod.Container{ID: c.ID, SandboxID: c.SandboxID, Name: c.Name, Attempt: c.Attempt, State: c.State}

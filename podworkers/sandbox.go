@@ -60,7 +60,7 @@ func (s *podSync) createSandbox(a *Action) {
 func (w *podWorker) syncHostPorts() {
 	sandbox, _ := w.cache.status.Newest()
 	switch ports, canAdopt := w.config.Ports.(portAdopter); {
-	case w.record.Phase >= pod.PhaseTerminated:
+	case w.podState.Phase >= pod.PhaseTerminated:
 		w.config.Ports.Release(w.pod.UID)
 	case sandbox.Ready && canAdopt && !w.portsAdopted:
 		w.portsAdopted = true

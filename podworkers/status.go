@@ -27,31 +27,31 @@ func (w *podWorker) updateStatus(p plan.Plan) {
 
 func (w *podWorker) generateAPIStatus() {
 	generated := status.Compute(status.Input{
-		Pod: w.pod, Observed: w.lastSync.status, Record: w.record, Waits: w.lastSync.plan.Why,
+		Pod: w.pod, Observed: w.lastSync.status, Record: w.podState, Waits: w.lastSync.plan.Why,
 		HostIPs: w.config.CurrentHostIPs(), Runtime: w.config.RuntimeName, Now: w.now,
 	})
-	if w.record.Status == nil || !equality.Semantic.DeepEqual(*w.record.Status, generated) {
-		w.record.Status = &generated
+	if w.podState.Status == nil || !equality.Semantic.DeepEqual(*w.podState.Status, generated) {
+		w.podState.Status = &generated
 	}
 }
 
 // hostIPsChanged reports whether the status of this worker's last sync has other addresses than the node.
 func (w *podWorker) hostIPsChanged() bool {
 	same := func(reported corev1.HostIP, current string) bool { return reported.IP == current }
-	return !w.lastSync.status.TakenAt.IsZero() && w.record.Status != nil &&
-		!slices.EqualFunc(w.record.Status.HostIPs, w.config.CurrentHostIPs(), same)
+	return !w.lastSync.status.TakenAt.IsZero() && w.podState.Status != nil &&
+		!slices.EqualFunc(w.podState.Status.HostIPs, w.config.CurrentHostIPs(), same)
 }
 
 // publishStatus defers a status until its probe results are on disk, so that readiness does not flip back after a
-// restart of the agent (INV-10). A failing disk defers nothing.
+// restart of the agent (invariant INV-10). A failing disk defers nothing.
 func (w *podWorker) publishStatus() {
 	w.probes.statusDeferred = w.checkpoint.err == nil && w.hasUnpersistedProbeResults()
 	if w.probes.statusDeferred {
 		return
 	}
 	r := Report{
-		Pod: w.pod, Status: w.record.Status, Phase: w.record.Phase, Waits: w.lastSync.plan.Why, Deletion: w.record.Deletion(),
-		Plan: w.lastSync.plan, Record: w.record, Observed: w.cache.status, InspectedAt: w.lastSync.inspectedAt,
+		Pod: w.pod, Status: w.podState.Status, Phase: w.podState.Phase, Waits: w.lastSync.plan.Why, Deletion: w.podState.Deletion(),
+		Plan: w.lastSync.plan, Record: w.podState, Observed: w.cache.status, InspectedAt: w.lastSync.inspectedAt,
 	}
 	w.config.Sink.Publish(r)
 	w.reports.add(r)
@@ -59,7 +59,7 @@ func (w *podWorker) publishStatus() {
 
 func (w *podWorker) publishDeferredStatus() {
 	if w.probes.statusDeferred {
-		w.saveRecord()
+		w.savePodState()
 		w.publishStatus()
 	}
 }
@@ -83,13 +83,13 @@ func (w *podWorker) withTerminationMessages(s PodStatus) PodStatus {
 	return s
 }
 
-// isNewExit reports whether c is the latest attempt of its container and has an exit that the record lacks.
+// isNewExit reports whether c is the latest attempt of its container and has an exit that is not stored yet.
 func (w *podWorker) isNewExit(s PodStatus, c ContainerStatus) bool {
 	if c.State != pod.StateExited {
 		return false
 	}
 	latest, _ := s.Latest(c.Name)
 	covers := func(e *pod.Exit) bool { return e != nil && (e.ContainerID == c.ID || e.Attempt > c.Attempt) }
-	rec := w.record.Container(c.Name)
+	rec := w.podState.Container(c.Name)
 	return latest.ID == c.ID && !covers(rec.Exit) && !covers(rec.Previous)
 }

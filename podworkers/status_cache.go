@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// statusCache holds the latest runtime status of a pod, from the worker's own inspections or the PLEG's. The planner
-// rejects a status that predates the last action (INV-13).
+// statusCache holds the latest runtime status of a pod, as fetched by the worker or the PLEG. The planner
+// rejects a status that predates the last action (invariant INV-13).
 type statusCache struct {
 	status      PodStatus
 	staleBefore time.Time
@@ -39,7 +39,7 @@ func (c *statusCache) requireInspection(after time.Time) {
 
 func (c *statusCache) beginInspection() { c.needsInspection = false }
 
-// set stores the result of the worker's inspection, unless the PLEG has delivered a newer one.
+// set stores a status that the worker fetched, unless the PLEG has delivered a newer one.
 func (c *statusCache) set(s PodStatus) {
 	c.checkOverlap(s)
 	if !s.TakenAt.Before(c.status.TakenAt) {
@@ -58,7 +58,7 @@ func (c *statusCache) setFromPLEG(s PodStatus) bool {
 	return true
 }
 
-// checkOverlap invalidates two concurrent inspections that disagree: the one that began later may have the older state.
+// checkOverlap invalidates two concurrent status reads that disagree: the one that began later may have the older state.
 func (c *statusCache) checkOverlap(s PodStatus) {
 	if s.Overlaps(c.status) && !equalStatus(s, c.status) {
 		c.invalidateBefore(s.DoneAt, c.status.DoneAt)

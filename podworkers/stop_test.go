@@ -76,11 +76,11 @@ func TestShorterGraceInterruptsStop(t *testing.T) {
 		b.settle()
 		require.Len(b, b.sink.finishedPods(), 1)
 		require.InDelta(b, 15, time.Since(startedAt).Seconds(), 1)
-		require.Empty(b, warnings(b.sink.take()), "a canceled call is not a failure")
+		require.Empty(b, warnings(b.sink.takeEvents()), "a canceled call is not a failure")
 	})
 }
 
-// Any delay before the stop counts against the pod's grace period (INV-5).
+// Any delay before the stop counts against the pod's grace period (invariant INV-5).
 func TestGraceIsCountedFromTheRequest(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"], b.exitDelay["proxy"] = 25*time.Second, time.Hour
@@ -101,7 +101,7 @@ func TestGraceIsCountedFromTheRequest(t *testing.T) {
 	})
 }
 
-// A stop request cancels a sandbox creation, pull or start in flight, and nothing starts afterwards (INV-3).
+// A stop request cancels a sandbox creation, pull or start in flight, and nothing starts afterwards (invariant INV-3).
 func TestStopCancelsStart(t *testing.T) {
 	for _, op := range []string{"create-sandbox", "pull", "create", "start"} {
 		t.Run(op, func(t *testing.T) {
@@ -119,13 +119,13 @@ func TestStopCancelsStart(t *testing.T) {
 				for _, later := range b.ops()[before:] {
 					require.NotRegexp(b, "^(create|start|pull)", later)
 				}
-				require.Empty(b, warnings(b.sink.take()))
+				require.Empty(b, warnings(b.sink.takeEvents()))
 			})
 		})
 	}
 }
 
-// Neither an in-place image update nor a status update starts a container in a terminating pod (INV-3).
+// Neither an in-place image update nor a status update starts a container in a terminating pod (invariant INV-3).
 func TestNoStartAfterStop(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"] = 20 * time.Second
@@ -167,7 +167,7 @@ func TestStopEscalates(t *testing.T) {
 		b.settle()
 		require.Equal(b, 1, b.callCount("kill"))
 		require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
-		require.Contains(b, b.sink.take(), "Warning FailedKillPod main: the shim does not answer")
+		require.Contains(b, b.sink.takeEvents(), "Warning FailedKillPod main: the shim does not answer")
 	})
 }
 
@@ -184,9 +184,9 @@ func TestShutdownCompletesBatch(t *testing.T) {
 		require.Len(b, b.podStatus(p.UID).Sandboxes, 1)
 		require.Zero(b, b.callCount("create"))
 		require.Empty(b, b.sink.finishedPods())
-		require.EqualValues(b, 0, b.disk.record(p.UID).Phase)
+		require.EqualValues(b, 0, b.disk.latestState(p.UID).Phase)
 		b.restart()
-		b.resume(p, b.disk.record(p.UID))
+		b.resume(p, b.disk.latestState(p.UID))
 		b.settle()
 		require.Equal(b, 1, b.callCount("create-sandbox"))
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
@@ -211,7 +211,7 @@ func TestShutdownTimeout(t *testing.T) {
 	})
 }
 
-// The termination deadline survives an agent restart (INV-5).
+// The termination deadline survives an agent restart (invariant INV-5).
 func TestShutdownDuringStop(t *testing.T) {
 	withWorkers(t, func(b *fixture) {
 		b.exitDelay["main"] = time.Hour
@@ -223,7 +223,7 @@ func TestShutdownDuringStop(t *testing.T) {
 		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, Reason: "Evicted"}})
 		time.Sleep(5 * time.Second)
 		b.shutdown() // takes ten seconds
-		rec := b.disk.record(p.UID)
+		rec := b.disk.latestState(p.UID)
 		require.Equal(b, "Evicted", rec.Stop.Reason)
 		time.Sleep(15 * time.Second)
 		b.restart()

@@ -17,11 +17,11 @@ func TestSuspendAndResume(t *testing.T) {
 		p := newPod("p")
 		queue := b.start(p)
 		b.settle()
-		require.Equal(b, corev1.PodRunning, b.sink.report(p.UID).Status.Phase)
+		require.Equal(b, corev1.PodRunning, b.sink.lastPublished(p.UID).Status.Phase)
 		queue.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))}})
 		b.settle()
 		require.Equal(b, []string{"main 7s"}, b.stopCalls())
-		reported := b.sink.report(p.UID).Status
+		reported := b.sink.lastPublished(p.UID).Status
 		require.Equal(b, []string{"Pending", "Stopped", "for a while"}, []string{string(reported.Phase), reported.Reason, reported.Message})
 		require.Empty(b, b.sink.finishedPods())
 		time.Sleep(time.Hour)
@@ -29,7 +29,7 @@ func TestSuspendAndResume(t *testing.T) {
 
 		queue.Add(podworkers.Update{Resume: true})
 		b.settle()
-		reported = b.sink.report(p.UID).Status
+		reported = b.sink.lastPublished(p.UID).Status
 		require.Equal(b, corev1.PodRunning, reported.Phase)
 		require.Equal(b, int32(1), reported.ContainerStatuses[0].RestartCount)
 	})
@@ -49,7 +49,7 @@ func TestSuspendCancelsStart(t *testing.T) {
 				queue.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped"}})
 				b.settle()
 				require.Less(b, time.Since(startedAt), time.Second)
-				require.Equal(b, "Stopped", b.sink.report(p.UID).Status.Reason)
+				require.Equal(b, "Stopped", b.sink.lastPublished(p.UID).Status.Reason)
 				require.NotContains(b, b.states(p.UID), "running")
 				for _, later := range b.ops()[before:] {
 					require.NotRegexp(b, "^(create|start|pull)", later)

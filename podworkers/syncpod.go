@@ -62,10 +62,10 @@ type podActions struct {
 func (w *podWorker) computePodActions() podActions {
 	w.rollBackUnpersistedKillDecisions()
 	actions := podActions{Plan: w.config.Plan(plan.Input{
-		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.record,
+		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.podState,
 		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(),
 	})}
-	w.record = actions.Record
+	w.podState = actions.Record
 	batch := actions.Wave // the short actions that run together now
 	for _, a := range slices.Concat(actions.Background, batch) {
 		switch a.Op {
@@ -120,7 +120,7 @@ func (w *podWorker) execute(ctx context.Context, p plan.Plan, s *podSync) {
 		w.syncBackground(ctx, s.background)
 	}
 	w.syncHostPorts()
-	if w.record.Phase == pod.PhaseFinished {
+	if w.podState.Phase == pod.PhaseFinished {
 		return
 	}
 	w.backOffRepeatedBatch(p)
@@ -128,6 +128,6 @@ func (w *podWorker) execute(ctx context.Context, p plan.Plan, s *podSync) {
 		w.startBatch(ctx, p, s)
 		return
 	}
-	w.saveRecord()
+	w.savePodState()
 	w.scheduleResync(p.WakeAt)
 }

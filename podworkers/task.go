@@ -18,7 +18,7 @@ type podSync struct {
 	pod      *corev1.Pod
 	specHash string
 	status   PodStatus
-	record   Record
+	podState Record
 
 	// The batch consists of parallel and sequential. A failure does not block the other actions.
 	parallel, sequential []*task
@@ -26,7 +26,7 @@ type podSync struct {
 }
 
 func (w *podWorker) newPodSync() *podSync {
-	return &podSync{config: w.config, pod: w.pod, specHash: w.specHash, status: w.cache.status, record: w.record}
+	return &podSync{config: w.config, pod: w.pod, specHash: w.specHash, status: w.cache.status, podState: w.podState}
 }
 
 // task is a queued action.

@@ -134,7 +134,7 @@ func (q *updateQueue) park(w *podWorker) bool {
 func (q *updateQueue) isTerminated() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.parkedWorker != nil && q.parkedWorker.record.Phase == pod.PhaseTerminated
+	return q.parkedWorker != nil && q.parkedWorker.podState.Phase == pod.PhaseTerminated
 }
 
 func (q *updateQueue) take() pendingWork {

@@ -20,9 +20,9 @@ type podWorker struct {
 	reports  *reportQueue
 	specHash string
 
-	pod    *corev1.Pod
-	record Record
-	cache  statusCache
+	pod      *corev1.Pod
+	podState Record
+	cache    statusCache
 	// lastSync is the latest sync that had a fresh status. The pod's API status and probes are derived from it.
 	lastSync struct {
 		plan        plan.Plan
@@ -45,10 +45,10 @@ type podWorker struct {
 func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
 	return &podWorker{
 		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
-		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
+		podState:   plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
 		goroutines: sched.NewGroup(c.Scheduler),
 		background: backgroundState{started: map[string]bool{}, stopCounts: map[string]int{}},
-		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec),
+		checkpoint: checkpointState{podState: rec}, probes: newProbeState(rec),
 	}
 }
 
@@ -69,7 +69,7 @@ func (w *podWorker) run(workerCtx, ctx context.Context) {
 		case changed || w.untilResync() <= 0:
 			w.SyncPod(ctx)
 		}
-		if w.record.Phase == pod.PhaseFinished {
+		if w.podState.Phase == pod.PhaseFinished {
 			break
 		}
 		if w.isIdle() && w.updates.park(w) {
@@ -107,7 +107,7 @@ func (w *podWorker) applyPendingWork() bool {
 func (w *podWorker) applyUpdate(u Update) {
 	w.pod = cmp.Or(u.Pod, w.pod)
 	if u.Resize {
-		w.record.PendingResize = u.PendingResize
+		w.podState.PendingResize = u.PendingResize
 	}
 	if u.Stop != nil {
 		w.requestStop(*u.Stop)
@@ -116,13 +116,13 @@ func (w *podWorker) applyUpdate(u Update) {
 		w.requestSuspend(u.Suspend)
 	}
 	if u.Pod != nil || u.Retry {
-		w.record = plan.RetryNow(w.record, w.now)
+		w.podState = plan.RetryNow(w.podState, w.now)
 	}
 	if u.AllowSandbox {
-		w.record.SandboxBlocked = false
+		w.podState.SandboxBlocked = false
 	}
 	if u.Restart != nil {
-		w.record = plan.RequestRestart(w.record, w.pod, *u.Restart, w.now)
+		w.podState = plan.RequestRestart(w.podState, w.pod, *u.Restart, w.now)
 	}
 	w.batch.inspectAfter = cmp.Or(u.InspectAfter, w.batch.inspectAfter)
 	if u.Status != nil && w.cache.setFromPLEG(w.withTerminationMessages(*u.Status)) {
@@ -132,18 +132,18 @@ func (w *podWorker) applyUpdate(u Update) {
 
 // requestStop begins the pod's termination or shortens its grace period. Either cancels the batch in flight.
 func (w *podWorker) requestStop(req StopRequest) {
-	old := w.record.Stop
-	w.record = plan.RequestStop(w.record, w.pod, req, w.now)
-	if w.batch.inFlight() && (old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds) {
+	old := w.podState.Stop
+	w.podState = plan.RequestStop(w.podState, w.pod, req, w.now)
+	if w.batch.inFlight() && (old == nil || w.podState.Stop.GraceSeconds < old.GraceSeconds) {
 		w.batch.cancel()
 	}
 }
 
 // requestSuspend is like requestStop for a suspension. A nil request resumes the pod.
 func (w *podWorker) requestSuspend(req *SuspendRequest) {
-	old := w.record.Suspension
-	w.record = plan.RequestSuspend(w.record, w.pod, req, w.now)
-	if current := w.record.Suspension; w.batch.inFlight() && req != nil && (old == nil || current.GraceSeconds < old.GraceSeconds) {
+	old := w.podState.Suspension
+	w.podState = plan.RequestSuspend(w.podState, w.pod, req, w.now)
+	if current := w.podState.Suspension; w.batch.inFlight() && req != nil && (old == nil || current.GraceSeconds < old.GraceSeconds) {
 		w.batch.cancel()
 	}
 }
@@ -172,7 +172,7 @@ func (w *podWorker) untilResync() time.Duration {
 	return w.resyncAt.Sub(w.config.Scheduler.Now())
 }
 
-// exit waits for the work in flight and stores its results and the pending update for the next agent.
+// exit waits for the work in flight and stores its results and the pending update for after the restart.
 func (w *podWorker) exit() {
 	w.exiting = true
 	w.setProbes(nil)
@@ -183,9 +183,9 @@ func (w *podWorker) exit() {
 	for _, complete := range work.completions {
 		complete()
 	}
-	if w.record.Phase != pod.PhaseFinished {
+	if w.podState.Phase != pod.PhaseFinished {
 		w.applyUpdate(work.update)
-		w.stageRecord()
+		w.bufferPodState()
 		return
 	}
 	w.config.Sink.Finished(w.pod)

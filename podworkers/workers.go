@@ -29,10 +29,10 @@ type Workers struct {
 
 // podEntry is the sync loop's view of a worker.
 type podEntry struct {
-	updates  *updateQueue
-	pod      *corev1.Pod // the latest desired pod
-	declared *corev1.Pod // pod before defaulting, if it came from UpdatePod
-	deleted  bool
+	updates   *updateQueue
+	pod       *corev1.Pod // the latest desired pod
+	submitted *corev1.Pod // pod before defaulting, if it came from UpdatePod
+	deleted   bool
 }
 
 // Open returns workers that run until [Workers.Stop] is called or ctx is done. It resumes the pods of the default
@@ -66,10 +66,10 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 		panic("a second worker for one UID")
 	}
 	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
-	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
+	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, submitted: p, deleted: rec.Deletion() != nil}
 	worker.updates.start = func() { w.group.Go(func() { worker.run(w.workerCtx, w.actionCtx) }) }
 	worker.updates.parkedWorker = worker
-	worker.checkpoint.mayHaveStaleRecord = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
+	worker.checkpoint.mayHaveStaleState = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
 	var first Update
 	if !observed.TakenAt.IsZero() {
 		first.Status = &observed
@@ -133,10 +133,10 @@ func (w *Workers) ResyncActive() {
 	}
 }
 
-// ReportsReady signals that [Workers.TakeReports] has new results.
+// ReportsReady signals that [Workers.TakeReports] has new pod status updates.
 func (w *Workers) ReportsReady() <-chan struct{} { return w.reports.ready }
 
-// TakeReports returns the latest report of each pod that synced since the last call, and the deleted pods whose
+// TakeReports returns the latest status of each pod that synced since the last call, and the deleted pods whose
 // workers have finished. The caller must [Workers.Forget] those.
 func (w *Workers) TakeReports() (reports []Report, finished []types.UID) { return w.reports.take() }
 

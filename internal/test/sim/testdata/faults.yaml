@@ -10,8 +10,8 @@
 
 - name: sync/batch-ignores-flush-error
   file: podworkers/batch.go
-  old: 'proceedsWithoutDisk(s.record)'
-  new: 'true || proceedsWithoutDisk(s.record)'
+  old: 'proceedsWithoutDisk(s.podState)'
+  new: 'true || proceedsWithoutDisk(s.podState)'
   test: TestDirected
 
 - name: sync/may-always-act
@@ -40,38 +40,38 @@
 
 - name: save/record
   file: podworkers/checkpoint.go
-  old: 'stageRecord() {'
-  new: 'stageRecord() { return'
+  old: 'bufferPodState() {'
+  new: 'bufferPodState() { return'
   test: TestDirected
 
 - name: save/record-before-flush
   file: podworkers/checkpoint.go
-  old: "w.stageRecord()\n\tw.checkpoint.flushes++"
+  old: "w.bufferPodState()\n\tw.checkpoint.flushes++"
   new: 'w.checkpoint.flushes++'
   test: TestDirected
 
 - name: save/record-without-intent
   file: podworkers/checkpoint.go
-  old: "w.stageRecord()\n}"
+  old: "w.bufferPodState()\n}"
   new: '}'
   test: TestDirected
 
 - name: save/record-when-idle
   file: podworkers/syncpod.go
-  old: 'w.saveRecord()'
-  new: 'if false { w.saveRecord() }'
+  old: 'w.savePodState()'
+  new: 'if false { w.savePodState() }'
   test: TestDirected
 
 - name: save/record-before-batch
   file: podworkers/batch.go
-  old: 'w.saveRecord()'
-  new: 'if false { w.saveRecord() }'
+  old: 'w.savePodState()'
+  new: 'if false { w.savePodState() }'
   test: TestDirected
 
 - name: save/record-on-exit
   file: podworkers/worker.go
-  old: 'w.stageRecord()'
-  new: 'if false { w.stageRecord() }'
+  old: 'w.bufferPodState()'
+  new: 'if false { w.bufferPodState() }'
   test: TestDirected
 
 - name: save/new-pod
@@ -172,8 +172,8 @@
 
 - name: worker/stop-does-not-cancel-batch
   file: podworkers/worker.go
-  old: '(old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds)'
-  new: 'false && (old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds)'
+  old: '(old == nil || w.podState.Stop.GraceSeconds < old.GraceSeconds)'
+  new: 'false && (old == nil || w.podState.Stop.GraceSeconds < old.GraceSeconds)'
   test: TestDirected
 
 - name: worker/status-valid-after-batch
