@@ -89,15 +89,15 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	p.setStatus(in.uid, status)
 }
 
-// handleConsumerInspection cancels a scheduled inspection that status makes redundant. Exits and containers that are
+// handleFetchedStatus cancels a scheduled inspection that a pod worker's status makes redundant. Exits and containers that are
 // still starting need the PLEG's own, because their events precede the change in CRI.
-func (p *PLEG) handleConsumerInspection(uid types.UID, status PodStatus) {
+func (p *PLEG) handleFetchedStatus(uid types.UID, status PodStatus) {
 	in := p.inspections[uid]
 	if in == nil || in.attempted || len(in.exits) > 0 || !status.TakenAt.After(in.requestedAt) {
 		return
 	}
 	for i := range status.Containers {
-		if kindOf(status.Containers[i].State) == Changed {
+		if kindOf(status.Containers[i].State) == Changed { // created, or in an unknown state
 			return
 		}
 	}

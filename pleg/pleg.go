@@ -78,7 +78,7 @@ func (p *PLEG) Seed(pods Listing) {
 // Inspected passes on the result of the consumer's own inspection. The PLEG may then skip the inspection for events that
 // echo the consumer's actions, and does not report those changes. It never blocks.
 func (p *PLEG) Inspected(uid types.UID, status PodStatus) {
-	p.queue.addCompletion(func() { p.handleConsumerInspection(uid, status) })
+	p.queue.addCompletion(func() { p.handleFetchedStatus(uid, status) })
 }
 
 // Run watches the runtime until ctx is done, then waits for the calls in flight.

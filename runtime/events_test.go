@@ -19,7 +19,8 @@ func TestEventQueueOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := newEventQueue()
 		for i := range maxQueuedEvents + 3 {
-			queue.push(Hint{ID: strconv.Itoa(i), What: HintStarted})
+			startedEvent := Hint{ID: strconv.Itoa(i), What: HintStarted}
+			queue.push(startedEvent)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		out := make(chan Hint)

@@ -100,7 +100,7 @@ func withMemoryRequest(p *corev1.Pod, memory string) *corev1.Pod {
 
 // Pods are evicted one at a time, starting with those that exceed their requests, and evictions survive an agent
 // restart. After the pressure transition period, pods resume one at a time, highest priority first.
-func TestEvictionCourse(t *testing.T) {
+func TestEvictionLifecycle(t *testing.T) {
 	withPressure(t, func(s *testAgent, g *fakeStats) {
 		pods := []*corev1.Pod{
 			newPod("greedy"), withPriority(newPod("important"), 10), withMemoryRequest(newPod("modest"), "1Gi"),

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// sendWith delivers pods with the objects of a manifest.
+// sendWith delivers pods with the objects of a manifest, including those that are stored but not reconciled.
 func (s *testAgent) sendWith(manifest string, pods ...*corev1.Pod) {
 	m := source.Parse("objects.yaml", []byte(manifest))
 	require.Empty(s, m.Errors())

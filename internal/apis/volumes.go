@@ -11,7 +11,7 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core/validation"
 )
 
-// validateVolume applies the API server's rules and the support table to a defaulted PersistentVolume.
+// validateVolume applies the API server's rules and nodelet's field restrictions to a defaulted PersistentVolume.
 func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
 	errs := validateAs(v, corev1api.Convert_v1_PersistentVolume_To_core_PersistentVolume, func(v *core.PersistentVolume) field.ErrorList {
 		if v.Spec.StorageClassName == DefaultStorageClass {
@@ -33,7 +33,7 @@ func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
 	return append(errs, unsupported(reflect.ValueOf(v))...)
 }
 
-// volumeTable is the part of the support table about PersistentVolumes.
+// volumeTable says which fields of a PersistentVolume are supported, ignored or rejected.
 func volumeTable() map[string]rules {
 	spec := merge(
 		supports("capacity", "hostPath", "local", "nfs", "accessModes", "claimRef", "storageClassName", "nodeAffinity"),

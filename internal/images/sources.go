@@ -26,7 +26,7 @@ import (
 // archivesDir is the name of the directory of image archives in the root directory.
 const archivesDir = "images"
 
-// Options are shared by Sources and Manager.
+// Options are shared by PullHooks and Manager.
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
@@ -42,7 +42,7 @@ type Options struct {
 type PullHooks struct {
 	Options
 	keyring  *credentials.Keyring
-	archives *local.Directory // nil without a socket
+	archives *local.Directory // nil with a fake runtime
 	records  *pullrecords.Manager
 	pins     pins
 	progress *pullprogress.Watcher
@@ -96,12 +96,12 @@ func (s *PullHooks) newArchives(dir string) *local.Directory {
 		})
 }
 
-var errNoSocket = errors.New("the container runtime has no socket")
+var errNoContainerdAPI = errors.New("the container runtime has no socket")
 
 // connect connects to containerd's own API.
 func (s *PullHooks) connect(ctx context.Context) (*local.Client, error) {
 	if s.FakeRuntime {
-		return nil, errNoSocket
+		return nil, errNoContainerdAPI
 	}
 	c := s.Config.Load()
 	return local.Connect(ctx, cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))

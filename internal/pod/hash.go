@@ -10,19 +10,20 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// hashVersion prefixes each hash. Hashes of different versions cannot be compared and are treated as equal (INV-21).
+// hashVersion prefixes each hash. Hashes of different versions cannot be compared and are treated as equal, so that an
+// upgrade restarts no container (INV-21 in internal/INVARIANTS.md).
 const hashVersion = "v1"
 
 // ContainerHash hashes the fields that an in-place update can change: the name and image or, for a container injected
 // by a SidecarSet, the whole container spec.
 func ContainerHash(c *corev1.Container) string {
 	fields := struct {
-		Name       string      `json:"name"`
-		Image      string      `json:"image"`
-		Definition *hashedSpec `json:"definition,omitempty"`
+		Name  string      `json:"name"`
+		Image string      `json:"image"`
+		Spec  *hashedSpec `json:"definition,omitempty"`
 	}{Name: c.Name, Image: c.Image}
 	if Injected(c) {
-		fields.Definition = hashedSpecOf(c)
+		fields.Spec = hashedSpecOf(c)
 	}
 	return hashOf(fields)
 }

@@ -87,7 +87,8 @@ func podEvent(p *corev1.Pod, kind, reason, message string) RecordEvent {
 }
 
 func suspensionEvent(p *corev1.Pod, why *pod.SuspendRequest) RecordEvent {
-	e := podEvent(p, eventType(why.Disrupts || why.Reason == ReasonEvicted), why.Reason, why.Message)
+	involuntary := why.Disrupts || why.Reason == ReasonEvicted
+	e := podEvent(p, eventType(involuntary), why.Reason, why.Message)
 	e.Annotations = why.Annotations
 	return e
 }

@@ -67,12 +67,12 @@ func renderConfigs(t *testing.T, p *corev1.Pod) string {
 	for _, w := range SandboxWarnings(p, node) {
 		fmt.Fprintf(&b, "warning %s: %s\n", w.Reason, w.Message)
 	}
-	var idRange pod.IDRange
+	var userNamespaceIDs pod.IDRange
 	if UserNamespace(p) {
-		idRange = pod.IDRange{First: 65536, Length: 65536}
+		userNamespaceIDs = pod.IDRange{First: 65536, Length: 65536}
 		node.SeccompDefault, node.SELinux = true, true
 	}
-	config, err := SandboxConfig(SandboxInput{Pod: p, Attempt: 1, SpecHash: "v1-spec", Users: idRange, Node: node})
+	config, err := SandboxConfig(SandboxInput{Pod: p, Attempt: 1, SpecHash: "v1-spec", Users: userNamespaceIDs, Node: node})
 	section(t, &b, "sandbox", config, err)
 	ips := []string{"10.0.0.7", "fd00::7"}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers, ephemeral(p)} {
@@ -80,7 +80,7 @@ func renderConfigs(t *testing.T, p *corev1.Pod) string {
 			c, kind := pod.Find(&p.Spec, list[i].Name)
 			in := ContainerInput{
 				Pod: p, Container: c, Kind: kind, Attempt: 2, ImageRef: "sha256:0123", SpecHash: "v1-spec", Node: node, Objects: testObjects{},
-				Sandbox: pod.Sandbox{ID: "sandbox-1", IPs: ips, Users: idRange},
+				Sandbox: pod.Sandbox{ID: "sandbox-1", IPs: ips, Users: userNamespaceIDs},
 				Mounts:  []pod.Mount{{HostPath: "/pods/x/etc-hosts", ContainerPath: "/etc/hosts", ReadOnly: true}},
 			}
 			for _, m := range c.VolumeMounts {

@@ -38,9 +38,9 @@ type Options struct {
 	LogFiles bool
 	// Latency delays calls by method name, such as "RunPodSandbox". The key "" sets the default.
 	Latency map[string]time.Duration
-	// Programs replace the interpreter. They are looked up by container name, then image name, then executable.
+	// Programs replace the built-in fake shell. They are looked up by container name, then image name, then executable.
 	Programs map[string]Program
-	// Exec replaces the interpreter for ExecSync. It returns handled=false to leave a command to the interpreter.
+	// Exec replaces the built-in fake shell for ExecSync. It returns handled=false to leave a command to that shell.
 	Exec func(ctx context.Context, container string, command []string) (result ExecResult, handled bool)
 	// AddressPrefix is the first two octets of pod IPs. It defaults to "10.88".
 	AddressPrefix string

@@ -21,7 +21,8 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 	}
 	var errs []error
 	for _, r := range m.pods.Started() {
-		if r.Observed.TakenAt.IsZero() { // the runtime status is not known yet
+		runtimeStatus, checkpoint := &r.Observed, &r.Record
+		if runtimeStatus.TakenAt.IsZero() { // not known yet
 			continue
 		}
 		logs, err := m.find(r.Pod)
@@ -29,7 +30,7 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 		for _, name := range containerNames(&r.Pod.Spec) {
 			for n, dir := range logs[name] {
 				active := func(c pod.Container) bool { return c.Name == name && c.Attempt == n && c.State != pod.StateExited }
-				if n >= r.Record.Container(name).Attempts || slices.ContainsFunc(r.Observed.Containers, active) {
+				if n >= checkpoint.Container(name).Attempts || slices.ContainsFunc(runtimeStatus.Containers, active) {
 					continue // it is newer than the cached pod status, or has not exited
 				}
 				if size, _, _ := logfile.Usage(dir, n); size > keepLogBytes {

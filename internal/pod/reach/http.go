@@ -15,7 +15,7 @@ import (
 // maxHeaderBytes limits the size of response headers.
 const maxHeaderBytes = 64 << 10
 
-// Request builds the request of an httpGet action for the pod IP ip. Errors have pod.ClassInvalid.
+// Request builds the request of an httpGet probe or lifecycle hook for the pod IP ip. Errors have pod.ClassInvalid.
 func Request(c *corev1.Container, ip string, get *corev1.HTTPGetAction, userAgent string) (*http.Request, error) {
 	address, err := Address(c, ip, get.Host, get.Port)
 	if err != nil {

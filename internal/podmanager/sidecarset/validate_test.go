@@ -49,7 +49,7 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 		"name used by an init container":   {webSelector + "containers: [{name: i, image: z}]", "also uses the container name i"},
 		"selectors that may not intersect": {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
 		"with a wider selector":            {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
-		"name of a hot-upgrade slot":       {webSelector + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
+		"name of a hot-upgrade container":  {webSelector + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
 		"a host port":                      {webSelector + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
 		"an equal volume":                  {webSelector + "volumes: [{name: v, emptyDir: {}}]", ""},
 		"same volume name, other source":   {webSelector + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may select the same pods, has a different volume with this name`},

@@ -12,14 +12,14 @@ type Progress struct {
 	Key    apps.Key
 	Source string
 	Object apps.Object
-	// Status and State are those of the latest Decision.
+	// Status and State are the result of the last reconcile.
 	Status    apps.Status
 	State     State
 	OwnedPods map[string]OwnedPod
 }
 
 // Replicas returns the counts of the Kubernetes API. They include the surge pod and omit terminating pods. Unlike in
-// Status, a ready pod is updated only once it runs the declared revision: during an in-place update the old container
+// Status, a ready pod is updated only once it runs the desired revision: during an in-place update the old container
 // is still ready, and kubectl would consider the rollout complete.
 //
 // It hashes every pod, so it is left to readers and not called on the sync loop.
@@ -29,7 +29,7 @@ func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
 			continue
 		}
 		s.Replicas++
-		if declared := p.State.Rollout.Declared; (m.RunsCurrentSpec || !m.ready()) && declared != "" && RevisionOf(m.Pod) == declared {
+		if desired := p.State.Rollout.Declared; (m.RunsCurrentSpec || !m.ready()) && desired != "" && RevisionOf(m.Pod) == desired {
 			s.UpdatedReplicas++
 		}
 		if m.ready() {

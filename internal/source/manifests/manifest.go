@@ -15,11 +15,11 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 )
 
-// Manifest is a parsed input or installed file.
+// Manifest is a parsed manifest: one that is being applied, or a file in the manifest directory.
 type Manifest struct {
 	source.Manifest
 
-	name         string // the path, for an installed file
+	name         string // the path, for a file in the manifest directory
 	documents    []apis.RawDocument
 	documentsErr error // why documents is incomplete
 	refs         []Ref // all objects, in order
@@ -119,7 +119,7 @@ func (m *Manifest) identifyingRefs() []Ref {
 	return refs
 }
 
-// isVersionOf reports whether an input is another version of an installed file, or of a part of it.
+// isVersionOf reports whether m, which is being applied, is another version of the existing file f, or of a part of it.
 func (m *Manifest) isVersionOf(f *Manifest) bool {
 	if len(m.reconciled)+len(f.reconciled) > 0 {
 		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.isReconciled(r) && f.isReconciled(r) })
@@ -176,7 +176,7 @@ func (m *Manifest) checkNamespace(namespace string) error {
 // if it is not, the API ignores the namespace.
 func (m *Manifest) namespaced(p *apis.RawDocument) bool {
 	kind, _, _ := strings.Cut(p.Kind, ".")
-	for _, o := range m.StoredOnly {
+	for _, o := range m.StoredOnly { // stored but not reconciled
 		if crd, ok := o.(*apis.StoredOnlyObject); ok && crd.Defines != nil &&
 			crd.Defines.GroupKind == (schema.GroupKind{Group: p.Group, Kind: kind}) {
 			return !crd.Defines.ClusterScoped
