@@ -47,7 +47,7 @@ type Agent struct {
 	evictor       *pressure.Evictor
 	loop          *syncLoop
 	membership    *clusterMembership
-	kubeAPIServer *access.Gate                    // nil in a cluster; set before the socket is served
+	kubeAPIServer *access.Server                  // nil in a cluster; set before the socket is served
 	statsProvider func() (*stats.Provider, error) // created on first use
 	// storedPods are the pods that the previous agent stored.
 	storedPods           []pod.Instance

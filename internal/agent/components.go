@@ -78,7 +78,7 @@ type components struct {
 	Services       *proxy.Proxy
 	PodDNS         *poddns.Manager
 	ProbeMetrics   *metrics.Probes
-	PodAPI         *access.PodGate // nil without podAPIAccess, and in a cluster
+	PodAPI         *access.PodServer // nil without podAPIAccess, and in a cluster
 
 	configHashKey convert.UsesKey
 	tracer        *telemetry.Tracer // nil when tracing is off
@@ -100,7 +100,7 @@ func newComponents(ctx context.Context, o commonDeps, overrides hostOverrides) *
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
 	if o.StartupConfig.PodAPIAccess && !o.StartupConfig.JoinsCluster() {
-		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
+		r.PodAPI = access.NewPodServer(o.Store, o.Pods, o.Objects)
 	}
 	r.Services = r.newServices(overrides)
 	sources := images.NewPullHooks(images.Options{

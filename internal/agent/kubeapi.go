@@ -26,10 +26,10 @@ func (a *Agent) openKubeAPI() {
 		a.kubeAPIServer.Close()
 		return nil
 	})
-	if gate := a.components.PodAPI; gate != nil {
+	if podAPI := a.components.PodAPI; podAPI != nil {
 		a.backends.run("pod API", func(ctx context.Context) error {
 			// The node's IPs can change, so the server listens on all interfaces and filters by client address.
-			gate.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
+			podAPI.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
 				a.listenerEventRecorder("PodAPI", "The Kubernetes API is served to pods"))
 			return nil
 		})
@@ -50,14 +50,15 @@ func (a *Agent) Status(ctx context.Context) agentapi.Status {
 	if a.kubeAPIServer != nil {
 		out.KubeAPI = agentapi.ListenerState{Address: a.kubeAPIServer.Address(), Problem: a.kubeAPIServer.Problem()}
 	}
-	if gate := a.components.PodAPI; gate != nil {
+	if podAPI := a.components.PodAPI; podAPI != nil {
 		service := a.services.APIService().Spec
 		out.PodAPI = agentapi.ListenerState{
 			Address: fmt.Sprintf("%s:%d", a.services.APIAddress(), a.services.APIPort),
-			Service: fmt.Sprintf("%s:%d", service.ClusterIP, service.Ports[0].Port), Problem: gate.Problem(),
+			Service: fmt.Sprintf("%s:%d", service.ClusterIP, service.Ports[0].Port), Problem: podAPI.Problem(),
 		}
 		for _, r := range a.components.Pods.Started() {
-			if token := a.components.Volumes.ServiceAccountToken(r.Pod.UID); len(token) > 0 && r.Observed.Live() && !gate.Accepts(r.Pod, token) {
+			if token := a.components.Volumes.ServiceAccountToken(r.Pod.UID); len(token) > 0 && r.Observed.Live() &&
+				!podAPI.Accepts(r.Pod, token) {
 				out.Warnings = append(out.Warnings, fmt.Sprintf(
 					"pod %[1]s/%[2]s cannot read the Kubernetes API, because the keys of its token were lost; run: nodelet restart %[2]s -n %[1]s",
 					r.Pod.Namespace, r.Pod.Name))

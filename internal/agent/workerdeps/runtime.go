@@ -38,7 +38,7 @@ type Runtime struct {
 	Names          PodNamer
 	PLEG           *pleg.PLEG
 	InitialListing *housekeeping.InitialListing
-	PodAPI         *access.PodGate // nil without podAPIAccess
+	PodAPI         *access.PodServer // nil without podAPIAccess
 }
 
 // Inspect returns the status of a pod. At startup it comes from the initial pod list.

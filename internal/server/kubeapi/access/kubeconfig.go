@@ -9,7 +9,7 @@ import (
 )
 
 // kubeconfig issues a credential. All names include the node's, so that the files of several machines can be merged.
-func (g *Gate) kubeconfig(s settings, view bool) (*clientcmdv1.Config, error) {
+func (srv *Server) kubeconfig(s settings, view bool) (*clientcmdv1.Config, error) {
 	user := adminName
 	if view {
 		user = viewName
@@ -19,11 +19,11 @@ func (g *Gate) kubeconfig(s settings, view bool) (*clientcmdv1.Config, error) {
 		return nil, err
 	}
 	klog.InfoS("Issued a credential for the Kubernetes API", "user", user, "address", s.Address)
-	cluster, name := "nodelet-"+g.o.NodeName, user+"@"+g.o.NodeName
+	cluster, name := "nodelet-"+srv.o.NodeName, user+"@"+srv.o.NodeName
 	return &clientcmdv1.Config{
 		APIVersion: "v1", Kind: "Config", CurrentContext: name,
 		Clusters: []clientcmdv1.NamedCluster{{Name: cluster, Cluster: clientcmdv1.Cluster{
-			Server:        "https://" + net.JoinHostPort(g.host(s), strconv.Itoa(int(s.Address.Port()))),
+			Server:        "https://" + net.JoinHostPort(srv.host(s), strconv.Itoa(int(s.Address.Port()))),
 			TLSServerName: serverName, CertificateAuthorityData: s.Authority.Certificate,
 		}}},
 		AuthInfos: []clientcmdv1.NamedAuthInfo{{Name: name, AuthInfo: clientcmdv1.AuthInfo{

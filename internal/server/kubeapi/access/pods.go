@@ -27,8 +27,8 @@ import (
 // maxPodConnections lets an HTTP/1 client make all the concurrent requests that the API allows a pod.
 const maxPodConnections = 96
 
-// PodGate issues ServiceAccount tokens to pods, and runs the listener that authenticates them.
-type PodGate struct {
+// PodServer issues ServiceAccount tokens to pods, and runs the listener that authenticates them.
+type PodServer struct {
 	health
 	keys    podKeys
 	pods    *cache.Cache
@@ -39,41 +39,41 @@ type PodGate struct {
 	podIPs map[types.UID][]string
 }
 
-// NewPodGate returns a gate that issues tokens at once, and accepts them during Serve.
-func NewPodGate(db *store.Store, pods *cache.Cache, objectCache *objects.Cache) *PodGate {
+// NewPodServer returns a server that issues tokens at once, and accepts them during Serve.
+func NewPodServer(db *store.Store, pods *cache.Cache, objectCache *objects.Cache) *PodServer {
 	keys, err := loadPodKeys(db)
 	if err != nil {
 		klog.ErrorS(err, "Cannot store the keys of podAPIAccess; restart the pods that use the API after the agent's next start")
 	}
-	return &PodGate{keys: keys, pods: pods, objects: objectCache, podIPs: map[types.UID][]string{}}
+	return &PodServer{keys: keys, pods: pods, objects: objectCache, podIPs: map[types.UID][]string{}}
 }
 
 // Issue returns the service account files for a new container of a pod with these addresses, or nil if it gets none.
-func (g *PodGate) Issue(p *corev1.Pod, ips []string) map[string][]byte {
+func (srv *PodServer) Issue(p *corev1.Pod, ips []string) map[string][]byte {
 	user := podUser(p)
-	if !rbac.Automounts(&p.Spec, g.objects.ServiceAccount(user.Account)) || !rbac.New(g.objects.StoredOnlyObjects()).Bound(user.Account) {
+	if !rbac.Automounts(&p.Spec, srv.objects.ServiceAccount(user.Account)) || !rbac.New(srv.objects.StoredOnlyObjects()).Bound(user.Account) {
 		return nil
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if _, known := g.podIPs[p.UID]; !known {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	if _, known := srv.podIPs[p.UID]; !known {
 		klog.InfoS("Issued a token for the Kubernetes API", "pod", klog.KObj(p), "user", user.Name)
 	}
-	maps.DeleteFunc(g.podIPs, func(uid types.UID, _ []string) bool { return !g.pods.Has(uid) })
-	g.podIPs[p.UID] = ips
+	maps.DeleteFunc(srv.podIPs, func(uid types.UID, _ []string) bool { return !srv.pods.Has(uid) })
+	srv.podIPs[p.UID] = ips
 	return map[string][]byte{
-		corev1.ServiceAccountTokenKey: g.keys.token(user), corev1.ServiceAccountRootCAKey: g.keys.Authority.Certificate,
+		corev1.ServiceAccountTokenKey: srv.keys.token(user), corev1.ServiceAccountRootCAKey: srv.keys.Authority.Certificate,
 		corev1.ServiceAccountNamespaceKey: []byte(p.Namespace),
 	}
 }
 
 // Serve serves api until ctx is done. hosts returns the names and addresses for the certificate. report is like Options.Report.
-func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []string, api http.Handler, report func(error)) {
-	report = g.trackErrors(report)
+func (srv *PodServer) Serve(ctx context.Context, address string, hosts func() []string, api http.Handler, report func(error)) {
+	report = srv.trackErrors(report)
 	err := server.Endpoint{
 		Name: "the Kubernetes API for pods", Setting: "podAPIAccess and port", Address: address, Network: "tcp4", // like Services
-		Handler: g.authenticate(api), Limit: limitConnections(maxPodConnections, g.allowsSource),
-		TLS: servingTLS(g.keys.Authority, hosts),
+		Handler: srv.authenticate(api), Limit: limitConnections(maxPodConnections, srv.allowsSource),
+		TLS: servingTLS(srv.keys.Authority, hosts),
 	}.Serve(ctx, report)
 	if err != nil {
 		report(err)
@@ -81,8 +81,8 @@ func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []stri
 }
 
 // activePod returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
-func (g *PodGate) activePod(uid types.UID) *corev1.Pod {
-	r, _ := g.pods.Get(uid)
+func (srv *PodServer) activePod(uid types.UID) *corev1.Pod {
+	r, _ := srv.pods.Get(uid)
 	stopRequested, running := r.Record.Suspension != nil, r.Observed.Live()
 	if r.Status != nil && status.Terminal(r.Status.Phase) || stopRequested && !running {
 		return nil
@@ -91,16 +91,16 @@ func (g *PodGate) activePod(uid types.UID) *corev1.Pod {
 }
 
 // allowsSource reports whether source is the IP of an active pod. A hostNetwork pod matches every host address.
-func (g *PodGate) allowsSource(source netip.Addr) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (srv *PodServer) allowsSource(source netip.Addr) bool {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
 	ip, hostNetwork := source.String(), false
-	for _, r := range g.pods.Started() {
+	for _, r := range srv.pods.Started() {
 		switch {
-		case g.activePod(r.Pod.UID) == nil:
+		case srv.activePod(r.Pod.UID) == nil:
 		case r.Pod.Spec.HostNetwork:
 			hostNetwork = true
-		case slices.Contains(g.podIPs[r.Pod.UID], ip), r.Status != nil && slices.Contains(r.Status.PodIPs, corev1.PodIP{IP: ip}):
+		case slices.Contains(srv.podIPs[r.Pod.UID], ip), r.Status != nil && slices.Contains(r.Status.PodIPs, corev1.PodIP{IP: ip}):
 			return true
 		}
 	}
@@ -112,16 +112,16 @@ func (g *PodGate) allowsSource(source netip.Addr) bool {
 }
 
 // Accepts reports whether token is the pod's token under the current signing key.
-func (g *PodGate) Accepts(p *corev1.Pod, token []byte) bool {
-	return hmac.Equal(token, g.keys.token(podUser(p)))
+func (srv *PodServer) Accepts(p *corev1.Pod, token []byte) bool {
+	return hmac.Equal(token, srv.keys.token(podUser(p)))
 }
 
 // authenticate requires the token of an active pod, and cancels the request when that pod terminates.
-func (g *PodGate) authenticate(next http.Handler) http.Handler {
+func (srv *PodServer) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		p := g.activePod(unverifiedPodUID(token))
-		if p == nil || !strings.EqualFold(scheme, "Bearer") || !g.Accepts(p, []byte(token)) {
+		p := srv.activePod(unverifiedPodUID(token))
+		if p == nil || !strings.EqualFold(scheme, "Bearer") || !srv.Accepts(p, []byte(token)) {
 			refuse(w, apierrors.NewUnauthorized("Unauthorized"))
 			return
 		}
@@ -131,7 +131,7 @@ func (g *PodGate) authenticate(next http.Handler) http.Handler {
 		defer cancel()
 		watcher.Go(func() {
 			defer cancel()
-			for changed := g.pods.Changed.Next(); g.activePod(p.UID) != nil; changed = g.pods.Changed.Next() {
+			for changed := srv.pods.Changed.Next(); srv.activePod(p.UID) != nil; changed = srv.pods.Changed.Next() {
 				select {
 				case <-changed:
 				case <-ctx.Done():

@@ -22,13 +22,13 @@ import (
 func TestTokenIsRejectedAfterPodTerminates(t *testing.T) {
 	m, pods := newFixture(t), cache.New()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
-	tokenOf := func(m *fixture) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
+	tokenOf := func(m *fixture) string { return string(NewPodServer(m.store, pods, nil).keys.token(podUser(p))) }
 	token := tokenOf(m)
 	require.NoError(t, m.open().Disable())
-	g := NewPodGate(m.store, pods, objects.NewCache()) // agent restart
-	require.Nil(t, g.Issue(p, nil), "the account has no binding")
+	srv := NewPodServer(m.store, pods, objects.NewCache()) // agent restart
+	require.Nil(t, srv.Issue(p, nil), "the account has no binding")
 
-	s := httptest.NewUnstartedServer(g.authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s := httptest.NewUnstartedServer(srv.authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, UserOf(r.Context()).Name)
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
@@ -67,10 +67,10 @@ func TestTokenIsRejectedAfterPodTerminates(t *testing.T) {
 
 func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 	pods := cache.New()
-	g := NewPodGate(newFixture(t).store, pods, nil)
+	srv := NewPodServer(newFixture(t).store, pods, nil)
 	admitted := func() (out []string) {
 		for _, ip := range []string{"198.51.100.2", "198.51.100.3", "127.0.0.1"} {
-			if g.allowsSource(netip.MustParseAddr(ip)) {
+			if srv.allowsSource(netip.MustParseAddr(ip)) {
 				out = append(out, ip)
 			}
 		}
@@ -84,9 +84,9 @@ func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
 
 func TestOtherClientsCannotExhaustAdminConnections(t *testing.T) {
 	m := newFixture(t)
-	g := m.open()
-	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
-	require.Equal(t, addressOf(admin), g.Address())
+	srv := m.open()
+	admin, view := m.enable(srv, anyPort, false), m.enable(srv, "", true)
+	require.Equal(t, addressOf(admin), srv.Address())
 	var watch io.ReadCloser
 	for range maxConnections {
 		body, err := m.request(view, "/watch")
@@ -98,7 +98,7 @@ func TestOtherClientsCannotExhaustAdminConnections(t *testing.T) {
 
 	var idle []net.Conn
 	for range maxConnections + 1 {
-		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", g.Address())
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", srv.Address())
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		idle = append(idle, conn)
@@ -110,8 +110,8 @@ func TestOtherClientsCannotExhaustAdminConnections(t *testing.T) {
 
 	require.NoError(t, watch.Close())
 	require.Eventually(t, func() bool { return m.whoami(view) == "{nodelet-view true}" }, time.Minute, 10*time.Millisecond)
-	require.NoError(t, g.Disable())
-	require.Empty(t, g.Address())
+	require.NoError(t, srv.Disable())
+	require.Empty(t, srv.Address())
 }
 
 func FuzzToken(f *testing.F) {

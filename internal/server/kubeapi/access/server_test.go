@@ -38,9 +38,9 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t: t, store: db, reports: make(chan error, 10)}
 }
 
-// open starts a Gate whose handler echoes the authenticated user. The response to /watch never ends.
-func (m *fixture) open() *Gate {
-	g := Open(m.t.Context(), Options{
+// open starts a Server whose handler echoes the authenticated user. The response to /watch never ends.
+func (m *fixture) open() *Server {
+	srv := Open(m.t.Context(), Options{
 		Store: m.store, NodeName: "edge", HostIPs: func() []string { return []string{"192.0.2.7"} },
 		Report: func(err error) { m.reports <- err },
 		NewHandler: func(context.Context) http.Handler {
@@ -54,14 +54,14 @@ func (m *fixture) open() *Gate {
 			})
 		},
 	})
-	m.t.Cleanup(g.Close)
-	return g
+	m.t.Cleanup(srv.Close)
+	return srv
 }
 
 // enable enables the API and loads the issued kubeconfig as kubectl does.
-func (m *fixture) enable(g *Gate, address string, view bool) *rest.Config {
+func (m *fixture) enable(srv *Server, address string, view bool) *rest.Config {
 	m.t.Helper()
-	file, err := g.Enable(address, view)
+	file, err := srv.Enable(address, view)
 	require.NoError(m.t, err)
 	return restConfig(m.t, file)
 }
@@ -118,8 +118,8 @@ func occupy(t *testing.T, address string) net.Listener {
 
 func TestOnlyIssuedCredentialsAreAdmitted(t *testing.T) {
 	m := newFixture(t)
-	g := m.open()
-	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
+	srv := m.open()
+	admin, view := m.enable(srv, anyPort, false), m.enable(srv, "", true)
 	require.Equal(t, "{nodelet-admin false}", m.whoami(admin))
 	require.Equal(t, "{nodelet-view true}", m.whoami(view))
 	require.Contains(t, m.whoami(rest.AnonymousClientConfig(admin)), "error: ")
@@ -132,20 +132,20 @@ func TestOnlyIssuedCredentialsAreAdmitted(t *testing.T) {
 
 func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
 	m := newFixture(t)
-	g := m.open()
-	old := m.enable(g, anyPort, false)
+	srv := m.open()
+	old := m.enable(srv, anyPort, false)
 	watch, err := m.request(old, "/watch")
 	require.NoError(t, err)
 	defer func() { _ = watch.Close() }()
 
-	require.NoError(t, g.Disable())
+	require.NoError(t, srv.Disable())
 	_, _ = io.Copy(io.Discard, watch) // returns because the connection was closed
 	require.Contains(t, m.whoami(old), "connection refused")
-	g.Close()
-	g = m.open()
-	require.False(t, g.listening.Load(), "the API stays disabled after a restart")
+	srv.Close()
+	srv = m.open()
+	require.False(t, srv.listening.Load(), "the API stays disabled after a restart")
 
-	fresh := m.enable(g, anyPort, false)
+	fresh := m.enable(srv, anyPort, false)
 	old.Host, old.CAData = fresh.Host, fresh.CAData
 	require.Contains(t, m.whoami(old), "error: ")
 	require.Equal(t, "{nodelet-admin false}", m.whoami(fresh))
@@ -154,17 +154,17 @@ func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
 func TestRestartWaitsForItsPort(t *testing.T) {
 	t.Parallel()
 	m := newFixture(t)
-	g := m.open()
-	admin := m.enable(g, anyPort, false)
-	g.Close()
-	g = m.open()
+	srv := m.open()
+	admin := m.enable(srv, anyPort, false)
+	srv.Close()
+	srv = m.open()
 	m.awaitServed(admin)
-	g.Close()
+	srv.Close()
 
 	conflictingListener := occupy(t, addressOf(admin))
-	g = m.open()
+	srv = m.open()
 	require.ErrorContains(t, <-m.reports, "address already in use")
-	_, err := g.Enable("", false)
+	_, err := srv.Enable("", false)
 	require.ErrorContains(t, err, "choose another address with --address")
 	require.NoError(t, conflictingListener.Close())
 	m.awaitServed(admin)
@@ -172,19 +172,19 @@ func TestRestartWaitsForItsPort(t *testing.T) {
 
 func TestBadAddressKeepsTheListener(t *testing.T) {
 	m := newFixture(t)
-	g := m.open()
-	admin := m.enable(g, anyPort, false)
+	srv := m.open()
+	admin := m.enable(srv, anyPort, false)
 	for address, want := range map[string]string{
 		"6443":                             `--address "6443": must be an IP address and a port`,
 		"localhost:6443":                   "must be an IP address and a port",
 		occupy(t, anyPort).Addr().String(): "address already in use",
 	} {
-		_, err := g.Enable(address, false)
+		_, err := srv.Enable(address, false)
 		require.ErrorContains(t, err, want)
 		m.awaitServed(admin)
 	}
 
-	moved := m.enable(g, "127.0.0.2:0", true)
+	moved := m.enable(srv, "127.0.0.2:0", true)
 	require.Contains(t, m.whoami(admin), "connection refused")
 	admin.Host = moved.Host
 	m.awaitServed(admin)
@@ -214,13 +214,13 @@ func TestCertificatesAreValidAtAnyTime(t *testing.T) {
 }
 
 func TestKubeconfigUsesNodeIPForWildcardAddress(t *testing.T) {
-	g := newFixture(t).open()
+	srv := newFixture(t).open()
 	ca, err := newAuthority()
 	require.NoError(t, err)
 	for address, want := range map[string]string{"0.0.0.0:6443": "192.0.2.7:6443", "[::]:1": "192.0.2.7:1", "[::1]:1": "[::1]:1"} {
 		s := settings{Authority: ca}
 		require.NoError(t, s.Address.UnmarshalText([]byte(address)))
-		file, err := g.kubeconfig(s, false)
+		file, err := srv.kubeconfig(s, false)
 		require.NoError(t, err)
 		require.Equal(t, want, addressOf(restConfig(t, file)))
 	}
@@ -229,12 +229,12 @@ func TestKubeconfigUsesNodeIPForWildcardAddress(t *testing.T) {
 func TestDamagedSettingsAreReported(t *testing.T) {
 	m := newFixture(t)
 	require.NoError(t, m.store.PutMeta(string(storedSettings), []byte("{")))
-	g := m.open()
+	srv := m.open()
 	require.ErrorContains(t, <-m.reports, "nodelet kubeconfig --disable")
-	_, err := g.Enable(anyPort, false)
+	_, err := srv.Enable(anyPort, false)
 	require.ErrorContains(t, err, "nodelet kubeconfig --disable")
-	require.NoError(t, g.Disable())
-	m.awaitServed(m.enable(g, anyPort, false))
+	require.NoError(t, srv.Disable())
+	m.awaitServed(m.enable(srv, anyPort, false))
 }
 
 func TestCertificateIsReissuedOnIPChange(t *testing.T) {

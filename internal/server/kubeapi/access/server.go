@@ -34,7 +34,7 @@ type settings struct {
 	Authority keyPair        `json:"authority"`
 }
 
-// Options are the dependencies of a Gate.
+// Options are the dependencies of a Server.
 type Options struct {
 	Store    *store.Store
 	NodeName string
@@ -46,8 +46,8 @@ type Options struct {
 	Report func(error)
 }
 
-// Gate runs the listener for kubeconfig users, which can be enabled and disabled at run time.
-type Gate struct {
+// Server runs the listener for kubeconfig users, which can be enabled and disabled at run time.
+type Server struct {
 	health
 	o Options
 
@@ -58,32 +58,32 @@ type Gate struct {
 	address   atomic.Pointer[string]
 }
 
-// Open returns a Gate that runs until ctx is done. It starts serving if the API was enabled before the restart. The
+// Open returns a Server that runs until ctx is done. It starts serving if the API was enabled before the restart. The
 // caller must close it.
-func Open(ctx context.Context, o Options) *Gate {
-	g := &Gate{o: o, baseCtx: ctx, stop: func() {}}
-	g.o.Report = g.trackErrors(o.Report)
-	if s, err := g.load(); err != nil {
-		g.o.Report(err)
+func Open(ctx context.Context, o Options) *Server {
+	srv := &Server{o: o, baseCtx: ctx, stop: func() {}}
+	srv.o.Report = srv.trackErrors(o.Report)
+	if s, err := srv.load(); err != nil {
+		srv.o.Report(err)
 	} else if s != nil {
-		g.start(*s, nil)
+		srv.start(*s, nil)
 	}
-	return g
+	return srv
 }
 
 // Close closes the listener and its connections. The API stays enabled across agent restarts.
-func (g *Gate) Close() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.stop()
+func (srv *Server) Close() {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	srv.stop()
 }
 
 // Enable starts the listener and returns a kubeconfig with a new credential. An empty address keeps the current one,
 // and port 0 picks a free port.
-func (g *Gate) Enable(address string, view bool) (*clientcmdv1.Config, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	old, err := g.load()
+func (srv *Server) Enable(address string, view bool) (*clientcmdv1.Config, error) {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	old, err := srv.load()
 	if err != nil {
 		return nil, err
 	}
@@ -97,39 +97,39 @@ func (g *Gate) Enable(address string, view bool) (*clientcmdv1.Config, error) {
 		return nil, agentapi.NewStatusError(http.StatusBadRequest, "--address %q: must be an IP address and a port, such as %s",
 			address, defaultAddress)
 	}
-	if old == nil || old.Address != s.Address || !g.listening.Load() {
-		g.stop() // the new address may overlap the old one
-		if err := g.listen(&s); err != nil {
+	if old == nil || old.Address != s.Address || !srv.listening.Load() {
+		srv.stop() // the new address may overlap the old one
+		if err := srv.listen(&s); err != nil {
 			if old != nil {
-				g.start(*old, nil)
+				srv.start(*old, nil)
 			}
 			return nil, err
 		}
 	}
-	return g.kubeconfig(s, view)
+	return srv.kubeconfig(s, view)
 }
 
 // Disable closes the listener and its connections, and revokes all credentials.
-func (g *Gate) Disable() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.stop()
-	if err := storedSettings.Delete(g.o.Store); err != nil {
+func (srv *Server) Disable() error {
+	srv.mu.Lock()
+	defer srv.mu.Unlock()
+	srv.stop()
+	if err := storedSettings.Delete(srv.o.Store); err != nil {
 		return fmt.Errorf("the listener is closed, but the credentials are not revoked: %w", err)
 	}
-	g.lastErr.Store(nil)
+	srv.lastErr.Store(nil)
 	klog.InfoS("Revoked all kubeconfig credentials of the Kubernetes API, and closed its listener")
 	return nil
 }
 
 // Address returns the address of the listener, or "" if the API is disabled.
-func (g *Gate) Address() string {
-	return ptr.Deref(g.address.Load(), "")
+func (srv *Server) Address() string {
+	return ptr.Deref(srv.address.Load(), "")
 }
 
 // load returns nil if the API is disabled.
-func (g *Gate) load() (*settings, error) {
-	s, err := storedSettings.Load(g.o.Store)
+func (srv *Server) load() (*settings, error) {
+	s, err := storedSettings.Load(srv.o.Store)
 	if errors.Is(err, store.ErrUndecodable) {
 		return nil, fmt.Errorf("cannot read the stored credentials of the Kubernetes API: %w; reset them with nodelet kubeconfig --disable", err)
 	}
@@ -137,57 +137,57 @@ func (g *Gate) load() (*settings, error) {
 }
 
 // listen binds the address of s, stores s with the actual port, and serves.
-func (g *Gate) listen(s *settings) error {
+func (srv *Server) listen(s *settings) error {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(s.Address))
 	if err != nil {
 		return agentapi.NewStatusError(http.StatusConflict, "%v; choose another address with --address", err)
 	}
 	s.Address = netip.AddrPortFrom(s.Address.Addr(), netip.MustParseAddrPort(l.Addr().String()).Port())
-	if err := storedSettings.Save(g.o.Store, s); err != nil {
+	if err := storedSettings.Save(srv.o.Store, s); err != nil {
 		return errors.Join(err, l.Close())
 	}
-	g.start(*s, l)
+	srv.start(*s, l)
 	return nil
 }
 
 // start serves on l or, if that is nil, on the address of s as soon as it is free.
-func (g *Gate) start(s settings, l net.Listener) {
-	ctx, cancel := context.WithCancel(g.baseCtx)
+func (srv *Server) start(s settings, l net.Listener) {
+	ctx, cancel := context.WithCancel(srv.baseCtx)
 	var served sync.WaitGroup
-	g.stop = func() { cancel(); served.Wait(); g.address.Store(nil) }
-	g.address.Store(new(s.Address.String()))
-	g.lastErr.Store(nil)
-	g.listening.Store(true)
+	srv.stop = func() { cancel(); served.Wait(); srv.address.Store(nil) }
+	srv.address.Store(new(s.Address.String()))
+	srv.lastErr.Store(nil)
+	srv.listening.Store(true)
 	served.Go(func() {
-		defer g.listening.Store(false)
+		defer srv.listening.Store(false)
 		defer cancel()
-		if err := g.serve(ctx, s, l); err != nil {
-			g.o.Report(err)
+		if err := srv.serve(ctx, s, l); err != nil {
+			srv.o.Report(err)
 		}
 	})
 }
 
-func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
+func (srv *Server) serve(ctx context.Context, s settings, l net.Listener) error {
 	if l != nil {
 		defer func() { _ = l.Close() }()
 	}
-	config, err := mutualTLS(s.Authority, func() string { return g.host(s) })
+	config, err := mutualTLS(s.Authority, func() string { return srv.host(s) })
 	if err != nil {
 		return err
 	}
 	return server.Endpoint{
 		Name: "the Kubernetes API", Setting: "nodelet kubeconfig --address", Address: s.Address.String(), Listener: l, TLS: config,
-		Handler: authenticate(g.o.NewHandler(ctx)), Limit: limitConnections(maxConnections, nil),
+		Handler: authenticate(srv.o.NewHandler(ctx)), Limit: limitConnections(maxConnections, nil),
 	}.Serve(ctx, func(err error) {
-		g.listening.Store(err == nil)
-		g.o.Report(err)
+		srv.listening.Store(err == nil)
+		srv.o.Report(err)
 	})
 }
 
 // host returns the IP address at which clients reach the listener.
-func (g *Gate) host(s settings) string {
+func (srv *Server) host(s settings) string {
 	if s.Address.Addr().IsUnspecified() {
-		return cmp.Or(cmp.Or(g.o.HostIPs()...), "127.0.0.1")
+		return cmp.Or(cmp.Or(srv.o.HostIPs()...), "127.0.0.1")
 	}
 	return s.Address.Addr().WithZone("").String()
 }
