@@ -179,7 +179,8 @@ package: $(TOOLS)/nfpm ## build this machine's .deb and .rpm into bin/package
 packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into bin/packages
 	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages
 
-test-packages: packages ## check the contents of the packages, and that the build is reproducible
+test-packages: PACKAGES += rpm
+test-packages: deps packages ## check the contents of the packages, and that the build is reproducible
 	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
 	diff -r $(BIN)/packages $(BIN)/packages-again
 	go test -count=1 ./cmd/nodelet/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
