@@ -40,8 +40,8 @@ type watchedRollout struct {
 
 // diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
 type diagnostics struct {
-	pod agentapi.RolloutPod
-	log string
+	pod            agentapi.RolloutPod
+	container, log string
 }
 
 func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.Rollout) {
@@ -55,7 +55,13 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 		r.latest = diagnostics{}
 	}
 	r.confirmed = r.latest
-	r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
+	if name := state.Pod.Container; name != "" && name != r.latest.container {
+		r.latest = diagnostics{container: name}
+	}
+	// The restart after a crash is less informative than the crash.
+	if r.latest.pod.LastExit == "" || state.Pod.Status != "ContainerCreating" {
+		r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
+	}
 	if state.Pod.Container != "" && (state != before || time.Since(r.readAt) >= excerptPeriod) {
 		r.latest.log, r.readAt = cmp.Or(readExcerpt(ctx, c, state.Pod), r.latest.log), time.Now()
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,6 +22,7 @@ import (
 type agentStep struct {
 	phase, reason, revision, log string
 	disconnects, deleted         bool
+	pod                          agentapi.RolloutPod
 }
 
 func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
@@ -40,7 +42,7 @@ func waitWithScriptedAgent(t *testing.T, steps ...agentStep) error {
 		default:
 			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision,
-				Pod: agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"},
+				Pod: cmp.Or(step.pod, agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"}),
 			}}})
 		}
 	}))
@@ -75,4 +77,15 @@ func TestWaitFailsIfSuperseded(t *testing.T) {
 	first := agentStep{phase: apps.RolloutProgressing, revision: "a"}
 	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
 	require.ErrorContains(t, waitWithScriptedAgent(t, first, agentStep{deleted: true}), "not found")
+}
+
+func TestWaitReportsTheCrashedContainer(t *testing.T) {
+	pod := func(status, container, exit string) agentapi.RolloutPod {
+		return agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: status, Container: container, LastExit: exit}
+	}
+	err := waitWithScriptedAgent(t,
+		agentStep{phase: apps.RolloutProgressing, pod: pod("Init:0/1", "init", ""), log: "healthy\n"},
+		agentStep{phase: apps.RolloutProgressing, pod: pod("Error", "main", "exit code 1")},
+		agentStep{phase: apps.RolloutFailed, pod: pod("ContainerCreating", "", ""), reason: "Late"})
+	require.EqualError(t, err, "deployment/web failed: Late\npod/web-0: Error\nContainer main terminated with exit code 1")
 }
