@@ -2,6 +2,7 @@ package sidecarset
 
 import (
 	"fmt"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
@@ -43,6 +44,9 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 		if len(byState[state]) > 0 {
 			return d.progressAt(state, byState[state][0], message)
 		}
+	}
+	if slices.ContainsFunc(d.out.PodStatuses, func(r PodUpdateStatus) bool { return r.State == StateNotInjected }) {
+		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
 	return Progress{State: StateUpdated, Message: message}
 }
