@@ -97,6 +97,7 @@ linters:
         pure:
           list-mode: lax
           files:
+            - "**/cmd/nodelet/internal/markdown/*.go"
             - "**/cmd/nodelet/internal/top/*.go"
             - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"

@@ -59,6 +59,7 @@ func exitDocs() [][2]string {
 		{strconv.Itoa(exitUnavailable), "The agent is unreachable or, for nodelet images, the container runtime."},
 		{strconv.Itoa(exitTemporary), "Another process has locked the root directory or the manifest directory."},
 		{strconv.Itoa(exitConfig), "The configuration is invalid."},
+		{strconv.Itoa(exitInterrupted), "Interrupted."},
 	}
 }
 

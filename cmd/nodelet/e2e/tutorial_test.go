@@ -138,8 +138,8 @@ func (n *tutorialNode) runLine(line string) (string, int) {
 	ctx, cancel := context.WithTimeout(n.t.Context(), waitTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+strings.ReplaceAll(line, "/usr/share/doc/nodelet/examples", `"$EXAMPLES"`))
-	cmd.Dir, cmd.WaitDelay = n.workDir, time.Minute
-	cmd.Env = append(n.command().Env, "BIN="+n.bin, "RUN_DIR="+filepath.Join(n.dir, "run"), "EXAMPLES="+n.examples,
+	cmd.Dir, cmd.Env, cmd.WaitDelay = n.workDir, n.command().Env, time.Minute
+	cmd.Env = append(cmd.Env, "BIN="+n.bin, "RUN_DIR="+filepath.Join(n.dir, "run"), "EXAMPLES="+n.examples,
 		"NODELET_CONFIG="+n.config(), "NODELET_STATIC_POD_PATH="+n.manifests)
 	out, err := cmd.CombinedOutput()
 	require.NotNil(n.t, cmd.ProcessState, "%s: %v", line, err)
