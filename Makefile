@@ -21,7 +21,7 @@ BIN        := $(CURDIR)/bin
 TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
 DEMO_DIR   ?= /var/tmp/nodelet-demo
-VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+VERSION    ?= $(shell git -c safe.directory=$(CURDIR) describe --tags --always --dirty 2>/dev/null || echo unknown)
 # Aligning functions to 8 bytes instead of 32 saves 0.6 MB.
 GO_LDFLAGS := -s -w -funcalign 8
 
@@ -80,8 +80,13 @@ HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 # grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`.
 export GOFLAGS     := $(shell go env GOFLAGS 2>/dev/null) -trimpath -tags=grpcnotrace
 export CGO_ENABLED := 0
-# git refuses to read another user's checkout, even for root, and go build would fail with it.
-GOFLAGS += $(shell git rev-parse 2>/dev/null || echo -buildvcs=false)
+
+# The tests need root, and git refuses to read another user's checkout. Running this Makefile already trusts that checkout.
+ifeq ($(shell git rev-parse --git-dir 2>/dev/null),)
+export GIT_CONFIG_COUNT   := 1
+export GIT_CONFIG_KEY_0   := safe.directory
+export GIT_CONFIG_VALUE_0 := $(CURDIR)
+endif
 
 PKG     ?= $(REAL)
 RUN     ?= .
