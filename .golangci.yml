@@ -188,7 +188,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/(markdown|top))/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

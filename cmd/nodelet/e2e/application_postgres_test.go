@@ -38,7 +38,9 @@ func TestApplicationPostgreSQL(t *testing.T) {
 	const template = "helm template db ./chart -n shop --dry-run=server --take-ownership"
 	apply, inPod := " | nodelet apply --name db -n shop -f -"+flags, "nodelet exec --run-dir "+n.dir+"/run -n shop db-0 -- "
 	v.requireOutput("helm show crds ./chart | nodelet apply --name db-crds -f -" + flags)
-	v.requireOutput(template+apply+" --strict", "^shop/clusterbackup/nightly created")
+	v.requireOutput(template+apply+" --strict", "^clusterbackup/nightly created")
+	// apply prints a kind named Cluster... without a namespace, but its definition decides where it is stored.
+	v.requireOutput("kubectl get clusterbackup nightly -n shop -o jsonpath={.metadata.namespace}", "^shop$")
 
 	password := strings.TrimSpace(v.requireOutput(inPod + "sh -c 'echo $PGPASSWORD'"))
 	require.Len(t, password, 16)

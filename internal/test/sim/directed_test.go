@@ -147,7 +147,7 @@ func (d *scriptedScenario) lostExitEvent() {
 	clear(d.sentEvents)
 	d.node.exit(c, 1, "")
 	d.awaitExitObserved(c, relistPeriod)
-	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sentEvents["Observed"] })
+	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sentEvents["RuntimeStatusChanged"] })
 }
 
 // A container starts and disappears between two relists, so the PLEG sees no change.
