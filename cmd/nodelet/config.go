@@ -51,8 +51,8 @@ func loadSources(s config.Sources) (config.Loaded, error) {
 	l, err := config.Load(s)
 	errs, _ := errors.AsType[config.Errors](err)
 	for _, e := range errs {
-		if needsSudo(e, os.Geteuid()) {
-			return l, &exitError{exitConfig, fmt.Errorf("cannot read %s: %w", e.Origin.Name, fs.ErrPermission)}
+		if needsSudo(e, os.Geteuid()) { // the configuration may well be valid, so this is not exitConfig
+			return l, fmt.Errorf("cannot read %s: %w", e.Origin.Name, fs.ErrPermission)
 		}
 	}
 	if err != nil {

@@ -185,17 +185,22 @@ func TestRealAgentErrors(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, program.Close()) }()
 		require.NoError(t, os.Chmod(n.dir, 0o711)) //nolint:gosec // the same access as /run
-		runStatus := func() (string, int) {
-			cmd := exec.CommandContext(t.Context(), "/proc/self/fd/3", "status", "--run-dir", filepath.Dir(socket))
+		runAsNobody := func(args ...string) (string, int) {
+			cmd := exec.CommandContext(t.Context(), "/proc/self/fd/3", args...)
 			cmd.ExtraFiles = []*os.File{program}
 			cmd.Dir = "/"
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 			out, _ := cmd.CombinedOutput() // the caller checks the exit code
 			return string(out), cmd.ProcessState.ExitCode()
 		}
-		text, code := runStatus()
+		text, code := runAsNobody("status", "--run-dir", filepath.Dir(socket))
 		require.Equal(t, "nodelet: cannot open "+socket+": permission denied; run with sudo or join group nodelet\n", text)
 		require.Equal(t, exitFailure, code)
+
+		require.NoError(t, os.Chmod(n.config(), 0o600))
+		text, code = runAsNobody("config", "view", "--config", n.config())
+		require.Contains(t, text, "permission denied; run with sudo")
+		require.Equal(t, exitFailure, code, "the configuration is not invalid")
 	})
 	t.Run("two agents", func(t *testing.T) {
 		text := requireExit(t, exitTemporary, bin, "run", "--config", n.config(), "--root-dir", root, "--run-dir", filepath.Join(n.dir, "run2"),
