@@ -10,10 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -87,15 +85,6 @@ func rollbackImages(p *corev1.Pod) map[string]string {
 	var lastGoodImages map[string]string
 	if json.Unmarshal([]byte(p.Annotations[pod.GoodImagesAnnotation]), &lastGoodImages) != nil {
 		return nil
-	}
-	// A hot-upgrade slot alternates between the sidecar and a placeholder, so its previous image is no rollback target.
-	var hotSidecars map[string]string
-	if json.Unmarshal([]byte(p.Annotations[sidecarset.AnnotationWorking]), &hotSidecars) == nil {
-		for name := range hotSidecars {
-			for _, slot := range kruise.SlotNames(name) {
-				delete(lastGoodImages, slot)
-			}
-		}
 	}
 	return lastGoodImages
 }

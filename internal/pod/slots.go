@@ -41,6 +41,15 @@ func UpdateGracePeriod(p *corev1.Pod, c *corev1.Container) time.Duration {
 	return time.Duration(GracePeriod(p)) * time.Second
 }
 
+// AltVersionEnv holds the version of the other slot. OpenKruise sets it in both slots, and in no other container.
+const AltVersionEnv = "SIDECARSET_VERSION_ALT"
+
+// IsHotUpgradeSlot reports whether a container is one of the two slots of a hot-upgrade sidecar.
+func IsHotUpgradeSlot(c *corev1.Container) bool {
+	_, paired := Env(c, AltVersionEnv)
+	return paired && Injected(c)
+}
+
 // IdleEnv marks the slot that runs the placeholder image (hotUpgradeEmptyImage).
 const IdleEnv = "NODELET_SLOT_IDLE"
 

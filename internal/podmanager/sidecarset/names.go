@@ -27,7 +27,7 @@ const (
 const (
 	EnvInjected   = pod.InjectedEnv
 	EnvVersion    = "SIDECARSET_VERSION"
-	EnvVersionAlt = "SIDECARSET_VERSION_ALT"
+	EnvVersionAlt = pod.AltVersionEnv
 	// EnvForceRestart distinguishes a slot's container from an earlier one with the same image. It is set only to force a new
 	// instance.
 	EnvForceRestart = "NODELET_SLOT_AGAIN"

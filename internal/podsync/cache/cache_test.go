@@ -82,3 +82,17 @@ func TestPodListAddsTheDescriptionWithoutChangingTheReport(t *testing.T) {
 		c.List().PodList(status.Uninspected{}).Items[0].Status.Conditions)
 	require.Len(t, r.Status.Conditions, 1)
 }
+
+func TestLastWorkingImagesOmitHotUpgradeSlots(t *testing.T) {
+	injected, paired := corev1.EnvVar{Name: pod.InjectedEnv, Value: pod.EnvTrue}, corev1.EnvVar{Name: pod.AltVersionEnv}
+	r := report("web", 1)
+	r.Pod.Spec.Containers = []corev1.Container{
+		{Name: "app", Env: []corev1.EnvVar{paired}},
+		{Name: "cold", Env: []corev1.EnvVar{injected}},
+		{Name: "hot-1", Env: []corev1.EnvVar{injected, paired}},
+	}
+	for _, name := range []string{"app", "cold", "hot-1", "removed"} {
+		r.Record.SetContainer(name, pod.ContainerRecord{Swap: &pod.Swap{Good: name + ":1"}})
+	}
+	require.JSONEq(t, `{"app": "app:1", "cold": "cold:1"}`, withLastWorkingImages(r.Pod, r.Record)[pod.GoodImagesAnnotation])
+}

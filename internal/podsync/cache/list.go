@@ -58,7 +58,7 @@ func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
 			p.Status = *r.Status
 		}
 		p.Status.Conditions = slices.Concat(p.Status.Conditions, d.Conditions)
-		p.Annotations = withLastWorkingImages(p.Annotations, r.Record)
+		p.Annotations = withLastWorkingImages(r.Pod, r.Record)
 		if stop := r.Deletion; stop != nil && p.DeletionTimestamp == nil {
 			// As in Kubernetes, this is the end of the grace period.
 			p.DeletionTimestamp = &metav1.Time{Time: stop.Deadline.Wall}
@@ -69,22 +69,26 @@ func (ps Pods) PodList(fallback status.Uninspected) *corev1.PodList {
 	return list
 }
 
-// withLastWorkingImages adds the annotation that lists the last working image of each container that was updated in place.
-func withLastWorkingImages(annotations map[string]string, rec pod.Record) map[string]string {
+// withLastWorkingImages returns the pod's annotations, with the last working image of each container that was updated in place.
+func withLastWorkingImages(p *corev1.Pod, rec pod.Record) map[string]string {
 	lastWorking := map[string]string{}
 	for name, cr := range rec.Containers {
-		if update := cr.Swap; update != nil && update.Good != "" {
-			lastWorking[name] = update.Good
+		if cr.Swap == nil || cr.Swap.Good == "" {
+			continue
+		}
+		// A hot-upgrade slot alternates between the sidecar and a placeholder, so its previous image is no rollback target.
+		if c, _ := pod.Find(&p.Spec, name); c != nil && !pod.IsHotUpgradeSlot(c) {
+			lastWorking[name] = cr.Swap.Good
 		}
 	}
 	if len(lastWorking) == 0 {
-		return annotations
+		return p.Annotations
 	}
 	text, err := json.Marshal(lastWorking)
 	if err != nil {
 		panic(fmt.Sprintf("cannot encode image names: %v", err)) // unreachable for a map of strings
 	}
-	out := maps.Clone(annotations)
+	out := maps.Clone(p.Annotations)
 	if out == nil {
 		out = map[string]string{}
 	}
