@@ -58,7 +58,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// Guides fit the screen width, and mention only commands that exist.
+// Guides are printed in full, fit the screen width, and mention only commands that exist.
 func TestGuides(t *testing.T) {
 	all := guides()
 	require.Greater(t, len(all), 5)
@@ -71,6 +71,7 @@ func TestGuides(t *testing.T) {
 			top.SetArgs([]string{"help", g.Topic})
 			require.NoError(t, top.Execute())
 			require.True(t, strings.HasPrefix(out.String(), "# "+g.Title+"\n\n"))
+			requireAllWordsPrinted(t, g.Text, out.String())
 			for line := range strings.SplitSeq(out.String(), "\n") {
 				if code, indented := strings.CutPrefix(line, "    "); !indented || !strings.Contains(g.Text, code) {
 					require.LessOrEqual(t, utf8.RuneCountInString(line), guideWidth, line)
@@ -82,6 +83,21 @@ func TestGuides(t *testing.T) {
 				require.NoError(t, err, m[0])
 			}
 		})
+	}
+}
+
+// requireAllWordsPrinted ignores the order of words, because table cells wrap side by side.
+func requireAllWordsPrinted(t *testing.T, source, printed string) {
+	t.Helper()
+	omitted := regexp.MustCompile("(?s)```mermaid.*?```|```\\w*" + `|(!\[[^]]*)?\]\([^)]*\)`) // pictures, languages and link targets
+	word := regexp.MustCompile(`\w+`)
+	remaining := map[string]int{}
+	for _, w := range word.FindAllString(printed, -1) {
+		remaining[w]++
+	}
+	for _, w := range word.FindAllString(omitted.ReplaceAllString(source, " "), -1) {
+		require.Positive(t, remaining[w], "an occurrence of %q is missing", w)
+		remaining[w]--
 	}
 }
 
@@ -109,12 +125,13 @@ func readme(t *testing.T) string {
 	return string(text)
 }
 
-// yamlSnippets returns the yaml code blocks, and the manifests in shell here-documents.
+// yamlSnippets returns the code blocks that are labelled yaml or begin with a field, and the manifests in shell here-documents.
 func yamlSnippets(text string) []string {
 	hereDocument := regexp.MustCompile(`(?ms)^(apiVersion:.*?)^EOF$`)
+	field := regexp.MustCompile(`^(#.*\n)*\s*(- )?[a-z]\w*:\s`)
 	var snippets []string
 	for _, b := range markdown.Parse(text) {
-		if b.Marker == "yaml" {
+		if b.Marker == "yaml" || b.Kind == markdown.Code && field.MatchString(b.Text) {
 			snippets = append(snippets, b.Text+"\n")
 			continue
 		}
@@ -153,8 +170,9 @@ func TestDocumentedYAMLLoads(t *testing.T) {
 		})
 	}
 	t.Run("fragments fail", func(t *testing.T) {
-		snippets := yamlSnippets("```yaml\nmaxPods: 3\n```\n```sh\ncat <<EOF\napiVersion: v1\nEOF\n```\n```console\nName: web\n```\n")
-		require.Len(t, snippets, 2)
+		snippets := yamlSnippets("```yaml\nmaxPods: 3\n```\n```sh\ncat <<EOF\napiVersion: v1\nEOF\n```\n```console\nName: web\n```\n" +
+			"```text\nspec:\n  replicas: 2\n```\n")
+		require.Len(t, snippets, 3)
 		for _, snippet := range snippets {
 			require.Error(t, loadSnippet(t, snippet), snippet)
 		}

@@ -55,7 +55,11 @@ func brokenLinks(t *testing.T, path string) []string {
 			if file != "" {
 				target = filepath.Join(filepath.Dir(path), file)
 			}
-			_, err := os.Stat(target)
+			info, err := os.Stat(target)
+			if err == nil && info.IsDir() && anchor != "" {
+				target = filepath.Join(target, "README.md")
+				_, err = os.Stat(target)
+			}
 			if err != nil || anchor != "" && filepath.Ext(target) == ".md" && !slices.Contains(anchors(parseMarkdown(t, target)), anchor) {
 				broken = append(broken, m[1])
 			}
@@ -112,10 +116,11 @@ func TestMarkdownStyle(t *testing.T) {
 }
 
 func TestMarkdownChecksFindMistakes(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "a.md")
-	text := "# `A`, b\n# A b\n[x](#a-b) [x](a.md#a-b-1) [x](#c) `[x](code)` [x](https://a.test)\n![x](b.svg)\n|[x](c.md)|\n|-|\n"
+	path := filepath.Join(t.TempDir(), "README.md")
+	text := "# `A`, b\n# A b\n[x](#a-b) [x](README.md#a-b-1) [x](#c) `[x](code)` [x](https://a.test)\n![x](b.svg)\n|[x](c.md)|\n|-|\n" +
+		"[x](.#a-b) [x](.#c) [x](..) [x](..#a-b)\n"
 	require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-	require.Equal(t, []string{"#c", "b.svg", "c.md"}, brokenLinks(t, path))
+	require.Equal(t, []string{"#c", "b.svg", "c.md", ".#c", "..#a-b"}, brokenLinks(t, path))
 	require.Equal(t, []string{"indented code: e", "fence without a language: f"},
 		styleProblems("- a\n  - b\n\n    c\n\nd\n\n    e\n\n```\nf\n```\n"))
 }
