@@ -15,6 +15,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
@@ -58,8 +59,10 @@ func TestReadmeQuotesTutorial(t *testing.T) {
 
 func fencedBlocks(page, language string) []string {
 	var blocks []string
-	for _, match := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```$").FindAllStringSubmatch(page, -1) {
-		blocks = append(blocks, match[1])
+	for _, b := range markdown.Parse(page) {
+		if b.Marker == language {
+			blocks = append(blocks, b.Text+"\n")
+		}
 	}
 	return blocks
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 	"unicode"
 )
@@ -98,10 +97,10 @@ func escape(text string) string {
 func pageName(c *command) string { return strings.ReplaceAll(c.Path, " ", "-") }
 
 // commandPages returns the page of a command and its subcommands, by file name.
-func commandPages(c *command) map[string]string {
-	pages := map[string]string{pageName(c) + ".8": commandPage(c)}
-	for i := range c.Commands {
-		maps.Copy(pages, commandPages(&c.Commands[i]))
+func commandPages(top *command) map[string]string {
+	pages := map[string]string{}
+	for _, c := range flatten(top) {
+		pages[pageName(c)+".8"] = commandPage(c)
 	}
 	return pages
 }
