@@ -33,7 +33,7 @@ END
 	until_shows "via $1.1 " 'ip route show default'
 }
 # check_network PREFIX checks that the running pods use the network of `connect PREFIX`.
-follows() {
+check_network() {
 	local wait_seconds=60 name # shorter than the periodic sync
 	until_shows "hostIP: $1.7$" 'nodelet status hub -o yaml | grep hostIP:'
 	until_shows " $1.7:8123" 'nodelet services hub'
