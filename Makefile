@@ -121,9 +121,9 @@ test: ## run test-unit, and one test on real containerd for each feature, as roo
 	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' || status=$$?; \
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
-test-all: ## run test, test-race and the other real tests, as root; HALF=1 or 2 shortens them
+test-all: ## run test, the other real tests and test-race, as root; HALF=1 or 2 shortens them
 	$(MAKE) --no-print-directory test
-	$(MAKE) -j1 --no-print-directory test-race test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
+	$(MAKE) -j1 --no-print-directory test-real test-race $(if $(HALF),EXCEPT='$(SCENARIOS)')
 
 RELEASE_TESTS ?= test-real sim-faults test-openkruise test-conformance test-storage soak test-vm
 test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
@@ -273,12 +273,16 @@ endef
 test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 	$(call gotest,$(ALL),$(UNIT) -p $$((2 * $$(nproc))))
 
-# The end-to-end tests start a release build, which has no race detector.
+# Fills the build cache for test-race, without linking or running a test.
+race-cache:
+	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
+
+# The end-to-end tests start a release build, which has no race detector. Pure packages start no goroutine.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 # A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector
-	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e ./internal/test/sim,$(ALL)),$(UNIT))
+	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e $(addprefix ./,$(DETERMINISTIC)),$(ALL)),$(UNIT))
 	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4,-sim)
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
@@ -441,4 +445,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
