@@ -119,7 +119,8 @@ func TestInitContainerChanges(t *testing.T) {
 			})
 		}
 		s.send("file", version("app:1"))
-		s.advance(time.Second) // the main container has started
+		// In virtual time, the statuses before and after an instant exit can have one timestamp. A relist then finds the exit.
+		s.advance(time.Minute)
 		s.send("file", version("app:2"))
 		s.advance(time.Minute)
 		var order, images []string
