@@ -223,9 +223,10 @@ deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary.
+# -gcflags gives the main package its own cache entry. Otherwise go build would replay the dump from the cache.
 lean: ## check that the program is under 48 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
-	@go build -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@go build -gcflags=-dwarf=false -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
 	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 48000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
