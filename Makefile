@@ -121,9 +121,13 @@ test: ## run test-unit, and one test on real containerd for each feature, as roo
 	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' || status=$$?; \
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
+# The real tests mostly wait, so race-simulated uses their idle time. The pipe carries nothing: it runs both in
+# the foreground, where an interrupt reaches them, and fails if either does.
 test-all: ## run test, the other real tests and test-race, as root; HALF=1 or 2 shortens them
 	$(MAKE) --no-print-directory test
-	$(MAKE) -j1 --no-print-directory test-real test-race $(if $(HALF),EXCEPT='$(SCENARIOS)')
+	nice $(MAKE) --no-print-directory race-simulated >&2 | \
+		$(MAKE) -j1 --no-print-directory test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
+	$(MAKE) --no-print-directory race-others
 
 RELEASE_TESTS ?= test-real sim-faults test-openkruise test-conformance test-storage soak test-vm
 test-release: ## run the long tests that have not yet passed on this code, as root; test-vm needs VM
@@ -278,13 +282,19 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 race-cache:
 	@CGO_ENABLED=1 go list -race -export -test ./... > /dev/null
 
+test-race: race-simulated race-others ## run the unit tests and scripts with the race detector
+
+# Nearly all of these tests run in simulated time, so they tolerate a low priority.
+# A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
+race-simulated: $(TOOLS)/gotestsum
+	$(call gotest-race,./internal/agent,$(UNIT) -timeout 30m)
+	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4,-sim)
+
 # The end-to-end tests start a release build, which has no race detector. Pure packages start no goroutine.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
-# A simulation runs one coroutine at a time, so only parallel simulations can race, and four of them suffice.
-test-race: export GORACE = atexit_sleep_ms=50
-test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector
-	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e $(addprefix ./,$(DETERMINISTIC)),$(ALL)),$(UNIT))
-	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4,-sim)
+race-others: export GORACE = atexit_sleep_ms=50
+race-others: $(TOOLS)/gotestsum
+	$(call gotest-race,$(filter-out $(addprefix ./,cmd/nodelet cmd/nodelet/e2e internal/agent $(DETERMINISTIC)),$(ALL)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
 # Isolated tests have no network, so what they build is downloaded first.
@@ -446,4 +456,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs reference tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit race-cache race-simulated race-others test-race test-real test-release test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm sim sim-faults soak bench fuzz golden deps tools containerd controlplane help
