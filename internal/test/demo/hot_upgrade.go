@@ -50,7 +50,7 @@ func (d demo) compareUpgrades(ctx context.Context) (err error) {
 	}
 	fmt.Printf("\n%-12s %9s %10s %8s %15s %15s\n", "", "upgrades", "requests", "failed", "longest pause", "per upgrade")
 	for _, r := range rows {
-		fmt.Printf("%-12s %9d %10d %8d %15s %15s\n", r.kind, upgrades, r.stats.Succeeded, r.stats.Failed,
+		fmt.Printf("%-12s %9d %10d %8d %15s %15s\n", r.kind, upgrades, r.stats.Succeeded+r.stats.Failed, r.stats.Failed,
 			r.stats.LongestGap.Round(100*time.Microsecond), r.meanDuration.Round(time.Millisecond))
 	}
 	fmt.Println()
