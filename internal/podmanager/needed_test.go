@@ -162,7 +162,7 @@ func TestReferences(t *testing.T) {
 		"the sidecars of a deleted set": {
 			func(m *Manager, _ *objects.Set) {
 				h := revise(m, "unused", "good", "now")
-				run(m, podReferencing("a"), podReferencing("a"), asActive).sidecars = pod.Sidecars{"log": {LastReadyRevision: h[1].Name, Revision: h[2].Name}}
+				run(m, podReferencing("a"), podReferencing("a"), asActive).sidecars = pod.Sidecars{"log": {LastReadyRevision: pod.SidecarRevision{Name: h[1].Name}, Revision: pod.SidecarRevision{Name: h[2].Name}}}
 			},
 			map[string]string{"a": "Pod pod", "good": "SidecarSet revision superseded", "now": "SidecarSet revision superseded"},
 		},

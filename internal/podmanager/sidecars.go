@@ -316,7 +316,7 @@ func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sid
 			return "SidecarSet " + name + " is injected now"
 		case !willHave:
 			return "SidecarSet " + name + " is no longer injected"
-		case sidecarset.WithoutConfigHashes(running.Revision) != injected.Revision &&
+		case running.Revision.Name != injected.Revision.Name &&
 			!s.histories[name].WillUpdate(desired, s.revisions.Of(running.Revision)):
 			return "a new pod gets another revision of SidecarSet " + name
 		}

@@ -89,7 +89,7 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 		}
 		if e.active != nil {
 			current, injected := e.active.sidecars[set.Name]
-			if !injected || sidecarset.WithoutConfigHashes(current.Revision) == s.latestRevisionName(set.Name) {
+			if !injected || current.Revision.Name == s.latestRevisionName(set.Name) {
 				continue
 			}
 		}

@@ -108,7 +108,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 func (s *sidecars) startBlockReason(name string, c *podInstance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	injection := c.sidecars[name]
-	if injection.LastReadyRevision != injection.Revision || injection.Revision == latest.Name ||
+	if !injection.LastReadyRevision.Equal(injection.Revision) || injection.Revision.Equal(pod.SidecarRevision{Name: latest.Name}) ||
 		s.revisions.Of(injection.Revision) == nil || len(injection.ImmutableChanges) > 0 {
 		return ""
 	}
@@ -152,11 +152,11 @@ func (s *sidecars) podState(name string, c *podInstance, now pod.Timestamp) side
 // cachedConfigHashes caches a result of latestConfigHashes, which runs a full injection.
 type cachedConfigHashes struct {
 	pod    *corev1.Pod
-	hashes sidecarset.ConfigHashes
+	hashes pod.ConfigHashes
 }
 
 // latestConfigHashes returns the configuration that the newest revision of a set would get in a pod.
-func (s *sidecars) latestConfigHashes(name string, c *podInstance) sidecarset.ConfigHashes {
+func (s *sidecars) latestConfigHashes(name string, c *podInstance) pod.ConfigHashes {
 	latest, _ := s.histories[name].Latest()
 	if !sidecarset.MayRestartOnChange(c.pod, latest.Set) || !sidecarset.Matches(latest.Set, c.desired, s.node.Namespaces) {
 		return nil

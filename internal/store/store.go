@@ -43,9 +43,13 @@ func (s *Store) Check() error {
 
 // storedSpecs is the stored form of a pod instance without its lifecycle record.
 type storedSpecs struct {
-	Submitted *corev1.Pod  `json:"user"`
-	Pod       *corev1.Pod  `json:"pod"`
-	Sidecars  pod.Sidecars `json:"sidecars,omitempty"`
+	Submitted *corev1.Pod                `json:"user"`
+	Pod       *corev1.Pod                `json:"pod"`
+	Sidecars  map[string]storedInjection `json:"sidecars,omitempty"`
+}
+
+func encodeSpecs(i pod.Instance) ([]byte, error) {
+	return json.Marshal(storedSpecs{i.Submitted, i.Pod, convertValues(i.Sidecars, encodeInjection)})
 }
 
 func instanceAt(uid types.UID) location { return location{bucket: bucketInstances, key: string(uid)} }
@@ -56,7 +60,7 @@ func (s *Store) Put(i pod.Instance) error {
 	if i.Pod == nil || i.Pod.UID == "" {
 		return errors.New("cannot store an instance without UID")
 	}
-	text, err := json.Marshal(storedSpecs{i.Submitted, i.Pod, i.Sidecars})
+	text, err := encodeSpecs(i)
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -69,7 +73,7 @@ func (s *Store) Put(i pod.Instance) error {
 
 // PutSpecs updates a stored instance except for its record, which the pod worker may be writing concurrently.
 func (s *Store) PutSpecs(i pod.Instance) error {
-	text, err := json.Marshal(storedSpecs{i.Submitted, i.Pod, i.Sidecars})
+	text, err := encodeSpecs(i)
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
@@ -131,7 +135,11 @@ func decodeInstance(value, record []byte) (pod.Instance, error) {
 	if found.Pod == nil {
 		return pod.Instance{}, errors.New("it has no pod")
 	}
-	i := pod.Instance{Submitted: found.Submitted, Pod: found.Pod, Sidecars: found.Sidecars}
+	sidecars, err := decodeSidecars(found.Sidecars)
+	if err != nil {
+		return pod.Instance{}, err
+	}
+	i := pod.Instance{Submitted: found.Submitted, Pod: found.Pod, Sidecars: sidecars}
 	if record == nil {
 		return i, nil
 	}

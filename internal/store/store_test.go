@@ -154,7 +154,7 @@ func TestPutSpecs(t *testing.T) {
 	i := instance("a")
 	require.NoError(t, s.Put(i))
 	require.NoError(t, s.PutRecord("a", record(9)))
-	i.Submitted.Labels, i.Sidecars = map[string]string{"x": "y"}, pod.Sidecars{"mesh": {Base: "mesh-1", Revision: "mesh-2"}}
+	i.Submitted.Labels, i.Sidecars = map[string]string{"x": "y"}, pod.Sidecars{"mesh": {Base: pod.SidecarRevision{Name: "mesh-1"}, Revision: pod.SidecarRevision{Name: "mesh-2"}}}
 	require.NoError(t, s.PutSpecs(i))
 	i.Record = record(9)
 	all, err := s.All()

@@ -13,9 +13,12 @@ type ContainerLookup func(name string) (pod.Container, bool)
 
 // Has reports whether the pod has any container of a set. One is enough, because the others may be waiting for their
 // images.
-func (r ContainerLookup) Has(s *kruise.SidecarSet) bool {
-	exists := func(name string) bool { _, ok := r(name); return ok }
-	return slices.ContainsFunc(slices.Concat(s.Spec.Containers, s.Spec.InitContainers), func(c kruise.Container) bool {
+func (lookup ContainerLookup) Has(set *kruise.SidecarSet) bool {
+	exists := func(name string) bool {
+		_, ok := lookup(name)
+		return ok
+	}
+	return slices.ContainsFunc(slices.Concat(set.Spec.Containers, set.Spec.InitContainers), func(c kruise.Container) bool {
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 			return exists(c.Name)
 		}
@@ -27,15 +30,16 @@ func (r ContainerLookup) Has(s *kruise.SidecarSet) bool {
 // slotRoles inspects the two containers (slots) of a hot-upgrade sidecar. It returns their images, and the indexes of
 // the working slot, which has the newest image, and the serving slot, which handles traffic. They differ only during a
 // hot upgrade. A cold-upgrade container uses only index 0.
-func (r ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
+func (lookup ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-		observed, _ := r(c.Name)
+		observed, _ := lookup(c.Name)
 		return [2]string{cmp.Or(observed.Image, c.Image)}, 0, 0
 	}
 	var occupied [2]bool
 	for i, name := range kruise.SlotNames(c.Name) {
-		observed, exists := r(name)
-		images[i], occupied[i] = observed.Image, exists && observed.Image != c.UpgradeStrategy.HotUpgradeEmptyImage
+		observed, exists := lookup(name)
+		images[i] = observed.Image
+		occupied[i] = exists && observed.Image != c.UpgradeStrategy.HotUpgradeEmptyImage
 	}
 	switch {
 	case occupied[0] && occupied[1] && images[1] == c.Image:
@@ -50,11 +54,11 @@ func (r ContainerLookup) slotRoles(c *kruise.Container) (images [2]string, worki
 	return images, 0, 0
 }
 
-// restarts returns the restart counts of a container's slots.
-func (r ContainerLookup) restarts(sidecarName string) (out [2]int32) {
+// slotContainers returns the state of a sidecar's slots, on the assumption that they run what they should.
+func (lookup ContainerLookup) slotContainers(sidecarName string) (out [2]ContainerState) {
 	for i, name := range kruise.SlotNames(sidecarName) {
-		observed, _ := r(name)
-		out[i] = int32(observed.Attempt) //nolint:gosec // attempts stay far below 2^31
+		observed, _ := lookup(name)
+		out[i] = ContainerState{RunsCurrentSpec: true, Restarts: int32(observed.Attempt)} //nolint:gosec // attempts stay far below 2^31
 	}
 	return out
 }
@@ -64,28 +68,40 @@ func (r ContainerLookup) restarts(sidecarName string) (out [2]int32) {
 // the pod. Other fields cannot be recovered: a container that differs in them is recreated.
 func (h History) Adopt(running ContainerLookup, now pod.Timestamp) (History, pod.Injection) {
 	latest, _ := h.Latest()
-	newestSet, servingSet := latest.Set.DeepCopy(), latest.Set.DeepCopy()
-	newestSet.Spec.CustomVersion, servingSet.Spec.CustomVersion = "", "" // it names the latest revision
-	for _, sidecarName := range longRunningNames(latest.Set) {
-		images, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, sidecarName))
-		kruise.FindContainer(newestSet, sidecarName).Image, kruise.FindContainer(servingSet, sidecarName).Image = images[working], images[serving]
-	}
-	for _, s := range []*kruise.SidecarSet{servingSet, newestSet} {
-		if name := revisionName(s); !slices.ContainsFunc(h, func(r Revision) bool { return r.Name == name }) {
-			h = h.Revise(s, now.Wall).Revise(latest.Set, now.Wall)
+	workingSet, servingSet := running.runningSets(latest.Set)
+	for _, set := range []*kruise.SidecarSet{servingSet, workingSet} {
+		if h.index(revisionName(set)) < 0 {
+			h = h.Revise(set, now.Wall).Revise(latest.Set, now.Wall)
 		}
 	}
-	inj := NewInjections([]Version{{Set: newestSet, Revision: revisionName(newestSet)}}, now)[newestSet.Name]
-	for sidecarName, s := range inj.HotUpgrades {
-		_, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, sidecarName))
+	inj := newInjection(workingSet, pod.SidecarRevision{Name: revisionName(workingSet)}, now)
+	for name, slots := range inj.HotUpgrades {
+		sidecar := hotSidecar{name: name, slots: slots, containers: running.slotContainers(name), now: now}
+		_, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, name))
 		if serving == 1 {
-			s.Slot[0], s.Slot[1] = s.Slot[1], s.Slot[0]
+			slices.Reverse(sidecar.slots.Slot[:])
+			sidecar.slots.Serving = 1
 		}
-		if s.Working, s.Serving = working, serving; working != serving {
-			s.Slot[serving].Revision = revisionName(servingSet)
-			s = startUpgrade(s, inj.Revision, s.Slot[serving].Version+1, running.restarts(sidecarName), now)
+		if working != serving { // replay the edit that started this upgrade
+			sidecar.servingSlot().Revision = pod.SidecarRevision{Name: revisionName(servingSet)}
+			sidecar.wanted = inj.Revision
+			sidecar.unusedVersion = sidecar.servingSlot().Version + 1
+			sidecar.apply(onEdit(sidecar.slots.State, edit{}))
 		}
-		inj.HotUpgrades[sidecarName] = s
+		inj.HotUpgrades[name] = sidecar.slots
 	}
 	return h, inj
+}
+
+// runningSets returns copies of a set with the images of the pod's working containers, and of its serving ones.
+func (lookup ContainerLookup) runningSets(set *kruise.SidecarSet) (workingSet, servingSet *kruise.SidecarSet) {
+	workingSet = set.DeepCopy()
+	workingSet.Spec.CustomVersion = "" // it names the latest revision
+	servingSet = workingSet.DeepCopy()
+	for _, name := range longRunningNames(set) {
+		images, working, serving := lookup.slotRoles(kruise.FindContainer(set, name))
+		kruise.FindContainer(workingSet, name).Image = images[working]
+		kruise.FindContainer(servingSet, name).Image = images[serving]
+	}
+	return workingSet, servingSet
 }

@@ -36,21 +36,24 @@ type InPlaceImageID struct {
 
 // annotateState writes the injection state to OpenKruise's pod annotations.
 func (in *injector) annotateState() {
-	hashes, hashesWithoutImage, working, inPlace := map[string]HashAnnotationEntry{}, map[string]HashAnnotationEntry{}, map[string]string{},
-		map[string]InPlaceState{}
+	hashes := map[string]HashAnnotationEntry{}
+	hashesWithoutImage := map[string]HashAnnotationEntry{}
+	working := map[string]string{}
+	inPlace := map[string]InPlaceState{}
 	var injected, standby []string
-	for _, p := range in.sets {
-		at := p.state.Updated.Wall.UTC().Format(time.RFC3339)
-		r := HashAnnotationEntry{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: longRunningNames(p.current)}
-		r.Revision = WithoutConfigHashes(p.state.Revision)
-		hashes[p.name] = r
-		r.Hash, r.Revision = HashWithoutImage(p.current), ""
-		hashesWithoutImage[p.name] = r
-		injected = append(injected, p.name)
-		if len(p.state.LastImages) > 0 {
-			inPlace[p.name] = inPlaceState(p.state, at)
+	for _, set := range in.sets {
+		at := set.state.Updated.Wall.UTC().Format(time.RFC3339)
+		entry := HashAnnotationEntry{UpdateTimestamp: at, SidecarSetName: set.name, SidecarList: longRunningNames(set.current)}
+		entry.Hash = HashWithoutImage(set.current)
+		hashesWithoutImage[set.name] = entry
+		entry.Hash = Hash(set.current)
+		entry.Revision = set.state.Revision.Name
+		hashes[set.name] = entry
+		injected = append(injected, set.name)
+		if len(set.state.LastImages) > 0 {
+			inPlace[set.name] = inPlaceState(set.state, at)
 		}
-		standby = append(standby, in.annotateSlots(p.state.HotUpgrades, working)...)
+		standby = append(standby, in.annotateSlots(set.state.HotUpgrades, working)...)
 	}
 	values := map[string]any{AnnotationHash: hashes, AnnotationHashWithoutImage: hashesWithoutImage}
 	if len(working) > 0 {
@@ -71,9 +74,13 @@ func (in *injector) annotateState() {
 // annotateHotUpgradeOverrides passes the probe and grace period overrides of hot-upgrade containers to the pod's worker.
 func (in *injector) annotateHotUpgradeOverrides() {
 	all := map[string]pod.SlotOverride{}
-	for _, p := range in.sets {
-		for sidecarName, s := range p.state.HotUpgrades {
-			maps.Copy(all, slotOverrides(sidecarName, s, p.revisions.drainSeconds(s)))
+	for _, set := range in.sets {
+		for sidecarName, slots := range set.state.HotUpgrades {
+			if serving, standby, ok := workerOverrides(slots, set.revisions.drainSeconds(slots)); ok {
+				names := kruise.SlotNames(sidecarName)
+				all[names[slots.Serving]] = serving
+				all[names[slots.Standby()]] = standby
+			}
 		}
 	}
 	delete(in.out.Annotations, pod.HandoverAnnotation)
@@ -83,7 +90,7 @@ func (in *injector) annotateHotUpgradeOverrides() {
 }
 
 func inPlaceState(inj pod.Injection, at string) InPlaceState {
-	out := InPlaceState{Revision: WithoutConfigHashes(inj.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
+	out := InPlaceState{Revision: inj.Revision.Name, UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
 	for name, id := range inj.LastImages {
 		out.LastStatuses[name] = InPlaceImageID{ImageID: id}
 	}
@@ -91,12 +98,12 @@ func inPlaceState(inj pod.Injection, at string) InPlaceState {
 }
 
 // longRunningNames returns the sorted names of a set's long-running containers.
-func longRunningNames(s *kruise.SidecarSet) []string {
+func longRunningNames(set *kruise.SidecarSet) []string {
 	names := []string{}
-	for i := range s.Spec.Containers {
-		names = append(names, s.Spec.Containers[i].Name)
+	for i := range set.Spec.Containers {
+		names = append(names, set.Spec.Containers[i].Name)
 	}
-	for _, c := range s.Spec.InitContainers {
+	for _, c := range set.Spec.InitContainers {
 		if kruise.IsNative(c) {
 			names = append(names, c.Name)
 		}
@@ -108,13 +115,13 @@ func longRunningNames(s *kruise.SidecarSet) []string {
 // annotateSlots writes the versions that the two containers (slots) of each hot-upgrade sidecar read, and returns the
 // standby ones.
 func (in *injector) annotateSlots(hot map[string]pod.Slots, working map[string]string) (standby []string) {
-	for sidecarName, s := range hot {
+	for sidecarName, slots := range hot {
 		names := kruise.SlotNames(sidecarName)
-		working[sidecarName] = names[s.Working]
-		standby = append(standby, names[1-s.Serving])
+		working[sidecarName] = names[slots.Working()]
+		standby = append(standby, names[slots.Standby()])
 		for i, name := range names {
-			in.annotate(versionPrefix+name, strconv.FormatInt(s.Slot[i].Version, 10))
-			in.annotate(versionAltPrefix+name, strconv.FormatInt(s.Slot[i].AltVersion, 10))
+			in.annotate(versionPrefix+name, strconv.FormatInt(slots.Slot[i].Version, 10))
+			in.annotate(versionAltPrefix+name, strconv.FormatInt(slots.Slot[i].AltVersion, 10))
 		}
 	}
 	return standby

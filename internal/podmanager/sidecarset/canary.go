@@ -9,32 +9,32 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// baseOf returns the name of a canary's base set, or "" if s is not a canary.
-func baseOf(s *kruise.SidecarSet) string {
-	if s.Annotations[kruise.CanaryAnnotation] != "true" {
+// baseOf returns the name of a canary's base set, or "" if set is not a canary.
+func baseOf(set *kruise.SidecarSet) string {
+	if set.Annotations[kruise.CanaryAnnotation] != "true" {
 		return ""
 	}
-	return s.Annotations[kruise.BaseAnnotation]
+	return set.Annotations[kruise.BaseAnnotation]
 }
 
 // PreferCanaries filters the sets that match one pod: it drops each base whose canary matches too.
 func PreferCanaries(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
-	return slices.DeleteFunc(slices.Clone(matching), func(s *kruise.SidecarSet) bool {
-		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return baseOf(o) == s.Name })
+	return slices.DeleteFunc(slices.Clone(matching), func(set *kruise.SidecarSet) bool {
+		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return baseOf(o) == set.Name })
 	})
 }
 
 // ReplacedByCanary reports whether a pod gets a canary of the set in place of the set itself.
-func ReplacedByCanary(s *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
+func ReplacedByCanary(set *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	return slices.ContainsFunc(active, func(o *kruise.SidecarSet) bool {
-		return baseOf(o) == s.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
+		return baseOf(o) == set.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
 	})
 }
 
 // validateCanary checks the canary and base relationships between a set and the others. A canary can still be edited
 // after its base was deleted.
-func validateCanary(s, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
-	base := baseOf(s)
+func validateCanary(set, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
+	base := baseOf(set)
 	if base == "" {
 		return nil
 	}
@@ -47,7 +47,7 @@ func validateCanary(s, before *kruise.SidecarSet, others map[string]*kruise.Side
 		all = append(all, field.Invalid(path, base, "the base SidecarSet must not be a canary itself"))
 	}
 	for _, name := range sortedNames(others) {
-		if baseOf(others[name]) == s.Name {
+		if baseOf(others[name]) == set.Name {
 			all = append(all, field.Forbidden(path, "SidecarSet "+name+" uses this set as its base, and a base must not be a canary"))
 		}
 	}

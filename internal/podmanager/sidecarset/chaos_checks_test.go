@@ -63,7 +63,7 @@ func formatInjection(inj *pod.Injection) string {
 	fmt.Fprintf(&out, "%s lastReady=%s rolledBack=%s", inj.Revision, inj.LastReadyRevision, inj.RolledBackRevision)
 	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
 		s := inj.HotUpgrades[sidecarName]
-		fmt.Fprintf(&out, " %s:%s serving=%d", sidecarName, s.Phase, s.Serving+1)
+		fmt.Fprintf(&out, " %s:%s serving=%d", sidecarName, s.State, s.Serving+1)
 		for _, slot := range s.Slot {
 			fmt.Fprintf(&out, " [%s %t %d/%d]", slot.Revision, slot.Empty, slot.Version, slot.AltVersion)
 		}
@@ -147,9 +147,9 @@ func (h *chaosNode) checkUpgradable(in sidecarset.Input, m *sidecarset.PodState)
 	if latest.Set.Annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
 		return
 	}
-	now := in.Revisions[m.Injection.Revision]
+	now := in.Revisions.Of(m.Injection.Revision)
 	immutable := sidecarset.HashWithoutImage(now) != sidecarset.HashWithoutImage(latest.Set) && latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate
-	if inj.Revision == m.Injection.Revision {
+	if inj.Revision.Equal(m.Injection.Revision) {
 		require.Equal(h.t, immutable, len(inj.ImmutableChanges) > 0, "%s: ImmutableChanges is %v", m.Pod.Name, inj.ImmutableChanges)
 	}
 }
@@ -170,7 +170,7 @@ func (h *chaosNode) checkBudget(in sidecarset.Input, d sidecarset.Decision) {
 		switch {
 		case picked && available && !h.unavailable[name]:
 			h.unavailable[name], updateStarted = true, true
-		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.LastReadyRevision == inj.Revision && inj.RolledBackRevision != latest.Name && !hotUpgrading(inj):
+		case !ok, m.Terminated, m.Suspended, !sidecarset.Matches(latest.Set, m.Pod, nil), available && inj.LastReadyRevision.Equal(inj.Revision) && inj.RolledBackRevision.Name != latest.Name && !hotUpgrading(inj):
 			delete(h.unavailable, name)
 		}
 	}
@@ -207,7 +207,7 @@ func (h *chaosNode) checkInvariants() {
 			serving, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[s.Serving])
 			empty, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[1-s.Serving])
 			require.Equal(h.t, "empty", empty.Image, "%s/%s", name, sidecarName)
-			for _, c := range h.revisions()[inj.Revision].Spec.Containers {
+			for _, c := range h.revisions().Of(inj.Revision).Spec.Containers {
 				if c.Name == sidecarName && !inj.Failed { // otherwise the rollback may have failed too
 					require.Equal(h.t, c.Image, serving.Image, "%s/%s: the pod has %s, but this container has another revision", name, sidecarName, inj.Revision)
 				}
@@ -295,14 +295,14 @@ func (h *chaosNode) checkConverged(name string, good bool) {
 		return
 	}
 	for sidecarName, s := range inj.HotUpgrades {
-		working, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[s.Working])
+		working, _ := pod.Find(&p.effective.Spec, slotNames(sidecarName)[s.Working()])
 		healthy := !h.neverReady[working.Image] && !h.unpullable[working.Image]
-		if s.Phase == pod.SlotStable {
+		if s.State == pod.HotStable {
 			require.False(h.t, h.handedOver[name+"/"+slotNames(sidecarName)[s.Serving]], "%s/%s: the serving slot has handed over", name, sidecarName)
 			continue
 		}
-		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.HotUpgrades)), func(o string) bool { return o != sidecarName && inj.HotUpgrades[o].Phase == pod.SlotFailed })
-		require.True(h.t, matches && (!healthy && s.Phase == pod.SlotFailed || partner && s.Phase == pod.SlotReady), "%s/%s stays in %s", name, sidecarName, s.Phase)
+		partner := slices.ContainsFunc(slices.Collect(maps.Keys(inj.HotUpgrades)), func(o string) bool { return o != sidecarName && strings.HasPrefix(string(inj.HotUpgrades[o].State), "Failed") })
+		require.True(h.t, matches && (!healthy && strings.HasPrefix(string(s.State), "Failed") || partner && s.State == pod.HotReady), "%s/%s stays in %s", name, sidecarName, s.State)
 		require.NotEqual(h.t, kruise.FailRollback, h.desired.annotations[kruise.AnnotationOnFailure], "%s/%s was not rolled back", name, sidecarName)
 	}
 	if !good || !matches {

@@ -150,7 +150,7 @@ func (h *chaosNode) reportPod(name string) {
 		return
 	}
 	for sidecarName, s := range m.Injection.HotUpgrades {
-		if s.Phase == pod.SlotReverting { // the traffic does not return to a slot that has handed over
+		if slices.Contains([]pod.HotState{pod.HotRestoring, pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotProbingOld, pod.HotRestartingOld}, s.State) { // the traffic does not return to a slot that has handed over
 			continue
 		}
 		for i, slot := range slotNames(sidecarName) {

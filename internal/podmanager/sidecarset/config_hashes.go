@@ -2,8 +2,6 @@ package sidecarset
 
 import (
 	"cmp"
-	"fmt"
-	"hash/fnv"
 	"maps"
 	"slices"
 	"strings"
@@ -14,78 +12,34 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of its revision. They
-// differ between namespaces, so the set's history cannot hold them. A pod's revision is therefore named
-// "REVISION@CONTAINER=HASH,...", and a change of values is an update like any other.
-const configHashSeparator = "@"
+// With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of a pod's revision, and
+// a change of values is an update like any other. Only their hashes are stored.
 
-// ConfigHashes maps a set's containers to the hashes of their configuration.
-type ConfigHashes map[string]string
-
-// WithoutConfigHashes returns the revision in the set's history that a pod's revision is based on.
-func WithoutConfigHashes(name string) string {
-	revision, _, _ := strings.Cut(name, configHashSeparator)
-	return revision
-}
-
-func configHashesOf(name string) ConfigHashes {
-	out := ConfigHashes{}
-	_, list, _ := strings.Cut(name, configHashSeparator)
-	for item := range strings.SplitSeq(list, ",") {
-		if container, configHash, ok := strings.Cut(item, "="); ok {
-			out[container] = configHash
-		}
+// ConfigHashesFor returns the current configuration hashes of a revision's containers that would restart on changes in
+// a pod. A hash is empty if its ConfigMap or Secret is missing.
+func ConfigHashesFor(
+	p *corev1.Pod, current pod.Sidecars, revision Revision, revisions RevisionIndex, hashConfig pod.ConfigHashFunc,
+) pod.ConfigHashes {
+	// The values depend on the containers' final form, so inject the revision for a trial.
+	setName := revision.Set.Name
+	trial := newInjection(revision.Set, pod.SidecarRevision{Name: revision.Name}, pod.Timestamp{})
+	if existing, ok := current[setName]; ok {
+		existing.Revision = trial.Revision
+		existing.HotUpgrades = trial.HotUpgrades
+		trial = existing
 	}
-	return out
-}
-
-// withConfigHashes adds configuration hashes to a revision name. It ignores empty ones.
-func withConfigHashes(name string, values ConfigHashes) string {
-	if len(values) == 0 {
-		return name
-	}
-	all := configHashesOf(name)
-	maps.Copy(all, values)
-	maps.DeleteFunc(all, func(_, configHash string) bool { return configHash == "" })
-	return strings.TrimSuffix(WithoutConfigHashes(name)+configHashSeparator+all.String(), configHashSeparator)
-}
-
-// String returns the values in the format of [pod.ConfigHashAnnotation].
-func (v ConfigHashes) String() string {
-	var list []string
-	for _, container := range slices.Sorted(maps.Keys(v)) {
-		list = append(list, container+"="+v[container])
-	}
-	return strings.Join(list, ",")
-}
-
-// formatRevision abbreviates a pod's revision for messages.
-func formatRevision(name string) string {
-	revision, values, found := strings.Cut(name, configHashSeparator)
-	if !found {
-		return name
-	}
-	h := fnv.New32a()
-	h.Write([]byte(values))
-	return fmt.Sprintf("%s (configuration %08x)", revision, h.Sum32())
-}
-
-// ConfigHashesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
-func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, revisions RevisionIndex, hashConfig pod.ConfigHashFunc) ConfigHashes {
-	next := NewInjections([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
-	for name, existing := range inj {
-		if name == to.Set.Name {
-			existing.Revision, existing.HotUpgrades = to.Name, next[name].HotUpgrades
-		}
-		next[name] = existing
-	}
-	injected, err := Inject(p, next, revisions)
+	all := pod.Sidecars{}
+	maps.Copy(all, current)
+	all[setName] = trial
+	injected, err := Inject(p, all, revisions)
 	if err != nil {
 		return nil // the update reports it
 	}
-	out, watched := ConfigHashes{}, pod.RestartsOnChange(injected)
-	for _, sidecarName := range longRunningNames(to.Set) {
-		if name := servingName(next[to.Set.Name], sidecarName); slices.Contains(watched, name) {
+
+	out := pod.ConfigHashes{}
+	watched := pod.RestartsOnChange(injected)
+	for _, sidecarName := range longRunningNames(revision.Set) {
+		if name := servingName(trial, sidecarName); slices.Contains(watched, name) {
 			out[sidecarName] = hashConfig(injected, name)
 		}
 	}
@@ -93,59 +47,71 @@ func ConfigHashesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, revisions Rev
 }
 
 // MayRestartOnChange is a cheap precondition of ConfigHashesFor, for the effective pod.
-func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
-	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || patchPolicies(s)[pod.RestartOnChangeAnnotation] != ""
+func MayRestartOnChange(p *corev1.Pod, set *kruise.SidecarSet) bool {
+	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || patchPolicies(set)[pod.RestartOnChangeAnnotation] != ""
 }
 
 // servingName returns the pod's name for a container of the set.
 func servingName(inj pod.Injection, sidecarName string) string {
-	if s, hot := inj.HotUpgrades[sidecarName]; hot {
-		return kruise.SlotNames(sidecarName)[s.Serving]
+	if slots, hot := inj.HotUpgrades[sidecarName]; hot {
+		return kruise.SlotNames(sidecarName)[slots.Serving]
 	}
 	return sidecarName
 }
 
-// targetRevision returns the newest revision with a pod's current configuration hashes. Deleting a ConfigMap or Secret
-// does not change them.
-func (d *decider) targetRevision(m *PodState) string {
-	values := maps.Clone(m.ConfigHashes)
-	for sidecarName, configHash := range values {
-		if configHash == "" && m.Injection != nil {
-			values[sidecarName] = configHashesOf(m.Injection.Revision)[sidecarName]
+// targetRevision returns the revision that a pod should get: the latest one, with the pod's current configuration.
+// Deleting a ConfigMap or Secret does not change it.
+func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
+	hashes := maps.Clone(p.ConfigHashes)
+	for sidecarName, hash := range hashes {
+		if hash == "" && p.Injection != nil {
+			hashes[sidecarName] = p.Injection.Revision.ConfigHashes[sidecarName]
 		}
 	}
-	return withConfigHashes(d.latest.Name, values)
+	return pod.SidecarRevision{Name: d.latest.Name}.WithConfigHashes(hashes)
 }
 
 // trackConfigHashes records the configuration hashes of containers that have none yet, without restarting them. If the
 // set no longer manages the pod, it drops all hashes, and the pod worker handles configuration changes itself.
-func (h *upgradeStep) trackConfigHashes(set *kruise.SidecarSet) (changed bool) {
-	inj := &h.injection
-	if !h.podState.StatusCurrent || hotUpgrading(*inj) {
+func (s *podStep) trackConfigHashes() (changed bool) {
+	inj := &s.injection
+	if !s.pod.StatusCurrent || hotUpgrading(*inj) {
 		return false
 	}
-	known, missing := configHashesOf(inj.Revision), ConfigHashes{}
-	for _, sidecarName := range longRunningNames(set) {
-		if configHash := h.podState.Containers[servingName(*inj, sidecarName)].ConfigHash; configHash != "" && known[sidecarName] == "" {
-			missing[sidecarName] = configHash
+	unrecorded := s.unrecordedConfigHashes()
+	amend := func(revision pod.SidecarRevision) pod.SidecarRevision {
+		if s.unmanaged {
+			return revision.WithoutConfigHashes()
 		}
+		return revision.WithConfigHashes(unrecorded)
 	}
-	rename := func(name string) string { return withConfigHashes(name, missing) }
-	if h.unmanaged {
-		rename = WithoutConfigHashes
-	}
-	if rename(inj.Revision) == inj.Revision {
+	if amend(inj.Revision).Equal(inj.Revision) {
 		return false
 	}
-	if inj.LastReadyRevision == inj.Revision {
-		inj.LastReadyRevision = rename(inj.LastReadyRevision)
+	if stayedReady(*inj) {
+		inj.LastReadyRevision = amend(inj.LastReadyRevision)
 	}
-	inj.Revision, inj.HotUpgrades = rename(inj.Revision), maps.Clone(inj.HotUpgrades)
-	for sidecarName, s := range inj.HotUpgrades {
-		s.Slot[s.Serving].Revision = rename(s.Slot[s.Serving].Revision)
-		inj.HotUpgrades[sidecarName] = s
+	inj.Revision = amend(inj.Revision)
+	inj.HotUpgrades = maps.Clone(inj.HotUpgrades)
+	for sidecarName, slots := range inj.HotUpgrades {
+		serving := &slots.Slot[slots.Serving]
+		serving.Revision = amend(serving.Revision)
+		inj.HotUpgrades[sidecarName] = slots
 	}
 	return true
+}
+
+// unrecordedConfigHashes returns the hashes of running sidecars that the pod's revision lacks, as in a new pod.
+func (s *podStep) unrecordedConfigHashes() pod.ConfigHashes {
+	out := pod.ConfigHashes{}
+	revision := s.injection.Revision
+	for _, sidecarName := range longRunningNames(s.decider.Revisions.Of(revision)) {
+		hash := s.pod.Containers[servingName(s.injection, sidecarName)].ConfigHash
+		if hash != "" && revision.ConfigHashes[sidecarName] == "" {
+			out[sidecarName] = hash
+		}
+	}
+	return out
 }
 
 // annotateConfigHashes passes the configuration hash that the rollout has assigned to each sidecar to the pod worker.
@@ -155,28 +121,39 @@ func (in *injector) annotateConfigHashes() {
 	if !given {
 		return
 	}
-	watched, assigned := strings.Split(text, ","), ConfigHashes{}
-	for _, p := range in.sets {
-		maps.Copy(assigned, configHashesOf(p.state.Revision))
-		for sidecarName, s := range p.state.HotUpgrades {
+	watched := strings.Split(text, ",")
+	assigned := pod.ConfigHashes{}
+	for _, set := range in.sets {
+		maps.Copy(assigned, set.state.Revision.ConfigHashes)
+		for sidecarName, slots := range set.state.HotUpgrades {
 			names := kruise.SlotNames(sidecarName)
 			if at := slices.Index(watched, sidecarName); at >= 0 {
 				watched = slices.Replace(watched, at, at+1, names[:]...)
 			}
 			delete(assigned, sidecarName)
-			for i, slot := range s.Slot {
-				if configHash := configHashesOf(slot.Revision)[sidecarName]; slot.Empty {
-					assigned[names[i]] = "" // matches no configuration
-				} else if configHash != "" || s.Phase != pod.SlotStable {
-					assigned[names[i]] = configHash
-				}
-			}
+			maps.Copy(assigned, slotConfigHashes(sidecarName, slots))
 		}
 	}
 	in.annotate(pod.RestartOnChangeAnnotation, strings.Join(watched, ","))
 	if len(assigned) > 0 { // keep the hashes that a workload set for its own containers
 		in.annotate(pod.ConfigHashAnnotation, strings.TrimSuffix(assigned.String()+","+in.out.Annotations[pod.ConfigHashAnnotation], ","))
 	}
+}
+
+// slotConfigHashes returns the hashes of a sidecar's slots. An empty hash matches no configuration, so the worker never
+// restarts that slot for a change. A slot that is left out restarts for every change.
+func slotConfigHashes(sidecarName string, slots pod.Slots) pod.ConfigHashes {
+	out := pod.ConfigHashes{}
+	for i, name := range kruise.SlotNames(sidecarName) {
+		slot := slots.Slot[i]
+		switch hash := slot.Revision.ConfigHashes[sidecarName]; {
+		case slot.Empty:
+			out[name] = ""
+		case hash != "" || !isStable(slots.State):
+			out[name] = hash
+		}
+	}
+	return out
 }
 
 // observeConfigHash compares the configuration of a running container with the current one.
@@ -189,7 +166,8 @@ func (s PodView) observeConfigHash(name string, observed pod.Container, out *Con
 		out.ConfigHash = cmp.Or(current, observed.Uses)
 		return
 	}
-	out.ConfigHash, out.ConfigOutdated = observed.Uses, true
+	out.ConfigHash = observed.Uses
+	out.ConfigOutdated = true
 	if assigned, _ := pod.RolloutConfigHash(s.Pod, name); assigned == current {
 		out.RunsCurrentSpec = false // the worker is about to restart it
 	}

@@ -2,7 +2,6 @@ package sidecarset
 
 import (
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -53,38 +52,32 @@ type Decision struct {
 // Decide reconciles one set with all pods of the node. It first advances the updates in progress, and then selects the
 // next pods to update. Each pod takes at most one step, because the next one depends on the observed result.
 func Decide(in Input) Decision {
-	d := decider{Input: in, hasUpdate: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
 	latest, ok := in.History.Latest()
 	if !ok {
-		return d.out
+		return Decision{}
 	}
-	d.latest, d.options = latest, kruise.ExtensionOf(latest.Set)
-	d.out.Status.LatestRevision = latest.Name
+	d := decider{
+		Input:     in,
+		latest:    latest,
+		options:   kruise.ExtensionOf(latest.Set),
+		hasUpdate: map[types.NamespacedName]bool{},
+		hashes:    map[*kruise.SidecarSet]string{},
+	}
 	var matched []RolloutPod
 	for i := range in.Pods {
-		if m, counts := d.syncPod(&in.Pods[i]); counts {
-			matched = append(matched, m)
+		if p, counts := d.syncPod(&in.Pods[i]); counts {
+			matched = append(matched, p)
 		}
 	}
-	d.out.Status.MatchedPods = int32(len(matched))
-	for _, m := range matched {
-		if m.Updated {
-			d.out.Status.UpdatedPods++
-		}
-		if m.Ready && m.UpdateApplied {
-			d.out.Status.ReadyPods++
-			if m.Updated {
-				d.out.Status.UpdatedReadyPods++
-			}
-		}
-	}
+	d.out.Status = countPods(matched)
+	d.out.Status.LatestRevision = latest.Name
 	if !in.Deleted {
 		d.out.Failure = d.failure()
-		d.selectPodsToUpdate(matched)
+		d.updateNextPods(matched)
 		d.out.Progress = d.progress(matched)
 	}
-	sort.Slice(d.out.PodUpdates, func(i, j int) bool { return pod.CompareKeys(d.out.PodUpdates[i].Key, d.out.PodUpdates[j].Key) < 0 })
-	sort.Slice(d.out.PodStatuses, func(i, j int) bool { return pod.CompareKeys(d.out.PodStatuses[i].Key, d.out.PodStatuses[j].Key) < 0 })
+	slices.SortFunc(d.out.PodUpdates, func(a, b PodUpdate) int { return pod.CompareKeys(a.Key, b.Key) })
+	slices.SortFunc(d.out.PodStatuses, func(a, b PodUpdateStatus) int { return pod.CompareKeys(a.Key, b.Key) })
 	return d.out
 }
 
@@ -93,307 +86,118 @@ type decider struct {
 	Input
 
 	latest    Revision
-	options   kruise.Extension
+	options   kruise.Extension              // of the latest revision
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
-	hashes    map[*kruise.SidecarSet]string
-	verified  map[version]bool // cached
+	hashes    map[*kruise.SidecarSet]string // cached
+	verified  map[version]bool              // cached
 	out       Decision
 }
 
-// hash caches Hash: a set has few versions and many pods.
-func (d *decider) hash(s *kruise.SidecarSet) string {
-	if _, known := d.hashes[s]; !known {
-		d.hashes[s] = Hash(s)
-	}
-	return d.hashes[s]
-}
-
-// version is equal for revisions of a pod that run the same containers with the same configuration.
-type version struct{ hash, configHashes string }
-
-func (d *decider) versionOf(revision string) version {
-	_, values, _ := strings.Cut(revision, configHashSeparator)
-	return version{d.hash(d.Revisions.Of(revision)), values}
-}
-
-// isNewest reports whether a revision is equivalent to the one that a pod should get.
-func (d *decider) isNewest(m *PodState, revision string) bool {
-	target := d.targetRevision(m)
-	return revision == target || d.Revisions.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
-}
-
-// verifiedVersions returns the versions that some pod was last available with, each with and without its configuration
-// hashes. The pod checkpoints store that, so it survives a reboot.
-func (d *decider) verifiedVersions() map[version]bool {
-	if d.verified != nil {
-		return d.verified
-	}
-	d.verified = map[version]bool{}
-	for i := range d.Pods {
-		if m := &d.Pods[i]; m.Injection != nil && d.Revisions.Of(m.Injection.LastReadyRevision) != nil &&
-			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.LastReadyRevision)) {
-			v := d.versionOf(m.Injection.LastReadyRevision)
-			d.verified[v], d.verified[version{hash: v.hash}] = true, true
+// countPods returns the counts of a set's status.
+func countPods(matched []RolloutPod) kruise.Status {
+	status := kruise.Status{MatchedPods: int32(len(matched))}
+	for _, p := range matched {
+		ready := p.Ready && p.UpdateApplied
+		if ready {
+			status.ReadyPods++
+		}
+		if p.Updated {
+			status.UpdatedPods++
+		}
+		if ready && p.Updated {
+			status.UpdatedReadyPods++
 		}
 	}
-	return d.verified
-}
-
-func (d *decider) isVerified(revision string) bool {
-	return d.verifiedVersions()[d.versionOf(revision)]
-}
-
-// isUpdated reports whether a pod has the latest revision or is being updated to it.
-func (d *decider) isUpdated(m *PodState, inj pod.Injection) bool {
-	return d.isNewest(m, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
-}
-
-func (d *decider) addPodUpdate(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
-	d.out.PodUpdates = append(d.out.PodUpdates, PodUpdate{Key: key, To: to, Events: events})
-	d.hasUpdate[key] = true
+	return status
 }
 
 // syncPod advances a pod's update in progress and returns its rollout state. counts is false if the pod takes no part
 // in the rollout.
-func (d *decider) syncPod(m *PodState) (out RolloutPod, counts bool) {
-	key := pod.KeyOf(m.Pod)
-	matches := !d.Deleted && !m.Terminated && Matches(d.latest.Set, m.Pod, d.Namespaces)
-	if m.Injection == nil {
-		if !matches {
-			return RolloutPod{}, false
-		}
-		return d.syncUninjected(m, key)
-	}
-	if m.Terminated {
+func (d *decider) syncPod(p *PodState) (out RolloutPod, counts bool) {
+	if p.Terminated {
 		return RolloutPod{}, false
 	}
-	current := d.Revisions.Of(m.Injection.Revision)
-	if current == nil {
+	managed := !d.Deleted && Matches(d.latest.Set, p.Pod, d.Namespaces)
+	switch {
+	case p.Injection == nil && managed:
+		return d.syncUninjected(p)
+	case p.Injection == nil:
+		return RolloutPod{}, false
+	case d.Revisions.Of(p.Injection.Revision) == nil:
 		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{
-			Key: key, State: StateNotUpgradable,
-			Error: "its revision " + m.Injection.Revision + " is no longer in the history",
+			Key: p.key(), State: StateNotUpgradable,
+			Error: "its revision " + p.Injection.Revision.Name + " is no longer in the history",
 		})
 		return RolloutPod{}, false
 	}
-	inj := d.advance(m, key, current, matches)
-	if !matches {
-		d.removeSidecars(m, key, current)
+
+	// A hot upgrade in progress is brought to its end even in a pod that the set no longer manages.
+	step := d.newPodStep(p, managed)
+	if step.advance() {
+		d.addPodUpdate(p, &step.injection, step.events...)
+	}
+	if !managed {
+		d.removeSidecars(p)
 		return RolloutPod{}, false
 	}
-	d.addPodStatus(m, key, inj)
-	return d.rolloutPod(m, key, inj), true
+	d.out.PodStatuses = append(d.out.PodStatuses, d.podStatus(p, step.injection))
+	return d.rolloutPod(p, step.injection), true
 }
 
 // syncUninjected handles a pod that was running before the set was created.
-func (d *decider) syncUninjected(m *PodState, key types.NamespacedName) (out RolloutPod, counts bool) {
+func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
 	if d.options.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
-		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: key, State: StateNotInjected})
+		d.out.PodStatuses = append(d.out.PodStatuses, PodUpdateStatus{Key: p.key(), State: StateNotInjected})
 		return RolloutPod{}, false
 	}
-	podStatus := PodUpdateStatus{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
+	status := PodUpdateStatus{Key: p.key(), State: StateOld, To: d.latest.Name, Error: p.BlockReason}
 	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
-		podStatus.State, podStatus.Error = StateNotUpgradable, strings.Join(fields, ", ")
+		status.State = StateNotUpgradable
+		status.Error = strings.Join(fields, ", ")
 	}
-	d.out.PodStatuses = append(d.out.PodStatuses, podStatus)
-	return RolloutPod{
-		Key: key, Labels: m.Pod.Labels, UpdateApplied: true, Suspended: m.Suspended,
-		Updatable: m.StatusCurrent && podStatus.Error == "" && d.preGateOpen(m),
-		Ready:     m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
-	}, true
+	d.out.PodStatuses = append(d.out.PodStatuses, status)
+
+	out = newRolloutPod(p)
+	out.UpdateApplied = true
+	out.Ready = p.Ready
+	out.Updatable = p.StatusCurrent && status.Error == "" && d.preGateOpen(p)
+	return out, true
 }
 
-// removeSidecars removes the sidecars from a pod that the set no longer selects, if its delete policy requires that.
-func (d *decider) removeSidecars(m *PodState, key types.NamespacedName, current *kruise.SidecarSet) {
-	options := d.options
-	if d.Deleted {
-		options = kruise.ExtensionOf(current)
-	}
-	if options.OnDelete == kruise.DeleteRemove && !d.hasUpdate[key] && !hotUpgrading(*m.Injection) {
+// removeSidecars removes the sidecars from a pod that the set no longer manages, if its delete policy requires that.
+func (d *decider) removeSidecars(p *PodState) {
+	busy := d.hasUpdate[p.key()] || hotUpgrading(*p.Injection)
+	if d.optionsFor(p).OnDelete == kruise.DeleteRemove && !busy {
 		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
-		d.addPodUpdate(key, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
+		d.addPodUpdate(p, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}
 }
 
-// hotUpgrading reports whether a hot upgrade is in progress.
-func hotUpgrading(inj pod.Injection) bool {
-	for _, s := range inj.HotUpgrades {
-		if s.Phase != pod.SlotStable {
-			return true
-		}
-	}
-	return false
+func (d *decider) addPodUpdate(p *PodState, injection *pod.Injection, events ...plan.Event) {
+	d.out.PodUpdates = append(d.out.PodUpdates, PodUpdate{Key: p.key(), To: injection, Events: events})
+	d.hasUpdate[p.key()] = true
 }
 
-// advance takes the next step of an update in progress, and returns the pod's new injection state.
-func (d *decider) advance(m *PodState, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
-	step := upgradeStep{
-		podState: m, options: d.options, unmanaged: !matches, now: d.Now, injection: *m.Injection,
-		requeue: &d.out.Requeue, minReadyWithPeer: d.StabilizationPeriod, nextSlotVersion: d.HotUpgradeVersion,
-	}
-	if hotUpgrading(*m.Injection) && !d.isVerified(m.Injection.Revision) {
-		step.minReadyAfterPeerReset = d.StabilizationPeriod
-	}
+// optionsFor returns the extension annotations that apply to an injected pod: those of the latest revision or, once the
+// set is deleted, those of the pod's own.
+func (d *decider) optionsFor(p *PodState) kruise.Extension {
 	if d.Deleted {
-		step.options = kruise.ExtensionOf(current)
+		return kruise.ExtensionOf(d.Revisions.Of(p.Injection.Revision))
 	}
-	changed := step.trackConfigHashes(current) || step.run()
-	d.out.UsedHotUpgradeVersion = d.out.UsedHotUpgradeVersion || step.usedSlotVersion
-	if step.needsRollback {
-		d.rollbackHot(&step)
-		changed = true
-	}
-	if matches {
-		changed = d.evaluate(&step) || changed
-	}
-	if changed {
-		to := step.injection
-		d.addPodUpdate(key, &to, step.events...)
-	}
-	return step.injection
+	return d.options
 }
 
-// evaluate records whether the pod is ready with its revision or has missed the deadline, and which immutable fields
-// block the latest revision.
-func (d *decider) evaluate(h *upgradeStep) (changed bool) {
-	inj := &h.injection
-	if inj.LastReadyRevision != inj.Revision && !h.podState.Suspended && d.slotsConsistent(*inj) {
-		changed = d.checkStabilized(h) || !h.needsRollback && d.fallBack(h)
-	}
-	fields := d.blockingFields(h.podState, *inj, d.latest.Set)
-	if !slices.Equal(fields, inj.ImmutableChanges) {
-		inj.ImmutableChanges, inj.ImmutableSince, changed = fields, d.Now, true
-		if len(fields) > 0 {
-			h.eventf(corev1.EventTypeWarning, ReasonNotUpgradable,
-				"SidecarSet %s cannot update the running pod to its newest revision: %s cannot change",
-				d.Name, strings.Join(fields, ", "))
-		}
-	}
-	return changed
-}
-
-// checkStabilized marks the pod's revision as good once it has been ready for long enough, or as failed after the progress
-// deadline.
-func (d *decider) checkStabilized(h *upgradeStep) (changed bool) {
-	inj := &h.injection
-	ready := h.podState.StatusCurrent && h.podState.Ready && d.runsCurrentSpec(h.podState, *inj) && !hotUpgrading(*inj)
-	switch {
-	case ready && (inj.ReadySince.IsZero() || inj.ReadyRestarts != h.podState.Restarts):
-		inj.ReadySince, inj.ReadyRestarts, changed = d.Now, h.podState.Restarts, true
-	case !ready && !inj.ReadySince.IsZero():
-		inj.ReadySince, changed = pod.Timestamp{}, true
-	}
-	if ready && h.wasReadyFor(inj.ReadySince, max(h.options.MinReady, d.stabilizationPeriod(*inj))) {
-		inj.LastReadyRevision, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
-		return true
-	}
-	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.clampToSandboxStart(inj.Updated), h.options.Deadline) {
-		return changed
-	}
-	d.missDeadline(h)
-	return true
-}
-
-// missDeadline fails the pod's revision, and rolls it back if the set asks for that.
-func (d *decider) missDeadline(h *upgradeStep) {
-	inj := &h.injection
-	inj.Failed = true
-	h.eventf(corev1.EventTypeWarning, reasonFailed,
-		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", formatRevision(inj.Revision), d.Name)
-	if h.options.OnFailure == kruise.FailRollback && inj.LastReadyRevision != "" {
-		d.rollback(h)
-	}
-}
-
-// stabilizationPeriod returns how long a pod must stay ready to verify its revision. A crashing container without a
-// readiness probe is briefly ready, which must not let the rollout continue. AnnotationMinReady overrides this.
-func (d *decider) stabilizationPeriod(inj pod.Injection) time.Duration {
-	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
-		return 0
-	}
-	set := d.Revisions.Of(inj.Revision)
-	unprobed := slices.ContainsFunc(longRunningNames(set), func(name string) bool {
-		return kruise.FindContainer(set, name).ReadinessProbe == nil
-	})
-	first := len(d.verifiedVersions()) == 0 && !inj.IntoRunningPod // the first injection replaces no working sidecar
-	if first || !unprobed || d.isVerified(inj.Revision) {
-		return 0
-	}
-	return d.StabilizationPeriod
-}
-
-// runsCurrentSpec reports whether all of the set's containers were started from the current pod spec.
-func (d *decider) runsCurrentSpec(m *PodState, inj pod.Injection) bool {
-	for name := range d.containerNames(inj) {
-		if !m.Containers[name].RunsCurrentSpec {
-			return false
-		}
-	}
-	return true
-}
-
-// containerNames returns the names that the set's long-running containers have in the pod.
-func (d *decider) containerNames(inj pod.Injection) map[string]bool {
-	out := map[string]bool{}
-	current := d.Revisions.Of(inj.Revision)
-	if current == nil {
-		return out
-	}
-	for _, name := range longRunningNames(current) {
-		if _, hot := inj.HotUpgrades[name]; !hot {
-			out[name] = true
-			continue
-		}
-		for _, slot := range kruise.SlotNames(name) {
-			out[slot] = true
-		}
-	}
-	return out
-}
-
-// rolloutPod returns the rollout state of an injected pod.
-func (d *decider) rolloutPod(m *PodState, key types.NamespacedName, inj pod.Injection) RolloutPod {
-	updated := d.isUpdated(m, inj)
-	applied := m.StatusCurrent && d.runsCurrentSpec(m, inj) && !d.hasUpdate[key]
-	ready := m.Ready && m.Phase == corev1.PodRunning && applied && !hotUpgrading(inj) &&
-		(!updated || inj.LastReadyRevision == inj.Revision && d.postGateOpen(m))
-	return RolloutPod{
-		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.RolledBackRevision == d.targetRevision(m),
-		Suspended: m.Suspended, UpdateApplied: applied,
-		Updatable: m.StatusCurrent && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.hasUpdate[key] &&
-			!d.mustFinishHotUpgrade(m, inj) && d.preGateOpen(m),
-		Ready:      ready,
-		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
-	}
-}
-
-// mustFinishHotUpgrade reports whether a hot upgrade must finish before another revision starts: its new slot is
-// already ready, or a slot is being reset to the empty image and is not stuck.
-func (d *decider) mustFinishHotUpgrade(m *PodState, inj pod.Injection) bool {
-	ready, starting := false, false
-	for sidecarName, s := range inj.HotUpgrades {
-		switch s.Phase {
-		case pod.SlotReady:
-			ready = true
-		case pod.SlotResetting, pod.SlotReverting:
-			names := kruise.SlotNames(sidecarName)
-			awaitsConfig := s.TakeoverVersion != 0 && m.Containers[names[s.Serving]].ConfigOutdated // see ensureServing
-			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.UpdateBlocked && (!c.RunsCurrentSpec || !awaitsConfig) {
-				return true
-			}
-		case pod.SlotStarting, pod.SlotFailed:
-			starting = true
-		case pod.SlotStable:
-		}
-	}
-	return ready && !starting // a slot that is still starting may need a fixed revision
+// updatesPods reports whether the set's strategy updates running pods at all.
+func (d *decider) updatesPods() bool {
+	return d.latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate
 }
 
 // preGateOpen reports whether the set's pre-update gate allows the pod to be updated now.
-func (d *decider) preGateOpen(m *PodState) bool {
-	return d.options.PreGate == nil || d.options.PreGate.Matches(labels.Set(m.Pod.Labels))
+func (d *decider) preGateOpen(p *PodState) bool {
+	return d.options.PreGate == nil || d.options.PreGate.Matches(labels.Set(p.Pod.Labels))
 }
 
 // postGateOpen reports whether the set's post-update gate lets an updated pod count as available.
-func (d *decider) postGateOpen(m *PodState) bool {
-	return d.options.PostGate == nil || d.options.PostGate.Matches(labels.Set(m.Pod.Labels))
+func (d *decider) postGateOpen(p *PodState) bool {
+	return d.options.PostGate == nil || d.options.PostGate.Matches(labels.Set(p.Pod.Labels))
 }

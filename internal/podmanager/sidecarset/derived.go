@@ -23,16 +23,17 @@ func DeriveResourcesAndEnv(p *corev1.Pod, state pod.Sidecars, revisions Revision
 	out := maps.Clone(state)
 	for _, set := range in.sets {
 		derived := map[string]pod.DerivedValues{}
-		for _, s := range set.versions() {
-			for _, c := range slices.Concat(s.Spec.Containers, s.Spec.InitContainers) {
+		for _, version := range set.versions() {
+			for _, c := range slices.Concat(version.Spec.Containers, version.Spec.InitContainers) {
 				if values, err := in.derivedValues(set, &c); err == nil && derivesFromPod(&c) {
 					derived[derivedKey(&c)] = values
 				}
 			}
 		}
 		inj := out[set.name]
-		if inj.Derived = derived; len(derived) == 0 {
-			inj.Derived = nil
+		inj.Derived = nil
+		if len(derived) > 0 {
+			inj.Derived = derived
 		}
 		out[set.name] = inj
 	}
@@ -43,7 +44,8 @@ func DeriveResourcesAndEnv(p *corev1.Pod, state pod.Sidecars, revisions Revision
 func RecomputeResourcesAndEnv(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) pod.Sidecars {
 	state = maps.Clone(state)
 	for name, inj := range state {
-		inj.Derived, inj.Retained = nil, nil
+		inj.Derived = nil
+		inj.Retained = nil
 		state[name] = inj
 	}
 	return DeriveResourcesAndEnv(p, state, revisions)
@@ -55,14 +57,14 @@ func derivesFromPod(c *kruise.Container) bool {
 }
 
 // derivedValues returns the stored values of a sidecar, or computes them.
-func (in *injector) derivedValues(p injectedSet, c *kruise.Container) (pod.DerivedValues, error) {
+func (in *injector) derivedValues(set injectedSet, c *kruise.Container) (pod.DerivedValues, error) {
 	if !derivesFromPod(c) {
 		return pod.DerivedValues{}, nil
 	}
-	if kept, exists := p.state.Derived[derivedKey(c)]; exists {
+	if kept, exists := set.state.Derived[derivedKey(c)]; exists {
 		return kept, nil
 	}
-	resources, err := in.resources(p, c)
+	resources, err := in.resources(set, c)
 	return pod.DerivedValues{Resources: resources, Env: in.transferredEnv(c)}, err
 }
 

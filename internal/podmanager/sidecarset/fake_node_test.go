@@ -209,7 +209,7 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	m := sidecarset.PodState{
 		InspectedAt: w.now,
 		Pod:         p.declared, StatusCurrent: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
-		Containers: map[string]sidecarset.ContainerState{}, ConfigHashes: sidecarset.ConfigHashes{"mesh": p.configHash},
+		Containers: map[string]sidecarset.ContainerState{}, ConfigHashes: pod.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {
 		m.Injection = &inj

@@ -15,13 +15,13 @@ import (
 
 // Hash hashes the defaulted containers of a set. As in OpenKruise, it covers init containers only if one is a native
 // sidecar, and omits volumes, secrets, patches and strategies.
-func Hash(s *kruise.SidecarSet) string {
-	return hash(s.Spec.Containers, s.Spec.InitContainers, RestartToken(s))
+func Hash(set *kruise.SidecarSet) string {
+	return hash(set.Spec.Containers, set.Spec.InitContainers, RestartToken(set))
 }
 
 // HashWithoutImage is Hash without the images. An edit that preserves it can be applied to running pods.
-func HashWithoutImage(s *kruise.SidecarSet) string {
-	return hash(withoutImages(s.Spec.Containers), withoutImages(s.Spec.InitContainers), "")
+func HashWithoutImage(set *kruise.SidecarSet) string {
+	return hash(withoutImages(set.Spec.Containers), withoutImages(set.Spec.InitContainers), "")
 }
 
 func hash(containers, inits []kruise.Container, restart string) string {
@@ -50,21 +50,23 @@ func withoutImages(list []kruise.Container) []kruise.Container {
 
 // sameContainer reports whether two versions of a set define a container alike.
 func sameContainer(name string, a, b *kruise.SidecarSet) bool {
-	return a == b ||
-		RestartToken(a) == RestartToken(b) && apiequality.Semantic.DeepEqual(kruise.FindContainer(a, name), kruise.FindContainer(b, name))
+	if a == b {
+		return true
+	}
+	return RestartToken(a) == RestartToken(b) && apiequality.Semantic.DeepEqual(kruise.FindContainer(a, name), kruise.FindContainer(b, name))
 }
 
 // RestartToken identifies the latest restart of a set, which is part of its revision.
-func RestartToken(s *kruise.SidecarSet) string { return s.Annotations[pod.RestartAnnotation] }
+func RestartToken(set *kruise.SidecarSet) string { return set.Annotations[pod.RestartAnnotation] }
 
 // WithRestartToken returns the set with the given token.
-func WithRestartToken(s *kruise.SidecarSet, token string) *kruise.SidecarSet {
-	if RestartToken(s) == token {
-		return s
+func WithRestartToken(set *kruise.SidecarSet, token string) *kruise.SidecarSet {
+	if RestartToken(set) == token {
+		return set
 	}
-	out := *s
+	out := *set
 	out.Annotations = map[string]string{}
-	maps.Copy(out.Annotations, s.Annotations)
+	maps.Copy(out.Annotations, set.Annotations)
 	out.Annotations[pod.RestartAnnotation] = token
 	return &out
 }

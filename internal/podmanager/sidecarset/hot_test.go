@@ -80,7 +80,7 @@ func TestHotRollback(t *testing.T) {
 	w.edit(hotSpec("v1"))
 	w.decide()
 	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.formatSlots("p0"))
-	require.Contains(t, w.pods["p0"].sidecars[setName].HotUpgrades["mesh"].Phase, pod.SlotReverting)
+	require.Equal(t, pod.HotReverting, w.pods["p0"].sidecars[setName].HotUpgrades["mesh"].State)
 	w.runUntilStable()
 	require.Equal(t, "1/1/1/1 p0:Updated", w.formatStatus())
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
@@ -173,7 +173,7 @@ func TestHotDeleted(t *testing.T) {
 
 func hotUpgrading(inj pod.Injection) bool {
 	for _, s := range inj.HotUpgrades {
-		if s.Phase != pod.SlotStable {
+		if s.State != pod.HotStable {
 			return true
 		}
 	}

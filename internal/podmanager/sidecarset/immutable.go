@@ -15,18 +15,20 @@ import (
 )
 
 // blockingFields returns the fields that prevent updating a running pod to next. An update is never applied in part.
-func (d *decider) blockingFields(m *PodState, inj pod.Injection, next *kruise.SidecarSet) []string {
-	p := injectedSet{state: inj, initial: d.Revisions.Of(inj.Base), current: d.Revisions.Of(inj.Revision), revisions: d.Revisions}
-	if p.initial == nil || p.initial == next && p.current == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
+func (d *decider) blockingFields(p *PodState, inj pod.Injection, next *kruise.SidecarSet) []string {
+	set := injectedSet{state: inj, initial: d.Revisions.Of(inj.Base), current: d.Revisions.Of(inj.Revision), revisions: d.Revisions}
+	unchanged := set.initial == next && set.current == next
+	if set.initial == nil || unchanged || !d.updatesPods() {
 		return nil
 	}
 	var fields []string
-	if p.current != next && d.hash(p.current) != d.hash(next) {
-		if fields = immutableChanges(p.current, next, d.options.Scope); len(fields) == 0 {
-			fields = newInitContainers(slices.Concat(p.initial.Spec.InitContainers, p.current.Spec.InitContainers), next)
+	if set.current != next && d.hash(set.current) != d.hash(next) {
+		fields = immutableChanges(set.current, next, d.options.Scope)
+		if len(fields) == 0 {
+			fields = newInitContainers(slices.Concat(set.initial.Spec.InitContainers, set.current.Spec.InitContainers), next)
 		}
 	}
-	return append(fields, p.changedVolumes(m.Pod, next)...)
+	return append(fields, set.changedVolumes(p.Pod, next)...)
 }
 
 // newInitContainers lists the regular init containers of next that are not in known. Its sidecars may depend on them.
@@ -41,10 +43,10 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 
 // changedVolumes lists the volumes that the sidecars of next use, and that the running pod has with a different volume
 // source.
-func (p injectedSet) changedVolumes(declared *corev1.Pod, next *kruise.SidecarSet) (out []string) {
+func (s injectedSet) changedVolumes(declared *corev1.Pod, next *kruise.SidecarSet) (out []string) {
 	var existing []corev1.Volume
-	for _, s := range p.versions() {
-		existing = append(existing, s.Spec.Volumes...)
+	for _, set := range s.versions() {
+		existing = append(existing, set.Spec.Volumes...)
 	}
 	used := map[string]bool{}
 	for _, name := range longRunningNames(next) {
@@ -52,8 +54,10 @@ func (p injectedSet) changedVolumes(declared *corev1.Pod, next *kruise.SidecarSe
 	}
 	for _, v := range next.Spec.Volumes {
 		named := func(o corev1.Volume) bool { return o.Name == v.Name }
-		at := slices.IndexFunc(existing, named)
-		if at >= 0 && used[v.Name] && !slices.ContainsFunc(declared.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(existing[at], v) {
+		if !used[v.Name] || slices.ContainsFunc(declared.Spec.Volumes, named) { // the pod's own volume takes precedence
+			continue
+		}
+		if at := slices.IndexFunc(existing, named); at >= 0 && !apiequality.Semantic.DeepEqual(existing[at], v) {
 			out = append(out, fmt.Sprintf("spec.volumes[%s]", v.Name))
 		}
 	}

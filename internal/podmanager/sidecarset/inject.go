@@ -3,8 +3,8 @@ package sidecarset
 import (
 	"fmt"
 	"slices"
-	"sort"
 	"strconv"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -23,15 +23,25 @@ type Version struct {
 type RevisionIndex map[string]*kruise.SidecarSet
 
 // Of returns the set of a pod's revision, or nil.
-func (l RevisionIndex) Of(revision string) *kruise.SidecarSet {
-	return l[WithoutConfigHashes(revision)]
+func (index RevisionIndex) Of(revision pod.SidecarRevision) *kruise.SidecarSet {
+	return index[revision.Name]
 }
 
 // keepsContainer reports whether a container keeps running in an update between two revisions of a pod.
-func (l RevisionIndex) keepsContainer(sidecarName, from, to string) bool {
-	configHash := configHashesOf(to)[sidecarName]
-	return l.Of(from) != nil && sameContainer(sidecarName, l.Of(from), l.Of(to)) &&
-		(configHash == "" || configHash == configHashesOf(from)[sidecarName])
+func (index RevisionIndex) keepsContainer(sidecarName string, before, after pod.SidecarRevision) bool {
+	if index.Of(before) == nil || !sameContainer(sidecarName, index.Of(before), index.Of(after)) {
+		return false
+	}
+	hash := after.ConfigHashes[sidecarName] // empty if the container does not restart on changes
+	return hash == "" || hash == before.ConfigHashes[sidecarName]
+}
+
+// drainSeconds reads the drain time from the emptied slot, which keeps the revision that began the drain.
+func (index RevisionIndex) drainSeconds(slots pod.Slots) *int64 {
+	if set := index.Of(slots.Slot[slots.Standby()].Revision); set != nil {
+		return kruise.ExtensionOf(set).DrainSeconds
+	}
+	return nil
 }
 
 // NewInjections returns the initial injection state of a new pod.
@@ -41,32 +51,34 @@ func NewInjections(versions []Version, now pod.Timestamp) pod.Sidecars {
 	}
 	out := pod.Sidecars{}
 	for _, v := range versions {
-		out[v.Set.Name] = pod.Injection{Base: v.Revision, Revision: v.Revision, Updated: now, HotUpgrades: newSlots(v.Set, v.Revision, nil)}
+		out[v.Set.Name] = newInjection(v.Set, pod.SidecarRevision{Name: v.Revision}, now)
 	}
 	return out
 }
 
-// newSlots returns the container pair (slots) of each hot-upgrade sidecar of a revision. It reuses the pairs in old; in
-// new ones, the first container serves.
-func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
+func newInjection(set *kruise.SidecarSet, revision pod.SidecarRevision, now pod.Timestamp) pod.Injection {
+	return pod.Injection{Base: revision, Revision: revision, Updated: now, HotUpgrades: newSlots(set, revision, nil)}
+}
+
+// newSlots returns the container pair (slots) of each hot-upgrade sidecar of a revision. It reuses the pairs in old; new
+// ones are stable, and their first container serves.
+func newSlots(set *kruise.SidecarSet, revision pod.SidecarRevision, old map[string]pod.Slots) map[string]pod.Slots {
 	var out map[string]pod.Slots
-	for _, list := range [][]kruise.Container{s.Spec.Containers, s.Spec.InitContainers} {
-		for i := range list {
-			if list[i].UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-				continue
-			}
-			if out == nil {
-				out = map[string]pod.Slots{}
-			}
-			slots, exists := old[list[i].Name]
-			if !exists {
-				slots = pod.Slots{Slot: [2]pod.Slot{
-					{Revision: revision, Version: 1},
-					{Revision: revision, Empty: true, NoHooksOrProbes: true, AltVersion: 1},
-				}}
-			}
-			out[list[i].Name] = slots
+	for _, c := range slices.Concat(set.Spec.Containers, set.Spec.InitContainers) {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
+			continue
 		}
+		if out == nil {
+			out = map[string]pod.Slots{}
+		}
+		slots, exists := old[c.Name]
+		if !exists {
+			slots = pod.Slots{Slot: [2]pod.Slot{
+				{Revision: revision, Version: 1},
+				{Revision: revision, Empty: true, NoHooksOrProbes: true, AltVersion: 1},
+			}}
+		}
+		out[c.Name] = slots
 	}
 	return out
 }
@@ -115,7 +127,7 @@ func newInjector(p *corev1.Pod, state pod.Sidecars, revisions RevisionIndex) (in
 		}
 		in.sets = append(in.sets, set)
 	}
-	sort.Slice(in.sets, func(i, j int) bool { return in.sets[i].name < in.sets[j].name })
+	slices.SortFunc(in.sets, func(a, b injectedSet) int { return strings.Compare(a.name, b.name) })
 	return in, nil
 }
 
@@ -127,12 +139,12 @@ type injectedSet struct {
 	revisions        RevisionIndex
 }
 
-func (p injectedSet) find(revision string) (*kruise.SidecarSet, error) {
-	s := p.revisions.Of(revision)
-	if s == nil {
-		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is no longer in the history", p.name, revision)
+func (s injectedSet) find(revision pod.SidecarRevision) (*kruise.SidecarSet, error) {
+	set := s.revisions.Of(revision)
+	if set == nil {
+		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is no longer in the history", s.name, revision.Name)
 	}
-	return s, nil
+	return set, nil
 }
 
 // sidecar is a container that is ready for injection.
@@ -148,32 +160,32 @@ type sidecar struct {
 func (in *injector) addContainers() error {
 	var inits, mains []sidecar
 	var err error
-	add := func(to *[]sidecar, p injectedSet, c *kruise.Container) {
+	add := func(to *[]sidecar, set injectedSet, c *kruise.Container) {
 		if err == nil {
 			var built []sidecar
-			built, err = in.build(p, c)
+			built, err = in.build(set, c)
 			*to = append(*to, built...)
 		}
 	}
-	for _, p := range in.sets {
-		for i := range p.initial.Spec.InitContainers {
-			if c := &p.initial.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.state.IntoRunningPod {
-				add(&inits, p, c)
+	for _, set := range in.sets {
+		for i := range set.initial.Spec.InitContainers {
+			if c := &set.initial.Spec.InitContainers[i]; !kruise.IsNative(*c) && !set.state.IntoRunningPod {
+				add(&inits, set, c)
 			}
 		}
-		for i := range p.current.Spec.InitContainers {
-			if c := &p.current.Spec.InitContainers[i]; kruise.IsNative(*c) {
-				add(&inits, p, c)
+		for i := range set.current.Spec.InitContainers {
+			if c := &set.current.Spec.InitContainers[i]; kruise.IsNative(*c) {
+				add(&inits, set, c)
 			}
 		}
-		for i := range p.current.Spec.Containers {
-			add(&mains, p, &p.current.Spec.Containers[i])
+		for i := range set.current.Spec.Containers {
+			add(&mains, set, &set.current.Spec.Containers[i])
 		}
 	}
 	if err != nil {
 		return err
 	}
-	sort.SliceStable(inits, func(i, j int) bool { return inits[i].Name < inits[j].Name })
+	slices.SortStableFunc(inits, func(a, b sidecar) int { return strings.Compare(a.Name, b.Name) })
 	if in.out.Spec.InitContainers, err = in.merge("initContainers", in.out.Spec.InitContainers, inits); err != nil {
 		return err
 	}
@@ -182,29 +194,29 @@ func (in *injector) addContainers() error {
 }
 
 // build converts a set's container to one pod container or, for a hot upgrade, to two slots, each at its own revision.
-func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error) {
+func (in *injector) build(set injectedSet, c *kruise.Container) ([]sidecar, error) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-		built, err := in.newSidecar(p, c)
-		if slices.Contains(longRunningNames(p.current), c.Name) {
-			built.markRestart(p.current)
+		built, err := in.newSidecar(set, c)
+		if slices.Contains(longRunningNames(set.current), c.Name) {
+			built.markRestart(set.current)
 		}
 		return []sidecar{built}, err
 	}
-	hot, exists := p.state.HotUpgrades[c.Name]
+	hot, exists := set.state.HotUpgrades[c.Name]
 	if !exists {
-		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots for container %s", p.name, c.Name)
+		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots for container %s", set.name, c.Name)
 	}
 	var out []sidecar
 	for i, name := range kruise.SlotNames(c.Name) {
-		revision, err := p.find(hot.Slot[i].Revision)
+		revision, err := set.find(hot.Slot[i].Revision)
 		if err != nil {
 			return nil, err
 		}
 		definition := kruise.FindContainer(revision, c.Name)
 		if definition == nil {
-			return nil, fmt.Errorf("cannot inject SidecarSet %s: revision %q has no container %s", p.name, hot.Slot[i].Revision, c.Name)
+			return nil, fmt.Errorf("cannot inject SidecarSet %s: revision %q has no container %s", set.name, hot.Slot[i].Revision.Name, c.Name)
 		}
-		built, err := in.newSidecar(p, definition)
+		built, err := in.newSidecar(set, definition)
 		if err != nil {
 			return nil, err
 		}
@@ -214,11 +226,11 @@ func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error)
 }
 
 // newSidecar adds the mounts, environment and resources that a container gets from the pod.
-func (in *injector) newSidecar(p injectedSet, c *kruise.Container) (sidecar, error) {
-	built := sidecar{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: p.name}
+func (in *injector) newSidecar(set injectedSet, c *kruise.Container) (sidecar, error) {
+	built := sidecar{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: set.name}
 	in.shareVolumes(c, &built.Container)
 	built.Env = append(built.Env, corev1.EnvVar{Name: EnvInjected, Value: "true"})
-	derived, err := in.derivedValues(p, c)
+	derived, err := in.derivedValues(set, c)
 	for i := range derived.Env {
 		copyVariable(derived.Env, derived.Env[i].Name, &built.Container)
 	}
@@ -229,27 +241,30 @@ func (in *injector) newSidecar(p injectedSet, c *kruise.Container) (sidecar, err
 }
 
 // markRestart adds the set's restart token to the environment, so that each restart request recreates the container.
-func (p *sidecar) markRestart(set *kruise.SidecarSet) {
+func (s *sidecar) markRestart(set *kruise.SidecarSet) {
 	if token := RestartToken(set); token != "" {
-		p.Env = append(p.Env, corev1.EnvVar{Name: EnvRestart, Value: token})
+		s.Env = append(s.Env, corev1.EnvVar{Name: EnvRestart, Value: token})
 	}
 }
 
 // slot returns one of the two containers of a hot upgrade. It reads the versions through the downward API, so that
 // changing them does not restart the container.
-func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.Container, state pod.Slot) sidecar {
-	p.Name = name
-	p.markRestart(set)
+func (s *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.Container, state pod.Slot) sidecar {
+	s.Name = name
+	s.markRestart(set)
 	switch {
 	case state.Empty:
-		p.Image = definition.UpgradeStrategy.HotUpgradeEmptyImage
+		s.Image = definition.UpgradeStrategy.HotUpgradeEmptyImage
 		if state.NoHooksOrProbes {
-			p.Lifecycle, p.StartupProbe, p.LivenessProbe, p.ReadinessProbe = nil, nil, nil, nil
-			p.Env = append(p.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
+			s.Lifecycle = nil
+			s.StartupProbe = nil
+			s.LivenessProbe = nil
+			s.ReadinessProbe = nil
+			s.Env = append(s.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
 		}
-		kruise.ApplyStandbyOverrides(set, definition.Name, &p.Container)
+		kruise.ApplyStandbyOverrides(set, definition.Name, &s.Container)
 	case state.ForceRestartVersion != 0:
-		p.Env = append(p.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.ForceRestartVersion, 10)})
+		s.Env = append(s.Env, corev1.EnvVar{Name: EnvForceRestart, Value: strconv.FormatInt(state.ForceRestartVersion, 10)})
 	}
 	from := func(key string) *corev1.EnvVarSource {
 		return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{
@@ -257,10 +272,10 @@ func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.C
 			FieldPath:  fmt.Sprintf("metadata.annotations['%s']", key),
 		}}
 	}
-	p.Env = append(p.Env,
+	s.Env = append(s.Env,
 		corev1.EnvVar{Name: EnvVersion, ValueFrom: from(versionPrefix + name)},
 		corev1.EnvVar{Name: EnvVersionAlt, ValueFrom: from(versionAltPrefix + name)})
-	return *p
+	return *s
 }
 
 // merge inserts sidecars before and after a pod's own containers. A sidecar replaces a container of the same name if

@@ -27,14 +27,14 @@ func (n Namespaces) labelsOf(namespace string) labels.Set {
 
 // Matches reports whether a set selects a pod by namespace and labels. An empty or invalid selector, which validation
 // rejects, matches nothing. Cluster pods never match, because the cluster injects their sidecars.
-func Matches(s *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
+func Matches(set *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	if pod.FromCluster(p) {
 		return false
 	}
-	return SelectsNamespace(s, p.Namespace, namespaces) && selects(s.Spec.Selector, labels.Set(p.Labels))
+	return SelectsNamespace(set, p.Namespace, namespaces) && selects(set.Spec.Selector, labels.Set(p.Labels))
 }
 
-func selects(selector *metav1.LabelSelector, set labels.Set) bool {
+func selects(selector *metav1.LabelSelector, actual labels.Set) bool {
 	parsed, err := metav1.LabelSelectorAsSelector(selector)
-	return err == nil && !parsed.Empty() && parsed.Matches(set)
+	return err == nil && !parsed.Empty() && parsed.Matches(actual)
 }

@@ -43,7 +43,11 @@ func requirements(s *metav1.LabelSelector) labels.Requirements {
 
 // mutuallyExclusive reports whether no value of a label satisfies both requirements.
 func mutuallyExclusive(a, b *labels.Requirement) bool {
-	return forbidsLabel(a, b) || forbidsLabel(b, a) || disjointValues(a, b) || valuesForbidden(a, b) || valuesForbidden(b, a)
+	return excludes(a, b) || excludes(b, a)
+}
+
+func excludes(a, b *labels.Requirement) bool {
+	return forbidsLabel(a, b) || disjointValues(a, b) || valuesForbidden(a, b)
 }
 
 // forbidsLabel reports whether a forbids the label that b requires.
@@ -68,19 +72,29 @@ func listsValues(r *labels.Requirement) bool {
 
 // selectsSubsetOf reports whether every new pod that gets a is certain to get b too.
 func selectsSubsetOf(a, b *kruise.SidecarSet) bool {
-	return !a.Spec.InjectionStrategy.Paused && !b.Spec.InjectionStrategy.Paused &&
-		narrows(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && narrows(a.Spec.Selector, b.Spec.Selector)
+	if a.Spec.InjectionStrategy.Paused || b.Spec.InjectionStrategy.Paused {
+		return false
+	}
+	return narrows(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && narrows(a.Spec.Selector, b.Spec.Selector)
 }
 
 // narrows reports whether each requirement of b follows from one of a.
 func narrows(a, b *metav1.LabelSelector) bool {
-	for _, r := range requirements(b) {
-		if !slices.ContainsFunc(requirements(a), func(l labels.Requirement) bool {
-			return l.Equal(r) || l.Key() == r.Key() && listsValues(&l) &&
-				!slices.ContainsFunc(l.ValuesUnsorted(), func(value string) bool { return !r.Matches(labels.Set{l.Key(): value}) })
-		}) {
+	for _, required := range requirements(b) {
+		if !slices.ContainsFunc(requirements(a), func(given labels.Requirement) bool { return implies(&given, &required) }) {
 			return false
 		}
 	}
 	return true
+}
+
+// implies reports whether every label that satisfies a is known to satisfy b.
+func implies(a, b *labels.Requirement) bool {
+	if a.Equal(*b) {
+		return true
+	}
+	if a.Key() != b.Key() || !listsValues(a) {
+		return false
+	}
+	return !slices.ContainsFunc(a.ValuesUnsorted(), func(value string) bool { return !b.Matches(labels.Set{a.Key(): value}) })
 }

@@ -13,29 +13,29 @@ import (
 
 // patchAll applies the patchPodMetadata of all sets.
 func (in *injector) patchAll() error {
-	for _, p := range in.sets {
-		for key, value := range p.state.Retained {
+	for _, set := range in.sets {
+		for key, value := range set.state.Retained {
 			if _, exists := in.out.Annotations[key]; !exists {
 				in.annotate(key, value)
 			}
 		}
-		for i := range p.current.Spec.PatchPodMetadata {
-			if err := in.patch(&p.current.Spec.PatchPodMetadata[i]); err != nil {
-				return fmt.Errorf("cannot inject SidecarSet %s: spec.patchPodMetadata[%d]: %w", p.name, i, err)
+		for i := range set.current.Spec.PatchPodMetadata {
+			if err := in.patch(&set.current.Spec.PatchPodMetadata[i]); err != nil {
+				return fmt.Errorf("cannot inject SidecarSet %s: spec.patchPodMetadata[%d]: %w", set.name, i, err)
 			}
 		}
 	}
 	return nil
 }
 
-func (in *injector) patch(m *kruise.MetadataPatch) error {
-	for _, key := range slices.Sorted(maps.Keys(m.Annotations)) {
-		value := m.Annotations[key]
+func (in *injector) patch(patch *kruise.MetadataPatch) error {
+	for _, key := range slices.Sorted(maps.Keys(patch.Annotations)) {
+		value := patch.Annotations[key]
 		old, exists := in.out.Annotations[key]
 		switch {
-		case m.PatchPolicy == kruise.PatchRetain && exists, m.PatchPolicy == "" && exists:
+		case exists && (patch.PatchPolicy == kruise.PatchRetain || patch.PatchPolicy == ""):
 			continue
-		case m.PatchPolicy == kruise.PatchMergeJSON && old != "":
+		case patch.PatchPolicy == kruise.PatchMergeJSON && old != "":
 			merged, err := jsonpatch.MergePatch([]byte(old), []byte(value))
 			if err != nil {
 				return fmt.Errorf("cannot merge annotation %s into the pod's value %q: %w", key, old, err)
@@ -48,11 +48,12 @@ func (in *injector) patch(m *kruise.MetadataPatch) error {
 }
 
 // retainedAnnotations returns the annotations that keep their values in an update from one version of a set to another.
-func retainedAnnotations(inj pod.Injection, from, to *kruise.SidecarSet) map[string]string {
-	out, policy := map[string]string{}, patchPolicies(to)
-	for _, m := range from.Spec.PatchPodMetadata {
-		for key, value := range m.Annotations {
-			if m.PatchPolicy == kruise.PatchRetain || policy[key] == kruise.PatchRetain {
+func retainedAnnotations(inj pod.Injection, before, after *kruise.SidecarSet) map[string]string {
+	out := map[string]string{}
+	policy := patchPolicies(after)
+	for _, patch := range before.Spec.PatchPodMetadata {
+		for key, value := range patch.Annotations {
+			if patch.PatchPolicy == kruise.PatchRetain || policy[key] == kruise.PatchRetain {
 				out[key] = value
 			}
 		}

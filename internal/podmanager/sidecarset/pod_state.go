@@ -24,13 +24,14 @@ type PodState struct {
 	// Containers holds all containers by name, including injected ones.
 	Containers map[string]ContainerState
 	// ConfigHashes is the result of ConfigHashesFor for the newest revision.
-	ConfigHashes ConfigHashes
+	ConfigHashes pod.ConfigHashes
 	// BlockReason is why the latest revision cannot be applied to this pod, or "".
 	BlockReason string
-	// Terminated means that the pod has completed or is terminating, and Suspended that it must not run now.
-	// SandboxCreated is when it last started.
-	Terminated     bool
-	Suspended      bool
+	// Terminated means that the pod has completed or is terminating.
+	Terminated bool
+	// Suspended means that the pod must not run now.
+	Suspended bool
+	// SandboxCreated is when the pod last started.
 	SandboxCreated pod.Timestamp
 	// Phase and Ready come from the pod status. Since is the last transition time of Ready.
 	Phase    corev1.PodPhase
@@ -69,21 +70,23 @@ type ContainerState struct {
 	UpdateBlocked bool
 }
 
-// restarts returns the restart counts of the two containers (slots) of a hot-upgrade sidecar.
-func (m *PodState) restarts(sidecarName string, s pod.Slots) [2]int32 {
+func (p *PodState) key() types.NamespacedName { return pod.KeyOf(p.Pod) }
+
+// isObservable reports whether the state of the pod's containers says anything about their revision.
+func (p *PodState) isObservable() bool { return p.StatusCurrent && !p.Suspended }
+
+// slotContainers returns the state of the two containers (slots) of a hot-upgrade sidecar.
+func (p *PodState) slotContainers(sidecarName string) [2]ContainerState {
 	names := kruise.SlotNames(sidecarName)
-	out := [2]int32{m.Containers[names[0]].Restarts, m.Containers[names[1]].Restarts}
-	if c := m.Containers[names[s.Serving]]; !c.RunsCurrentSpec || c.Exited {
-		out[s.Serving] = notStarted
-	}
-	return out
+	return [2]ContainerState{p.Containers[names[0]], p.Containers[names[1]]}
 }
 
 // Reasons of events.
 const (
-	ReasonUpdate   = "SidecarUpdate"
-	ReasonInjected = "SidecarsInjected"
-	reasonFailed   = "SidecarUpgradeFailed"
+	ReasonUpdate     = "SidecarUpdate"
+	ReasonInjected   = "SidecarsInjected"
+	reasonFailed     = "SidecarUpgradeFailed"
+	reasonRolledBack = "SidecarRolledBack"
 )
 
 // ReasonNotUpgradable is the reason of the event that lists the immutable fields which block an update.

@@ -7,56 +7,74 @@ import (
 	"slices"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// addPodStatus adds a pod to the set's status.
-func (d *decider) addPodStatus(m *PodState, key types.NamespacedName, inj pod.Injection) {
-	r := PodUpdateStatus{Key: key, State: StateUpdating, To: WithoutConfigHashes(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
-	if WithoutConfigHashes(inj.LastReadyRevision) != r.To {
-		r.From = WithoutConfigHashes(inj.LastReadyRevision)
+// podStatus returns a pod's entry in the set's status. inj is its injection state after its step.
+func (d *decider) podStatus(p *PodState, inj pod.Injection) PodUpdateStatus {
+	status := PodUpdateStatus{Key: p.key(), To: inj.Revision.Name, Since: inj.Updated.Wall, Error: p.BlockReason, Slots: describeSlots(inj)}
+	if inj.LastReadyRevision.Name != status.To {
+		status.From = inj.LastReadyRevision.Name
 	}
-	updated := d.isUpdated(m, inj)
 	switch {
-	case inj.RolledBackRevision == d.targetRevision(m):
-		r.State, r.Error = StateRolledBack, "revision "+formatRevision(inj.RolledBackRevision)+" "+cmp.Or(inj.Cause, "did not become ready")
+	case d.targetWasRolledBack(p, inj):
+		status.State = StateRolledBack
+		status.Error = rollbackMessage(p, inj)
 	case len(inj.ImmutableChanges) > 0:
-		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(inj.ImmutableChanges, ", "), inj.ImmutableSince.Wall
-	case inj.Failed ||
-		slices.ContainsFunc(slices.Collect(maps.Values(inj.HotUpgrades)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
-		r.State = StateFailed
-	case !updated:
-		r.State = StateOld
-	case inj.LastReadyRevision == inj.Revision && !hotUpgrading(inj):
-		r.State = StateUpdated
+		status.State = StateNotUpgradable
+		status.Error = strings.Join(inj.ImmutableChanges, ", ")
+		status.Since = inj.ImmutableSince.Wall
+	case inj.Failed, anyHotSidecar(inj, hasFailed):
+		status.State = StateFailed
+	case !d.isUpdated(p, inj):
+		status.State = StateOld
+	case stayedReady(inj) && !hotUpgrading(inj):
+		status.State = StateUpdated
+	default:
+		status.State = StateUpdating
 	}
-	r.Error = cmp.Or(r.Error, d.waitMessage(m, inj))
-	if r.State == StateRolledBack && !m.Ready && !maps.Equal(configHashesOf(inj.RolledBackRevision), configHashesOf(inj.Revision)) {
-		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
+	if status.Error == "" {
+		status.Error = d.waitMessage(p, inj)
 	}
-	for sidecarName, s := range inj.HotUpgrades {
-		if r.Slots == nil {
-			r.Slots = map[string]string{}
+	return status
+}
+
+func rollbackMessage(p *PodState, inj pod.Injection) string {
+	message := fmt.Sprintf("revision %s %s", inj.RolledBackRevision, cmp.Or(inj.Cause, "did not become ready"))
+	configFailed := !maps.Equal(inj.RolledBackRevision.ConfigHashes, inj.Revision.ConfigHashes)
+	if configFailed && !p.Ready {
+		message += "; earlier values are not stored, so revert the ConfigMap or Secret"
+	}
+	return message
+}
+
+// describeSlots returns the value of [PodUpdateStatus.Slots].
+func describeSlots(inj pod.Injection) map[string]string {
+	if len(inj.HotUpgrades) == 0 {
+		return nil
+	}
+	out := map[string]string{}
+	for name, slots := range inj.HotUpgrades {
+		out[name] = kruise.SlotNames(name)[slots.Serving]
+		if !isStable(slots.State) {
+			out[name] += " " + string(phaseOf(slots.State))
 		}
-		r.Slots[sidecarName] = strings.TrimSuffix(kruise.SlotNames(sidecarName)[s.Serving]+" "+string(s.Phase), " ")
 	}
-	d.out.PodStatuses = append(d.out.PodStatuses, r)
+	return out
 }
 
 // waitMessage returns the first problem of a pod's sidecars, or the hot-upgrade container that drains.
-func (d *decider) waitMessage(m *PodState, inj pod.Injection) string {
-	for _, name := range slices.Sorted(maps.Keys(d.containerNames(inj))) {
-		if p := m.Containers[name].Problem; p != "" {
-			return name + ": " + p
+func (d *decider) waitMessage(p *PodState, inj pod.Injection) string {
+	for _, name := range d.containerNames(inj) {
+		if problem := p.Containers[name].Problem; problem != "" {
+			return name + ": " + problem
 		}
 	}
-	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
-		if s := inj.HotUpgrades[sidecarName]; s.Phase == pod.SlotResetting && !s.ProbedAfterReset || s.Restoring {
-			limit := cmp.Or(d.Revisions.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
-			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(sidecarName)[1-s.Serving], *limit)
+	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		if slots := inj.HotUpgrades[name]; isDraining(slots.State) {
+			limit := cmp.Or(d.Revisions.drainSeconds(slots), new(pod.GracePeriod(p.Pod)))
+			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(name)[slots.Standby()], *limit)
 		}
 	}
 	return ""
@@ -65,8 +83,8 @@ func (d *decider) waitMessage(m *PodState, inj pod.Injection) string {
 // reportPulling marks the outdated pods as waiting for images.
 func (d *decider) reportPulling() {
 	for i := range d.out.PodStatuses {
-		if r := &d.out.PodStatuses[i]; r.State == StateOld && r.Error == "" {
-			r.Error = "pulling the images of revision " + d.latest.Name
+		if status := &d.out.PodStatuses[i]; status.State == StateOld && status.Error == "" {
+			status.Error = "pulling the images of revision " + d.latest.Name
 		}
 	}
 }

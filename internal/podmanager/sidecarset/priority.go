@@ -11,12 +11,12 @@ import (
 )
 
 // byPriority stably sorts pods by descending total weight, or by ordered keys.
-func byPriority(s *kruise.PriorityStrategy, list []RolloutPod) {
+func byPriority(strategy *kruise.PriorityStrategy, list []RolloutPod) {
 	slices.SortStableFunc(list, func(a, b RolloutPod) int {
-		if len(s.WeightPriority) > 0 {
-			return cmp.Compare(weight(s.WeightPriority, b.Labels), weight(s.WeightPriority, a.Labels))
+		if len(strategy.WeightPriority) > 0 {
+			return cmp.Compare(weight(strategy.WeightPriority, b.Labels), weight(strategy.WeightPriority, a.Labels))
 		}
-		return byKeys(s.OrderPriority, a.Labels, b.Labels)
+		return byKeys(strategy.OrderPriority, a.Labels, b.Labels)
 	})
 }
 

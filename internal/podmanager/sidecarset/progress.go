@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -23,19 +22,21 @@ type Progress struct {
 // stateStopped blocks a rollout, because a stopped pod cannot become ready with the new revision.
 const stateStopped = "Stopped"
 
+// progress describes the rollout by its worst pod.
 func (d *decider) progress(matched []RolloutPod) Progress {
-	podStatuses := map[types.NamespacedName]PodUpdateStatus{}
-	for _, r := range d.out.PodStatuses {
-		podStatuses[r.Key] = r
+	statuses := map[types.NamespacedName]PodUpdateStatus{}
+	for _, status := range d.out.PodStatuses {
+		statuses[status.Key] = status
 	}
-	u := &d.latest.Set.Spec.UpdateStrategy
+	strategy := &d.latest.Set.Spec.UpdateStrategy
 	byState := map[string][]PodUpdateStatus{}
 	for i := range matched {
-		r := podStatuses[matched[i].Key]
-		state := matched[i].rolloutState(u, r.State)
-		byState[state] = append(byState[state], r)
+		status := statuses[matched[i].Key]
+		state := matched[i].rolloutState(strategy, status.State)
+		byState[state] = append(byState[state], status)
 	}
-	if len(byState[StateOld])+len(byState[stateStopped]) <= Partition(u.Partition, len(matched)) {
+	// The rollout does not wait for the pods that the partition keeps.
+	if len(byState[StateOld])+len(byState[stateStopped]) <= Partition(strategy.Partition, len(matched)) {
 		delete(byState, stateStopped)
 		delete(byState, StateOld)
 	}
@@ -45,30 +46,30 @@ func (d *decider) progress(matched []RolloutPod) Progress {
 			return d.progressAt(state, byState[state][0], message)
 		}
 	}
-	if slices.ContainsFunc(d.out.PodStatuses, func(r PodUpdateStatus) bool { return r.State == StateNotInjected }) {
+	if slices.ContainsFunc(d.out.PodStatuses, func(status PodUpdateStatus) bool { return status.State == StateNotInjected }) {
 		message += "; some matching pods run without the sidecars, see `nodelet sidecarsets " + d.Name + "`"
 	}
 	return Progress{State: StateUpdated, Message: message}
 }
 
 // progressAt describes a rollout in terms of the pod that failed or that blocks it.
-func (d *decider) progressAt(state string, r PodUpdateStatus, message string) Progress {
-	u := &d.latest.Set.Spec.UpdateStrategy
-	out := Progress{State: state, Message: message, Pod: r.Key}
+func (d *decider) progressAt(state string, status PodUpdateStatus, message string) Progress {
+	if failed := d.failedRevision(); state == StateOld && failed != "" { // the pod in which it failed may be gone
+		message += "; revision " + failed + " failed; edit or restart the set to continue the rollout"
+		return Progress{State: StateFailed, Message: message}
+	}
+	out := Progress{State: state, Message: message, Pod: status.Key}
 	switch {
 	case state == stateStopped:
-		out.State, out.Message = StateOld, message+"; the other pods are stopped"
+		out.State = StateOld
+		out.Message += "; the other pods are stopped"
 	case state == StateNotUpgradable:
-		out.Message += "; recreate the other pods to change " + r.Error
-	case r.Error != "":
-		out.Message += "; " + r.Error
+		out.Message += "; recreate the other pods to change " + status.Error
+	case status.Error != "":
+		out.Message += "; " + status.Error
 	}
-	switch {
-	case state == StateOld && d.failedRevision() != "":
-		message += "; revision " + d.failedRevision() + " failed; edit or restart the set to continue the rollout"
-		return Progress{State: StateFailed, Message: message}
-	case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
-		out.State = d.waitingState(r)
+	if state == StateOld && d.updatesPods() && !d.latest.Set.Spec.UpdateStrategy.Paused {
+		out.State = d.waitingState(status)
 	}
 	return out
 }
@@ -77,7 +78,7 @@ func (d *decider) progressAt(state string, r PodUpdateStatus, message string) Pr
 func (d *decider) failedRevision() string {
 	switch {
 	case len(d.out.FailedConfigs) > 0:
-		return formatRevision(d.out.FailedConfigs[0])
+		return d.out.FailedConfigs[0].String()
 	case d.out.Fallback != "":
 		return d.latest.Name
 	}
@@ -86,26 +87,27 @@ func (d *decider) failedRevision() string {
 
 // waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress
 // deadline, but the rollout continues when the pod is no longer blocked.
-func (d *decider) waitingState(r PodUpdateStatus) string {
-	if r.Error != "" && !d.BlockedSince.IsZero() && d.BlockedSince.Since(d.Now) >= d.options.Deadline {
+func (d *decider) waitingState(status PodUpdateStatus) string {
+	blocked := status.Error != "" && !d.BlockedSince.IsZero()
+	if blocked && d.BlockedSince.Since(d.Now) >= d.options.Deadline {
 		return StateFailed
 	}
 	return StateUpdating
 }
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
-// Its update status may still show the failure of an earlier revision.
-func (p *RolloutPod) rolloutState(u *kruise.UpdateStrategy, podStatus string) string {
+// Its own state, podState, may still show the failure of an earlier revision.
+func (p *RolloutPod) rolloutState(strategy *kruise.UpdateStrategy, podState string) string {
 	switch {
 	case p.RolledBack:
 		return StateRolledBack
 	case p.Updated && (p.Ready || p.Suspended):
 		return ""
-	case p.Updated && podStatus == StateFailed, podStatus == StateNotUpgradable:
-		return podStatus
+	case p.Updated && podState == StateFailed, podState == StateNotUpgradable:
+		return podState
 	case p.Updated:
 		return StateUpdating
-	case u.Selector != nil && !selects(u.Selector, labels.Set(p.Labels)):
+	case !inRollout(strategy, p.Labels):
 		return ""
 	case p.Suspended:
 		return stateStopped

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -38,22 +37,22 @@ type Rejection struct {
 // In a conflict, an active set wins over a new one, and otherwise the first by name. Changes to several sets are
 // accepted together if their combined result has no conflict.
 func Resolve(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (accepted []*kruise.SidecarSet, refused []Rejection) {
-	s := resolver{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, active: map[string]*kruise.SidecarSet{}}
+	r := resolver{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, active: map[string]*kruise.SidecarSet{}}
 	for _, set := range active {
-		s.before[set.Name] = set
+		r.before[set.Name] = set
 	}
-	s.deduplicate(desired)
-	for _, name := range sortedNames(s.next) {
-		s.validateUpdate(name, config)
+	r.deduplicate(desired)
+	for _, name := range sortedNames(r.next) {
+		r.validateUpdate(name, config)
 	}
-	if !s.acceptAll() {
-		s.acceptIndividually()
+	if !r.acceptAll() {
+		r.acceptIndividually()
 	}
-	for _, name := range sortedNames(s.active) {
-		accepted = append(accepted, s.active[name])
+	for _, name := range sortedNames(r.active) {
+		accepted = append(accepted, r.active[name])
 	}
-	sort.SliceStable(s.rejected, func(i, j int) bool { return s.rejected[i].Set.Name < s.rejected[j].Set.Name })
-	return accepted, s.rejected
+	slices.SortStableFunc(r.rejected, func(a, b Rejection) int { return cmp.Compare(a.Set.Name, b.Set.Name) })
+	return accepted, r.rejected
 }
 
 // resolver holds the state of one call of Resolve. All maps are keyed by set name.
@@ -66,57 +65,57 @@ type resolver struct {
 }
 
 // deduplicate picks one set per name: that from the source of the active set, or else from the first source by name.
-func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
+func (r *resolver) deduplicate(desired []*kruise.SidecarSet) {
 	desired = slices.Clone(desired)
 	slices.SortStableFunc(desired, func(a, b *kruise.SidecarSet) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), s.rank(a)-s.rank(b), cmp.Compare(sourceOf(a), sourceOf(b)))
+		return cmp.Or(cmp.Compare(a.Name, b.Name), r.rank(a)-r.rank(b), cmp.Compare(sourceOf(a), sourceOf(b)))
 	})
 	for _, set := range desired {
-		existing := s.next[set.Name]
+		existing := r.next[set.Name]
 		if existing == nil {
-			s.next[set.Name] = set
+			r.next[set.Name] = set
 			continue
 		}
-		s.rejected = append(s.rejected, Rejection{Set: set, Reason: RejectedDuplicate, Errors: field.ErrorList{
+		r.rejected = append(r.rejected, Rejection{Set: set, Reason: RejectedDuplicate, Errors: field.ErrorList{
 			field.Forbidden(field.NewPath("metadata", "name"),
 				existing.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
 	}
 }
 
-func (s *resolver) rank(set *kruise.SidecarSet) int {
-	if current := s.before[set.Name]; current != nil && sourceOf(current) == sourceOf(set) {
+func (r *resolver) rank(set *kruise.SidecarSet) int {
+	if current := r.before[set.Name]; current != nil && sourceOf(current) == sourceOf(set) {
 		return 0
 	}
 	return 1
 }
 
-func sourceOf(s *kruise.SidecarSet) string { return s.Annotations[pod.SourceAnnotation] }
+func sourceOf(set *kruise.SidecarSet) string { return set.Annotations[pod.SourceAnnotation] }
 
 // validateUpdate validates a set in isolation and against its active version, which remains if the update is rejected.
-func (s *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
-	before, next := s.before[name], s.next[name]
-	r := Rejection{Set: next, Kept: before != nil}
+func (r *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
+	before, next := r.before[name], r.next[name]
+	rejection := Rejection{Set: next, Kept: before != nil}
 	if before != nil {
-		s.active[name] = before
-		if r.Errors = ValidateEdit(before, next); len(r.Errors) > 0 {
-			r.Reason = RejectedEdit
+		r.active[name] = before
+		if rejection.Errors = ValidateEdit(before, next); len(rejection.Errors) > 0 {
+			rejection.Reason = RejectedEdit
 		}
 	}
-	if r.Reason == "" && !samePatches(before, next) {
-		if r.Errors = ValidatePatches(next, config); len(r.Errors) > 0 {
-			r.Reason = RejectedPatch
+	if rejection.Reason == "" && !samePatches(before, next) {
+		if rejection.Errors = ValidatePatches(next, config); len(rejection.Errors) > 0 {
+			rejection.Reason = RejectedPatch
 		}
 	}
 	switch {
-	case r.Reason == "":
+	case rejection.Reason == "":
 		return
 	case before == nil:
-		delete(s.next, name)
+		delete(r.next, name)
 	default:
-		s.next[name] = before
+		r.next[name] = before
 	}
-	s.rejected = append(s.rejected, r)
+	r.rejected = append(r.rejected, rejection)
 }
 
 // samePatches reports whether an update leaves the labels and patches unchanged, which are all that the whitelist
@@ -127,22 +126,22 @@ func samePatches(before, next *kruise.SidecarSet) bool {
 }
 
 // acceptAll accepts all sets if none of them conflict, and reports whether it did.
-func (s *resolver) acceptAll() bool {
-	for _, set := range s.next {
-		if len(s.conflicts(set, s.next)) > 0 {
+func (r *resolver) acceptAll() bool {
+	for _, set := range r.next {
+		if len(r.conflicts(set, r.next)) > 0 {
 			return false
 		}
 	}
-	s.active = s.next
+	r.active = r.next
 	return true
 }
 
 // acceptIndividually accepts as many sets as possible: updates of active sets first, and then new sets.
-func (s *resolver) acceptIndividually() {
+func (r *resolver) acceptIndividually() {
 	var edited, added []string
-	for _, name := range sortedNames(s.next) {
-		switch s.before[name] {
-		case s.next[name]:
+	for _, name := range sortedNames(r.next) {
+		switch r.before[name] {
+		case r.next[name]:
 		case nil:
 			added = append(added, name)
 		default:
@@ -150,9 +149,9 @@ func (s *resolver) acceptIndividually() {
 		}
 	}
 	for _, names := range [][]string{edited, added} {
-		for _, name := range s.accept(names) {
-			s.rejected = append(s.rejected, Rejection{
-				Set: s.next[name], Reason: RejectedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
+		for _, name := range r.accept(names) {
+			r.rejected = append(r.rejected, Rejection{
+				Set: r.next[name], Reason: RejectedConflict, Errors: r.conflicts(r.next[name], r.active), Kept: r.before[name] != nil,
 			})
 		}
 	}
@@ -160,16 +159,16 @@ func (s *resolver) acceptIndividually() {
 
 // accept activates sets until no more can be, because each may resolve the conflict of another. It returns the names of
 // the rest.
-func (s *resolver) accept(names []string) (left []string) {
+func (r *resolver) accept(names []string) (left []string) {
 	left = names
 	for {
 		rest := left[:0:0]
 		for _, name := range left {
-			if len(s.conflicts(s.next[name], s.active)) > 0 {
+			if len(r.conflicts(r.next[name], r.active)) > 0 {
 				rest = append(rest, name)
 				continue
 			}
-			s.active[name] = s.next[name]
+			r.active[name] = r.next[name]
 		}
 		if len(rest) == len(left) {
 			return left
@@ -179,8 +178,8 @@ func (s *resolver) accept(names []string) (left []string) {
 }
 
 // conflicts checks a set against the others, which may include another version of it.
-func (s *resolver) conflicts(set *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
-	all := validateCanary(set, s.before[set.Name], others)
+func (r *resolver) conflicts(set *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
+	all := validateCanary(set, r.before[set.Name], others)
 	for _, name := range sortedNames(others) {
 		all = append(all, Conflicts(set, others[name])...)
 	}

@@ -12,13 +12,13 @@ import (
 
 // resources evaluates a sidecar's resourcesPolicy against the pod's containers. The result replaces the sidecar's own
 // resources, and is nil without a policy.
-func (in *injector) resources(p injectedSet, c *kruise.Container) (*corev1.ResourceRequirements, error) {
+func (in *injector) resources(set injectedSet, c *kruise.Container) (*corev1.ResourceRequirements, error) {
 	policy := c.ResourcesPolicy
 	if policy == nil {
 		return nil, nil //nolint:nilnil // the policy is optional
 	}
 	fail := func(err error) (*corev1.ResourceRequirements, error) {
-		return nil, fmt.Errorf("cannot inject SidecarSet %s: resourcesPolicy of container %s: %w", p.name, c.Name, err)
+		return nil, fmt.Errorf("cannot inject SidecarSet %s: resourcesPolicy of container %s: %w", set.name, c.Name, err)
 	}
 	targets, err := in.targets(policy.TargetContainersNameRegex)
 	if err != nil {
@@ -47,9 +47,9 @@ func (in *injector) targets(pattern string) ([]*corev1.Container, error) {
 		return nil, fmt.Errorf("invalid targetContainersNameRegex: %w", err)
 	}
 	sidecars := map[string]bool{}
-	for _, p := range in.sets {
+	for _, set := range in.sets {
 		for _, list := range [][]kruise.Container{
-			p.initial.Spec.InitContainers, p.initial.Spec.Containers, p.current.Spec.InitContainers, p.current.Spec.Containers,
+			set.initial.Spec.InitContainers, set.initial.Spec.Containers, set.current.Spec.InitContainers, set.current.Spec.Containers,
 		} {
 			for i := range list {
 				sidecars[list[i].Name] = true

@@ -1,13 +1,13 @@
 package sidecarset
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"hash/fnv"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -34,14 +34,6 @@ type Revision struct {
 	Set *kruise.SidecarSet `json:"set"`
 }
 
-// Failure is stored while the latest revision has failed and no pod has become ready with it.
-type Failure struct {
-	// Fallback is the revision that new pods get instead.
-	Fallback string `json:"fallback,omitempty"`
-	// FailedConfigs lists the failed combinations of this revision with a configuration.
-	FailedConfigs []string `json:"failedValues,omitempty"`
-}
-
 // History is the revisions of a set, the newest last.
 type History []Revision
 
@@ -53,29 +45,35 @@ func (h History) Latest() (Revision, bool) {
 	return h[len(h)-1], true
 }
 
+// index returns the position of the named revision, or -1.
+func (h History) index(name string) int {
+	return slices.IndexFunc(h, func(r Revision) bool { return r.Name == name })
+}
+
 // nameHashLength is the length of the hash suffix in a revision name.
 const nameHashLength = 10
 
 // revisionName derives a revision name from the fields that a set injects.
-func revisionName(s *kruise.SidecarSet) string {
+func revisionName(set *kruise.SidecarSet) string {
 	text := kruise.Encode(kruise.Spec{
-		Volumes: s.Spec.Volumes, Containers: s.Spec.Containers, InitContainers: s.Spec.InitContainers,
-		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
+		Volumes: set.Spec.Volumes, Containers: set.Spec.Containers, InitContainers: set.Spec.InitContainers,
+		ImagePullSecrets: set.Spec.ImagePullSecrets, PatchPodMetadata: set.Spec.PatchPodMetadata,
 	})
 	// The overrides for empty hot-upgrade slots and the restart token are injected too.
-	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationStandbyOverrides]+RestartToken(s)...))
-	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
+	sum := sha256.Sum256(append(text, set.Annotations[kruise.AnnotationStandbyOverrides]+RestartToken(set)...))
+	return set.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }
 
-// Revise returns the history with s as its latest revision. An equal older revision is reused.
-func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
-	name := revisionName(s)
-	next := Revision{Name: name, Number: 1, CustomVersion: s.Spec.CustomVersion, Created: now, Set: s}
+// Revise returns the history with set as its latest revision. An equal older revision is reused.
+func (h History) Revise(set *kruise.SidecarSet, now time.Time) History {
+	name := revisionName(set)
+	next := Revision{Name: name, Number: 1, CustomVersion: set.Spec.CustomVersion, Created: now, Set: set}
 	out := slices.Clone(h)
-	if at := slices.IndexFunc(out, func(r Revision) bool { return r.Name == name }); at >= 0 {
+	if at := h.index(name); at >= 0 {
 		next.Created = out[at].Created
-		if at == len(out)-1 {
-			next.Number, next.Failure = out[at].Number, out[at].Failure
+		if at == len(out)-1 { // an edit that injects nothing else, such as of the strategy, does not retry a failed revision
+			next.Number = out[at].Number
+			next.Failure = out[at].Failure
 			out[at] = next
 			return out
 		}
@@ -98,13 +96,13 @@ func (h History) Trim(used map[string]bool) History {
 	if n := latest.Set.Spec.RevisionHistoryLimit; n != nil {
 		limit = max(int(*n), 1)
 	}
-	pinned := ""
-	if r, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision); err == nil && r != nil {
-		pinned = r.Name
+	forNewPods := []string{latest.Name, latest.Fallback}
+	if pinned, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision); err == nil && pinned != nil {
+		forNewPods = append(forNewPods, pinned.Name)
 	}
 	excess := len(h) - limit
 	return slices.DeleteFunc(slices.Clone(h), func(r Revision) bool {
-		if excess <= 0 || r.Name == latest.Name || r.Name == latest.Fallback || r.Name == pinned || used[r.Name] {
+		if excess <= 0 || used[r.Name] || slices.Contains(forNewPods, r.Name) {
 			return false
 		}
 		excess--
@@ -118,7 +116,7 @@ func (h History) pinned(r *kruise.InjectionRevision) (*Revision, error) {
 	case r == nil:
 		return nil, nil //nolint:nilnil // pinning is optional
 	case r.RevisionName != nil:
-		if at := slices.IndexFunc(h, func(v Revision) bool { return v.Name == *r.RevisionName }); at >= 0 {
+		if at := h.index(*r.RevisionName); at >= 0 {
 			return &h[at], nil
 		}
 		return nil, fmt.Errorf("spec.injectionStrategy.revision.revisionName: revision %q not found; use one of %s", *r.RevisionName, h.names())
@@ -142,10 +140,10 @@ func (h History) names() string {
 }
 
 // Images returns the images of the long-running containers of a set.
-func Images(s *kruise.SidecarSet) []string {
+func Images(set *kruise.SidecarSet) []string {
 	var out []string
-	for _, name := range longRunningNames(s) {
-		c := kruise.FindContainer(s, name)
+	for _, name := range longRunningNames(set) {
+		c := kruise.FindContainer(set, name)
 		out = append(out, c.Image)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 			out = append(out, c.UpgradeStrategy.HotUpgradeEmptyImage)
@@ -185,7 +183,7 @@ func (h History) RevisionForNewPod(p *corev1.Pod) (Version, error) {
 // newestUsable returns the newest revision, or its fallback. The history must not be empty.
 func (h History) newestUsable() Revision {
 	latest := h[len(h)-1]
-	if at := slices.IndexFunc(h, func(r Revision) bool { return r.Name == latest.Fallback }); at >= 0 {
+	if at := h.index(latest.Fallback); at >= 0 {
 		return h[at]
 	}
 	return latest
@@ -194,25 +192,29 @@ func (h History) newestUsable() Revision {
 // WillUpdate reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
 func (h History) WillUpdate(p *corev1.Pod, from *kruise.SidecarSet) bool {
 	latest, _ := h.Latest()
-	u := &latest.Set.Spec.UpdateStrategy
-	selected := u.Selector == nil || selects(u.Selector, labels.Set(p.Labels))
-	return selected && latest.Fallback == "" && u.Type != kruise.NotUpdate && !u.Paused && Partition(u.Partition, 1) == 0 &&
-		len(immutableChanges(from, latest.Set, kruise.ExtensionOf(latest.Set).Scope)) == 0
+	strategy := &latest.Set.Spec.UpdateStrategy
+	switch {
+	case strategy.Type == kruise.NotUpdate, strategy.Paused, latest.Fallback != "": // the rollout is not running
+		return false
+	case !inRollout(strategy, p.Labels), Partition(strategy.Partition, 1) > 0: // it may skip this pod
+		return false
+	}
+	return len(immutableChanges(from, latest.Set, kruise.ExtensionOf(latest.Set).Scope)) == 0
 }
 
 // getsPinned reports whether a new pod gets the pinned revision instead of the latest.
 func getsPinned(spec *kruise.Spec, p *corev1.Pod) bool {
-	u := &spec.UpdateStrategy
-	if u.Paused || spec.InjectionStrategy.Revision.Policy != kruise.RevisionPartial {
+	strategy := &spec.UpdateStrategy
+	if strategy.Paused || spec.InjectionStrategy.Revision.Policy != kruise.RevisionPartial {
 		return true
 	}
-	if u.Selector != nil {
-		return !selects(u.Selector, labels.Set(p.Labels))
+	if strategy.Selector != nil {
+		return !selects(strategy.Selector, labels.Set(p.Labels))
 	}
-	if u.Partition == nil || u.Partition.Type != intstr.String {
+	if strategy.Partition == nil || strategy.Partition.Type != intstr.String {
 		return false
 	}
-	percent, _ := percentOf(*u.Partition)
+	percent, _ := percentOf(*strategy.Partition)
 	return bucket(pod.KeyOf(p)) < percent
 }
 
@@ -239,13 +241,13 @@ func RevisionsInUse(all []pod.Sidecars) map[string]bool {
 	out := map[string]bool{}
 	for _, sidecars := range all {
 		for inj := range maps.Values(sidecars) {
-			for _, name := range []string{inj.Base, inj.Revision, inj.LastReadyRevision} {
-				out[WithoutConfigHashes(name)] = true
-			}
-			for _, s := range inj.HotUpgrades {
-				for _, name := range []string{s.Slot[0].Revision, s.Slot[1].Revision, s.Previous} {
-					out[WithoutConfigHashes(name)] = true
-				}
+			out[inj.Base.Name] = true
+			out[inj.Revision.Name] = true
+			out[inj.LastReadyRevision.Name] = true
+			for _, slots := range inj.HotUpgrades {
+				out[slots.Slot[0].Revision.Name] = true
+				out[slots.Slot[1].Revision.Name] = true
+				out[slots.PreviousRevision.Name] = true
 			}
 		}
 	}
@@ -255,5 +257,5 @@ func RevisionsInUse(all []pod.Sidecars) map[string]bool {
 
 // SortHistory sorts loaded revisions by number.
 func SortHistory(h History) {
-	sort.Slice(h, func(i, j int) bool { return h[i].Number < h[j].Number })
+	slices.SortFunc(h, func(a, b Revision) int { return cmp.Compare(a.Number, b.Number) })
 }

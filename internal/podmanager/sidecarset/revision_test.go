@@ -62,8 +62,9 @@ func TestTrimKeepsUsedAndPinnedRevisions(t *testing.T) {
 		h = revised(t, h, coldSpec(fmt.Sprintf("v%d", i+2), ""))
 	}
 	h = revised(t, h, coldSpec("v9", "revisionHistoryLimit: 0\ninjectionStrategy: {revision: {customVersion: stable}}"))
+	revision := func(i int) pod.SidecarRevision { return pod.SidecarRevision{Name: h[i].Name} }
 	used := sidecarset.RevisionsInUse([]pod.Sidecars{{setName: {
-		Base: h[1].Name, Revision: h[2].Name, HotUpgrades: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: h[3].Name}, {Revision: h[2].Name}}}},
+		Base: revision(1), Revision: revision(2), HotUpgrades: map[string]pod.Slots{"m": {Slot: [2]pod.Slot{{Revision: revision(3)}, {Revision: revision(2)}}}},
 	}}})
 	require.Equal(t, []int64{1, 2, 3, 4, 7}, revisionNumbers(h.Trim(used)))
 	require.Equal(t, []int64{1, 7}, revisionNumbers(h.Trim(nil)))

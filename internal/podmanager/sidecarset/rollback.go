@@ -1,7 +1,6 @@
 package sidecarset
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -11,154 +10,154 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// rollback returns the pod to the last revision with which it was ready.
-func (d *decider) rollback(h *upgradeStep) {
-	good := d.Revisions.Of(h.injection.LastReadyRevision)
-	if good == nil || d.hash(good) == d.hash(d.Revisions.Of(h.injection.Revision)) { // earlier ConfigMap and Secret data is not stored
-		return
+// This file has the ways in which a pod returns to an earlier revision. doc.go says when each applies.
+
+// missDeadline fails the pod's revision, and rolls it back if the set asks for that.
+func (s *podStep) missDeadline() {
+	s.injection.Failed = true
+	s.eventf(corev1.EventTypeWarning, reasonFailed,
+		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", s.injection.Revision, s.decider.Name)
+	if s.options.OnFailure == kruise.FailRollback {
+		s.rollBackToLastReady()
 	}
-	failed := h.injection.Revision
-	h.injection = d.upgradeInjection(h.podState, h.injection, h.injection.LastReadyRevision)
-	d.markRolledBack(h, failed)
-	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
-		WithoutConfigHashes(h.injection.LastReadyRevision), d.Name)
 }
 
-// fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
-// return to, so it gets the one that new pods get now.
-func (d *decider) fallBack(h *upgradeStep) (changed bool) {
-	m, to, failed := h.podState, d.latest.Fallback, h.injection.Revision
-	unavailable := m.StatusCurrent && !m.Ready && h.injection.LastReadyRevision == "" && h.injection.RolledBackRevision == "" &&
-		!hotUpgrading(*m.Injection)
-	if !unavailable || d.Revisions[to] == nil || failed != d.targetRevision(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
-		len(d.blockingFields(m, h.injection, d.Revisions[to])) > 0 {
-		return false
-	}
-	h.injection = d.upgradeInjection(m, h.injection, to)
-	d.markRolledBack(h, failed)
-	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
-		formatRevision(failed), d.Name, to)
-	return true
-}
-
-// rollbackHot returns the pod to the revision of its serving hot-upgrade containers (slots) after a failed upgrade. If
-// one sidecar took over and others did not, that sidecar is rolled back by another hot upgrade.
-func (d *decider) rollbackHot(h *upgradeStep) {
-	inj := &h.injection
-	failed, to := inj.Revision, d.servingRevision(*inj)
-	if failed == to {
-		d.abandonRollback(h)
+// rollBackToLastReady returns the pod to the last revision with which it stayed ready, if there is one.
+func (s *podStep) rollBackToLastReady() {
+	d := s.decider
+	failed, good := s.injection.Revision, s.injection.LastReadyRevision
+	if d.Revisions.Of(good) == nil {
 		return
 	}
+	// If only the configuration differs, there is nothing to restore: earlier ConfigMap and Secret data is not stored.
+	if d.hash(d.Revisions.Of(good)) == d.hash(d.Revisions.Of(failed)) {
+		return
+	}
+	s.assignRevision(good)
+	s.markRolledBack(failed)
+	s.eventf(corev1.EventTypeWarning, reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good.Name, d.Name)
+}
+
+// fallBack repairs a pod that was created with the latest revision before that failed in another pod. It has no
+// revision of its own to return to, so it gets the one that new pods get now. The failure policy does not matter.
+func (s *podStep) fallBack() (changed bool) {
+	d := s.decider
+	failed, fallback := s.injection.Revision, pod.SidecarRevision{Name: d.latest.Fallback}
 	switch {
-	case failed != inj.LastReadyRevision, failed == d.targetRevision(h.podState) && h.usedSlotVersion:
-		d.markRolledBack(h, failed)
-	case inj.RolledBackRevision == to:
-		inj.RolledBackRevision = ""
-	}
-	immutable, since := inj.ImmutableChanges, inj.ImmutableSince
-	*inj = d.upgradeInjection(h.podState, *inj, to)
-	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = failed == inj.LastReadyRevision || !d.slotsConsistent(*inj), immutable, since
-}
-
-// failure returns the failure state of the latest revision. It persists after the failed pods are deleted, and is
-// cleared when their configuration changes.
-func (d *decider) failure() Failure {
-	out := d.latest.Failure
-	out.FailedConfigs = slices.DeleteFunc(slices.Clone(out.FailedConfigs), d.configChanged)
-	if len(out.FailedConfigs) == 0 && len(d.latest.FailedConfigs) > 0 {
-		out.Fallback = ""
-	}
-	for i := range d.Pods {
-		m := &d.Pods[i]
-		if target := d.targetRevision(m); m.Injection != nil && m.Injection.LastReadyRevision != target && d.failed(m, target) {
-			out.Fallback = cmp.Or(out.Fallback, WithoutConfigHashes(m.Injection.LastReadyRevision))
-			if target != d.latest.Name && !slices.Contains(out.FailedConfigs, target) {
-				out.FailedConfigs = append(out.FailedConfigs, target)
-			}
-		}
-	}
-	out.FailedConfigs = slices.DeleteFunc(out.FailedConfigs, d.isVerified)
-	if out.Fallback != "" && d.isVerified(d.latest.Name) {
-		out.Fallback = ""
-	}
-	return out
-}
-
-// configChanged reports whether the set has pods, and none of them would get the given revision now.
-func (d *decider) configChanged(revision string) bool {
-	return slices.ContainsFunc(d.Pods, func(m PodState) bool { return m.Injection != nil }) &&
-		!slices.ContainsFunc(d.Pods, func(m PodState) bool { return d.targetRevision(&m) == revision })
-}
-
-// failed reports whether a revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
-func (d *decider) failed(m *PodState, revision string) bool {
-	inj := m.Injection
-	if inj.Revision != revision {
-		return inj.RolledBackRevision == revision
-	}
-	return inj.Failed || inj.RolledBackRevision == revision || slices.ContainsFunc(longRunningNames(d.latest.Set), func(name string) bool {
-		if s, hot := inj.HotUpgrades[name]; hot {
-			return s.Phase == pod.SlotFailed
-		}
-		return m.StatusCurrent && m.Containers[name].RunsCurrentSpec && m.Containers[name].CrashLoops
-	})
-}
-
-// markRolledBack records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
-// until the set changes, because a retry would fail again.
-func (d *decider) markRolledBack(h *upgradeStep, revision string) {
-	if h.injection.RolledBackRevision != d.targetRevision(h.podState) {
-		h.injection.RolledBackRevision = revision
-	}
-}
-
-// servingRevision returns the revision of a pod's serving slots: the last good one, unless a newer one has taken over
-// since.
-func (d *decider) servingRevision(inj pod.Injection) string {
-	names := []string{inj.LastReadyRevision, inj.Base}
-	for _, sidecarName := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
-		s := inj.HotUpgrades[sidecarName]
-		names = append(names, s.Slot[s.Serving].Revision)
-	}
-	for _, name := range names {
-		if d.slotsMatch(inj.HotUpgrades, name, func(s pod.Slots) int { return s.Serving }) {
-			return name
-		}
-	}
-	return cmp.Or(inj.LastReadyRevision, inj.Base)
-}
-
-// slotsMatch reports whether the selected slot of every hot-upgrade container matches a revision.
-func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which func(pod.Slots) int) bool {
-	set := d.Revisions.Of(revision)
-	if set == nil {
+	case d.Revisions.Of(fallback) == nil: // the latest revision has not failed
+		return false
+	case !failed.Equal(d.targetRevision(s.pod)), !s.neverBecameReady():
+		return false
+	case !d.updatesPods(), len(d.blockingFields(s.pod, s.injection, d.Revisions.Of(fallback))) > 0:
 		return false
 	}
-	for sidecarName, s := range hot {
-		if kruise.FindContainer(set, sidecarName) != nil && !d.Revisions.keepsContainer(sidecarName, s.Slot[which(s)].Revision, revision) {
-			return false
-		}
-	}
+	s.assignRevision(fallback)
+	s.markRolledBack(failed)
+	s.eventf(corev1.EventTypeWarning, reasonRolledBack, "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
+		failed, d.Name, fallback)
 	return true
 }
 
-// slotsConsistent reports whether all sidecars of a pod run its revision or are being updated to it. That is false after
-// abandonRollback.
-func (d *decider) slotsConsistent(inj pod.Injection) bool {
-	return d.slotsMatch(inj.HotUpgrades, inj.Revision, func(s pod.Slots) int { return s.Working })
+// neverBecameReady reports whether the pod is unready, has never stayed ready, and has no other repair under way.
+func (s *podStep) neverBecameReady() bool {
+	unready := s.pod.StatusCurrent && !s.pod.Ready
+	repairing := !s.injection.RolledBackRevision.IsZero() || hotUpgrading(*s.pod.Injection)
+	return unready && s.injection.LastReadyRevision.IsZero() && !repairing
+}
+
+// rollBackHotUpgrade returns the pod to the revision of its serving slots after a hot upgrade has failed. That includes
+// the set's cold-upgrade sidecars. A hot-upgrade sidecar whose new slot is healthy goes back by another hot upgrade.
+func (s *podStep) rollBackHotUpgrade() {
+	d, inj := s.decider, &s.injection
+	failed, serving := inj.Revision, d.servingRevision(*inj)
+	if failed.Equal(serving) {
+		s.abandonRollback()
+		return
+	}
+
+	// An upgrade to the last ready revision is a way back: a rollback, or a revert by the user.
+	wayBackFailed := failed.Equal(inj.LastReadyRevision)
+	switch {
+	case !wayBackFailed:
+		s.markRolledBack(failed)
+	case s.restored && failed.Equal(d.targetRevision(s.pod)):
+		// A failed revert is normally tried again. This one failed after the handover, so each try would be an outage.
+		s.markRolledBack(failed)
+	case inj.RolledBackRevision.Equal(serving):
+		// The pod keeps the revision that it was meant to leave, so that no longer counts as rolled back.
+		inj.RolledBackRevision = pod.SidecarRevision{}
+	}
+
+	// The fields that block the latest revision have been reported already.
+	immutableChanges, immutableSince := inj.ImmutableChanges, inj.ImmutableSince
+	s.assignRevision(serving)
+	inj.ImmutableChanges = immutableChanges
+	inj.ImmutableSince = immutableSince
+	inj.Failed = wayBackFailed || !d.slotsConsistent(*inj)
 }
 
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
 // revisions. The pod is not updated again until the set has a new revision.
-func (d *decider) abandonRollback(h *upgradeStep) {
-	d.markRolledBack(h, h.injection.Revision)
-	h.injection.Failed = true
-	for sidecarName, s := range h.injection.HotUpgrades {
-		if s.Phase == pod.SlotFailed {
-			s = emptyNewSlot(s, s.Slot[s.Serving].Revision, h.podState.restarts(sidecarName, s), h.now)
-			checkSlots(sidecarName, s)
-			h.injection.HotUpgrades[sidecarName] = s
+func (s *podStep) abandonRollback() {
+	s.markRolledBack(s.injection.Revision)
+	s.injection.Failed = true
+	sidecars := s.hotSidecars(s.injection.HotUpgrades)
+	for _, h := range sidecars {
+		h.wanted = h.servingSlot().Revision
+		h.apply(onRollbackAbandoned(h.slots.State, h.oldMayBeIdle()))
+	}
+	s.collect(sidecars)
+}
+
+// markRolledBack records that the pod did not become ready with a revision. A mark for the pod's target revision is never
+// overwritten, because it keeps the rollout from trying that revision again.
+func (s *podStep) markRolledBack(revision pod.SidecarRevision) {
+	if !s.decider.targetWasRolledBack(s.pod, s.injection) {
+		s.injection.RolledBackRevision = revision
+	}
+}
+
+// targetWasRolledBack reports whether the revision that a pod should get has been rolled back in it.
+func (d *decider) targetWasRolledBack(p *PodState, inj pod.Injection) bool {
+	return inj.RolledBackRevision.Equal(d.targetRevision(p))
+}
+
+// servingRevision returns a revision that all serving slots of a pod match. That is the last ready one, unless a newer
+// one has had its handover since. If the slots match no common revision, it returns the last ready one too.
+func (d *decider) servingRevision(inj pod.Injection) pod.SidecarRevision {
+	candidates := []pod.SidecarRevision{inj.LastReadyRevision, inj.Base}
+	for _, name := range slices.Sorted(maps.Keys(inj.HotUpgrades)) {
+		slots := inj.HotUpgrades[name]
+		candidates = append(candidates, slots.Slot[slots.Serving].Revision)
+	}
+	for _, revision := range candidates {
+		if d.slotsMatch(inj.HotUpgrades, revision, func(slots pod.Slots) int { return slots.Serving }) {
+			return revision
 		}
 	}
+	if inj.LastReadyRevision.IsZero() {
+		return inj.Base
+	}
+	return inj.LastReadyRevision
+}
+
+// slotsConsistent reports whether all hot-upgrade sidecars of a pod run its revision or are being updated to it. That
+// is false after abandonRollback.
+func (d *decider) slotsConsistent(inj pod.Injection) bool {
+	return d.slotsMatch(inj.HotUpgrades, inj.Revision, pod.Slots.Working)
+}
+
+// slotsMatch reports whether the selected slot of every hot-upgrade sidecar has the container that a revision defines.
+func (d *decider) slotsMatch(hot map[string]pod.Slots, revision pod.SidecarRevision, selected func(pod.Slots) int) bool {
+	set := d.Revisions.Of(revision)
+	if set == nil {
+		return false
+	}
+	for name, slots := range hot {
+		slot := slots.Slot[selected(slots)]
+		if kruise.FindContainer(set, name) != nil && !d.Revisions.keepsContainer(name, slot.Revision, revision) {
+			return false
+		}
+	}
+	return true
 }

@@ -3,7 +3,6 @@ package sidecarset
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -14,50 +13,23 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// RolloutPod is the rollout state of a pod that a set selects.
-type RolloutPod struct {
-	Key    types.NamespacedName
-	Labels map[string]string
-	// Updated means that the pod has the latest revision, and UpdateApplied that its last update has been applied.
-	Updated, UpdateApplied bool
-	// Updatable means that the pod can be updated in place now.
-	Updatable bool
-	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
-	// unavailable. Suspended means that the pod must not run now, which does not count as unavailable.
-	RolledBack, Suspended bool
-	// Unverified means that no pod has been available with the revision that this pod has.
-	Unverified bool
-	// TargetVerified means that a pod has been available with the revision that this pod is updated to.
-	TargetVerified bool
-	// Ready means that the pod is running and ready, with no hot upgrade in progress.
-	Ready      bool
-	ReadySince time.Time
-	Phase      corev1.PodPhase
-	Restarts   int32
-	Created    time.Time
-}
-
 // SelectPodsToUpdate returns the pods to update now, in order.
-//
-// Updating an unready pod does not count against maxUnavailable, so that a fix reaches all broken pods at once. The
-// exception is an update from a known good revision to one that has never been available: that pod may only be
-// restarting, and might never recover (INV-32).
-func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.NamespacedName {
-	next := candidates(s, pods)
-	sortCandidates(s, next)
-	limit := len(next) - Partition(s.Partition, len(pods))
-	budget := MaxUnavailable(s.MaxUnavailable, len(pods))
+func SelectPodsToUpdate(strategy *kruise.UpdateStrategy, pods []RolloutPod) []types.NamespacedName {
+	candidates := slices.DeleteFunc(slices.Clone(pods), func(p RolloutPod) bool { return !p.isCandidate(strategy) })
+	sortCandidates(strategy, candidates)
+	limit := len(candidates) - Partition(strategy.Partition, len(pods))
+	budget := MaxUnavailable(strategy.MaxUnavailable, len(pods))
 	for i := range pods {
 		if pods[i].usesBudget() {
 			budget--
 		}
 	}
 	var out []types.NamespacedName
-	for _, p := range next {
+	for _, p := range candidates {
 		switch {
 		case len(out) >= limit:
 			return out
-		case !p.Ready && (p.TargetVerified || p.Unverified):
+		case p.isExemptFromBudget():
 		case budget <= 0, p.Suspended: // a stopped pod cannot become ready with the new revision
 			continue
 		default:
@@ -68,20 +40,43 @@ func SelectPodsToUpdate(s *kruise.UpdateStrategy, pods []RolloutPod) []types.Nam
 	return out
 }
 
-// usesBudget reports whether a pod counts against maxUnavailable.
-func (p *RolloutPod) usesBudget() bool {
-	if !p.TargetVerified { // includes earlier failed revisions, or each new attempt would break more pods
-		return p.RolledBack || p.Updated || p.Unverified && !p.Ready
+// isCandidate reports whether a pod needs the latest revision and could get it now.
+func (p *RolloutPod) isCandidate(strategy *kruise.UpdateStrategy) bool {
+	switch {
+	case p.Updated, p.RolledBack, !p.Updatable:
+		return false
+	case p.Ready && !p.UpdateApplied: // it serves, so its earlier update can finish first
+		return false
 	}
-	return p.RolledBack || p.Updated && !p.Suspended && (!p.UpdateApplied || !p.Ready)
+	return inRollout(strategy, p.Labels)
 }
 
-// candidates are the pods that could be updated now.
-func candidates(s *kruise.UpdateStrategy, pods []RolloutPod) []RolloutPod {
-	return slices.DeleteFunc(slices.Clone(pods), func(m RolloutPod) bool {
-		waits := !m.UpdateApplied && m.Ready
-		return m.Updated || m.RolledBack || !m.Updatable || waits || (s.Selector != nil && !selects(s.Selector, labels.Set(m.Labels)))
-	})
+// inRollout reports whether the strategy's selector, if any, selects a pod.
+func inRollout(strategy *kruise.UpdateStrategy, podLabels labels.Set) bool {
+	return strategy.Selector == nil || selects(strategy.Selector, podLabels)
+}
+
+// isExemptFromBudget reports whether a pod is updated regardless of maxUnavailable. Unready pods are, so that a fix
+// reaches all broken pods at once. The exception is an update from a verified revision to an unverified one: that pod
+// may only be restarting, and might never recover (INV-32).
+func (p *RolloutPod) isExemptFromBudget() bool {
+	return !p.Ready && (p.TargetVerified || p.Unverified)
+}
+
+// usesBudget reports whether a pod counts against maxUnavailable.
+func (p *RolloutPod) usesBudget() bool {
+	switch {
+	case p.RolledBack: // so that the revision does not fail in one pod after another
+		return true
+	case !p.TargetVerified:
+		// Every pod that tries the revision counts, even a stopped one. So does a pod that an earlier revision broke, or
+		// each new attempt would break more pods.
+		brokenEarlier := p.Unverified && !p.Ready
+		return p.Updated || brokenEarlier
+	case !p.Updated, p.Suspended:
+		return false
+	}
+	return !p.UpdateApplied || !p.Ready
 }
 
 // Partition returns how many of n matched pods keep their revision. A percentage is rounded up. Below 100%, at least
@@ -129,7 +124,7 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 }
 
 // sortCandidates sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
-func sortCandidates(s *kruise.UpdateStrategy, list []RolloutPod) {
+func sortCandidates(strategy *kruise.UpdateStrategy, list []RolloutPod) {
 	slices.SortFunc(list, func(a, b RolloutPod) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),
@@ -140,11 +135,11 @@ func sortCandidates(s *kruise.UpdateStrategy, list []RolloutPod) {
 			pod.CompareKeys(a.Key, b.Key),
 		)
 	})
-	if s.PriorityStrategy != nil {
-		byPriority(s.PriorityStrategy, list)
+	if strategy.PriorityStrategy != nil {
+		byPriority(strategy.PriorityStrategy, list)
 	}
-	if len(s.ScatterStrategy) > 0 {
-		scatter(s.ScatterStrategy, list)
+	if len(strategy.ScatterStrategy) > 0 {
+		scatter(strategy.ScatterStrategy, list)
 	}
 }
 

@@ -13,8 +13,8 @@ const wildcardValue = "*"
 // both groups.
 func scatter(terms []kruise.ScatterTerm, list []RolloutPod) {
 	for _, t := range expandWildcards(terms, list) {
-		spread(list, func(m RolloutPod) bool {
-			value, has := m.Labels[t.Key]
+		spread(list, func(p RolloutPod) bool {
+			value, has := p.Labels[t.Key]
 			return has && value == t.Value
 		})
 	}
@@ -50,11 +50,11 @@ func expandWildcards(terms []kruise.ScatterTerm, list []RolloutPod) []kruise.Sca
 // spread places the selected pods at even intervals.
 func spread(list []RolloutPod, selected func(RolloutPod) bool) {
 	var in, out []RolloutPod
-	for _, m := range list {
-		if selected(m) {
-			in = append(in, m)
+	for _, p := range list {
+		if selected(p) {
+			in = append(in, p)
 		} else {
-			out = append(out, m)
+			out = append(out, p)
 		}
 	}
 	if len(in) == 0 || len(out) == 0 {
@@ -65,7 +65,8 @@ func spread(list []RolloutPod, selected func(RolloutPod) bool) {
 	placed := 0
 	for at := range list {
 		if placed < k && at*k >= placed*n {
-			list[at], placed = in[placed], placed+1
+			list[at] = in[placed]
+			placed++
 			continue
 		}
 		list[at] = out[at-placed]

@@ -38,23 +38,24 @@ func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 // Conflicts checks a set against another one that may select the same pods. They must not share a container name,
 // define a volume differently, or patch an annotation in an order-dependent way. A canary and its base never conflict,
 // because no pod gets both.
-func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
-	if s.Name == other.Name || baseOf(s) == other.Name || baseOf(other) == s.Name || !Overlap(s, other) {
+func Conflicts(set, other *kruise.SidecarSet) field.ErrorList {
+	canaryAndBase := baseOf(set) == other.Name || baseOf(other) == set.Name
+	if set.Name == other.Name || canaryAndBase || !Overlap(set, other) {
 		return nil
 	}
 	spec := field.NewPath("spec")
-	all := nameConflicts(s.Spec.Containers, other.Spec.Containers, spec.Child("containers"), other.Name)
-	all = append(all, nameConflicts(s.Spec.InitContainers, other.Spec.InitContainers, spec.Child("initContainers"), other.Name)...)
-	for i := range s.Spec.Volumes {
-		v := &s.Spec.Volumes[i]
+	all := nameConflicts(set.Spec.Containers, other.Spec.Containers, spec.Child("containers"), other.Name)
+	all = append(all, nameConflicts(set.Spec.InitContainers, other.Spec.InitContainers, spec.Child("initContainers"), other.Name)...)
+	for i := range set.Spec.Volumes {
+		v := &set.Spec.Volumes[i]
 		if slices.ContainsFunc(other.Spec.Volumes, func(o corev1.Volume) bool { return o.Name == v.Name && !reflect.DeepEqual(o, *v) }) {
 			all = append(all, field.Invalid(spec.Child("volumes").Index(i), v.Name,
 				"SidecarSet "+other.Name+", which may select the same pods, has a different volume with this name"))
 		}
 	}
 	theirs := patchPolicies(other)
-	for i := range s.Spec.PatchPodMetadata {
-		p := &s.Spec.PatchPodMetadata[i]
+	for i := range set.Spec.PatchPodMetadata {
+		p := &set.Spec.PatchPodMetadata[i]
 		for _, key := range slices.Sorted(maps.Keys(p.Annotations)) {
 			if orderDependent(p.PatchPolicy, theirs[key]) {
 				all = append(all, field.Invalid(spec.Child("patchPodMetadata").Index(i).Child("annotations").Key(key), string(p.PatchPolicy),
@@ -62,8 +63,8 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 			}
 		}
 	}
-	if len(all) == 0 && (selectsSubsetOf(s, other) || selectsSubsetOf(other, s)) {
-		return collisions(s, other)
+	if len(all) == 0 && (selectsSubsetOf(set, other) || selectsSubsetOf(other, set)) {
+		return collisions(set, other)
 	}
 	return all
 }
@@ -79,11 +80,11 @@ func nameConflicts(ours, theirs []kruise.Container, path *field.Path, other stri
 	return all
 }
 
-func patchPolicies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
+func patchPolicies(set *kruise.SidecarSet) map[string]kruise.PatchPolicy {
 	out := map[string]kruise.PatchPolicy{}
-	for i := range s.Spec.PatchPodMetadata {
-		for key := range s.Spec.PatchPodMetadata[i].Annotations {
-			out[key] = s.Spec.PatchPodMetadata[i].PatchPolicy
+	for i := range set.Spec.PatchPodMetadata {
+		for key := range set.Spec.PatchPodMetadata[i].Annotations {
+			out[key] = set.Spec.PatchPodMetadata[i].PatchPolicy
 		}
 	}
 	return out
@@ -91,7 +92,8 @@ func patchPolicies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
 
 // orderDependent reports whether the result of two patches to one annotation depends on their order.
 func orderDependent(a, b kruise.PatchPolicy) bool {
-	if a == "" || b == "" || a == kruise.PatchRetain || b == kruise.PatchRetain {
+	yields := func(policy kruise.PatchPolicy) bool { return policy == "" || policy == kruise.PatchRetain }
+	if yields(a) || yields(b) {
 		return false
 	}
 	return a == kruise.PatchOverwrite || b == kruise.PatchOverwrite
@@ -99,13 +101,13 @@ func orderDependent(a, b kruise.PatchPolicy) bool {
 
 // collisions returns why no pod can have both sets. OpenKruise accepts such sets, so this must be checked only if they
 // are certain to select the same pods.
-func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
+func collisions(set, other *kruise.SidecarSet) (all field.ErrorList) {
 	var taken []string
 	for _, c := range kruise.ContainerPaths(other) {
 		taken = append(taken, namesAndHostPorts(other, c)...)
 	}
-	for path, c := range kruise.ContainerPaths(s) {
-		for _, item := range namesAndHostPorts(s, c) {
+	for path, c := range kruise.ContainerPaths(set) {
+		for _, item := range namesAndHostPorts(set, c) {
 			if slices.Contains(taken, item) {
 				all = append(all, field.Forbidden(path, "SidecarSet "+other.Name+", which selects the same pods, also uses "+item))
 			}
@@ -115,7 +117,7 @@ func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
 }
 
 // namesAndHostPorts lists the names and host ports of a sidecar, which must be unique in its pod.
-func namesAndHostPorts(s *kruise.SidecarSet, c *kruise.Container) (out []string) {
+func namesAndHostPorts(set *kruise.SidecarSet, c *kruise.Container) (out []string) {
 	names := []string{c.Name}
 	if slots := kruise.SlotNames(c.Name); c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 		names = slots[:]
@@ -124,7 +126,7 @@ func namesAndHostPorts(s *kruise.SidecarSet, c *kruise.Container) (out []string)
 		out = append(out, "the container name "+name)
 	}
 	for _, port := range c.Ports {
-		if port.HostPort != 0 && slices.Contains(longRunningNames(s), c.Name) {
+		if port.HostPort != 0 && slices.Contains(longRunningNames(set), c.Name) {
 			out = append(out, fmt.Sprintf("the host port %s:%d/%s", port.HostIP, port.HostPort, port.Protocol))
 		}
 	}

@@ -12,12 +12,12 @@ import (
 
 // versions returns every revision of the set that the pod uses, including those of its hot-upgrade slots. The initial
 // revision comes first because its volumes already exist.
-func (p injectedSet) versions() []*kruise.SidecarSet {
-	out := []*kruise.SidecarSet{p.initial, p.current}
-	for _, sidecarName := range slices.Sorted(maps.Keys(p.state.HotUpgrades)) {
-		for _, slot := range p.state.HotUpgrades[sidecarName].Slot {
-			if s := p.revisions.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
-				out = append(out, s)
+func (s injectedSet) versions() []*kruise.SidecarSet {
+	out := []*kruise.SidecarSet{s.initial, s.current}
+	for _, sidecarName := range slices.Sorted(maps.Keys(s.state.HotUpgrades)) {
+		for _, slot := range s.state.HotUpgrades[sidecarName].Slot {
+			if set := s.revisions.Of(slot.Revision); set != nil && !slices.Contains(out, set) {
+				out = append(out, set)
 			}
 		}
 	}
@@ -31,10 +31,10 @@ func (in *injector) addVolumes() {
 	for c := range pod.Containers(&in.out.Spec) {
 		addUsedVolumes(used, c)
 	}
-	for _, p := range in.sets {
-		for _, s := range p.versions() {
-			for i := range s.Spec.Volumes {
-				volume := &s.Spec.Volumes[i]
+	for _, set := range in.sets {
+		for _, version := range set.versions() {
+			for i := range version.Spec.Volumes {
+				volume := &version.Spec.Volumes[i]
 				exists := slices.ContainsFunc(in.out.Spec.Volumes, func(o corev1.Volume) bool { return o.Name == volume.Name })
 				if used[volume.Name] && !exists {
 					in.out.Spec.Volumes = append(in.out.Spec.Volumes, *volume.DeepCopy())
@@ -55,9 +55,9 @@ func addUsedVolumes(used map[string]bool, c *corev1.Container) {
 
 // addPullSecrets adds the sets' image pull secrets that the pod does not list yet.
 func (in *injector) addPullSecrets() {
-	for _, p := range in.sets {
-		for _, s := range p.versions() {
-			for _, secret := range s.Spec.ImagePullSecrets {
+	for _, set := range in.sets {
+		for _, version := range set.versions() {
+			for _, secret := range version.Spec.ImagePullSecrets {
 				if !slices.Contains(in.out.Spec.ImagePullSecrets, secret) {
 					in.out.Spec.ImagePullSecrets = append(in.out.Spec.ImagePullSecrets, secret)
 				}

@@ -33,12 +33,12 @@ type whitelist struct {
 // OpenKruise allows nothing without a whitelist, because permission to create a SidecarSet does not imply permission to
 // change other users' pods. A single node has no such boundary: the author of a set's manifest can also edit those of
 // the pods.
-func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.ErrorList {
+func ValidatePatches(set *kruise.SidecarSet, config *corev1.ConfigMap) field.ErrorList {
 	var all field.ErrorList
-	allowed, err := allowedKeys(s, config)
-	for i := range s.Spec.PatchPodMetadata {
+	allowed, err := allowedKeys(set, config)
+	for i := range set.Spec.PatchPodMetadata {
 		path := field.NewPath("spec", "patchPodMetadata").Index(i).Child("annotations")
-		for _, key := range slices.Sorted(maps.Keys(s.Spec.PatchPodMetadata[i].Annotations)) {
+		for _, key := range slices.Sorted(maps.Keys(set.Spec.PatchPodMetadata[i].Annotations)) {
 			switch {
 			case isReserved(key):
 				all = append(all, field.Forbidden(path.Key(key), "this annotation is reserved for nodelet"))
@@ -54,7 +54,7 @@ func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.Error
 }
 
 // allowedKeys returns a predicate for the annotation keys that the whitelist allows a set to patch.
-func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
+func allowedKeys(set *kruise.SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
 	if config == nil || config.Data[kruise.WhitelistKey] == "" {
 		return func(string) bool { return true }, nil
 	}
@@ -72,7 +72,7 @@ func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key strin
 			if err != nil {
 				return fail(fmt.Errorf("the selector of rule %d: %w", i, err))
 			}
-			if !selector.Matches(labels.Set(s.Labels)) {
+			if !selector.Matches(labels.Set(set.Labels)) {
 				continue
 			}
 		}

@@ -194,9 +194,9 @@ func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
 	before := p.rolledBack
 	p.rolledBack = map[string]string{}
 	for _, name := range sortedKeys(injections) {
-		p.rolledBack[name] = injections[name].RolledBackRevision
+		p.rolledBack[name] = injections[name].RolledBackRevision.Name
 		s := r.setByName(name)
-		if injections[name].RolledBackRevision == "" || injections[name].RolledBackRevision == before[name] || p.storedPod == nil || p.stateUnknown() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+		if injections[name].RolledBackRevision.IsZero() || injections[name].RolledBackRevision.Name == before[name] || p.storedPod == nil || p.stateUnknown() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 			continue
 		}
 		observedAfter := maxStatusAge

@@ -1,0 +1,411 @@
+package sidecarset
+
+import "nodelet.dev/nodelet/internal/pod"
+
+// This file is the state machine of one hot-upgrade sidecar. Each function named on… takes a state and what has
+// happened, and returns the next state and the actions to apply. No other code tests or chooses a state.
+// hot_observation.go gathers the facts, hot_actions.go carries out the actions, and doc.go draws the states.
+
+// transition is the result of one step of the state machine.
+type transition struct {
+	next    pod.HotState
+	actions []action // in order
+	// cause is how the new container has failed, for restorePrevious.
+	cause string
+}
+
+func to(next pod.HotState, actions ...action) transition {
+	return transition{next: next, actions: actions}
+}
+
+// action is a change to the slots or a report.
+type action int
+
+const (
+	// The way to the handover.
+	beginUpgrade      action = iota // remember the old slot's run, to detect a restart later
+	startNew                        // assign the wanted revision and an unused version to the standby slot
+	forceNewContainer               // recreate the standby slot even if the container that drains there has the same spec
+	retryNew                        // count the crashes of the new slot from zero again
+	markReady                       // note that the new slot may have taken over, and start its ready time again
+	markSuperseded                  // note that a superseded version in the new slot may have taken over
+	handOver                        // make the new slot the serving one, and empty the old one
+	promoteNew                      // make the new slot the serving one, so that the old one can get the next revision
+
+	// The ways to the stable state.
+	startProbeRound // probe the serving slot again, and start its ready time again
+	emptyNew        // return the new slot to the empty image
+	restartOld      // recreate the serving slot, which then starts without a newer peer
+	restorePrevious // recreate the serving slot with the previous revision
+	finish          // drop what only an upgrade in progress needs
+
+	// A slot that already has the wanted container only changes the name of its revision.
+	relabelServing
+	relabelStandby
+
+	// Requests and events.
+	rollBackPod // after this step, return all of the set's containers in the pod to the serving revision
+	reportFailure
+	reportUpgraded
+	reportReverted
+)
+
+// observation holds the facts about both slots. "New" is the slot with the newest version, and "old" the one that
+// served before the upgrade. Each state reads only some of the facts.
+type observation struct {
+	newHealthy     bool // the new container runs its current spec and is ready
+	newRestarted   bool // it has restarted since it was last noted as ready
+	standbyEmptied bool // the slot that is being emptied runs the empty image
+
+	// Before the handover.
+	startFailed bool // the progress deadline has passed or the new container has restarted three times; see observeStart
+	bothDown    bool // the new container has crashed, and the old one is not ready
+	rollsBack   bool // the policy is Rollback, or the set no longer manages the pod
+
+	// After the handover.
+	newExited      bool // the new container has crashed since it was last noted as ready
+	newFailedProbe bool // it has failed the probe, and is not just starting up after a reboot
+	proofOverdue   bool // it is unready or has not passed the probe, one progress deadline after the round began
+	newProven      bool // it has passed this round of the probe, and has stayed ready for long enough
+	needsNoProof   bool // it has no probe, and need not stay ready for any time
+
+	// In a rollback.
+	oldRestarted      bool            // the old container has restarted since the rollback began
+	oldCanBeProbed    bool            // it is ready and has a network probe; an exec probe may pass in an idle program
+	oldProbe          pod.ProbeResult // its result in this round
+	oldConfigOutdated bool            // a restart would give it other ConfigMap or Secret values
+	restartPending    bool            // a forced restart of the serving slot has neither happened nor hit an error
+}
+
+// onObservation takes one step after a current report of the pod.
+//
+//nolint:cyclop,gocognit,funlen // the transition table
+func onObservation(state pod.HotState, o observation) transition {
+	switch state {
+	case pod.HotStable:
+		// Only an edit starts an upgrade. The worker restarts a stable sidecar like any other container.
+
+	case pod.HotStarting:
+		switch {
+		case o.newHealthy:
+			return to(pod.HotReady, markReady)
+		case o.startFailed && o.rollsBack:
+			return to(pod.HotFailed, reportFailure, rollBackPod)
+		case o.startFailed:
+			return to(pod.HotFailed, reportFailure)
+		}
+
+	case pod.HotFailed:
+		// The policy Hold leaves the new container restarting, so the upgrade continues if it recovers.
+		switch {
+		case o.newHealthy:
+			return to(pod.HotReady, markReady)
+		case o.rollsBack:
+			return to(state, rollBackPod)
+		}
+
+	case pod.HotReady:
+		// See onAllReady for the way forward.
+		switch {
+		case !o.newHealthy:
+			return to(pod.HotStartingAfterTakeover)
+		case o.newRestarted:
+			return to(state, markReady)
+		}
+
+	case pod.HotStartingAfterTakeover:
+		// As HotStarting, except that bothDown is an outage which the upgrade may have caused. It overrides the policy.
+		switch {
+		case o.newHealthy:
+			return to(pod.HotReady, markReady)
+		case o.bothDown, o.startFailed && o.rollsBack:
+			return to(pod.HotFailedAfterTakeover, reportFailure, rollBackPod)
+		case o.startFailed:
+			return to(pod.HotFailedAfterTakeover, reportFailure)
+		}
+
+	case pod.HotFailedAfterTakeover:
+		switch {
+		case o.newHealthy:
+			return to(pod.HotReady, markReady)
+		case o.bothDown, o.rollsBack:
+			return to(state, rollBackPod)
+		}
+
+	case pod.HotDraining:
+		// Both slots share the pod's network, so the old one may have answered the new one's probes. The new one is proven
+		// only by a round that begins after the old one is gone (INV-41).
+		switch {
+		case o.newExited:
+			return restore("exited")
+		case o.newFailedProbe:
+			return restore("failed its probe")
+		case o.standbyEmptied && o.newHealthy && o.needsNoProof:
+			return to(pod.HotStable, finish, reportUpgraded)
+		case o.standbyEmptied:
+			return to(pod.HotVerifying, startProbeRound)
+		case o.newHealthy && o.newRestarted: // as after a reboot: probes that failed during its startup do not count
+			return to(state, startProbeRound)
+		}
+
+	case pod.HotVerifying:
+		switch {
+		case o.newExited:
+			return restore("exited")
+		case o.newFailedProbe:
+			return restore("failed its probe")
+		case o.proofOverdue:
+			return restore("missed the progress deadline")
+		case o.standbyEmptied && o.newHealthy && o.needsNoProof:
+			return to(pod.HotStable, finish, reportUpgraded)
+		case o.newHealthy && o.newRestarted: // as in HotDraining
+			return to(state, startProbeRound)
+		case o.standbyEmptied && o.newHealthy && o.newProven:
+			return to(pod.HotStable, finish, reportUpgraded)
+		}
+
+	case pod.HotDrainingWithoutFallback:
+		// There is no revision to restore, so a failed probe would change nothing.
+		if o.standbyEmptied {
+			return to(pod.HotStable, finish)
+		}
+
+	case pod.HotRevertingAfterTakeover:
+		switch {
+		case !o.standbyEmptied: // the new container may hold a port or a lock that the old one needs for a restart
+		case o.oldRestarted: // it has started without a newer peer, so it serves
+			return finishRollback(state, o)
+		case o.oldCanBeProbed:
+			return to(pod.HotProbingOld, startProbeRound)
+		case o.oldConfigOutdated: // it would restart with the values that have just failed, so wait for an edit
+		default:
+			return to(pod.HotReverting, restartOld)
+		}
+
+	case pod.HotProbingOld:
+		switch {
+		case !o.standbyEmptied:
+		case o.oldRestarted, o.oldCanBeProbed && o.oldProbe == pod.Passed:
+			return finishRollback(state, o)
+		case o.oldCanBeProbed && o.oldProbe == pod.NoResult:
+		case o.oldConfigOutdated:
+		default:
+			return to(pod.HotRestartingOld, restartOld)
+		}
+
+	case pod.HotReverting, pod.HotRestartingOld, pod.HotRestoring:
+		if o.standbyEmptied {
+			return finishRollback(state, o)
+		}
+
+	default:
+		panic(unknownState(state))
+	}
+	return to(state)
+}
+
+// restore returns to the previous revision after the handover. The pod is down, so the failure policy does not matter.
+func restore(cause string) transition {
+	return transition{next: pod.HotRestoring, actions: []action{restorePrevious, rollBackPod}, cause: cause}
+}
+
+// finishRollback ends a rollback as soon as the serving slot has its final container, whether or not that is ready.
+func finishRollback(state pod.HotState, o observation) transition {
+	if o.restartPending {
+		return to(state)
+	}
+	return to(pod.HotStable, finish, reportReverted)
+}
+
+// onSupersededReady handles a container that became ready in the new slot after a later edit had replaced its spec,
+// as when the later image cannot be pulled. It is not the wanted version, but it may have taken over.
+func onSupersededReady(state pod.HotState) transition {
+	switch state {
+	case pod.HotStarting, pod.HotStartingAfterTakeover:
+		return to(pod.HotStartingAfterTakeover, markSuperseded)
+	case pod.HotFailed, pod.HotFailedAfterTakeover:
+		return to(pod.HotFailedAfterTakeover, markSuperseded)
+	default:
+		return to(state)
+	}
+}
+
+// onAllReady hands over once every new slot of the set in this pod has been ready for long enough. The sidecars switch
+// together, so that the pod serves with one revision of the set.
+func onAllReady(state pod.HotState) transition {
+	if state == pod.HotReady {
+		return to(pod.HotDraining, handOver)
+	}
+	return to(state)
+}
+
+// edit holds the facts for giving the sidecar another revision.
+type edit struct {
+	servingMatches bool // the serving slot already has the container that the revision defines
+	standbyMatches bool // so has the standby slot, and it is not empty
+	newHealthy     bool // a current report shows that the new container runs its spec and is ready
+	// oldMayBeIdle means that the old container has started since the upgrade began, or has yet to. It then sees a newer
+	// peer, and does not take the traffic.
+	oldMayBeIdle bool
+	justRestored bool // restorePrevious has run in this step
+}
+
+// onEdit gives the sidecar another revision. An update, a revert by the user and a rollback are all edits.
+//
+//nolint:cyclop,gocognit,funlen // the transition table
+func onEdit(state pod.HotState, e edit) transition {
+	switch state {
+	case pod.HotStable, pod.HotReverting, pod.HotRestartingOld:
+		if e.servingMatches {
+			return to(state, relabelServing)
+		}
+		return to(pod.HotStarting, beginUpgrade, startNew)
+
+	case pod.HotRevertingAfterTakeover, pod.HotProbingOld:
+		// The old container may still be idle, so a rollback of the next upgrade must check it too.
+		if e.servingMatches {
+			return to(state, relabelServing)
+		}
+		return to(pod.HotStartingAfterTakeover, beginUpgrade, startNew)
+
+	case pod.HotRestoring:
+		switch {
+		case e.servingMatches:
+			return to(state, relabelServing)
+		case e.justRestored: // the restored container has not started, so it has nothing to hand over
+			return to(state)
+		}
+		return to(pod.HotStarting, beginUpgrade, startNew)
+
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+		if e.servingMatches {
+			return to(state, relabelServing)
+		}
+		return to(pod.HotStarting, beginUpgrade, startNew, forceNewContainer)
+
+	case pod.HotStarting, pod.HotFailed:
+		switch {
+		case e.servingMatches && e.oldMayBeIdle:
+			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
+		case e.servingMatches:
+			return to(pod.HotReverting, relabelServing, emptyNew)
+		case e.standbyMatches && state == pod.HotFailed:
+			return to(pod.HotStarting, relabelStandby, retryNew)
+		case e.standbyMatches:
+			return to(state, relabelStandby)
+		}
+		return to(pod.HotStarting, startNew)
+
+	case pod.HotStartingAfterTakeover, pod.HotFailedAfterTakeover:
+		switch {
+		case e.servingMatches:
+			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
+		case e.standbyMatches && state == pod.HotFailedAfterTakeover:
+			return to(pod.HotStartingAfterTakeover, relabelStandby, retryNew)
+		case e.standbyMatches:
+			return to(state, relabelStandby)
+		}
+		return to(pod.HotStartingAfterTakeover, startNew)
+
+	case pod.HotReady:
+		// A healthy new container probably has the traffic, so it must not be stopped. Even the old revision comes back by
+		// another hot upgrade, in the old slot.
+		switch {
+		case e.servingMatches && !e.newHealthy:
+			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
+		case e.standbyMatches:
+			return to(state, relabelStandby)
+		case e.newHealthy:
+			return to(pod.HotStarting, promoteNew, beginUpgrade, startNew, forceNewContainer)
+		}
+		return to(pod.HotStartingAfterTakeover, startNew)
+
+	default:
+		panic(unknownState(state))
+	}
+}
+
+// onRollbackAbandoned empties a failed slot when the pod has no revision left to return to. The wanted revision is that
+// of the serving slot.
+func onRollbackAbandoned(state pod.HotState, oldMayBeIdle bool) transition {
+	if !hasFailed(state) {
+		return to(state)
+	}
+	return onEdit(state, edit{servingMatches: true, oldMayBeIdle: oldMayBeIdle})
+}
+
+// phase groups the states. The status of a set shows it.
+type phase string
+
+const (
+	phaseStable    phase = ""
+	phaseStarting  phase = "Starting"
+	phaseReady     phase = "Ready"
+	phaseFailed    phase = "Failed"
+	phaseResetting phase = "Resetting"
+	phaseReverting phase = "Reverting"
+)
+
+func phaseOf(state pod.HotState) phase {
+	switch state {
+	case pod.HotStable:
+		return phaseStable
+	case pod.HotStarting, pod.HotStartingAfterTakeover:
+		return phaseStarting
+	case pod.HotReady:
+		return phaseReady
+	case pod.HotFailed, pod.HotFailedAfterTakeover:
+		return phaseFailed
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+		return phaseResetting
+	case pod.HotRestoring, pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotProbingOld, pod.HotRestartingOld:
+		return phaseReverting
+	}
+	panic(unknownState(state))
+}
+
+func unknownState(state pod.HotState) string {
+	return "unknown state of a hot upgrade: " + string(state)
+}
+
+func isStable(state pod.HotState) bool  { return state == pod.HotStable }
+func hasFailed(state pod.HotState) bool { return phaseOf(state) == phaseFailed }
+func awaitsNewSlot(state pod.HotState) bool {
+	return phaseOf(state) == phaseStarting || hasFailed(state)
+}
+func awaitsHandover(state pod.HotState) bool { return state == pod.HotReady }
+func awaitsProof(state pod.HotState) bool    { return state == pod.HotVerifying }
+func isEmptyingSlot(state pod.HotState) bool {
+	return phaseOf(state) == phaseResetting || phaseOf(state) == phaseReverting
+}
+func mustCheckOldSlot(state pod.HotState) bool {
+	return state == pod.HotRevertingAfterTakeover || state == pod.HotProbingOld
+}
+
+// isDraining reports whether the standby slot's container may still be finishing its connections.
+func isDraining(state pod.HotState) bool {
+	return state == pod.HotDraining || state == pod.HotDrainingWithoutFallback || state == pod.HotRestoring
+}
+
+// workerOverrides returns how the pod's worker must treat the two slots in their state. ok is false if it treats them
+// like other containers. drainSeconds is nil for the pod's own grace period.
+func workerOverrides(slots pod.Slots, drainSeconds *int64) (serving, standby pod.SlotOverride, ok bool) {
+	noGrace := new(int64)
+	probed := pod.SlotOverride{ProbeRound: slots.ProbeRound}
+	draining := pod.SlotOverride{GraceSeconds: drainSeconds}
+	switch slots.State {
+	case pod.HotStarting:
+		// The placeholder has no connections to drain, unlike an earlier version that may still run in its slot.
+		replacesPlaceholder := slots.SupersededVersion == 0 && slots.Slot[slots.Standby()].ForceRestartVersion == 0
+		return pod.SlotOverride{}, pod.SlotOverride{GraceSeconds: noGrace}, replacesPlaceholder
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+		return probed, draining, true
+	case pod.HotRestoring:
+		// The pod is down until the failed container is replaced. The old container continues to drain meanwhile.
+		return pod.SlotOverride{RecreateImmediately: true, GraceSeconds: noGrace}, draining, true
+	case pod.HotProbingOld, pod.HotRestartingOld:
+		return probed, pod.SlotOverride{}, true
+	default:
+		return pod.SlotOverride{}, pod.SlotOverride{}, false
+	}
+}

@@ -1,0 +1,301 @@
+package sidecarset
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/minready"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// podStep is one step of one injected pod. It changes a copy of the pod's injection state.
+type podStep struct {
+	decider *decider
+	pod     *PodState
+	options kruise.Extension
+	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
+	unmanaged bool
+
+	injection pod.Injection // the new value
+	events    []plan.Event
+	// hotUpgradeFailed means that a hot-upgrade sidecar has asked for a rollback of the pod. restored means that it
+	// failed after the handover, and so already has its previous revision again.
+	hotUpgradeFailed bool
+	restored         bool
+}
+
+func (d *decider) newPodStep(p *PodState, managed bool) *podStep {
+	return &podStep{decider: d, pod: p, options: d.optionsFor(p), unmanaged: !managed, injection: *p.Injection}
+}
+
+// advance takes the next step of an update in progress, and reports whether the injection state has changed.
+func (s *podStep) advance() (changed bool) {
+	changed = s.trackConfigHashes() || s.advanceHotUpgrades()
+	if s.hotUpgradeFailed {
+		s.rollBackHotUpgrade()
+		changed = true
+	}
+	if s.unmanaged {
+		return changed
+	}
+	if s.isOnTrial() && s.judgeRevision() {
+		changed = true
+	}
+	return s.trackImmutableChanges() || changed
+}
+
+// advanceHotUpgrades passes the pod's latest report to the state machine of each hot-upgrade sidecar. A sidecar takes
+// one step per report, because the next one depends on how its containers respond.
+func (s *podStep) advanceHotUpgrades() (changed bool) {
+	if !s.pod.isObservable() || !hotUpgrading(s.injection) {
+		return false
+	}
+	before := s.injection.HotUpgrades
+	sidecars := s.hotSidecars(before)
+	for _, h := range sidecars {
+		if isStable(h.slots.State) {
+			continue
+		}
+		h.forgetSuperseded()
+		if h.supersededIsReady() {
+			h.apply(onSupersededReady(h.slots.State))
+		}
+		h.apply(onObservation(h.slots.State, s.observe(h)))
+		s.hotUpgradeFailed = s.hotUpgradeFailed || h.rollsBackPod
+	}
+	if s.newSlotsStayedReady(sidecars) && !s.hotUpgradeFailed {
+		for _, h := range sidecars {
+			h.apply(onAllReady(h.slots.State))
+		}
+	}
+	s.collect(sidecars)
+	return !reflect.DeepEqual(before, s.injection.HotUpgrades)
+}
+
+// newSlotsStayedReady reports whether every new slot that has yet to get the handover has been ready for long enough.
+func (s *podStep) newSlotsStayedReady(sidecars []*hotSidecar) bool {
+	all := true
+	period := max(s.options.MinReady, s.decider.StabilizationPeriod)
+	for _, h := range sidecars { // no early return: wasReadyFor also schedules the next decision
+		switch {
+		case awaitsNewSlot(h.slots.State):
+			all = false
+		case awaitsHandover(h.slots.State) && !s.wasReadyFor(h.slots.Since, period):
+			all = false
+		}
+	}
+	return all
+}
+
+// hotSidecars joins slots with the observed state of their containers. The result is sorted by name.
+func (s *podStep) hotSidecars(all map[string]pod.Slots) (out []*hotSidecar) {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		out = append(out, &hotSidecar{
+			name:          name,
+			slots:         all[name],
+			containers:    s.pod.slotContainers(name),
+			now:           s.decider.Now,
+			unusedVersion: s.decider.HotUpgradeVersion,
+		})
+	}
+	return out
+}
+
+// collect makes the given sidecars those of the pod, and takes over the results of their actions.
+func (s *podStep) collect(sidecars []*hotSidecar) {
+	s.injection.HotUpgrades = nil
+	if len(sidecars) > 0 {
+		s.injection.HotUpgrades = map[string]pod.Slots{}
+	}
+	for _, h := range sidecars {
+		s.injection.HotUpgrades[h.name] = h.slots
+		s.events = append(s.events, h.events...)
+		if h.restoreCause != "" {
+			s.injection.Cause = h.restoreCause
+			s.restored = true
+		}
+		if h.started || h.restoreCause != "" {
+			s.decider.out.UsedHotUpgradeVersion = true
+		}
+	}
+}
+
+// assignRevision starts the update of the pod to a revision, and a new progress deadline. Cold-upgrade sidecars follow
+// the injection's revision directly.
+func (s *podStep) assignRevision(revision pod.SidecarRevision) {
+	inj := &s.injection
+	before, after := s.decider.Revisions.Of(inj.Revision), s.decider.Revisions.Of(revision)
+	replaced := coldImageChanges(*inj, before, after)
+
+	sidecars := s.hotSidecars(newSlots(after, revision, inj.HotUpgrades))
+	for _, h := range sidecars {
+		h.wanted = revision
+		h.rememberSuperseded()
+		h.apply(onEdit(h.slots.State, s.observeEdit(h)))
+		if h.started {
+			replaced = append(replaced, h.standbyName())
+		}
+	}
+	s.collect(sidecars)
+	s.recordLastImages(replaced)
+
+	inj.Retained = retainedAnnotations(*inj, before, after)
+	inj.Revision = revision
+	inj.Updated = s.decider.Now
+	inj.ReadySince = pod.Timestamp{}
+	inj.Failed = false
+	inj.ImmutableChanges = nil
+	inj.ImmutableSince = pod.Timestamp{}
+}
+
+// coldImageChanges returns the cold-upgrade sidecars whose image differs between two versions of a set.
+func coldImageChanges(inj pod.Injection, before, after *kruise.SidecarSet) (names []string) {
+	for _, name := range longRunningNames(after) {
+		_, hot := inj.HotUpgrades[name]
+		old := kruise.FindContainer(before, name)
+		if !hot && old != nil && old.Image != kruise.FindContainer(after, name).Image {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// recordLastImages remembers the images of containers that are about to be replaced, for AnnotationInPlace.
+func (s *podStep) recordLastImages(containers []string) {
+	images := map[string]string{}
+	maps.Copy(images, s.injection.LastImages)
+	for _, name := range containers {
+		if id := s.pod.Containers[name].ImageID; id != "" {
+			images[name] = id
+		}
+	}
+	s.injection.LastImages = images
+}
+
+// isOnTrial reports whether the pod runs a revision with which it has yet to stay ready.
+func (s *podStep) isOnTrial() bool {
+	return !stayedReady(s.injection) && !s.pod.Suspended && s.decider.slotsConsistent(s.injection)
+}
+
+// judgeRevision records whether the pod stays ready with its revision, and acts on a failure. The state machine judges
+// a hot upgrade itself, so the pod's ready time and its deadline are only checked after that has finished.
+func (s *podStep) judgeRevision() (changed bool) {
+	inj := &s.injection
+	ready := s.isReadyWithRevision()
+	changed = s.trackReadySince(ready)
+	if ready && s.wasReadyFor(inj.ReadySince, s.minReady()) {
+		inj.LastReadyRevision = inj.Revision
+		inj.ReadySince = pod.Timestamp{}
+		inj.Failed = false
+		return true
+	}
+	deadlineRuns := !ready && !inj.Failed && !hotUpgrading(*inj)
+	if deadlineRuns && s.deadlinePassed(inj.Updated) {
+		s.missDeadline()
+		return true
+	}
+	if changed || s.hotUpgradeFailed {
+		return changed
+	}
+	return s.fallBack()
+}
+
+// isReadyWithRevision reports whether the whole pod is ready, and the update of the set's containers is complete.
+func (s *podStep) isReadyWithRevision() bool {
+	if !s.pod.StatusCurrent || !s.pod.Ready {
+		return false
+	}
+	return s.decider.runsCurrentSpec(s.pod, s.injection) && !hotUpgrading(s.injection)
+}
+
+// trackReadySince starts and stops the pod's ready time. A restart of any container starts it again.
+func (s *podStep) trackReadySince(ready bool) (changed bool) {
+	inj := &s.injection
+	wasReady := !inj.ReadySince.IsZero()
+	switch {
+	case ready && (!wasReady || inj.ReadyRestarts != s.pod.Restarts):
+		inj.ReadySince = s.decider.Now
+		inj.ReadyRestarts = s.pod.Restarts
+		return true
+	case !ready && wasReady:
+		inj.ReadySince = pod.Timestamp{}
+		return true
+	}
+	return false
+}
+
+// minReady returns how long the pod must stay ready to verify its revision. A crashing container without a readiness
+// probe is briefly ready, which must not let the rollout continue.
+func (s *podStep) minReady() time.Duration {
+	d := s.decider
+	switch {
+	case d.latest.Set.Annotations[kruise.AnnotationMinReady] != "":
+		return s.options.MinReady
+	case len(d.verifiedVersions()) == 0 && !s.injection.IntoRunningPod: // the first injection endangers nothing that works
+		return 0
+	case allHaveReadinessProbes(d.Revisions.Of(s.injection.Revision)), d.isVerified(s.injection.Revision):
+		return 0
+	}
+	return d.StabilizationPeriod
+}
+
+func allHaveReadinessProbes(set *kruise.SidecarSet) bool {
+	return !slices.ContainsFunc(longRunningNames(set), func(name string) bool {
+		return kruise.FindContainer(set, name).ReadinessProbe == nil
+	})
+}
+
+// trackImmutableChanges records the fields that keep the pod from getting the latest revision, and reports them once.
+func (s *podStep) trackImmutableChanges() (changed bool) {
+	fields := s.decider.blockingFields(s.pod, s.injection, s.decider.latest.Set)
+	if slices.Equal(fields, s.injection.ImmutableChanges) {
+		return false
+	}
+	s.injection.ImmutableChanges = fields
+	s.injection.ImmutableSince = s.decider.Now
+	if len(fields) > 0 {
+		s.eventf(corev1.EventTypeWarning, ReasonNotUpgradable,
+			"SidecarSet %s cannot update the running pod to its newest revision: %s cannot change",
+			s.decider.Name, strings.Join(fields, ", "))
+	}
+	return true
+}
+
+// wasReadyFor reports whether the pod is confirmed to have been ready for the given time, and otherwise schedules the
+// decision or the inspection that can confirm it.
+func (s *podStep) wasReadyFor(readySince pod.Timestamp, wait time.Duration) bool {
+	readiness := minready.Readiness{Pod: pod.KeyOf(s.pod.Pod), ReadySince: readySince, InspectedAt: s.pod.InspectedAt}
+	return s.decider.out.WasReadyFor(readiness, wait, s.decider.Now)
+}
+
+// deadlinePassed reports whether a progress deadline that began at start has passed. A new sandbox, as after a reboot,
+// starts the deadline again, because a stopped pod cannot become ready.
+func (s *podStep) deadlinePassed(start pod.Timestamp) bool {
+	sandbox := s.pod.SandboxCreated
+	// A time from an earlier boot counts as earlier even if the clock was set back.
+	if !sandbox.IsZero() && (start.BootID != sandbox.BootID || start.Before(sandbox)) {
+		start = sandbox
+	}
+	return s.elapsed(start, s.options.Deadline)
+}
+
+// elapsed reports whether age has passed, and otherwise schedules a decision for that time.
+func (s *podStep) elapsed(since pod.Timestamp, age time.Duration) bool {
+	if since.Since(s.decider.Now) >= age {
+		return true
+	}
+	s.decider.out.WakeAt = pod.Earliest(s.decider.out.WakeAt, since.Add(age))
+	return false
+}
+
+func (s *podStep) eventf(eventType, reason, format string, args ...any) {
+	s.events = append(s.events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
+}

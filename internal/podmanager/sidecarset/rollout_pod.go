@@ -1,0 +1,133 @@
+package sidecarset
+
+import (
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// RolloutPod is the rollout state of a pod that a set selects.
+type RolloutPod struct {
+	Key    types.NamespacedName
+	Labels map[string]string
+	// Updated means that the pod has been assigned the latest revision.
+	Updated bool
+	// UpdateApplied means that the set's containers run the revision that the pod was last assigned.
+	UpdateApplied bool
+	// Updatable means that the pod can be updated in place now.
+	Updatable bool
+	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
+	// unavailable.
+	RolledBack bool
+	// Suspended means that the pod must not run now, which does not count as unavailable.
+	Suspended bool
+	// Unverified means that no pod has been available with the revision that this pod has.
+	Unverified bool
+	// TargetVerified means that a pod has been available with the revision that this pod is updated to.
+	TargetVerified bool
+	// Ready means that the pod is running and ready, with no hot upgrade in progress.
+	Ready      bool
+	ReadySince time.Time
+	Phase      corev1.PodPhase
+	Restarts   int32
+	Created    time.Time
+}
+
+// newRolloutPod returns the part of a pod's rollout state that does not depend on its sidecars.
+func newRolloutPod(p *PodState) RolloutPod {
+	return RolloutPod{
+		Key:        p.key(),
+		Labels:     p.Pod.Labels,
+		Suspended:  p.Suspended,
+		ReadySince: p.Since,
+		Phase:      p.Phase,
+		Restarts:   p.Restarts,
+		Created:    p.Created,
+	}
+}
+
+// rolloutPod returns the rollout state of an injected pod, whose injection state after its step is inj.
+func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
+	// The report says nothing about a step that has just been decided.
+	reportIsCurrent := p.StatusCurrent && !d.hasUpdate[p.key()]
+
+	out := newRolloutPod(p)
+	out.Updated = d.isUpdated(p, inj)
+	out.RolledBack = d.targetWasRolledBack(p, inj)
+	out.UpdateApplied = reportIsCurrent && d.runsCurrentSpec(p, inj)
+	out.Updatable = reportIsCurrent && d.acceptsRevision(p, inj)
+
+	serves := p.Ready && p.Phase == corev1.PodRunning
+	settled := out.UpdateApplied && !hotUpgrading(inj)
+	// An updated pod releases its share of maxUnavailable only when it has verified the revision.
+	onTrial := out.Updated && (!stayedReady(inj) || !d.postGateOpen(p))
+	out.Ready = serves && settled && !onTrial
+	return out
+}
+
+// isUpdated reports whether a pod has the latest revision or is being updated to it.
+func (d *decider) isUpdated(p *PodState, inj pod.Injection) bool {
+	return d.isNewest(p, inj.Revision) && d.slotsConsistent(inj) && len(inj.ImmutableChanges) == 0
+}
+
+// acceptsRevision reports whether nothing keeps a pod from getting the latest revision now.
+func (d *decider) acceptsRevision(p *PodState, inj pod.Injection) bool {
+	if p.BlockReason != "" || len(inj.ImmutableChanges) > 0 {
+		return false
+	}
+	return !mustFinishHotUpgrade(p, inj) && d.preGateOpen(p)
+}
+
+// mustFinishHotUpgrade reports whether a hot upgrade in progress postpones the next revision. It does while a slot is
+// being emptied, and once all new slots are ready. A new slot that is not ready may need that revision as its fix.
+func mustFinishHotUpgrade(p *PodState, inj pod.Injection) bool {
+	for name, slots := range inj.HotUpgrades {
+		h := hotSidecar{name: name, slots: slots, containers: p.slotContainers(name)}
+		if isEmptyingSlot(slots.State) && h.emptyingBlocksEdits() {
+			return true
+		}
+	}
+	return anyHotSidecar(inj, awaitsHandover) && !anyHotSidecar(inj, awaitsNewSlot)
+}
+
+// hotUpgrading reports whether a hot upgrade or its rollback is in progress.
+func hotUpgrading(inj pod.Injection) bool {
+	return anyHotSidecar(inj, func(state pod.HotState) bool { return !isStable(state) })
+}
+
+func anyHotSidecar(inj pod.Injection, is func(pod.HotState) bool) bool {
+	for _, slots := range inj.HotUpgrades {
+		if is(slots.State) {
+			return true
+		}
+	}
+	return false
+}
+
+// runsCurrentSpec reports whether all of the set's containers were started from the current pod spec.
+func (d *decider) runsCurrentSpec(p *PodState, inj pod.Injection) bool {
+	return !slices.ContainsFunc(d.containerNames(inj), func(name string) bool { return !p.Containers[name].RunsCurrentSpec })
+}
+
+// containerNames returns the sorted names that the set's long-running containers have in the pod.
+func (d *decider) containerNames(inj pod.Injection) (names []string) {
+	set := d.Revisions.Of(inj.Revision)
+	if set == nil {
+		return nil
+	}
+	for _, name := range longRunningNames(set) {
+		if _, hot := inj.HotUpgrades[name]; hot {
+			slots := kruise.SlotNames(name)
+			names = append(names, slots[:]...)
+		} else {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
