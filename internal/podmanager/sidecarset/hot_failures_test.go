@@ -365,3 +365,21 @@ func TestHotFixWithBlockedInPlaceUpdate(t *testing.T) {
 	c, _ := pod.Find(&w.pods["p0"].effective.Spec, "log")
 	require.Equal(t, "l3", c.Image)
 }
+
+// A healthy new slot is promoted when a further revision arrives. The restarts of the slot that then gets that revision
+// count from there, also if its old container had just exited.
+func TestPromotionCountsRestartsAfresh(t *testing.T) {
+	w := rolledOutNode(t, twoHotSidecarsSpec("m1", "l1"))
+	for range 2 {
+		w.crash("p0", "mesh-1")
+		w.restart("p0", "mesh-1")
+	}
+	w.neverReady["l2"], w.neverReady["m3"] = true, true
+	w.edit(twoHotSidecarsSpec("m2", "l2"))
+	w.runUntilStable()
+	w.crash("p0", "mesh-1")
+	w.edit(twoHotSidecarsSpec("m3", "l3"))
+	w.runUntilStable()
+	require.Equal(t, "app=app:1 log-1=l1 log-2=l3 mesh-1=m3 mesh-2=m2", w.images("p0"))
+	require.NotContains(t, w.events, "p0 SidecarUpgradeFailed", "m3 has not restarted yet")
+}

@@ -1,0 +1,192 @@
+package sidecarset
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// combinations yields every assignment of the boolean fields of a struct. It finds them by reflection, so that a new fact
+// cannot be left out.
+func combinations[T any]() iter.Seq[T] {
+	return func(yield func(T) bool) {
+		var value T
+		var flags []*bool
+		for _, field := range reflect.ValueOf(&value).Elem().Fields() {
+			if field.Kind() == reflect.Bool {
+				flags = append(flags, (*bool)(field.Addr().UnsafePointer()))
+			}
+		}
+		for bits := range 1 << len(flags) {
+			for i, flag := range flags {
+				*flag = bits&(1<<i) != 0
+			}
+			if !yield(value) {
+				return
+			}
+		}
+	}
+}
+
+// step is one input of the state machine, with its result.
+type step struct {
+	transition
+
+	kind        string
+	observation observation
+	edit        edit
+}
+
+// allSteps yields the transition of a state for every input.
+func allSteps(state pod.HotState) iter.Seq[step] {
+	return func(yield func(step) bool) {
+		for o := range combinations[observation]() {
+			for _, o.oldProbe = range []pod.ProbeResult{pod.NoResult, pod.Passed, pod.Failed} {
+				yield(step{kind: "observed", observation: o, transition: onObservation(state, o)})
+			}
+		}
+		for e := range combinations[edit]() {
+			yield(step{kind: "edit", edit: e, transition: onEdit(state, e)})
+			yield(step{kind: "abandoned", edit: e, transition: onRollbackAbandoned(state, e.oldMayBeIdle)})
+		}
+		yield(step{kind: "superseded", transition: onSupersededReady(state)})
+		yield(step{kind: "all ready", transition: onAllReady(state)})
+	}
+}
+
+// TestEveryTransition passes every input to every state. Each must have a result, and only these changes of state exist.
+func TestEveryTransition(t *testing.T) {
+	want := map[pod.HotState]map[string][]pod.HotState{
+		pod.HotStable: {"edit": {pod.HotStarting}},
+		pod.HotStarting: {
+			"observed":   {pod.HotFailed, pod.HotReady},
+			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover},
+			"superseded": {pod.HotStartingAfterTakeover},
+		},
+		pod.HotReady: {
+			"observed":  {pod.HotStartingAfterTakeover},
+			"edit":      {pod.HotRevertingAfterTakeover, pod.HotStarting, pod.HotStartingAfterTakeover},
+			"all ready": {pod.HotDraining},
+		},
+		pod.HotStartingAfterTakeover: {
+			"observed": {pod.HotFailedAfterTakeover, pod.HotReady},
+			"edit":     {pod.HotRevertingAfterTakeover},
+		},
+		pod.HotFailed: {
+			"observed":   {pod.HotReady},
+			"edit":       {pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotStarting},
+			"abandoned":  {pod.HotReverting, pod.HotRevertingAfterTakeover},
+			"superseded": {pod.HotFailedAfterTakeover},
+		},
+		pod.HotFailedAfterTakeover: {
+			"observed":  {pod.HotReady},
+			"edit":      {pod.HotRevertingAfterTakeover, pod.HotStartingAfterTakeover},
+			"abandoned": {pod.HotRevertingAfterTakeover},
+		},
+		pod.HotDraining:                {"observed": {pod.HotStable, pod.HotRestoring, pod.HotVerifying}, "edit": {pod.HotStarting}},
+		pod.HotVerifying:               {"observed": {pod.HotStable, pod.HotRestoring}, "edit": {pod.HotStarting}},
+		pod.HotRestoring:               {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
+		pod.HotDrainingWithoutFallback: {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
+		pod.HotReverting:               {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
+		pod.HotRevertingAfterTakeover:  {"observed": {pod.HotStable, pod.HotProbingOld, pod.HotReverting}, "edit": {pod.HotStartingAfterTakeover}},
+		pod.HotProbingOld:              {"observed": {pod.HotStable, pod.HotRestartingOld}, "edit": {pod.HotStartingAfterTakeover}},
+		pod.HotRestartingOld:           {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
+	}
+	require.ElementsMatch(t, pod.HotStates(), slices.Collect(maps.Keys(want)))
+	for _, state := range pod.HotStates() {
+		got := map[string][]pod.HotState{}
+		for s := range allSteps(state) {
+			if problem := unsafeStep(s); problem != "" {
+				t.Fatalf("from %q, %s: %+v", state, problem, s)
+			}
+			if s.next != state && !slices.Contains(got[s.kind], s.next) {
+				got[s.kind] = append(got[s.kind], s.next)
+				slices.Sort(got[s.kind])
+			}
+		}
+		require.Equal(t, want[state], got, "from %q", state)
+	}
+}
+
+// unsafeStep returns how a step endangers the pod's traffic, or "".
+func unsafeStep(s step) string {
+	does := func(a action) bool { return slices.Contains(s.actions, a) }
+	o := s.observation
+	switch {
+	case does(markReady) && !o.newHealthy, does(promoteNew) && !s.edit.newHealthy:
+		return "an unhealthy slot is trusted"
+	case does(reportUpgraded) && (!o.newHealthy || !o.newProven && !o.needsNoProof):
+		return "the upgrade finishes without proof"
+	case (does(finish) || does(restartOld)) && !o.standbyEmptied:
+		return "the standby slot is not empty yet"
+	case does(restartOld) && o.oldConfigOutdated:
+		return "the old slot restarts with the configuration that failed"
+	case does(restorePrevious) && (s.cause == "" || !does(rollBackPod)):
+		return "only the slot is restored, or without a cause"
+	}
+	return ""
+}
+
+// TestSlotsMatchTheirState applies the actions of every sequence of transitions, and checks that the slots have the data
+// which their state promises. The state file relies on that.
+func TestSlotsMatchTheirState(t *testing.T) {
+	old, next := pod.SidecarRevision{Name: "old"}, pod.SidecarRevision{Name: "next"}
+	stable := pod.Slots{Slot: [2]pod.Slot{{Revision: old, Version: 1}, {Revision: old, Empty: true, AltVersion: 1}}}
+	withoutFallback := stable
+	withoutFallback.State = pod.HotDrainingWithoutFallback
+
+	reached := map[pod.HotState]bool{}
+	for queue := []pod.Slots{stable, withoutFallback}; len(queue) > 0; queue = queue[1:] {
+		slots := queue[0]
+		if reached[slots.State] {
+			continue
+		}
+		reached[slots.State] = true
+		tried := map[string]bool{}
+		for s := range allSteps(slots.State) {
+			if len(s.actions) == 0 && s.next == slots.State {
+				continue
+			}
+			if key := fmt.Sprint(s.next, s.actions); !tried[key] {
+				tried[key] = true
+				h := hotSidecar{slots: slots, wanted: next, unusedVersion: 10 + int64(len(reached))}
+				h.slots.SupersededVersion = 2
+				h.containers[slots.Serving] = ContainerState{RunsCurrentSpec: true}
+				if s.edit.oldMayBeIdle {
+					h.containers[slots.Serving].Restarts++
+				}
+				h.slots.OldRun = pod.ContainerRun{}
+				h.apply(s.transition)
+				requireConsistent(t, h.slots, fmt.Sprintf("from %q: %+v", slots.State, s))
+				queue = append(queue, h.slots)
+			}
+		}
+	}
+	require.Len(t, reached, len(pod.HotStates()))
+}
+
+func requireConsistent(t *testing.T, slots pod.Slots, how string) {
+	t.Helper()
+	in := func(states ...pod.HotState) bool { return slices.Contains(states, slots.State) }
+	serving, standby := slots.Slot[slots.Serving], slots.Slot[slots.Standby()]
+	require.Equal(t, in(pod.HotStarting, pod.HotReady, pod.HotStartingAfterTakeover, pod.HotFailed, pod.HotFailedAfterTakeover), !standby.Empty, how)
+	require.Equal(t, in(pod.HotReady, pod.HotStartingAfterTakeover, pod.HotFailedAfterTakeover, pod.HotRevertingAfterTakeover, pod.HotProbingOld), slots.TakeoverVersion != 0, how)
+	require.Equal(t, in(pod.HotDraining, pod.HotVerifying), !slots.PreviousRevision.IsZero(), how)
+	require.Equal(t, standby.Version, serving.AltVersion, how)
+	if !standby.Empty {
+		require.Equal(t, serving.Version, standby.AltVersion, how)
+		require.Greater(t, standby.Version, serving.Version, how)
+	}
+}
+
+func TestUnknownStatePanics(t *testing.T) {
+	require.Panics(t, func() { onObservation("Lost", observation{}) })
+	require.Panics(t, func() { onEdit("Lost", edit{}) })
+}
