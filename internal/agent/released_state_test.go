@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -53,6 +55,11 @@ func releases() []release {
 			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
 			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
 			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress`},
+		{"d3eb601", "2", append(slices.Collect(maps.Values(hotUpgradeFixtures())), "standalone"), `instances records
+			ConfigMap Secret Service Endpoints EndpointSlice Namespace PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet Passive
+			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
+			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress user.imagesDir`},
 	}
 }
 

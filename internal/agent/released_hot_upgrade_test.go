@@ -1,0 +1,54 @@
+package agent
+
+import (
+	"cmp"
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// hotUpgradeFixtures returns the state file of d3eb601 for each state of a hot upgrade that it could store.
+func hotUpgradeFixtures() map[pod.HotState]string {
+	files := map[pod.HotState]string{}
+	for _, state := range pod.HotStates() {
+		files[state] = "hot-" + cmp.Or(string(state), "Stable")
+	}
+	delete(files, pod.HotDrainingWithoutFallback)
+	return files
+}
+
+// A container restarts only if its spec changes, so today's code must derive the stored spec from the stored state.
+func TestReleasedHotUpgradeKeepsItsContainers(t *testing.T) {
+	for state, name := range hotUpgradeFixtures() {
+		t.Run(name, func(t *testing.T) {
+			db, _, _ := openReleaseFixture(t, "d3eb601", name)
+			entries, err := db.LoadEntries("SidecarSetRevision")
+			require.NoError(t, err)
+			revisions := sidecarset.RevisionIndex{}
+			for name, raw := range entries {
+				var revision sidecarset.Revision
+				require.NoError(t, json.Unmarshal(raw, &revision))
+				revisions[name] = revision.Set
+			}
+			instances, err := db.All()
+			require.NoError(t, err)
+			states := map[string]pod.HotState{}
+			for _, in := range instances {
+				states[in.Pod.Name] = in.Sidecars["mesh"].HotUpgrades["proxy"].State
+				injected, err := sidecarset.Inject(in.Submitted, in.Sidecars, revisions)
+				require.NoError(t, err)
+				injected = apis.Default(injected)
+				require.Equal(t, in.Pod.Spec.Containers, injected.Spec.Containers)
+				require.Subset(t, in.Pod.Annotations, injected.Annotations)
+				require.Equal(t, in.Pod.Annotations[pod.HandoverAnnotation], injected.Annotations[pod.HandoverAnnotation])
+			}
+			require.Contains(t, states, "a")
+			require.Equal(t, state, states["a"])
+		})
+	}
+}
