@@ -43,7 +43,7 @@ func withProxies(t *testing.T, f *proxyFixture, test func(f *proxyFixture)) {
 	t.Helper()
 	f.listeners, f.outages, f.pods = map[string]int{}, map[string]int{}, []string{"a", "b", "c"}
 	programs := map[string]fakecri.Program{}
-	for _, tag := range []string{"1", "2", "hang", "crash", "late"} {
+	for _, tag := range []string{"1", "2", "3", "hang", "crash", "late"} {
 		programs["proxy:"+tag] = func(ctx context.Context, p *fakecri.Process) int { return f.proxy(ctx, p, tag+p.Env["MODE"]) }
 	}
 	withAgent(t, fakecri.Options{Programs: programs, Exec: f.exec}, fileSource, func(s *testAgent) {

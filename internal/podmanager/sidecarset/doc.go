@@ -40,6 +40,7 @@
 //	StartingAfterTakeover   the same, or both slots are down                 FailedAfterTakeover
 //	Starting*, Failed*      the new slot is ready                            Ready
 //
+// The swap from the placeholder is the new slot's first restart, and restarts are only counted while it is unready.
 // Failed and FailedAfterTakeover last until an edit, unless the pod is rolled back: with on-failure Rollback, when the
 // set no longer manages the pod, or when both slots are down after a takeover. A rollback is an edit to the revision of
 // the serving slots, like a revert by the user. It empties the new slot, and then makes sure that the old one serves:
