@@ -349,10 +349,10 @@ test-vm: package $(if $(filter kubeadm,$(RUN)),controlplane) ## test the package
 	testdata/vm/$(patsubst .,run,$(RUN)).sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 sim: ## run every simulation: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/test/sim -skip '^TestPlantedFaults$$' -sim.n=$(N) -sim.seed=$(SEED)
+	go test -count=1 -timeout 60m ./internal/test/sim -sim.n=$(N) -sim.seed=$(SEED)
 
 sim-faults: ## plant the faults that match RUN in production code, and check that the simulator detects each
-	go test -count=1 -v -timeout 60m ./internal/test/sim -run '^TestPlantedFaults$$/$(RUN)' -sim.faults
+	go run ./internal/test/sim/faults -run '$(RUN)'
 
 soak: deps containerd controlplane ## check that SOAK of updates, Jobs, exec, DNS and watches leaks nothing, as root
 	E2E_SOAK=$(SOAK) go test -count=1 -v -timeout 0 ./cmd/nodelet/e2e -run '^TestSoak$$'

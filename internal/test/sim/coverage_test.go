@@ -6,6 +6,7 @@ import (
 	"go/token"
 	"go/types"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -13,13 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // TestDefaultSeedsSendEveryEvent replays default seeds until they have covered everything, so it depends on no other test.
 func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 	t.Parallel()
 	missing, clusterPodRan := managerEvents(t), false
-	require.Contains(t, missing, "Tick")
+	require.Contains(t, missing, eventName[podmanager.Tick]())
 	runScenario := func(number uint64, with func(*simulation, uint64)) {
 		failure, w := simulate(number, with)
 		require.Empty(t, failure)
@@ -37,9 +39,15 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 	require.True(t, clusterPodRan, "no default seed runs a cluster pod")
 }
 
-// managerEvents returns the names of the types that implement podmanager.Event.
+// eventName returns the key of an event in simulation.sentEvents.
+func eventName[E podmanager.Event]() string { return reflect.TypeFor[E]().Name() }
+
+// managerEvents returns the names of the types that implement podmanager.Event. Reflection cannot list them, but it
+// provides the method to search for, so that a rename does not break this test.
 func managerEvents(t *testing.T) (names []string) {
 	t.Helper()
+	method := reflect.TypeFor[podmanager.Event]().Method(0)
+	parameter := strings.ReplaceAll(method.Type.In(0).String(), "podmanager.", "")
 	paths, err := filepath.Glob("../../podmanager/*.go")
 	require.NoError(t, err)
 	for _, path := range slices.DeleteFunc(paths, func(path string) bool { return strings.HasSuffix(path, "_test.go") }) {
@@ -47,8 +55,10 @@ func managerEvents(t *testing.T) (names []string) {
 		require.NoError(t, err)
 		for _, decl := range file.Decls {
 			f, ok := decl.(*ast.FuncDecl)
-			if ok && f.Recv != nil && f.Name.Name == "apply" &&
-				f.Type.Params.NumFields() == 1 && types.ExprString(f.Type.Params.List[0].Type) == "*Manager" {
+			if !ok || f.Recv == nil || f.Name.Name != method.Name {
+				continue
+			}
+			if f.Type.Params.NumFields() == method.Type.NumIn() && types.ExprString(f.Type.Params.List[0].Type) == parameter {
 				names = append(names, types.ExprString(f.Recv.List[0].Type))
 			}
 		}

@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/podworkers"
 )
 
@@ -147,7 +148,7 @@ func (d *scriptedScenario) lostExitEvent() {
 	clear(d.sentEvents)
 	d.node.exit(c, 1, "")
 	d.awaitExitObserved(c, relistPeriod)
-	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sentEvents["RuntimeStatusChanged"] })
+	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sentEvents[eventName[podmanager.RuntimeStatusChanged]()] })
 }
 
 // A container starts and disappears between two relists, so the PLEG sees no change.

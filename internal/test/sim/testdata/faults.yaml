@@ -1,5 +1,5 @@
 # Deliberate bugs in production code, which test the simulator. `make sim-faults` replaces old with new in an overlay of
-# the file, and requires the test to report an invariant violation with its default seeds. The old text must occur
+# the file, and requires the test to report a violation with its default seeds. The old text must occur
 # exactly once. If a fault survives, add a check or a TestDirected case rather than a seed.
 
 - name: sync/batch-skips-flush
