@@ -250,11 +250,12 @@ func (r *rollouts) wasReady(uid types.UID, c *container) bool {
 
 // latestContainer returns the most recently started instance of a container, or nil.
 func (r *rollouts) latestContainer(uid types.UID, name string) *container {
-	runs := r.w.oracle.pod(uid).runsOf(name)
-	if len(runs) == 0 {
-		return nil
+	for _, run := range slices.Backward(r.w.oracle.pod(uid).runs) {
+		if run.c.Name == name && (!run.c.createdExternally || !run.exited) {
+			return run.c
+		}
 	}
-	return runs[len(runs)-1].c
+	return nil
 }
 
 // setOf returns the SidecarSet that injects a container or slot, or nil.

@@ -26,6 +26,7 @@ var (
 
 func TestMain(m *testing.M) {
 	klog.SetLogger(klog.Logger{}) // the production code logs every injected fault
+	debug.SetGCPercent(400)       // the heap is small, so the default would collect all the time
 	m.Run()
 }
 
