@@ -144,6 +144,7 @@ func (a *agent) sendManifests() {
 	for _, key := range sortedByKey(a.w.user.desired) {
 		set.Pods = append(set.Pods, a.w.user.desired[key].pod)
 	}
+	a.w.oracle.onManifestsDelivered()
 	a.w.commands.deliverManifests(&set)
 	changed := append(a.w.storage.deliverManifests(&set), a.w.updates.deliverManifests(&set)...)
 	a.handle(podmanager.SourceUpdated{Set: set, Changed: changed})

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -356,11 +355,13 @@ func (c *chaos) retry() {
 // restart requests an in-place restart without editing the manifest.
 func (c *chaos) restart() {
 	if k := c.randomWorker(); k != nil {
-		c.w.user.tokens++
-		req := pod.RestartRequest{Token: fmt.Sprintf("asked%d", c.w.user.tokens)}
+		var req pod.RestartRequest
+		name := allContainers
 		if list := k.pod().Spec.Containers; len(list) > 0 && c.w.chance(0.5) {
-			req.Containers = []string{pick(c.w, list).Name}
+			name = pick(c.w, list).Name
+			req.Containers = []string{name}
 		}
+		req.Token = c.w.user.newRestartToken(name)
 		c.w.logf("user requests a restart of %s: %v", k.uid, req)
 		k.a.podWorkers.Dispatch(k.uid, podworkers.Update{Restart: &req})
 	}

@@ -3,8 +3,10 @@ package sim
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -49,6 +51,27 @@ func (c *cluster) report(p *corev1.Pod, st *corev1.PodStatus) {
 		}
 	}
 	object.reported = st
+}
+
+// expectDeletions is called when the agent receives the pods. It checks that the deleted ones terminate within the grace
+// period that the API server has for them. A force-deleted pod has none.
+func (c *cluster) expectDeletions() {
+	for _, uid := range c.w.oracle.order {
+		switch p := c.byUID[uid]; {
+		case p == nil: // a local pod
+		case c.pods[p.Name] != p:
+			c.w.oracle.expectTerminated(c.w.oracle.pod(uid), 0, "the API server")
+		case p.DeletionTimestamp != nil:
+			grace := time.Duration(*p.DeletionGracePeriodSeconds) * time.Second
+			c.w.oracle.expectTerminated(c.w.oracle.pod(uid), grace, "the API server")
+		}
+	}
+}
+
+// wantsRunning reports whether the API server has a pod that is neither deleted nor in a terminal phase.
+func (c *cluster) wantsRunning(uid types.UID) bool {
+	p := c.byUID[uid]
+	return c.pods[p.Name] == p && p.DeletionTimestamp == nil && p.Status.Phase == ""
 }
 
 // confirmDeletion checks that the agent removes only a deleted pod from the API server, and only after it has stopped.
@@ -104,6 +127,8 @@ func (p *apiPod) mismatch(running []*container) string {
 		return "does not run its image"
 	case !p.readyFollowsGate():
 		return "has a Ready condition that ignores its readiness gate"
+	case !p.reportKeepsGate():
+		return "is reported with another value of its readiness gate than the API server has"
 	}
 	return ""
 }
@@ -111,4 +136,10 @@ func (p *apiPod) mismatch(running []*container) string {
 func (p *apiPod) readyFollowsGate() bool {
 	open := conditionOf(&p.Status, readinessGate) == corev1.ConditionTrue
 	return p.reported != nil && open == (conditionOf(p.reported, corev1.PodReady) == corev1.ConditionTrue)
+}
+
+// reportKeepsGate complements cluster.report, which accepts the conditions of any version that the worker has.
+func (p *apiPod) reportKeepsGate() bool {
+	reported := conditionOf(p.reported, readinessGate)
+	return reported == "" || reported == conditionOf(&p.Status, readinessGate)
 }

@@ -30,6 +30,13 @@ func withCluster(w *simulation, _ uint64) {
 
 const readinessGate corev1.PodConditionType = "example.com/gate"
 
+// Grace periods in seconds. They differ by more than terminationBound, so that the checks can tell which one applies.
+const (
+	specGrace      = 90
+	deletionGrace  = 60
+	shortenedGrace = 1
+)
+
 var clusterNames = []string{"alpha", "beta"}
 
 // cluster models an API server, its controllers, and the source and reporter of package cluster.
@@ -58,7 +65,7 @@ func (c *cluster) runScenario() {
 		w.chaos.crashKeepingState, w.chaos.reboot, w.chaos.outage, w.chaos.killRandomContainer, w.chaos.killSandbox,
 		c.evict, c.evict, func() { c.setUnavailable(!c.unavailable) },
 	}
-	for _, step := range []func(string){c.replace, c.replace, c.replace, c.delete, c.delete, c.toggleGate, c.setImage, c.toggleLocal} {
+	for _, step := range []func(string){c.replace, c.replace, c.replace, c.delete, c.deleteAndShorten, c.toggleGate, c.setImage, c.toggleLocal} {
 		steps = append(steps, func() { step(pick(w, clusterNames)) })
 	}
 	c.replace(clusterNames[0])
@@ -152,6 +159,7 @@ func (c *cluster) sync(a *agent) {
 	}
 	if c.changed {
 		c.changed = false
+		c.expectDeletions()
 		a.handle(podmanager.SourceUpdated{Set: set})
 	}
 }
@@ -163,6 +171,10 @@ func (c *cluster) replace(name string) {
 	p.Spec.NodeName, p.Spec.ReadinessGates = "node", []corev1.PodReadinessGate{{ConditionType: readinessGate}}
 	if p.oversized {
 		p.Spec.Containers[0].Resources.Requests[corev1.ResourceCPU] = resource.MustParse("2000")
+	}
+	p.Spec.TerminationGracePeriodSeconds = new(int64(specGrace))
+	if c.w.chance(0.5) {
+		p.Spec.Containers[0].Args = []string{"forever!"} // only the end of the grace period stops it
 	}
 	if p.completes {
 		p.Spec.RestartPolicy, p.Spec.Containers[0].Args = corev1.RestartPolicyOnFailure, []string{"10s:0"}
@@ -182,12 +194,19 @@ func (c *cluster) update(name, field string, edit func(*corev1.Pod)) {
 // delete sets the deletion timestamp. A second call shortens the grace period.
 func (c *cluster) delete(name string) {
 	c.update(name, "deletion timestamp", func(p *corev1.Pod) {
-		grace := int64(20)
+		grace := int64(deletionGrace)
 		if p.DeletionTimestamp != nil {
-			grace = 1
+			grace = shortenedGrace
 		}
 		p.DeletionTimestamp, p.DeletionGracePeriodSeconds = new(metav1.NewTime(c.w.wall().Add(time.Duration(grace)*time.Second))), &grace
 	})
+}
+
+// deleteAndShorten deletes a pod twice, with enough time in between for the agent to receive the first deletion.
+func (c *cluster) deleteAndShorten(name string) {
+	c.delete(name)
+	c.w.run(c.w.now + c.w.between(3*time.Second, 10*time.Second))
+	c.delete(name)
 }
 
 func (c *cluster) toggleGate(name string) {
@@ -215,5 +234,6 @@ func (c *cluster) toggleLocal(name string) {
 func (c *cluster) evict() {
 	if p := c.w.evictAny(); p != nil && pod.FromCluster(p) {
 		c.byUID[p.UID].evicted = true
+		c.w.oracle.expectTerminated(c.w.oracle.pod(p.UID), evictionGrace*time.Second, "the eviction manager")
 	}
 }

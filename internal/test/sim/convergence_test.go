@@ -34,9 +34,7 @@ func (w *simulation) checkConverged() {
 			w.violate("INV-22", "%s is desired but has no worker", key)
 			continue
 		}
-		if k.pod().Labels["edit"] != w.user.desired[key].pod.Labels["edit"] {
-			w.violate("INV-22", "the labels of %s were not updated", key)
-		}
+		w.checkMatchesManifest(k, w.user.desired[key].pod)
 		w.checkPodConverged(k)
 	}
 	for _, uid := range sortedKeys(w.agent.workers) {

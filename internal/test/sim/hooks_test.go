@@ -60,9 +60,15 @@ func (t *oracle) checkHookStart(c *container, kind pod.HookKind, running *call) 
 }
 
 // checkHookDeadline checks that a preStop hook does not outlive the grace period, even across agent restarts (INV-26).
-func (t *oracle) checkHookDeadline(id string, within time.Duration) {
+// The worker's own deadline applies only if it is the earlier one.
+func (t *oracle) checkHookDeadline(k *worker, name, id string) {
+	grace := time.Duration(pod.GracePeriod(k.pod())) * time.Second
+	if stop := t.pod(k.uid).stop; stop != nil {
+		grace = max(grace, stop.deadline-t.w.now) // a deletion can override the pod's grace period
+	}
+	recorded := k.rec().Containers[name].PreStop.Until.Until(t.w.timestamp())
 	losses := t.stateLosses
-	t.w.after(within+time.Second, func() {
+	t.w.after(min(grace, recorded)+2*time.Second, func() {
 		if losses != t.stateLosses {
 			return // the deadline was lost with the state file
 		}

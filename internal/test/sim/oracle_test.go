@@ -20,6 +20,8 @@ type oracle struct {
 	order       []types.UID
 	dirty       bool // the runtime state changed since the last check
 	steps       int  // plans checked
+	// delivered holds the user's manifests as the agent last received them, and nil for the removed ones.
+	delivered map[types.NamespacedName]*manifest
 }
 
 // podOracle is the oracle's state for one pod UID.
@@ -29,6 +31,10 @@ type podOracle struct {
 	pod      *corev1.Pod
 	runs     []*run
 	attempts map[string]map[uint32]*agentKnowledge // instances created, by name and attempt
+
+	manifest           *manifest // the user's manifest when its first worker started, if it has one
+	overriddenDeadline simTime   // the latest end of a grace period that the user set for its deletion
+	deleted            bool      // the agent has decided to delete it
 
 	firstSyncAt           simTime // when its first worker started
 	recordLost            bool    // its record was lost
@@ -112,7 +118,9 @@ type backoffModel struct {
 	mayBeLonger bool   // the agent's back-off may be longer
 }
 
-func newOracle(w *simulation) *oracle { return &oracle{w: w, pods: map[types.UID]*podOracle{}} }
+func newOracle(w *simulation) *oracle {
+	return &oracle{w: w, pods: map[types.UID]*podOracle{}, delivered: map[types.NamespacedName]*manifest{}}
+}
 
 func (t *oracle) pod(uid types.UID) *podOracle {
 	p := t.pods[uid]
@@ -130,6 +138,9 @@ func (t *oracle) pod(uid types.UID) *podOracle {
 // onWorkerStart records the start of a pod worker.
 func (t *oracle) onWorkerStart(k *worker) {
 	p := t.pod(k.uid)
+	if p.pod == nil {
+		p.manifest = t.delivered[pod.KeyOf(k.pod())]
+	}
 	p.key, p.pod = pod.KeyOf(k.pod()), k.pod()
 	if stop := k.rec().Stop; stop != nil && p.stop == nil {
 		// The request was committed as the previous agent died.

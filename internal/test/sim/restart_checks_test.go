@@ -7,6 +7,7 @@ import (
 
 // checkRestartRequest checks that a request restarts each container once, and one at a time, even across agent restarts.
 func (t *oracle) checkRestartRequest(k *worker, p *podOracle, a plan.Action, c *container) {
+	t.checkRestartRequested(c, k.rec().Restart.Token)
 	requestKey := k.rec().Restart.Token + " " + c.Name
 	if p.restarted == nil {
 		p.restarted = map[string]string{}

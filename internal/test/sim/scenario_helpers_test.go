@@ -81,7 +81,7 @@ func (w *simulation) evictAny() *corev1.Pod {
 		return nil
 	}
 	p := pick(w, w.agent.manager.Evictable())
-	why := podmanager.Eviction{UID: p.UID, Signal: diskSignal, At: w.timestamp(), Message: "the disk is low", GraceSeconds: 1}
+	why := podmanager.Eviction{UID: p.UID, Signal: diskSignal, At: w.timestamp(), Message: "the disk is low", GraceSeconds: evictionGrace}
 	if !w.persistSuspension(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
 		return nil
 	}
@@ -89,7 +89,10 @@ func (w *simulation) evictAny() *corev1.Pod {
 	return p
 }
 
-const diskSignal eviction.Signal = "nodefs.available"
+const (
+	diskSignal    eviction.Signal = "nodefs.available"
+	evictionGrace                 = 1 // seconds
+)
 
 // resumeNextEvicted resumes an evicted pod as the eviction manager does, and returns its name or "".
 func (w *simulation) resumeNextEvicted() string {

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -69,7 +67,7 @@ func newSimulation(seed uint64) *simulation {
 	w.node = &nodeModel{w: w, reservedNames: map[string]string{}, starts: map[string]int{}, presentImages: map[string]bool{}, everPulled: map[string]bool{}}
 	w.disk = &disk{w: w}
 	w.disk.deleteStateFile()
-	w.user = &user{w: w, desired: map[types.NamespacedName]*manifest{}}
+	w.user = newUser(w)
 	w.oracle = newOracle(w)
 	w.chaos = &chaos{w: w}
 	return w

@@ -22,6 +22,7 @@ func (u *user) toggleStop(p *corev1.Pod) {
 		p.Annotations = map[string]string{}
 	}
 	p.Annotations[pod.StoppedAnnotation] = pod.StoppedTrue
+	u.everStopped[pod.KeyOf(p)] = true
 }
 
 // onSuspendRequest records a suspend or resume request, and schedules a check that a suspended pod has stopped.
@@ -36,6 +37,7 @@ func (t *oracle) onSuspendRequest(k *worker, suspended bool) {
 		}
 		return
 	}
+	t.checkSuspensionRequested(p)
 	seq, grace := p.suspendRequests, time.Duration(pod.GracePeriod(k.pod()))*time.Second
 	began := t.w.now
 	t.w.after(grace+suspendBound, func() {

@@ -217,13 +217,19 @@ func (k *updateChecks) checkFailedVersionNotAssigned(p *corev1.Pod) {
 // onStatus checks that a version that never serves is not reported as rolled out.
 func (k *updateChecks) onStatus(list []workload.Progress) {
 	for _, v := range list {
-		if k.workloadOf(v.Key.Name+"-") == nil {
+		s := k.workloadOf(v.Key.Name + "-")
+		if s == nil {
 			continue
 		}
 		k.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
-		first := k.w.agent.manager.Find(types.NamespacedName{Namespace: "default", Name: v.Key.Name + "-0"}).Desired
-		if v.Status.Reason == apps.ReasonAvailable && !k.node.backupRestored && neverServes(imageOf(&first.Spec)) {
-			k.w.violate("INV-32", "%s counts as available with %s", v.Key, imageOf(&first.Spec))
+		if v.Status.Reason != apps.ReasonAvailable || k.node.backupRestored {
+			continue
+		}
+		first := k.w.agent.manager.Find(defaultKey(s.name + "-0")).Desired
+		for _, image := range []string{s.observedImage, imageOf(&first.Spec)} {
+			if neverServes(image) {
+				k.w.violate("INV-32", "%s counts as available with %s", v.Key, image)
+			}
 		}
 	}
 }

@@ -71,6 +71,7 @@ type testWorkload struct {
 	startable bool
 	// minReplicas is the lowest number of replicas in this round, and observedReplicas the number that the agent read last.
 	minReplicas, observedReplicas int
+	observedImage                 string // likewise
 	surgeSkipped                  bool
 }
 
@@ -334,6 +335,7 @@ func (u *updates) deliverManifests(set *objects.Set) []objects.Ref {
 		set.Workloads, set.Objects = append(set.Workloads, apis.DefaultWorkload(workload)), append(set.Objects, data...)
 		if !s.stateful || s.declared.claim == s.name {
 			s.observedReplicas = s.replicas
+			s.observedImage = s.declared.image
 		}
 	}
 	set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("resident"), Spec: plainTemplate("good-resident", 1).Spec})

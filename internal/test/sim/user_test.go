@@ -20,8 +20,19 @@ type user struct {
 	w            *simulation
 	desired      map[types.NamespacedName]*manifest
 	gracePeriods map[types.NamespacedName]int64 // grace period overrides of deletions
+	everStopped  map[types.NamespacedName]bool
+	restarts     map[string]string // the container that each restart request names, by token
 	count        int
-	tokens       int // number of restart requests
+}
+
+// allContainers stands for every container in a restart request.
+const allContainers = "*"
+
+func newUser(w *simulation) *user {
+	return &user{
+		w: w, desired: map[types.NamespacedName]*manifest{}, gracePeriods: map[types.NamespacedName]int64{},
+		everStopped: map[types.NamespacedName]bool{}, restarts: map[string]string{},
+	}
 }
 
 type manifest struct {
@@ -57,9 +68,6 @@ func (u *user) apply(p *corev1.Pod) {
 
 func (u *user) remove(key types.NamespacedName, grace *int64) {
 	delete(u.desired, key)
-	if u.gracePeriods == nil {
-		u.gracePeriods = map[types.NamespacedName]int64{}
-	}
 	text := "its default grace period"
 	if grace != nil {
 		u.gracePeriods[key] = *grace
@@ -104,13 +112,20 @@ func (u *user) edit(key types.NamespacedName) {
 
 // requestRestart requests a restart of all containers or of a random one, which may not be restartable.
 func (u *user) requestRestart(p *corev1.Pod) {
-	u.tokens++
-	names := []string{"*", "*"}
+	names := []string{allContainers, allContainers}
 	visitContainers(&p.Spec, func(c *corev1.Container, _ *string) { names = append(names, c.Name) })
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
 	}
-	p.Annotations[pod.RestartAnnotation] = fmt.Sprintf("t%d %s", u.tokens, pick(u.w, names))
+	name := pick(u.w, names)
+	p.Annotations[pod.RestartAnnotation] = u.newRestartToken(name) + " " + name
+}
+
+// newRestartToken records a request to restart a container, or allContainers.
+func (u *user) newRestartToken(container string) string {
+	token := fmt.Sprintf("t%d", len(u.restarts)+1)
+	u.restarts[token] = container
+	return token
 }
 
 // fixManifests replaces images that cannot be pulled, and resumes stopped pods.

@@ -111,6 +111,7 @@ func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
 	}
 	if req.Delete && !k.deleting {
 		k.deleting, k.deletedAt = true, o.w.now
+		o.w.oracle.checkDeletionRequested(o.w.oracle.pod(k.uid))
 	}
 	if grace, requested := o.w.user.gracePeriods[pod.KeyOf(k.pod())]; requested {
 		req.GraceSeconds = &grace

@@ -269,8 +269,8 @@ func (u *workloads) checkConverged() {
 	for _, k := range u.w.agent.activeWorkers() {
 		if strings.HasPrefix(k.pod().Name, "web-") {
 			running++
-			if image := imageOf(&k.pod().Spec); image != imageOf(&u.web.Spec.Template.Spec) {
-				u.w.violate("INV-22", "%s has %s after everything has settled", k.pod().Name, image)
+			if text := containerMismatch(&k.pod().Spec.Containers[0], &u.web.Spec.Template.Spec.Containers[0]); text != "" {
+				u.w.violate("INV-22", "%s differs from its template after everything has settled: %s", k.pod().Name, text)
 			}
 			u.w.checkPodConverged(k)
 		}

@@ -259,3 +259,27 @@
   old: 'b.killOrphans()'
   new: 'if false { b.killOrphans() }'
   test: TestDirected
+
+- name: request/shortened-grace-ignored
+  file: internal/podmanager/instance.go
+  old: 'c.deleting && c.graceSeconds != nil && *grace >= *c.graceSeconds'
+  new: 'c.deleting'
+  test: TestCluster
+
+- name: request/force-deletion-waits
+  file: internal/podmanager/sources.go
+  old: 'return new(int64)'
+  new: 'return nil'
+  test: TestCluster
+
+- name: request/eviction-grace-ignored
+  file: internal/podmanager/instance.go
+  old: 'GraceSeconds: request.GraceSeconds, '
+  new: ''
+  test: TestCluster
+
+- name: request/stop-annotation-ignored
+  file: internal/podmanager/suspensions.go
+  old: 'key := pod.ScopedKey(p); pod.Stopped(p)'
+  new: 'key := pod.ScopedKey(p); false && pod.Stopped(p)'
+  test: TestSimulator
