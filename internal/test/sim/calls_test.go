@@ -130,6 +130,9 @@ func (c *call) arrived(r request) {
 		latency = w.between(time.Minute, 3*time.Minute)
 	default:
 	}
+	if fault != faultNone {
+		m.delayedUntil = max(m.delayedUntil, w.now+latency)
+	}
 	w.after(latency, func() { c.apply(r) })
 }
 

@@ -96,7 +96,13 @@ func (c *cluster) onStart(x *container) {
 
 // mismatch compares the running containers with the API server and the local manifests.
 func (c *cluster) mismatch() string {
+	if c.w.now < c.w.node.delayedUntil {
+		return "a faulty call has yet to take effect"
+	}
 	for _, x := range c.w.chaos.runningContainers() {
+		if sb := c.w.node.sandbox(x.SandboxID); sb == nil || !sb.Ready {
+			return fmt.Sprintf("%s of %s runs in a dead sandbox", x.ID, x.uid)
+		}
 		if p := c.byUID[x.uid]; p != nil && c.pods[p.Name] != p {
 			return fmt.Sprintf("%s runs although it was removed", p.UID)
 		}

@@ -24,6 +24,8 @@ type nodeModel struct {
 	resizes       int // number of resize requests
 	down          bool
 	calls         []*call
+	// delayedUntil is when the last faulty call takes effect.
+	delayedUntil simTime
 	// registryDownUntil is when the registry becomes reachable.
 	registryDownUntil simTime
 }
