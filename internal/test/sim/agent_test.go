@@ -52,8 +52,6 @@ type agent struct {
 	reports      map[types.UID]podsync.Report
 	lastAddedPod types.UID // the last pod that was new to the state file
 	sidecarSets  []podmanager.SidecarSetView
-	pending      map[types.NamespacedName]string // why pods have no worker
-	descriptions map[types.UID]pod.StatusOverlay
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
@@ -79,9 +77,8 @@ func (w *simulation) startAgent() {
 	}
 	w.agentGeneration++
 	a := &agent{
-		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
-		probes:       map[probeKey]*probeWorker{},
-		descriptions: map[types.UID]pod.StatusOverlay{},
+		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: prePulls{states: map[string]pod.ImageState{}},
+		probes: map[probeKey]*probeWorker{},
 	}
 	w.agent = a
 	w.workloads.agentStarts()
@@ -206,19 +203,6 @@ func (a *agent) listRuntimePods() {
 	}
 	a.runtimeListed = true
 	a.handle(podmanager.RuntimePodsListed{Pods: a.w.node.list(a.w.monotonic())})
-}
-
-// injectionFailed reports whether sidecar injection failed for a pod, which then has no worker or runs its previous
-// version.
-func (a *agent) injectionFailed(key types.NamespacedName) bool {
-	const reason = "InjectionFailed"
-	k := a.activeWorker(key)
-	if k == nil {
-		return a.pending[key] == reason
-	}
-	return slices.ContainsFunc(a.descriptions[k.uid].Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == pod.ConditionUpdatePending && c.Reason == reason
-	})
 }
 
 // activeWorker returns the worker of the non-deleted pod with the given name, or nil.

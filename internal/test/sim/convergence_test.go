@@ -26,15 +26,16 @@ const (
 // checkConverged checks that every pod has reached its desired state, despite lost events (INV-22).
 func (w *simulation) checkConverged() {
 	for _, key := range sortedByKey(w.user.desired) {
-		if w.agent.injectionFailed(key) {
-			continue
-		}
 		k := w.agent.activeWorker(key)
 		if k == nil {
 			w.violate("INV-22", "%s is desired but has no worker", key)
 			continue
 		}
-		w.checkMatchesManifest(k, w.user.desired[key].pod)
+		declared := w.user.desired[key].pod
+		if w.rollouts.blocksReplacement(declared) && needsReplacement(k.pod(), declared) {
+			continue // it keeps its old version, which may be broken too
+		}
+		w.checkMatchesManifest(k, declared)
 		w.checkPodConverged(k)
 	}
 	for _, uid := range sortedKeys(w.agent.workers) {

@@ -35,6 +35,7 @@ func TestDirected(t *testing.T) {
 		"LateStatus":         (*scriptedScenario).lateStatus,
 		"FailedInspection":   (*scriptedScenario).failedInspection,
 		"GraceChanges":       (*scriptedScenario).graceChanges,
+		"StopAnnotation":     (*scriptedScenario).stopAnnotation,
 		"DuplicateContainer": (*scriptedScenario).duplicateContainer,
 		"SidecarOrder":       (*scriptedScenario).sidecarOrder,
 		"SidecarSetState":    (*scriptedScenario).sidecarSetState,
@@ -270,6 +271,17 @@ func (d *scriptedScenario) graceChanges() {
 	d.await("INV-5", c.ID+" is killed", terminationBound, func() bool { return !c.alive })
 	d.sleep(time.Minute)
 	d.checkNoLeaks()
+}
+
+// The stop annotation stops a pod. In random runs, a fault usually voids the deadline of oracle.expectStopped.
+func (d *scriptedScenario) stopAnnotation() {
+	d.start("first")
+	d.user.toggleStop(d.manifest)
+	d.apply()
+	d.sleep(10 * time.Minute)
+	d.user.toggleStop(d.manifest)
+	d.apply()
+	d.awaitRunning("first")
 }
 
 // Another client of the runtime starts a second instance of a container.

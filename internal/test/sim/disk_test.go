@@ -64,7 +64,8 @@ func (d *disk) updateSpecs(in pod.Instance) {
 func (d *disk) putSpecs(in pod.Instance, record []byte) {
 	in.Record = pod.Record{}
 	d.pods[string(in.Pod.UID)] = storedPod{specs: encode(in), record: record}
-	d.commitHooks = append(d.commitHooks, commitHook{run: func() { d.w.rollouts.onCommit(in) }})
+	decidedAt := d.w.now
+	d.commitHooks = append(d.commitHooks, commitHook{run: func() { d.w.rollouts.onCommit(in, decidedAt) }})
 	if len(in.Sidecars) > 0 {
 		_ = d.commit()
 	}

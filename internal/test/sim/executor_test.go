@@ -81,17 +81,15 @@ func (s podStore) Delete(uid types.UID) error {
 func (p executorDeps) PullImages(needed map[string]pod.PrePullOptions) { p.a.prepull(needed) }
 
 func (p executorDeps) PutPending(pending *corev1.Pod, why pod.Wait) {
-	p.a.pending[pod.KeyOf(pending)] = why.Reason
 	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)
 	if u := p.w.updates; u != nil {
 		u.checks.checkReplacementPodFits(pending, why)
 	}
 }
 
-func (p executorDeps) Describe(uid types.UID, d pod.StatusOverlay) { p.a.descriptions[uid] = d }
-
 func (p executorDeps) Publish(s podmanager.Status) {
 	p.a.sidecarSets = s.SidecarSets
+	p.w.rollouts.onStatus(s.SidecarSets)
 	p.w.workloads.onStatus(s.Workloads)
 	if u := p.w.updates; u != nil {
 		u.checks.onStatus(s.Workloads)
@@ -100,8 +98,9 @@ func (p executorDeps) Publish(s podmanager.Status) {
 
 func (p executorDeps) RecordEvent(e podmanager.RecordEvent) {
 	p.w.logf("%s: %s: %s", cmp.Or(string(e.Object.UID), e.Object.Name), e.Reason, e.Message)
+	p.w.rollouts.onEvent(e)
 	if u := p.w.updates; u != nil && e.Reason == "SurgeSkipped" {
-		u.app.surgeSkipped = true
+		u.checks.onSurgeSkipped(u.app)
 	}
 }
 
@@ -129,6 +128,7 @@ func (executorDeps) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return r
 func (executorDeps) ClaimPorts(*corev1.Pod)                           {}
 func (executorDeps) SetSuspended(string)                              {}
 func (executorDeps) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
+func (executorDeps) Describe(types.UID, pod.StatusOverlay)            {}
 func (executorDeps) DropPending(pod.ObjectKey)                        {}
 func (executorDeps) Forget(types.UID)                                 {}
 func (executorDeps) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}

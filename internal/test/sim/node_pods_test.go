@@ -128,7 +128,7 @@ func (m *nodeModel) pullImage(s *callScope, uid types.UID, image string, reply f
 	m.issue(s, request{
 		op: "pull image " + image, uid: uid, timeout: 10 * time.Minute, latency: latency,
 		effect: func(_ *call, finish func(error)) {
-			if strings.HasPrefix(image, "bad") {
+			if strings.HasPrefix(image, "bad") || m.w.rollouts.cannotPull(image) {
 				finish(pod.Errorf(pod.ClassNotFound, "ErrImagePull", "cannot pull image %s: not found", image))
 				return
 			}

@@ -140,6 +140,8 @@ func (m *nodeModel) probe(p *probeWorker, respond func(probes.Result)) {
 			respond(probes.None) // the exec was interrupted
 		case hangs, !c.alive, w.now < c.healthyAt, w.now < c.unhealthyUntil:
 			respond(probes.Failure)
+		case kind == pod.Handover && !w.rollouts.listens(c):
+			respond(probes.Failure)
 		default:
 			respond(probes.Success)
 		}

@@ -139,6 +139,17 @@ func (w *simulation) checkMatchesManifest(k *worker, declared *corev1.Pod) {
 	})
 }
 
+// needsReplacement reports whether a pod differs from its manifest in more than the user's in-place edits.
+func needsReplacement(got, want *corev1.Pod) bool {
+	differs := pod.GracePeriod(got) != pod.GracePeriod(want) || got.Spec.RestartPolicy != want.Spec.RestartPolicy
+	for _, c := range slices.Concat(want.Spec.InitContainers, want.Spec.Containers) {
+		if old, _ := pod.Find(&got.Spec, c.Name); old == nil || !slices.Equal(old.Args, c.Args) {
+			differs = true
+		}
+	}
+	return differs
+}
+
 func manifestMismatch(got, want *corev1.Pod) string {
 	switch {
 	case got.Labels["edit"] != want.Labels["edit"]:

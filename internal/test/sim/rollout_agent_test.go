@@ -5,12 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // pullRetry is the retry interval of a failed pre-pull.
@@ -93,9 +90,4 @@ func (a *agent) sidecarSetStatus(set string) podmanager.SidecarSetView {
 		return a.sidecarSets[i]
 	}
 	return podmanager.SidecarSetView{}
-}
-
-// hasUpdateError reports whether a SidecarSet reports an update error for a pod.
-func (a *agent) hasUpdateError(set string, key types.NamespacedName) bool {
-	return slices.ContainsFunc(a.sidecarSetStatus(set).Pods, func(r sidecarset.PodUpdateStatus) bool { return r.Key == key && r.Error != "" })
 }

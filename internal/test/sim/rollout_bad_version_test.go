@@ -7,7 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // availabilityRecordedAfter is how long a pod must be available before an agent has certainly recorded that. It includes the
@@ -60,7 +59,7 @@ func (r *rollouts) checkBadVersionLimit(p *rolloutPod, s *desiredSet) {
 			replaced++
 		}
 	}
-	if allowed := sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched); replaced > allowed {
+	if allowed := s.maxUnavailable(matched); replaced > allowed {
 		r.w.violate("INV-32", "%s loses a working version of %s: %d of %d pods have one that was never available, but the limit is %d",
 			p.uid, s.name, replaced, matched, allowed)
 	}

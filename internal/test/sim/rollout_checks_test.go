@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync/plan"
@@ -42,8 +41,7 @@ type rolloutPod struct {
 	// racedStartup holds the containers whose upgrade or rollback began before the serving slot was observed running. The
 	// versions that this slot reads at startup are then unpredictable.
 	racedStartup map[string]bool
-	// rolledBack holds the rolled-back revision of each SidecarSet.
-	rolledBack map[string]string
+	histories    map[string]*revisionHistory // by SidecarSet
 	// Whether the pod is available, and since when.
 	available      bool
 	availableSince simTime
@@ -74,11 +72,21 @@ func (r *rollouts) onRecordLost(uid types.UID) {
 
 // recordDelivery records the SidecarSet versions that the agent has received.
 func (r *rollouts) recordDelivery() {
+	r.deliveredTo = r.w.agent
 	for _, s := range r.sets {
 		before := r.delivered[s.name]
-		r.delivered[s.name] = s.clone()
-		if before != nil && before.removed == s.removed && sameContainers(before, s) {
-			continue
+		next := s.clone()
+		r.delivered[s.name] = next
+		if before != nil {
+			next.generation = before.generation
+			if before.removed == s.removed && sameContainers(before, s) {
+				continue
+			}
+		}
+		next.generation++
+		r.changeDeliveredAt = r.w.now
+		if hash := sidecarset.Hash(s.manifest()); r.byHash[hash] == nil {
+			r.byHash[hash] = next
 		}
 		for _, p := range r.pods {
 			delete(p.disruptedBy, s.name) // an update to a superseded version does not count against the budget
@@ -88,12 +96,12 @@ func (r *rollouts) recordDelivery() {
 
 func sameContainers(a, b *desiredSet) bool {
 	return slices.EqualFunc(a.containers, b.containers, func(x, y desiredSidecar) bool {
-		return x.Name == y.Name && x.Image == y.Image && slices.Equal(x.Args, y.Args)
+		return x.Image == y.Image && sameExceptImage(x, y)
 	})
 }
 
-// onCommit checks a newly stored pod against its previous version.
-func (r *rollouts) onCommit(in pod.Instance) {
+// onCommit checks a newly stored pod against its previous version. On a full disk, decidedAt is in the past.
+func (r *rollouts) onCommit(in pod.Instance, decidedAt simTime) {
 	if r == nil {
 		return
 	}
@@ -101,13 +109,18 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	if p == nil {
 		p = &rolloutPod{
 			uid: in.Pod.UID, storedSlots: map[slotSpec]bool{}, versionImages: map[string]map[int64]string{}, maxVersion: map[string]int64{}, disruptedBy: map[string]bool{}, mayLackServingSlot: map[string]bool{}, racedStartup: map[string]bool{},
-			wasAvailable: map[string]bool{}, recordLost: r.w.oracle.pod(in.Pod.UID).recordLost,
+			wasAvailable: map[string]bool{}, histories: map[string]*revisionHistory{}, recordLost: r.w.oracle.pod(in.Pod.UID).recordLost,
 		}
 		r.pods[in.Pod.UID] = p
 	}
 	before, previousSubmitted := p.storedPod, p.submitted
-	r.checkRollback(p, in.Sidecars)
 	p.storedPod, p.submitted = in.Pod, in.Submitted
+	for _, s := range r.sets {
+		r.recordRevision(p, before, s, decidedAt)
+		if before != nil && r.versionOf(before, s) != r.versionOf(p.storedPod, s) {
+			r.sidecarChangedAt = r.w.now
+		}
+	}
 	slots := slotPairs(in.Pod)
 	for sidecar := range p.versionImages {
 		if slots[sidecar] == nil { // the container was removed, so its name may be reused
@@ -128,10 +141,12 @@ func (r *rollouts) onCommit(in pod.Instance) {
 	for _, sidecar := range sortedKeys(slots) {
 		if pair, exists := old[sidecar]; exists {
 			r.checkSlotTransition(p, sidecar, pair, slots[sidecar], old)
+			r.checkServingSlotChange(p, before, pair)
 		}
 	}
 	r.checkOthersUnchanged(p, before, previousSubmitted)
 	for _, s := range r.sets {
+		r.checkRevisionApplied(p, s)
 		r.checkStrategy(p, r.delivered[s.name], before)
 		if r.versionOf(before, s) != r.versionOf(p.storedPod, s) {
 			delete(p.wasAvailable, s.name)
@@ -159,7 +174,10 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec)
 	if b.version > a.version {
 		a, b = b, a // a is the newer one
 	}
-	standby := strings.Split(p.storedPod.Annotations[pod.StandbyAnnotation], ",")
+	standby, serving := a, b // during an upgrade
+	if b.empty {
+		standby, serving = b, a
+	}
 	working := p.storedPod.Annotations[sidecarset.AnnotationWorking]
 	switch {
 	case a.empty:
@@ -168,8 +186,8 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec)
 		r.w.violate("SidecarSets", "%s: the slots of %s have inconsistent versions: %+v", p.uid, sidecar, pair)
 	case !strings.Contains(working, `"`+sidecar+`":"`+a.name+`"`):
 		r.w.violate("SidecarSets", "%s: %s is the working slot of %s, but the annotation is %s", p.uid, a.name, sidecar, working)
-	case slices.Contains(standby, a.name) && slices.Contains(standby, b.name), b.empty && !slices.Contains(standby, b.name):
-		r.w.violate("SidecarSets", "%s: %s has the wrong standby slots: %v", p.uid, sidecar, standby)
+	case isStandby(p.storedPod, serving.name), !isStandby(p.storedPod, standby.name):
+		r.w.violate("SidecarSets", "%s: of the slots of %s, only %s must be on standby: %+v", p.uid, sidecar, standby.name, pair)
 	}
 	for _, f := range pair {
 		if f.empty || p.recordLost {
@@ -184,6 +202,21 @@ func (r *rollouts) checkSlotPair(p *rolloutPod, sidecar string, pair []slotSpec)
 		}
 		p.versionImages[sidecar][f.version] = f.image
 		p.maxVersion[sidecar] = max(p.maxVersion[sidecar], f.version)
+	}
+}
+
+// isStandby reports whether a container is excluded from its pod's readiness, as the slot that does not serve is.
+func isStandby(p *corev1.Pod, name string) bool {
+	return slices.Contains(strings.Split(p.Annotations[pod.StandbyAnnotation], ","), name)
+}
+
+// checkServingSlotChange checks that a slot is ready when it becomes the serving one. That also happens without a reset of
+// the other slot, if that gets a third version at once.
+func (r *rollouts) checkServingSlotChange(p *rolloutPod, before *corev1.Pod, old []slotSpec) {
+	for _, f := range old {
+		if isStandby(before, f.name) && !isStandby(p.storedPod, f.name) {
+			r.checkSlotReady(p, f, 0, "the serving slot changes")
+		}
 	}
 }
 
@@ -212,7 +245,7 @@ func (r *rollouts) checkSlotTransition(p *rolloutPod, sidecar string, old, now [
 			if all[other][1].version > newer.version {
 				newer = all[other][1]
 			}
-			r.checkSlotReady(p, newer, set, now[i].name+" is reset to the placeholder image")
+			r.checkSlotReady(p, newer, set.minReady(), now[i].name+" is reset to the placeholder image")
 		}
 	}
 }
@@ -227,8 +260,8 @@ func (r *rollouts) observedRunning(uid types.UID, f slotSpec) bool {
 	return seen.State == pod.StateRunning
 }
 
-// checkSlotReady checks that a slot has been ready for the SidecarSet's min-ready time, allowing for a stale status.
-func (r *rollouts) checkSlotReady(p *rolloutPod, f slotSpec, set *desiredSet, what string) {
+// checkSlotReady checks that a slot has been ready for minReady, allowing for a stale status.
+func (r *rollouts) checkSlotReady(p *rolloutPod, f slotSpec, minReady time.Duration, what string) {
 	if r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
 		return
 	}
@@ -238,7 +271,7 @@ func (r *rollouts) checkSlotReady(p *rolloutPod, f slotSpec, set *desiredSet, wh
 	if c == nil || c.slot == nil || c.slot.version != f.version && !alreadyServing || !c.slot.everReady || !c.slot.ready && r.w.now-c.slot.readyUntil > maxStatusAge {
 		r.w.violate("SidecarSets", "%s: %s, and %s of the newer version is not ready: %+v", p.uid, what, f.name, c)
 	}
-	if want := set.annotations[kruise.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.readySince < mustDuration(want+"s")-time.Second {
+	if c.slot.ready && r.w.now-c.slot.readySince < minReady-time.Second {
 		r.w.violate("SidecarSets", "%s: %s, but %s has been ready for only %v", p.uid, what, f.name, r.w.now-c.slot.readySince)
 	}
 }
@@ -261,10 +294,8 @@ func (r *rollouts) latestContainer(uid types.UID, name string) *container {
 // setOf returns the SidecarSet that injects a container or slot, or nil.
 func (r *rollouts) setOf(name string) *desiredSet {
 	for _, s := range r.sets {
-		for i := range s.containers {
-			if c := &s.containers[i]; name == c.Name || c.hot && (name == c.Name+"-1" || name == c.Name+"-2") {
-				return s
-			}
+		if s.injects(name) {
+			return s
 		}
 	}
 	return nil

@@ -75,10 +75,8 @@ func (r *rollouts) sandboxReady(c *container) bool {
 
 // updateFinished reports whether a SidecarSet's containers match specs, with no hot upgrade in progress.
 func (r *rollouts) updateFinished(p *rolloutPod, specs *corev1.Pod, s *desiredSet) bool {
-	for _, pair := range slotPairs(specs) {
-		if r.setOf(pair[0].sidecar) == s && !pair[0].empty && !pair[1].empty {
-			return false
-		}
+	if r.hotUpgrading(specs, s) {
+		return false
 	}
 	for _, list := range [][]corev1.Container{specs.Spec.InitContainers, specs.Spec.Containers} {
 		for i := range list {
@@ -97,7 +95,10 @@ func (r *rollouts) updateFinished(p *rolloutPod, specs *corev1.Pod, s *desiredSe
 // appliedTo reports whether a pod spec has the SidecarSet's current images and args (in the newer slot, for hot upgrades),
 // and whether it has any of its containers.
 func (s *desiredSet) appliedTo(p *corev1.Pod) (newest, injected bool) {
-	newest = true
+	for c := range pod.Containers(&p.Spec) {
+		injected = injected || s.injects(c.Name)
+	}
+	newest = !s.hasRemovedContainer(p)
 	slots := slotPairs(p)
 	for i := range s.containers {
 		c := &s.containers[i]
@@ -118,7 +119,6 @@ func (s *desiredSet) appliedTo(p *corev1.Pod) (newest, injected bool) {
 			newest = false
 			continue
 		}
-		injected = true
 		newest = newest && spec.Image == c.Image && slices.Equal(spec.Args, c.Args)
 	}
 	return newest, injected
@@ -164,14 +164,15 @@ func (r *rollouts) checkStrategy(p *rolloutPod, s *desiredSet, before *corev1.Po
 		if !newest {
 			old++
 		}
-		if other.disruptedBy[s.name] {
+		// A rolled-back pod keeps its share of the budget, or a bad version would visit every pod in turn.
+		if other.disruptedBy[s.name] || r.rolledBack(other, s) && r.w.oracle.pod(k.uid).stop == nil {
 			unavailable++
 		}
 	}
-	if allowed := sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched); unavailable > max(allowed, 0) {
+	if allowed := s.maxUnavailable(matched); unavailable > allowed {
 		r.w.violate("SidecarSets", "%s is updated by %s: %d of %d pods are unavailable, but maxUnavailable is %d", p.uid, s.name, unavailable, matched, allowed)
 	}
-	if keep := sidecarset.Partition(s.strategy.Partition, matched); old < keep {
+	if keep := s.partition(matched); old < keep {
 		r.w.violate("SidecarSets", "%s is updated by %s: %d of %d pods keep an old version, but the partition is %d", p.uid, s.name, old, matched, keep)
 	}
 }
@@ -189,26 +190,6 @@ func abortsUpgrade(before, now map[string][]slotSpec) bool {
 	return false
 }
 
-// checkRollback checks that a pod is not rolled back from a version with which it has long been ready.
-func (r *rollouts) checkRollback(p *rolloutPod, injections pod.Sidecars) {
-	before := p.rolledBack
-	p.rolledBack = map[string]string{}
-	for _, name := range sortedKeys(injections) {
-		p.rolledBack[name] = injections[name].RolledBackRevision.Name
-		s := r.setByName(name)
-		if injections[name].RolledBackRevision.IsZero() || injections[name].RolledBackRevision.Name == before[name] || p.storedPod == nil || p.stateUnknown() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
-			continue
-		}
-		observedAfter := maxStatusAge
-		if text := s.annotations[kruise.AnnotationMinReady]; text != "" {
-			observedAfter += mustDuration(text + "s")
-		}
-		if p.available && r.w.now-p.availableSince > observedAfter && r.updateFinished(p, p.storedPod, s) && r.w.now-r.lastStart(p, s) > observedAfter {
-			r.w.violate("SidecarSets", "%s is rolled back from version %s although it was ready", p.uid, injections[name].RolledBackRevision)
-		}
-	}
-}
-
 // lastStart returns the latest start time of a SidecarSet's containers in a pod.
 func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at simTime) {
 	for _, run := range r.w.oracle.pod(p.uid).runs {
@@ -219,12 +200,6 @@ func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at simTime) {
 	return at
 }
 
-// rolledBack reports whether a pod was rolled back from the SidecarSet's newest revision.
-func (r *rollouts) rolledBack(p *rolloutPod, s *desiredSet) bool {
-	latest, _ := r.w.agent.sidecarSetStatus(s.name).Revisions.Latest()
-	return p.rolledBack[s.name] == latest.Name
-}
-
 // checkConverged checks that every pod has the desired sidecars, unless its update is legitimately blocked.
 func (r *rollouts) checkConverged() {
 	if r == nil {
@@ -232,11 +207,11 @@ func (r *rollouts) checkConverged() {
 	}
 	for _, key := range sortedByKey(r.w.user.desired) {
 		k := r.w.agent.activeWorker(key)
-		if k == nil || r.w.agent.injectionFailed(key) {
+		if k == nil {
 			continue
 		}
 		p, t := r.pods[k.uid], r.w.oracle.pod(k.uid)
-		if k.rec().Phase != pod.PhaseSyncing || t.suspended || t.hasExternalContainers || p.stateUnknown() || r.initializing(k) {
+		if k.rec().Phase != pod.PhaseSyncing || t.hasExternalContainers || p.stateUnknown() || r.initializing(k) {
 			continue
 		}
 		for _, s := range r.sets {
@@ -266,35 +241,58 @@ func (r *rollouts) initializing(k *worker) bool {
 
 func (r *rollouts) checkPodConverged(k *worker, p *rolloutPod, s *desiredSet) {
 	newest, injected := s.appliedTo(p.storedPod)
-	// Some pods cannot be updated in place.
-	blocked := r.w.agent.hasUpdateError(s.name, pod.KeyOf(k.pod()))
-	expectUpdate := r.manifestsFixed && s.matches(p.storedPod) && !blocked && !r.budgetExhausted(p, s)
+	selected := s.matches(r.w.user.desired[pod.KeyOf(k.pod())].pod)
+	expectUpdate := r.manifestsFixed && selected && !r.budgetExhausted(p, s)
 	if !injected {
-		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject {
+		if expectUpdate && s.annotations[kruise.AnnotationExistingPods] == kruise.PodsInject && !isGuaranteed(p.storedPod) {
 			r.w.violate("SidecarSets", "%s matches SidecarSet %s but was not injected", k.uid, s.name)
 		}
 		return
 	}
-	for i := range s.containers {
-		if s.containers[i].hot {
-			r.checkServing(k, p, s, s.containers[i].Name)
+	for _, sidecar := range sortedKeys(slotPairs(p.storedPod)) {
+		if s.injects(sidecar) {
+			r.checkServing(k, p, s, sidecar)
 		}
 	}
-	if expectUpdate && !newest && !s.differsOutsideUpdateScope(p) && !r.rolledBack(p, s) {
-		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describePod(p.storedPod))
+	if !r.manifestsFixed || !selected || r.rolledBack(p, s) {
+		return
 	}
+	switch current := p.history(s.name).current; {
+	case current != nil && s.changesImmutableFields(current):
+		r.checkFinalStatus(p, s, sidecarset.StateNotUpgradable)
+	case !newest && expectUpdate:
+		r.w.violate("SidecarSets", "%s was not updated to the newest version of SidecarSet %s: %s", k.uid, s.name, describePod(p.storedPod))
+	case newest && p.available && r.w.now-p.availableSince > availabilityRecordedAfter:
+		if !r.updateFinished(p, p.storedPod, s) {
+			r.w.violate("SidecarSets", "%s does not run the newest version of SidecarSet %s", k.uid, s.name)
+		}
+		r.checkFinalStatus(p, s, sidecarset.StateUpdated)
+	}
+}
+
+// isGuaranteed reports whether every container of a pod has limits. A sidecar without any would change the QoS class of
+// such a pod, which is refused while it runs.
+func isGuaranteed(p *corev1.Pod) bool {
+	unlimited := func(c corev1.Container) bool { return len(c.Resources.Limits) == 0 }
+	return !slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), unlimited)
+}
+
+// blocksReplacement reports whether a new pod would get a sidecar whose image cannot be pulled. A running pod then keeps its
+// old version (INV-38).
+func (r *rollouts) blocksReplacement(p *corev1.Pod) bool {
+	unpullable := func(c desiredSidecar) bool { return strings.HasPrefix(c.Image, "bad") }
+	blocks := func(s *desiredSet) bool { return s.matches(p) && slices.ContainsFunc(s.containers, unpullable) }
+	return r != nil && slices.ContainsFunc(r.sets, blocks)
 }
 
 // checkServing checks that one slot is serving and the other is empty.
 func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar string) {
-	pair, exists := slotPairs(p.storedPod)[sidecar]
-	if !exists {
-		return
-	}
-	if s.matches(p.storedPod) && r.hasBrokenSidecar(p, s) {
-		return // the upgrade is stuck until the next version, which the caller checks
-	}
+	pair := slotPairs(p.storedPod)[sidecar]
 	if pair[0].empty == pair[1].empty {
+		holds := s.matches(p.storedPod) && s.annotations[kruise.AnnotationOnFailure] != kruise.FailRollback
+		if holds && r.hotUpgradeCannotSucceed(p, s) {
+			return // until the next version, which the caller checks
+		}
 		r.w.violate("SidecarSets", "%s: a hot upgrade of %s does not complete: %+v", k.uid, sidecar, pair)
 	}
 	f := pair[0]
@@ -302,14 +300,18 @@ func (r *rollouts) checkServing(k *worker, p *rolloutPod, s *desiredSet, sidecar
 		f = pair[1]
 	}
 	c := r.latestContainer(k.uid, f.name)
-	if !p.mayLackServingSlot[sidecar] && c != nil && c.alive && !neverReady(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
+	if !p.mayLackServingSlot[sidecar] && c != nil && c.alive && !isBrokenImage(c.Image) && c.slot != nil && !c.slot.serving && r.w.now-c.run.startedAt > time.Minute {
 		r.w.violate("SidecarSets", "%s: no slot of %s is serving: %s started with versions %d/%d", k.uid, sidecar, c.ID, c.slot.version, c.slot.altVersion)
 	}
 }
 
-// hasBrokenSidecar reports whether the SidecarSet has injected a container with a broken image.
-func (r *rollouts) hasBrokenSidecar(p *rolloutPod, s *desiredSet) bool {
-	return slices.ContainsFunc(p.storedPod.Spec.Containers, func(c corev1.Container) bool { return r.setOf(c.Name) == s && r.isBrokenSidecar(&c) })
+// hotUpgradeCannotSucceed reports whether one of the SidecarSet's new slots is broken, or waits for the serial update of a
+// broken container. All its slots switch together.
+func (r *rollouts) hotUpgradeCannotSucceed(p *rolloutPod, s *desiredSet) bool {
+	return slices.ContainsFunc(p.storedPod.Spec.Containers, func(c corev1.Container) bool {
+		awaited := isStandby(p.storedPod, c.Name) || pod.UpdatesSerially(p.storedPod)
+		return awaited && s.injects(c.Name) && isBrokenImage(c.Image)
+	})
 }
 
 // sidecarCompleted reports whether one of the SidecarSet's containers has exited and will not restart, so it cannot be upgraded.
@@ -319,21 +321,6 @@ func (r *rollouts) sidecarCompleted(k *worker, s *desiredSet) bool {
 		return r.setOf(c.Name) == s && record.Running == "" && record.Exit != nil && record.Replacing != record.Exit.ContainerID &&
 			!pod.ShouldRestart(&k.pod().Spec, &c, record.Exit.ExitCode)
 	})
-}
-
-// differsOutsideUpdateScope reports whether the pod's sidecar args differ from the SidecarSet's, whose update scope covers only images.
-func (s *desiredSet) differsOutsideUpdateScope(p *rolloutPod) bool {
-	if s.annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
-		return false
-	}
-	for i := range s.containers {
-		for _, name := range []string{s.containers[i].Name, s.containers[i].Name + "-1", s.containers[i].Name + "-2"} {
-			if c, _ := pod.Find(&p.storedPod.Spec, name); c != nil && !slices.Equal(c.Args, s.containers[i].Args) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // budgetExhausted reports whether other pods have used up maxUnavailable.
@@ -348,13 +335,13 @@ func (r *rollouts) budgetExhausted(p *rolloutPod, s *desiredSet) bool {
 			unavailable++
 		}
 	}
-	return unavailable >= sidecarset.MaxUnavailable(s.strategy.MaxUnavailable, matched)
+	return unavailable >= s.maxUnavailable(matched)
 }
 
 // isBrokenSidecar reports whether an injected container's image can never be pulled or become ready. Whether the pod should
 // have that version is checked separately.
 func (r *rollouts) isBrokenSidecar(c *corev1.Container) bool {
-	return r != nil && r.setOf(c.Name) != nil && (neverReady(c.Image) || strings.HasPrefix(c.Image, "bad"))
+	return r != nil && r.setOf(c.Name) != nil && isBrokenImage(c.Image)
 }
 
 // blockedByBrokenSidecar reports whether a broken injected container blocks the pod's initialization or its serial in-place updates.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,9 +59,14 @@ func slotSpecOf(p *corev1.Pod, c *corev1.Container) (slotSpec, bool) {
 	own, isSlot := annotationEnv(p, c, "SIDECARSET_VERSION")
 	other, _ := annotationEnv(p, c, "SIDECARSET_VERSION_ALT")
 	return slotSpec{
-		name: c.Name, sidecar: strings.TrimSuffix(strings.TrimSuffix(c.Name, "-1"), "-2"), image: c.Image, version: own, altVersion: other,
+		name: c.Name, sidecar: sidecarName(c.Name), image: c.Image, version: own, altVersion: other,
 		empty: c.Image == emptyImage, hash: pod.ContainerHash(c),
 	}, isSlot
+}
+
+// sidecarName returns the name that a container or slot has in its SidecarSet.
+func sidecarName(container string) string {
+	return strings.TrimSuffix(strings.TrimSuffix(container, "-1"), "-2")
 }
 
 // annotationEnv resolves an integer environment variable that refers to an annotation.
@@ -87,7 +93,7 @@ func (r *rollouts) onStart(c *container) {
 		return
 	}
 	generation := c.generation
-	r.w.failIfBroken(c)
+	r.applyImageFaults(c)
 	s := c.slot
 	if s == nil || s.empty {
 		return
@@ -99,6 +105,9 @@ func (r *rollouts) onStart(c *container) {
 		return // a restarted old slot stays idle
 	}
 	at := c.healthyAt
+	if c.spec.ReadinessProbe == nil {
+		at = r.w.now // it is ready at once, so it must take over at once
+	}
 	c.healthyAt = never
 	r.w.at(at, func() {
 		if c.generation == generation {
@@ -139,12 +148,20 @@ func (r *rollouts) takeOver(c *container, until simTime) {
 	r.w.logf("  %s (%s of %s) serves", c.ID, c.Name, c.uid)
 }
 
+// listens reports whether a slot or its peer owns the listener. Either answers the probe that verifies a handover.
+func (r *rollouts) listens(c *container) bool {
+	return slices.ContainsFunc(r.w.oracle.runningContainers(c.uid), func(x *container) bool {
+		return x.slot != nil && x.slot.sidecar == sidecarName(c.Name) && x.slot.serving
+	})
+}
+
 func (r *rollouts) onExit(c *container) {
 	if s := c.slot; s != nil {
 		if s.ready {
 			s.readyUntil = r.w.now
 		}
 		s.serving, s.ready = false, false
+		r.failDependentPeer(c)
 	}
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -21,6 +22,9 @@ import (
 // emptyImage is the image of an idle hot-upgrade slot.
 const emptyImage = "empty"
 
+// drainedLabel marks the pods that pass an update strategy's selector and the update gates.
+const drainedLabel = "drained"
+
 // rollouts models a user who edits SidecarSets at random times. The manifests survive all faults. It has its own random
 // source, so that it does not affect simulations without SidecarSets.
 type rollouts struct {
@@ -29,10 +33,17 @@ type rollouts struct {
 	sets   []*desiredSet
 	labels map[types.NamespacedName]map[string]string
 
-	// The real state of the pods, and the last delivered manifests.
-	pods           map[types.UID]*rolloutPod
-	delivered      map[string]*desiredSet
 	manifestsFixed bool // every SidecarSet now has a working version and an unrestricted rollout
+	// The ends of temporary faults, by image.
+	unpullableUntil, unreadyUntil map[string]simTime
+
+	delivered         map[string]*desiredSet // the last delivered manifests, by name
+	byHash            map[string]*desiredSet // all delivered manifests, by the hash in the annotations of pods
+	deliveredTo       *agent
+	changeDeliveredAt simTime
+
+	pods             map[types.UID]*rolloutPod // the real state of the pods
+	sidecarChangedAt simTime                   // in any pod
 }
 
 // desiredSet is the desired state of a SidecarSet.
@@ -42,6 +53,10 @@ type desiredSet struct {
 	containers  []desiredSidecar
 	strategy    kruise.UpdateStrategy
 	annotations map[string]string
+
+	removedContainers []string
+	// generation counts the delivered changes of the containers. Only rollouts.delivered has it.
+	generation int
 }
 
 // desiredSidecar is a SidecarSet container. Its image name determines whether it can be pulled and becomes ready.
@@ -61,6 +76,7 @@ func newRollouts(w *simulation, seed uint64) *rollouts {
 	r := &rollouts{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2011)), //nolint:gosec // a simulation must be reproducible
 		labels: map[types.NamespacedName]map[string]string{}, pods: map[types.UID]*rolloutPod{}, delivered: map[string]*desiredSet{},
+		byHash: map[string]*desiredSet{}, unpullableUntil: map[string]simTime{}, unreadyUntil: map[string]simTime{},
 	}
 	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: oneOf(r,
 		[]desiredSidecar{r.hotUpgradeSidecar("mesh")},
@@ -84,11 +100,13 @@ func oneOf[T any](r *rollouts, list ...T) T { return list[r.rng.IntN(len(list))]
 
 func (r *rollouts) chance(p float64) bool { return r.rng.Float64() < p }
 
-// hotUpgradeSidecar returns a hot upgrade container. Without its probe, it would be ready before it took over.
+// hotUpgradeSidecar returns a hot upgrade container, usually with a probe.
 func (r *rollouts) hotUpgradeSidecar(name string) desiredSidecar {
 	c := r.coldUpgradeSidecar(name)
 	c.hot = true
-	c.ReadinessProbe = r.probe()
+	if r.chance(0.7) {
+		c.ReadinessProbe = r.probe()
+	}
 	return c
 }
 
@@ -138,11 +156,12 @@ func (r *rollouts) start() {
 	})
 }
 
-// edit changes one set, or the labels of one pod.
+// edit changes one set or the labels of one pod, or breaks an image.
 func (r *rollouts) edit(s *desiredSet) {
-	switch n := r.rng.IntN(20); {
+	switch n := r.rng.IntN(25); {
 	case s.removed && n < 10:
 		s.removed = false
+		r.maybeChangeUpgradeType(s)
 		r.pickImages(s)
 	case n < 11:
 		r.pickImages(s)
@@ -155,10 +174,33 @@ func (r *rollouts) edit(s *desiredSet) {
 		r.pickAnnotations(s)
 	case n < 19:
 		s.removed = true
-	default:
+	case n < 20:
+		r.removeContainer(s)
+	case n < 22:
 		r.relabel()
+	default:
+		r.breakImage()
+		r.pickImages(s)
 	}
 	r.apply(s)
+}
+
+// maybeChangeUpgradeType switches a container between hot and cold upgrades. That is refused unless the agent has seen and
+// stored the deletion of the set.
+func (r *rollouts) maybeChangeUpgradeType(s *desiredSet) {
+	stored := slices.ContainsFunc(r.w.disk.sidecarSets, func(set *kruise.SidecarSet) bool { return set.Name == s.name })
+	delivered := r.delivered[s.name]
+	if c := &s.containers[0]; !stored && delivered != nil && delivered.removed && !c.native && r.chance(0.3) {
+		c.hot = !c.hot
+	}
+}
+
+func (r *rollouts) removeContainer(s *desiredSet) {
+	if len(s.containers) > 1 {
+		i := r.rng.IntN(len(s.containers))
+		s.removedContainers = append(s.removedContainers, s.containers[i].Name)
+		s.containers = slices.Delete(s.containers, i, i+1)
+	}
 }
 
 func (r *rollouts) apply(s *desiredSet) {
@@ -170,7 +212,7 @@ func (r *rollouts) apply(s *desiredSet) {
 func (r *rollouts) pickImages(s *desiredSet) {
 	for i := range s.containers {
 		if r.chance(0.7) {
-			s.containers[i].Image = oneOf(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "unready-7")
+			s.containers[i].Image = oneOf(r, "good-1", "good-1", "good-2", "good-2", "good-3", "slow-4", "bad-5", "crash-6", "unready-7", "deaf-8")
 		}
 	}
 }
@@ -183,6 +225,7 @@ func (r *rollouts) pickStrategy(s *desiredSet) {
 		kruise.UpdateStrategy{Partition: new(intstr.FromInt32(1))},
 		kruise.UpdateStrategy{Partition: new(intstr.FromString("50%"))},
 		kruise.UpdateStrategy{Paused: true},
+		kruise.UpdateStrategy{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{drainedLabel: "yes"}}},
 		kruise.UpdateStrategy{Type: kruise.NotUpdate},
 	)
 }
@@ -201,6 +244,9 @@ func (r *rollouts) pickAnnotations(s *desiredSet) {
 		if r.chance(0.3) {
 			s.annotations[n.key] = n.value
 		}
+	}
+	if r.chance(0.15) {
+		s.annotations[oneOf(r, kruise.AnnotationPreGate, kruise.AnnotationPostGate)] = drainedLabel + "=yes"
 	}
 	if slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return c.native }) {
 		s.annotations[kruise.AnnotationUpdateScope] = kruise.ScopeContainer
@@ -225,7 +271,7 @@ func (r *rollouts) label(p *corev1.Pod) {
 	}
 	key := pod.KeyOf(p)
 	if r.labels[key] == nil {
-		r.labels[key] = map[string]string{"app": "none", "team": "none"}
+		r.labels[key] = map[string]string{"app": "none", "team": "none", drainedLabel: oneOf(r, "yes", "no")}
 		if r.chance(0.9) {
 			r.labels[key]["app"] = "yes"
 		}
@@ -250,7 +296,14 @@ func (r *rollouts) podNames() []string {
 
 // makeLongRunning makes most pods long-running, so that there is something to upgrade.
 func (r *rollouts) makeLongRunning(p *corev1.Pod) *corev1.Pod {
-	if r == nil || r.chance(0.15) {
+	if r == nil {
+		return p
+	}
+	if r.chance(0.15) {
+		if p.Spec.RestartPolicy == corev1.RestartPolicyNever {
+			// Injection validates the pod, and rejects a resize policy that restarts.
+			visitContainers(&p.Spec, func(c *corev1.Container, _ *string) { c.ResizePolicy = nil })
+		}
 		return p
 	}
 	p.Spec.RestartPolicy, p.Spec.ActiveDeadlineSeconds = corev1.RestartPolicyAlways, nil
@@ -269,23 +322,28 @@ func (r *rollouts) makeLongRunning(p *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// fixManifests gives all SidecarSets working images, so that they can converge. In most runs it also resets their strategies,
-// so that every pod is updated.
+// fixManifests ends the image faults. In most runs it gives all SidecarSets a working version and resets their strategies,
+// so that every pod is updated. Otherwise the rollouts must come to rest with their strategies, and some with broken images.
 func (r *rollouts) fixManifests() {
 	if r == nil {
 		return
 	}
-	r.manifestsFixed = r.chance(0.75)
+	clear(r.unpullableUntil)
+	clear(r.unreadyUntil)
+	r.manifestsFixed = r.chance(0.6)
+	keepsBrokenImages := r.chance(0.6)
 	for _, s := range r.sets {
 		for i := range s.containers {
 			if c := &s.containers[i]; r.manifestsFixed {
 				c.Image = "good-9"
-			} else if !strings.HasPrefix(c.Image, "good") {
+			} else if !keepsBrokenImages && !strings.HasPrefix(c.Image, "good") {
 				c.Image = "good-8"
 			}
 		}
 		if r.manifestsFixed {
 			s.removed, s.strategy = s.removed && r.chance(0.5), kruise.UpdateStrategy{}
+			delete(s.annotations, kruise.AnnotationPreGate)
+			delete(s.annotations, kruise.AnnotationPostGate)
 			if r.chance(0.5) {
 				s.strategy.MaxUnavailable = new(intstr.FromString("100%"))
 			}
@@ -324,6 +382,41 @@ func (s *desiredSet) manifest() *kruise.SidecarSet {
 	return kruise.WithDefaults(set)
 }
 
+// injects reports whether a container or slot of a pod belongs to the set, in any of its versions.
+func (s *desiredSet) injects(container string) bool {
+	name := sidecarName(container)
+	return slices.Contains(s.removedContainers, name) || slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return c.Name == name })
+}
+
+// maxUnavailable returns how many of n pods the rollout may make unavailable.
+func (s *desiredSet) maxUnavailable(n int) int {
+	if s.strategy.MaxUnavailable == nil {
+		return 1
+	}
+	return scaled(s.strategy.MaxUnavailable, n)
+}
+
+func (s *desiredSet) minReady() time.Duration {
+	return mustDuration(cmp.Or(s.annotations[kruise.AnnotationMinReady], "0") + "s")
+}
+
+// partition returns how many of n pods must keep an old version.
+func (s *desiredSet) partition(n int) int {
+	if s.strategy.Partition == nil {
+		return 0
+	}
+	return scaled(s.strategy.Partition, n)
+}
+
+// scaled resolves a number, or a percentage of n that is rounded up.
+func scaled(v *intstr.IntOrString, n int) int {
+	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, true)
+	if err != nil {
+		panic(err)
+	}
+	return out
+}
+
 func (s *desiredSet) clone() *desiredSet {
 	out := *s
 	out.containers, out.annotations = slices.Clone(s.containers), maps.Clone(s.annotations)
@@ -332,10 +425,10 @@ func (s *desiredSet) clone() *desiredSet {
 
 // String returns a one-line summary.
 func (s *desiredSet) String() string {
-	if s.removed {
-		return "deleted"
-	}
 	var b strings.Builder
+	if s.removed {
+		b.WriteString("deleted: ")
+	}
 	for _, c := range s.containers {
 		kind := ""
 		if c.hot {
@@ -349,6 +442,9 @@ func (s *desiredSet) String() string {
 	}
 	if u.Partition != nil {
 		b.WriteString("partition=" + u.Partition.String() + " ")
+	}
+	if u.Selector != nil {
+		b.WriteString("selector ")
 	}
 	if u.Paused {
 		b.WriteString("paused ")

@@ -122,6 +122,7 @@ func (w *simulation) runScenario() {
 	w.run(w.between(3*time.Minute, 25*time.Minute))
 	w.chaos.stop()
 	w.run(w.now + convergenceBound)
+	w.rollouts.awaitQuiet()
 	w.checkConverged()
 	w.csi.checkConverged()
 	w.workloads.remove()

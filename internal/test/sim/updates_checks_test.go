@@ -50,6 +50,14 @@ func (s *testWorkload) effectiveMaxUnavailable() int {
 	return s.maxUnavailable
 }
 
+// onSurgeSkipped accepts the agent's reason to exceed maxUnavailable only if the user's manifests allow for it.
+func (k *updateChecks) onSurgeSkipped(s *testWorkload) {
+	if !s.writesToVolume && !k.nodeMayBeFull && !k.node.backupRestored {
+		k.w.violate("INV-39", "%s is updated without a surge pod, although the node has room for one", s.name)
+	}
+	s.surgeSkipped = true
+}
+
 func (k *updateChecks) serves(c *container) bool {
 	return c.alive && !neverServes(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.healthyAt, c.unhealthyUntil))
 }

@@ -82,8 +82,10 @@ type updates struct {
 	checks               *updateChecks
 	app, db              *testWorkload
 	competingPodMilliCPU int64 // 0 for no neighbor
-	edits                int
-	removed              bool
+	// nodeMayBeFull is set if this round had a neighbor or a larger version, so that a surge pod may not fit.
+	nodeMayBeFull bool
+	edits         int
+	removed       bool
 }
 
 func newUpdates(w *simulation, root string) *updates {
@@ -133,6 +135,7 @@ func (u *updates) runRound() {
 	w := u.w
 	u.checks.checkAllServing()
 	u.node.backupRestored = false
+	u.nodeMayBeFull = u.app.declared.milliCPU > baseMilliCPU
 	for _, s := range u.allWorkloads() {
 		s.lastGood, s.onlyBadVersions, s.minReplicas, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
 	}
@@ -337,6 +340,9 @@ func (u *updates) deliverManifests(set *objects.Set) []objects.Ref {
 			s.observedReplicas = s.replicas
 			s.observedImage = s.declared.image
 		}
+	}
+	if u.competingPodMilliCPU > 0 || u.app.declared.milliCPU > baseMilliCPU || u.db.declared.milliCPU > maxMilliCPU {
+		u.nodeMayBeFull = true
 	}
 	set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("resident"), Spec: plainTemplate("good-resident", 1).Spec})
 	if u.competingPodMilliCPU > 0 {

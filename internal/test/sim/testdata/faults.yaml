@@ -282,4 +282,52 @@
   file: internal/podmanager/suspensions.go
   old: 'key := pod.ScopedKey(p); pod.Stopped(p)'
   new: 'key := pod.ScopedKey(p); false && pod.Stopped(p)'
+  test: TestDirected
+
+- name: request/image-edit-dropped
+  file: internal/podmanager/update.go
+  old: 'if err := m.updateTo(c, e.desired, u.sidecars); err != nil {'
+  new: 'if imagesChanged { return }; if err := m.updateTo(c, e.desired, u.sidecars); err != nil {'
   test: TestSimulator
+
+- name: sidecarset/immutable-fields-updated
+  file: internal/podmanager/sidecarset/immutable.go
+  old: 'HashWithoutImage(current) == HashWithoutImage(next)'
+  new: 'true'
+  test: TestRollouts
+
+- name: sidecarset/not-upgradable-without-time
+  file: internal/podmanager/sidecarset/decide.go
+  old: '= fields, d.Now, true'
+  new: '= fields, pod.Timestamp{}, true'
+  test: TestRollouts
+
+- name: sidecarset/rolled-back-revision-retried
+  file: internal/podmanager/sidecarset/rollback.go
+  old: 'h.injection.RolledBackRevision = revision'
+  new: 'h.injection.RolledBackRevision = ""'
+  test: TestRollouts
+
+- name: sidecarset/failed-slot-not-rolled-back
+  file: internal/podmanager/sidecarset/hot.go
+  old: 'h.options.OnFailure == kruise.FailRollback || '
+  new: ''
+  test: TestRollouts
+
+- name: sidecarset/pre-update-gate-ignored
+  file: internal/podmanager/sidecarset/decide.go
+  old: 'd.options.PreGate == nil ||'
+  new: 'true ||'
+  test: TestRollouts
+
+- name: sidecarset/updated-too-early
+  file: internal/podmanager/sidecarset/pod_status.go
+  old: 'inj.LastReadyRevision == inj.Revision && !hotUpgrading(inj)'
+  new: 'true'
+  test: TestRollouts
+
+- name: sidecarset/idle-slot-not-restarted
+  file: internal/podmanager/sidecarset/handover.go
+  old: '!h.ensureServing(s, state)'
+  new: 'false'
+  test: TestRollouts

@@ -1,0 +1,191 @@
+package sim
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// This file checks which revision of a SidecarSet a pod has. It reads the pod's annotations and events, as a user would.
+
+// revisionHistory is what has happened to the revision of one SidecarSet in one pod.
+type revisionHistory struct {
+	// The manifests of the pod's revision and of the one before. Each is nil if there is none, or if the agent
+	// reconstructed it from running containers.
+	current, previous *desiredSet
+	// rolledBackFrom is the generation of the manifest from which the pod was last rolled back, or 0.
+	rolledBackFrom int
+	// failed is set if an update has failed since the last one began.
+	failed bool
+}
+
+func (p *rolloutPod) history(set string) *revisionHistory {
+	if p.histories[set] == nil {
+		p.histories[set] = &revisionHistory{}
+	}
+	return p.histories[set]
+}
+
+// manifestOf returns the manifest that a pod's annotation names for a SidecarSet, or nil.
+func (r *rollouts) manifestOf(p *corev1.Pod, set string) *desiredSet {
+	text := p.Annotations[sidecarset.AnnotationHash]
+	if text == "" {
+		return nil
+	}
+	var entries map[string]struct{ Hash string }
+	if err := json.Unmarshal([]byte(text), &entries); err != nil {
+		r.w.violate("SidecarSets", "%s has an invalid annotation %s: %v", p.UID, sidecarset.AnnotationHash, err)
+	}
+	return r.byHash[entries[set].Hash]
+}
+
+// agentHasManifests reports whether the running agent already had the last delivered manifests at the given time.
+func (r *rollouts) agentHasManifests(at simTime) bool {
+	return r.deliveredTo == r.w.agent && r.changeDeliveredAt <= at
+}
+
+// recordRevision follows the revision of a SidecarSet in a newly stored pod. The agent decided on it at the given time.
+func (r *rollouts) recordRevision(p *rolloutPod, before *corev1.Pod, s *desiredSet, decidedAt simTime) {
+	h := p.history(s.name)
+	next := r.manifestOf(p.storedPod, s.name)
+	if next == h.current {
+		return
+	}
+	h.previous = h.current
+	h.current = next
+	newest := r.delivered[s.name]
+	if h.previous == nil || !r.agentHasManifests(decidedAt) {
+		return
+	}
+	if _, injected := newest.appliedTo(p.storedPod); !injected {
+		h.rolledBackFrom = 0 // a new injection starts afresh
+		return
+	}
+	if sameContainers(h.previous, newest) {
+		h.rolledBackFrom = newest.generation
+		r.checkRollback(p, before, s)
+	}
+}
+
+// rolledBack reports whether a pod was rolled back from the SidecarSet's newest version.
+func (r *rollouts) rolledBack(p *rolloutPod, s *desiredSet) bool {
+	return p.history(s.name).rolledBackFrom == r.delivered[s.name].generation
+}
+
+// checkRollback checks that a pod is not rolled back from a version with which it has long been ready.
+func (r *rollouts) checkRollback(p *rolloutPod, before *corev1.Pod, s *desiredSet) {
+	if p.stateUnknown() || r.w.oracle.pod(p.uid).faultsUntil >= r.w.now-maxStatusAge {
+		return
+	}
+	observedAfter := maxStatusAge + s.minReady()
+	readySince := max(p.availableSince, r.lastStart(p, s))
+	if p.available && r.w.now-readySince > observedAfter && r.updateFinished(p, before, s) {
+		r.w.violate("SidecarSets", "%s is rolled back from %s although it was ready", p.uid, p.history(s.name).previous)
+	}
+}
+
+// checkRevisionApplied checks that a pod without a hot upgrade in progress has exactly the images of its revision.
+func (r *rollouts) checkRevisionApplied(p *rolloutPod, s *desiredSet) {
+	h := p.history(s.name)
+	if h.current == nil || r.hotUpgrading(p.storedPod, s) {
+		return
+	}
+	// If the rollback fails too, the serving slots remain, although they may belong to different revisions.
+	if applied, _ := h.current.appliedTo(p.storedPod); !applied && !h.failed {
+		r.w.violate("SidecarSets", "%s has the revision %s, but these containers: %s", p.uid, h.current, describePod(p.storedPod))
+	}
+}
+
+// hotUpgrading reports whether both slots of one of a SidecarSet's containers have a real image.
+func (r *rollouts) hotUpgrading(p *corev1.Pod, s *desiredSet) bool {
+	for sidecar, pair := range slotPairs(p) {
+		if s.injects(sidecar) && !pair[0].empty && !pair[1].empty {
+			return true
+		}
+	}
+	return false
+}
+
+// onEvent follows the events that SidecarSets record for pods. They come after the pod is stored.
+func (r *rollouts) onEvent(e podmanager.RecordEvent) {
+	if r == nil || r.pods[e.Object.UID].stateUnknown() {
+		return
+	}
+	p := r.pods[e.Object.UID]
+	for _, s := range r.sets {
+		switch {
+		case e.Reason == "SidecarUpgradeFailed":
+			p.history(s.name).failed = true // the message does not always name the set
+		case e.Reason == "SidecarUpdate" && strings.HasPrefix(e.Message, "SidecarSet "+s.name+" "):
+			r.checkUpdateAllowed(p, r.delivered[s.name])
+		}
+	}
+}
+
+// checkUpdateAllowed checks the start of a pod's update to the newest version.
+func (r *rollouts) checkUpdateAllowed(p *rolloutPod, s *desiredSet) {
+	if r.w.disk.failing || !r.agentHasManifests(r.w.now) {
+		return // the stored pod or the agent's manifest is outdated
+	}
+	h := p.history(s.name)
+	h.failed = false
+	drained := p.storedPod.Labels[drainedLabel] == "yes"
+	switch {
+	case r.rolledBack(p, s):
+		r.w.violate("SidecarSets", "%s is updated again to the version from which it was rolled back: %s", p.uid, s)
+	case !drained && (s.strategy.Selector != nil || s.annotations[kruise.AnnotationPreGate] != ""):
+		r.w.violate("SidecarSets", "%s is updated although SidecarSet %s requires the label %s", p.uid, s.name, drainedLabel)
+	case h.previous != nil && s.changesImmutableFields(h.previous):
+		r.w.violate("SidecarSets", "%s is updated from %s to %s, which changes an immutable field", p.uid, h.previous, s)
+	}
+}
+
+// changesImmutableFields reports whether the SidecarSet's update scope forbids an update from an earlier manifest.
+func (s *desiredSet) changesImmutableFields(from *desiredSet) bool {
+	if s.annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
+		return slices.ContainsFunc(s.containers, func(c desiredSidecar) bool {
+			return slices.ContainsFunc(from.containers, func(old desiredSidecar) bool { return old.Name == c.Name && old.hot != c.hot })
+		})
+	}
+	return !slices.EqualFunc(from.containers, s.containers, sameExceptImage)
+}
+
+// quietPeriod is longer than the default progress deadline, so a rollout that changes nothing for this long is over.
+const quietPeriod = 11 * time.Minute
+
+// awaitQuiet runs until no sidecar has changed for quietPeriod. Each pod may miss its deadline twice: in the update and in the rollback.
+func (r *rollouts) awaitQuiet() {
+	if r == nil {
+		return
+	}
+	deadline := r.w.now + 2*quietPeriod*time.Duration(len(r.podNames()))
+	for r.w.now < r.sidecarChangedAt+quietPeriod {
+		if r.w.now > deadline {
+			r.w.violate("SidecarSets", "the sidecars still change long after the last fault")
+		}
+		r.w.run(r.sidecarChangedAt + quietPeriod)
+	}
+}
+
+// sameExceptImage compares the fields of a sidecar that the user edits, other than the image.
+func sameExceptImage(a, b desiredSidecar) bool {
+	return a.Name == b.Name && a.hot == b.hot && slices.Equal(a.Args, b.Args)
+}
+
+// hasRemovedContainer reports whether a pod still has a container that the user removed from the SidecarSet.
+func (s *desiredSet) hasRemovedContainer(p *corev1.Pod) bool {
+	for c := range pod.Containers(&p.Spec) {
+		if slices.Contains(s.removedContainers, sidecarName(c.Name)) {
+			return true
+		}
+	}
+	return false
+}
