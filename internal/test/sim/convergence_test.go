@@ -32,7 +32,8 @@ func (w *simulation) checkConverged() {
 			continue
 		}
 		declared := w.user.desired[key].pod
-		if w.rollouts.blocksReplacement(declared) && needsReplacement(k.pod(), declared) {
+		adopted := w.oracle.pod(k.uid).recordLost // so its worker may not have the spec that it was created from
+		if w.rollouts.blocksReplacement(declared) && (adopted || needsReplacement(k.pod(), declared)) {
 			continue // it keeps its old version, which may be broken too
 		}
 		w.checkMatchesManifest(k, declared)

@@ -39,6 +39,10 @@ func TestDirected(t *testing.T) {
 		"DuplicateContainer": (*scriptedScenario).duplicateContainer,
 		"SidecarOrder":       (*scriptedScenario).sidecarOrder,
 		"SidecarSetState":    (*scriptedScenario).sidecarSetState,
+		"SiblingSlotFails":   (*scriptedScenario).siblingSlotFails,
+		"RevertToIdleSlot":   (*scriptedScenario).revertToIdleSlot,
+		"SlotNeverListens":   (*scriptedScenario).slotNeverListens,
+		"PreUpdateGate":      (*scriptedScenario).preUpdateGate,
 		"Readiness":          (*scriptedScenario).readiness,
 		"Reboot":             (*scriptedScenario).reboot,
 		"FullNode":           (*scriptedScenario).fullNode,
@@ -66,6 +70,7 @@ func runScripted(t *testing.T, number uint64, script func(*scriptedScenario)) {
 	for _, name := range []string{"first", "second", "third"} {
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
 	}
+	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyAlways
 	d.manifest.Spec.TerminationGracePeriodSeconds = new(int64(300))
 	defer func() {
 		if d.agent != nil {
@@ -311,13 +316,7 @@ func (d *scriptedScenario) sidecarOrder() {
 // An injected pod starts only when its spec is on disk. A SidecarSet update stores its revision and the hot-upgrade
 // slot's version.
 func (d *scriptedScenario) sidecarSetState() {
-	r := newRollouts(d.simulation, firstSeed)
-	mesh := &desiredSet{name: "mesh", label: "app", annotations: map[string]string{}, containers: []desiredSidecar{
-		{Container: corev1.Container{Name: "mesh", Image: "good-1", Args: []string{"forever"}, ReadinessProbe: r.probe()}, hot: true},
-	}}
-	d.rollouts, r.sets = r, []*desiredSet{mesh}
-	r.labels[pod.KeyOf(d.manifest)] = map[string]string{"app": "yes"}
-	r.apply(mesh)
+	mesh := d.declareHotSidecars("mesh")
 	d.sleep(time.Minute)
 
 	d.disk.full = true
@@ -329,8 +328,7 @@ func (d *scriptedScenario) sidecarSetState() {
 	d.disk.full = false
 	d.sleep(time.Minute)
 
-	mesh.containers[0].Image = "good-2"
-	r.apply(mesh)
+	d.setImages(mesh, "good-2")
 	d.sleep(time.Minute)
 	if saved := executor.Recover(d.disk, nil, nil).SidecarSets; len(saved.Revisions) == 0 || saved.HotUpgradeVersion == 0 {
 		d.violate("INV-42", "a hot upgrade stored %d revisions and slot version %d", len(saved.Revisions), saved.HotUpgradeVersion)

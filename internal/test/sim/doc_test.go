@@ -7,14 +7,22 @@
 // The oracle records what really ran. Checks compare it with internal/INVARIANTS.md throughout a run. After the
 // last fault every pod must converge within a bound, and after the last deletion nothing may remain.
 //
+// A check takes its expectation from what the user or the API server requested, not from what the agent reports or tells
+// a worker. Where a check must start from a worker's input, one in requests_test.go compares that with the request.
+//
+// testdata/faults.yaml lists bugs that the checks must detect. Only the command in faults, which `make sim-faults` runs,
+// reads it.
+//
 // A run is the simulation of one seed. Each test simulates one scenario:
 //
 //   - TestSimulator: random pods that are edited, resized and deleted, and log rotation.
-//   - TestInjections, TestRollouts: injected containers, and SidecarSet rollouts.
+//   - TestInjections: injected containers, without a SidecarSet.
+//   - TestRollouts: hot and cold upgrades of SidecarSets, their rollbacks and their status.
 //   - TestWorkloads, TestUpdates: Deployments and Jobs, and failing updates on a small node.
 //   - TestClaims, TestCSI: local claims, and an unreliable CSI driver.
 //   - TestCommands: stops, drains, shutdowns, evictions, restarts and the other commands.
 //   - TestCluster: pods of an API server.
+//   - TestDirected: scripted cases that random runs rarely reach.
 //
 // The sync loop's select statement, the API handlers, the sources, the prober, the evictor and the cluster reporter are
 // modelled. INV-24 and INV-29 are therefore checked on the reporter's input, and not on its patches.

@@ -67,7 +67,7 @@ type desiredSidecar struct {
 }
 
 // TestRollouts injects and updates SidecarSets in running pods, with random edits, broken images, kills and reboots. It
-// checks the slot invariants and the rollout budget after every event. See TestSimulator.
+// checks the slots, the rollout budget, each pod's revision and the published status throughout. See TestSimulator.
 func TestRollouts(t *testing.T) {
 	runSeeds(t, defaultSeeds, withRollouts)
 }

@@ -312,22 +312,28 @@
   file: internal/podmanager/sidecarset/hot.go
   old: 'h.options.OnFailure == kruise.FailRollback || '
   new: ''
-  test: TestRollouts
+  test: TestDirected
 
 - name: sidecarset/pre-update-gate-ignored
   file: internal/podmanager/sidecarset/decide.go
   old: 'd.options.PreGate == nil ||'
   new: 'true ||'
-  test: TestRollouts
+  test: TestDirected
 
 - name: sidecarset/updated-too-early
   file: internal/podmanager/sidecarset/pod_status.go
   old: 'inj.LastReadyRevision == inj.Revision && !hotUpgrading(inj)'
   new: 'true'
-  test: TestRollouts
+  test: TestDirected
 
 - name: sidecarset/idle-slot-not-restarted
   file: internal/podmanager/sidecarset/handover.go
   old: '!h.ensureServing(s, state)'
   new: 'false'
-  test: TestRollouts
+  test: TestDirected
+
+- name: sidecarset/slot-does-not-await-sibling
+  file: internal/podmanager/sidecarset/hot.go
+  old: 'all = false'
+  new: 'all = true'
+  test: TestDirected
