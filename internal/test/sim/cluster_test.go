@@ -234,6 +234,6 @@ func (c *cluster) toggleLocal(name string) {
 func (c *cluster) evict() {
 	if p := c.w.evictAny(); p != nil && pod.FromCluster(p) {
 		c.byUID[p.UID].evicted = true
-		c.w.oracle.expectTerminated(c.w.oracle.pod(p.UID), evictionGrace*time.Second, "the eviction manager")
+		c.w.oracle.expectTerminated(c.w.oracle.pod(p.UID), time.Duration(evictionGrace)*time.Second, "the eviction manager")
 	}
 }

@@ -94,12 +94,6 @@ func (r *rollouts) recordDelivery() {
 	}
 }
 
-func sameContainers(a, b *desiredSet) bool {
-	return slices.EqualFunc(a.containers, b.containers, func(x, y desiredSidecar) bool {
-		return x.Image == y.Image && sameExceptImage(x, y)
-	})
-}
-
 // onCommit checks a newly stored pod against its previous version. On a full disk, decidedAt is in the past.
 func (r *rollouts) onCommit(in pod.Instance, decidedAt simTime) {
 	if r == nil {

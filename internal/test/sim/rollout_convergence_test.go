@@ -200,6 +200,23 @@ func (r *rollouts) lastStart(p *rolloutPod, s *desiredSet) (at simTime) {
 	return at
 }
 
+// quietPeriod is longer than the default progress deadline, so a rollout that changes nothing for this long is over.
+const quietPeriod = 11 * time.Minute
+
+// awaitQuiet runs until no sidecar has changed for quietPeriod. Each pod may miss its deadline twice: in the update and in the rollback.
+func (r *rollouts) awaitQuiet() {
+	if r == nil {
+		return
+	}
+	deadline := r.w.now + 2*quietPeriod*time.Duration(len(r.podNames()))
+	for r.w.now < r.sidecarChangedAt+quietPeriod {
+		if r.w.now > deadline {
+			r.w.violate("SidecarSets", "the sidecars still change long after the last fault")
+		}
+		r.w.run(r.sidecarChangedAt + quietPeriod)
+	}
+}
+
 // checkConverged checks that every pod has the desired sidecars, unless its update is legitimately blocked.
 func (r *rollouts) checkConverged() {
 	if r == nil {

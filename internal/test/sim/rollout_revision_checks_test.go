@@ -2,14 +2,11 @@ package sim
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
@@ -146,46 +143,4 @@ func (r *rollouts) checkUpdateAllowed(p *rolloutPod, s *desiredSet) {
 	case h.previous != nil && s.changesImmutableFields(h.previous):
 		r.w.violate("SidecarSets", "%s is updated from %s to %s, which changes an immutable field", p.uid, h.previous, s)
 	}
-}
-
-// changesImmutableFields reports whether the SidecarSet's update scope forbids an update from an earlier manifest.
-func (s *desiredSet) changesImmutableFields(from *desiredSet) bool {
-	if s.annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
-		return slices.ContainsFunc(s.containers, func(c desiredSidecar) bool {
-			return slices.ContainsFunc(from.containers, func(old desiredSidecar) bool { return old.Name == c.Name && old.hot != c.hot })
-		})
-	}
-	return !slices.EqualFunc(from.containers, s.containers, sameExceptImage)
-}
-
-// quietPeriod is longer than the default progress deadline, so a rollout that changes nothing for this long is over.
-const quietPeriod = 11 * time.Minute
-
-// awaitQuiet runs until no sidecar has changed for quietPeriod. Each pod may miss its deadline twice: in the update and in the rollback.
-func (r *rollouts) awaitQuiet() {
-	if r == nil {
-		return
-	}
-	deadline := r.w.now + 2*quietPeriod*time.Duration(len(r.podNames()))
-	for r.w.now < r.sidecarChangedAt+quietPeriod {
-		if r.w.now > deadline {
-			r.w.violate("SidecarSets", "the sidecars still change long after the last fault")
-		}
-		r.w.run(r.sidecarChangedAt + quietPeriod)
-	}
-}
-
-// sameExceptImage compares the fields of a sidecar that the user edits, other than the image.
-func sameExceptImage(a, b desiredSidecar) bool {
-	return a.Name == b.Name && a.hot == b.hot && slices.Equal(a.Args, b.Args)
-}
-
-// hasRemovedContainer reports whether a pod still has a container that the user removed from the SidecarSet.
-func (s *desiredSet) hasRemovedContainer(p *corev1.Pod) bool {
-	for c := range pod.Containers(&p.Spec) {
-		if slices.Contains(s.removedContainers, sidecarName(c.Name)) {
-			return true
-		}
-	}
-	return false
 }

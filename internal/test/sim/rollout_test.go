@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -44,26 +42,6 @@ type rollouts struct {
 
 	pods             map[types.UID]*rolloutPod // the real state of the pods
 	sidecarChangedAt simTime                   // in any pod
-}
-
-// desiredSet is the desired state of a SidecarSet.
-type desiredSet struct {
-	name, label string
-	removed     bool
-	containers  []desiredSidecar
-	strategy    kruise.UpdateStrategy
-	annotations map[string]string
-
-	removedContainers []string
-	// generation counts the delivered changes of the containers. Only rollouts.delivered has it.
-	generation int
-}
-
-// desiredSidecar is a SidecarSet container. Its image name determines whether it can be pulled and becomes ready.
-type desiredSidecar struct {
-	corev1.Container
-
-	hot, native bool
 }
 
 // TestRollouts injects and updates SidecarSets in running pods, with random edits, broken images, kills and reboots. It
@@ -361,97 +339,4 @@ func (r *rollouts) manifests() []*kruise.SidecarSet {
 		}
 	}
 	return out
-}
-
-func (s *desiredSet) manifest() *kruise.SidecarSet {
-	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.annotations)}}
-	set.Annotations[pod.SourceAnnotation] = objects.FileSource
-	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
-	set.Spec.UpdateStrategy = s.strategy
-	for _, c := range s.containers {
-		one := kruise.Container{Container: *c.DeepCopy()}
-		if c.hot {
-			one.UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: emptyImage}
-		}
-		if c.native {
-			set.Spec.InitContainers = append(set.Spec.InitContainers, one)
-		} else {
-			set.Spec.Containers = append(set.Spec.Containers, one)
-		}
-	}
-	return kruise.WithDefaults(set)
-}
-
-// injects reports whether a container or slot of a pod belongs to the set, in any of its versions.
-func (s *desiredSet) injects(container string) bool {
-	name := sidecarName(container)
-	return slices.Contains(s.removedContainers, name) || slices.ContainsFunc(s.containers, func(c desiredSidecar) bool { return c.Name == name })
-}
-
-// maxUnavailable returns how many of n pods the rollout may make unavailable.
-func (s *desiredSet) maxUnavailable(n int) int {
-	if s.strategy.MaxUnavailable == nil {
-		return 1
-	}
-	return scaled(s.strategy.MaxUnavailable, n)
-}
-
-func (s *desiredSet) minReady() time.Duration {
-	return mustDuration(cmp.Or(s.annotations[kruise.AnnotationMinReady], "0") + "s")
-}
-
-// partition returns how many of n pods must keep an old version.
-func (s *desiredSet) partition(n int) int {
-	if s.strategy.Partition == nil {
-		return 0
-	}
-	return scaled(s.strategy.Partition, n)
-}
-
-// scaled resolves a number, or a percentage of n that is rounded up.
-func scaled(v *intstr.IntOrString, n int) int {
-	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, true)
-	if err != nil {
-		panic(err)
-	}
-	return out
-}
-
-func (s *desiredSet) clone() *desiredSet {
-	out := *s
-	out.containers, out.annotations = slices.Clone(s.containers), maps.Clone(s.annotations)
-	return &out
-}
-
-// String returns a one-line summary.
-func (s *desiredSet) String() string {
-	var b strings.Builder
-	if s.removed {
-		b.WriteString("deleted: ")
-	}
-	for _, c := range s.containers {
-		kind := ""
-		if c.hot {
-			kind = " hot"
-		}
-		b.WriteString(c.Name + "(" + c.Image + " " + strings.Join(c.Args, ",") + kind + ") ")
-	}
-	u := s.strategy
-	if u.MaxUnavailable != nil {
-		b.WriteString("maxUnavailable=" + u.MaxUnavailable.String() + " ")
-	}
-	if u.Partition != nil {
-		b.WriteString("partition=" + u.Partition.String() + " ")
-	}
-	if u.Selector != nil {
-		b.WriteString("selector ")
-	}
-	if u.Paused {
-		b.WriteString("paused ")
-	}
-	b.WriteString(string(u.Type))
-	for _, key := range sortedKeys(s.annotations) {
-		b.WriteString(" " + strings.TrimPrefix(key, "nodelet.dev/") + "=" + s.annotations[key])
-	}
-	return b.String()
 }

@@ -91,7 +91,7 @@ func (w *simulation) evictAny() *corev1.Pod {
 
 const (
 	diskSignal    eviction.Signal = "nodefs.available"
-	evictionGrace                 = 1 // seconds
+	evictionGrace int64           = 1 // seconds
 )
 
 // resumeNextEvicted resumes an evicted pod as the eviction manager does, and returns its name or "".
