@@ -29,43 +29,48 @@
 // A hot-upgrade sidecar has two containers, called slots. [pod.HotState] names their states, and hot_upgrade.go has all
 // transitions. Each state has the prefix Hot in the code. A good upgrade takes this path:
 //
-//	Stable --edit--> Starting --new slot is ready--> Ready --all new slots stayed ready--> Draining
-//	Draining --old container is gone--> Verifying --new one passes its probe alone--> Stable
+//	from                    to                      when
+//	Stable                  Starting                the pod gets a revision that changes the sidecar
+//	Starting                Ready                   the new slot is ready
+//	Ready                   Draining                all new slots have stayed ready for a while
+//	Draining                Verifying               the old container is gone
+//	Verifying               Stable                  the new container passes its probe alone, and stays ready
 //
 // The step from Ready to Draining is the handover. Before it, the old slot keeps running whatever happens to the new one:
 //
-//	state                   event                                            next state
-//	Ready                   the new slot is unready                          StartingAfterTakeover
-//	Starting                the deadline passes, or its third restart        Failed
-//	StartingAfterTakeover   the same, or both slots are down                 FailedAfterTakeover
-//	Starting*, Failed*      the new slot is ready                            Ready
+//	Starting*, Failed*      Ready                   the new slot is ready
+//	Ready                   StartingAfterTakeover   it is unready again
+//	Starting                Failed                  the deadline passes, or the new slot restarts a third time
+//	StartingAfterTakeover   FailedAfterTakeover     the same, or both slots are down
 //
-// The swap from the placeholder is the new slot's first restart, and restarts are only counted while it is unready.
+// The swap from the placeholder is the new slot's first restart, and the count is checked only while the slot is unready.
+//
 // Failed and FailedAfterTakeover last until an edit, unless the pod is rolled back: with on-failure Rollback, when the
 // set no longer manages the pod, or when both slots are down after a takeover. A rollback is an edit to the revision of
 // the serving slots, like a revert by the user. It empties the new slot, and then makes sure that the old one serves:
 //
-//	Starting, Failed        edit to the old revision                         Reverting
-//	Starting, Failed        the same, but the old slot has restarted         RevertingAfterTakeover
-//	*AfterTakeover          edit to the old revision                         RevertingAfterTakeover
-//	RevertingAfterTakeover  the old slot has a network probe, and is ready   ProbingOld
-//	RevertingAfterTakeover  otherwise: restart it                            Reverting
-//	ProbingOld              it passes                                        Stable
-//	ProbingOld              it fails: restart it                             RestartingOld
-//	Reverting               the slots have their final containers            Stable
-//	RestartingOld           the same                                         Stable
+//	Starting, Failed        Reverting               an edit asks for the old revision
+//	Starting, Failed        RevertingAfterTakeover  the same, but the old slot has restarted
+//	*AfterTakeover          RevertingAfterTakeover  an edit asks for the old revision
+//	RevertingAfterTakeover  ProbingOld              the old slot has a network probe, and is ready
+//	RevertingAfterTakeover  Reverting               otherwise: restart it
+//	ProbingOld              Stable                  it passes
+//	ProbingOld              RestartingOld           it fails: restart it
+//	Reverting               Stable                  both slots have their final containers
+//	RestartingOld           Stable                  likewise
 //
 // After the handover, a failure is an outage, so it is always rolled back. The previous revision starts in the new slot:
 //
-//	Draining, Verifying     the new container crashes or fails its probe     Restoring
-//	Verifying               the deadline passes                              Restoring
-//	Restoring               the slots have their final containers            Stable
+//	Draining, Verifying     Restoring               the new container crashes or fails its probe
+//	Verifying               Restoring               the deadline passes
+//	Restoring               Stable                  both slots have their final containers
 //
 // DrainingWithoutFallback is Draining as earlier releases stored it, and leads to Stable without a check. In every
 // state, an edit to a third revision starts that in the standby slot; see onEdit.
 //
 // A reboot changes no state. All containers start again from their specs, which counts as a restart but not as a crash,
-// and the progress deadline begins again. Once the slots are Stable, nothing returns to the old container.
+// and the progress deadline begins again. Once the slots are Stable, the upgrade is over: a sidecar that crashes then is
+// restarted like any other container.
 //
 // # Ways back
 //

@@ -252,7 +252,7 @@ type edit struct {
 
 // onEdit gives the sidecar another revision. An update, a revert by the user and a rollback are all edits.
 //
-//nolint:cyclop,gocognit,funlen // the transition table
+//nolint:cyclop,funlen // the transition table
 func onEdit(state pod.HotState, e edit) transition {
 	switch state {
 	case pod.HotStable, pod.HotReverting, pod.HotRestartingOld:
@@ -368,16 +368,22 @@ func unknownState(state pod.HotState) string {
 	return "unknown state of a hot upgrade: " + string(state)
 }
 
-func isStable(state pod.HotState) bool  { return state == pod.HotStable }
-func hasFailed(state pod.HotState) bool { return phaseOf(state) == phaseFailed }
-func awaitsNewSlot(state pod.HotState) bool {
-	return phaseOf(state) == phaseStarting || hasFailed(state)
-}
+func isStable(state pod.HotState) bool       { return state == pod.HotStable }
+func hasFailed(state pod.HotState) bool      { return phaseOf(state) == phaseFailed }
 func awaitsHandover(state pod.HotState) bool { return state == pod.HotReady }
 func awaitsProof(state pod.HotState) bool    { return state == pod.HotVerifying }
+
+// awaitsNewSlot reports whether the upgrade waits for the new slot to become ready.
+func awaitsNewSlot(state pod.HotState) bool {
+	return phaseOf(state) == phaseStarting || phaseOf(state) == phaseFailed
+}
+
+// isEmptyingSlot reports whether the standby slot has had a real image, and the sidecar is not stable yet.
 func isEmptyingSlot(state pod.HotState) bool {
 	return phaseOf(state) == phaseResetting || phaseOf(state) == phaseReverting
 }
+
+// mustCheckOldSlot reports whether a rollback has yet to make sure that the old slot serves.
 func mustCheckOldSlot(state pod.HotState) bool {
 	return state == pod.HotRevertingAfterTakeover || state == pod.HotProbingOld
 }

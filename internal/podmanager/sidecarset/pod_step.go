@@ -262,7 +262,7 @@ func (s *podStep) trackImmutableChanges() (changed bool) {
 	s.injection.ImmutableChanges = fields
 	s.injection.ImmutableSince = s.decider.Now
 	if len(fields) > 0 {
-		s.eventf(corev1.EventTypeWarning, ReasonNotUpgradable,
+		s.warnf(ReasonNotUpgradable,
 			"SidecarSet %s cannot update the running pod to its newest revision: %s cannot change",
 			s.decider.Name, strings.Join(fields, ", "))
 	}
@@ -296,6 +296,6 @@ func (s *podStep) elapsed(since pod.Timestamp, age time.Duration) bool {
 	return false
 }
 
-func (s *podStep) eventf(eventType, reason, format string, args ...any) {
-	s.events = append(s.events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
+func (s *podStep) warnf(reason, format string, args ...any) {
+	s.events = append(s.events, plan.Event{Type: corev1.EventTypeWarning, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }

@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -15,7 +13,7 @@ import (
 // missDeadline fails the pod's revision, and rolls it back if the set asks for that.
 func (s *podStep) missDeadline() {
 	s.injection.Failed = true
-	s.eventf(corev1.EventTypeWarning, reasonFailed,
+	s.warnf(reasonFailed,
 		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", s.injection.Revision, s.decider.Name)
 	if s.options.OnFailure == kruise.FailRollback {
 		s.rollBackToLastReady()
@@ -35,7 +33,7 @@ func (s *podStep) rollBackToLastReady() {
 	}
 	s.assignRevision(good)
 	s.markRolledBack(failed)
-	s.eventf(corev1.EventTypeWarning, reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good.Name, d.Name)
+	s.warnf(reasonRolledBack, "Rolling the pod back to revision %s of SidecarSet %s", good.Name, d.Name)
 }
 
 // fallBack repairs a pod that was created with the latest revision before that failed in another pod. It has no
@@ -53,7 +51,7 @@ func (s *podStep) fallBack() (changed bool) {
 	}
 	s.assignRevision(fallback)
 	s.markRolledBack(failed)
-	s.eventf(corev1.EventTypeWarning, reasonRolledBack, "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
+	s.warnf(reasonRolledBack, "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
 		failed, d.Name, fallback)
 	return true
 }
