@@ -48,7 +48,6 @@ type fakePod struct {
 	effective  *corev1.Pod
 	running    map[string]process
 	configHash string // the configuration hash of the container mesh
-	terminated bool
 	suspended  bool
 	started    pod.Timestamp
 }
@@ -208,7 +207,7 @@ func (w *fakeNode) wait(d time.Duration) {
 func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 	m := sidecarset.PodState{
 		InspectedAt: w.now,
-		Pod:         p.declared, StatusCurrent: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		Pod:         p.declared, StatusCurrent: true, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
 		Containers: map[string]sidecarset.ContainerState{}, ConfigHashes: pod.ConfigHashes{"mesh": p.configHash},
 	}
 	if inj, ok := p.sidecars[setName]; ok {
@@ -237,7 +236,7 @@ func (w *fakeNode) podState(p *fakePod) sidecarset.PodState {
 func (w *fakeNode) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 	out := pod.ProbeResults{Round: pod.HotUpgradeOverride(p.effective, c).ProbeRound, Handover: pod.Failed}
 	sidecarName, _, _ := strings.Cut(c.Name, "-")
-	for _, slot := range slotNames(sidecarName) {
+	for _, slot := range kruise.SlotNames(sidecarName) {
 		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.neverReady[r.image] && !w.notListening[r.image] {
 			out.Handover = pod.Passed
 		}
@@ -253,11 +252,6 @@ func (w *fakeNode) decide() sidecarset.Decision {
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Pods = append(in.Pods, w.podState(w.pods[name]))
 	}
-	return w.decideOn(in)
-}
-
-// decideOn is decide with the given input.
-func (w *fakeNode) decideOn(in sidecarset.Input) sidecarset.Decision {
 	before, err := json.Marshal(in)
 	require.NoError(w.t, err)
 	d := sidecarset.Decide(in)

@@ -12,8 +12,6 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// These tests are minimized failures of TestChaos.
-
 func twoHotSidecarsSpec(mesh, log string) string {
 	return fmt.Sprintf(`
 selector: {matchLabels: {app: web}}
