@@ -7,7 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // Reasons of rollout events, besides those of apps.Status.
@@ -18,29 +17,38 @@ const (
 )
 
 // recordEvents records each milestone of a rollout once.
-func (r *replicas) recordEvents() {
-	state, status, revision := r.state, &r.d.Status, r.declared.hash
-	recordOnce := func(eventType, reason, format string, args ...any) {
-		if !slices.Contains(state.RecordedEvents, reason) {
-			state.RecordedEvents = append(slices.Clip(state.RecordedEvents), reason)
-			r.d.Events = append(r.d.Events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
-		}
+func (r *reconciler) recordEvents() {
+	rollout := r.rollout
+	status := &r.out.Status
+	if rollout.FailedPod != "" {
+		return // rollBack records its own event
 	}
-	if state.FailedPod != "" || status.Reason == apps.ReasonPaused { // rollBack records its own event
+	if status.Reason == apps.ReasonPaused {
 		return
 	}
-	if !state.Complete {
-		recordOnce(corev1.EventTypeNormal, eventStarted, "Rolling out revision %s", revision)
+	if !rollout.Complete {
+		r.recordOnce(corev1.EventTypeNormal, eventStarted, "Rolling out revision %s", r.declared.hash)
 	}
 	switch {
 	case status.Reason == apps.ReasonProgressDeadlineExceeded:
-		recordOnce(corev1.EventTypeWarning, apps.ReasonProgressDeadlineExceeded, "%s", status.Message)
-	case state.Failed && !slices.Contains(state.RecordedEvents, apps.ReasonProgressDeadlineExceeded):
-		recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", revision)
+		r.recordOnce(corev1.EventTypeWarning, apps.ReasonProgressDeadlineExceeded, "%s", status.Message)
+	case rollout.Failed && !rollout.hasRecorded(apps.ReasonProgressDeadlineExceeded):
+		r.recordOnce(corev1.EventTypeWarning, eventFailed, "Revision %s keeps crashing; no further pods are updated", r.declared.hash)
 	case status.Reason == apps.ReasonPartitioned:
-		recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", revision, status.Message)
-	case state.Complete && len(state.RecordedEvents) > 0: // a rollout that an earlier release completed has none
-		recordOnce(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", revision)
-		state.RecordedEvents = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
+		r.recordOnce(corev1.EventTypeNormal, apps.ReasonPartitioned, "Revision %s: %s", r.declared.hash, status.Message)
+	case rollout.Complete && len(rollout.RecordedEvents) > 0: // a rollout that an earlier release completed has none
+		r.recordOnce(corev1.EventTypeNormal, eventComplete, "Revision %s is rolled out", r.declared.hash)
+		rollout.RecordedEvents = []string{eventStarted, eventComplete} // a scale-up can miss the deadline again
 	}
 }
+
+// recordOnce records an event, unless the rollout already has one with this reason.
+func (r *reconciler) recordOnce(eventType, reason, format string, args ...any) {
+	if r.rollout.hasRecorded(reason) {
+		return
+	}
+	r.rollout.RecordedEvents = append(slices.Clip(r.rollout.RecordedEvents), reason) // the input shares the slice
+	r.out.recordEvent(eventType, reason, fmt.Sprintf(format, args...))
+}
+
+func (r *Rollout) hasRecorded(reason string) bool { return slices.Contains(r.RecordedEvents, reason) }

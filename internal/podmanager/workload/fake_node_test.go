@@ -55,95 +55,95 @@ func newFakeNode(t *testing.T, o apps.Object) *fakeNode {
 	return &fakeNode{t: t, workload: o, pods: map[string]*fakePod{}, startDelay: 2 * time.Second, stopDelay: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
 }
 
-func (w *fakeNode) at(t time.Duration) pod.Timestamp {
+func (n *fakeNode) at(t time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: epoch.Add(t), Boot: t, BootID: "a"}
 }
 
-func (w *fakeNode) ready(p *fakePod) bool {
-	return p.phase == corev1.PodRunning && w.now >= p.changed+w.startDelay && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
+func (n *fakeNode) ready(p *fakePod) bool {
+	return p.phase == corev1.PodRunning && n.now >= p.changed+n.startDelay && !strings.Contains(n.broken, p.pod.Spec.Containers[0].Image)
 }
 
-func (w *fakeNode) ownedPods() map[string]workload.OwnedPod {
+func (n *fakeNode) ownedPods() map[string]workload.OwnedPod {
 	out := map[string]workload.OwnedPod{}
-	for name, p := range w.pods {
-		m := workload.OwnedPod{Pod: p.pod, InspectedAt: w.at(w.now), RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: w.at(p.created)}
-		if w.ready(p) {
-			m.ReadySince = w.at(p.changed + w.startDelay)
+	for name, p := range n.pods {
+		owned := workload.OwnedPod{Pod: p.pod, InspectedAt: n.at(n.now), RunsCurrentSpec: true, Terminating: p.deletedAt > 0, Phase: p.phase, Created: n.at(p.created)}
+		if n.ready(p) {
+			owned.ReadySince = n.at(p.changed + n.startDelay)
 		}
-		m.CrashLoops = w.crashes && strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
+		owned.CrashLoops = n.crashes && strings.Contains(n.broken, p.pod.Spec.Containers[0].Image)
 		if p.ended > 0 {
-			m.FinishedAt = w.at(p.ended)
+			owned.FinishedAt = n.at(p.ended)
 		}
-		out[name] = m
+		out[name] = owned
 	}
 	return out
 }
 
 // step advances the clock by one second.
-func (w *fakeNode) step() {
-	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
-		p := w.pods[name]
-		if p.deletedAt > 0 && w.now >= p.deletedAt+w.stopDelay {
-			delete(w.pods, name)
-			w.log("%s is gone", name)
+func (n *fakeNode) step() {
+	for _, name := range slices.Sorted(maps.Keys(n.pods)) {
+		p := n.pods[name]
+		if p.deletedAt > 0 && n.now >= p.deletedAt+n.stopDelay {
+			delete(n.pods, name)
+			n.log("%s is gone", name)
 			continue
 		}
-		if w.jobDuration > 0 && p.phase == corev1.PodRunning && w.now >= p.created+w.jobDuration {
-			p.phase, p.ended = corev1.PodSucceeded, w.now
-			if w.fails(name) {
+		if n.jobDuration > 0 && p.phase == corev1.PodRunning && n.now >= p.created+n.jobDuration {
+			p.phase, p.ended = corev1.PodSucceeded, n.now
+			if n.fails(name) {
 				p.phase = corev1.PodFailed
 			}
-			w.log("%s %s", name, p.phase)
+			n.log("%s %s", name, p.phase)
 		}
 	}
-	text, err := json.Marshal(w.state) // only the stored fields survive
-	require.NoError(w.t, err)
+	text, err := json.Marshal(n.state) // only the stored fields survive
+	require.NoError(n.t, err)
 	var state workload.State
-	require.NoError(w.t, json.Unmarshal(text, &state))
+	require.NoError(n.t, json.Unmarshal(text, &state))
 	d := workload.Decide(workload.Input{
-		Workload: w.workload, OwnedPods: w.ownedPods(), State: state, StatePersisted: true, Node: w.node, Now: w.at(w.now),
-		CannotSurge:  func(*corev1.Pod, int) string { return w.cannotSurge },
+		Workload: n.workload, OwnedPods: n.ownedPods(), State: state, StatePersisted: true, Node: n.node, Now: n.at(n.now),
+		CannotSurge:  func(*corev1.Pod, int) string { return n.cannotSurge },
 		RunsAsOrphan: noOrphan,
 	})
-	w.state, w.status = d.State, d.Status
+	n.state, n.status = d.State, d.Status
 	for _, e := range d.Events {
-		w.events = append(w.events, e.Reason)
+		n.events = append(n.events, e.Reason)
 		if !slices.Contains(d.State.Rollout.RecordedEvents, e.Reason) { // TestRolloutEvents covers those
-			w.log("%s: %s", e.Reason, e.Message)
+			n.log("%s: %s", e.Reason, e.Message)
 		}
 	}
 	desired := map[string]bool{}
 	for _, p := range d.Pods {
 		desired[p.Name] = true
-		switch old := w.pods[p.Name]; {
+		switch old := n.pods[p.Name]; {
 		case old == nil:
-			w.pods[p.Name] = &fakePod{pod: p, created: w.now, changed: w.now, phase: corev1.PodRunning}
-			w.log("%s starts with %s", p.Name, p.Spec.Containers[0].Image)
+			n.pods[p.Name] = &fakePod{pod: p, created: n.now, changed: n.now, phase: corev1.PodRunning}
+			n.log("%s starts with %s", p.Name, p.Spec.Containers[0].Image)
 		case old.pod != p:
-			old.pod, old.changed = p, w.now
-			w.log("%s changes to %s", p.Name, p.Spec.Containers[0].Image)
+			old.pod, old.changed = p, n.now
+			n.log("%s changes to %s", p.Name, p.Spec.Containers[0].Image)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
-		if p := w.pods[name]; !desired[name] && p.deletedAt == 0 {
-			p.deletedAt = w.now
-			w.log("%s ends", name)
+	for _, name := range slices.Sorted(maps.Keys(n.pods)) {
+		if p := n.pods[name]; !desired[name] && p.deletedAt == 0 {
+			p.deletedAt = n.now
+			n.log("%s ends", name)
 		}
 	}
-	w.now += time.Second
+	n.now += time.Second
 }
 
-func (w *fakeNode) log(format string, args ...any) {
-	w.lines = append(w.lines, fmt.Sprintf("%4d  ", int(w.now.Seconds()))+fmt.Sprintf(format, args...))
+func (n *fakeNode) log(format string, args ...any) {
+	n.lines = append(n.lines, fmt.Sprintf("%4d  ", int(n.now.Seconds()))+fmt.Sprintf(format, args...))
 }
 
 // run advances the clock and returns the log of that period.
-func (w *fakeNode) run(seconds int) string {
-	w.lines = nil
+func (n *fakeNode) run(seconds int) string {
+	n.lines = nil
 	for range seconds {
-		w.step()
+		n.step()
 	}
-	return strings.Join(w.lines, "\n")
+	return strings.Join(n.lines, "\n")
 }
 
 func noOrphan(*corev1.Pod) (runs, same bool) { return false, false }

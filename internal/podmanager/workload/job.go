@@ -3,7 +3,6 @@ package workload
 import (
 	"fmt"
 	"slices"
-	"sort"
 	"strconv"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // The exponential back-off of a Job after failed pods.
@@ -25,31 +23,33 @@ const (
 
 // decideJob returns the pods of a Job. The run is stored so that it is never repeated. A changed template starts a new
 // run.
-func decideJob(in Input, o *batchv1.Job) Decision {
-	d := Decision{State: in.State}
-	d.State.ManifestRemovedAt = pod.Timestamp{}
-	run, started := in.State.Runs[o.Name]
-	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
+func decideJob(in Input, object *batchv1.Job) Decision {
+	out := Decision{State: in.State}
+	out.State.ManifestRemovedAt = pod.Timestamp{}
+	run, started := in.State.Runs[object.Name]
+	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, object.Spec.Template) {
 		run = Run{Started: in.Now}
-		for _, m := range in.OwnedPods {
-			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(m.Pod)+1)
+		// The new run continues the ordinals, which tells its pods from those of earlier runs.
+		for _, owned := range in.OwnedPods {
+			run.FirstOrdinal = max(run.FirstOrdinal, ordinalOf(owned.Pod)+1)
 		}
 	}
-	if was := run.Spec.Suspend; was != nil && *was {
+	if wasSuspended := isTrue(run.Spec.Suspend); wasSuspended {
 		run.Started = run.Started.AdvanceTo(in.Now) // the deadline counts from the resumption
 	}
-	run.Spec = o.Spec
-	j := newJob(&in, &d, o, run)
+	run.Spec = object.Spec
+	j := newJob(&in, &out, object, run)
 	j.decide()
-	d.State.Runs, d.Status = map[string]Run{o.Name: j.run}, j.status()
-	return d
+	out.State.Runs = map[string]Run{object.Name: j.run}
+	out.Status = j.status()
+	return out
 }
 
 // job holds the state for reconciling one run of a Job.
 type job struct {
 	in          *Input
-	d           *Decision
-	o           *batchv1.Job
+	out         *Decision
+	object      *batchv1.Job
 	run         Run
 	pods        []OwnedPod // of this run, sorted by ordinal
 	nextOrdinal int        // ordinal of the next pod
@@ -59,43 +59,47 @@ type job struct {
 	terminating []OwnedPod
 }
 
-func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
-	j := &job{in: in, d: d, o: o, run: run, nextOrdinal: run.FirstOrdinal}
-	for _, m := range in.OwnedPods {
-		if ordinal := ordinalOf(m.Pod); nameOfJob(m.Pod) == o.Name {
-			j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
-			if ordinal >= run.FirstOrdinal && !m.Terminating {
-				j.pods = append(j.pods, m)
-			}
-			if j.blocksReplacement(m) {
-				j.terminating = append(j.terminating, m)
-			}
+func newJob(in *Input, out *Decision, object *batchv1.Job, run Run) *job {
+	j := &job{in: in, out: out, object: object, run: run, nextOrdinal: run.FirstOrdinal}
+	for _, owned := range in.OwnedPods {
+		if nameOfJob(owned.Pod) != object.Name {
+			continue // of another Job of the same CronJob
+		}
+		ordinal := ordinalOf(owned.Pod)
+		j.nextOrdinal = max(j.nextOrdinal, ordinal+1)
+		if ordinal >= run.FirstOrdinal && !owned.Terminating {
+			j.pods = append(j.pods, owned)
+		}
+		if j.blocksReplacement(owned) {
+			j.terminating = append(j.terminating, owned)
 		}
 	}
-	sort.Slice(j.pods, func(i, k int) bool { return ordinalOf(j.pods[i].Pod) < ordinalOf(j.pods[k].Pod) })
-	for _, m := range j.pods {
-		switch m.Phase {
+	slices.SortFunc(j.pods, compareOrdinals)
+	for _, owned := range j.pods {
+		switch owned.Phase {
 		case corev1.PodSucceeded:
-			j.succeeded = append(j.succeeded, m)
+			j.succeeded = append(j.succeeded, owned)
 		case corev1.PodFailed:
-			j.failed = append(j.failed, m)
+			j.failed = append(j.failed, owned)
 		default:
-			if !j.indexOutOfRange(m) {
-				j.active = append(j.active, m)
+			if !j.indexOutOfRange(owned) {
+				j.active = append(j.active, owned)
 			}
 		}
 	}
 	return j
 }
 
-func (j *job) blocksReplacement(m OwnedPod) bool {
-	policy := j.o.Spec.PodReplacementPolicy
-	return policy != nil && *policy == batchv1.Failed && m.Terminating && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
+// blocksReplacement reports whether a terminating pod must finish before another takes its place.
+func (j *job) blocksReplacement(owned OwnedPod) bool {
+	policy := j.object.Spec.PodReplacementPolicy
+	replacesOnlyFailed := policy != nil && *policy == batchv1.Failed
+	return replacesOnlyFailed && owned.Terminating && !owned.finished()
 }
 
 // indexOutOfRange reports whether an Indexed Job has shrunk below the index of a pod.
-func (j *job) indexOutOfRange(m OwnedPod) bool {
-	return j.indexed() && j.completionIndex(m) >= int(*j.o.Spec.Completions)
+func (j *job) indexOutOfRange(owned OwnedPod) bool {
+	return j.indexed() && j.completionIndex(owned) >= int(*j.object.Spec.Completions)
 }
 
 func (j *job) decide() {
@@ -106,93 +110,111 @@ func (j *job) decide() {
 	case j.run.Result != nil:
 		j.keepFinished()
 	case j.suspended():
-		j.keep(slices.Concat(j.succeeded, j.failed))
+		j.keep(slices.Concat(j.succeeded, j.failed)) // suspending deletes the active pods
 	default:
 		j.scaleActive()
 	}
 }
 
-// checkFinished sets the result of a run that has completed or failed.
+// checkFinished records the result of a run that has completed or failed. As in the Job controller, the back-off limit
+// takes precedence over completion.
 func (j *job) checkFinished() {
-	spec := &j.o.Spec
-	setResult := func(complete bool, reason, message string) {
-		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.run.Started.AdvanceTo(j.in.Now)}
-		eventType := corev1.EventTypeWarning
-		if complete {
-			eventType = corev1.EventTypeNormal
-		}
-		j.d.Events = append(j.d.Events, plan.Event{Type: eventType, Reason: reason, Message: message})
-	}
-	restarts := int32(0) // of pods with the restart policy OnFailure
-	for _, m := range j.active {
-		if m.Pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure {
-			restarts += m.Restarts
-		}
-	}
-	limit := int(*spec.BackoffLimit)
 	switch {
-	case len(j.failed) > limit || int(restarts) >= max(limit, 1):
-		setResult(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
+	case j.pastBackoffLimit():
+		j.finish(Result{Reason: batchv1.JobReasonBackoffLimitExceeded, Message: "Job has reached the specified backoff limit"})
 	case j.isComplete():
-		setResult(true, apps.ReasonCompleted, "Job completed")
-	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
-		at := j.run.Started.Expiry(time.Duration(*spec.ActiveDeadlineSeconds)*time.Second, j.in.Now)
-		if j.d.reached(at, j.in.Now) {
-			setResult(false, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
-		}
+		j.finish(Result{Complete: true, Reason: apps.ReasonCompleted, Message: "Job completed"})
+	case j.pastActiveDeadline():
+		j.finish(Result{Reason: batchv1.JobReasonDeadlineExceeded, Message: "Job was active longer than specified deadline"})
 	}
 }
 
-func (j *job) suspended() bool { return j.o.Spec.Suspend != nil && *j.o.Spec.Suspend }
+func (j *job) finish(result Result) {
+	result.At = j.run.Started.AdvanceTo(j.in.Now)
+	j.run.Result = &result
+	eventType := corev1.EventTypeWarning
+	if result.Complete {
+		eventType = corev1.EventTypeNormal
+	}
+	j.out.recordEvent(eventType, result.Reason, result.Message)
+}
+
+// pastBackoffLimit reports whether too many pods have failed. With the restart policy OnFailure a pod does not fail, so
+// the restarts of its containers count instead.
+func (j *job) pastBackoffLimit() bool {
+	restarts := 0
+	for _, owned := range j.active {
+		if owned.Pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure {
+			restarts += int(owned.Restarts)
+		}
+	}
+	limit := int(*j.object.Spec.BackoffLimit)
+	return len(j.failed) > limit || restarts >= max(limit, 1)
+}
+
+// pastActiveDeadline reports whether activeDeadlineSeconds have passed, and otherwise schedules a reconcile for then.
+func (j *job) pastActiveDeadline() bool {
+	limit := j.object.Spec.ActiveDeadlineSeconds
+	if limit == nil || j.suspended() {
+		return false
+	}
+	deadline := j.run.Started.Expiry(time.Duration(*limit)*time.Second, j.in.Now)
+	return j.out.reached(deadline, j.in.Now)
+}
+
+func (j *job) suspended() bool { return isTrue(j.object.Spec.Suspend) }
+
+func isTrue(optional *bool) bool { return optional != nil && *optional }
 
 func (j *job) isComplete() bool {
-	if j.o.Spec.Completions == nil { // a work queue Job: one success means that the queue is empty
+	if j.object.Spec.Completions == nil { // a work queue Job: one success means that the queue is empty
 		return len(j.succeeded) > 0 && len(j.active) == 0
 	}
-	return len(j.completedIndexes()) >= int(*j.o.Spec.Completions)
+	return len(j.completedIndexes()) >= int(*j.object.Spec.Completions)
 }
 
 // completedIndexes returns the distinct completion indexes of the succeeded pods.
 func (j *job) completedIndexes() map[int]bool {
 	out := map[int]bool{}
-	for _, m := range j.succeeded {
-		if !j.indexOutOfRange(m) {
-			out[j.completionIndex(m)] = true
+	for _, owned := range j.succeeded {
+		if !j.indexOutOfRange(owned) {
+			out[j.completionIndex(owned)] = true
 		}
 	}
 	return out
 }
 
 // completionIndex returns a pod's index in an Indexed Job, and otherwise its unique ordinal.
-func (j *job) completionIndex(m OwnedPod) int {
+func (j *job) completionIndex(owned OwnedPod) int {
 	if j.indexed() {
-		index, err := strconv.Atoi(m.Pod.Annotations[batchv1.JobCompletionIndexAnnotation])
+		index, err := strconv.Atoi(owned.Pod.Annotations[batchv1.JobCompletionIndexAnnotation])
 		if err == nil {
 			return index
 		}
 	}
-	return ordinalOf(m.Pod)
+	return ordinalOf(owned.Pod)
 }
 
 func (j *job) indexed() bool {
-	return j.o.Spec.CompletionMode != nil && *j.o.Spec.CompletionMode == batchv1.IndexedCompletion
+	return j.object.Spec.CompletionMode != nil && *j.object.Spec.CompletionMode == batchv1.IndexedCompletion
 }
 
 // keepFinished keeps the pods of a finished run for their logs. They are deleted once ttlSecondsAfterFinished has
 // expired and the result is stored.
 func (j *job) keepFinished() {
-	if ttl := j.o.Spec.TTLSecondsAfterFinished; ttl != nil {
+	if ttl := j.object.Spec.TTLSecondsAfterFinished; ttl != nil {
 		at := j.run.Result.At.Expiry(time.Duration(*ttl)*time.Second, j.in.Now)
-		stored := j.in.StatePersisted && j.in.State.Runs[j.o.Name].Result != nil
+		// Without the pods and the stored result, a restarted agent would run the Job again.
+		stored := j.in.StatePersisted && j.in.State.Runs[j.object.Name].Result != nil
 		if stored && at.Until(j.in.Now) == 0 {
 			return
 		}
-		j.d.wakeAt(at)
+		j.out.wakeAt(at)
 	}
 	j.keep(slices.Concat(j.succeeded, j.failed))
-	for _, m := range j.active {
-		if admitted := m.Phase != ""; admitted && !j.run.Result.Complete { // see [State.Failure]
-			j.d.Pods = append(j.d.Pods, m.Pod)
+	for _, owned := range j.active {
+		if admitted := owned.Phase != ""; admitted && !j.run.Result.Complete { // see [State.Failure]
+			j.out.Pods = append(j.out.Pods, owned.Pod)
 		}
 	}
 }
@@ -207,30 +229,36 @@ func (s *State) Failure(p *corev1.Pod) *Result {
 }
 
 func (j *job) keep(list []OwnedPod) {
-	for _, m := range list {
-		j.d.Pods = append(j.d.Pods, m.Pod)
+	for _, owned := range list {
+		j.out.Pods = append(j.out.Pods, owned.Pod)
 	}
 }
 
-// scaleActive creates or deletes active pods to match the parallelism and the remaining completions.
-func (j *job) scaleActive() {
-	desired := min(int(*j.o.Spec.Parallelism), apps.PodsMax) // a stored run of a CronJob may predate the limit
-	switch done := len(j.succeeded); {
-	case j.o.Spec.Completions != nil:
-		desired = min(desired, int(*j.o.Spec.Completions)-len(j.completedIndexes()))
-	case done > 0:
-		desired = min(desired, len(j.active))
+// desiredActive returns how many pods should run, given the parallelism and the remaining completions.
+func (j *job) desiredActive() int {
+	parallelism := min(int(*j.object.Spec.Parallelism), apps.PodsMax) // a stored run of a CronJob may predate the limit
+	if completions := j.object.Spec.Completions; completions != nil {
+		return min(parallelism, int(*completions)-len(j.completedIndexes()))
 	}
+	if len(j.succeeded) > 0 {
+		return min(parallelism, len(j.active)) // the work queue is empty: active pods finish, but none starts
+	}
+	return parallelism
+}
+
+// scaleActive creates or deletes active pods to match desiredActive.
+func (j *job) scaleActive() {
+	desired := j.desiredActive()
 	j.keep(slices.Concat(j.succeeded, j.failed, j.active[:min(desired, len(j.active))]))
 	busy := slices.Concat(j.active, j.terminating)
 	if len(busy) >= desired || !j.backoffExpired() {
 		return
 	}
 	taken := j.completedIndexes()
-	for _, m := range busy {
-		taken[j.completionIndex(m)] = true
+	for _, owned := range busy {
+		taken[j.completionIndex(owned)] = true
 	}
-	t := j.in.template(j.o, &j.run.Spec.Template)
+	t := j.in.template(j.object, &j.run.Spec.Template)
 	for range desired - len(busy) {
 		p := t.pod(j.nextOrdinal)
 		if j.indexed() {
@@ -239,52 +267,55 @@ func (j *job) scaleActive() {
 				index++
 			}
 			taken[index] = true
-			setIndex(p, j.o.Name, index)
+			setIndex(p, j.object.Name, index)
 		}
 		j.nextOrdinal++
-		j.d.Pods = append(j.d.Pods, p)
+		j.out.Pods = append(j.out.Pods, p)
 	}
 }
 
 // lastFinishTime returns when the last of the pods terminated, or zero.
 func lastFinishTime(pods []OwnedPod) (last pod.Timestamp) {
-	for _, m := range pods {
-		if last.IsZero() || last.Before(m.FinishedAt) {
-			last = m.FinishedAt
+	for _, owned := range pods {
+		if last.IsZero() || last.Before(owned.FinishedAt) {
+			last = owned.FinishedAt
 		}
 	}
 	return last
 }
 
-// backoffExpired reports whether a failed pod may be replaced. A success resets the back-off.
+// backoffExpired reports whether a failed pod may be replaced, and otherwise schedules a reconcile for that time. A
+// success resets the back-off.
 func (j *job) backoffExpired() bool {
-	success := lastFinishTime(j.succeeded)
-	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m OwnedPod) bool { return !success.IsZero() && m.FinishedAt.Before(success) })
-	last := lastFinishTime(failed)
-	if last.IsZero() {
+	lastSuccess := lastFinishTime(j.succeeded)
+	precedesSuccess := func(owned OwnedPod) bool { return !lastSuccess.IsZero() && owned.FinishedAt.Before(lastSuccess) }
+	failed := slices.DeleteFunc(slices.Clone(j.failed), precedesSuccess)
+	lastFailure := lastFinishTime(failed)
+	if lastFailure.IsZero() {
 		return true
 	}
 	delay := backoff.Delay(len(failed), retryDelay, retryDelayMax)
-	return j.d.reached(last.Add(delay), j.in.Now)
+	return j.out.reached(lastFailure.Add(delay), j.in.Now)
 }
 
 // setJobLabels adds the labels that Kubernetes sets on a Job's pods.
-func setJobLabels(p *corev1.Pod, o *batchv1.Job) {
+func setJobLabels(p *corev1.Pod, object *batchv1.Job) {
 	for _, label := range []string{batchv1.JobNameLabel, "job-name"} {
-		p.Labels[label] = o.Name
+		p.Labels[label] = object.Name
 	}
 	for _, label := range []string{batchv1.ControllerUidLabel, "controller-uid"} {
-		p.Labels[label] = string(apps.KeyOf(o).UID())
+		p.Labels[label] = string(apps.KeyOf(object).UID())
 	}
 }
 
 func nameOfJob(p *corev1.Pod) string { return p.Labels[batchv1.JobNameLabel] }
 
 // setIndex exposes the completion index to a pod of an Indexed Job.
-func setIndex(p *corev1.Pod, job string, index int) {
+func setIndex(p *corev1.Pod, jobName string, index int) {
 	text := strconv.Itoa(index)
-	p.Annotations[batchv1.JobCompletionIndexAnnotation], p.Labels[batchv1.JobCompletionIndexAnnotation] = text, text
-	p.Spec.Hostname = fmt.Sprintf("%s-%d", job, index)
+	p.Annotations[batchv1.JobCompletionIndexAnnotation] = text
+	p.Labels[batchv1.JobCompletionIndexAnnotation] = text
+	p.Spec.Hostname = fmt.Sprintf("%s-%d", jobName, index)
 	for c := range pod.Containers(&p.Spec) {
 		c.Env = append(slices.Clone(c.Env), corev1.EnvVar{Name: "JOB_COMPLETION_INDEX", Value: text})
 	}

@@ -22,6 +22,8 @@ func ordinalOf(p *corev1.Pod) int {
 	return ordinal
 }
 
+func compareOrdinals(a, b OwnedPod) int { return cmp.Compare(ordinalOf(a.Pod), ordinalOf(b.Pod)) }
+
 func (t template) name(ordinal int) string { return apps.PodName(t.owner.GetName()+t.suffix, ordinal) }
 
 func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod.SurgeSuffix }
@@ -29,14 +31,20 @@ func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod
 // PodNameSuffixes disambiguates the pod names of workloads that differ only in kind: next to a Deployment's app-0, a Job gets
 // app-job-0. Existing pods keep their names.
 func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]OwnedPod) map[apps.Key]string {
-	out, taken := map[apps.Key]string{}, map[types.NamespacedName]bool{}
-	take := func(key apps.Key, suffix string) (named bool) {
-		prefix := types.NamespacedName{Namespace: key.Namespace, Name: key.Name + suffix}
-		if _, done := out[key]; !done && !taken[prefix] {
-			out[key], taken[prefix] = suffix, true
+	suffixes := map[apps.Key]string{}
+	taken := map[types.NamespacedName]bool{}
+	// take gives a workload the suffix if it has none and the resulting names are free. It reports whether it has one now.
+	take := func(key apps.Key, suffix string) bool {
+		if _, done := suffixes[key]; done {
+			return true
 		}
-		_, named = out[key]
-		return named
+		prefix := types.NamespacedName{Namespace: key.Namespace, Name: key.Name + suffix}
+		if taken[prefix] {
+			return false
+		}
+		suffixes[key] = suffix
+		taken[prefix] = true
+		return true
 	}
 	// The pods of a CronJob have the time of their run in the name.
 	keys := slices.DeleteFunc(slices.Clone(declared), func(k apps.Key) bool { return k.Kind == "CronJob" })
@@ -45,6 +53,7 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 	slices.SortFunc(keys, func(a, b apps.Key) int {
 		return cmp.Or(cmp.Compare(precedence[a.Kind], precedence[b.Kind]), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
+	// Workloads with pods choose first, because another name would replace those pods.
 	for _, key := range keys {
 		if len(ownedPods[key]) > 0 {
 			take(key, SuffixOf(key, ownedPods[key]))
@@ -53,18 +62,22 @@ func PodNameSuffixes(declared []apps.Key, ownedPods map[apps.Key]map[string]Owne
 	for _, key := range keys {
 		take(key, "")
 	}
+	// The rest append their kind, repeatedly if another workload is named app-job.
 	for _, key := range keys {
-		for n := 1; !take(key, strings.Repeat("-"+strings.ToLower(key.Kind), n)); {
-			n++
+		kind := "-" + strings.ToLower(key.Kind)
+		suffix := kind
+		for !take(key, suffix) {
+			suffix += kind
 		}
 	}
-	return out
+	return suffixes
 }
 
 // SuffixOf returns the longest suffix in the names of a workload's pods.
 func SuffixOf(key apps.Key, ownedPods map[string]OwnedPod) (longest string) {
 	for name := range ownedPods {
-		if suffix, ok := strings.CutPrefix(name[:max(0, strings.LastIndexByte(name, '-'))], key.Name); ok {
+		withoutOrdinal := name[:max(0, strings.LastIndexByte(name, '-'))]
+		if suffix, ok := strings.CutPrefix(withoutOrdinal, key.Name); ok {
 			longest = max(longest, suffix)
 		}
 	}

@@ -23,26 +23,34 @@ type Progress struct {
 // is still ready, and kubectl would consider the rollout complete.
 //
 // It hashes every pod, so it is left to readers and not called on the sync loop.
-func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
-	for _, m := range p.OwnedPods {
-		if m.Terminating {
+func (p *Progress) Replicas() (status appsv1.DeploymentStatus) {
+	for _, owned := range p.OwnedPods {
+		if owned.Terminating {
 			continue
 		}
-		s.Replicas++
-		if desired := p.State.Rollout.Declared; (m.RunsCurrentSpec || !m.ready()) && desired != "" && RevisionOf(m.Pod) == desired {
-			s.UpdatedReplicas++
+		status.Replicas++
+		if p.countsAsUpdated(owned) {
+			status.UpdatedReplicas++
 		}
-		if m.ready() {
-			s.ReadyReplicas++
+		if owned.ready() {
+			status.ReadyReplicas++
 		}
 	}
-	s.AvailableReplicas = min(int32(p.Status.Available), s.ReadyReplicas)
-	return s
+	status.AvailableReplicas = min(int32(p.Status.Available), status.ReadyReplicas)
+	return status
+}
+
+func (p *Progress) countsAsUpdated(owned OwnedPod) bool {
+	if owned.ready() && !owned.RunsCurrentSpec {
+		return false // its old containers are the ready ones
+	}
+	declared := p.State.Rollout.Declared
+	return declared != "" && RevisionOf(owned.Pod) == declared
 }
 
 // MinAvailable returns how many pods a Deployment needs for its Available condition.
-func MinAvailable(o *appsv1.Deployment) int {
-	s := deploymentStrategy(o)
+func MinAvailable(deployment *appsv1.Deployment) int {
+	s := deploymentStrategy(deployment)
 	if s.recreate {
 		return s.replicas
 	}
@@ -50,10 +58,10 @@ func MinAvailable(o *appsv1.Deployment) int {
 }
 
 // RunStatus returns the status of one Job of a CronJob, and how many of its pods are ready.
-func RunStatus(o *batchv1.Job, run Run, ownedPods map[string]OwnedPod) (s apps.Status, ready int32) {
-	j := newJob(&Input{OwnedPods: ownedPods}, nil, o, run)
-	for _, m := range j.active {
-		if m.ready() {
+func RunStatus(object *batchv1.Job, run Run, ownedPods map[string]OwnedPod) (status apps.Status, ready int32) {
+	j := newJob(&Input{OwnedPods: ownedPods}, nil, object, run)
+	for _, owned := range j.active {
+		if owned.ready() {
 			ready++
 		}
 	}

@@ -20,6 +20,7 @@ const restartedAt = "kubectl.kubernetes.io/restartedAt"
 // revision is a version of a workload's pods.
 type revision struct {
 	template
+	// id is the result of [RevisionOf] for each of the pods.
 	id string
 }
 
@@ -29,19 +30,28 @@ const labelsSeparator = "."
 // RevisionOf identifies everything in a workload's pod whose change can disrupt it. It is derived from the pod rather than
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
 func RevisionOf(p *corev1.Pod) string {
+	shared := withoutOrdinalFields(p)
+	disruptive := []any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}
+	return hashOf(disruptive) + labelsSeparator + hashOf(effectiveLabels(&shared))
+}
+
+// withoutOrdinalFields returns a shallow copy of a pod without the fields that differ between the pods of a StatefulSet,
+// so that they all have the same revision.
+func withoutOrdinalFields(p *corev1.Pod) corev1.Pod {
 	shared := corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // omit the per-ordinal fields
-		shared.Labels = withoutKeys(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
-		shared.Spec.Hostname, shared.Spec.Volumes = "", slices.Clone(p.Spec.Volumes)
-		for i := range shared.Spec.Volumes {
-			v := &shared.Spec.Volumes[i]
-			if v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+p.Spec.Hostname {
-				v.PersistentVolumeClaim = nil
-			}
+	if owner, _ := apps.OwnerOf(p); owner.Kind != "StatefulSet" {
+		return shared
+	}
+	shared.Labels = withoutKeys(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
+	shared.Spec.Hostname = ""
+	shared.Spec.Volumes = slices.Clone(p.Spec.Volumes)
+	for i := range shared.Spec.Volumes {
+		volume := &shared.Spec.Volumes[i]
+		if claim := volume.PersistentVolumeClaim; claim != nil && claim.ClaimName == volume.Name+"-"+p.Spec.Hostname {
+			volume.PersistentVolumeClaim = nil // from a volumeClaimTemplate
 		}
 	}
-	return hashOf([]any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}) +
-		labelsSeparator + hashOf(effectiveLabels(&shared))
+	return shared
 }
 
 // effectiveLabels returns the labels of a pod. The template hash counts only if a container reads it, because it also
@@ -83,11 +93,14 @@ func userAnnotations(p *corev1.Pod) map[string]string {
 	return out
 }
 
-// NeedsReplacement reports whether a workload needs a new pod for a change, even if the change is possible in place. An
-// annotation such as checksum/config stands for input that init containers may read, too.
+// NeedsReplacement reports whether a workload needs a new pod for a change, even if the change is possible in place.
 func NeedsReplacement(o apps.Object, before, after *corev1.Pod) bool {
-	return !maps.Equal(userAnnotations(before), userAnnotations(after)) ||
-		UsesRecreateStrategy(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
+	// An annotation such as checksum/config stands for input that init containers may read, too.
+	if !maps.Equal(userAnnotations(before), userAnnotations(after)) {
+		return true
+	}
+	// With Recreate, all old pods stop before a new one starts, unless only labels change.
+	return UsesRecreateStrategy(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
 }
 
 // declaredRevision returns the revision that the manifest and the latest restart request ask for.
@@ -109,7 +122,7 @@ func (in *Input) declaredRevision(spec *corev1.PodTemplateSpec) revision {
 // templateFrom returns a template for more pods of the revision of p.
 func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 	t := &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
-	t.Annotations = withoutKeys(t.Annotations, pod.RestartOnLowerMemoryLimitAnnotation)
+	t.Annotations = withoutKeys(t.Annotations, pod.RestartOnLowerMemoryLimitAnnotation) // targetFor adds it per pod
 	return t
 }
 
@@ -125,12 +138,14 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 // withRefreshedAnnotations refreshes a pod's source annotations without changing its revision. It returns p itself unless its
 // manifest has moved or it predates ConfigHashAnnotation.
 func (in *Input) withRefreshedAnnotations(p *corev1.Pod) *corev1.Pod {
-	annotations, configHashes := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
+	annotations := in.Workload.GetAnnotations()
+	configHashes := p.Annotations[pod.ConfigHashAnnotation]
 	if configHashes == "" {
 		configHashes = pod.FormatConfigHashes(p, in.ConfigHash)
 	}
 	for key, value := range map[string]string{
-		pod.SourceAnnotation: annotations[pod.SourceAnnotation], pod.OriginAnnotation: annotations[pod.OriginAnnotation],
+		pod.SourceAnnotation:     annotations[pod.SourceAnnotation],
+		pod.OriginAnnotation:     annotations[pod.OriginAnnotation],
 		pod.ConfigHashAnnotation: configHashes,
 	} {
 		if p.Annotations[key] != value {

@@ -1,16 +1,13 @@
 package workload
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/minready"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // unverifiedHistory is how many unverified revisions, with which no pod has been available, are remembered although no
@@ -27,7 +24,8 @@ type Rollout struct {
 	Unverified []string `json:"unproven,omitempty"`
 	// Declared is the revision of the latest rollout, which the remaining fields describe.
 	Declared string `json:"declared,omitempty"`
-	Complete bool   `json:"complete,omitempty"`
+	// Complete means that all pods have been available with the target since the number of replicas last changed.
+	Complete bool `json:"complete,omitempty"`
 	// Update means that the rollout replaces another revision. It only selects the reported reason.
 	Update bool `json:"-"`
 	// Started is the start of the progress deadline, zero while the deadline is not running.
@@ -41,58 +39,87 @@ type Rollout struct {
 	Failed bool `json:"failed,omitempty"`
 	// Postponed means that the revision could not start when it was last checked. A restarted agent checks again.
 	Postponed bool `json:"-"`
-	// FailedPod is the pod that caused a rollback.
+	// FailedPod is the pod that caused a rollback. Unless it is empty, the target is the current revision.
 	FailedPod string `json:"failedPod,omitempty"`
 	// RecordedEvents lists the reasons of the rollout's events, so that a restarted agent does not repeat them.
 	RecordedEvents []string `json:"recorded,omitempty"`
 }
 
-func (r *replicas) unverified(id string) bool { return slices.Contains(r.state.Unverified, id) }
+// verified reports whether a revision counts as working. See [Rollout.Unverified].
+func (r *reconciler) verified(id string) bool { return !slices.Contains(r.rollout.Unverified, id) }
 
-func (r *replicas) markVerified(id string) {
-	r.state.Unverified = slices.DeleteFunc(r.state.Unverified, func(other string) bool { return other == id })
+func (r *reconciler) markVerified(id string) {
+	r.rollout.Unverified = slices.DeleteFunc(r.rollout.Unverified, func(other string) bool { return other == id })
 }
 
+// onTrial reports whether a revision has never been available, while the current one has.
+func (r *reconciler) onTrial(id string) bool { return !r.verified(id) && r.verified(r.current.id) }
+
 // trackRevisions finds the current and the target revision, and starts a rollout if another revision is declared.
-func (r *replicas) trackRevisions() {
-	state := r.state
-	if state.Current == nil {
-		state.Current = r.declared.spec
-		// Pods can predate the state. The lowest ordinal is the last to be updated.
-		if i := slices.IndexFunc(r.regular, func(s *replica) bool { return s.exists }); i >= 0 {
-			state.Current, state.Replicas = templateFrom(r.regular[i].Pod), len(r.in.OwnedPods)
-		} else {
-			state.Unverified = []string{r.declared.id}
-		}
+func (r *reconciler) trackRevisions() {
+	rollout := r.rollout
+	if rollout.Current == nil {
+		r.initCurrent()
 	}
-	r.current = r.in.revision(state.Current)
+	r.current = r.in.revision(rollout.Current)
 	r.migrateIDs()
-	inUse := func(id string) bool {
-		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.revision == id })
-	}
-	var unverified []string
-	for i, id := range state.Unverified {
-		if i >= len(state.Unverified)-unverifiedHistory || inUse(id) {
-			unverified = append(unverified, id)
+	r.trackUnverified()
+	if rollout.Declared != r.declared.id {
+		// A new rollout forgets the deadline, the failure and the rollback of the previous one.
+		*rollout = Rollout{
+			Current:    rollout.Current,
+			Replicas:   rollout.Replicas,
+			Unverified: rollout.Unverified,
+			Declared:   r.declared.id,
+			Update:     r.declared.id != r.current.id,
 		}
 	}
-	if !inUse(r.declared.id) && !slices.Contains(unverified, r.declared.id) {
-		unverified = append(unverified, r.declared.id)
-	}
-	if state.Declared != r.declared.id {
-		*state = Rollout{Current: state.Current, Replicas: state.Replicas, Declared: r.declared.id, Update: r.declared.id != r.current.id}
-	}
-	state.Unverified, r.target = unverified, r.declared
-	if state.FailedPod != "" {
+	r.target = r.declared
+	if rollout.FailedPod != "" {
 		r.target = r.current
 	}
 }
 
-// migrateIDs completes the revision IDs that an earlier release stored.
-func (r *replicas) migrateIDs() {
+// initCurrent chooses the current revision of a workload that has no stored one.
+func (r *reconciler) initCurrent() {
+	// Pods can predate the state. The lowest ordinal is the last to be updated, so it has the oldest revision.
+	for _, rep := range r.regular {
+		if rep.exists {
+			r.rollout.Current = templateFrom(rep.Pod)
+			r.rollout.Replicas = len(r.in.OwnedPods)
+			return
+		}
+	}
+	r.rollout.Current = r.declared.spec
+	r.rollout.Unverified = []string{r.declared.id}
+}
+
+// trackUnverified lists a new declared revision as unverified, and forgets old entries that no pod has.
+func (r *reconciler) trackUnverified() {
+	var unverified []string
+	for i, id := range r.rollout.Unverified {
+		recent := i >= len(r.rollout.Unverified)-unverifiedHistory
+		if recent || r.inUse(id) {
+			unverified = append(unverified, id)
+		}
+	}
+	// A revision that is in use and not listed has been verified, so a revert to it needs no new trial.
+	if !r.inUse(r.declared.id) && !slices.Contains(unverified, r.declared.id) {
+		unverified = append(unverified, r.declared.id)
+	}
+	r.rollout.Unverified = unverified
+}
+
+// inUse reports whether a revision is the current one or that of a pod.
+func (r *reconciler) inUse(id string) bool {
+	return id == r.current.id || id == r.surge.revision || r.anyRegular(func(rep *replica) bool { return rep.revision == id })
+}
+
+// migrateIDs completes the revision IDs that an earlier release stored without the part for labels.
+func (r *reconciler) migrateIDs() {
 	known := []string{r.declared.id, r.current.id}
-	for _, s := range r.all() {
-		known = append(known, s.revision)
+	for _, rep := range r.all() {
+		known = append(known, rep.revision)
 	}
 	migrate := func(id string) string {
 		if i := slices.IndexFunc(known, func(full string) bool { return withoutLabels(full) == id }); i >= 0 {
@@ -100,122 +127,87 @@ func (r *replicas) migrateIDs() {
 		}
 		return id
 	}
-	r.state.Declared, r.state.Unverified = migrate(r.state.Declared), slices.Clone(r.state.Unverified)
-	for i, id := range r.state.Unverified {
-		r.state.Unverified[i] = migrate(id)
+	r.rollout.Declared = migrate(r.rollout.Declared)
+	r.rollout.Unverified = slices.Clone(r.rollout.Unverified) // the input shares the slice
+	for i, id := range r.rollout.Unverified {
+		r.rollout.Unverified[i] = migrate(id)
 	}
-}
-
-// wasReadyFor reports whether a pod is confirmed to have been ready for the given time.
-func (r *replicas) wasReadyFor(s *replica, wait time.Duration) bool {
-	return r.d.WasReadyFor(minready.Readiness{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
 }
 
 // observe finds the available pods, and marks their revisions as verified.
-func (r *replicas) observe() {
-	for _, s := range r.all() {
-		if s.RunsCurrentSpec && r.unverified(r.target.id) && !r.unverified(s.revision) && r.onlyLabelsDiffer(s) {
-			r.markVerified(r.target.id) // a label change restarts nothing, so it applies to all pods at once even if none is ready
+func (r *reconciler) observe() {
+	for _, rep := range r.all() {
+		if !rep.RunsCurrentSpec {
+			continue // its status says nothing about its revision
 		}
-		if !s.ready() || !s.RunsCurrentSpec {
-			continue
+		// A label change restarts nothing, so the target works as well as the pod's revision, even if no pod is ready.
+		if !r.verified(r.target.id) && r.verified(rep.revision) && r.onlyLabelsDiffer(rep) {
+			r.markVerified(r.target.id)
 		}
-		wait := r.minReady
-		if r.unverified(s.revision) && s.revision != r.current.id {
-			wait = max(wait, minready.StabilizationPeriod(s.StartLatency))
-		}
-		if s.available = r.wasReadyFor(s, wait); s.available {
-			r.markVerified(s.revision)
+		rep.available = rep.ready() && r.wasReadyFor(rep, r.minReadyFor(rep))
+		if rep.available {
+			r.markVerified(rep.revision)
 		}
 	}
 }
 
-// trackFailure remembers that the declared revision has failed, until a pod becomes available with it.
-func (r *replicas) trackFailure() {
-	if !r.unverified(r.declared.id) || r.unverified(r.current.id) || r.recreate {
-		r.state.Failed = false
-		return
+// minReadyFor returns how long a pod must be ready to be available. The pod that verifies an update also waits for a
+// stabilization period, because its availability lets the rollout take down working pods.
+func (r *reconciler) minReadyFor(rep *replica) time.Duration {
+	if r.verified(rep.revision) || rep.revision == r.current.id {
+		return r.minReady
 	}
-	for _, m := range r.in.OwnedPods { // includes the pods that a scale-down is about to remove
-		if m.CrashLoops && RevisionOf(m.Pod) == r.declared.id {
-			r.state.Failed = true
-		}
-	}
-	if slices.ContainsFunc(r.all(), func(s *replica) bool { return s.revision == r.declared.id && s.RunsCurrentSpec }) &&
-		r.deadlineExceeded() {
-		r.state.Failed = true
-	}
+	return max(r.minReady, minready.StabilizationPeriod(rep.StartLatency))
 }
 
-// trackPostponement remembers that the target cannot start, even if the pod that waited for it is deleted.
-func (r *replicas) trackPostponement() {
-	r.state.Postponed = (r.state.Postponed || slices.ContainsFunc(r.regular, postponed)) && !slices.ContainsFunc(r.regular, r.updated) &&
-		r.unverified(r.target.id) && !r.unverified(r.current.id)
+// wasReadyFor reports whether a pod is confirmed to have been ready for the given time. If not, it schedules the
+// reconcile or the inspection that can confirm it.
+func (r *reconciler) wasReadyFor(rep *replica, wait time.Duration) bool {
+	readiness := minready.Readiness{Pod: pod.KeyOf(rep.Pod), ReadySince: rep.ReadySince, InspectedAt: rep.InspectedAt}
+	return r.out.WasReadyFor(readiness, wait, r.in.Now)
 }
 
 // trackCompletion completes the rollout and advances the current revision.
-func (r *replicas) trackCompletion() {
-	state := r.state
-	allUpdated := !slices.ContainsFunc(r.regular, func(s *replica) bool { return !r.updated(s) })
-	done := allUpdated && !slices.ContainsFunc(r.regular, unavailable) && !state.Failed // scaling to zero does not verify a failed revision
-	// The first revision becomes available without a stabilization period, so completion waits for one.
-	stayedReady := func(s *replica) bool { return r.wasReadyFor(s, minready.StabilizationPeriod(s.StartLatency)) }
-	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.regular, stayedReady))
-	// One pod that never becomes available must not keep an ancient revision current.
-	if !r.paused && (done || allUpdated && !r.unverified(r.target.id)) {
-		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
-	}
-}
+func (r *reconciler) trackCompletion() {
+	rollout := r.rollout
+	allUpdated := r.allRegular(r.updated)
+	// Without replicas, all are updated and available. Scaling to zero must not complete a failed rollout.
+	rolledOut := allUpdated && r.allRegular(isAvailable) && !rollout.Failed
 
-// trackDeadline starts and stops the progress deadline, and rolls back when it is missed.
-func (r *replicas) trackDeadline() {
-	switch state := r.state; {
-	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.regular, func(s *replica) bool { return s.Stopped }):
-		state.Started = pod.Timestamp{}
-	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the node does not count
-		state.Started = state.Started.AdvanceTo(r.in.Now)
-	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.regular, r.updated): // nor does waiting for an image or object
-		state.Started, state.Tried = state.Started.AdvanceTo(r.in.Now), true
-	case (state.InPlace || r.maxUnavailable == 0) && r.deadlineExceeded(): // an earlier rollout may have taken the pod down
-		r.rollBack()
+	// A pod that fails later does not reopen a complete rollout, but scaling does.
+	if stillComplete := rollout.Complete && rollout.Replicas == r.replicas; !stillComplete {
+		rollout.Complete = rolledOut && r.stabilized()
 	}
-}
 
-// deadlineExceeded reports whether no pod of the target has become available within the progress deadline.
-func (r *replicas) deadlineExceeded() bool {
-	last := r.state.Started
-	if last.IsZero() {
-		return false
-	}
-	for _, s := range r.all() {
-		if s.Unobserved {
-			return false
-		}
-		if s.available && r.updated(s) && last.Before(s.ReadySince) {
-			last = s.ReadySince
-		}
-	}
-	deadline := last.Add(r.deadline)
-	// A pod that was ready in time may finish its minReadySeconds.
-	inTime := func(s *replica) bool {
-		return r.updatedButUnavailable(s) && !s.Postponed && s.RunsCurrentSpec && s.ready() && s.ReadySince.Before(deadline)
-	}
-	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.regular, inTime)
-}
-
-// rollBack restores the current revision if the target has never been available.
-func (r *replicas) rollBack() {
-	i := slices.IndexFunc(r.regular, func(s *replica) bool { return r.unverified(s.revision) })
-	sameTemplate := r.target.hash == r.current.hash // a restart or a changed ConfigMap cannot be undone
-	if i < 0 || sameTemplate || !r.unverified(r.target.id) || r.unverified(r.current.id) {
+	if r.paused {
 		return
 	}
-	r.state.FailedPod, r.target = r.regular[i].Pod.Name, r.current
-	r.d.Events = append(r.d.Events,
-		plan.Event{Type: corev1.EventTypeWarning, Reason: apps.ReasonRolledBack, Message: r.state.rollbackMessage()})
+	// A verified target becomes current even if some pod never becomes available. Otherwise that pod would let a later
+	// rollback restore an ancient revision.
+	if rolledOut || (allUpdated && r.verified(r.target.id)) {
+		r.current = r.target
+		rollout.Current = r.target.spec
+		rollout.Replicas = r.replicas
+	}
 }
 
-func (r *Rollout) rollbackMessage() string {
-	return fmt.Sprintf("%s did not become available by the progress deadline; the previous revision runs until the template changes",
-		r.FailedPod)
+// stabilized reports whether some pod has been ready for a stabilization period, and schedules the next check if not.
+// The first revision becomes available without that period, so a program that crashes at startup would otherwise
+// complete its rollout.
+func (r *reconciler) stabilized() bool {
+	if r.replicas == 0 {
+		return true
+	}
+	return r.anyRegular(func(rep *replica) bool { return r.wasReadyFor(rep, minready.StabilizationPeriod(rep.StartLatency)) })
+}
+
+// trackPostponement records that a target on trial cannot start, until a regular pod receives it. That outlasts the pod
+// that waited for the target, so that deleting the pod brings it back with a revision that can start.
+func (r *reconciler) trackPostponement() {
+	switch {
+	case !r.onTrial(r.target.id) || r.anyRegular(r.updated):
+		r.rollout.Postponed = false
+	case r.anyRegular(isPostponed):
+		r.rollout.Postponed = true
+	}
 }

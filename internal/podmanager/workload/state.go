@@ -29,7 +29,8 @@ type State struct {
 // AdjustedForClockSteps returns the state with [pod.Timestamp.AdjustedForClockSteps] applied to the times that matter after a reboot.
 func (s *State) AdjustedForClockSteps(now pod.Timestamp) State {
 	out := *s
-	out.ManifestRemovedAt, out.Runs = s.ManifestRemovedAt.AdjustedForClockSteps(now), maps.Clone(s.Runs)
+	out.ManifestRemovedAt = s.ManifestRemovedAt.AdjustedForClockSteps(now)
+	out.Runs = maps.Clone(s.Runs)
 	for name, run := range out.Runs {
 		run.Started = run.Started.AdjustedForClockSteps(now)
 		if run.Result != nil {

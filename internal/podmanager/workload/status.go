@@ -2,121 +2,167 @@ package workload
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-func (r *replicas) status() apps.Status {
-	count := func(is func(*replica) bool) (n int) {
-		for _, s := range r.regular {
-			if s.exists && is(s) {
-				n++
-			}
-		}
-		return n
-	}
-	s := apps.Status{
-		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
-		Updated:   count(func(s *replica) bool { return s.revision == r.declared.id && (s.available || !s.Postponed) }),
-		Ready:     min(r.replicas, count((*replica).ready)+r.substituteCount()),
-		Available: min(r.replicas, count(func(s *replica) bool { return s.available || s.servesOldVersion })+r.substituteCount()),
-	}
-	steady := !slices.ContainsFunc(r.regular, unavailable) && !slices.ContainsFunc(r.regular, r.outdated)
-	updated := fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
+func (r *reconciler) status() apps.Status {
+	status := r.replicaCounts()
+	status.Revision = r.declared.hash
+	status.Restart = r.in.State.Restart
+	progress := fmt.Sprintf("%d of %d pods updated", status.Updated, status.Replicas)
 	switch {
-	case s.Replicas == 0:
-		s.Reason, s.Message = apps.ReasonScaledDown, r.nodeMismatch
-	case r.state.FailedPod != "":
-		s.Reason, s.Message, s.Pod = apps.ReasonRolledBack, r.state.rollbackMessage(), r.state.FailedPod
-	case !steady:
-		r.describeWait(&s, updated)
-	case s.Updated == s.Replicas:
-		s.Reason, s.Stabilizing = apps.ReasonAvailable, !r.state.Complete
+	case status.Replicas == 0:
+		status.Reason = apps.ReasonScaledDown
+		status.Message = r.nodeMismatch
+	case r.rollout.FailedPod != "":
+		status.Reason = apps.ReasonRolledBack
+		status.Message = r.rollout.rollbackMessage()
+		status.Pod = r.rollout.FailedPod
+	case r.anyRegular(isUnavailable) || r.anyRegular(r.outdated):
+		r.describeWait(&status, progress)
+	case status.Updated == status.Replicas:
+		status.Reason = apps.ReasonAvailable
+		status.Stabilizing = !r.rollout.Complete
+
+	// In the remaining cases all pods are available, and the strategy keeps some at an old revision.
 	case r.paused:
-		s.Reason, s.Message = apps.ReasonPaused, updated+"; spec.paused is set"
+		status.Reason = apps.ReasonPaused
+		status.Message = progress + "; spec.paused is set"
 	case r.onDelete:
-		s.Reason, s.Message = apps.ReasonPaused, updated+"; with OnDelete, `nodelet delete pod/NAME` updates a pod"
+		status.Reason = apps.ReasonPaused
+		status.Message = progress + "; with OnDelete, `nodelet delete pod/NAME` updates a pod"
 	default:
-		s.Reason, s.Message = apps.ReasonPartitioned, fmt.Sprintf("%s; the partition is %d", updated, r.partition)
+		status.Reason = apps.ReasonPartitioned
+		status.Message = fmt.Sprintf("%s; the partition is %d", progress, r.partition)
 	}
-	return s
+	return status
 }
 
-// substituteCount returns how many pods serve in place of regular ones.
-func (r *replicas) substituteCount() int {
+// replicaCounts returns a status with only the numbers of pods.
+func (r *reconciler) replicaCounts() apps.Status {
+	var updated, ready, available int
+	for _, rep := range r.regular {
+		if !rep.exists {
+			continue
+		}
+		updatePending := rep.Postponed && !rep.available
+		if rep.revision == r.declared.id && !updatePending {
+			updated++
+		}
+		if rep.ready() {
+			ready++
+		}
+		if rep.available || rep.servesOldVersion {
+			available++
+		}
+	}
+	// Substitutes and the surge pod serve in place of regular pods, so they count up to the desired number.
+	substitutes := len(r.substitutePods)
 	if r.surge.available {
-		return len(r.substitutePods) + 1
+		substitutes++
 	}
-	return len(r.substitutePods)
+	return apps.Status{
+		Replicas:  r.replicas,
+		Updated:   updated,
+		Ready:     min(r.replicas, ready+substitutes),
+		Available: min(r.replicas, available+substitutes),
+	}
 }
 
-// describeWait reports the pod that an unfinished rollout waits for, preferring one of the target revision.
-func (r *replicas) describeWait(s *apps.Status, updated string) {
-	s.Reason, s.Message = apps.ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
+// describeWait reports what an unfinished rollout waits for. Each reason overrides the ones before it.
+func (r *reconciler) describeWait(status *apps.Status, progress string) {
+	status.Reason = apps.ReasonStarting
+	status.Message = fmt.Sprintf("%d of %d pods available", status.Available, status.Replicas)
 	if r.updating() {
-		s.Reason, s.Message = apps.ReasonUpdating, updated
+		status.Reason = apps.ReasonUpdating
+		status.Message = progress
 	}
-	waiting := slices.DeleteFunc(slices.Concat(r.regular, []*replica{r.surge}), func(s *replica) bool { return s.available || s.Pod == nil })
-	if len(waiting) > 0 {
-		s.Pod = waiting[max(0, slices.IndexFunc(waiting, func(s *replica) bool { return s.exists && r.updated(s) }))].Pod.Name
-		s.Message += "; waiting for " + s.Pod
-	}
-	if len(waiting) > 0 && !slices.ContainsFunc(waiting, func(s *replica) bool { return !s.Stopped }) {
-		s.Reason = apps.ReasonStopped
-		s.Message += ", which is stopped"
+	if waiting := r.unavailablePods(); len(waiting) > 0 {
+		status.Pod = r.podToReport(waiting).Pod.Name
+		status.Message += "; waiting for " + status.Pod
+		if !slices.ContainsFunc(waiting, isNotStopped) {
+			status.Reason = apps.ReasonStopped
+			status.Message += ", which is stopped"
+		}
 	}
 	if r.deadlineExceeded() {
-		s.Reason = apps.ReasonProgressDeadlineExceeded
+		status.Reason = apps.ReasonProgressDeadlineExceeded
 	}
-	if r.state.Failed && !slices.ContainsFunc(r.all(), r.updated) {
-		s.Reason = apps.ReasonProgressDeadlineExceeded
-		s.Message = updated + "; the revision failed, and is tried again after an edit or `nodelet restart`"
+	// Once the failed pod is gone, no pod can verify the revision, so waiting for the deadline is pointless.
+	if r.rollout.Failed && !slices.ContainsFunc(r.all(), r.updated) {
+		status.Reason = apps.ReasonProgressDeadlineExceeded
+		status.Message = progress + "; the revision failed, and is tried again after an edit or `nodelet restart`"
 	}
 }
 
-// updating reports whether an update is in progress. Its revision becomes current before the last pod is available.
-func (r *replicas) updating() bool {
-	return r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.regular, r.outdated) ||
-		r.state.Update && !slices.Contains(r.state.RecordedEvents, eventComplete)
+// unavailablePods returns the desired pods that are not available, with the surge pod last.
+func (r *reconciler) unavailablePods() []*replica {
+	all := slices.Concat(r.regular, []*replica{r.surge})
+	return slices.DeleteFunc(all, func(rep *replica) bool { return rep.available || rep.Pod == nil })
+}
+
+// podToReport prefers an existing pod of the target, because clients show its failure and its logs.
+func (r *reconciler) podToReport(waiting []*replica) *replica {
+	for _, rep := range waiting {
+		if rep.exists && r.updated(rep) {
+			return rep
+		}
+	}
+	return waiting[0]
+}
+
+// updating reports whether an update is in progress, as opposed to a first start or a scale-up.
+func (r *reconciler) updating() bool {
+	if r.target.id != r.current.id || r.surge.exists || r.anyRegular(r.outdated) {
+		return true
+	}
+	// The target becomes current before the last pod is available.
+	return r.rollout.Update && !r.rollout.hasRecorded(eventComplete)
 }
 
 func (j *job) status() apps.Status {
-	s := apps.Status{Active: len(j.active), Succeeded: len(j.succeeded), Failed: len(j.failed), Completions: 1, Reason: apps.ReasonRunning}
-	if n := j.o.Spec.Completions; n != nil {
-		s.Completions = int(*n)
+	status := apps.Status{
+		Active: len(j.active), Succeeded: len(j.succeeded), Failed: len(j.failed), Completions: 1, Reason: apps.ReasonRunning,
 	}
-	switch {
-	case j.run.Result != nil:
-		s.Reason, s.Message = j.run.Result.Reason, j.run.Result.Message
-		if j.run.Result.Complete && len(j.pods) == 0 { // the result outlives the pods
-			s.Succeeded = s.Completions
+	if completions := j.object.Spec.Completions; completions != nil {
+		status.Completions = int(*completions)
+	}
+	switch result := j.run.Result; {
+	case result != nil:
+		status.Reason = result.Reason
+		status.Message = result.Message
+		if result.Complete && len(j.pods) == 0 { // the result outlives the pods
+			status.Succeeded = status.Completions
 		}
 	case j.suspended():
-		s.Reason = apps.ReasonSuspended
+		status.Reason = apps.ReasonSuspended
 	}
-	return s
+	return status
 }
 
 func (c *cronJob) status() apps.Status {
-	s := apps.Status{LastScheduleTime: c.d.State.Scheduled, NextScheduleTime: c.next, Reason: apps.ReasonScheduled, Message: c.warning}
-	for _, name := range slices.Sorted(maps.Keys(c.d.State.Runs)) {
-		switch result := c.d.State.Runs[name].Result; {
-		case result == nil:
-			s.Active++
-		case result.Complete:
-			s.Succeeded++
+	status := apps.Status{
+		LastScheduleTime: c.out.State.Scheduled, NextScheduleTime: c.next, Reason: apps.ReasonScheduled, Message: c.warning,
+	}
+	for _, run := range c.out.State.Runs {
+		switch {
+		case run.Result == nil:
+			status.Active++
+		case run.Result.Complete:
+			status.Succeeded++
 		default:
-			s.Failed++
+			status.Failed++
 		}
 	}
 	switch {
-	case c.o.Spec.Suspend != nil && *c.o.Spec.Suspend:
-		s.Reason, s.NextScheduleTime = apps.ReasonSuspended, time.Time{}
-	case s.Active > 0:
-		s.Reason = apps.ReasonRunning
+	case c.suspended():
+		status.Reason = apps.ReasonSuspended
+		status.NextScheduleTime = time.Time{}
+	case status.Active > 0:
+		status.Reason = apps.ReasonRunning
 	}
-	return s
+	return status
 }

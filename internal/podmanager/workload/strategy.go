@@ -43,13 +43,9 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	case *appsv1.Deployment:
 		return deploymentStrategy(o)
 	case *appsv1.ReplicaSet:
-		return strategy{
-			spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		}
+		return defaultStrategy(&o.Spec.Template, apps.CountOrDefault(o.Spec.Replicas), o.Spec.MinReadySeconds)
 	case *corev1.ReplicationController:
-		return strategy{
-			spec: o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		}
+		return defaultStrategy(o.Spec.Template, apps.CountOrDefault(o.Spec.Replicas), o.Spec.MinReadySeconds)
 	case *appsv1.StatefulSet:
 		return statefulSetStrategy(o)
 	case *appsv1.DaemonSet:
@@ -60,56 +56,66 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 
 // UsesRecreateStrategy reports whether all old pods of a workload must stop before a new one starts.
 func UsesRecreateStrategy(o apps.Object) bool {
-	d, ok := o.(*appsv1.Deployment)
-	return ok && d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
+	deployment, ok := o.(*appsv1.Deployment)
+	return ok && deployment.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
 }
 
-func deploymentStrategy(o *appsv1.Deployment) strategy {
-	s := strategy{
-		spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		paused: o.Spec.Paused, recreate: UsesRecreateStrategy(o),
+// defaultStrategy updates one pod at a time, without a deadline.
+func defaultStrategy(spec *corev1.PodTemplateSpec, replicas int, minReadySeconds int32) strategy {
+	return strategy{spec: spec, replicas: replicas, maxUnavailable: 1, minReady: seconds(minReadySeconds)}
+}
+
+func deploymentStrategy(deployment *appsv1.Deployment) strategy {
+	spec := &deployment.Spec
+	s := defaultStrategy(&spec.Template, apps.CountOrDefault(spec.Replicas), spec.MinReadySeconds)
+	s.paused = spec.Paused
+	s.recreate = UsesRecreateStrategy(deployment)
+	if spec.ProgressDeadlineSeconds != nil {
+		s.deadline = seconds(*spec.ProgressDeadlineSeconds)
 	}
-	if limit := o.Spec.ProgressDeadlineSeconds; limit != nil {
-		s.deadline = seconds(*limit)
-	}
-	if rolling := o.Spec.Strategy.RollingUpdate; rolling != nil {
+	if rolling := spec.Strategy.RollingUpdate; rolling != nil {
+		maxUnavailable := resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false)
+		maxSurge := resolveIntOrPercent(rolling.MaxSurge, s.replicas, true)
 		// If both round to 0, Kubernetes allows one unavailable pod.
-		n := resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false)
-		if n > 0 || resolveIntOrPercent(rolling.MaxSurge, s.replicas, true) > 0 {
-			s.maxUnavailable = n
+		if maxUnavailable > 0 || maxSurge > 0 {
+			s.maxUnavailable = maxUnavailable
 		}
 	}
 	return s
 }
 
-func statefulSetStrategy(o *appsv1.StatefulSet) strategy {
-	s := strategy{
-		spec: &o.Spec.Template, replicas: apps.CountOrDefault(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType,
-		ordered:  o.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
+func statefulSetStrategy(statefulSet *appsv1.StatefulSet) strategy {
+	spec := &statefulSet.Spec
+	s := defaultStrategy(&spec.Template, apps.CountOrDefault(spec.Replicas), spec.MinReadySeconds)
+	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType
+	s.ordered = spec.PodManagementPolicy != appsv1.ParallelPodManagement
+	if spec.Ordinals != nil {
+		s.firstOrdinal = int(spec.Ordinals.Start)
 	}
-	if o.Spec.Ordinals != nil {
-		s.firstOrdinal = int(o.Spec.Ordinals.Start)
-	}
-	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil {
+	if rolling := spec.UpdateStrategy.RollingUpdate; rolling != nil {
 		if rolling.Partition != nil {
 			s.partition = int(*rolling.Partition)
 		}
+		// A StatefulSet never surges, because each of its pods has an identity.
 		s.maxUnavailable = max(1, resolveIntOrPercent(rolling.MaxUnavailable, s.replicas, false))
 	}
 	return s
 }
 
-func daemonSetStrategy(o *appsv1.DaemonSet, node *corev1.Node) strategy {
-	s := strategy{
-		spec: &o.Spec.Template, maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
-		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType,
+// daemonSetStrategy treats a DaemonSet as a workload with one replica, or none if it does not select the node.
+func daemonSetStrategy(daemonSet *appsv1.DaemonSet, node *corev1.Node) strategy {
+	spec := &daemonSet.Spec
+	s := defaultStrategy(&spec.Template, 1, spec.MinReadySeconds)
+	s.onDelete = spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType
+	rolling := spec.UpdateStrategy.RollingUpdate
+	hasMaxSurge := rolling != nil && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0
+	if hasMaxSurge && !s.onDelete {
+		s.maxUnavailable = 0
+		s.deadline = daemonSetDeadline
 	}
-	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil && !s.onDelete && resolveIntOrPercent(rolling.MaxSurge, 1, true) > 0 {
-		s.maxUnavailable, s.deadline = 0, daemonSetDeadline
-	}
-	if s.nodeMismatch = nodeMismatch(&o.Spec.Template.Spec, node); s.nodeMismatch == "" {
-		s.replicas = 1
+	s.nodeMismatch = nodeMismatch(&spec.Template.Spec, node)
+	if s.nodeMismatch != "" {
+		s.replicas = 0
 	}
 	return s
 }

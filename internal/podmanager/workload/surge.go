@@ -2,60 +2,83 @@ package workload
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // admissionCheckPeriod is how often a surge pod that has not started is checked again: another pod may have taken its resources.
 const admissionCheckPeriod = 5 * time.Second
 
-func (r *replicas) usesSurge() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
+// usesSurge reports whether updates wait for a surge pod.
+func (r *reconciler) usesSurge() bool { return r.maxUnavailable == 0 && !r.rollout.InPlace }
 
-func (r *replicas) surgePod() *corev1.Pod {
+func (r *reconciler) surgePod() *corev1.Pod {
 	p := r.targetFor(r.surge)
 	p.Name = r.target.surgeName()
 	return p
 }
 
 // checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
-func (r *replicas) checkSurge() {
-	// A postponed update may need the resources of the surge pod.
-	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.regular, postponed)
-	if !r.usesSurge() || started || !slices.ContainsFunc(r.regular, func(s *replica) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
+func (r *reconciler) checkSurge() {
+	if !r.usesSurge() {
+		return
+	}
+	surgeStarted := r.updated(r.surge) && !r.surge.Created.IsZero()
+	if surgeStarted && !r.anyRegular(isPostponed) { // a postponed update may need the resources of the surge pod
+		return
+	}
+	needsSurge := func(rep *replica) bool { return r.outdated(rep) && !r.exemptFromBudget(rep) }
+	if !r.anyRegular(needsSurge) {
 		return
 	}
 	why := r.in.CannotSurge(r.surgePod(), r.replicas)
 	if why == "" {
-		r.d.wakeAt(r.in.Now.Add(admissionCheckPeriod))
+		r.out.wakeAt(r.in.Now.Add(admissionCheckPeriod))
 		return
 	}
-	r.state.InPlace = true
-	r.d.Events = append(r.d.Events, plan.Event{Type: corev1.EventTypeWarning, Reason: "SurgeSkipped", Message: fmt.Sprintf(
+	r.rollout.InPlace = true
+	r.out.recordEvent(corev1.EventTypeWarning, "SurgeSkipped", fmt.Sprintf(
 		"Updating in place without a surge pod, because %s. The previous revision is restored if the new one is not available within %s",
-		why, r.deadline)})
-}
-
-// surgeCoversReplica reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
-func (r *replicas) surgeCoversReplica() bool {
-	return r.surge.exists && !r.unverified(r.surge.revision) &&
-		slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.available && (!s.servesOldVersion || r.usesSurge()) })
+		why, r.deadline))
 }
 
 // addSurgePod adds the surge pod to the decision for as long as it is needed.
-func (r *replicas) addSurgePod() {
-	meantToRun := slices.ContainsFunc(r.regular, func(s *replica) bool { return !s.Stopped })
-	failing := r.state.Failed || slices.ContainsFunc(r.regular, r.updatedButUnavailable) // a surge pod would only repeat the attempt
+func (r *reconciler) addSurgePod() {
 	switch {
 	case r.surgeCoversReplica():
-	case r.usesSurge() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.regular, r.outdated):
+		// Updating or removing it would take down the pod that serves.
+	case r.rolloutNeedsSurge():
 		r.surge.assign(r.surgePod(), r.target.id)
 	default:
 		r.surge = &replica{}
 		return
 	}
-	r.d.Pods = append(r.d.Pods, r.surge.Pod)
+	r.out.Pods = append(r.out.Pods, r.surge.Pod)
+}
+
+// surgeCoversReplica reports whether the surge pod stands in for an unavailable regular pod.
+func (r *reconciler) surgeCoversReplica() bool {
+	if !r.surge.exists || !r.verified(r.surge.revision) {
+		return false
+	}
+	return r.anyRegular(func(rep *replica) bool {
+		if rep.servesOldVersion && !r.usesSurge() {
+			return false // the surge pod has to yield its resources to this postponed update
+		}
+		return !rep.available
+	})
+}
+
+// rolloutNeedsSurge reports whether a surge pod should run the target.
+func (r *reconciler) rolloutNeedsSurge() bool {
+	if !r.usesSurge() || !r.anyRegular(r.outdated) {
+		return false
+	}
+	if r.allRegular(isStopped) {
+		return false // a stopped workload runs nothing
+	}
+	// If the target is already failing, a new surge pod would only repeat the attempt.
+	failing := r.rollout.Failed || r.anyRegular(r.updatedButUnavailable)
+	return r.surge.exists || !failing
 }

@@ -18,9 +18,12 @@ import (
 
 // template generates the pods of one pod template.
 type template struct {
-	owner  apps.Object
-	spec   *corev1.PodTemplateSpec
-	hash   string
+	owner apps.Object
+	spec  *corev1.PodTemplateSpec
+	// hash is the value of the pod-template-hash or controller-revision-hash label. Unlike the ID of a revision, it
+	// covers neither restart requests nor the values of ConfigMaps and Secrets.
+	hash string
+	// suffix is [Input.PodNameSuffix].
 	suffix string
 }
 
@@ -43,8 +46,11 @@ func hashOf(v any) string {
 func (t template) pod(ordinal int) *corev1.Pod {
 	name := t.name(ordinal)
 	p := &corev1.Pod{ObjectMeta: *t.spec.ObjectMeta.DeepCopy(), Spec: *t.spec.Spec.DeepCopy()}
-	p.Namespace, p.Name, p.GenerateName = t.owner.GetNamespace(), name, ""
-	p.Labels, p.Annotations = apps.Merge(p.Labels, nil), apps.Merge(p.Annotations, map[string]string{apps.Annotation: t.ownerAnnotation()})
+	p.Namespace = t.owner.GetNamespace()
+	p.Name = name
+	p.GenerateName = ""
+	p.Labels = apps.Merge(p.Labels, nil) // never nil
+	p.Annotations = apps.Merge(p.Annotations, map[string]string{apps.Annotation: t.ownerAnnotation()})
 	for _, key := range []string{pod.SourceAnnotation, pod.OriginAnnotation} {
 		p.Annotations[key] = t.owner.GetAnnotations()[key]
 	}
@@ -52,22 +58,25 @@ func (t template) pod(ordinal int) *corev1.Pod {
 		APIVersion: APIVersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: apps.KeyOf(t.owner).UID(),
 		Controller: new(true), BlockOwnerDeletion: new(true),
 	}}
-	switch o := t.owner.(type) {
+	switch owner := t.owner.(type) {
 	case *appsv1.Deployment, *appsv1.ReplicaSet, *corev1.ReplicationController:
 		p.Labels[appsv1.DefaultDeploymentUniqueLabelKey] = t.hash
 	case *appsv1.DaemonSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
 	case *appsv1.StatefulSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
-		p.Labels[appsv1.StatefulSetPodNameLabel], p.Labels[appsv1.PodIndexLabel] = name, strconv.Itoa(ordinal)
-		p.Spec.Hostname, p.Spec.Subdomain = apps.PodName(o.Name, ordinal), o.Spec.ServiceName
-		addClaimVolumes(&p.Spec, o.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
+		p.Labels[appsv1.StatefulSetPodNameLabel] = name
+		p.Labels[appsv1.PodIndexLabel] = strconv.Itoa(ordinal)
+		p.Spec.Hostname = apps.PodName(owner.Name, ordinal)
+		p.Spec.Subdomain = owner.Spec.ServiceName
+		addClaimVolumes(&p.Spec, owner.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
 	case *batchv1.Job:
-		setJobLabels(p, o)
+		setJobLabels(p, owner)
 	}
 	return p
 }
 
+// ownerAnnotation names the workload that the user declared: for the Job of a CronJob, the CronJob.
 func (t template) ownerAnnotation() string {
 	if controller := metav1.GetControllerOfNoCopy(t.owner); controller != nil {
 		return controller.Kind + "/" + controller.Name
@@ -86,7 +95,8 @@ func addClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeCl
 		found := false
 		for j := range spec.Volumes {
 			if spec.Volumes[j].Name == name {
-				spec.Volumes[j], found = volume, true
+				spec.Volumes[j] = volume
+				found = true
 			}
 		}
 		if !found {

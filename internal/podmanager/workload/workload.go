@@ -41,7 +41,11 @@ type OwnedPod struct {
 	Restarts int32
 }
 
-func (m *OwnedPod) ready() bool { return !m.ReadySince.IsZero() }
+func (p *OwnedPod) ready() bool { return !p.ReadySince.IsZero() }
+
+func (p *OwnedPod) finished() bool {
+	return p.Phase == corev1.PodSucceeded || p.Phase == corev1.PodFailed
+}
 
 // Input is the desired and observed state of one workload.
 type Input struct {
@@ -68,7 +72,7 @@ type Input struct {
 
 // Decision is the result of reconciling a workload.
 type Decision struct {
-	// Pods are the desired pods, sorted by name. All other pods are deleted.
+	// Pods are the desired pods. All other pods are deleted.
 	Pods  []*corev1.Pod
 	State State
 	minready.Requeue
@@ -78,22 +82,27 @@ type Decision struct {
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }
 
+func (d *Decision) recordEvent(eventType, reason, message string) {
+	d.Events = append(d.Events, plan.Event{Type: eventType, Reason: reason, Message: message})
+}
+
 // reached reports whether a deadline has passed, and otherwise schedules a reconcile for it.
 func (d *Decision) reached(at, now pod.Timestamp) bool {
-	if !at.Reached(now) {
-		d.wakeAt(at)
+	if at.Reached(now) {
+		return true
 	}
-	return at.Reached(now)
+	d.wakeAt(at)
+	return false
 }
 
 // Decide returns the desired pods of a workload.
 func Decide(in Input) Decision {
 	in.State = in.State.AdjustedForClockSteps(in.Now)
-	switch o := in.Workload.(type) {
+	switch object := in.Workload.(type) {
 	case *batchv1.Job:
-		return decideJob(in, o)
+		return decideJob(in, object)
 	case *batchv1.CronJob:
-		return decideCronJob(in, o)
+		return decideCronJob(in, object)
 	}
 	return decideReplicas(in)
 }

@@ -1,0 +1,146 @@
+package workload
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+)
+
+// reconciler holds the state of one reconcile of a workload with long-running replicas.
+type reconciler struct {
+	strategy
+	in      *Input
+	out     *Decision
+	rollout *Rollout // points into out
+
+	// The three revisions. See the package comment.
+	declared, current, target revision
+	// regular holds the replicas by ordinal, without the surge pod.
+	regular []*replica
+	surge   *replica
+	// substitutePods are surplus pods that keep serving in place of unavailable regular pods.
+	substitutePods []OwnedPod
+}
+
+// decideReplicas reconciles any workload except a Job or a CronJob.
+func decideReplicas(in Input) Decision {
+	out := Decision{State: in.State}
+	r := newReconciler(&in, &out)
+
+	// Step 1: Find the current and the target revision.
+	r.trackRevisions()
+
+	// Step 2: Find the available pods.
+	r.observe()
+	r.findSubstitutePods()
+
+	// Step 3: Record the progress of the rollout. A rollback changes the target.
+	r.trackFailure()
+	r.trackCompletion()
+	r.trackDeadline()
+	r.trackPostponement()
+
+	// Step 4: Choose a revision for each missing pod.
+	r.assignMissingPods()
+
+	// Step 5: Update pods. The budgets depend on whether a surge pod can run.
+	r.checkSurge()
+	r.updatePods()
+
+	// Step 6: List the desired pods.
+	r.addRegularPods()
+	r.addSurplusPods()
+	r.addSurgePod()
+
+	// Step 7: Report.
+	out.Status = r.status()
+	r.recordEvents()
+	return out
+}
+
+func newReconciler(in *Input, out *Decision) *reconciler {
+	r := &reconciler{strategy: strategyOf(in.Workload, in.Node), in: in, out: out, rollout: &out.State.Rollout}
+	r.declared = in.declaredRevision(r.spec)
+	for i := range r.replicas {
+		ordinal := r.firstOrdinal + i
+		rep := in.replica(r.declared.name(ordinal))
+		rep.ordinal = ordinal
+		rep.updateDisabled = r.paused || r.onDelete || i < r.partition
+		r.regular = append(r.regular, rep)
+	}
+	r.surge = in.replica(r.declared.surgeName())
+	return r
+}
+
+// all returns the surge replica and the regular ones.
+func (r *reconciler) all() []*replica { return slices.Concat([]*replica{r.surge}, r.regular) }
+
+// anyRegular reports whether a regular replica matches. It stops at the first that does.
+func (r *reconciler) anyRegular(matches func(*replica) bool) bool {
+	return slices.ContainsFunc(r.regular, matches)
+}
+
+// allRegular reports whether all regular replicas match, which is true if there are none.
+func (r *reconciler) allRegular(matches func(*replica) bool) bool {
+	return !r.anyRegular(func(rep *replica) bool { return !matches(rep) })
+}
+
+// updated reports whether a replica has been assigned the target. Its containers may not run it yet.
+func (r *reconciler) updated(rep *replica) bool { return rep.revision == r.target.id }
+
+// outdated reports whether the rollout has yet to update a replica.
+func (r *reconciler) outdated(rep *replica) bool { return !rep.updateDisabled && !r.updated(rep) }
+
+func (r *reconciler) updatedButUnavailable(rep *replica) bool {
+	return r.updated(rep) && !rep.available
+}
+
+// replica is one position of a workload, such as web-0, and its pod, if any.
+type replica struct {
+	OwnedPod
+	ordinal int
+	// revision is the ID of the revision of Pod. It is empty until a missing pod is assigned one.
+	revision string
+	// exists means that the pod existed before this reconcile, and is not terminating.
+	exists bool
+	// available means that the pod runs its revision and has been ready for long enough.
+	available bool
+	// servesOldVersion means that the pod is still available with its old version, because its update is postponed.
+	servesOldVersion bool
+	// updateDisabled means that the strategy does not update the pod.
+	updateDisabled bool
+	// awaitsPredecessors means that the pod is not created until its predecessors are available, so it cannot test a revision.
+	awaitsPredecessors bool
+}
+
+// replica returns the replica with the given pod name. A terminating pod counts as missing.
+func (in *Input) replica(name string) *replica {
+	owned, exists := in.OwnedPods[name]
+	if !exists || owned.Terminating {
+		return &replica{}
+	}
+	owned.Pod = in.withRefreshedAnnotations(owned.Pod)
+	return &replica{OwnedPod: owned, revision: RevisionOf(owned.Pod), exists: true}
+}
+
+// assign makes p, which has the given revision, the desired pod of the replica.
+func (rep *replica) assign(p *corev1.Pod, revision string) {
+	if rep.revision == revision {
+		// The pod manager recognizes an unchanged pod by its pointer.
+		if !apiequality.Semantic.DeepEqual(rep.Pod, p) {
+			rep.Pod = p
+		}
+		return
+	}
+	rep.Pod = p
+	rep.revision = revision
+	rep.servesOldVersion = rep.available && rep.Postponed
+	rep.available = false // it has yet to become available with the new revision
+}
+
+func isAvailable(rep *replica) bool   { return rep.available }
+func isUnavailable(rep *replica) bool { return !rep.available }
+func isPostponed(rep *replica) bool   { return rep.Postponed }
+func isStopped(rep *replica) bool     { return rep.Stopped }
+func isNotStopped(rep *replica) bool  { return !rep.Stopped }

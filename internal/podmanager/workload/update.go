@@ -1,0 +1,160 @@
+package workload
+
+import (
+	"cmp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// budget limits the updates of one reconcile. Kubernetes has a single limit, and replaces unready pods for free. But
+// after a reboot no pod is ready, so a bad revision would reach all of them. Replacing such a pod causes no downtime
+// but is still a risk, and therefore has a limit of its own (INV-32).
+type budget struct {
+	// downtime is how many more pods may become unavailable.
+	downtime int
+	// updates is how many more pods may have the target without being available.
+	updates int
+}
+
+// updatePods assigns the target to as many pods as the budget allows.
+func (r *reconciler) updatePods() {
+	remaining := r.remainingBudget()
+	for _, rep := range r.updateQueue() {
+		switch {
+		case r.updated(rep):
+			// At most its metadata changes, which costs nothing.
+		case r.heldByPostponement(rep):
+			continue
+		case r.exemptFromBudget(rep):
+			remaining.updates--
+		case remaining.updates <= 0:
+			continue
+		case !r.serves(rep):
+			remaining.updates--
+		case remaining.downtime > 0:
+			remaining.updates--
+			remaining.downtime--
+		default:
+			continue
+		}
+		if !r.updated(rep) {
+			rep.awaitsPredecessors = false // an updated pod, like a replaced one, ignores the start order
+		}
+		rep.assign(r.targetFor(rep), r.target.id)
+	}
+}
+
+// totalBudget returns what the strategy allows, before any pod is counted.
+func (r *reconciler) totalBudget() budget {
+	switch {
+	case !r.usesSurge():
+		limit := max(1, r.maxUnavailable) // 0 if the surge pod could not run
+		return budget{downtime: limit, updates: limit}
+	case r.updated(r.surge) && r.surge.available:
+		return budget{downtime: 1, updates: 1}
+	case !r.updated(r.surge) && r.surgeCoversReplica():
+		// The surge pod of an earlier rollout still serves, so the unavailable pod tries the target instead.
+		return budget{updates: 1}
+	}
+	return budget{} // wait for the surge pod
+}
+
+// remainingBudget returns the total budget, less what unavailable pods already use.
+func (r *reconciler) remainingBudget() budget {
+	remaining := r.totalBudget()
+	if r.rollout.Failed && r.target.id == r.declared.id {
+		remaining.updates = 0 // a failed revision reaches no further pod, but a rollback does
+	}
+	if r.ordered && len(r.surplus()) > 0 {
+		remaining.downtime = 0 // like the StatefulSet controller, scale down first
+	}
+	for _, rep := range r.regular {
+		if !rep.available && !r.awaitsEarlierUpdate(rep) {
+			remaining.downtime--
+		}
+		if r.updatedButUnavailable(rep) && !rep.awaitsPredecessors {
+			remaining.updates--
+		}
+	}
+	return remaining
+}
+
+// updateQueue returns the replicas that the strategy updates: by rank, and then from the highest ordinal down.
+func (r *reconciler) updateQueue() []*replica {
+	queue := slices.DeleteFunc(slices.Clone(r.regular), func(rep *replica) bool { return rep.updateDisabled })
+	slices.SortFunc(queue, func(a, b *replica) int {
+		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.ordinal, a.ordinal))
+	})
+	return queue
+}
+
+// rank orders pods by what a failed update would lose, least first.
+func (r *reconciler) rank(rep *replica) int {
+	switch {
+	case !r.verified(rep.revision):
+		return 0 // its revision has never worked
+	case !rep.ready() && rep.revision != r.current.id:
+		return 1 // it is down, with the revision of an unfinished rollout
+	case !rep.ready():
+		return 2 // it is down, but may recover
+	case r.awaitsEarlierUpdate(rep) || rep.Postponed:
+		return 3 // it serves, but was already chosen for an update
+	}
+	return 4
+}
+
+// serves reports whether updating a pod would take a working one down. Readiness alone is not enough: without a probe, a
+// program that is about to crash is ready.
+func (r *reconciler) serves(rep *replica) bool { return rep.ready() && r.verified(rep.revision) }
+
+// awaitsEarlierUpdate reports whether a pod still serves while it waits for an earlier update, such as for an image.
+func (r *reconciler) awaitsEarlierUpdate(rep *replica) bool {
+	return !r.updated(rep) && !rep.RunsCurrentSpec && r.serves(rep)
+}
+
+// heldByPostponement reports whether a pod keeps its working revision because the target cannot start. The pod manager
+// postpones the update of an admitted pod by itself, but would give any other pod the target unchecked.
+func (r *reconciler) heldByPostponement(rep *replica) bool {
+	return r.rollout.Postponed && !rep.Admitted && r.verified(rep.revision)
+}
+
+// exemptFromBudget reports whether a pod is updated even if the budget is used up, so that a fix or a revert applies at
+// once.
+func (r *reconciler) exemptFromBudget(rep *replica) bool {
+	targetIsStopped := r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue
+	if r.recreate || pod.Stopped(rep.Pod) || targetIsStopped {
+		return true // the manifest asks for downtime
+	}
+	if r.onlyLabelsDiffer(rep) {
+		return true // nothing restarts
+	}
+	if reverting := r.target.id == r.current.id && r.verified(r.target.id); reverting {
+		return !r.serves(rep) // the target is known to work
+	}
+	return !rep.ready() && !r.verified(rep.revision) // there is nothing to lose
+}
+
+// onlyLabelsDiffer reports whether the target differs from a pod only in labels that restart nothing.
+func (r *reconciler) onlyLabelsDiffer(rep *replica) bool {
+	if !rep.exists || withoutLabels(rep.revision) != withoutLabels(r.target.id) {
+		return false
+	}
+	return !r.in.RestartsContainers(r.targetFor(rep)) // a container can read a label at startup
+}
+
+// targetFor returns the pod of the target revision for a replica.
+func (r *reconciler) targetFor(rep *replica) *corev1.Pod {
+	p := r.target.pod(rep.ordinal)
+	if !rep.exists || r.verified(r.target.id) {
+		return p
+	}
+	// A running program can survive a memory limit that is too low for its startup. A lower limit therefore restarts
+	// containers until a pod has become available with it.
+	if pod.RestartsOnLowerMemoryLimit(rep.Pod) || pod.LowersMemoryLimit(rep.Pod, p) {
+		p.Annotations[pod.RestartOnLowerMemoryLimitAnnotation] = "true"
+	}
+	return p
+}
