@@ -73,8 +73,8 @@ func IsOutOfResource(reason string) bool { return strings.HasPrefix(reason, outO
 
 // Admit returns why a pod cannot start alongside the admitted pods, or nil if it can.
 func Admit(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
-	if r := checkAffinity(node, p); r != nil {
-		return r
+	if rejection := checkAffinity(node, p); rejection != nil {
+		return rejection
 	}
 	return checkResources(node, admitted, p)
 }
@@ -86,36 +86,35 @@ func checkAffinity(node Node, p *corev1.Pod) *Rejection {
 	if match && err == nil {
 		return nil
 	}
-	message := fmt.Sprintf("cannot start Pod %s: ", pod.KeyOf(p))
-	r := &Rejection{Reason: ReasonAffinity}
+	reason := ReasonAffinity
+	labelsConfigurable := !pod.FromCluster(p) // in a cluster, they come from the Node object
 	var missing []string
-	hint := "; add labels with nodeLabels in the configuration"
 	for _, key := range slices.Sorted(maps.Keys(p.Spec.NodeSelector)) {
-		if have, found := node.Labels[key]; found && have == p.Spec.NodeSelector[key] {
+		want := p.Spec.NodeSelector[key]
+		if have, found := node.Labels[key]; found && have == want {
 			continue
 		}
-		missing = append(missing, key+"="+p.Spec.NodeSelector[key])
+		missing = append(missing, key+"="+want)
 		if isBuiltinLabel(key) {
-			hint = "" // these labels cannot be configured
+			labelsConfigurable = false
 		}
 		if key == corev1.LabelOSStable {
-			r.Reason = ReasonOS
+			reason = ReasonOS
 		}
 	}
+	message := fmt.Sprintf("cannot start Pod %s: ", pod.KeyOf(p))
 	switch {
 	case err != nil:
 		message += "spec.affinity.nodeAffinity is invalid: " + err.Error()
-		hint = ""
 	case len(missing) > 0:
 		message += fmt.Sprintf("spec.nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
 	default:
 		message += fmt.Sprintf("spec.affinity.nodeAffinity does not match the labels of node %s", node.Name)
 	}
-	if pod.FromCluster(p) {
-		hint = "" // its labels come from the Node object
+	if err == nil && labelsConfigurable {
+		message += "; add labels with nodeLabels in the configuration"
 	}
-	r.Message = message + hint
-	return r
+	return &Rejection{Reason: reason, Message: message}
 }
 
 // isBuiltinLabel reports whether a label is derived from the host and cannot be configured.
@@ -127,7 +126,8 @@ func isBuiltinLabel(label string) bool {
 // in alphabetical order, and the message all of them.
 func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	key := pod.KeyOf(p)
-	insufficient := shortfall(node, admitted, Requests(p))
+	requests := Requests(p)
+	insufficient := shortfall(node, admitted, requests)
 	if len(insufficient) == 0 {
 		return nil
 	}
@@ -138,13 +138,14 @@ func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection
 				key, node.MaxPods),
 		}
 	}
-	requests, mayFitLater := Requests(p), true
+	mayFitLater := true
 	var parts []string
 	names := slices.Sorted(maps.Keys(insufficient))
 	for _, name := range names {
-		want, allocatable := requests[name], node.Allocatable[name]
+		want := requests[name]
+		allocatable := node.Allocatable[name]
 		if want.Cmp(allocatable) > 0 {
-			mayFitLater = false
+			mayFitLater = false // not even on an empty node
 			parts = append(parts, fmt.Sprintf("%s: requested %s, the node has %s for pods", name, want.String(), formatAmount(name, allocatable)))
 			continue
 		}
@@ -152,14 +153,14 @@ func checkResources(node Node, admitted []AdmittedPod, p *corev1.Pod) *Rejection
 		parts = append(parts, fmt.Sprintf("%s: requested %s, other pods hold %s of %s",
 			name, want.String(), formatAmount(name, used), formatAmount(name, allocatable)))
 	}
-	r := &Rejection{
+	rejection := &Rejection{
 		Reason: outOfPrefix + string(names[0]), MayFitLater: mayFitLater,
 		Message: fmt.Sprintf("cannot start Pod %s: %s", key, strings.Join(parts, "; ")),
 	}
-	if mayFitLater && !pod.FromCluster(p) {
-		r.Message += "; it starts when enough resources are free"
+	if mayFitLater && !pod.FromCluster(p) { // a rejected cluster pod fails, and its controller replaces it
+		rejection.Message += "; it starts when enough resources are free"
 	}
-	return r
+	return rejection
 }
 
 // formatAmount formats a capacity or a total, rounding sizes to a readable unit. Requests are printed exactly instead, so that
@@ -202,13 +203,14 @@ func sumRequests(admitted []AdmittedPod, name corev1.ResourceName) (total resour
 	return total
 }
 
-// Reservation holds the larger of the requests of a pod and its replacement. It has no UID, and cannot be preempted.
+// Reservation holds the larger of the requests of a pod and its replacement. Between the two, no other pod can take
+// their resources. It has no UID, and cannot be preempted.
 func Reservation(current, successor *corev1.Pod) AdmittedPod {
-	h := AdmittedPod{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
-	for name, q := range Requests(successor) {
-		if q.Cmp(h.Requests[name]) > 0 {
-			h.Requests[name] = q
+	reserved := AdmittedPod{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
+	for name, want := range Requests(successor) {
+		if want.Cmp(reserved.Requests[name]) > 0 {
+			reserved.Requests[name] = want
 		}
 	}
-	return h
+	return reserved
 }

@@ -25,10 +25,11 @@ const (
 func (n Node) InCluster(object *corev1.Node, p *corev1.Pod) Node {
 	var advertised corev1.ResourceList
 	if object != nil {
-		n.Labels, advertised = object.Labels, object.Status.Allocatable
+		n.Labels = object.Labels
+		advertised = object.Status.Allocatable
 	}
-	all := corev1.ResourceList{}
-	maps.Copy(all, n.Allocatable)
+	allocatable := corev1.ResourceList{}
+	maps.Copy(allocatable, n.Allocatable)
 	for name := range Requests(p) {
 		if !pod.ExtendedResource(name) {
 			continue
@@ -37,9 +38,9 @@ func (n Node) InCluster(object *corev1.Node, p *corev1.Pod) Node {
 		if !known {
 			amount = resource.MustParse("1E")
 		}
-		all[name] = amount
+		allocatable[name] = amount
 	}
-	n.Allocatable = all
+	n.Allocatable = allocatable
 	return n
 }
 
@@ -62,9 +63,9 @@ func CheckTaints(object *corev1.Node, p *corev1.Pod) *Rejection {
 // CheckHostPorts rejects a pod whose host port another pod holds. A terminating pod does not count: the new pod's worker waits for it.
 func CheckHostPorts(admitted []AdmittedPod, p *corev1.Pod) *Rejection {
 	for _, port := range scheduledPorts(p) {
-		for _, h := range admitted {
-			if !h.Terminating && slices.ContainsFunc(h.Ports, port.Conflicts) {
-				message := fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), h.Key, port)
+		for _, other := range admitted {
+			if !other.Terminating && slices.ContainsFunc(other.Ports, port.Conflicts) {
+				message := fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), other.Key, port)
 				return &Rejection{Reason: ReasonPorts, Message: message}
 			}
 		}

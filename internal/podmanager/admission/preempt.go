@@ -14,49 +14,74 @@ import (
 // if p may not preempt, if terminating pods will free enough resources, or if preempting all candidates would not
 // suffice.
 func PreemptionVictims(node Node, admitted []AdmittedPod, p *corev1.Pod) []types.UID {
-	if !pod.Critical(p) || (p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever) {
+	if !mayPreempt(p) {
 		return nil
 	}
 	requests := Requests(p)
 	var kept, candidates []AdmittedPod
-	for _, h := range admitted {
+	for _, other := range admitted {
 		switch {
-		case h.Terminating:
-		case h.Priority < pod.Priority(p) && h.Priority < pod.CriticalPriority:
-			candidates = append(candidates, h)
+		case other.Terminating:
+			// Its resources count as free, so that p does not preempt more pods while its victims terminate.
+		case other.Priority < pod.Priority(p) && other.Priority < pod.CriticalPriority:
+			candidates = append(candidates, other)
 		default:
-			kept = append(kept, h)
+			kept = append(kept, other)
 		}
 	}
-	if len(shortfall(node, kept, requests)) > 0 {
-		return nil
+	if !fits(node, kept, requests) {
+		return nil // preempting would stop pods in vain
 	}
-	victims := selectVictims(node, kept, candidates, requests, 1)
-	if alternative := selectVictims(node, kept, candidates, requests, -1); compareVictims(alternative, victims) < 0 {
+	// Neither order is always the better one, so try both.
+	victims := selectVictims(node, kept, candidates, requests, smallFirst)
+	if alternative := selectVictims(node, kept, candidates, requests, largeFirst); compareVictims(alternative, victims) < 0 {
 		victims = alternative
 	}
-	out := make([]types.UID, 0, len(victims))
-	for _, h := range victims {
-		out = append(out, h.UID)
+	uids := make([]types.UID, 0, len(victims))
+	for _, victim := range victims {
+		uids = append(uids, victim.UID)
 	}
-	slices.Sort(out)
-	return out
+	slices.Sort(uids)
+	return uids
 }
 
+// mayPreempt reports whether a pod can preempt others. As in the kubelet, only a critical pod can.
+func mayPreempt(p *corev1.Pod) bool {
+	optsOut := p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever
+	return pod.Critical(p) && !optsOut
+}
+
+func fits(node Node, admitted []AdmittedPod, requests corev1.ResourceList) bool {
+	return len(shortfall(node, admitted, requests)) == 0
+}
+
+// reprieveOrder is the order in which candidates of the same QoS class and priority are spared. Its value is the sign
+// of the comparison of their requests.
+type reprieveOrder int
+
+const (
+	smallFirst reprieveOrder = 1  // minimizes the number of victims
+	largeFirst reprieveOrder = -1 // minimizes the preempted resources
+)
+
 // selectVictims starts with all candidates preempted, and reprieves as many as fit, highest QoS class and priority
-// first. Among equals, a positive sign reprieves small pods first, which minimizes the number of victims. A negative
-// sign reprieves large pods first, which minimizes the preempted resources.
-func selectVictims(node Node, kept, candidates []AdmittedPod, requests corev1.ResourceList, sign int) (victims []AdmittedPod) {
+// first.
+func selectVictims(node Node, kept, candidates []AdmittedPod, requests corev1.ResourceList, order reprieveOrder) (victims []AdmittedPod) {
 	slices.SortFunc(candidates, func(a, b AdmittedPod) int {
 		return cmp.Or(
-			cmp.Compare(qosRank(b.QoS), qosRank(a.QoS)), cmp.Compare(b.Priority, a.Priority),
-			sign*compareRequests(a.Requests, b.Requests), pod.CompareKeys(a.Key, b.Key), cmp.Compare(a.UID, b.UID))
+			cmp.Compare(qosRank(b.QoS), qosRank(a.QoS)),
+			cmp.Compare(b.Priority, a.Priority),
+			int(order)*compareRequests(a.Requests, b.Requests),
+			pod.CompareKeys(a.Key, b.Key),
+			cmp.Compare(a.UID, b.UID),
+		)
 	})
-	for _, h := range candidates {
-		if with := append(slices.Clip(kept), h); len(shortfall(node, with, requests)) == 0 {
-			kept = with
+	for _, candidate := range candidates {
+		withCandidate := append(slices.Clip(kept), candidate)
+		if fits(node, withCandidate, requests) {
+			kept = withCandidate
 		} else {
-			victims = append(victims, h)
+			victims = append(victims, candidate)
 		}
 	}
 	return victims
@@ -70,16 +95,16 @@ func compareRequests(a, b corev1.ResourceList) int {
 // highest, or else smaller requests.
 func compareVictims(a, b []AdmittedPod) int {
 	count := func(list []AdmittedPod, class int) (n int) {
-		for _, h := range list {
-			if qosRank(h.QoS) == class {
+		for _, victim := range list {
+			if qosRank(victim.QoS) == class {
 				n++
 			}
 		}
 		return n
 	}
 	for class := qosRank(corev1.PodQOSGuaranteed); class >= 0; class-- {
-		if d := cmp.Compare(count(a, class), count(b, class)); d != 0 {
-			return d
+		if order := cmp.Compare(count(a, class), count(b, class)); order != 0 {
+			return order
 		}
 	}
 	return compareRequests(totalRequests(a), totalRequests(b))

@@ -29,8 +29,8 @@ func ResolvePriority(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*cor
 		return p, &Rejection{Reason: ReasonNoClass, Message: fmt.Sprintf(
 			"cannot start Pod %s: spec.priorityClassName: PriorityClass %q not found; the pod starts when it is created", pod.KeyOf(p), name)}
 	case name != "":
-		if r := checkMismatch(p, class); r != nil {
-			return p, r
+		if rejection := checkMismatch(p, class); rejection != nil {
+			return p, rejection
 		}
 	case p.Spec.Priority == nil:
 		class, _ = DefaultPriorityClass(classes)
@@ -40,8 +40,10 @@ func ResolvePriority(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*cor
 	}
 	p = p.DeepCopy()
 	p.Spec.Priority = new(class.Value)
+	// Naming a default class whose policy differs from the pod's would make the next call reject the pod.
 	if podPolicy := p.Spec.PreemptionPolicy; podPolicy == nil || *podPolicy == preemptionPolicy(class) {
-		p.Spec.PriorityClassName, p.Spec.PreemptionPolicy = class.Name, new(preemptionPolicy(class))
+		p.Spec.PriorityClassName = class.Name
+		p.Spec.PreemptionPolicy = new(preemptionPolicy(class))
 	}
 	return p, nil
 }
@@ -65,8 +67,8 @@ func checkMismatch(p *corev1.Pod, class *schedulingv1.PriorityClass) *Rejection 
 			"cannot start Pod %s: %s is %v, but PriorityClass %q has %v; remove the field from the pod",
 			pod.KeyOf(p), field, podValue, class.Name, classValue)}
 	}
-	if n := p.Spec.Priority; n != nil && *n != class.Value {
-		return reject("spec.priority", *n, class.Value)
+	if priority := p.Spec.Priority; priority != nil && *priority != class.Value {
+		return reject("spec.priority", *priority, class.Value)
 	}
 	if podPolicy := p.Spec.PreemptionPolicy; podPolicy != nil && *podPolicy != preemptionPolicy(class) {
 		return reject("spec.preemptionPolicy", *podPolicy, preemptionPolicy(class))

@@ -56,18 +56,18 @@ type ResizeResult struct {
 // growth needs free resources, so a pod can shrink on an overcommitted node.
 func AdmitResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []ResizeResult {
 	var used Amounts
-	for _, h := range admitted {
-		used.MilliCPU += h.Requests.Cpu().MilliValue()
-		used.Memory += h.Requests.Memory().Value()
+	for _, holder := range admitted {
+		used.MilliCPU += holder.Requests.Cpu().MilliValue()
+		used.Memory += holder.Requests.Memory().Value()
 	}
 	results := make([]ResizeResult, 0, len(requests))
 	for _, r := range slices.SortedStableFunc(slices.Values(requests), compareResizes) {
-		v := decideResize(node, used, r)
-		if v.Reason == "" {
+		result := decideResize(node, used, r)
+		if result.Reason == "" {
 			used.MilliCPU += r.Desired.MilliCPU - r.Allocated.MilliCPU
 			used.Memory += r.Desired.Memory - r.Allocated.Memory
 		}
-		results = append(results, v)
+		results = append(results, result)
 	}
 	return results
 }
@@ -75,20 +75,23 @@ func AdmitResizes(node Amounts, admitted []AdmittedPod, requests []Resize) []Res
 // decideResize evaluates one request. used includes the resources of the pod itself.
 func decideResize(node, used Amounts, r Resize) ResizeResult {
 	var infeasible, deferred []string
-	check := func(name corev1.ResourceName, quantity func(int64) *resource.Quantity, node, used, granted, desired int64) {
-		capacity, usedByOthers := formatAmount(name, *quantity(node)), formatAmount(name, *quantity(used - granted))
-		switch free := node - (used - granted); {
-		case desired <= granted:
-		case desired > node:
-			infeasible = append(infeasible, fmt.Sprintf("%s: requested %s, the node has %s", name, quantity(desired), capacity))
-		case desired > free:
-			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, quantity(desired), usedByOthers, capacity))
+	check := func(name corev1.ResourceName, quantity func(int64) *resource.Quantity, capacity, used, allocated, desired int64) {
+		usedByOthers := used - allocated
+		format := func(amount int64) string { return formatAmount(name, *quantity(amount)) }
+		switch {
+		case desired <= allocated:
+			// Only growth needs free resources.
+		case desired > capacity:
+			infeasible = append(infeasible, fmt.Sprintf("%s: requested %s, the node has %s", name, quantity(desired), format(capacity)))
+		case desired > capacity-usedByOthers:
+			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s",
+				name, quantity(desired), format(usedByOthers), format(capacity)))
 		}
 	}
 	check(corev1.ResourceCPU, cpuQuantity, node.MilliCPU, used.MilliCPU, r.Allocated.MilliCPU, r.Desired.MilliCPU)
 	check(corev1.ResourceMemory, memoryQuantity, node.Memory, used.Memory, r.Allocated.Memory, r.Desired.Memory)
 	switch {
-	case len(infeasible) > 0:
+	case len(infeasible) > 0: // takes precedence, because waiting cannot help
 		return ResizeResult{UID: r.UID, Reason: pod.ResizeInfeasible, Message: "The node is too small: " + strings.Join(infeasible, "; ")}
 	case len(deferred) > 0:
 		message := "Not enough free resources on the node: " + strings.Join(deferred, "; ")
@@ -106,8 +109,8 @@ func (r Resize) grows() bool {
 	return r.Desired.MilliCPU > r.Allocated.MilliCPU || r.Desired.Memory > r.Allocated.Memory
 }
 
-// compareResizes puts requests that only shrink first, and then orders by priority, QoS class and age. Names and UIDs
-// break ties.
+// compareResizes puts requests that only shrink first, because they free resources for the others. It then orders by
+// priority, QoS class and age. Names and UIDs break ties.
 func compareResizes(a, b Resize) int {
 	return cmp.Or(
 		compareBool(a.grows(), b.grows()),
@@ -119,6 +122,7 @@ func compareResizes(a, b Resize) int {
 	)
 }
 
+// compareBool orders false before true.
 func compareBool(a, b bool) int {
 	switch {
 	case a == b:

@@ -42,54 +42,55 @@ func NewSecurityChecker() (*SecurityChecker, error) {
 }
 
 // Forbids returns why the policy rejects a pod, or nil.
-func (g *SecurityChecker) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
+func (c *SecurityChecker) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
 	if violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel); len(violations) > 0 {
 		return reject(p, reasonSysctl, strings.Join(violations, "; "))
 	}
-	if detail := g.violationDetail(p, latestVersionOf(rules.Enforce)); detail != "" {
+	if detail := c.violationDetail(p, latestVersionOf(rules.Enforce)); detail != "" {
 		return reject(p, reasonPodSecurity,
 			fmt.Sprintf("it violates the Pod Security Standard %s, which the node's podSecurity.enforce requires: %s", rules.Enforce, detail))
 	}
-	if violation := g.NamespaceViolation(p, rules.NamespaceLabels); violation != "" {
+	if violation := c.NamespaceViolation(p, rules.NamespaceLabels); violation != "" {
 		return reject(p, reasonPodSecurity, "it "+violation)
 	}
 	return nil
 }
 
-// ForbidsChange returns why the policy rejects an update of a running pod, or nil. Existing violations are tolerated,
-// but new ones are not.
-func (g *SecurityChecker) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait {
-	why := g.Forbids(after, rules)
+// ForbidsChange returns why the policy rejects an update of a running pod, or nil. Only new violations count, so that a
+// stricter policy does not block the updates of a pod that was admitted before it.
+func (c *SecurityChecker) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait {
+	why := c.Forbids(after, rules)
 	if why == nil {
 		return nil
 	}
-	known := g.violations(before, rules)
-	if slices.ContainsFunc(g.violations(after, rules), func(violation string) bool { return !slices.Contains(known, violation) }) {
+	known := c.violations(before, rules)
+	isNew := func(violation string) bool { return !slices.Contains(known, violation) }
+	if slices.ContainsFunc(c.violations(after, rules), isNew) {
 		return why
 	}
 	return nil
 }
 
 // violations returns each rule that a pod violates, with its details.
-func (g *SecurityChecker) violations(p *corev1.Pod, rules Policy) []string {
+func (c *SecurityChecker) violations(p *corev1.Pod, rules Policy) []string {
 	violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel)
 	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
 	for _, level := range []api.LevelVersion{latestVersionOf(rules.Enforce), namespace.Enforce} {
-		all := g.evaluate(p, level)
-		for i, reason := range all.ForbiddenReasons {
-			violations = append(violations, reason+" "+all.ForbiddenDetails[i])
+		result := c.evaluate(p, level)
+		for i, reason := range result.ForbiddenReasons {
+			violations = append(violations, reason+" "+result.ForbiddenDetails[i])
 		}
 	}
 	return violations
 }
 
 // Warns returns the Pod Security warning for an admitted pod, or "".
-func (g *SecurityChecker) Warns(p *corev1.Pod, rules Policy) string {
-	if detail := g.violationDetail(p, latestVersionOf(rules.Warn)); detail != "" {
+func (c *SecurityChecker) Warns(p *corev1.Pod, rules Policy) string {
+	if detail := c.violationDetail(p, latestVersionOf(rules.Warn)); detail != "" {
 		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", rules.Warn, detail)
 	}
 	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
-	if detail := g.violationDetail(p, namespace.Warn); detail != "" {
+	if detail := c.violationDetail(p, namespace.Warn); detail != "" {
 		return fmt.Sprintf("The pod would violate PodSecurity %q of Namespace %s: %s", namespace.Warn, p.Namespace, detail)
 	}
 	return ""
@@ -100,19 +101,19 @@ func reject(p *corev1.Pod, reason, why string) *pod.Wait {
 }
 
 // violationDetail returns the Pod Security library's description of how a pod violates a level, or "".
-func (g *SecurityChecker) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
-	all := g.evaluate(p, level)
-	if all.Allowed {
+func (c *SecurityChecker) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
+	result := c.evaluate(p, level)
+	if result.Allowed {
 		return ""
 	}
-	return all.ForbiddenDetail()
+	return result.ForbiddenDetail()
 }
 
-func (g *SecurityChecker) evaluate(p *corev1.Pod, level api.LevelVersion) policy.AggregateCheckResult {
+func (c *SecurityChecker) evaluate(p *corev1.Pod, level api.LevelVersion) policy.AggregateCheckResult {
 	if level.Level == "" {
 		return policy.AggregateCheckResult{Allowed: true}
 	}
-	return policy.AggregateCheckResults(g.evaluator.EvaluatePod(level, &p.ObjectMeta, &p.Spec))
+	return policy.AggregateCheckResults(c.evaluator.EvaluatePod(level, &p.ObjectMeta, &p.Spec))
 }
 
 func latestVersionOf(level string) api.LevelVersion {
@@ -128,9 +129,9 @@ func NamespacePolicy(labels map[string]string) (api.Policy, error) {
 }
 
 // NamespaceViolation describes how a pod violates the level that the labels of its Namespace enforce, or returns "".
-func (g *SecurityChecker) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
+func (c *SecurityChecker) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
 	namespace, err := NamespacePolicy(labels)
-	detail := g.violationDetail(p, namespace.Enforce)
+	detail := c.violationDetail(p, namespace.Enforce)
 	if detail == "" {
 		return ""
 	}

@@ -47,23 +47,23 @@ func forbiddenSysctls(p *corev1.Pod, allowed []string, kernel string) []string {
 	return violations
 }
 
+// forbiddenSysctl returns why a pod may not have a sysctl, or "".
 func forbiddenSysctl(name string, p *corev1.Pod, allowed []string, kernel string) string {
-	ns, _, _ := sysctl.GetNamespace(name)
+	namespace, _, _ := sysctl.GetNamespace(name)
+	minKernel, safe := safeSysctls()[name]
+	allowedAsUnsafe := matchesAny(allowed, name)
 	switch {
-	case ns == sysctl.NetNamespace && p.Spec.HostNetwork:
+	case namespace == sysctl.NetNamespace && p.Spec.HostNetwork:
 		return "is not allowed with hostNetwork, because it would affect the host"
-	case ns == sysctl.IPCNamespace && p.Spec.HostIPC:
+	case namespace == sysctl.IPCNamespace && p.Spec.HostIPC:
 		return "is not allowed with hostIPC, because it would affect the host"
-	}
-	if minVersion, safe := safeSysctls()[name]; safe && kernelAtLeast(kernel, minVersion) {
+	case safe && kernelAtLeast(kernel, minKernel):
 		return ""
-	} else if safe && !matchesAny(allowed, name) {
-		return fmt.Sprintf("is safe only since Linux %s, and the node runs %s; add it to allowedUnsafeSysctls to allow it", minVersion, kernel)
-	}
-	if ns == sysctl.UnknownNamespace || ns == sysctl.UserNamespace {
+	case safe && !allowedAsUnsafe:
+		return fmt.Sprintf("is safe only since Linux %s, and the node runs %s; add it to allowedUnsafeSysctls to allow it", minKernel, kernel)
+	case namespace == sysctl.UnknownNamespace || namespace == sysctl.UserNamespace:
 		return "is not namespaced, so it would affect the host"
-	}
-	if !matchesAny(allowed, name) {
+	case !allowedAsUnsafe:
 		return "is unsafe; add it to allowedUnsafeSysctls in the configuration to allow it"
 	}
 	return ""
@@ -75,15 +75,19 @@ func kernelAtLeast(kernel, release string) bool {
 		return true
 	}
 	actual, err := version.ParseGeneric(kernel)
-	minVersion, err2 := version.ParseGeneric(release)
-	return err == nil && err2 == nil && actual.AtLeast(minVersion)
+	if err != nil {
+		return false
+	}
+	minVersion, err := version.ParseGeneric(release)
+	return err == nil && actual.AtLeast(minVersion)
 }
 
 // matchesAny reports whether a sysctl matches one of the patterns. A trailing * matches any suffix.
 func matchesAny(list []string, name string) bool {
 	for _, given := range list {
 		pattern := sysctl.NormalizeName(given)
-		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name || wildcard && strings.HasPrefix(name, prefix) {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		if pattern == name || (wildcard && strings.HasPrefix(name, prefix)) {
 			return true
 		}
 	}
