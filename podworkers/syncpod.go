@@ -12,6 +12,11 @@ import (
 // SyncPod moves the pod towards its desired state. Each step queues only the actions that can run now, and their
 // completion triggers the next sync. A new pod thus takes one sync for its sandbox, one to create its containers and
 // one to start them, and neither a retry nor a restart of the agent is a special case.
+//
+// Unlike in the kubelet, the order of steps 2 to 8 enforces nothing: they only queue actions, which step 9 runs
+// together. The planner decides which steps are due, and plans a container only after its sandbox and volumes exist and
+// its previous instance has stopped. To change what waits for what, edit internal/podsync/plan/compute.go, which has the
+// same step numbers. The order here matters only among the container starts of one sync, which run in sequence.
 func (w *podWorker) SyncPod(ctx context.Context) {
 	// Step 1: Compute the sandbox and container changes, and publish the status that they are based on.
 	actions := w.computePodActions()

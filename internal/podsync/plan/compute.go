@@ -2,35 +2,40 @@ package plan
 
 import "nodelet.dev/nodelet/internal/pod"
 
-// computePodActions is step 1 of SyncPod, in package podworkers. It plans only the actions that can run now: a stage
-// that is incomplete holds back the later ones.
+// computePodActions is step 1 of SyncPod, in package podworkers, and decides which of its steps 2 to 8 are due. This
+// function enforces their order, not SyncPod: it plans only the actions that can run now, so a step that is incomplete
+// holds back those that depend on it. Steps 2, 3 and 7 appear twice, for the pod and for its containers.
 func (b *builder) computePodActions() {
 	sandbox, _ := b.Observed.Newest()
 	changeReason := b.sandboxChangeReason(sandbox)
 
-	// Kill the pod if it must not run, or if its sandbox must be replaced.
+	// Step 2: Kill the pod if it must not run, or if its sandbox must be replaced.
 	if b.killPod(sandbox, changeReason) {
 		return
 	}
-	// Create the sandbox.
+
+	// Steps 3 and 4: Set up the volumes and create the sandbox, in parallel. Containers wait for both.
 	if changeReason != "" {
 		b.createSandbox()
 		return
 	}
-	b.sandbox, b.rec.Sandbox.Until = sandbox, pod.Timestamp{}
+	b.sandbox = sandbox
+	b.rec.Sandbox.Until = pod.Timestamp{}
 
-	// Kill the containers that must not keep running.
+	// Steps 2 and 3: Kill the containers that must not keep running, and refresh the volumes.
 	if all := b.killContainers(); all {
 		return
 	}
+
+	// Step 7: Resize the sandbox. It is planned before the containers, because they wait while it is too small.
 	b.syncPodResize()
 
-	// Start ephemeral containers.
+	// Step 5: Start ephemeral containers.
 	b.syncEphemeralContainers()
 
-	// Start the next init container or native sidecar.
+	// Step 6: Start the next init container or native sidecar.
 	if done := b.syncInitContainers(); done {
-		// Start normal containers, and update or resize running ones in place.
+		// Steps 7 and 8: Resize or update running containers in place, and start normal containers.
 		b.syncNormalContainers()
 	}
 	b.syncReadinessGate()
