@@ -1,8 +1,8 @@
 package pleg
 
 import (
+	"cmp"
 	"slices"
-	"sort"
 	"sync"
 	"time"
 
@@ -54,7 +54,7 @@ func (c *Changes) Take() []Change {
 		out = append(out, change)
 	}
 	clear(c.set)
-	sort.Slice(out, func(i, j int) bool { return out[i].UID < out[j].UID })
+	slices.SortFunc(out, func(a, b Change) int { return cmp.Compare(a.UID, b.UID) })
 	return out
 }
 

@@ -2,7 +2,7 @@ package pleg
 
 import (
 	"cmp"
-	"sort"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -65,9 +65,8 @@ func DiffPod(uid types.UID, old, current PodStatus) []Event {
 		}
 		events = append(events, Event{UID: uid, ID: id, Name: containerName(old, id), Kind: Removed})
 	}
-	sort.Slice(events, func(i, j int) bool {
-		a, b := events[i], events[j]
-		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Kind, b.Kind)) < 0
+	slices.SortFunc(events, func(a, b Event) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Kind, b.Kind))
 	})
 	return events
 }

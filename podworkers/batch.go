@@ -1,10 +1,10 @@
 package podworkers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -136,8 +136,8 @@ func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult
 	}
 	group.Wait()
 	results = append(results, parallel...)
-	sort.SliceStable(results, func(i, j int) bool {
-		return slices.Index(planned, results[i].Action) < slices.Index(planned, results[j].Action)
+	slices.SortStableFunc(results, func(a, b ActionResult) int {
+		return cmp.Compare(slices.Index(planned, a.Action), slices.Index(planned, b.Action))
 	})
 	return results
 }

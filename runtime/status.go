@@ -1,8 +1,9 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
-	"sort"
+	"slices"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -96,6 +97,6 @@ func handlers(list []*runtimeapi.RuntimeHandler) (out []Handler) {
 			UserNamespaces:          h.GetFeatures().GetUserNamespaces(),
 		})
 	}
-	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
+	slices.SortFunc(out, func(a, b Handler) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }

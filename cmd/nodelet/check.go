@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -151,9 +150,8 @@ func configFiles(l *config.Loaded) []string {
 			origins = append(origins, o)
 		}
 	}
-	sort.Slice(origins, func(i, j int) bool {
-		a, b := origins[i], origins[j]
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) < 0
+	slices.SortFunc(origins, func(a, b config.Origin) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	files := make([]string, 0, len(origins))
 	for _, o := range origins {

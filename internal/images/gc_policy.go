@@ -3,7 +3,6 @@ package images
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -144,11 +143,10 @@ func (c gcSnapshot) Removable() []runtime.StoredImage {
 			out = append(out, i)
 		}
 	}
-	sort.Slice(out, func(i, j int) bool {
-		a, b := out[i], out[j]
+	slices.SortFunc(out, func(a, b runtime.StoredImage) int {
 		x, y := c.History[a.ID], c.History[b.ID]
 		return cmp.Or(cmp.Compare(y.lastUsedAgo(c.Now), x.lastUsedAgo(c.Now)),
-			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID)) < 0
+			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID))
 	})
 	return out
 }

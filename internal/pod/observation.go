@@ -3,7 +3,6 @@ package pod
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -152,13 +151,11 @@ type Container struct {
 
 // Sort puts sandboxes and containers into the documented order.
 func (o *Observation) Sort() {
-	sort.SliceStable(o.Sandboxes, func(i, j int) bool {
-		a, b := o.Sandboxes[i], o.Sandboxes[j]
-		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID)) < 0
+	slices.SortStableFunc(o.Sandboxes, func(a, b Sandbox) int {
+		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID))
 	})
-	sort.SliceStable(o.Containers, func(i, j int) bool {
-		a, b := o.Containers[i], o.Containers[j]
-		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID)) < 0
+	slices.SortStableFunc(o.Containers, func(a, b Container) int {
+		return cmp.Or(cmp.Compare(b.Attempt, a.Attempt), b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID))
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -166,7 +165,7 @@ func patch[T objects.Object](list, removed, added []T) []T {
 	}
 	out := make([]T, 0, len(list)+len(added))
 	copyUpTo := func(o T) {
-		at := sort.Search(len(list), func(i int) bool { return compareInSet(list[i], o) >= 0 })
+		at, _ := slices.BinarySearchFunc(list, o, func(a, b T) int { return compareInSet(a, b) })
 		out, list = append(out, list[:at]...), list[at:]
 	}
 	for len(removed)+len(added) > 0 {

@@ -1,9 +1,9 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -59,7 +59,7 @@ func (b *workloadBudget) enforce(changed map[id][]objects.Object, s *objects.Set
 			delete(b.admitted, i)
 		}
 	}
-	sort.Slice(declared, func(i, j int) bool { return declared[i].String() < declared[j].String() })
+	slices.SortFunc(declared, func(a, b id) int { return cmp.Compare(a.String(), b.String()) })
 	for _, i := range declared {
 		if previous := b.checkpointed[i]; previous != nil {
 			_ = b.admit(i, previous) // the final loop reports errors

@@ -2,10 +2,10 @@ package source
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -97,7 +97,7 @@ func parse(source, origin string, data []byte) parsedManifest {
 			out.add(origin, c, seen)
 		}
 	}
-	sort.SliceStable(out.items, func(i, j int) bool { return out.items[i].line < out.items[j].line })
+	slices.SortStableFunc(out.items, func(a, b item) int { return cmp.Compare(a.line, b.line) })
 	delete(present, id{})
 	out.notManifest = len(present) == 0 && !bytes.Contains(data, []byte("apiVersion"))
 	out.summarize(origin)

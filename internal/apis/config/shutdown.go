@@ -1,10 +1,10 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 	"time"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -38,7 +38,7 @@ type ShutdownGroup struct {
 func (c *Configuration) ShutdownGroups() []ShutdownGroup {
 	if list := c.ShutdownGracePeriodByPodPriority; len(list) > 0 {
 		list = slices.Clone(list)
-		sort.Slice(list, func(i, j int) bool { return list[i].Priority < list[j].Priority })
+		slices.SortFunc(list, func(a, b ShutdownPriority) int { return cmp.Compare(a.Priority, b.Priority) })
 		levels := make([]ShutdownGroup, 0, len(list))
 		for i, entry := range list {
 			below := int64(math.MaxInt64)

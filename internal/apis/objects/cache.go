@@ -3,7 +3,6 @@ package objects
 import (
 	"maps"
 	"slices"
-	"sort"
 	"sync" //nolint:depguard // Holder is shared state; the decision cores do not use it
 
 	corev1 "k8s.io/api/core/v1"
@@ -120,7 +119,7 @@ func changed(kind Kind, before, after byKey) []Ref {
 			refs = append(refs, Ref{kind, key.NamespacedName})
 		}
 	}
-	sort.Slice(refs, func(i, j int) bool { return pod.CompareKeys(refs[i].NamespacedName, refs[j].NamespacedName) < 0 })
+	slices.SortFunc(refs, func(a, b Ref) int { return pod.CompareKeys(a.NamespacedName, b.NamespacedName) })
 	return refs
 }
 

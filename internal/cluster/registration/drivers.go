@@ -1,12 +1,12 @@
 package registration
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
-	"sort"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -71,7 +71,7 @@ func planDrivers(node *corev1.Node, drivers []csi.DriverInfo) driverPlan {
 	labels := map[string]string{}
 	maps.Copy(labels, node.Labels)
 	drivers = slices.Clone(drivers)
-	sort.Slice(drivers, func(i, j int) bool { return drivers[i].Name < drivers[j].Name })
+	slices.SortFunc(drivers, func(a, b csi.DriverInfo) int { return cmp.Compare(a.Name, b.Name) })
 	for _, d := range drivers {
 		if err := CheckDriver(d, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); err != nil {
 			plan.refused[d.Name] = err.Error()

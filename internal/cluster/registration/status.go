@@ -3,7 +3,6 @@ package registration
 import (
 	"cmp"
 	"slices"
-	"sort"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -98,9 +97,8 @@ func conditions(pressures []eviction.Pressure, problems []string) []corev1.NodeC
 // images returns the largest images in a stable order.
 func images(stored []runtime.StoredImage) []corev1.ContainerImage {
 	stored = slices.Clone(stored)
-	sort.Slice(stored, func(i, j int) bool {
-		a, b := stored[i], stored[j]
-		return cmp.Or(cmp.Compare(b.SizeBytes, a.SizeBytes), cmp.Compare(a.ID, b.ID)) < 0
+	slices.SortFunc(stored, func(a, b runtime.StoredImage) int {
+		return cmp.Or(cmp.Compare(b.SizeBytes, a.SizeBytes), cmp.Compare(a.ID, b.ID))
 	})
 	var out []corev1.ContainerImage
 	for _, i := range stored {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sort"
 	"strings"
 
 	containerd "github.com/containerd/containerd/v2/client"
@@ -79,9 +78,8 @@ func (c *Client) List(ctx context.Context) ([]Image, error) {
 		image.sort()
 		out = append(out, *image)
 	}
-	sort.Slice(out, func(i, j int) bool {
-		a, b := out[i], out[j]
-		return cmp.Or(cmp.Compare(a.name(), b.name()), cmp.Compare(a.ID, b.ID)) < 0
+	slices.SortFunc(out, func(a, b Image) int {
+		return cmp.Or(cmp.Compare(a.name(), b.name()), cmp.Compare(a.ID, b.ID))
 	})
 	return out, nil
 }
@@ -114,9 +112,8 @@ func (i *Image) sort() {
 	slices.Sort(i.RepoDigests)
 	slices.Sort(i.Archives)
 	i.Archives = slices.Compact(i.Archives)
-	sort.Slice(i.UsedBy, func(m, n int) bool {
-		a, b := i.UsedBy[m], i.UsedBy[n]
-		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Pod, b.Pod), cmp.Compare(a.Container, b.Container)) < 0
+	slices.SortFunc(i.UsedBy, func(a, b User) int {
+		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Pod, b.Pod), cmp.Compare(a.Container, b.Container))
 	})
 	for _, r := range i.records {
 		if r.Name == i.name() {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/url"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -131,9 +130,8 @@ func (p *Pulls) find(ctx context.Context, name string, startedAt time.Time, acti
 	if err != nil {
 		return nil, fmt.Errorf("cannot find the manifest of image %s in the content store of containerd: %w", name, err)
 	}
-	sort.Slice(candidates, func(i, j int) bool {
-		a, b := candidates[i], candidates[j]
-		return cmp.Or(cmp.Compare(min(1, activeBlobs(b, active)), min(1, activeBlobs(a, active))), modTime(a).Compare(modTime(b))) < 0
+	slices.SortFunc(candidates, func(a, b content.Info) int {
+		return cmp.Or(cmp.Compare(min(1, activeBlobs(b, active)), min(1, activeBlobs(a, active))), modTime(a).Compare(modTime(b)))
 	})
 	at := slices.IndexFunc(candidates, func(i content.Info) bool { return !p.usedByOtherPull(name, i.Digest) })
 	shared := at < 0

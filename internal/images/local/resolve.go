@@ -1,11 +1,11 @@
 package local
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
-	"sort"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -120,7 +120,7 @@ func suggest(list []Image, want string) []string {
 			found = append(found, candidate{name, rank})
 		}
 	}
-	sort.SliceStable(found, func(i, j int) bool { return found[i].rank < found[j].rank })
+	slices.SortStableFunc(found, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
 	var out []string
 	for _, c := range found[:min(len(found), maxSuggestions)] {
 		out = append(out, familiar(c.name))

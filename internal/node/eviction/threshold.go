@@ -1,8 +1,8 @@
 package eviction
 
 import (
+	"cmp"
 	"slices"
-	"sort"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -142,6 +142,6 @@ func sorted(thresholds []Threshold) []Threshold {
 		return 2*slices.Index(order, t.Signal) + soft
 	}
 	sorted := slices.Clone(thresholds)
-	sort.SliceStable(sorted, func(i, j int) bool { return rank(sorted[i]) < rank(sorted[j]) })
+	slices.SortStableFunc(sorted, func(a, b Threshold) int { return cmp.Compare(rank(a), rank(b)) })
 	return sorted
 }

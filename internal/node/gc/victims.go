@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sort"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -57,9 +56,8 @@ func (c *Garbage) addPod(o pod.Observation, keep int) {
 		}
 		used[x.SandboxID] = true
 	}
-	sort.Slice(victims, func(i, j int) bool {
-		a, b := victims[i], victims[j]
-		return cmp.Or(cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.ID, b.ID)) < 0
+	slices.SortFunc(victims, func(a, b pod.Container) int {
+		return cmp.Or(cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.ID, b.ID))
 	})
 	for _, v := range victims {
 		c.Containers = append(c.Containers, v.ID)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sort"
 	"strings"
 	"time"
 
@@ -102,9 +101,8 @@ func interfaceOf(l procfs.NetDevLine) statsapi.InterfaceStats {
 // runningContainers returns the running containers by name. The runtime also reports exited instances.
 func runningContainers(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 	all = slices.DeleteFunc(all, func(c runtime.ContainerUsage) bool { return c.MeasuredAt.IsZero() })
-	sort.Slice(all, func(i, j int) bool {
-		a, b := all[i], all[j]
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Attempt, a.Attempt)) < 0
+	slices.SortFunc(all, func(a, b runtime.ContainerUsage) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Attempt, a.Attempt))
 	})
 	return slices.CompactFunc(all, func(a, b runtime.ContainerUsage) bool { return a.Name == b.Name })
 }

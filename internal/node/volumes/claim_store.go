@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sort"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -103,7 +102,7 @@ func (s *ClaimStore) Unresolved() (list []Claim) {
 			list = append(list, c)
 		}
 	}
-	sort.Slice(list, func(i, j int) bool { return pod.CompareKeys(list[i].Key, list[j].Key) < 0 })
+	slices.SortFunc(list, func(a, b Claim) int { return pod.CompareKeys(a.Key, b.Key) })
 	return list
 }
 

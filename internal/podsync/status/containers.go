@@ -2,7 +2,7 @@ package status
 
 import (
 	"cmp"
-	"sort"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -176,5 +176,5 @@ func (g *generator) containerID(id string) string {
 }
 
 func sortByName(list []corev1.ContainerStatus) {
-	sort.SliceStable(list, func(i, j int) bool { return list[i].Name < list[j].Name })
+	slices.SortStableFunc(list, func(a, b corev1.ContainerStatus) int { return cmp.Compare(a.Name, b.Name) })
 }

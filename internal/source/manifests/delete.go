@@ -1,9 +1,9 @@
 package manifests
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -63,7 +63,7 @@ func (s *Selection) sort(changes []Change) {
 	for i, ref := range slices.Backward(refs) {
 		fromEnd[ref] = len(refs) - i
 	}
-	sort.SliceStable(changes, func(i, j int) bool { return fromEnd[changes[j].Object] < fromEnd[changes[i].Object] })
+	slices.SortStableFunc(changes, func(a, b Change) int { return cmp.Compare(fromEnd[b.Object], fromEnd[a.Object]) })
 }
 
 // resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.

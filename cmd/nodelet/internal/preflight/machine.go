@@ -1,13 +1,14 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sort"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -169,7 +170,7 @@ func (m Machine) processes(name string) []process {
 			list = append(list, process{pid, m.commandLine(pid)})
 		}
 	}
-	sort.Slice(list, func(i, j int) bool { return list[i].pid < list[j].pid })
+	slices.SortFunc(list, func(a, b process) int { return cmp.Compare(a.pid, b.pid) })
 	return list
 }
 

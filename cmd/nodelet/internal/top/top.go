@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
@@ -70,8 +69,7 @@ func Pods(s *statsapi.Summary, pods []corev1.Pod, sortBy string) []Usage {
 }
 
 func sorted(all []Usage, by string) []Usage {
-	sort.Slice(all, func(i, j int) bool {
-		a, b := all[i], all[j]
+	slices.SortFunc(all, func(a, b Usage) int {
 		larger := 0
 		switch by {
 		case ByCPU:
@@ -79,7 +77,7 @@ func sorted(all []Usage, by string) []Usage {
 		case ByMemory:
 			larger = cmp.Compare(b.MemoryBytes, a.MemoryBytes)
 		}
-		return cmp.Or(larger, cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name)) < 0
+		return cmp.Or(larger, cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name))
 	})
 	return all
 }

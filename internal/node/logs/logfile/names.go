@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -86,9 +85,8 @@ func segments(path string) ([]segment, error) {
 			out = append(out, segment{path: dir + name, timestamp: timestamp, gzip: compressed})
 		}
 	}
-	sort.Slice(out, func(i, j int) bool {
-		a, b := out[i], out[j]
-		return cmp.Or(strings.Compare(a.timestamp, b.timestamp), strings.Compare(a.path, b.path)) < 0
+	slices.SortFunc(out, func(a, b segment) int {
+		return cmp.Or(strings.Compare(a.timestamp, b.timestamp), strings.Compare(a.path, b.path))
 	})
 	out = slices.CompactFunc(out, func(a, b segment) bool { return a.timestamp == b.timestamp })
 	if slices.Contains(names, base) {
