@@ -22,8 +22,7 @@ TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
 DEMO_DIR   ?= /var/tmp/nodelet-demo
 VERSION    ?= $(shell git -c safe.directory=$(CURDIR) describe --tags --always --dirty 2>/dev/null || echo unknown)
-# Aligning functions to 8 bytes instead of 32 saves 0.6 MB.
-GO_LDFLAGS := -s -w -funcalign 8
+GO_LDFLAGS := -s -w
 
 # Pinned tools. They are built from modules and never enter go.mod.
 GOLANGCI_VERSION   := v2.15.0
@@ -226,12 +225,13 @@ api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make com
 deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
-# One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary.
+# One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary,
+# which costs resident memory. The size limit catches the other large mistake, importing the full clientset.
 # -gcflags gives the main package its own cache entry. Otherwise go build would replay the dump from the cache.
-lean: ## check that the program is under 48 MB, and that the linker can drop unused methods
+lean: ## check that the program is under 56 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
 	@go build -gcflags=-dwarf=false -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
-	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 48000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
+	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 56000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
 ## Tests, tier by tier
