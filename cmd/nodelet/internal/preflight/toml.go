@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -19,9 +18,14 @@ func setTOML(text string, value any, key ...string) (string, error) {
 	if err := toml.Unmarshal([]byte(text), &before); err != nil {
 		return "", fmt.Errorf("invalid TOML: %w", err)
 	}
-	literal := formatTOML(value)
+	// The library encodes only whole documents, so the value gets a key that is cut off again.
+	encoded, err := toml.Marshal(map[string]any{"x": value})
+	if err != nil {
+		return "", fmt.Errorf("cannot write %v: %w", value, err)
+	}
+	literal := strings.TrimSpace(strings.TrimPrefix(string(encoded), "x = "))
 	var parsed map[string]any
-	if err := toml.Unmarshal([]byte("x = "+literal), &parsed); err != nil {
+	if err := toml.Unmarshal(encoded, &parsed); err != nil {
 		return "", fmt.Errorf("cannot write %v: %w", value, err)
 	}
 	if reflect.DeepEqual(lookUp(before, key), parsed["x"]) {
@@ -33,24 +37,6 @@ func setTOML(text string, value any, key ...string) (string, error) {
 		return "", fmt.Errorf("cannot set %s to %v: set it by hand", dotted(key), value)
 	}
 	return changed, nil
-}
-
-// formatTOML formats a value of setTOML, which validates the result. toml.Marshal would add 130 KB to the binary.
-func formatTOML(value any) string {
-	switch v := value.(type) {
-	case string:
-		if strings.Contains(v, "'") || !strconv.CanBackquote(v) {
-			return strconv.Quote(v)
-		}
-		return "'" + v + "'"
-	case []string:
-		items := make([]string, len(v))
-		for i := range v {
-			items[i] = formatTOML(v[i])
-		}
-		return "[" + strings.Join(items, ", ") + "]"
-	}
-	return fmt.Sprint(value)
 }
 
 func lookUp(table map[string]any, key []string) any {
