@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -138,7 +139,7 @@ func countStatus(results []preflight.Result, s preflight.Status) int {
 // useColor reports whether w is a terminal with colors enabled.
 func useColor(w io.Writer) bool {
 	f, is := w.(*os.File)
-	return is && logging.IsTerminal(f) && logging.Color(os.Getenv)
+	return is && term.IsTerminal(int(f.Fd())) && logging.Color(os.Getenv)
 }
 
 // configFiles returns the files that contribute a value, drop-ins last.

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
-	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // setupOptions are the flags of nodelet setup.
@@ -205,7 +205,7 @@ func (s *setupRun) apply(ctx context.Context, plan *setup.Plan) (done bool, err 
 // confirm prompts for confirmation. It requires a terminal.
 func confirm(ctx context.Context, in io.Reader, out io.Writer) (bool, error) {
 	file, is := in.(*os.File)
-	if !is || !logging.IsTerminal(file) {
+	if !is || !term.IsTerminal(int(file.Fd())) {
 		return false, errors.New("nothing was changed: cannot prompt for confirmation without a terminal; use --yes")
 	}
 	fmt.Fprint(out, "Make these changes? [y/N] ")

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/go-logr/logr"
+	"golang.org/x/term"
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/textlogger"
 )
@@ -113,7 +114,7 @@ func (h klogText) WithGroup(name string) slog.Handler { return klogText{h.sink.W
 func Stderr() Destination {
 	d := Destination{Out: os.Stderr, JournalSocket: journalSocket}
 	d.Journal = isJournalStream(os.Stderr, os.Getenv("JOURNAL_STREAM"))
-	d.Terminal = !d.Journal && IsTerminal(os.Stderr)
+	d.Terminal = !d.Journal && term.IsTerminal(int(os.Stderr.Fd()))
 	d.Color = d.Terminal && Color(os.Getenv)
 	return d
 }

@@ -153,7 +153,6 @@ func TestDestination(t *testing.T) {
 	require.True(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino)))
 	require.False(t, isJournalStream(f, itoa(st.Dev)+":"+itoa(st.Ino+1)))
 	require.False(t, isJournalStream(f, ""))
-	require.False(t, IsTerminal(f))
 	env := map[string]string{}
 	getenv := func(name string) string { return env[name] }
 	require.True(t, Color(getenv))

@@ -16,9 +16,3 @@ func isJournalStream(f *os.File, stream string) bool {
 	}
 	return stream == fmt.Sprintf("%d:%d", st.Dev, st.Ino)
 }
-
-// IsTerminal reports whether a file is a terminal.
-func IsTerminal(f *os.File) bool {
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
-}
