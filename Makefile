@@ -137,7 +137,8 @@ build: ## build the programs into bin/
 
 docs: build ## write the manual pages and the example configuration into bin/docs
 	@rm -rf $(BIN)/docs
-	go run ./cmd/nodelet/packaging/mkdocs $(BIN)/nodelet ./internal/apis/config $(BIN)/docs
+	$(BIN)/nodelet docs $(BIN)/docs
+	go run ./cmd/nodelet/packaging/mkdocs ./internal/apis/config $(BIN)/docs
 
 reference: docs ## rewrite docs/commands.md and docs/settings.md
 	cp $(BIN)/docs/commands.md $(BIN)/docs/settings.md docs/

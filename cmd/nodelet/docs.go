@@ -2,48 +2,28 @@ package main
 
 import (
 	"encoding/json"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 )
-
-// commandDoc describes a command for cmd/nodelet/packaging/mkdocs, which renders the manual pages. The renderer is a
-// separate program to keep this binary small.
-type commandDoc struct {
-	Path     string       `json:"path"`
-	Usage    string       `json:"usage"`
-	Short    string       `json:"short"`
-	Long     string       `json:"long,omitempty"`
-	Example  string       `json:"example"`
-	Flags    []flagDoc    `json:"flags,omitempty"`
-	Commands []commandDoc `json:"commands,omitempty"`
-	// Exits lists the exit codes and their meanings. Only the root command has them.
-	Exits [][2]string `json:"exits,omitempty"`
-	// Guides are the texts of nodelet help TOPIC.
-	Guides []guide `json:"guides,omitempty"`
-}
-
-type flagDoc struct {
-	Name      string `json:"name"`
-	Shorthand string `json:"shorthand,omitempty"`
-	Value     string `json:"value,omitempty"` // the value's placeholder; empty for a boolean flag
-	Usage     string `json:"usage"`
-	Default   string `json:"default,omitempty"`
-}
 
 func docsCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "docs",
-		Short:   "Write all commands and flags as JSON",
-		Example: "  nodelet docs",
+		Use:     "docs [DIR]",
+		Short:   "Write the manual pages into DIR, or print all commands and flags as JSON",
+		Example: "  nodelet docs bin/docs\n  nodelet docs",
 		Hidden:  true,
-		Args:    noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			doc := documentation(cmd.Root())
-			doc.Exits, doc.Guides = exitDocs(), guides()
+		Args:    maxArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				program := manual.Program{Root: cmd.Root(), Guides: guides(), Exits: exitDocs()}
+				return manual.WriteFiles(args[0], program.Files())
+			}
+			doc := describeCommand(cmd.Root())
+			doc.Exits = exitDocs()
+			doc.Guides = guides()
 			out := json.NewEncoder(cmd.OutOrStdout())
 			out.SetIndent("", "  ")
 			return out.Encode(doc)
@@ -63,24 +43,26 @@ func exitDocs() [][2]string {
 	}
 }
 
-func documentation(cmd *cobra.Command) commandDoc {
-	cmd.InitDefaultHelpFlag()
-	doc := commandDoc{Path: cmd.CommandPath(), Usage: cmd.UseLine(), Short: cmd.Short, Long: cmd.Long, Example: cmd.Example}
-	cmd.NonInheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
-		value, usage := pflag.UnquoteUsage(f)
-		flag := flagDoc{Name: f.Name, Shorthand: f.Shorthand, Value: value, Usage: usage}
-		if !slices.Contains([]string{"", "0", "false", "[]", "0s"}, f.DefValue) {
-			flag.Default = f.DefValue
-		}
-		doc.Flags = append(doc.Flags, flag)
-	})
-	for _, sub := range cmd.Commands() {
-		if sub.IsAvailableCommand() && !strings.HasPrefix(sub.Name(), "__") {
-			doc.Commands = append(doc.Commands, documentation(sub))
-		}
+// commandDoc is a command in the JSON output of nodelet docs. The format is released, so it must not change.
+type commandDoc struct {
+	Path     string        `json:"path"`
+	Usage    string        `json:"usage"`
+	Short    string        `json:"short"`
+	Long     string        `json:"long,omitempty"`
+	Example  string        `json:"example"`
+	Flags    []manual.Flag `json:"flags,omitempty"`
+	Commands []commandDoc  `json:"commands,omitempty"`
+	// Only the root command has exit codes and guides.
+	Exits  [][2]string    `json:"exits,omitempty"`
+	Guides []manual.Guide `json:"guides,omitempty"`
+}
+
+func describeCommand(cmd *cobra.Command) commandDoc {
+	doc := commandDoc{
+		Path: cmd.CommandPath(), Usage: manual.Usage(cmd), Short: cmd.Short, Long: cmd.Long, Example: cmd.Example, Flags: manual.Flags(cmd),
+	}
+	for _, sub := range manual.Subcommands(cmd) {
+		doc.Commands = append(doc.Commands, describeCommand(sub))
 	}
 	return doc
 }

@@ -5,30 +5,26 @@ import (
 	"fmt"
 	"strings"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
 )
 
 // guideWidth is the width at which guides wrap.
 const guideWidth = 112
 
-// guide is a text on one topic, in Markdown.
-type guide struct {
-	Topic string `json:"topic"`
-	Title string `json:"title"`
-	Text  string `json:"text"` // without its title
-}
-
 //go:embed help/*.md
 var guideFiles embed.FS
 
 // guides returns all guides by topic.
-func guides() []guide {
+func guides() []manual.Guide {
 	files, _ := guideFiles.ReadDir("help") // embedded, so it cannot fail
-	all := make([]guide, 0, len(files))
+	all := make([]manual.Guide, 0, len(files))
 	for _, f := range files {
 		text, _ := guideFiles.ReadFile("help/" + f.Name())
 		title, body, _ := strings.Cut(string(text), "\n")
-		all = append(all, guide{strings.TrimSuffix(f.Name(), ".md"), strings.TrimPrefix(title, "# "), strings.TrimSpace(body)})
+		all = append(all, manual.Guide{
+			Topic: strings.TrimSuffix(f.Name(), ".md"), Title: strings.TrimPrefix(title, "# "), Text: strings.TrimSpace(body),
+		})
 	}
 	return all
 }
@@ -41,7 +37,7 @@ func guideList() string {
 	return b.String()
 }
 
-// plainText renders the guide for a terminal.
-func (g guide) plainText() string {
+// guideText renders a guide for a terminal.
+func guideText(g manual.Guide) string {
 	return markdown.Text("# "+g.Title+"\n\n"+g.Text, guideWidth)
 }

@@ -113,7 +113,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 			if len(args) == 1 {
 				for _, g := range guides() {
 					if g.Topic == args[0] {
-						_, err := fmt.Fprint(cmd.OutOrStdout(), g.plainText())
+						_, err := fmt.Fprint(cmd.OutOrStdout(), guideText(g))
 						return err
 					}
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -130,7 +131,7 @@ func yamlSnippets(text string) []string {
 	hereDocument := regexp.MustCompile(`(?ms)^(apiVersion:.*?)^EOF$`)
 	field := regexp.MustCompile(`^(#.*\n)*\s*(- )?[a-z]\w*:\s`)
 	var snippets []string
-	for _, b := range markdown.Parse(text) {
+	for _, b := range markdown.Terminal.Blocks(text) {
 		if b.Marker == "yaml" || b.Kind == markdown.Code && field.MatchString(b.Text) {
 			snippets = append(snippets, b.Text+"\n")
 			continue
@@ -160,7 +161,7 @@ func loadSnippet(t *testing.T, snippet string) error {
 }
 
 func TestDocumentedYAMLLoads(t *testing.T) {
-	for _, g := range append(guides(), guide{Topic: "README", Text: readme(t)}) {
+	for _, g := range append(guides(), manual.Guide{Topic: "README", Text: readme(t)}) {
 		t.Run(g.Topic, func(t *testing.T) {
 			snippets := yamlSnippets(g.Text)
 			require.Equal(t, strings.Count(g.Text, "apiVersion:"), strings.Count(strings.Join(snippets, ""), "apiVersion:"), "a snippet was missed")

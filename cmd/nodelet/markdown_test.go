@@ -11,26 +11,37 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/yuin/goldmark/ast"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/markdown"
 )
 
-func parseMarkdown(t *testing.T, path string) []markdown.Block {
+func readMarkdown(t *testing.T, path string) []byte {
 	t.Helper()
-	text, err := os.ReadFile(path)
+	source, err := os.ReadFile(path)
 	require.NoError(t, err)
-	return markdown.Parse(string(text))
+	return source
+}
+
+// descendants returns the nodes below a node, in document order.
+func descendants(parent ast.Node) []ast.Node {
+	var nodes []ast.Node
+	for node := parent.FirstChild(); node != nil; node = node.NextSibling() {
+		nodes = append(append(nodes, node), descendants(node)...)
+	}
+	return nodes
 }
 
 // anchors returns the fragments that GitHub assigns to headings.
-func anchors(blocks []markdown.Block) []string {
+func anchors(source []byte) []string {
 	dropped := regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`)
 	var all []string
-	for _, b := range blocks {
-		if b.Kind != markdown.Heading {
+	for _, node := range descendants(markdown.Parse(source)) {
+		if node.Kind() != ast.KindHeading {
 			continue
 		}
-		base := strings.ReplaceAll(dropped.ReplaceAllString(strings.ToLower(b.Text), ""), " ", "-")
+		title := strings.ToLower(string(node.Lines().Value(source)))
+		base := strings.ReplaceAll(dropped.ReplaceAllString(title, ""), " ", "-")
 		anchor := base
 		for n := 1; slices.Contains(all, anchor); n++ {
 			anchor = base + "-" + strconv.Itoa(n)
@@ -40,29 +51,38 @@ func anchors(blocks []markdown.Block) []string {
 	return all
 }
 
+// relativeLinks returns the targets of the links and images that are not URLs.
+func relativeLinks(source []byte) []string {
+	var links []string
+	for _, node := range descendants(markdown.Parse(source)) {
+		switch node := node.(type) {
+		case *ast.Link:
+			links = append(links, string(node.Destination))
+		case *ast.Image:
+			links = append(links, string(node.Destination))
+		}
+	}
+	return slices.DeleteFunc(links, func(link string) bool { return strings.Contains(link, ":") })
+}
+
 // brokenLinks returns the relative links and images of a file whose target or anchor does not exist.
 func brokenLinks(t *testing.T, path string) []string {
 	t.Helper()
-	codeOrLink := regexp.MustCompile("`[^`]*`" + `|\]\(([^):]+)\)`)
 	var broken []string
-	for _, b := range parseMarkdown(t, path) {
-		for _, m := range codeOrLink.FindAllStringSubmatch(b.Text+strings.Join(slices.Concat(b.Rows...), " "), -1) {
-			if b.Kind == markdown.Code || m[1] == "" {
-				continue
-			}
-			target := path
-			file, anchor, _ := strings.Cut(m[1], "#")
-			if file != "" {
-				target = filepath.Join(filepath.Dir(path), file)
-			}
-			info, err := os.Stat(target)
-			if err == nil && info.IsDir() && anchor != "" {
-				target = filepath.Join(target, "README.md")
-				_, err = os.Stat(target)
-			}
-			if err != nil || anchor != "" && filepath.Ext(target) == ".md" && !slices.Contains(anchors(parseMarkdown(t, target)), anchor) {
-				broken = append(broken, m[1])
-			}
+	for _, link := range relativeLinks(readMarkdown(t, path)) {
+		target := path
+		file, anchor, _ := strings.Cut(link, "#")
+		if file != "" {
+			target = filepath.Join(filepath.Dir(path), file)
+		}
+		info, err := os.Stat(target)
+		if err == nil && info.IsDir() && anchor != "" {
+			target = filepath.Join(target, "README.md")
+			_, err = os.Stat(target)
+		}
+		namesHeading := anchor != "" && filepath.Ext(target) == ".md"
+		if err != nil || namesHeading && !slices.Contains(anchors(readMarkdown(t, target)), anchor) {
+			broken = append(broken, link)
 		}
 	}
 	return broken
@@ -89,17 +109,16 @@ func TestMarkdownLinksResolve(t *testing.T) {
 // styleProblems finds code without a fence or a language.
 func styleProblems(text string) []string {
 	var problems []string
-	margin := 0 // of the enclosing list item
-	for _, b := range markdown.Parse(text) {
-		switch {
-		case b.Indent >= margin+4:
-			problems = append(problems, "indented code: "+b.Text)
-		case b.Kind == markdown.Code && b.Marker == "":
-			problems = append(problems, "fence without a language: "+b.Text)
-		case b.Kind == markdown.Item:
-			margin = b.Indent + len(b.Marker) + 1
-		default:
-			margin = min(margin, b.Indent)
+	source := []byte(text)
+	code := func(node ast.Node) string { return strings.TrimSpace(string(node.Lines().Value(source))) }
+	for _, node := range descendants(markdown.Parse(source)) {
+		switch node := node.(type) {
+		case *ast.CodeBlock:
+			problems = append(problems, "indented code: "+code(node))
+		case *ast.FencedCodeBlock:
+			if node.Language(source) == nil {
+				problems = append(problems, "fence without a language: "+code(node))
+			}
 		}
 	}
 	return problems

@@ -59,7 +59,7 @@ func TestReadmeQuotesTutorial(t *testing.T) {
 
 func fencedBlocks(page, language string) []string {
 	var blocks []string
-	for _, b := range markdown.Parse(page) {
+	for _, b := range markdown.Terminal.Blocks(page) {
 		if b.Marker == language {
 			blocks = append(blocks, b.Text+"\n")
 		}

@@ -1,4 +1,6 @@
-// Package markdown parses the Markdown subset of the guides and renders it as plain text. The subset is headings,
-// paragraphs, lists, fenced code, pipe tables, images on their own line, code spans, bold text and inline links.
-// It replaces a library because the binary's size and start time are limited.
+// Package markdown prepares the guides for readers without a browser. goldmark parses them. This package replaces their
+// links with references that work on an installed system, and lays out the result as plain text.
+//
+// The libraries that render Markdown for terminals are built on text/template, which makes the linker keep every
+// exported method (see `make lean`).
 package markdown

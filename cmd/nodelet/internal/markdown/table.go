@@ -8,30 +8,24 @@ const (
 	minWrappedColumn = 24
 )
 
-// Table lays out the rows of a table block as aligned columns or, if those cannot fit the width, as records.
-func (m Medium) Table(rows [][]string, width int) []string {
-	plain := make([][]string, len(rows))
-	for i, row := range rows {
-		for _, cell := range row {
-			plain[i] = append(plain[i], m.Plain(cell))
-		}
-	}
-	widths, ok := columnWidths(plain, width)
+// TableLines lays out the rows of a table block as aligned columns or, if those cannot fit the width, as records.
+func TableLines(rows [][]string, width int) []string {
+	widths, ok := columnWidths(rows, width)
 	if !ok {
-		return records(plain, width)
+		return records(rows, width)
 	}
 	rule := make([]string, len(widths))
 	for i, w := range widths {
 		rule[i] = strings.Repeat("-", w)
 	}
-	header := append(rowLines(plain[0], widths), rowLines(rule, widths)...)
+	header := append(rowLines(rows[0], widths), rowLines(rule, widths)...)
 	var compact, spaced []string
-	for _, row := range plain[1:] {
+	for _, row := range rows[1:] {
 		lines := rowLines(row, widths)
 		compact = append(compact, lines...)
 		spaced = append(append(spaced, ""), lines...)
 	}
-	for _, row := range plain[1:] {
+	for _, row := range rows[1:] {
 		if length(row[0]) > widths[0] { // the first column wraps, so it no longer shows where a row starts
 			return append(header, spaced[1:]...)
 		}

@@ -12,19 +12,17 @@ const maxUnbrokenCode = 40
 func Text(document string, width int) string {
 	var out strings.Builder
 	var previous Kind
-	for _, b := range Parse(document) {
+	for _, b := range Terminal.Blocks(document) {
 		var lines []string
 		switch b.Kind {
-		case Picture:
-			continue
 		case Code:
 			lines = hang("    ", strings.Split(b.Text, "\n"))
 		case Table:
-			lines = Terminal.Table(b.Rows, width-b.Indent)
+			lines = TableLines(b.Rows, width-b.Indent)
 		case Heading, Item:
-			lines = hang(b.Marker+" ", wrap(Terminal.Plain(b.Text), width-b.Indent-len(b.Marker)-1))
+			lines = hang(b.Marker+" ", wrap(Terminal.Plain(b.Spans), width-b.Indent-len(b.Marker)-1))
 		case Paragraph:
-			lines = wrap(Terminal.Plain(b.Text), width-b.Indent)
+			lines = wrap(Terminal.Plain(b.Spans), width-b.Indent)
 		}
 		if out.Len() > 0 && (b.Kind != Item || previous != Item) {
 			out.WriteByte('\n')

@@ -23,6 +23,7 @@ func textCases() map[string][2]string {
 		"fence":          {"```sh\n# [a](b.md)\n\n  **c**\n```\nd", "    # [a](b.md)\n\n      **c**\n\nd"},
 		"fence in list":  {"- a\n  ```sh\n  b\n  ```\n  c", "- a\n\n      b\n\n  c"},
 		"unclosed fence": {"```sh\na", "    a"},
+		"HTML is text":   {"<none>\n\n<div>a</div> &lt; a_b_c *.yaml", "<none>\n\n<div>a</div> &lt; a_b_c *.yaml"},
 		"pictures":       {"a\n\n![b](b.svg)\n\n```mermaid\nc\n```\n\nd", "a\n\nd"},
 		"table":          {"| A | B |\n|---|--:|\n| µs | `a\\|b` |\n| c |", "A   B\n--  -----\nµs  `a|b`\nc"},
 		"wrapped cell": {
@@ -62,8 +63,8 @@ func TestPlain(t *testing.T) {
 		{"[a](../../../README.md)", "a (README.md in the source tree)", "a (README.md in the source tree)"},
 		{"[a](https://b.test/c.md#d)", "a (https://b.test/c.md#d)", "a (https://b.test/c.md#d)"},
 	} {
-		require.Equal(t, c.terminal, Terminal.Plain(c.given))
-		require.Equal(t, c.man, Man.Plain(c.given))
+		require.Equal(t, c.terminal, Terminal.Plain(Terminal.Blocks(c.given)[0].Spans))
+		require.Equal(t, c.man, Man.Plain(Man.Blocks(c.given)[0].Spans))
 	}
 }
 
@@ -75,7 +76,7 @@ func FuzzText(f *testing.F) {
 	f.Fuzz(func(t *testing.T, document string) {
 		text := Text(document, testWidth)
 		require.True(t, utf8.ValidString(text) || !utf8.ValidString(document))
-		if slices.ContainsFunc(Parse(document), func(b Block) bool { return b.Kind == Code }) {
+		if slices.ContainsFunc(Terminal.Blocks(document), func(b Block) bool { return b.Kind == Code }) {
 			return
 		}
 		for line := range strings.SplitSeq(text, "\n") {

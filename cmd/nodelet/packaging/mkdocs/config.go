@@ -12,6 +12,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/manual"
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
@@ -163,27 +164,27 @@ func kindOf(t ast.Expr) string {
 
 // configPage returns the page nodelet.yaml(5).
 func configPage(fields []field) string {
-	p := header("nodelet.yaml", "5", "configuration of nodelet")
-	p.section("SYNOPSIS")
-	p.WriteString(italic("/etc/nodelet/config.yaml") + ", " + italic("/etc/nodelet/config.d/*.yaml") + "\n")
-	p.section("DESCRIPTION")
-	p.prose("The configuration of nodelet-run(8) is YAML and begins with\n\n  " +
+	p := manual.NewManPage("nodelet.yaml", 5, "configuration of nodelet")
+	p.Section("SYNOPSIS")
+	p.Paragraph(manual.Italic("/etc/nodelet/config.yaml") + ", " + manual.Italic("/etc/nodelet/config.d/*.yaml"))
+	p.Section("DESCRIPTION")
+	p.Prose("The configuration of nodelet-run(8) is YAML and begins with\n\n  " +
 		"apiVersion: " + config.APIVersion + "\n  kind: " + config.Kind + `
 
 Drop-ins in config.d override the file, in name order. Environment variables and flags override both.
 nodelet config view prints the result. Field names follow KubeletConfiguration where the meaning is the same.
 An unknown field is an error.`)
-	p.section("FIELDS")
+	p.Section("FIELDS")
 	for _, f := range fields {
 		text := f.doc
 		if f.value != nil && !f.group {
 			text += " Default: " + inlineYAML(f.value) + "."
 		}
-		p.item(bold(f.path)+" ("+escape(f.kind)+")", text)
+		p.Item(manual.Bold(f.path)+" ("+manual.Escape(f.kind)+")", text)
 	}
-	p.section("SEE ALSO")
-	p.WriteString(bold("nodelet") + "(8), " + bold("nodelet-run") + "(8), " + bold("nodelet-config-view") + "(8)\n")
-	return p.String()
+	p.Section("SEE ALSO")
+	p.Paragraph(manual.Bold("nodelet") + "(8), " + manual.Bold("nodelet-run") + "(8), " + manual.Bold("nodelet-config-view") + "(8)")
+	return p.Roff()
 }
 
 // inlineYAML formats a value as single-line YAML.

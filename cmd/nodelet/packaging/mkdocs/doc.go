@@ -1,3 +1,4 @@
-// Command mkdocs generates the manual pages, the example configuration and the references in docs/. Its inputs are the
-// output of nodelet docs and the field comments of package config.
+// Command mkdocs documents the configuration: it generates nodelet.yaml(5), the example file and docs/settings.md.
+// Unlike the commands, which nodelet docs describes, the settings are documented by comments in the source of package
+// config.
 package main

@@ -10,19 +10,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-func TestToMarkdown(t *testing.T) {
-	for given, want := range map[string]string{
-		"<none> and\n[a] *.yaml":       `\<none\> and \[a\] \*.yaml`,
-		"(--wait), /etc/a_b. maxPods:": "(`--wait`), `/etc/a_b`. `maxPods`:",
-		"See: nodelet help pods.":      "See the [pods guide](../cmd/nodelet/help/pods.md).",
-	} {
-		require.Equal(t, want, toMarkdown(given))
-	}
-	var r reference
-	r.row("a|b", "c")
-	require.Equal(t, "| a\\|b | c |\n", r.String())
-}
-
 // settingPaths finds the settings by reflection, independently of the generator.
 func settingPaths(t reflect.Type, path string) []string {
 	if t.Kind() == reflect.Pointer {
