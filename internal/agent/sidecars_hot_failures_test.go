@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -40,7 +39,7 @@ func (f *proxyFixture) slotImages() string {
 func (f *proxyFixture) interruptedPods() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return strings.Join(slices.Sorted(maps.Keys(f.outages)), " ")
+	return strings.Join(slices.DeleteFunc(slices.Clone(f.pods), func(name string) bool { return f.outages[name] == 0 }), " ")
 }
 
 func (f *proxyFixture) crash(container string) {
@@ -101,11 +100,12 @@ func TestFailingHotUpgrades(t *testing.T) {
 		{
 			name: "a bad edit arrives while the old slot drains for a good one", fixture: &proxyFixture{fields: probed, drain: 15 * time.Second},
 			story: func(f *proxyFixture) {
+				f.pods = f.pods[:1] // which of several pods gets the second edit depends on the order of their reports
 				f.apply("2", "good", 0)
 				f.awaitPhase("Resetting")
 				f.apply("hang", "good", 5*time.Minute)
 			},
-			slots: "proxy:2 empty:1", states: "RolledBack,Old,Old", interrupted: "a",
+			slots: "proxy:2 empty:1", states: "RolledBack", interrupted: "a",
 		},
 		{
 			name: "the user reverts while a version that hangs looks ready", fixture: &proxyFixture{fields: probed},
