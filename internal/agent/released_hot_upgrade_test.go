@@ -18,7 +18,7 @@ func hotUpgradeFixtures() map[pod.HotState]string {
 	for _, state := range pod.HotStates() {
 		files[state] = "hot-" + cmp.Or(string(state), "Stable")
 	}
-	delete(files, pod.HotDrainingWithoutFallback)
+	delete(files, pod.HotDrainingWithoutPrevious)
 	return files
 }
 

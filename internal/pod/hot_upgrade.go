@@ -1,8 +1,8 @@
 package pod
 
 // HotState is the state of a sidecar that is replaced without downtime. Such a sidecar has two containers, called
-// slots. Normally one serves and the other runs a placeholder, the empty image (hotUpgradeEmptyImage). An upgrade starts
-// the new version in place of the placeholder, and then empties the old slot.
+// slots. Normally one serves and the other runs the empty image (hotUpgradeEmptyImage). An upgrade starts the new
+// version in place of the empty image, and then empties the old slot.
 //
 // Package sidecarset has the transitions between the states.
 type HotState string
@@ -27,15 +27,15 @@ const (
 	HotDraining  HotState = "Draining"  // the old container finishes its connections
 	HotVerifying HotState = "Verifying" // the old container is gone, and the new one must pass its probe alone
 	HotRestoring HotState = "Restoring" // the new container has failed, and the previous revision starts in its slot
-	// HotDrainingWithoutFallback is HotDraining as stored by a release that did not record the previous revision.
-	HotDrainingWithoutFallback HotState = "DrainingWithoutFallback"
+	// HotDrainingWithoutPrevious is HotDraining as stored by a release that did not record the previous revision.
+	HotDrainingWithoutPrevious HotState = "DrainingWithoutPrevious"
 )
 
 // The states of a rollback before the handover. The old slot is still the serving one, and the new slot has the empty
 // image in its spec again.
 const (
-	HotReverting              HotState = "Reverting"              // the old slot needs no check
-	HotRevertingAfterTakeover HotState = "RevertingAfterTakeover" // the old container may be idle, and must be checked
+	HotReverting              HotState = "Reverting"              // the old slot needs no check, or restarts without a probe
+	HotRevertingAfterTakeover HotState = "RevertingAfterTakeover" // the old container may have no traffic, and must be checked
 	HotProbingOld             HotState = "ProbingOld"             // a network probe checks that the old container still serves
 	HotRestartingOld          HotState = "RestartingOld"          // the old container did not pass that probe, and restarts
 )
@@ -45,12 +45,15 @@ func HotStates() []HotState {
 	return []HotState{
 		HotStable,
 		HotStarting, HotReady, HotStartingAfterTakeover, HotFailed, HotFailedAfterTakeover,
-		HotDraining, HotVerifying, HotRestoring, HotDrainingWithoutFallback,
+		HotDraining, HotVerifying, HotRestoring, HotDrainingWithoutPrevious,
 		HotReverting, HotRevertingAfterTakeover, HotProbingOld, HotRestartingOld,
 	}
 }
 
 // Slots are the two containers of a hot-upgrade sidecar.
+//
+// The state file infers State from TakeoverVersion and PreviousRevision, among others, so those must be set in exactly
+// the states that their comments name.
 type Slots struct {
 	State HotState
 	// Since is the start of the time for which the new slot must stay ready, in HotReady and HotVerifying.
@@ -101,7 +104,7 @@ type Slot struct {
 	// Revision is the SidecarSet revision of the container. Empty means that it runs the empty image.
 	Revision SidecarRevision
 	Empty    bool
-	// NoHooksOrProbes means that the placeholder container inherits no hooks or probes. Placeholders created by earlier releases
+	// NoHooksOrProbes means that the empty container inherits no hooks or probes. Those that earlier releases created
 	// do inherit them, and must not be restarted by an agent upgrade.
 	NoHooksOrProbes bool
 	// Version and AltVersion are the versions of this slot and the other one, as exposed to the container.

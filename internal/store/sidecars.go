@@ -80,7 +80,7 @@ func storedStates() map[pod.HotState]storedState {
 		pod.HotReady:                   {phase: "Ready", hasTakeover: true},
 		pod.HotFailed:                  {phase: "Failed"},
 		pod.HotFailedAfterTakeover:     {phase: "Failed", hasTakeover: true},
-		pod.HotDrainingWithoutFallback: {phase: "Resetting"},
+		pod.HotDrainingWithoutPrevious: {phase: "Resetting"},
 		pod.HotDraining:                {phase: "Resetting", hasPrevious: true},
 		pod.HotVerifying:               {phase: "Resetting", hasPrevious: true, probing: true},
 		pod.HotRestoring:               {phase: "Reverting", restoring: true},

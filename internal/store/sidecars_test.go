@@ -60,7 +60,7 @@ func TestStoredHotStates(t *testing.T) {
 		pod.HotReady:                   `{"phase": "Ready", "taken": 7}`,
 		pod.HotFailed:                  `{"phase": "Failed"}`,
 		pod.HotFailedAfterTakeover:     `{"phase": "Failed", "taken": 7}`,
-		pod.HotDrainingWithoutFallback: `{"phase": "Resetting"}`,
+		pod.HotDrainingWithoutPrevious: `{"phase": "Resetting"}`,
 		pod.HotDraining:                `{"phase": "Resetting", "previous": "mesh-1"}`,
 		pod.HotVerifying:               `{"phase": "Resetting", "previous": "mesh-1", "alone": true}`,
 		pod.HotRestoring:               `{"phase": "Reverting", "restoring": true}`,

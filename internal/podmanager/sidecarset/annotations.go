@@ -97,21 +97,6 @@ func inPlaceState(inj pod.Injection, at string) InPlaceState {
 	return out
 }
 
-// longRunningNames returns the sorted names of a set's long-running containers.
-func longRunningNames(set *kruise.SidecarSet) []string {
-	names := []string{}
-	for i := range set.Spec.Containers {
-		names = append(names, set.Spec.Containers[i].Name)
-	}
-	for _, c := range set.Spec.InitContainers {
-		if kruise.IsNative(c) {
-			names = append(names, c.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // annotateSlots writes the versions that the two containers (slots) of each hot-upgrade sidecar read, and returns the
 // standby ones.
 func (in *injector) annotateSlots(hot map[string]pod.Slots, working map[string]string) (standby []string) {

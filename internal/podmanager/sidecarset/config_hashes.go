@@ -59,18 +59,6 @@ func servingName(inj pod.Injection, sidecarName string) string {
 	return sidecarName
 }
 
-// targetRevision returns the revision that a pod should get: the latest one, with the pod's current configuration.
-// Deleting a ConfigMap or Secret does not change it.
-func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
-	hashes := maps.Clone(p.ConfigHashes)
-	for sidecarName, hash := range hashes {
-		if hash == "" && p.Injection != nil {
-			hashes[sidecarName] = p.Injection.Revision.ConfigHashes[sidecarName]
-		}
-	}
-	return pod.SidecarRevision{Name: d.latest.Name}.WithConfigHashes(hashes)
-}
-
 // trackConfigHashes records the configuration hashes of containers that have none yet, without restarting them. If the
 // set no longer manages the pod, it drops all hashes, and the pod worker handles configuration changes itself.
 func (s *podStep) trackConfigHashes() (changed bool) {

@@ -1,6 +1,7 @@
 package sidecarset
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -89,7 +90,7 @@ type decider struct {
 	options   kruise.Extension              // of the latest revision
 	hasUpdate map[types.NamespacedName]bool // pods that already have a step in this decision
 	hashes    map[*kruise.SidecarSet]string // cached
-	verified  map[version]bool              // cached
+	verified  map[content]bool              // cached
 	out       Decision
 }
 
@@ -97,14 +98,13 @@ type decider struct {
 func countPods(matched []RolloutPod) kruise.Status {
 	status := kruise.Status{MatchedPods: int32(len(matched))}
 	for _, p := range matched {
-		ready := p.Ready && p.UpdateApplied
-		if ready {
+		if p.Available {
 			status.ReadyPods++
 		}
 		if p.Updated {
 			status.UpdatedPods++
 		}
-		if ready && p.Updated {
+		if p.Available && p.Updated {
 			status.UpdatedReadyPods++
 		}
 	}
@@ -158,8 +158,7 @@ func (d *decider) syncUninjected(p *PodState) (out RolloutPod, counts bool) {
 	d.out.PodStatuses = append(d.out.PodStatuses, status)
 
 	out = newRolloutPod(p)
-	out.UpdateApplied = true
-	out.Ready = p.Ready
+	out.Available = p.Ready
 	out.Updatable = p.StatusCurrent && status.Error == "" && d.preGateOpen(p)
 	return out, true
 }
@@ -176,6 +175,18 @@ func (d *decider) removeSidecars(p *PodState) {
 func (d *decider) addPodUpdate(p *PodState, injection *pod.Injection, events ...plan.Event) {
 	d.out.PodUpdates = append(d.out.PodUpdates, PodUpdate{Key: p.key(), To: injection, Events: events})
 	d.hasUpdate[p.key()] = true
+}
+
+// targetRevision returns the revision that a pod should get: the latest one, with the pod's current configuration.
+// Deleting a ConfigMap or Secret does not change it.
+func (d *decider) targetRevision(p *PodState) pod.SidecarRevision {
+	hashes := maps.Clone(p.ConfigHashes)
+	for sidecarName, hash := range hashes {
+		if hash == "" && p.Injection != nil {
+			hashes[sidecarName] = p.Injection.Revision.ConfigHashes[sidecarName]
+		}
+	}
+	return pod.SidecarRevision{Name: d.latest.Name}.WithConfigHashes(hashes)
 }
 
 // optionsFor returns the extension annotations that apply to an injected pod: those of the latest revision or, once the

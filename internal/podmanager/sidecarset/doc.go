@@ -7,57 +7,67 @@
 // change is stored before the worker sees it, so a restart of the agent changes nothing below. Package apis defaults
 // and validates the core Kubernetes types within a set.
 //
-// # Revisions
+// # Terms
 //
-// Each edit of the injected fields adds a [Revision] to the set's [History]. A pod runs a [pod.SidecarRevision], which
-// adds hashes of the sidecars' configuration. The target of a pod is the latest revision with today's hashes. A revision
-// is verified once some pod has stayed ready with it.
+//	revision   an entry of the set's [History]; in a pod, with hashes of the sidecars' configuration ([pod.SidecarRevision])
+//	target     the revision that a pod should get: the latest one, with today's configuration
+//	verified   a revision is verified while it is the last one with which some pod has stayed ready
+//	slot       one of the two containers of a hot-upgrade sidecar; one is the serving slot, the other the standby slot
+//	takeover   the new program takes the traffic from the old one; nodelet only knows that it may have, once it is ready
+//	handover   nodelet makes the new slot the serving one, and stops the old container
+//	crash      a container exits by itself or runs out of memory; a kill, a failed start or a reboot is no crash
+//
+// The defaults are on-failure Hold, a progress deadline of 600 seconds and a maxUnavailable of 1. The stabilization period
+// is 3 to 30 seconds, depending on the node's load.
 //
 // # One decision
 //
 // [Decide] runs after each edit, each report of a pod and each timer:
 //
 //  1. Every injected pod takes one step (pod_step.go): its hot upgrades advance, a failed one is rolled back, and the
-//     pod's readiness verifies its revision or misses the progress deadline.
-//  2. A failure of the latest revision in one pod stops the rollout for all (failure.go).
-//  3. Otherwise the next pods get their target, within maxUnavailable (pick.go, rollout.go). Until the revision is
-//     verified, no more than maxUnavailable working pods get it. A pod whose hot upgrade is ready for the handover, or
-//     is emptying a slot, gets it only afterwards (rollout_pod.go).
+//     pod stays ready with its revision or misses the progress deadline.
+//  2. If the latest revision is not verified, and fails in a pod that was ready before, the rollout stops (failure.go).
+//  3. Otherwise the next pods get their target, within maxUnavailable (pick.go, rollout.go).
 //
 // # Hot upgrades
 //
-// A hot-upgrade sidecar has two containers, called slots. [pod.HotState] names their states, and hot_upgrade.go has all
-// transitions. Each state has the prefix Hot in the code. A good upgrade takes this path:
+// [pod.HotState] names the states of a sidecar's slots, each with the prefix Hot. hot_upgrade.go has all transitions; the
+// tables here show the main ones. A good upgrade takes this path:
 //
 //	from                    to                      when
 //	Stable                  Starting                the pod gets a revision that changes the sidecar
 //	Starting                Ready                   the new slot is ready
-//	Ready                   Draining                all new slots have stayed ready for a while
+//	Ready                   Draining                all new slots have stayed ready: the handover
 //	Draining                Verifying               the old container is gone
 //	Verifying               Stable                  the new container passes its probe alone, and stays ready
 //
-// The step from Ready to Draining is the handover. Before it, the old slot keeps running whatever happens to the new one:
+// Ready lasts for the stabilization period, or min-ready-seconds if that is longer. Verifying lasts for the stabilization
+// period too, unless the revision is verified. The pod as a whole must then stay ready; see podStep.minReady.
 //
-//	Starting*, Failed*      Ready                   the new slot is ready
-//	Ready                   StartingAfterTakeover   it is unready again
+// Before the handover, a failure leaves the old container running:
+//
+//	Ready                   StartingAfterTakeover   the new slot is unready again
 //	Starting                Failed                  the deadline passes, or the new slot restarts a third time
-//	StartingAfterTakeover   FailedAfterTakeover     the same, or both slots are down
+//	StartingAfterTakeover   FailedAfterTakeover     the same, or it crashes while the old slot is unready
+//	Starting*, Failed*      Ready                   the new slot is ready
 //
-// The swap from the placeholder is the new slot's first restart, and the count is checked only while the slot is unready.
+// The swap from the empty image is the new slot's first restart, and the count is checked only while the slot is unready.
 //
-// Failed and FailedAfterTakeover last until an edit, unless the pod is rolled back: with on-failure Rollback, when the
-// set no longer manages the pod, or when both slots are down after a takeover. A rollback is an edit to the revision of
-// the serving slots, like a revert by the user. It empties the new slot, and then makes sure that the old one serves:
+// A failed upgrade is rolled back with on-failure Rollback, when the set no longer manages the pod, or after that crash
+// beside an unready old slot. A rollback is an edit to the old revision, like a revert by the user. It empties the new
+// slot, and then makes sure that the old one serves:
 //
-//	Starting, Failed        Reverting               an edit asks for the old revision
-//	Starting, Failed        RevertingAfterTakeover  the same, but the old slot has restarted
-//	*AfterTakeover          RevertingAfterTakeover  an edit asks for the old revision
+//	Starting, Failed        Reverting               the old container has run throughout
+//	Starting, Failed        RevertingAfterTakeover  it has restarted, and has seen a newer peer
+//	*AfterTakeover          RevertingAfterTakeover  always
 //	RevertingAfterTakeover  ProbingOld              the old slot has a network probe, and is ready
-//	RevertingAfterTakeover  Reverting               otherwise: restart it
+//	RevertingAfterTakeover  Reverting               otherwise: restart it, which is a short outage
 //	ProbingOld              Stable                  it passes
 //	ProbingOld              RestartingOld           it fails: restart it
 //	Reverting               Stable                  both slots have their final containers
 //	RestartingOld           Stable                  likewise
+//
+// That restart waits for an edit if the old container would get changed ConfigMap or Secret values.
 //
 // After the handover, a failure is an outage, so it is always rolled back. The previous revision starts in the new slot:
 //
@@ -65,12 +75,20 @@
 //	Verifying               Restoring               the deadline passes
 //	Restoring               Stable                  both slots have their final containers
 //
-// DrainingWithoutFallback is Draining as earlier releases stored it, and leads to Stable without a check. In every
-// state, an edit to a third revision starts that in the standby slot; see onEdit.
+// DrainingWithoutPrevious is Draining as earlier releases stored it, and leads to Stable without a check. Once the slots
+// are Stable, a sidecar that crashes is restarted like any other container.
 //
-// A reboot changes no state. All containers start again from their specs, which counts as a restart but not as a crash,
-// and the progress deadline begins again. Once the slots are Stable, the upgrade is over: a sidecar that crashes then is
-// restarted like any other container.
+// The status of a set shows phases instead of states: Resetting from the handover to Stable, Reverting on every way
+// back, and otherwise Starting, Ready or Failed.
+//
+// # A second edit, and reboots
+//
+// While the new slot is starting or has failed, a further edit applies at once. In all other states, even a revert waits
+// for Stable, unless the upgrade is stuck (mustFinishHotUpgrade). onEdit has the outcome for each state.
+//
+// A reboot is not itself a transition. All containers start again from their specs, which counts as a restart, and the
+// progress deadline begins again. An old container that was draining is thus gone, and the new one may fail its probe
+// for 30 seconds.
 //
 // # Ways back
 //

@@ -22,10 +22,10 @@ type hotSidecar struct {
 	unusedVersion int64
 
 	// The results of the actions, besides slots.
-	events       []plan.Event
-	started      bool   // the standby slot got unusedVersion
-	restoreCause string // if not empty, the serving slot got unusedVersion and the previous revision, for this reason
-	rollsBackPod bool
+	events            []plan.Event
+	started           bool   // the standby slot got unusedVersion
+	restoreCause      string // if not empty, the serving slot got unusedVersion and the previous revision, for this reason
+	rollbackRequested bool
 }
 
 func (h *hotSidecar) serving() ContainerState { return h.containers[h.slots.Serving] }
@@ -87,7 +87,7 @@ func (h *hotSidecar) do(a action, cause string) {
 	case relabelStandby:
 		h.standbySlot().Revision = h.wanted
 	case rollBackPod:
-		h.rollsBackPod = true
+		h.rollbackRequested = true
 	case reportFailure:
 		h.reportFailure()
 	case reportUpgraded:
@@ -139,7 +139,7 @@ func (h *hotSidecar) startProbeRound() {
 }
 
 func (h *hotSidecar) emptyNew() {
-	if h.oldMayBeIdle() { // the effect is that of a takeover
+	if h.oldMayNotServe() { // the effect is that of a takeover
 		h.slots.TakeoverVersion = h.standbySlot().Version
 	}
 	h.slots.OldRun = h.serving().run()

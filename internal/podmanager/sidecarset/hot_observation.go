@@ -1,6 +1,7 @@
 package sidecarset
 
 import (
+	"slices"
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -22,50 +23,52 @@ func (s *podStep) observe(h *hotSidecar) observation {
 	o := observation{
 		newHealthy:     h.working().healthy(),
 		newRestarted:   h.working().Restarts != h.slots.ReadyRestarts,
-		standbyEmptied: h.standby().RunsCurrentSpec,
+		standbyEmptied: h.standbySlot().Empty && h.standby().RunsCurrentSpec,
+		startFacts:     s.observeStart(h),
+		rollbackFacts:  h.observeRollback(),
 	}
-	s.observeStart(h, &o)
-	s.observeHandover(h, &o)
-	h.observeRollback(&o)
+	o.handoverFacts = s.observeHandover(h, o)
 	return o
 }
 
-// observeStart adds the facts about a new container in the standby slot.
-func (s *podStep) observeStart(h *hotSidecar, o *observation) {
+func (s *podStep) observeStart(h *hotSidecar) startFacts {
 	oldSlot, newSlot := h.serving(), h.standby()
 
 	overdue := s.deadlinePassed(s.injection.Updated)
-	// Any restart counts, including one that a reboot caused, and the replacement of the placeholder.
+	// Any restart counts, including one that a reboot caused, and the replacement of the empty image.
 	keepsRestarting := newSlot.RunsCurrentSpec && newSlot.Restarts-h.slots.StartRestarts >= maxRestarts
 	// Nobody will fix the revision of an unmanaged pod, so an error such as a failed pull is final.
 	stuck := s.unmanaged && newSlot.Problem != ""
 
-	o.startFailed = overdue || keepsRestarting || stuck
-	o.bothDown = newSlot.Crashed && !oldSlot.Ready
-	o.rollsBack = s.options.OnFailure == kruise.FailRollback || s.unmanaged
+	return startFacts{
+		startFailed: overdue || keepsRestarting || stuck,
+		// It takes a crash, because both slots are also unready while the pod starts after a reboot.
+		outage:          newSlot.Crashed && !oldSlot.Ready,
+		policyRollsBack: s.options.OnFailure == kruise.FailRollback || s.unmanaged,
+	}
 }
 
-// observeHandover adds the facts about a new container in the serving slot.
-func (s *podStep) observeHandover(h *hotSidecar, o *observation) {
+func (s *podStep) observeHandover(h *hotSidecar, o observation) (facts handoverFacts) {
 	newSlot := h.serving()
 	probe := newSlot.handoverResult(h.slots.ProbeRound)
 	interrupted := newSlot.Exited || o.newRestarted
-	o.newExited = interrupted && newSlot.Crashed
+	facts.newCrashed = interrupted && newSlot.Crashed
 
 	if probe == pod.Failed {
 		startingUp := interrupted && !s.elapsed(newSlot.Started, max(startupAllowance, s.options.MinReady))
-		o.newFailedProbe = !startingUp
+		facts.newFailedProbe = !startingUp
 	}
 
 	period := s.proofPeriod()
-	o.needsNoProof = newSlot.Probe == nil && period == 0
+	facts.needsNoProof = newSlot.Probe == nil && period == 0
 	switch {
 	case !awaitsProof(h.slots.State): // the remaining facts would only schedule needless inspections
 	case !newSlot.Ready || probe != pod.Passed:
-		o.proofOverdue = s.deadlinePassed(h.slots.Since)
+		facts.proofOverdue = s.deadlinePassed(h.slots.Since)
 	case o.standbyEmptied && o.newHealthy:
-		o.newProven = s.wasReadyFor(h.slots.Since, period)
+		facts.newProven = s.wasReadyFor(h.slots.Since, period)
 	}
+	return facts
 }
 
 // proofPeriod returns how long the new container must stay ready after the old one is gone. Only the first pod of a
@@ -77,20 +80,19 @@ func (s *podStep) proofPeriod() time.Duration {
 	return s.decider.StabilizationPeriod
 }
 
-// observeRollback adds the facts about an old container in the serving slot.
-func (h *hotSidecar) observeRollback(o *observation) {
+func (h *hotSidecar) observeRollback() rollbackFacts {
 	oldSlot := h.serving()
-	// A container that was not running when the rollback began may have been created already, with the newer peer in its
-	// environment. Its start then proves nothing.
-	o.oldRestarted = !h.slots.OldRun.NotRunning && oldSlot.Restarts != h.slots.OldRun.Restarts
-
 	hasNetworkProbe := oldSlot.Probe != nil && oldSlot.Probe.Exec == nil
-	o.oldCanBeProbed = oldSlot.Ready && hasNetworkProbe
-	o.oldProbe = oldSlot.handoverResult(h.slots.ProbeRound)
-	o.oldConfigOutdated = oldSlot.ConfigOutdated
-
-	restartForced := h.slots.Slot[h.slots.Serving].ForceRestartVersion != 0
-	o.restartPending = restartForced && !oldSlot.RunsCurrentSpec && oldSlot.Problem == ""
+	restartForced := h.servingSlot().ForceRestartVersion != 0
+	return rollbackFacts{
+		// A container that was not running when the rollback began may have been created already, with the newer peer in
+		// its environment. Its start then proves nothing.
+		oldRestarted:      !h.slots.OldRun.NotRunning && oldSlot.Restarts != h.slots.OldRun.Restarts,
+		oldCanBeProbed:    oldSlot.Ready && hasNetworkProbe,
+		oldProbe:          oldSlot.handoverResult(h.slots.ProbeRound),
+		oldConfigOutdated: oldSlot.ConfigOutdated,
+		restartPending:    restartForced && !oldSlot.RunsCurrentSpec && oldSlot.Problem == "",
+	}
 }
 
 // supersededIsReady reports whether the standby slot runs a ready container of a version that a later edit has replaced.
@@ -100,21 +102,20 @@ func (h *hotSidecar) supersededIsReady() bool {
 
 // observeEdit returns the facts for giving a sidecar its wanted revision.
 func (s *podStep) observeEdit(h *hotSidecar) edit {
-	matches := func(slot pod.Slot) bool {
+	matches := func(slot *pod.Slot) bool {
 		return !slot.Empty && s.decider.Revisions.keepsContainer(h.name, slot.Revision, h.wanted)
 	}
-	serving, standby := h.slots.Slot[h.slots.Serving], h.slots.Slot[h.slots.Standby()]
 	return edit{
-		servingMatches: matches(serving),
-		standbyMatches: matches(standby),
+		servingMatches: matches(h.servingSlot()),
+		standbyMatches: matches(h.standbySlot()),
 		newHealthy:     s.pod.isObservable() && h.working().healthy(),
-		oldMayBeIdle:   h.oldMayBeIdle(),
-		justRestored:   serving.Version == h.unusedVersion,
+		oldMayNotServe: h.oldMayNotServe(),
+		justRestored:   slices.Contains(s.restored, h.name),
 	}
 }
 
-// oldMayBeIdle reports whether the old container has started since the upgrade began, or has yet to start.
-func (h *hotSidecar) oldMayBeIdle() bool {
+// oldMayNotServe reports whether the old container has started since the upgrade began, or has yet to start.
+func (h *hotSidecar) oldMayNotServe() bool {
 	run := h.serving().run()
 	return run.NotRunning || run != h.slots.OldRun
 }

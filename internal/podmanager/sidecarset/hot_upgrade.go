@@ -51,27 +51,38 @@ const (
 )
 
 // observation holds the facts about both slots. "New" is the slot with the newest version, and "old" the one that
-// served before the upgrade. Each state reads only some of the facts.
+// served before the upgrade.
 type observation struct {
 	newHealthy     bool // the new container runs its current spec and is ready
 	newRestarted   bool // it has restarted since it was last noted as ready
-	standbyEmptied bool // the slot that is being emptied runs the empty image
+	standbyEmptied bool // the standby slot runs the empty image
 
-	// Before the handover.
-	startFailed bool // the progress deadline has passed or the new container has restarted three times; see observeStart
-	bothDown    bool // the new container has crashed, and the old one is not ready
-	rollsBack   bool // the policy is Rollback, or the set no longer manages the pod
+	// Each state reads only one of these.
+	startFacts
+	handoverFacts
+	rollbackFacts
+}
 
-	// After the handover.
-	newExited      bool // the new container has crashed since it was last noted as ready
+// startFacts apply before the handover, while the new slot is the standby one.
+type startFacts struct {
+	startFailed     bool // the progress deadline has passed or the new container has restarted three times; see observeStart
+	outage          bool // the new container has crashed, and the old one is not ready
+	policyRollsBack bool // on-failure is Rollback, or the set no longer manages the pod
+}
+
+// handoverFacts apply after the handover, when the new slot is the serving one.
+type handoverFacts struct {
+	newCrashed     bool // the new container has crashed since it was last noted as ready
 	newFailedProbe bool // it has failed the probe, and is not just starting up after a reboot
 	proofOverdue   bool // it is unready or has not passed the probe, one progress deadline after the round began
 	newProven      bool // it has passed this round of the probe, and has stayed ready for long enough
 	needsNoProof   bool // it has no probe, and need not stay ready for any time
+}
 
-	// In a rollback.
+// rollbackFacts apply in a rollback, when the old revision is in the serving slot.
+type rollbackFacts struct {
 	oldRestarted      bool            // the old container has restarted since the rollback began
-	oldCanBeProbed    bool            // it is ready and has a network probe; an exec probe may pass in an idle program
+	oldCanBeProbed    bool            // it is ready and has a network probe; an exec probe may pass without traffic
 	oldProbe          pod.ProbeResult // its result in this round
 	oldConfigOutdated bool            // a restart would give it other ConfigMap or Secret values
 	restartPending    bool            // a forced restart of the serving slot has neither happened nor hit an error
@@ -89,7 +100,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		switch {
 		case o.newHealthy:
 			return to(pod.HotReady, markReady)
-		case o.startFailed && o.rollsBack:
+		case o.startFailed && o.policyRollsBack:
 			return to(pod.HotFailed, reportFailure, rollBackPod)
 		case o.startFailed:
 			return to(pod.HotFailed, reportFailure)
@@ -100,7 +111,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		switch {
 		case o.newHealthy:
 			return to(pod.HotReady, markReady)
-		case o.rollsBack:
+		case o.policyRollsBack:
 			return to(state, rollBackPod)
 		}
 
@@ -114,11 +125,11 @@ func onObservation(state pod.HotState, o observation) transition {
 		}
 
 	case pod.HotStartingAfterTakeover:
-		// As HotStarting, except that bothDown is an outage which the upgrade may have caused. It overrides the policy.
+		// As HotStarting, except that an outage overrides the policy: after a takeover, the upgrade may have caused it.
 		switch {
 		case o.newHealthy:
 			return to(pod.HotReady, markReady)
-		case o.bothDown, o.startFailed && o.rollsBack:
+		case o.outage, o.startFailed && o.policyRollsBack:
 			return to(pod.HotFailedAfterTakeover, reportFailure, rollBackPod)
 		case o.startFailed:
 			return to(pod.HotFailedAfterTakeover, reportFailure)
@@ -128,7 +139,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		switch {
 		case o.newHealthy:
 			return to(pod.HotReady, markReady)
-		case o.bothDown, o.rollsBack:
+		case o.outage, o.policyRollsBack:
 			return to(state, rollBackPod)
 		}
 
@@ -136,7 +147,7 @@ func onObservation(state pod.HotState, o observation) transition {
 		// Both slots share the pod's network, so the old one may have answered the new one's probes. The new one is proven
 		// only by a round that begins after the old one is gone (INV-41).
 		switch {
-		case o.newExited:
+		case o.newCrashed:
 			return restore("exited")
 		case o.newFailedProbe:
 			return restore("failed its probe")
@@ -150,7 +161,7 @@ func onObservation(state pod.HotState, o observation) transition {
 
 	case pod.HotVerifying:
 		switch {
-		case o.newExited:
+		case o.newCrashed:
 			return restore("exited")
 		case o.newFailedProbe:
 			return restore("failed its probe")
@@ -164,7 +175,7 @@ func onObservation(state pod.HotState, o observation) transition {
 			return to(pod.HotStable, finish, reportUpgraded)
 		}
 
-	case pod.HotDrainingWithoutFallback:
+	case pod.HotDrainingWithoutPrevious:
 		// There is no revision to restore, so a failed probe would change nothing.
 		if o.standbyEmptied {
 			return to(pod.HotStable, finish)
@@ -172,28 +183,29 @@ func onObservation(state pod.HotState, o observation) transition {
 
 	case pod.HotRevertingAfterTakeover:
 		switch {
-		case !o.standbyEmptied: // the new container may hold a port or a lock that the old one needs for a restart
+		case !o.standbyEmptied: // wait: the new container may hold a port or a lock that the old one needs for a restart
 		case o.oldRestarted: // it has started without a newer peer, so it serves
 			return finishRollback(state, o)
 		case o.oldCanBeProbed:
 			return to(pod.HotProbingOld, startProbeRound)
-		case o.oldConfigOutdated: // it would restart with the values that have just failed, so wait for an edit
+		case o.oldConfigOutdated: // wait for an edit: it would restart with the values that have just failed
 		default:
 			return to(pod.HotReverting, restartOld)
 		}
 
 	case pod.HotProbingOld:
 		switch {
-		case !o.standbyEmptied:
+		case !o.standbyEmptied: // wait, as above
 		case o.oldRestarted, o.oldCanBeProbed && o.oldProbe == pod.Passed:
 			return finishRollback(state, o)
-		case o.oldCanBeProbed && o.oldProbe == pod.NoResult:
-		case o.oldConfigOutdated:
+		case o.oldCanBeProbed && o.oldProbe == pod.NoResult: // wait for the result
+		case o.oldConfigOutdated: // wait for an edit, as above
 		default:
 			return to(pod.HotRestartingOld, restartOld)
 		}
 
 	case pod.HotReverting, pod.HotRestartingOld, pod.HotRestoring:
+		// These differ only in their workerOverrides.
 		if o.standbyEmptied {
 			return finishRollback(state, o)
 		}
@@ -244,10 +256,10 @@ type edit struct {
 	servingMatches bool // the serving slot already has the container that the revision defines
 	standbyMatches bool // so has the standby slot, and it is not empty
 	newHealthy     bool // a current report shows that the new container runs its spec and is ready
-	// oldMayBeIdle means that the old container has started since the upgrade began, or has yet to. It then sees a newer
+	// oldMayNotServe means that the old container has started since the upgrade began, or has yet to. It then sees a newer
 	// peer, and does not take the traffic.
-	oldMayBeIdle bool
-	justRestored bool // restorePrevious has run in this step
+	oldMayNotServe bool
+	justRestored   bool // restorePrevious has run in this step
 }
 
 // onEdit gives the sidecar another revision. An update, a revert by the user and a rollback are all edits.
@@ -262,7 +274,7 @@ func onEdit(state pod.HotState, e edit) transition {
 		return to(pod.HotStarting, beginUpgrade, startNew)
 
 	case pod.HotRevertingAfterTakeover, pod.HotProbingOld:
-		// The old container may still be idle, so a rollback of the next upgrade must check it too.
+		// The old container may still be without traffic, so a rollback of the next upgrade must check it too.
 		if e.servingMatches {
 			return to(state, relabelServing)
 		}
@@ -277,7 +289,7 @@ func onEdit(state pod.HotState, e edit) transition {
 		}
 		return to(pod.HotStarting, beginUpgrade, startNew)
 
-	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutPrevious:
 		if e.servingMatches {
 			return to(state, relabelServing)
 		}
@@ -285,7 +297,7 @@ func onEdit(state pod.HotState, e edit) transition {
 
 	case pod.HotStarting, pod.HotFailed:
 		switch {
-		case e.servingMatches && e.oldMayBeIdle:
+		case e.servingMatches && e.oldMayNotServe:
 			return to(pod.HotRevertingAfterTakeover, relabelServing, emptyNew)
 		case e.servingMatches:
 			return to(pod.HotReverting, relabelServing, emptyNew)
@@ -327,11 +339,11 @@ func onEdit(state pod.HotState, e edit) transition {
 
 // onRollbackAbandoned empties a failed slot when the pod has no revision left to return to. The wanted revision is that
 // of the serving slot.
-func onRollbackAbandoned(state pod.HotState, oldMayBeIdle bool) transition {
+func onRollbackAbandoned(state pod.HotState, oldMayNotServe bool) transition {
 	if !hasFailed(state) {
 		return to(state)
 	}
-	return onEdit(state, edit{servingMatches: true, oldMayBeIdle: oldMayBeIdle})
+	return onEdit(state, edit{servingMatches: true, oldMayNotServe: oldMayNotServe})
 }
 
 // phase groups the states. The status of a set shows it.
@@ -356,7 +368,7 @@ func phaseOf(state pod.HotState) phase {
 		return phaseReady
 	case pod.HotFailed, pod.HotFailedAfterTakeover:
 		return phaseFailed
-	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutPrevious:
 		return phaseResetting
 	case pod.HotRestoring, pod.HotReverting, pod.HotRevertingAfterTakeover, pod.HotProbingOld, pod.HotRestartingOld:
 		return phaseReverting
@@ -390,7 +402,7 @@ func mustCheckOldSlot(state pod.HotState) bool {
 
 // isDraining reports whether the standby slot's container may still be finishing its connections.
 func isDraining(state pod.HotState) bool {
-	return state == pod.HotDraining || state == pod.HotDrainingWithoutFallback || state == pod.HotRestoring
+	return state == pod.HotDraining || state == pod.HotDrainingWithoutPrevious || state == pod.HotRestoring
 }
 
 // workerOverrides returns how the pod's worker must treat the two slots in their state. ok is false if it treats them
@@ -401,10 +413,10 @@ func workerOverrides(slots pod.Slots, drainSeconds *int64) (serving, standby pod
 	draining := pod.SlotOverride{GraceSeconds: drainSeconds}
 	switch slots.State {
 	case pod.HotStarting:
-		// The placeholder has no connections to drain, unlike an earlier version that may still run in its slot.
-		replacesPlaceholder := slots.SupersededVersion == 0 && slots.Slot[slots.Standby()].ForceRestartVersion == 0
-		return pod.SlotOverride{}, pod.SlotOverride{GraceSeconds: noGrace}, replacesPlaceholder
-	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutFallback:
+		// The empty image has no connections to drain, unlike an earlier version that may still run in its slot.
+		replacesEmptyImage := slots.SupersededVersion == 0 && slots.Slot[slots.Standby()].ForceRestartVersion == 0
+		return pod.SlotOverride{}, pod.SlotOverride{GraceSeconds: noGrace}, replacesEmptyImage
+	case pod.HotDraining, pod.HotVerifying, pod.HotDrainingWithoutPrevious:
 		return probed, draining, true
 	case pod.HotRestoring:
 		// The pod is down until the failed container is replaced. The old container continues to drain meanwhile.

@@ -18,12 +18,7 @@ import (
 func combinations[T any]() iter.Seq[T] {
 	return func(yield func(T) bool) {
 		var value T
-		var flags []*bool
-		for _, field := range reflect.ValueOf(&value).Elem().Fields() {
-			if field.Kind() == reflect.Bool {
-				flags = append(flags, (*bool)(field.Addr().UnsafePointer()))
-			}
-		}
+		flags := booleanFields(reflect.ValueOf(&value).Elem())
 		for bits := range 1 << len(flags) {
 			for i, flag := range flags {
 				*flag = bits&(1<<i) != 0
@@ -33,6 +28,17 @@ func combinations[T any]() iter.Seq[T] {
 			}
 		}
 	}
+}
+
+func booleanFields(value reflect.Value) (flags []*bool) {
+	for _, field := range value.Fields() {
+		if field.Kind() == reflect.Struct {
+			flags = append(flags, booleanFields(field)...)
+		} else if field.Kind() == reflect.Bool {
+			flags = append(flags, (*bool)(field.Addr().UnsafePointer()))
+		}
+	}
+	return flags
 }
 
 // step is one input of the state machine, with its result.
@@ -54,7 +60,7 @@ func allSteps(state pod.HotState) iter.Seq[step] {
 		}
 		for e := range combinations[edit]() {
 			yield(step{kind: "edit", edit: e, transition: onEdit(state, e)})
-			yield(step{kind: "abandoned", edit: e, transition: onRollbackAbandoned(state, e.oldMayBeIdle)})
+			yield(step{kind: "abandoned", edit: e, transition: onRollbackAbandoned(state, e.oldMayNotServe)})
 		}
 		yield(step{kind: "superseded", transition: onSupersededReady(state)})
 		yield(step{kind: "all ready", transition: onAllReady(state)})
@@ -93,7 +99,7 @@ func TestEveryTransition(t *testing.T) {
 		pod.HotDraining:                {"observed": {pod.HotStable, pod.HotRestoring, pod.HotVerifying}, "edit": {pod.HotStarting}},
 		pod.HotVerifying:               {"observed": {pod.HotStable, pod.HotRestoring}, "edit": {pod.HotStarting}},
 		pod.HotRestoring:               {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
-		pod.HotDrainingWithoutFallback: {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
+		pod.HotDrainingWithoutPrevious: {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
 		pod.HotReverting:               {"observed": {pod.HotStable}, "edit": {pod.HotStarting}},
 		pod.HotRevertingAfterTakeover:  {"observed": {pod.HotStable, pod.HotProbingOld, pod.HotReverting}, "edit": {pod.HotStartingAfterTakeover}},
 		pod.HotProbingOld:              {"observed": {pod.HotStable, pod.HotRestartingOld}, "edit": {pod.HotStartingAfterTakeover}},
@@ -139,11 +145,11 @@ func unsafeStep(s step) string {
 func TestSlotsMatchTheirState(t *testing.T) {
 	old, next := pod.SidecarRevision{Name: "old"}, pod.SidecarRevision{Name: "next"}
 	stable := pod.Slots{Slot: [2]pod.Slot{{Revision: old, Version: 1}, {Revision: old, Empty: true, AltVersion: 1}}}
-	withoutFallback := stable
-	withoutFallback.State = pod.HotDrainingWithoutFallback
+	withoutPrevious := stable
+	withoutPrevious.State = pod.HotDrainingWithoutPrevious
 
 	reached := map[pod.HotState]bool{}
-	for queue := []pod.Slots{stable, withoutFallback}; len(queue) > 0; queue = queue[1:] {
+	for queue := []pod.Slots{stable, withoutPrevious}; len(queue) > 0; queue = queue[1:] {
 		slots := queue[0]
 		if reached[slots.State] {
 			continue
@@ -159,7 +165,7 @@ func TestSlotsMatchTheirState(t *testing.T) {
 				h := hotSidecar{slots: slots, wanted: next, unusedVersion: 10 + int64(len(reached))}
 				h.slots.SupersededVersion = 2
 				h.containers[slots.Serving] = ContainerState{RunsCurrentSpec: true}
-				if s.edit.oldMayBeIdle {
+				if s.edit.oldMayNotServe {
 					h.containers[slots.Serving].Restarts++
 				}
 				h.slots.OldRun = pod.ContainerRun{}

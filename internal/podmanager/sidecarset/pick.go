@@ -45,7 +45,7 @@ func (d *decider) updateNextPods(matched []RolloutPod) {
 // addVerification adds to a pod's rollout state what is known about its current and its target revision.
 func (d *decider) addVerification(out *RolloutPod, p *PodState) {
 	target := d.targetRevision(p)
-	out.Unverified = p.Injection != nil && !d.isVerified(p.Injection.Revision)
+	out.CurrentVerified = p.Injection == nil || d.isVerified(p.Injection.Revision)
 	out.TargetVerified = d.isVerified(target)
 	if slices.ContainsFunc(d.out.FailedConfigs, target.Equal) {
 		out.Updatable = false

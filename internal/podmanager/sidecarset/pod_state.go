@@ -52,7 +52,8 @@ type ContainerState struct {
 	CrashLoops bool
 	// Started is the start time of the attempt that Probed applies to.
 	Started pod.Timestamp
-	// Crashed means that it last exited without being stopped, with the current spec and sandbox.
+	// Crashed means that it last exited by itself or ran out of memory, with the current spec and sandbox. A kill, as by
+	// a liveness probe, a failed start and a reboot are not crashes.
 	Crashed bool
 	// Probe is the probe that verifies a hot-upgrade handover, nil if it has no probes. Probed holds the results for
 	// the latest attempt.
@@ -105,7 +106,7 @@ const (
 	StateOld           = "Old"           // waiting for the rollout
 	StateUpdating      = "Updating"      // being updated, or not ready yet
 	StateNotUpgradable = "NotUpgradable" // an immutable field has changed
-	StateFailed        = "Failed"        // missed the progress deadline
+	StateFailed        = "Failed"        // missed the progress deadline, or its hot upgrade or rollback has failed
 	StateRolledBack    = "RolledBack"    // failed, and returned to its previous revision
 	StateNotInjected   = "NotInjected"   // was running before the set was created
 )

@@ -26,10 +26,10 @@ type podStep struct {
 
 	injection pod.Injection // the new value
 	events    []plan.Event
-	// hotUpgradeFailed means that a hot-upgrade sidecar has asked for a rollback of the pod. restored means that it
-	// failed after the handover, and so already has its previous revision again.
-	hotUpgradeFailed bool
-	restored         bool
+	// rollbackRequested means that a hot-upgrade sidecar has asked for a rollback of the pod.
+	rollbackRequested bool
+	// restored lists the sidecars that failed after the handover, and so already have their previous revision again.
+	restored []string
 }
 
 func (d *decider) newPodStep(p *PodState, managed bool) *podStep {
@@ -39,7 +39,7 @@ func (d *decider) newPodStep(p *PodState, managed bool) *podStep {
 // advance takes the next step of an update in progress, and reports whether the injection state has changed.
 func (s *podStep) advance() (changed bool) {
 	changed = s.trackConfigHashes() || s.advanceHotUpgrades()
-	if s.hotUpgradeFailed {
+	if s.rollbackRequested {
 		s.rollBackHotUpgrade()
 		changed = true
 	}
@@ -69,9 +69,9 @@ func (s *podStep) advanceHotUpgrades() (changed bool) {
 			h.apply(onSupersededReady(h.slots.State))
 		}
 		h.apply(onObservation(h.slots.State, s.observe(h)))
-		s.hotUpgradeFailed = s.hotUpgradeFailed || h.rollsBackPod
+		s.rollbackRequested = s.rollbackRequested || h.rollbackRequested
 	}
-	if s.newSlotsStayedReady(sidecars) && !s.hotUpgradeFailed {
+	if s.newSlotsStayedReady(sidecars) && !s.rollbackRequested {
 		for _, h := range sidecars {
 			h.apply(onAllReady(h.slots.State))
 		}
@@ -120,7 +120,7 @@ func (s *podStep) collect(sidecars []*hotSidecar) {
 		s.events = append(s.events, h.events...)
 		if h.restoreCause != "" {
 			s.injection.Cause = h.restoreCause
-			s.restored = true
+			s.restored = append(s.restored, h.name)
 		}
 		if h.started || h.restoreCause != "" {
 			s.decider.out.UsedHotUpgradeVersion = true
@@ -202,7 +202,7 @@ func (s *podStep) judgeRevision() (changed bool) {
 		s.missDeadline()
 		return true
 	}
-	if changed || s.hotUpgradeFailed {
+	if changed || s.rollbackRequested {
 		return changed
 	}
 	return s.fallBack()
@@ -239,7 +239,7 @@ func (s *podStep) minReady() time.Duration {
 	switch {
 	case d.latest.Set.Annotations[kruise.AnnotationMinReady] != "":
 		return s.options.MinReady
-	case len(d.verifiedVersions()) == 0 && !s.injection.IntoRunningPod: // the first injection endangers nothing that works
+	case len(d.verifiedContents()) == 0 && !s.injection.IntoRunningPod: // the first injection endangers nothing that works
 		return 0
 	case allHaveReadinessProbes(d.Revisions.Of(s.injection.Revision)), d.isVerified(s.injection.Revision):
 		return 0

@@ -101,7 +101,7 @@ func (p *RolloutPod) rolloutState(strategy *kruise.UpdateStrategy, podState stri
 	switch {
 	case p.RolledBack:
 		return StateRolledBack
-	case p.Updated && (p.Ready || p.Suspended):
+	case p.Updated && (p.Available || p.Suspended):
 		return ""
 	case p.Updated && podState == StateFailed, podState == StateNotUpgradable:
 		return podState

@@ -139,6 +139,21 @@ func (h History) names() string {
 	return strings.Join(names, ", ")
 }
 
+// longRunningNames returns the sorted names of a set's long-running containers.
+func longRunningNames(set *kruise.SidecarSet) []string {
+	names := []string{}
+	for i := range set.Spec.Containers {
+		names = append(names, set.Spec.Containers[i].Name)
+	}
+	for _, c := range set.Spec.InitContainers {
+		if kruise.IsNative(c) {
+			names = append(names, c.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
 // Images returns the images of the long-running containers of a set.
 func Images(set *kruise.SidecarSet) []string {
 	var out []string

@@ -73,25 +73,35 @@ func (s *podStep) rollBackHotUpgrade() {
 		return
 	}
 
-	// An upgrade to the last ready revision is a way back: a rollback, or a revert by the user.
-	wayBackFailed := failed.Equal(inj.LastReadyRevision)
-	switch {
-	case !wayBackFailed:
-		s.markRolledBack(failed)
-	case s.restored && failed.Equal(d.targetRevision(s.pod)):
-		// A failed revert is normally tried again. This one failed after the handover, so each try would be an outage.
-		s.markRolledBack(failed)
-	case inj.RolledBackRevision.Equal(serving):
-		// The pod keeps the revision that it was meant to leave, so that no longer counts as rolled back.
-		inj.RolledBackRevision = pod.SidecarRevision{}
-	}
+	s.recordHotFailure(failed, serving)
 
 	// The fields that block the latest revision have been reported already.
 	immutableChanges, immutableSince := inj.ImmutableChanges, inj.ImmutableSince
 	s.assignRevision(serving)
 	inj.ImmutableChanges = immutableChanges
 	inj.ImmutableSince = immutableSince
-	inj.Failed = wayBackFailed || !d.slotsConsistent(*inj)
+
+	// The rollback itself has failed if the pod cannot reach its last ready revision, or is left with a mix of revisions.
+	inj.Failed = failed.Equal(inj.LastReadyRevision) || !d.slotsConsistent(*inj)
+}
+
+// recordHotFailure decides whether the rollout may try a revision again whose hot upgrade has failed.
+func (s *podStep) recordHotFailure(failed, serving pod.SidecarRevision) {
+	inj := &s.injection
+	if !failed.Equal(inj.LastReadyRevision) { // the ordinary case: a new revision
+		s.markRolledBack(failed)
+		return
+	}
+	// The way back has failed: a rollback, or a revert by the user. That revision has worked before, so it is tried again,
+	// unless it failed after the handover. Each try would then be an outage.
+	if len(s.restored) > 0 && failed.Equal(s.decider.targetRevision(s.pod)) {
+		s.markRolledBack(failed)
+		return
+	}
+	// If the pod keeps the revision that it was meant to leave, that no longer counts as rolled back.
+	if inj.RolledBackRevision.Equal(serving) {
+		inj.RolledBackRevision = pod.SidecarRevision{}
+	}
 }
 
 // abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
@@ -102,7 +112,7 @@ func (s *podStep) abandonRollback() {
 	sidecars := s.hotSidecars(s.injection.HotUpgrades)
 	for _, h := range sidecars {
 		h.wanted = h.servingSlot().Revision
-		h.apply(onRollbackAbandoned(h.slots.State, h.oldMayBeIdle()))
+		h.apply(onRollbackAbandoned(h.slots.State, h.oldMayNotServe()))
 	}
 	s.collect(sidecars)
 }

@@ -42,10 +42,7 @@ func SelectPodsToUpdate(strategy *kruise.UpdateStrategy, pods []RolloutPod) []ty
 
 // isCandidate reports whether a pod needs the latest revision and could get it now.
 func (p *RolloutPod) isCandidate(strategy *kruise.UpdateStrategy) bool {
-	switch {
-	case p.Updated, p.RolledBack, !p.Updatable:
-		return false
-	case p.Ready && !p.UpdateApplied: // it serves, so its earlier update can finish first
+	if p.Updated || p.RolledBack || !p.Updatable {
 		return false
 	}
 	return inRollout(strategy, p.Labels)
@@ -56,27 +53,27 @@ func inRollout(strategy *kruise.UpdateStrategy, podLabels labels.Set) bool {
 	return strategy.Selector == nil || selects(strategy.Selector, podLabels)
 }
 
-// isExemptFromBudget reports whether a pod is updated regardless of maxUnavailable. Unready pods are, so that a fix
+// isExemptFromBudget reports whether a pod is updated regardless of maxUnavailable. Unavailable pods are, so that a fix
 // reaches all broken pods at once. The exception is an update from a verified revision to an unverified one: that pod
 // may only be restarting, and might never recover (INV-32).
 func (p *RolloutPod) isExemptFromBudget() bool {
-	return !p.Ready && (p.TargetVerified || p.Unverified)
+	risksGoodRevision := p.CurrentVerified && !p.TargetVerified
+	return !p.Available && !risksGoodRevision
 }
 
-// usesBudget reports whether a pod counts against maxUnavailable.
+// usesBudget reports whether a pod counts against maxUnavailable. A pod that is unavailable with an older, verified
+// revision never does, because the rollout did not cause that.
 func (p *RolloutPod) usesBudget() bool {
 	switch {
 	case p.RolledBack: // so that the revision does not fail in one pod after another
 		return true
-	case !p.TargetVerified:
-		// Every pod that tries the revision counts, even a stopped one. So does a pod that an earlier revision broke, or
-		// each new attempt would break more pods.
-		brokenEarlier := p.Unverified && !p.Ready
-		return p.Updated || brokenEarlier
-	case !p.Updated, p.Suspended:
-		return false
+	case p.TargetVerified: // the ordinary rule
+		return p.Updated && !p.Available && !p.Suspended
 	}
-	return !p.UpdateApplied || !p.Ready
+	// Until the target is verified, every pod that tries it counts, even a stopped one. So does a pod that an earlier
+	// revision broke, or each new attempt would break more pods.
+	brokenEarlier := !p.CurrentVerified && !p.Available
+	return p.Updated || brokenEarlier
 }
 
 // Partition returns how many of n matched pods keep their revision. A percentage is rounded up. Below 100%, at least
@@ -128,7 +125,7 @@ func sortCandidates(strategy *kruise.UpdateStrategy, list []RolloutPod) {
 	slices.SortFunc(list, func(a, b RolloutPod) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),
-			compareBool(a.Ready, b.Ready),
+			compareBool(a.Available, b.Available),
 			b.ReadySince.Compare(a.ReadySince), // most recently ready first
 			cmp.Compare(b.Restarts, a.Restarts),
 			b.Created.Compare(a.Created), // newest first

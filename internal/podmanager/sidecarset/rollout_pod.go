@@ -17,8 +17,6 @@ type RolloutPod struct {
 	Labels map[string]string
 	// Updated means that the pod has been assigned the latest revision.
 	Updated bool
-	// UpdateApplied means that the set's containers run the revision that the pod was last assigned.
-	UpdateApplied bool
 	// Updatable means that the pod can be updated in place now.
 	Updatable bool
 	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
@@ -26,12 +24,16 @@ type RolloutPod struct {
 	RolledBack bool
 	// Suspended means that the pod must not run now, which does not count as unavailable.
 	Suspended bool
-	// Unverified means that no pod has been available with the revision that this pod has.
-	Unverified bool
-	// TargetVerified means that a pod has been available with the revision that this pod is updated to.
-	TargetVerified bool
-	// Ready means that the pod is running and ready, with no hot upgrade in progress.
-	Ready      bool
+	// Available means that the pod is running and ready, its sidecars run their assigned revision, and no hot upgrade is
+	// in progress. An updated pod must also have stayed ready, and have passed the post-update gate.
+	Available bool
+
+	// CurrentVerified and TargetVerified tell whether the pod's revision and its target are verified. They are only set
+	// when there are pods to update, because they are costly.
+	CurrentVerified bool
+	TargetVerified  bool
+
+	// The remaining fields order the pods.
 	ReadySince time.Time
 	Phase      corev1.PodPhase
 	Restarts   int32
@@ -59,14 +61,13 @@ func (d *decider) rolloutPod(p *PodState, inj pod.Injection) RolloutPod {
 	out := newRolloutPod(p)
 	out.Updated = d.isUpdated(p, inj)
 	out.RolledBack = d.targetWasRolledBack(p, inj)
-	out.UpdateApplied = reportIsCurrent && d.runsCurrentSpec(p, inj)
 	out.Updatable = reportIsCurrent && d.acceptsRevision(p, inj)
 
 	serves := p.Ready && p.Phase == corev1.PodRunning
-	settled := out.UpdateApplied && !hotUpgrading(inj)
+	settled := reportIsCurrent && d.runsCurrentSpec(p, inj) && !hotUpgrading(inj)
 	// An updated pod releases its share of maxUnavailable only when it has verified the revision.
 	onTrial := out.Updated && (!stayedReady(inj) || !d.postGateOpen(p))
-	out.Ready = serves && settled && !onTrial
+	out.Available = serves && settled && !onTrial
 	return out
 }
 

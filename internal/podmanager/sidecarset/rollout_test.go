@@ -24,7 +24,7 @@ func outdatedPods(n int) []sidecarset.RolloutPod {
 	out := make([]sidecarset.RolloutPod, n)
 	for i := range out {
 		out[i] = sidecarset.RolloutPod{
-			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetVerified: true, UpdateApplied: true, Ready: true,
+			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, CurrentVerified: true, TargetVerified: true, Available: true,
 			Phase: corev1.PodRunning, Created: startTime, ReadySince: startTime, Labels: map[string]string{},
 		}
 	}
@@ -88,7 +88,7 @@ func TestMaxUnavailable(t *testing.T) {
 func TestSelectAmongManyPods(t *testing.T) {
 	pods := outdatedPods(1000)
 	for i := range 800 {
-		pods[i].Updated, pods[i].Ready = true, i < 760
+		pods[i].Updated, pods[i].Available = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
 		got := sidecarset.SelectPodsToUpdate(&kruise.UpdateStrategy{Partition: intOrPercent(partition), MaxUnavailable: intOrPercent("100")}, pods)
@@ -109,27 +109,20 @@ func TestSelectPodsToUpdate(t *testing.T) {
 	}{
 		"one at a time": {kruise.UpdateStrategy{}, func([]sidecarset.RolloutPod) {}, "1"},
 		"none while an update is in progress": {kruise.UpdateStrategy{}, func(p []sidecarset.RolloutPod) {
-			p[2].Updated, p[2].Ready = true, false
-		}, ""},
-		"none until the last update is applied": {kruise.UpdateStrategy{}, func(p []sidecarset.RolloutPod) {
-			p[2].Updated, p[2].UpdateApplied = true, false
+			p[2].Updated, p[2].Available = true, false
 		}, ""},
 		"unready pods come first and use no budget": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.RolloutPod) {
-			p[3].Ready, p[4].Ready = false, false
+			p[3].Available, p[4].Available = false, false
 		}, "4 5 1"},
 		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("2")}, func(p []sidecarset.RolloutPod) {
-			p[0].Ready, p[1].Ready = false, false
+			p[0].Available, p[1].Available = false, false
 		}, "1 2 3 4"},
 		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("0")}, func(p []sidecarset.RolloutPod) {
-			p[3].Ready = false
+			p[3].Available = false
 		}, "4"},
 		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
 			p[0].Updatable, p[3].Updatable = false, false
 		}, "2 3 5"},
-		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9")}, func(p []sidecarset.RolloutPod) {
-			p[0].UpdateApplied = false
-			p[1].UpdateApplied, p[1].Ready = false, false
-		}, "2 3 4 5"},
 		"only selected pods": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			func(p []sidecarset.RolloutPod) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
@@ -138,7 +131,7 @@ func TestSelectPodsToUpdate(t *testing.T) {
 			p[1].Created = startTime.Add(time.Second)
 			p[2].Restarts = 3
 			p[3].ReadySince = startTime.Add(time.Minute)
-			p[4].Phase, p[4].Ready = corev1.PodPending, false
+			p[4].Phase, p[4].Available = corev1.PodPending, false
 		}, "5 4 3 2 1"},
 		"by weight": {
 			kruise.UpdateStrategy{MaxUnavailable: intOrPercent("9"), PriorityStrategy: &kruise.PriorityStrategy{WeightPriority: []kruise.WeightTerm{
@@ -190,8 +183,8 @@ func TestSelectPodsToUpdateProperties(t *testing.T) {
 		pods := outdatedPods(rapid.IntRange(0, 12).Draw(t, "n"))
 		for i := range pods {
 			p := &pods[i]
-			p.Updated, p.UpdateApplied = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "update applied")
-			p.Updatable, p.Ready = rapid.Bool().Draw(t, "updatable"), rapid.Bool().Draw(t, "ready")
+			p.Updated = rapid.Bool().Draw(t, "updated")
+			p.Updatable, p.Available = rapid.Bool().Draw(t, "updatable"), rapid.Bool().Draw(t, "available")
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
 		s := kruise.UpdateStrategy{
@@ -206,10 +199,10 @@ func TestSelectPodsToUpdateProperties(t *testing.T) {
 		candidates := 0
 		for i := range pods {
 			p := &pods[i]
-			if p.Updated && (!p.UpdateApplied || !p.Ready) {
+			if p.Updated && !p.Available {
 				unavailable++
 			}
-			if !p.Updated && p.Updatable && (p.UpdateApplied || !p.Ready) {
+			if !p.Updated && p.Updatable {
 				candidates++
 			}
 		}
@@ -219,7 +212,7 @@ func TestSelectPodsToUpdateProperties(t *testing.T) {
 			for i := range pods {
 				if p := &pods[i]; p.Key == k {
 					require.True(t, !p.Updated && p.Updatable)
-					if p.Ready {
+					if p.Available {
 						unavailable++
 						require.LessOrEqual(t, unavailable, sidecarset.MaxUnavailable(s.MaxUnavailable, len(pods)))
 					}

@@ -7,15 +7,15 @@ import (
 
 // This file compares revisions by their content, and finds those that are verified: some pod has stayed ready with them.
 
-// version is equal for revisions that run the same containers with the same configuration. Their names may differ, as
+// content is equal for revisions that run the same containers with the same configuration. Their names may differ, as
 // after an edit of patchPodMetadata.
-type version struct{ hash, configHashes string }
+type content struct{ hash, configHashes string }
 
-func (d *decider) versionOf(revision pod.SidecarRevision) version {
-	return version{d.hash(d.Revisions.Of(revision)), revision.ConfigHashes.String()}
+func (d *decider) contentOf(revision pod.SidecarRevision) content {
+	return content{d.hash(d.Revisions.Of(revision)), revision.ConfigHashes.String()}
 }
 
-// hash caches Hash: a set has few versions and many pods.
+// hash caches Hash: a set has few revisions and many pods.
 func (d *decider) hash(set *kruise.SidecarSet) string {
 	if _, known := d.hashes[set]; !known {
 		d.hashes[set] = Hash(set)
@@ -29,21 +29,21 @@ func (d *decider) isNewest(p *PodState, revision pod.SidecarRevision) bool {
 	if revision.Equal(target) {
 		return true
 	}
-	return d.Revisions.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
+	return d.Revisions.Of(revision) != nil && d.contentOf(revision) == d.contentOf(target)
 }
 
 // isVerified reports whether the revision is equivalent to the last ready revision of some pod.
 func (d *decider) isVerified(revision pod.SidecarRevision) bool {
-	return d.verifiedVersions()[d.versionOf(revision)]
+	return d.verifiedContents()[d.contentOf(revision)]
 }
 
-// verifiedVersions returns the last ready versions of all pods before this decision, each with and without its
-// configuration. The pods' checkpoints store them, so they survive a reboot.
-func (d *decider) verifiedVersions() map[version]bool {
+// verifiedContents returns the content of the last ready revisions of all pods before this decision, each with and
+// without its configuration. The pods' checkpoints store them, so they survive a reboot.
+func (d *decider) verifiedContents() map[content]bool {
 	if d.verified != nil {
 		return d.verified
 	}
-	d.verified = map[version]bool{}
+	d.verified = map[content]bool{}
 	for i := range d.Pods {
 		p := &d.Pods[i]
 		if p.Injection == nil || d.Revisions.Of(p.Injection.LastReadyRevision) == nil {
@@ -53,8 +53,8 @@ func (d *decider) verifiedVersions() map[version]bool {
 		if !d.postGateOpen(p) && d.isNewest(p, good) { // the user has yet to approve it
 			continue
 		}
-		d.verified[d.versionOf(good)] = true
-		d.verified[d.versionOf(good.WithoutConfigHashes())] = true
+		d.verified[d.contentOf(good)] = true
+		d.verified[d.contentOf(good.WithoutConfigHashes())] = true
 	}
 	return d.verified
 }
