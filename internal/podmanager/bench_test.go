@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -57,10 +58,8 @@ func (n *benchNode) handle(e Event) {
 				queue = slices.Insert(queue, 1, Event(WorkloadsSaved{SaveWorkloads: effect}))
 			case Start:
 				queue = append(queue, n.readyReport(effect.Pod))
-			case Resize:
-				queue = append(queue, n.readyReport(effect.Pod))
-			case Inspect:
-				queue = append(queue, n.readyReport(n.pods[effect.UID]))
+			case UpdateWorker:
+				queue = append(queue, n.readyReport(cmp.Or(effect.Pod, n.pods[effect.UID])))
 			}
 		}
 		if len(queue) == 1 && n.manager.WakeAt().Reached(n.now) {

@@ -35,14 +35,14 @@ func TestDebugContainerSurvivesUpdatesAndRestarts(t *testing.T) {
 	m := recoveredWith(t, pod.Instance{Submitted: declared, Pod: declared})
 	require.NoError(t, debugWith("tools").Check(m))
 	effects := m.Handle(t0, debugWith("tools"))
-	require.Equal(t, "Save, Resize, StatusUpdate, event DebugContainerAdded, Publish", summary(effects))
+	require.Equal(t, "Save, update, StatusUpdate, event DebugContainerAdded, Publish", summary(effects))
 	saved := effects[0].(Save).Instance
 	require.Equal(t, testPod("web"), saved.Submitted)
 
 	m = recoveredWith(t, saved)
 	deliver := func(edits ...func(*corev1.Pod)) (images []string) {
 		effects := m.Handle(t0, SourceUpdated{Set: objects.Set{Source: objects.FileSource, Pods: []*corev1.Pod{testPod("web", edits...)}}})
-		require.NotContains(t, summary(effects), "StopPod")
+		require.NotContains(t, summary(effects), "terminate")
 		for _, c := range m.pods.instances["web"].pod.Spec.EphemeralContainers {
 			images = append(images, c.Image)
 		}

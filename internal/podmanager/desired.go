@@ -70,7 +70,7 @@ func (m *Manager) retryDependents(changed []objects.Ref) {
 		}
 	}
 	for _, c := range m.pods.liveByKeys(sortedKeys(users)) {
-		m.emit(Retry{c.pod.UID})
+		m.emit(UpdateWorker{UID: c.pod.UID, Retry: true})
 	}
 }
 

@@ -24,7 +24,7 @@ func (e DevicesChanged) apply(m *Manager) {
 	}
 	for _, c := range m.pods.live() {
 		if slices.ContainsFunc(c.report.Waits, awaitsDevices) {
-			m.emit(Retry{c.pod.UID})
+			m.emit(UpdateWorker{UID: c.pod.UID, Retry: true})
 		}
 	}
 }

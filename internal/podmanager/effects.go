@@ -23,31 +23,26 @@ type (
 	}
 	// Save checkpoints the specs of a pod. Its worker checkpoints the lifecycle state.
 	Save struct{ pod.Instance }
-	// Update gives a worker another version of its pod.
-	Update struct{ Pod *corev1.Pod }
-	// Resize is Update with the deferred or infeasible resize, if any.
-	Resize struct {
-		Pod     *corev1.Pod
-		Pending *pod.PendingResize
-	}
-	// Suspend suspends a pod, or resumes it if Why is nil.
-	Suspend struct {
+	// UpdateWorker passes a change to the worker of a pod. Fields with the zero value change nothing.
+	UpdateWorker struct {
 		UID types.UID
-		Why *pod.SuspendRequest
-	}
-	// StopPod stops a pod permanently.
-	StopPod struct {
-		UID     types.UID
-		Request pod.StopRequest
-	}
-	// Retry wakes a worker because an object that its pod needs has changed.
-	Retry struct{ UID types.UID }
-	// AllowSandbox lets a pod that was restored from the state file create a sandbox.
-	AllowSandbox struct{ UID types.UID }
-	// Inspect asks a worker to report a pod status that it read from the runtime at After or later.
-	Inspect struct {
-		UID   types.UID
-		After pod.Timestamp
+		// Pod is another version of the pod, with its allocated resources.
+		Pod *corev1.Pod
+		// Resize means that a resize was decided or withdrawn. PendingResize is then why it is deferred or infeasible,
+		// or nil if Pod has all desired resources.
+		Resize        bool
+		PendingResize *pod.PendingResize
+		// Stop stops the pod permanently.
+		Stop *pod.StopRequest
+		// Suspend stops the pod's containers until an update sets Resume.
+		Suspend *pod.SuspendRequest
+		Resume  bool
+		// Retry ends the worker's back-off, because an object or a device that the pod needs has changed.
+		Retry bool
+		// AllowSandbox lets a pod that was restored from the state file create a sandbox.
+		AllowSandbox bool
+		// InspectAfter requests a report that is based on an inspection at or after this time.
+		InspectAfter pod.Timestamp
 	}
 	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
@@ -142,13 +137,7 @@ type (
 
 func (Start) effect()                  {}
 func (Save) effect()                   {}
-func (Update) effect()                 {}
-func (Resize) effect()                 {}
-func (Suspend) effect()                {}
-func (StopPod) effect()                {}
-func (Retry) effect()                  {}
-func (AllowSandbox) effect()           {}
-func (Inspect) effect()                {}
+func (UpdateWorker) effect()           {}
 func (ClaimPorts) effect()             {}
 func (ReleasePodName) effect()         {}
 func (Forget) effect()                 {}

@@ -87,13 +87,31 @@ func summary(effects []Effect) string {
 		switch e := effect.(type) {
 		case RecordEvent:
 			text = "event " + e.Reason
-		case Suspend:
-			text = "resume " + string(e.UID)
-			if e.Why != nil {
-				text = "suspend " + string(e.UID) + " " + e.Why.Reason
-			}
+		case UpdateWorker:
+			text = workerUpdateSummary(e)
 		}
 		out = append(out, text)
 	}
 	return strings.Join(out, ", ")
+}
+
+func workerUpdateSummary(e UpdateWorker) string {
+	switch {
+	case e.Suspend != nil:
+		return "suspend " + string(e.UID) + " " + e.Suspend.Reason
+	case e.Resume:
+		return "resume " + string(e.UID)
+	case e.Stop != nil:
+		return "terminate"
+	case e.Resize:
+		return "resize"
+	case e.Pod != nil:
+		return "update"
+	case e.Retry:
+		return "retry"
+	case e.AllowSandbox:
+		return "allow sandbox"
+	default:
+		return "inspect"
+	}
 }

@@ -123,7 +123,7 @@ func (c *podInstance) delete(reason string) []Effect {
 		return nil
 	}
 	c.deleting = true
-	return []Effect{StopPod{c.pod.UID, pod.StopRequest{Delete: true, Reason: reason}}}
+	return []Effect{UpdateWorker{UID: c.pod.UID, Stop: &pod.StopRequest{Delete: true, Reason: reason}}}
 }
 
 // deleteWithin is delete with an optional grace period, which later calls can only shorten.
@@ -135,7 +135,7 @@ func (c *podInstance) deleteWithin(grace *int64) []Effect {
 		return nil
 	}
 	c.deleting, c.graceSeconds = true, grace
-	return []Effect{StopPod{c.pod.UID, pod.StopRequest{Delete: true, GraceSeconds: grace}}}
+	return []Effect{UpdateWorker{UID: c.pod.UID, Stop: &pod.StopRequest{Delete: true, GraceSeconds: grace}}}
 }
 
 // setSuspended suspends the pod, or resumes it if request is nil. An evicted or preempted cluster pod fails instead, so
@@ -145,7 +145,7 @@ func (c *podInstance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 	case request != nil && pod.FromCluster(c.pod) && (request.Reason == ReasonEvicted || request.Reason == ReasonPreempting):
 		c.failing = true
 		stop := pod.StopRequest{GraceSeconds: request.GraceSeconds, Disrupts: request.Disrupts, Reason: request.Reason, Message: request.Message}
-		return []Effect{suspensionEvent(c.pod, request), StopPod{c.pod.UID, stop}}
+		return []Effect{suspensionEvent(c.pod, request), UpdateWorker{UID: c.pod.UID, Stop: &stop}}
 	case before == nil && request == nil, before != nil && request != nil && before.Equal(*request):
 		return nil
 	case request == nil:
@@ -154,7 +154,7 @@ func (c *podInstance) setSuspended(request *pod.SuspendRequest) (out []Effect) {
 		out = append(out, suspensionEvent(c.pod, request))
 	}
 	c.suspended = request
-	return append(out, Suspend{c.pod.UID, request})
+	return append(out, UpdateWorker{UID: c.pod.UID, Suspend: request, Resume: request == nil})
 }
 
 // hasOwner reports whether the pod belongs to a workload.

@@ -247,7 +247,7 @@ func (t *podTable) requestInspections(names []types.NamespacedName, now pod.Time
 	for _, name := range names {
 		if c := t.activeInstance(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspectRequestedAt.IsZero() {
 			c.inspectRequestedAt = now
-			out = append(out, Inspect{c.pod.UID, now})
+			out = append(out, UpdateWorker{UID: c.pod.UID, InspectAfter: now})
 		}
 	}
 	return out

@@ -88,14 +88,14 @@ func TestDeletionGraceOnlyShrinks(t *testing.T) {
 		grace   *int64
 		effects string
 	}{
-		"shorter": {new(int64(5)), "StopPod"},
+		"shorter": {new(int64(5)), "terminate"},
 		"equal":   {new(int64(10)), ""},
 		"longer":  {new(int64(20)), ""},
 		"unset":   {nil, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := &podInstance{pod: testPod("web")}
-			require.Equal(t, "StopPod", summary(c.deleteWithin(new(int64(10)))))
+			require.Equal(t, "terminate", summary(c.deleteWithin(new(int64(10)))))
 			require.Equal(t, tt.effects, summary(c.deleteWithin(tt.grace)))
 		})
 	}

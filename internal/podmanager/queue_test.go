@@ -85,9 +85,9 @@ func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
 
 func TestQueueDecidesOnResize(t *testing.T) {
 	for name, tt := range map[string]struct{ desired, allocated, effects string }{
-		"admits a resize that fits":      {"1500m", "1500m", "Save, Resize, StatusUpdate"},
-		"defers if resources are in use": {"2", "1", "event ResizeDeferred, Resize, StatusUpdate"},
-		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, StatusUpdate"},
+		"admits a resize that fits":      {"1500m", "1500m", "Save, resize, StatusUpdate"},
+		"defers if resources are in use": {"2", "1", "event ResizeDeferred, resize, StatusUpdate"},
+		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, resize, StatusUpdate"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			q := queueWithRunning(t, testPod("web"), testPod("other", withCPU("500m")))
@@ -106,7 +106,7 @@ func TestQueueWaitsForPreemptedClusterPod(t *testing.T) {
 	dns := testPod("dns", withCPU("2"), critical)
 	enqueue(q, dns)
 	_, effects := admitRound(q)
-	require.Contains(t, effects, "event Preempting, StopPod")
+	require.Contains(t, effects, "event Preempting, terminate")
 
 	t.Run("while it terminates", func(t *testing.T) {
 		_, effects := admitRound(q)

@@ -22,17 +22,22 @@ func (c *podInstance) needsResize() bool {
 	return !c.deleting && !pod.SameResources(c.resize.desired, c.pod)
 }
 
+// resizeUpdate returns the effect that gives the worker the allocated resources and the state of the resize.
+func (c *podInstance) resizeUpdate() UpdateWorker {
+	return UpdateWorker{UID: c.pod.UID, Pod: c.pod, Resize: true, PendingResize: c.resize.pending}
+}
+
 // recoverResize restores the resize request of a stored pod.
 func (q *queue) recoverResize(c *podInstance, rec pod.Record) []Effect {
+	if p := rec.PendingResize; p != nil {
+		c.resize.pending, c.resize.since = p, p.Since
+	}
 	desired, err := q.sidecars.renderUpdate(c, c.desired, c.sidecars)
 	if err != nil {
 		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
 	if !pod.SameResources(desired, c.pod) {
 		c.resize.desired = desired
-	}
-	if p := rec.PendingResize; p != nil {
-		c.resize.pending, c.resize.since = p, p.Since
 	}
 	return nil
 }
@@ -70,14 +75,14 @@ func (q *queue) applyResizeResult(v admission.ResizeResult) (out []Effect) {
 	case v.Reason == "":
 		c.pod, c.resize.pending = c.resize.desired, nil
 		q.pods.reindex(c.key)
-		return []Effect{Save{c.checkpoint()}, Resize{c.pod, nil}, c.statusUpdate()}
+		return []Effect{Save{c.checkpoint()}, c.resizeUpdate(), c.statusUpdate()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil
 	case old == nil || old.Reason != v.Reason:
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "Resize"+v.Reason, v.Message+"; the pod keeps its current resources"))
 	}
 	c.resize.pending = &pod.PendingResize{Reason: v.Reason, Message: v.Message, Since: c.resize.since, Generation: c.desired.Generation}
-	return append(out, Resize{c.pod, c.resize.pending}, c.statusUpdate())
+	return append(out, c.resizeUpdate(), c.statusUpdate())
 }
 
 // withAllocatedResources returns an adopted pod with the resources that its containers were created with, where it requests

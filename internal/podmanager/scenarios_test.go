@@ -221,43 +221,10 @@ func (w *harness) render(effect podmanager.Effect) string {
 			return fmt.Sprintf("start %s as %s, to terminate it", e.Pod.Name, e.Pod.UID)
 		}
 		return fmt.Sprintf("start %s as %s", e.Pod.Name, e.Pod.UID)
-	case podmanager.Update:
-		w.change(e.Pod.UID, func(r *podsync.Report) { r.Pod = e.Pod })
-		return "update " + w.name(e.Pod.UID)
-	case podmanager.Resize:
-		w.change(e.Pod.UID, func(r *podsync.Report) { r.Pod = e.Pod })
-		if e.Pending != nil {
-			return fmt.Sprintf("do not resize %s yet: %s", w.name(e.Pod.UID), e.Pending.Reason)
-		}
-		return fmt.Sprintf("resize %s: %s", w.name(e.Pod.UID), e.Pod.Spec.Containers[0].Resources.Requests.Cpu())
-	case podmanager.Suspend:
-		if e.Why == nil {
-			w.change(e.UID, func(r *podsync.Report) { r.Record.Suspension = nil })
-			return "resume " + w.name(e.UID)
-		}
-		w.change(e.UID, func(r *podsync.Report) { r.Record.Suspension = &pod.Suspension{Reason: e.Why.Reason} })
-		line := fmt.Sprintf("suspend %s: %s", w.name(e.UID), e.Why.Reason)
-		if e.Why.GraceSeconds != nil {
-			line += fmt.Sprintf(", within %d s", *e.Why.GraceSeconds)
-		}
-		return line
-	case podmanager.StopPod:
-		w.change(e.UID, func(r *podsync.Report) {
-			r.Record.Stop = &pod.Stop{Delete: e.Request.Delete}
-			r.Deletion = r.Record.Stop
-		})
-		line := "terminate " + w.name(e.UID)
-		if e.Request.GraceSeconds != nil {
-			line += fmt.Sprintf(", within %d s", *e.Request.GraceSeconds)
-		}
-		if !e.Request.Delete {
-			line += ", which fails: " + e.Request.Reason
-		}
-		return line
+	case podmanager.UpdateWorker:
+		return w.renderWorkerUpdate(e)
 	case podmanager.Forget:
 		return "forget " + string(e.UID)
-	case podmanager.Retry:
-		return "retry " + w.name(e.UID)
 	case podmanager.Reject:
 		return fmt.Sprintf("%s is rejected: %s", e.Pod.Name, e.Why.Reason)
 	case podmanager.ConfirmDeletion:
@@ -280,6 +247,48 @@ func (w *harness) render(effect podmanager.Effect) string {
 	default:
 		return ""
 	}
+}
+
+func (w *harness) renderWorkerUpdate(e podmanager.UpdateWorker) string {
+	name := w.name(e.UID)
+	if e.Pod != nil {
+		w.change(e.UID, func(r *podsync.Report) { r.Pod = e.Pod })
+	}
+	switch {
+	case e.PendingResize != nil:
+		return fmt.Sprintf("do not resize %s yet: %s", name, e.PendingResize.Reason)
+	case e.Resize:
+		return fmt.Sprintf("resize %s: %s", name, e.Pod.Spec.Containers[0].Resources.Requests.Cpu())
+	case e.Pod != nil:
+		return "update " + name
+	case e.Resume:
+		w.change(e.UID, func(r *podsync.Report) { r.Record.Suspension = nil })
+		return "resume " + name
+	case e.Suspend != nil:
+		w.change(e.UID, func(r *podsync.Report) { r.Record.Suspension = &pod.Suspension{Reason: e.Suspend.Reason} })
+		return fmt.Sprintf("suspend %s: %s%s", name, e.Suspend.Reason, renderGrace(e.Suspend.GraceSeconds))
+	case e.Stop != nil:
+		w.change(e.UID, func(r *podsync.Report) {
+			r.Record.Stop = &pod.Stop{Delete: e.Stop.Delete}
+			r.Deletion = r.Record.Stop
+		})
+		line := "terminate " + name + renderGrace(e.Stop.GraceSeconds)
+		if !e.Stop.Delete {
+			line += ", which fails: " + e.Stop.Reason
+		}
+		return line
+	case e.Retry:
+		return "retry " + name
+	default:
+		return ""
+	}
+}
+
+func renderGrace(seconds *int64) string {
+	if seconds == nil {
+		return ""
+	}
+	return fmt.Sprintf(", within %d s", *seconds)
 }
 
 func (w *harness) name(uid types.UID) string {

@@ -27,7 +27,7 @@ func (t *podTable) allowSandboxes(from *sources) (out []Effect) {
 		}
 		delete(t.sandboxBlocked, uid)
 		if c != nil {
-			out = append(out, AllowSandbox{uid})
+			out = append(out, UpdateWorker{UID: uid, AllowSandbox: true})
 		}
 	}
 	return out

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func TestSuspensionsStopPod(t *testing.T) {
+func TestSuspensionsterminate(t *testing.T) {
 	evict := func(s *suspensions) []Effect {
 		return s.evict(s.pods.keyForName(podKey("web").NamespacedName), Eviction{Signal: eviction.Memory})
 	}
@@ -26,7 +26,7 @@ func TestSuspensionsStopPod(t *testing.T) {
 	}{
 		"a stop releases its resources":       {testPod("web"), stop, "event Stopped, suspend web Stopped", true},
 		"an eviction keeps its resources":     {testPod("web"), evict, "event Evicted, suspend web Evicted", false},
-		"an eviction fails a cluster pod":     {testPod("web", fromCluster), evict, "event Evicted, StopPod", false},
+		"an eviction fails a cluster pod":     {testPod("web", fromCluster), evict, "event Evicted, terminate", false},
 		"a drain only suspends a cluster pod": {testPod("web", fromCluster), drain, "NodeSuspended, event Drained, suspend web Drained", false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -168,10 +168,11 @@ func (c *podInstance) applyPodUpdate(next *corev1.Pod, now pod.Timestamp) (out [
 	c.pod = pod.WithResources(next, c.pod)
 	out = append(out, Save{c.checkpoint()})
 	switch {
-	case pod.SameResources(next, c.pod):
-		out = append(out, Resize{c.pod, nil}) // cancels any pending resize
-	case !resized: // otherwise Resize delivers the version, so that the old resources are not mistaken for the new
-		out = append(out, Update{c.pod})
+	case pod.SameResources(next, c.pod) && (resized || c.resize.pending != nil):
+		c.resize.pending = nil // the resize is withdrawn
+		out = append(out, c.resizeUpdate())
+	case !resized: // otherwise the decision on the resize delivers the version
+		out = append(out, UpdateWorker{UID: c.pod.UID, Pod: c.pod})
 	}
 	return append(out, c.statusUpdate())
 }

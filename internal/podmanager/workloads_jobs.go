@@ -58,7 +58,7 @@ func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
 			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.terminated() {
 				c.failing, c.releasesResources = true, false // a suspended pod no longer waits for admission
 				w.pods.reindex(c.key)
-				out = append(out, StopPod{c.pod.UID, request})
+				out = append(out, UpdateWorker{UID: c.pod.UID, Stop: &request})
 			}
 		}
 	}

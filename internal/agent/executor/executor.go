@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -79,20 +78,8 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	// Pod workers.
 	case podmanager.Start:
 		x.start(e)
-	case podmanager.Update:
-		x.dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod})
-	case podmanager.Resize:
-		x.dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod, Resize: true, PendingResize: e.Pending})
-	case podmanager.Suspend:
-		x.dispatch(e.UID, podworkers.Update{Suspend: e.Why, Resume: e.Why == nil})
-	case podmanager.StopPod:
-		x.dispatch(e.UID, podworkers.Update{Stop: &e.Request})
-	case podmanager.Retry:
-		x.dispatch(e.UID, podworkers.Update{Retry: true})
-	case podmanager.AllowSandbox:
-		x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})
-	case podmanager.Inspect:
-		x.dispatch(e.UID, podworkers.Update{InspectAfter: e.After})
+	case podmanager.UpdateWorker:
+		x.updateWorker(e)
 	case podmanager.Forget:
 		x.Workers.Forget(e.UID)
 		x.Pods.Forget(e.UID)
@@ -156,9 +143,20 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	return nil
 }
 
-func (x *Executor) dispatch(uid types.UID, u podworkers.Update) {
-	if !x.Workers.Dispatch(uid, u) {
-		panic(fmt.Sprintf("the pod manager updated pod %s, which has no worker", uid))
+func (x *Executor) updateWorker(e podmanager.UpdateWorker) {
+	update := podworkers.Update{
+		Pod:           e.Pod,
+		Resize:        e.Resize,
+		PendingResize: e.PendingResize,
+		Stop:          e.Stop,
+		Suspend:       e.Suspend,
+		Resume:        e.Resume,
+		Retry:         e.Retry,
+		AllowSandbox:  e.AllowSandbox,
+		InspectAfter:  e.InspectAfter,
+	}
+	if !x.Workers.Dispatch(e.UID, update) {
+		panic(fmt.Sprintf("the pod manager updated pod %s, which has no worker", e.UID))
 	}
 }
 
