@@ -118,6 +118,7 @@ linters:
             - "**/internal/pod/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
+            - "**/internal/podmanager/containerstate/*.go"
             - "**/internal/podmanager/minready/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
             - "**/internal/apis/specdiff/*.go"

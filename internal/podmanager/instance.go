@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/containerstate"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
@@ -114,7 +115,7 @@ func (c *podInstance) hasRun() bool {
 
 // crashLoops reports whether a container of the applied version keeps exiting.
 func (c *podInstance) crashLoops() bool {
-	return c.report.Pod == c.pod && slices.ContainsFunc(c.report.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
+	return c.report.Pod == c.pod && containerstate.AnyCrashLoops(c.report.Waits)
 }
 
 // delete requests the deletion once.
@@ -272,10 +273,10 @@ func (c *podInstance) runsVersion() bool {
 		if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
 			continue
 		}
-		observed, found := c.report.Observed.Latest(spec.Name)
-		if !found || observed.State == pod.StateCreated || !observed.Matches(c.pod, spec) {
+		if !containerstate.RunsCurrentSpec(c.pod, c.report.Observed, spec.Name) {
 			return false
 		}
+		observed, _ := c.report.Observed.Latest(spec.Name)
 		if observed.State == pod.StateRunning && !plan.Resized(c.pod, spec, &c.report.Record, observed) {
 			return false
 		}

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/containerstate"
 )
 
 // PodView is the state of a pod as its worker last reported it.
@@ -22,62 +23,69 @@ type PodView struct {
 }
 
 // Observe fills in the observed state of the pod.
-func (m *PodState) Observe(s PodView) {
-	m.Containers = map[string]ContainerState{}
-	if s.Status == nil {
+func (p *PodState) Observe(view PodView) {
+	p.Containers = map[string]ContainerState{}
+	if view.Status == nil {
 		return
 	}
-	m.Phase = s.Status.Phase
+	p.Phase = view.Status.Phase
 	// A creation time in the future predates a backward clock step, and is ignored.
-	if sandbox, ok := s.Observed.Newest(); ok && !sandbox.CreatedAt.After(s.Now.Wall) {
-		m.SandboxCreated = pod.FromWallTime(sandbox.CreatedAt, s.Now)
+	if sandbox, ok := view.Observed.Newest(); ok && !sandbox.CreatedAt.After(view.Now.Wall) {
+		p.SandboxCreated = pod.FromWallTime(sandbox.CreatedAt, view.Now)
 	}
-	for _, cond := range s.Status.Conditions {
+	for _, cond := range view.Status.Conditions {
 		if cond.Type == corev1.PodReady {
-			m.Ready, m.Since = cond.Status == corev1.ConditionTrue, cond.LastTransitionTime.Time
+			p.Ready = cond.Status == corev1.ConditionTrue
+			p.Since = cond.LastTransitionTime.Time
 		}
 	}
-	for _, list := range [][]corev1.ContainerStatus{s.Status.InitContainerStatuses, s.Status.ContainerStatuses} {
+	for _, list := range [][]corev1.ContainerStatus{view.Status.InitContainerStatuses, view.Status.ContainerStatuses} {
 		for i := range list {
-			m.Restarts += list[i].RestartCount
-			m.Containers[list[i].Name] = s.container(&list[i])
+			p.Restarts += list[i].RestartCount
+			p.Containers[list[i].Name] = view.container(&list[i])
 		}
 	}
 }
 
-func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
-	spec, _ := pod.Find(&s.Pod.Spec, st.Name)
-	observed, exists := s.Observed.Latest(st.Name)
+func (v PodView) container(status *corev1.ContainerStatus) ContainerState {
+	observed, _ := v.Observed.Latest(status.Name)
 	out := ContainerState{
-		RunsCurrentSpec: exists && spec != nil && observed.State != pod.StateCreated && pod.SameHash(observed.Hash, pod.ContainerHash(spec)),
+		RunsCurrentSpec: containerstate.RunsCurrentSpec(v.Pod, v.Observed, status.Name),
+		CrashLoops:      containerstate.CrashLoops(v.WaitingReasons, status.Name),
 		Exited:          observed.State == pod.StateExited,
-		Ready:           st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
+		Ready:           status.Ready,
+		Restarts:        status.RestartCount,
+		ImageID:         status.ImageID,
 	}
-	if spec != nil && pod.Injected(spec) {
-		s.observeHealth(spec, observed, &out)
-		s.observeConfigHash(st.Name, observed, &out)
+	if spec, _ := pod.Find(&v.Pod.Spec, status.Name); spec != nil && pod.Injected(spec) {
+		v.observeHealth(spec, observed, &out)
+		v.observeConfigHash(status.Name, observed, &out)
 	}
-	for _, w := range s.WaitingReasons {
-		if w.Container != st.Name {
+	for _, w := range v.WaitingReasons {
+		if w.Container != status.Name {
 			continue
 		}
 		if !isProgressing(w.Reason) {
 			out.Problem = w.Reason + ": " + w.Message
 		}
-		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
-		out.UpdateBlocked = out.UpdateBlocked || w.Reason == pod.ReasonUpdateBlocked
+		if w.Reason == pod.ReasonUpdateBlocked {
+			out.UpdateBlocked = true
+		}
 	}
 	return out
 }
 
 // observeHealth adds a sidecar's exits and probe results from the worker's checkpoint.
-func (s PodView) observeHealth(spec *corev1.Container, observed pod.Container, out *ContainerState) {
-	cr := s.Record.Container(spec.Name)
-	sandbox, _ := s.Observed.Newest()
-	out.Crashed = sandbox.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.IsCrash(spec, sandbox.ID)
+func (v PodView) observeHealth(spec *corev1.Container, observed pod.Container, out *ContainerState) {
+	record := v.Record.Container(spec.Name)
+	sandbox, _ := v.Observed.Newest()
+	// An exit that a suspension or the loss of the sandbox caused says nothing about the sidecar.
+	shouldRun := sandbox.Ready && v.Record.Suspension == nil
+	out.Crashed = shouldRun && record.Exit != nil && record.Exit.IsCrash(spec, sandbox.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
-	if cr.Probed.ContainerID == observed.ID {
-		out.Probed, out.Started = cr.Probed, pod.FromWallTime(observed.StartedAt, s.Now)
+	if record.Probed.ContainerID == observed.ID {
+		out.Probed = record.Probed
+		out.Started = pod.FromWallTime(observed.StartedAt, v.Now)
 	}
 }
 
